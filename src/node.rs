@@ -23,13 +23,13 @@ use self::storage::Storage;
 use crate::admin::{Admin, Bootstrapper, ImportJobs, rehash_queue};
 use crate::api::{self, PublicParts};
 use crate::auth::{Clock, SystemClock};
-use crate::backends::{Context, Reconciler};
+use crate::backends::{Context, CredentialCache, Reconciler};
 use crate::cluster::{Cluster, NodeAddresses};
 use crate::config::Settings;
 use crate::dashboard;
 use crate::hash::Hasher;
 use crate::journal::Journal;
-use crate::login::{LoginLog, LoginService};
+use crate::login::{LoginCaches, LoginLog, LoginService};
 use crate::net::{Connections, Port};
 use crate::raft;
 use crate::store::Store;
@@ -139,7 +139,10 @@ impl Node {
         let shared = Arc::new(store.clone());
         let (upgrades, upgrader) = rehash_queue(settings.hash.rehash_per_second);
         let upgrades = Arc::new(upgrades);
+        let credential_cache = Arc::new(CredentialCache::new(&settings.hash, shared.clone(), clock.clone()));
+        let caches = Arc::new(LoginCaches::new(credential_cache.clone(), clock.clone()));
         let context = Context {
+            credential_cache,
             users: shared.clone(),
             hasher: hasher.clone(),
             clock: clock.clone(),
@@ -166,6 +169,7 @@ impl Node {
             clock: clock.clone(),
             store: store.clone(),
             imports: imports.clone(),
+            caches: caches.clone(),
         });
         let cluster_settings = settings.cluster.clone();
         let cluster = Cluster::start(
@@ -176,6 +180,7 @@ impl Node {
             clock.clone(),
             services,
         );
+        background.spawn(caches.clone().keep_copying(cluster.clone()));
         let (ready, changes) = (cluster.watch_ready(), store.watch_authenticators());
         background.spawn(reconciler.clone().remove_old_files(ready, changes));
         let shutdown = CancellationToken::new();
@@ -186,12 +191,16 @@ impl Node {
             hasher: hasher.clone(),
             clock: clock.clone(),
             metrics: Arc::default(),
+            authorizations: Arc::default(),
+            caches: caches.clone(),
             log: login_log(&settings.api)?,
             traces: traces.clone(),
         });
         let sources = telemetry::Sources {
             cluster: cluster.clone(),
             logins: login.metrics.clone(),
+            authorizations: login.authorizations.clone(),
+            remembered: Arc::new(move || caches.counts()),
             authenticators: reconciler,
             connections,
             clock: clock.clone(),

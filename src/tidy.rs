@@ -15,7 +15,7 @@ const MODULES: &[(&str, &str)] = &[
     ("store", "auth disk"),
     ("journal", ""),
     ("backends", "auth fields hash net"),
-    ("wire", "net"),
+    ("wire", "auth net"),
     ("raft", "disk store journal wire"),
     ("cluster", "auth disk journal raft store wire"),
     ("admin", "auth backends cluster fields hash store wire"),
@@ -34,7 +34,7 @@ const MODULES: &[(&str, &str)] = &[
         "admin api auth backends cluster config dashboard disk hash journal login net raft store telemetry wire",
     ),
     // `serve` starts the log before the node; `login` is the client of a SCRAM exchange.
-    ("cli", "config fields hash node telemetry wire"),
+    ("cli", "auth config fields hash node telemetry wire"),
     // Files in `src/`.
     ("lib", ""),
     ("main", "cli"),

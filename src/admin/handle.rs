@@ -10,7 +10,7 @@ use crate::admin::error::AdminError;
 use crate::admin::operators::rate_limit::RateLimit;
 use crate::admin::users::export::MAX_EXPORTS;
 use crate::admin::users::import::ImportJobs;
-use crate::auth::{Clock, KeyRing as _, SharedKeys};
+use crate::auth::{Clock, KeyRing as _, KeyScope, SharedKeys};
 use crate::cluster::{Cluster, NodeRequest, NodeResponse, ReadRequirement};
 use crate::hash::Hasher;
 pub use crate::store::WriteOptions;
@@ -30,6 +30,7 @@ pub struct Caller {
     /// The operator's id, or the account's name.
     pub id: String,
     pub role: Role,
+    pub scope: KeyScope,
 }
 
 /// What a node has returned for a request, or why it failed.

@@ -7,12 +7,13 @@ mod handle;
 mod nodes;
 mod operators;
 mod paging;
+mod rules;
 mod settings;
 #[cfg(test)]
 mod tests;
 mod users;
 
-pub use self::authenticators::chains::EffectiveChain;
+pub use self::authenticators::chains::{EffectiveChain, chain_or_global};
 pub use self::authenticators::create::{AuthenticatorDraft, DEFAULT_TIMEOUT};
 pub use self::authenticators::list::{AuthenticatorView, authenticator_key};
 pub use self::authenticators::status::{AuthenticatorStatus, CommonStatus, NodeAuthenticatorStatus, NodeTest};

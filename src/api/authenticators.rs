@@ -7,10 +7,11 @@ use super::convert::{
 };
 use super::mask::UpdateMask;
 use crate::admin::{
-    Admin, AuthenticatorDraft, AuthenticatorPatch, AuthenticatorStatus, AuthenticatorView, BackendInfo, CommonStatus,
-    ListPage, NodeAuthenticatorStatus, NodeResult, NodeTest, Position, Violation, authenticator_key, kinds,
+    Admin, AdminError, AuthenticatorDraft, AuthenticatorPatch, AuthenticatorStatus, AuthenticatorView, BackendInfo,
+    CommonStatus, ListPage, NodeAuthenticatorStatus, NodeResult, NodeTest, Position, Violation, authenticator_key,
+    chain_or_global, kinds,
 };
-use crate::auth::{MetricsSnapshot, OnFailure, ProviderStatus};
+use crate::auth::{ChainRules, MetricsSnapshot, OnFailure, ProviderStatus};
 use crate::wire::pb::v1 as pb;
 use crate::wire::pb::v1::authenticator::OnFailure as PbOnFailure;
 use crate::wire::pb::v1::authenticator_status::Status as PbStatus;
@@ -60,6 +61,34 @@ impl Authenticators for Admin {
         let options = write_options(caller, &request.request_id, request.if_revision);
         let key = authenticator_key(&request.chain, &request.id)?;
         Ok(self.delete_authenticator(&options, key).await?.into())
+    }
+
+    async fn get_rules(&self, request: Request<pb::GetRulesRequest>) -> RpcResult<pb::ChainRules> {
+        let chain = chain_or_global(&request.get_ref().chain);
+        self.ensure_linearizable().await?;
+        Ok(chain_rules(&*self.chain_rules(&chain)?, chain).into())
+    }
+
+    async fn update_rules(&self, request: Request<pb::UpdateRulesRequest>) -> RpcResult<pb::ChainRules> {
+        let (caller, request) = with_caller(request)?;
+        let options = write_options(caller, &request.request_id, request.if_revision);
+        let (sent, paths) = (
+            required(request.rules, "rules")?,
+            request.update_mask.unwrap_or_default().paths,
+        );
+        let mut mask = UpdateMask::new(&paths, &["acl", "no_match"]);
+        let allows = match pb::Decision::try_from(sent.no_match) {
+            Ok(pb::Decision::Unspecified) => None,
+            Ok(pb::Decision::Allow) => Some(Ok(true)),
+            Ok(pb::Decision::Deny) => Some(Ok(false)),
+            _ => Some(Err(Violation::new("no_match", "must be ALLOW or DENY"))),
+        };
+        let allows = mask.replaced("no_match", allows);
+        let acl = mask.changed("acl", sent.acl.into_iter().map(Into::into).collect());
+        AdminError::unless_empty(mask.violations)?;
+        let chain = chain_or_global(&sent.chain);
+        let rules = self.update_chain_rules(&options, &chain, acl, allows).await?;
+        Ok(chain_rules(&rules, chain).into())
     }
 
     async fn set_enabled(&self, request: Request<pb::SetEnabledRequest>) -> RpcResult<pb::Authenticator> {
@@ -337,6 +366,22 @@ fn every_node(nodes: Vec<NodeResult<()>>) -> pb::EveryNodeResponse {
     };
     pb::EveryNodeResponse {
         nodes: nodes.into_iter().map(outcome).collect(),
+    }
+}
+
+fn chain_rules(rules: &ChainRules, chain: String) -> pb::ChainRules {
+    let no_match = if rules.allows_no_match {
+        pb::Decision::Allow
+    } else {
+        pb::Decision::Deny
+    };
+    pb::ChainRules {
+        chain,
+        acl: rules.acl.iter().cloned().map(Into::into).collect(),
+        no_match: no_match.into(),
+        revision: rules.revision,
+        updated_at: known_timestamp(rules.updated_at),
+        updated_by: rules.updated_by.clone(),
     }
 }
 

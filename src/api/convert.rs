@@ -19,8 +19,8 @@ const MAX_EXACT_INTEGER: f64 = 9_007_199_254_740_992.0;
 pub(super) type RpcResult<T> = Result<Response<T>, Status>;
 
 /// Splits a request into its caller, which the guard has identified, and its message.
-pub(super) fn with_caller<T>(request: Request<T>) -> Result<(Caller, T), Status> {
-    let caller = request.extensions().get::<Caller>().cloned();
+pub(super) fn with_caller<T>(mut request: Request<T>) -> Result<(Caller, T), Status> {
+    let caller = request.extensions_mut().remove::<Caller>();
     let caller = caller.ok_or_else(|| unauthenticated("this call needs an API key"))?;
     Ok((caller, request.into_inner()))
 }

@@ -32,6 +32,8 @@ use Rule::{AtLeast, Public};
 const RULES: &[(&str, Rule)] = &[
     ("/portcullis.v1.Login/Authenticate", AtLeast(Client)),
     ("/portcullis.v1.Login/AuthenticateStream", AtLeast(Client)),
+    ("/portcullis.v1.Login/Authorize", AtLeast(Client)),
+    ("/portcullis.v1.Login/AuthorizeStream", AtLeast(Client)),
     ("/portcullis.v1.Login/Explain", AtLeast(Viewer)),
     ("/portcullis.v1.Users/List", AtLeast(Viewer)),
     ("/portcullis.v1.Users/Get", AtLeast(Viewer)),
@@ -57,6 +59,8 @@ const RULES: &[(&str, Rule)] = &[
     ("/portcullis.v1.Authenticators/SetEnabled", AtLeast(Editor)),
     ("/portcullis.v1.Authenticators/Move", AtLeast(Editor)),
     ("/portcullis.v1.Authenticators/Reorder", AtLeast(Editor)),
+    ("/portcullis.v1.Authenticators/GetRules", AtLeast(Viewer)),
+    ("/portcullis.v1.Authenticators/UpdateRules", AtLeast(Editor)),
     ("/portcullis.v1.Operators/List", AtLeast(Admin)),
     ("/portcullis.v1.Operators/Create", AtLeast(Admin)),
     ("/portcullis.v1.Operators/Delete", AtLeast(Admin)),
@@ -148,8 +152,12 @@ fn authorize<E: Display>(
         Err(why) => status(Code::Unavailable, "NOT_READY", why.to_string()),
         Ok(()) => unauthenticated("the API key is not valid"),
     })?;
+    if let Some(adapter) = caller.scope.adapter {
+        let message = format!("the API key is limited to the adapter `{}`", adapter.name());
+        return Err(permission_denied(role(caller.role).as_str_name(), message));
+    }
     if caller.role < minimum {
-        let Caller { id, role: own } = &caller;
+        let Caller { id, role: own, .. } = &caller;
         let message = format!("operator `{id}` has role {own:?}, but `{path}` needs {minimum:?}");
         return Err(permission_denied(role(*own).as_str_name(), message));
     }

@@ -12,9 +12,11 @@ use super::convert::{RpcResult, timestamp, with_caller};
 use super::error::unauthenticated;
 use super::pipeline::pipeline;
 use super::settings::Settings;
-use crate::admin::{Admin, Violation};
-use crate::auth::{AclRule, Credentials, LoginOutcome, LoginStep, LoginTrace, Reason, Secret, StepVerdict};
-use crate::cluster::ReadRequirement;
+use crate::admin::{Admin, Caller, Violation};
+use crate::auth::{
+    Access, Action, Credentials, LoginOutcome, LoginStep, LoginTrace, Permission, Reason, Secret, StepVerdict,
+};
+use crate::cluster::{Freshness, ReadRequirement};
 use crate::login::{CallSpan, LoginError, LoginRequest, LoginResponse, LoginService};
 use crate::net::{ConnectionEnd, grpc_timeout};
 use crate::wire::pb::v1;
@@ -43,45 +45,54 @@ impl LoginApi {
             open_streams: Arc::default(),
         }
     }
+
+    /// The caller and the requests of a stream.
+    fn open_stream<T: Send + 'static>(&self, request: Request<Streaming<T>>) -> Result<(Caller, Messages<T>), Status> {
+        // A stream ends with the maximum age of its connection, because the client's certificate may have been revoked.
+        let end = request.extensions().get::<ConnectionEnd>().cloned().unwrap_or_default();
+        let (caller, requests) = with_caller(request)?;
+        let (admin, id) = (self.admin.clone(), caller.id.clone());
+        // The guard checked the API key only when the stream began.
+        let requests = requests.map(move |request| {
+            if admin.is_operator(&id) {
+                request
+            } else {
+                Err(unauthenticated("the operator of this API key was deleted"))
+            }
+        });
+        Ok((caller, Box::pin(requests.take_until(end.0.cancelled_owned()))))
+    }
 }
 
-type Responses = Pin<Box<dyn Stream<Item = Result<v1::AuthenticateResponse, Status>> + Send>>;
+type Messages<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 #[tonic::async_trait]
 impl Login for LoginApi {
     async fn authenticate(&self, request: Request<v1::AuthenticateRequest>) -> RpcResult<v1::AuthenticateResponse> {
         let timeout = login_timeout(request.metadata(), self.default_timeout);
         let call = call_span("Authenticate", request.metadata());
-        let request = request.into_inner();
+        let (caller, request) = with_caller(request)?;
         let id = request.id;
-        let answer = self.login.authenticate(login_request(request, timeout, call)).await?;
+        let answer = self
+            .login
+            .authenticate(from_caller(&caller, login_request(request, timeout, call)))
+            .await?;
         Ok(response(id, &self.node, Ok(answer)).into())
     }
 
-    type AuthenticateStreamStream = Responses;
+    type AuthenticateStreamStream = Messages<v1::AuthenticateResponse>;
 
-    async fn authenticate_stream(&self, request: Request<Streaming<v1::AuthenticateRequest>>) -> RpcResult<Responses> {
+    async fn authenticate_stream(
+        &self,
+        request: Request<Streaming<v1::AuthenticateRequest>>,
+    ) -> RpcResult<Self::AuthenticateStreamStream> {
         let call = call_span("AuthenticateStream", request.metadata());
-        // A stream ends with the maximum age of its connection, because the client's certificate may have been revoked.
-        let end = request.extensions().get::<ConnectionEnd>().cloned().unwrap_or_default();
-        let (caller, requests) = with_caller(request)?;
-        let admin = self.admin.clone();
-        // The guard checked the API key only when the stream began.
-        let requests = requests.map(move |request| {
-            if admin.is_operator(&caller.id) {
-                request
-            } else {
-                Err(unauthenticated("the operator of this API key was deleted"))
-            }
-        });
+        let (caller, requests) = self.open_stream(request)?;
         let (login, node, timeout) = (Arc::clone(&self.login), Arc::clone(&self.node), self.default_timeout);
         let respond = move |request: v1::AuthenticateRequest| {
-            let (login, node, call) = (Arc::clone(&login), Arc::clone(&node), call.clone());
-            async move {
-                let id = request.id;
-                let result = login.authenticate(login_request(request, timeout, call)).await;
-                response(id, &node, result)
-            }
+            let (login, node, id) = (Arc::clone(&login), Arc::clone(&node), request.id);
+            let request = from_caller(&caller, login_request(request, timeout, call.clone()));
+            async move { response(id, &node, login.authenticate(request).await) }
         };
         // The timeout of a login starts when it is read. So while many passwords wait to be hashed, each stream may read only its share.
         let (login, streams, max) = (
@@ -93,9 +104,35 @@ impl Login for LoginApi {
             let open = Arc::strong_count(&streams) - 1;
             login.share_of_stream(open, timeout).map_or(max, |share| share.min(max))
         };
-        let requests = requests.take_until(end.0.cancelled_owned());
-        let responses: Responses = Box::pin(pipeline(requests, respond, limit));
-        Ok(responses.into())
+        Ok(pipeline(requests, respond, limit).boxed().into())
+    }
+
+    async fn authorize(&self, request: Request<v1::AuthorizeRequest>) -> RpcResult<v1::AuthorizeResponse> {
+        let timeout = login_timeout(request.metadata(), self.default_timeout);
+        let (caller, request) = with_caller(request)?;
+        let id = request.id;
+        let decided = self
+            .login
+            .authorize(from_caller(&caller, authorize_request(request, timeout)))
+            .await?;
+        Ok(authorize_response(id, &self.node, Ok(decided)).into())
+    }
+
+    type AuthorizeStreamStream = Messages<v1::AuthorizeResponse>;
+
+    async fn authorize_stream(
+        &self,
+        request: Request<Streaming<v1::AuthorizeRequest>>,
+    ) -> RpcResult<Self::AuthorizeStreamStream> {
+        let (caller, requests) = self.open_stream(request)?;
+        let (login, node, timeout) = (Arc::clone(&self.login), Arc::clone(&self.node), self.default_timeout);
+        let respond = move |request: v1::AuthorizeRequest| {
+            let (login, node, id) = (Arc::clone(&login), Arc::clone(&node), request.id);
+            let request = from_caller(&caller, authorize_request(request, timeout));
+            async move { authorize_response(id, &node, login.authorize(request).await) }
+        };
+        let max = self.max_pipelined;
+        Ok(pipeline(requests, respond, move || max).boxed().into())
     }
 
     async fn explain(&self, request: Request<v1::AuthenticateRequest>) -> RpcResult<v1::ExplainResponse> {
@@ -107,6 +144,7 @@ impl Login for LoginApi {
         let response = v1::ExplainResponse {
             decision: Some(response(id, &self.node, explanation.response)),
             steps: explanation.steps.into_iter().map(step).collect(),
+            permissions: explanation.permissions.into_iter().map(permission).collect(),
         };
         Ok(response.into())
     }
@@ -122,7 +160,14 @@ fn login_request(request: v1::AuthenticateRequest, timeout: Duration, call: Call
     if v1::Consistency::try_from(request.consistency).is_err() {
         violations.push(Violation::new("consistency", "must be LOCAL or LINEARIZABLE"));
     }
+    let accesses: Option<Vec<_>> = request.accesses.into_iter().map(access).collect();
+    if accesses.is_none() {
+        violations.push(Violation::new("accesses", "each `action` must be PUBLISH or SUBSCRIBE"));
+    }
     LoginRequest {
+        accesses: accesses.unwrap_or_default(),
+        only_chain: None,
+        keeps_rules: true,
         credentials: Credentials {
             listener: request.listener,
             client_id: request.client_id,
@@ -148,6 +193,66 @@ fn login_request(request: v1::AuthenticateRequest, timeout: Duration, call: Call
         call,
         violations,
     }
+}
+
+fn from_caller(caller: &Caller, request: LoginRequest) -> LoginRequest {
+    LoginRequest {
+        only_chain: caller.scope.chain.clone(),
+        ..request
+    }
+}
+
+fn access(sent: v1::Access) -> Option<Access> {
+    let action = match sent.action() {
+        v1::Action::Publish => Action::Publish,
+        v1::Action::Subscribe => Action::Subscribe,
+        v1::Action::Unspecified => return None,
+    };
+    Some(Access {
+        qos: Some(sent.qos),
+        retain: Some(sent.retain),
+        ..Access::new(action, sent.topic)
+    })
+}
+
+fn authorize_request(sent: v1::AuthorizeRequest, timeout: Duration) -> LoginRequest {
+    let empty = sent
+        .accesses
+        .is_empty()
+        .then(|| Violation::new("accesses", "must not be empty"));
+    let client = v1::AuthenticateRequest {
+        listener: sent.listener,
+        username: sent.username,
+        client_id: sent.client_id,
+        peer_host: sent.peer_host,
+        accesses: sent.accesses,
+        consistency: sent.consistency,
+        ..Default::default()
+    };
+    let mut request = login_request(client, timeout, CallSpan::default());
+    request.violations.extend(empty);
+    request
+}
+
+fn authorize_response(
+    id: u64,
+    node: &str,
+    result: Result<(Vec<Permission>, Freshness), LoginError>,
+) -> v1::AuthorizeResponse {
+    let mut response = v1::AuthorizeResponse {
+        id,
+        node: node.to_owned(),
+        ..Default::default()
+    };
+    match result {
+        Ok((permissions, freshness)) => {
+            response.permissions = permissions.into_iter().map(permission).collect();
+            response.revision = freshness.revision;
+            response.staleness = freshness.staleness.map(Into::into);
+        }
+        Err(error) => response.error = Some(login_error(error)),
+    }
+    response
 }
 
 fn call_span(method: &'static str, metadata: &MetadataMap) -> CallSpan {
@@ -188,7 +293,7 @@ fn response(id: u64, node: &str, result: Result<LoginResponse, LoginError>) -> v
             response.client_attrs = identity.client_attrs;
             response.expire_at = identity.expire_at.map(timestamp);
             response.client_id_override = identity.client_id_override;
-            response.acl = identity.acl.into_iter().map(acl_rule).collect();
+            response.acl = identity.acl.into_iter().map(Into::into).collect();
             response.auth_data = identity.auth_data.into();
         }
         LoginOutcome::Continue(challenge) => {
@@ -209,7 +314,7 @@ fn response(id: u64, node: &str, result: Result<LoginResponse, LoginError>) -> v
 fn login_error(error: LoginError) -> v1::Undecided {
     let reason = match &error {
         LoginError::Undecided { reason: known, .. } => reason(*known),
-        LoginError::Invalid(_) => v1::Reason::Unspecified,
+        LoginError::Invalid(_) | LoginError::OtherChain { .. } => v1::Reason::Unspecified,
     };
     let status = Status::from(error);
     v1::Undecided {
@@ -241,13 +346,17 @@ fn verdict(verdict: StepVerdict) -> v1::Verdict {
     v1::Verdict::from_str_name(verdict.name()).unwrap_or_default()
 }
 
-fn acl_rule(rule: AclRule) -> v1::AclRule {
-    v1::AclRule {
-        permission: rule.permission,
-        action: rule.action,
-        topic: rule.topic,
-        qos: rule.qos,
-        retain: rule.retain,
+fn permission(permission: Permission) -> v1::Permission {
+    v1::Permission {
+        decision: permission
+            .denial
+            .map_or(v1::Decision::Allow, |_| v1::Decision::Deny)
+            .into(),
+        reason: permission.denial.map_or(v1::Reason::Unspecified, reason).into(),
+        rule: permission.rule.map(|rule| rule.to_string()).unwrap_or_default(),
+        source: v1::permission::Source::from_str_name(permission.source.name())
+            .unwrap_or_default()
+            .into(),
     }
 }
 

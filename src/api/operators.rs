@@ -4,8 +4,8 @@ use tonic::Request;
 
 use super::convert::{RpcResult, known_timestamp, required, role, role_from, with_caller, write_options};
 use super::mask::UpdateMask;
-use crate::admin::{AccountPatch, AccountRecord, Admin, AdminError, ListPage, OperatorRecord};
-use crate::auth::Secret;
+use crate::admin::{AccountPatch, AccountRecord, Admin, AdminError, ListPage, OperatorRecord, Violation};
+use crate::auth::{Adapter, KeyScope, Secret};
 use crate::wire::pb::v1 as pb;
 use crate::wire::pb::v1::operators_server::Operators;
 
@@ -28,10 +28,16 @@ impl Operators for Admin {
         let (caller, request) = with_caller(request)?;
         let options = write_options(caller, &request.request_id, 0);
         let role = role_from(request.role)?;
-        let created = self.create_operator(&options, &request.name, role).await?;
+        let (scope, certificate) = (
+            scope(request.scope.unwrap_or_default())?,
+            fingerprint(&request.certificate_sha256)?,
+        );
+        let created = self
+            .create_operator(&options, &request.name, role, scope, certificate)
+            .await?;
         let response = pb::CreateOperatorResponse {
             operator: Some(operator(&created.operator)),
-            api_key: created.api_key.reveal().to_owned(),
+            api_key: created.api_key.map(|key| key.reveal().to_owned()).unwrap_or_default(),
         };
         Ok(response.into())
     }
@@ -102,9 +108,34 @@ fn account_patch(mask: &mut UpdateMask<'_>, role: i32, password: Option<String>)
     }
 }
 
+fn scope(sent: pb::KeyScope) -> Result<KeyScope, Violation> {
+    let adapter = Adapter::named(&sent.adapter);
+    if adapter.is_none() && !sent.adapter.is_empty() {
+        let names = Adapter::ALL.map(Adapter::name).join(", ");
+        return Err(Violation::new("scope.adapter", format!("must be one of {names}")));
+    }
+    Ok(KeyScope {
+        chain: Some(sent.chain).filter(|chain| !chain.is_empty()),
+        adapter,
+    })
+}
+
+/// Also accepts the colons that `openssl x509 -fingerprint` prints.
+fn fingerprint(text: &str) -> Result<Option<[u8; 32]>, Violation> {
+    let bytes = (!text.is_empty()).then(|| hex::FromHex::from_hex(text.replace(':', "")));
+    bytes
+        .transpose()
+        .map_err(|_| Violation::new("certificate_sha256", "must have 64 hexadecimal digits"))
+}
+
 fn operator(record: &OperatorRecord) -> pb::Operator {
     pb::Operator {
         id: record.id.clone(),
+        scope: (record.scope != KeyScope::default()).then(|| pb::KeyScope {
+            chain: record.scope.chain.clone().unwrap_or_default(),
+            adapter: record.scope.adapter.map_or("", Adapter::name).to_owned(),
+        }),
+        certificate_sha256: record.certificate.map(hex::encode).unwrap_or_default(),
         name: record.name.clone(),
         role: role(record.role).into(),
         revision: record.revision,

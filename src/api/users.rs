@@ -12,7 +12,14 @@ use crate::auth::Secret;
 use crate::wire::pb::v1 as pb;
 use crate::wire::pb::v1::users_server::Users;
 
-const UPDATABLE: [&str; 5] = ["is_superuser", "disabled", "expires_at", "attributes", "password"];
+const UPDATABLE: [&str; 6] = [
+    "is_superuser",
+    "disabled",
+    "expires_at",
+    "attributes",
+    "acl",
+    "password",
+];
 
 #[tonic::async_trait]
 impl Users for Admin {
@@ -106,6 +113,7 @@ fn message(user: User) -> pb::User {
         disabled: user.disabled,
         expires_at: user.expires_at.map(timestamp),
         attributes: user.attributes,
+        acl: user.acl.into_iter().map(Into::into).collect(),
         hash: user.hash,
         revision: user.revision,
         updated_at: known_timestamp(user.updated_at),
@@ -127,6 +135,7 @@ fn draft(request: pb::CreateUserRequest) -> Result<UserDraft, Violation> {
         disabled: user.disabled,
         expires_at,
         attributes: user.attributes,
+        acl: user.acl.into_iter().map(Into::into).collect(),
     })
 }
 
@@ -141,6 +150,7 @@ fn patch(user: pb::User, password: Option<pb::NewPassword>, paths: &[String]) ->
         disabled: mask.changed("disabled", user.disabled),
         expires_at: mask.changed("expires_at", expires_at.unwrap_or_default()),
         attributes: mask.changed("attributes", user.attributes),
+        acl: mask.changed("acl", user.acl.into_iter().map(Into::into).collect()),
         password: mask
             .changed("password", password)
             .map(|password| new_password(password.unwrap_or_default())),

@@ -15,6 +15,7 @@ use super::clock::{Clock, Instant};
 use super::metrics::{LoginMetrics, LoginResult};
 use super::provider::{Challenge, ClientIdentity, Credentials, Provider, ProviderError, Rejection, Verdict};
 use super::reason::Reason;
+use super::rule::ClientNames;
 use super::settings::NoAuthenticator;
 use super::trace::StepTimes;
 
@@ -27,15 +28,45 @@ pub struct Link {
     pub enabled: bool,
     /// Whether it checks passwords. Then it is skipped without a password, and in MQTT 5 enhanced authentication.
     pub needs_password: bool,
+    /// Set if the cluster stores its users.
+    pub users: Option<UserIdType>,
     pub on_failure: OnFailure,
     pub provider: Arc<dyn Provider>,
     pub metrics: Arc<LoginMetrics>,
 }
 
 /// Authenticators in the order in which they are asked.
-#[derive(Default)]
 pub struct Chain {
+    /// `global` or the id of a listener.
+    pub name: String,
     pub links: Vec<Link>,
+}
+
+impl Default for Chain {
+    fn default() -> Self {
+        Self {
+            name: GLOBAL_CHAIN.to_owned(),
+            links: Vec::new(),
+        }
+    }
+}
+
+/// Which value of a client is the user ID.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum UserIdType {
+    #[default]
+    Username,
+    ClientId,
+}
+
+impl UserIdType {
+    pub const fn pick(self, names: ClientNames<'_>) -> &str {
+        match self {
+            Self::Username => names.username,
+            Self::ClientId => names.client_id,
+        }
+    }
 }
 
 /// The result of a login for the client.

@@ -5,31 +5,41 @@ mod chain;
 mod clock;
 mod login_test;
 mod metrics;
+mod permissions;
 mod provider;
 mod reason;
+mod rule;
+mod scope;
 mod secrets;
 mod settings;
+mod shared_cache;
 mod status;
 #[cfg(test)]
 mod testing;
+mod topic;
 mod trace;
 mod user;
 
 pub use self::authenticator::{
     AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, GLOBAL_CHAIN, OnFailure, default_id,
 };
-pub use self::chain::{Chain, Decision, Link, LiveChains, LoginOutcome, LoginStep, StepVerdict};
+pub use self::chain::{Chain, Decision, Link, LiveChains, LoginOutcome, LoginStep, StepVerdict, UserIdType};
 pub use self::clock::{Clock, Instant, SystemClock, Timestamp};
 pub use self::login_test::{LoginTest, LoginTestResult};
 pub use self::metrics::{LoginMetrics, LoginResult, MetricsSnapshot};
+pub use self::permissions::{ChainRules, ClientRules, Grant, Permission, PermissionSource};
 pub use self::provider::{
-    AclRule, BoxFuture, Challenge, ClientIdentity, Credentials, Provider, ProviderError, Rejection, Verdict,
+    BoxFuture, Challenge, ClientIdentity, Credentials, Provider, ProviderError, Rejection, Verdict,
 };
 pub use self::reason::Reason;
+pub use self::rule::{Access, AclRule, Action, ClientNames};
+pub use self::scope::{Adapter, KeyScope};
 pub use self::secrets::{ClusterKey, KeyRing, SealingKey, Secret, SharedKeys};
 pub use self::settings::{ClusterSettings, NoAuthenticator};
+pub use self::shared_cache::{CachePage, CachePages, CacheTag, SharedCache};
 pub use self::status::{AuthenticatorReport, BackendUsage, CacheUsage, Health, ProviderStatus};
 #[cfg(test)]
 pub use self::testing::TestClock;
+pub use self::topic::{covers, overlaps};
 pub use self::trace::{LoginTrace, Phase, PhaseTimer, StepTimes};
 pub use self::user::{PasswordRecord, Rehasher, UserDirectory, UserKey, UserRecord};

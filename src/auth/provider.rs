@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::clock::Timestamp;
 use super::reason::Reason;
+use super::rule::{AclRule, ClientNames};
 use super::secrets::Secret;
 use super::status::{BackendUsage, Health};
 use super::trace::LoginTrace;
@@ -41,6 +42,15 @@ pub struct Credentials {
     pub client_attrs: BTreeMap<String, String>,
     /// Records the login if an operator wants an explanation.
     pub trace: LoginTrace,
+}
+
+impl Credentials {
+    pub fn names(&self) -> ClientNames<'_> {
+        ClientNames {
+            username: &self.username,
+            client_id: &self.client_id,
+        }
+    }
 }
 
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -163,6 +173,10 @@ pub struct ClientIdentity {
     pub client_id_override: String,
     /// Rules that the broker checks before its own.
     pub acl: Vec<AclRule>,
+    /// When the rules and the superuser flag end, if the connection may last longer.
+    pub acl_expire_at: Option<Timestamp>,
+    /// The name that a token (`sub`) or a SCRAM exchange proves. It can differ from the user name of the connection.
+    pub subject: Option<String>,
     /// The last message of an exchange.
     pub auth_data: Vec<u8>,
     /// The revision of a user whose password hash should be replaced by a stronger one. Passes from [`Provider::authenticate`] to
@@ -170,19 +184,16 @@ pub struct ClientIdentity {
     pub rehash_revision: Option<u64>,
 }
 
-/// An access rule of one client.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AclRule {
-    /// `allow` or `deny`.
-    pub permission: String,
-    /// `publish`, `subscribe` or `all`.
-    pub action: String,
-    /// Topic filter.
-    pub topic: String,
-    /// Empty for all.
-    pub qos: Vec<u32>,
-    /// Whether it applies to retained messages only, or to others only; `None` for both.
-    pub retain: Option<bool>,
+impl ClientIdentity {
+    /// When the rules and the superuser flag end.
+    pub fn rules_end(&self) -> Option<Timestamp> {
+        self.acl_expire_at.or(self.expire_at)
+    }
+
+    /// The proven name, if the login was an exchange.
+    pub fn scram_username(&self) -> Option<&str> {
+        self.subject.as_deref().filter(|_| !self.auth_data.is_empty())
+    }
 }
 
 /// The next step of an exchange.

@@ -72,6 +72,8 @@ pub struct SharedKeys {
     pub sealing: Vec<SealingKey>,
     /// Unknown users get salts derived from this key. It never changes, because a changed salt would show that a user does not exist.
     pub decoy: ClusterKey,
+    /// The key of the tags in the credential cache.
+    pub cache: ClusterKey,
 }
 
 /// The port to the shared keys, which are held in memory.

@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::authenticator::AuthenticatorKey;
 use super::clock::Timestamp;
+use super::reason::Reason;
+use super::rule::AclRule;
 use super::secrets::Secret;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -72,9 +74,24 @@ pub struct UserRecord {
     pub expires_at: Option<Timestamp>,
     /// Returned to the broker as `client_attrs`.
     pub attributes: BTreeMap<String, String>,
+    /// Checked before the rules of the chain.
+    pub acl: Vec<AclRule>,
     /// Raft index of the last change.
     pub revision: u64,
     pub updated_at: Timestamp,
+}
+
+impl UserRecord {
+    /// Why the user may do nothing at this time.
+    pub fn blocked(&self, now: Timestamp) -> Option<Reason> {
+        if self.disabled {
+            Some(Reason::UserDisabled)
+        } else {
+            self.expires_at
+                .filter(|end| *end <= now)
+                .map(|_| Reason::CredentialExpired)
+        }
+    }
 }
 
 /// The port to the users, which are held in memory. Never blocks.

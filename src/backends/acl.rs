@@ -1,6 +1,6 @@
 //! Access rules that EMQX's authenticators return with a login: lists of topics by action, or a list of rules.
 
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use crate::auth::AclRule;
 
@@ -19,8 +19,8 @@ const UNSUPPORTED_CONDITIONS: [&str; 7] = [
 ];
 
 /// Reads rules as EMQX does. An object `{pub, sub, all}` allows these topics and no others. A list has rules that the broker checks
-/// before its own. Unknown fields are ignored. The broker fills in placeholders in topics.
-pub(super) fn rules(value: &Value) -> Result<Vec<AclRule>, &'static str> {
+/// before its own. Unknown fields are ignored.
+pub fn rules(value: &Value) -> Result<Vec<AclRule>, &'static str> {
     let mut rules = match value {
         Value::Object(lists) => by_action(lists)?,
         Value::Array(items) => {
@@ -35,6 +35,24 @@ pub(super) fn rules(value: &Value) -> Result<Vec<AclRule>, &'static str> {
     // An empty filter matches no topic.
     rules.retain(|rule| !rule.topic.is_empty());
     Ok(rules)
+}
+
+/// Writes rules as a list that [`rules`] and EMQX read.
+pub fn rules_to_json(rules: &[AclRule]) -> Value {
+    let object = |rule: &AclRule| {
+        let fields = [
+            ("permission", Some(json!(rule.permission))),
+            ("action", Some(json!(rule.action))),
+            ("topic", Some(json!(rule.topic))),
+            ("qos", (!rule.qos.is_empty()).then(|| json!(rule.qos))),
+            ("retain", rule.retain.map(Value::from)),
+        ];
+        fields
+            .into_iter()
+            .filter_map(|(name, value)| Some((name, value?)))
+            .collect::<Value>()
+    };
+    rules.iter().map(object).collect()
 }
 
 fn by_action(lists: &Map<String, Value>) -> Result<Vec<AclRule>, &'static str> {

@@ -5,7 +5,10 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use crate::auth::{AuthenticatorKey, Clock, KeyRing, Provider, ProviderError, Reason, Rehasher, UserDirectory};
+use super::credential_cache::CredentialCache;
+use crate::auth::{
+    AuthenticatorKey, Clock, KeyRing, Provider, ProviderError, Reason, Rehasher, UserDirectory, UserIdType,
+};
 use crate::fields::{self, Fields, Violation};
 use crate::hash::{Algorithm, Hasher};
 
@@ -25,6 +28,11 @@ pub(super) trait BackendSettings {
     /// Whether logins depend on a server beyond the cluster.
     fn is_remote(&self) -> bool {
         true
+    }
+
+    /// What identifies a user, if the authenticator has users of its own.
+    fn user_id_type(&self) -> UserIdType {
+        UserIdType::Username
     }
 
     /// The algorithm that hashes new passwords, if the authenticator has users of its own.
@@ -82,6 +90,7 @@ pub struct Context {
     pub users: Arc<dyn UserDirectory>,
     /// Password hashing.
     pub hasher: Hasher,
+    pub credential_cache: Arc<CredentialCache>,
     /// Time.
     pub clock: Arc<dyn Clock>,
     /// Keys that all nodes share.

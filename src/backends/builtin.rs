@@ -5,13 +5,13 @@ mod settings;
 use std::sync::Arc;
 
 pub(super) use self::settings::BuiltinSettings;
-use self::settings::UserIdType;
+
 pub use self::settings::{Bootstrap, bootstrap_of};
 use super::backend::{BackendSettings, Context, Opened};
-use super::passwords::{HashSettings, PasswordChecker};
+use super::passwords::{HashSettings, PasswordAttempt, PasswordChecker};
 use crate::auth::{
     AuthenticatorKey, BoxFuture, ClientIdentity, Credentials, Health, Provider, ProviderError, Reason, Rejection,
-    Timestamp, UserKey, UserRecord, Verdict,
+    Timestamp, UserIdType, UserKey, UserRecord, Verdict,
 };
 use crate::hash::{self, Algorithm, StoredHash};
 
@@ -32,6 +32,10 @@ impl BackendSettings for BuiltinSettings {
 
     fn is_remote(&self) -> bool {
         false
+    }
+
+    fn user_id_type(&self) -> UserIdType {
+        self.user_id_type
     }
 
     fn password_algorithm(&self) -> Option<Algorithm> {
@@ -66,35 +70,33 @@ impl Builtin {
     /// Every denied login takes the same time (see [`super::timing`]), and a client learns why a user may not log in only if the
     /// password is right.
     async fn decide(&self, credentials: &Credentials) -> Result<Verdict, ProviderError> {
-        let user_id = self.user_id(credentials);
+        let user_id = self.user_id_type.pick(credentials.names());
         let Some(password) = credentials.password.as_ref().filter(|_| !user_id.is_empty()) else {
             return Ok(Verdict::ignore(Reason::MissingCredential));
         };
         let (password, trace) = (password.expose(), &credentials.trace);
+        let attempt = PasswordAttempt {
+            user: user_id.as_bytes(),
+            password,
+            trace,
+        };
         let Some(user) = self.context.users.user(&self.key.chain, &self.key.id, user_id) else {
             trace.note(|| "user not found".to_owned());
-            self.passwords.dummy_verify(None, password, trace).await?;
+            self.passwords.dummy_verify(None, attempt).await?;
             return Ok(Verdict::ignore(Reason::UnknownUser));
         };
         let encoded = user.password.expose();
         trace.note(|| format!("user found, password hash {}", hash::algorithm_name(encoded)));
         let stored = PasswordChecker::parse(encoded)?;
-        let verdict = if self.passwords.verify(&stored, password, trace).await? {
+        let verdict = if self.passwords.verify(&stored, encoded, attempt).await? {
             self.verdict_on(&user, &stored, password)
         } else {
             Verdict::deny(Reason::BadUsernameOrPassword)
         };
         if !matches!(verdict, Verdict::Allow(_)) {
-            self.passwords.dummy_verify(Some(&stored), password, trace).await?;
+            self.passwords.dummy_verify(Some(&stored), attempt).await?;
         }
         Ok(verdict)
-    }
-
-    fn user_id<'a>(&self, credentials: &'a Credentials) -> &'a str {
-        match self.user_id_type {
-            UserIdType::Username => &credentials.username,
-            UserIdType::ClientId => &credentials.client_id,
-        }
     }
 
     /// The verdict on a user with the right password.
@@ -108,19 +110,15 @@ impl Builtin {
             is_superuser: user.is_superuser,
             client_attrs: user.attributes.clone(),
             expire_at: user.expires_at,
+            acl: user.acl.clone(),
             rehash_revision: is_outdated.then_some(user.revision),
             ..ClientIdentity::default()
         }))
     }
 
     fn rejection(&self, user: &UserRecord, stored: &StoredHash) -> Option<Rejection> {
-        if user.disabled {
-            Some(Reason::UserDisabled.into())
-        } else if user.expires_at.is_some_and(|end| end <= self.context.clock.now()) {
-            Some(Reason::CredentialExpired.into())
-        } else {
-            self.passwords.too_weak(stored, user.password.expose())
-        }
+        let blocked = user.blocked(self.context.clock.now()).map(Rejection::from);
+        blocked.or_else(|| self.passwords.too_weak(stored, user.password.expose()))
     }
 }
 
@@ -135,7 +133,7 @@ impl Provider for Builtin {
             let user = UserKey {
                 chain: self.key.chain.clone(),
                 authenticator: self.key.id.clone(),
-                user_id: self.user_id(credentials).to_owned(),
+                user_id: self.user_id_type.pick(credentials.names()).to_owned(),
             };
             self.context.upgrades.offer(user, revision, password);
         }

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::backend::{BackendSettings, BackendType};
 use super::expression::Precondition;
 use super::{builtin, cinfo, http, jwt, ldap, mongodb, mysql, postgresql, redis, scram};
-use crate::auth::AuthenticatorRecord;
+use crate::auth::{AuthenticatorRecord, UserIdType};
 use crate::fields::{Violation, unknown};
 use crate::hash::Algorithm;
 
@@ -81,6 +81,12 @@ pub(super) fn settings_of(record: &AuthenticatorRecord) -> Result<Box<dyn Backen
 /// The algorithm that hashes new passwords of this authenticator, if it has users of its own.
 pub fn password_algorithm(record: &AuthenticatorRecord) -> Option<Algorithm> {
     settings_of(record).ok()?.password_algorithm()
+}
+
+/// What identifies a user, if the authenticator has users of its own.
+pub(super) fn user_id_type(record: &AuthenticatorRecord) -> Option<UserIdType> {
+    // A login can call this, and the settings of other backends take longer to read.
+    (record.backend == "built_in_database").then(|| Some(settings_of(record).ok()?.user_id_type()))?
 }
 
 /// What is allowed but unwise about an authenticator's settings.

@@ -17,12 +17,13 @@ impl Reconciler {
     ) -> Result<Arc<Chain>, String> {
         let mut links = self.links_beside(&draft.key.chain, listener)?;
         let instance = self.open_unsaved(draft, limit).await;
+        let name = draft.key.chain.clone();
         let draft = link(draft, instance.map_err(|error| error.to_string())?, Arc::default());
         match links.iter_mut().find(|link| link.id == draft.id) {
             Some(saved) => *saved = draft,
             None => links.push(draft),
         }
-        Ok(Arc::new(Chain { links }))
+        Ok(Arc::new(Chain { name, links }))
     }
 
     /// The links of a chain, if it decides for the listener.

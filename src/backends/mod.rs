@@ -7,6 +7,7 @@ mod backend;
 mod builtin;
 mod catalog;
 mod cinfo;
+mod credential_cache;
 mod draft;
 mod expression;
 mod http;
@@ -33,11 +34,13 @@ mod template;
 mod testing;
 mod timing;
 
+pub use self::acl::{rules as read_rules, rules_to_json};
 pub use self::backend::Context;
 pub use self::builtin::{Bootstrap, bootstrap_of};
 pub use self::catalog::{
     BackendInfo, check, check_precondition, is_remote, kind, kinds, password_algorithm, warnings, weaker_passwords,
 };
+pub use self::credential_cache::CredentialCache;
 #[cfg(fuzzing)]
 pub use self::jwt::{check_token, check_token_parts};
 pub use self::mask::{HIDDEN, mask_constants, mask_query};

@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::backend::Context;
+use super::credential_cache::CredentialCache;
 use super::timing::DummyHashes;
 use crate::auth::{Clock, LoginTrace, Phase, ProviderError, Reason, Rejection};
 use crate::fields::{KEEPS_SECRETS, marked};
@@ -51,8 +52,20 @@ impl HashSettings {
     }
 }
 
+/// The password that a client has sent.
+#[derive(Clone, Copy)]
+pub(super) struct PasswordAttempt<'a> {
+    /// Identifies the user within its authenticator, even if it does not exist.
+    pub(super) user: &'a [u8],
+    pub(super) password: &'a [u8],
+    pub(super) trace: &'a LoginTrace,
+}
+
 /// Checks the passwords of one authenticator.
 pub(super) struct PasswordChecker {
+    /// Separates its dummy hashes from those of other authenticators in the cache.
+    id: uuid::Uuid,
+    cache: Arc<CredentialCache>,
     settings: HashSettings,
     dummies: DummyHashes,
     hasher: Hasher,
@@ -62,6 +75,8 @@ pub(super) struct PasswordChecker {
 impl PasswordChecker {
     pub(super) fn new(settings: HashSettings, context: &Context) -> Self {
         Self {
+            id: uuid::Uuid::new_v4(),
+            cache: Arc::clone(&context.credential_cache),
             dummies: DummyHashes::new(&settings.password_hash_algorithm),
             settings,
             hasher: context.hasher.clone(),
@@ -74,14 +89,14 @@ impl PasswordChecker {
         StoredHash::parse(encoded).map_err(provider_error)
     }
 
-    /// Whether a stored hash is that of the password.
+    /// Whether a stored hash is that of the password. `encoded` is the hash as text.
     pub(super) async fn verify(
         &self,
         stored: &StoredHash,
-        password: &[u8],
-        trace: &LoginTrace,
+        encoded: &str,
+        attempt: PasswordAttempt<'_>,
     ) -> Result<bool, ProviderError> {
-        let is_correct = self.hash(stored, password, trace).await?;
+        let is_correct = self.check(stored, encoded, attempt).await?;
         self.dummies.note(stored, self.clock.instant());
         Ok(is_correct)
     }
@@ -90,21 +105,33 @@ impl PasswordChecker {
     pub(super) async fn dummy_verify(
         &self,
         stored: Option<&StoredHash>,
-        password: &[u8],
-        trace: &LoginTrace,
+        attempt: PasswordAttempt<'_>,
     ) -> Result<(), ProviderError> {
-        for dummy in self.dummies.besides(stored, self.clock.instant()) {
-            self.hash(&dummy, password, trace).await?;
+        for (number, dummy) in self.dummies.besides(stored, self.clock.instant()).iter().enumerate() {
+            self.check(dummy, &format!("dummy {number}"), attempt).await?;
         }
         Ok(())
     }
 
-    async fn hash(&self, stored: &StoredHash, password: &[u8], trace: &LoginTrace) -> Result<bool, ProviderError> {
-        let hashing = trace.time(Phase::Hashing);
-        let verified = self.hasher.verify(stored, password).await;
-        let PasswordCheck { is_correct, waited } = verified.map_err(provider_error)?;
-        hashing.end_with_queue(waited);
-        Ok(is_correct)
+    async fn check(
+        &self,
+        stored: &StoredHash,
+        encoded: &str,
+        attempt: PasswordAttempt<'_>,
+    ) -> Result<bool, ProviderError> {
+        let PasswordAttempt { user, password, trace } = attempt;
+        let hash = async {
+            let hashing = trace.time(Phase::Hashing);
+            let verified = self.hasher.verify(stored, password).await;
+            let PasswordCheck { is_correct, waited } = verified.map_err(provider_error)?;
+            hashing.end_with_queue(waited);
+            Ok(is_correct)
+        };
+        // An explanation changes nothing, and shows what the hash costs.
+        if stored.is_cheap() || trace.is_recording() {
+            return hash.await;
+        }
+        Box::pin(self.cache.check([self.id.as_bytes(), user], encoded, password, hash)).await
     }
 
     /// Whether a new hash of the same password would be stronger.

@@ -305,7 +305,7 @@ fn chains_of(running: &[Running]) -> HashMap<String, Arc<Chain>> {
     }
     chains
         .into_iter()
-        .map(|(name, chain)| (name, Arc::new(chain)))
+        .map(|(name, chain)| (name.clone(), Arc::new(Chain { name, ..chain })))
         .collect()
 }
 
@@ -315,6 +315,7 @@ pub(super) fn link(record: &AuthenticatorRecord, provider: Arc<dyn Provider>, me
         id: record.key.id.clone(),
         enabled: record.enabled,
         needs_password: catalog::needs_password(record),
+        users: catalog::user_id_type(record),
         on_failure: record.on_failure,
         provider,
         metrics,

@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 use super::account::Account;
 use super::backend::{Context, Opened};
-use super::passwords::{HashSettings, PasswordChecker};
+use super::passwords::{HashSettings, PasswordAttempt, PasswordChecker};
 use super::resilience::{BackendClient, CachedResult, Lookup, LookupOutput, LookupTimeout, RemoteSettings};
 use crate::auth::{
     AuthenticatorKey, BackendUsage, BoxFuture, Clock, Credentials, Health, LoginTrace, Provider, ProviderError, Reason,
@@ -109,15 +109,19 @@ impl<L: Lookup<Output = LookupResult>> RemoteProvider<L> {
         found: &CachedResult<LookupResult>,
         credentials: &Credentials,
     ) -> Result<Verdict, ProviderError> {
+        let attempt = PasswordAttempt {
+            user: &self.client.lookup_key(credentials).to_le_bytes(),
+            password: credentials.password.as_ref().map_or(b"", |password| password.expose()),
+            trace: &credentials.trace,
+        };
         let verdict = match (&*found.output, &self.passwords) {
             (LookupResult::Decided(verdict), _) => verdict.clone(),
             (LookupResult::Unknown | LookupResult::Account(_), None) => Verdict::ignore(Reason::UnknownUser),
             (LookupResult::Unknown, Some(passwords)) => {
-                let password = password_of(credentials);
-                passwords.dummy_verify(None, password, &credentials.trace).await?;
+                passwords.dummy_verify(None, attempt).await?;
                 Verdict::ignore(Reason::UnknownUser)
             }
-            (LookupResult::Account(account), Some(passwords)) => check(account, passwords, credentials).await?,
+            (LookupResult::Account(account), Some(passwords)) => check(account, passwords, attempt).await?,
         };
         Ok(match verdict {
             Verdict::Allow(identity) if identity.expire_at.is_some_and(|end| end <= self.clock.now()) => {
@@ -128,26 +132,21 @@ impl<L: Lookup<Output = LookupResult>> RemoteProvider<L> {
     }
 }
 
-fn password_of(credentials: &Credentials) -> &[u8] {
-    credentials.password.as_ref().map_or(b"", |password| password.expose())
-}
-
 /// Checks the password of an account. Every denied login takes the same time (see [`super::timing`]), and a client learns why a user
 /// may not log in only if the password is right.
 async fn check(
     account: &Account,
     passwords: &PasswordChecker,
-    credentials: &Credentials,
+    attempt: PasswordAttempt<'_>,
 ) -> Result<Verdict, ProviderError> {
-    let (password, trace) = (password_of(credentials), &credentials.trace);
     if account.passwords.is_empty() {
-        passwords.dummy_verify(None, password, trace).await?;
+        passwords.dummy_verify(None, attempt).await?;
         let rejection = Rejection::new(Reason::BadUsernameOrPassword, "the user has no password");
         return Ok(Verdict::Deny(rejection));
     }
     let mut verdict = Verdict::deny(Reason::BadUsernameOrPassword);
     for known in &account.passwords {
-        if !passwords.verify(&known.stored, password, trace).await? {
+        if !passwords.verify(&known.stored, known.encoded(), attempt).await? {
             continue;
         }
         if account.is_disabled {
@@ -159,7 +158,7 @@ async fn check(
         }
     }
     let last = account.passwords.last().map(|known| &known.stored);
-    passwords.dummy_verify(last, password, trace).await?;
+    passwords.dummy_verify(last, attempt).await?;
     Ok(verdict)
 }
 

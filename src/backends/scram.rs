@@ -286,6 +286,7 @@ impl ScramAuthenticator {
             let why = "the user name of the connection is not the proven one (`bind_username`)";
             return denied(Reason::NotAuthorized, why);
         }
+        identity.subject = Some(username.clone());
         identity.client_attrs.insert("scram_username".to_owned(), username);
         identity.auth_data = auth_data;
         Ok(Verdict::Allow(Box::new(identity)))
@@ -298,6 +299,7 @@ impl ScramAuthenticator {
             is_superuser: user.is_superuser,
             client_attrs: user.attributes.clone(),
             expire_at: user.expires_at,
+            acl: user.acl.clone(),
             ..ClientIdentity::default()
         };
         let scram_user = ScramUser {

@@ -51,6 +51,11 @@ pub(super) fn context(clock: &Arc<TestClock>, dir: &Path) -> Context {
             queue_timeout_ms: 5000,
             ..Settings::default()
         }),
+        credential_cache: Arc::new(super::CredentialCache::new(
+            &Settings::default(),
+            Arc::new(EmptyCluster),
+            clock.clone(),
+        )),
         clock: clock.clone(),
         keys: Arc::new(EmptyCluster),
         upgrades: Arc::new(EmptyCluster),

@@ -11,7 +11,8 @@ use super::output::{fields, list, pairs, span, table, time, yes_no};
 use crate::hash::{ScramClient, ScramHash};
 use crate::wire::Client;
 use crate::wire::pb::v1::{
-    AuthenticateRequest, AuthenticateResponse, Consistency, Decision, ExplainResponse, Reason, Step,
+    Access, Action, AuthenticateRequest, AuthenticateResponse, Consistency, Decision, ExplainResponse, Permission,
+    Reason, Step,
 };
 
 /// Exit codes of `portcullis login`.
@@ -57,6 +58,12 @@ pub(super) struct LoginOptions {
     /// Show the result of each authenticator; the login is not counted
     #[arg(long)]
     explain: bool,
+    /// Also explain whether the client may publish to this topic; repeat for more
+    #[arg(long, value_name = "TOPIC", requires = "explain")]
+    publish: Vec<String>,
+    /// Also explain whether the client may subscribe to this filter; repeat for more
+    #[arg(long, value_name = "FILTER", requires = "explain")]
+    subscribe: Vec<String>,
 }
 
 pub(super) async fn run(options: LoginOptions, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
@@ -72,7 +79,19 @@ pub(super) async fn run(options: LoginOptions, global: &GlobalOptions) -> anyhow
         true => Consistency::Linearizable,
         false => Consistency::Local,
     };
+    let mut accesses = Vec::new();
+    for (action, topics) in [
+        (Action::Publish, options.publish),
+        (Action::Subscribe, options.subscribe),
+    ] {
+        accesses.extend(topics.into_iter().map(|topic| Access {
+            action: action.into(),
+            topic,
+            ..Access::default()
+        }));
+    }
     let request = AuthenticateRequest {
+        accesses: accesses.clone(),
         listener: options.listener,
         client_id: options.client_id,
         username: options.username,
@@ -83,7 +102,17 @@ pub(super) async fn run(options: LoginOptions, global: &GlobalOptions) -> anyhow
     };
     if options.explain {
         let explained = client.login().explain(request).await?.into_inner();
-        global.show(&explained, explanation)?;
+        global.show(&explained, |explained| match explained.permissions.as_slice() {
+            [] => explanation(explained),
+            permissions => format!(
+                "{}\n\n{}",
+                explanation(explained),
+                permission_table(&accesses, permissions)
+            ),
+        })?;
+        if !all_allowed(&explained.permissions) {
+            return Ok(ExitCode::from(DENIED));
+        }
         return Ok(exit_code(&explained.decision.unwrap_or_default()));
     }
     let response = match options.scram {
@@ -183,6 +212,26 @@ fn explanation(explained: &ExplainResponse) -> String {
     };
     let decision = explained.decision.clone().unwrap_or_default();
     format!("{steps}{details}\n\n{}", result(&decision))
+}
+
+pub(super) fn all_allowed(permissions: &[Permission]) -> bool {
+    permissions
+        .iter()
+        .all(|permission| permission.decision() == Decision::Allow)
+}
+
+pub(super) fn permission_table(accesses: &[Access], permissions: &[Permission]) -> String {
+    let rows = accesses.iter().zip(permissions).map(|(access, permission)| {
+        [
+            access.action().as_str_name().to_ascii_lowercase(),
+            access.topic.clone(),
+            permission.decision().as_str_name().to_owned(),
+            reason_name(permission.reason()),
+            permission.source().as_str_name().to_ascii_lowercase().replace('_', " "),
+            permission.rule.clone(),
+        ]
+    });
+    table(["ACTION", "TOPIC", "DECISION", "REASON", "DECIDED BY", "RULE"], rows)
 }
 
 /// Formats a reason, or nothing if there is none.

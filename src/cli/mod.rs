@@ -1,6 +1,7 @@
 //! The command line.
 
 mod authenticators;
+mod authorize;
 mod dev;
 mod doctor;
 mod error;
@@ -11,6 +12,7 @@ mod operators;
 mod options;
 mod output;
 mod output_file;
+mod rules;
 mod run;
 mod serve;
 mod settings;

@@ -8,10 +8,11 @@ use super::input;
 use super::options::{GlobalOptions, IfRevision, NewPasswordOptions, one_of};
 use super::output::{Column, details, list, time};
 use super::setup_token;
+use crate::auth::Adapter;
 use crate::wire::pb::v1::{
     Account, CreateAccountRequest, CreateOperatorRequest, CreateOperatorResponse, CreateSetupTokenRequest,
-    DeleteAccountRequest, DeleteOperatorRequest, ListAccountsRequest, ListOperatorsRequest, ListOperatorsResponse,
-    Operator, Role, UpdateAccountRequest,
+    DeleteAccountRequest, DeleteOperatorRequest, KeyScope, ListAccountsRequest, ListOperatorsRequest,
+    ListOperatorsResponse, Operator, Role, UpdateAccountRequest,
 };
 
 const PAGE_SIZE: i32 = 1000;
@@ -20,6 +21,11 @@ const OPERATOR_COLUMNS: &[Column<Operator>] = &[
     ("ID", |operator| operator.id.clone()),
     ("NAME", |operator| operator.name.clone()),
     ("ROLE", |operator| operator.role().as_str_name().to_ascii_lowercase()),
+    ("CHAIN", |operator| operator.scope.clone().unwrap_or_default().chain),
+    ("ADAPTER", |operator| operator.scope.clone().unwrap_or_default().adapter),
+    ("CERTIFICATE", |operator| {
+        operator.certificate_sha256.chars().take(16).collect()
+    }),
     ("CREATED", |operator| time(operator.created_at.as_ref())),
     ("CREATED BY", |operator| operator.created_by.clone()),
     ("REVISION", |operator| operator.revision.to_string()),
@@ -54,6 +60,15 @@ Example:
         /// What the operator may do
         #[arg(long, value_parser = one_of(["client", "viewer", "editor", "admin"], Role::from_str_name))]
         role: Role,
+        /// Limit a client to this chain
+        #[arg(long)]
+        chain: Option<String>,
+        /// Limit a client to this adapter
+        #[arg(long, value_parser = Adapter::ALL.map(Adapter::name))]
+        adapter: Option<String>,
+        /// Identify a client of the adapters by the fingerprint of its TLS certificate instead of a key
+        #[arg(long, value_name = "HEX")]
+        certificate_sha256: Option<String>,
     },
     /// Delete an operator and revoke its API key
     #[command(after_help = "Example:\n  portcullis operator delete 5f3a9c")]
@@ -136,10 +151,21 @@ pub(super) async fn run(command: OperatorCommand, global: &GlobalOptions) -> any
             }
             global.show(&all, |all| list(OPERATOR_COLUMNS, &all.operators))?;
         }
-        OperatorCommand::Create { name, role } => {
+        OperatorCommand::Create {
+            name,
+            role,
+            chain,
+            adapter,
+            certificate_sha256,
+        } => {
             let request = CreateOperatorRequest {
                 name,
                 role: role.into(),
+                scope: Some(KeyScope {
+                    chain: chain.unwrap_or_default(),
+                    adapter: adapter.unwrap_or_default(),
+                }),
+                certificate_sha256: certificate_sha256.unwrap_or_default(),
                 request_id: global.request_id(),
             };
             let client = global.connect().await?;
@@ -231,6 +257,9 @@ fn account(name: String, role: Role) -> Account {
 
 fn operator_with_key(response: &CreateOperatorResponse) -> String {
     let operator = response.operator.clone().unwrap_or_default();
+    if response.api_key.is_empty() {
+        return details(OPERATOR_COLUMNS, &operator);
+    }
     format!(
         "{}\n\nAPI key (it is not shown again):\n{}",
         details(OPERATOR_COLUMNS, &operator),

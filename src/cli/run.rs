@@ -8,12 +8,14 @@ use clap::{CommandFactory as _, Parser, Subcommand};
 use clap_complete::Shell;
 
 use super::authenticators::{self, AuthenticatorCommand};
+use super::authorize::{self, AuthorizeOptions};
 use super::dev::{self, DevOptions};
 use super::login::{self, LoginOptions};
 use super::nodes::{self, ClusterCommand};
 use super::operators::{self, OperatorCommand};
 use super::options::GlobalOptions;
 use super::output::{note, print};
+use super::rules::{self, RulesCommand};
 use super::settings::{self, SettingsCommand};
 use super::users::{self, UserCommand};
 use super::{doctor, error, serve, status};
@@ -71,8 +73,13 @@ Exit codes: 0 stopped by a signal, 1 cannot start, 70 failed while running, 78 i
     /// Manage the users of a built-in database
     #[command(subcommand)]
     User(UserCommand),
+    /// Show and change which topics the clients of a chain may use
+    #[command(subcommand)]
+    Rules(RulesCommand),
     /// Test the login of a client
     Login(LoginOptions),
+    /// Test whether a client may publish or subscribe
+    Authorize(AuthorizeOptions),
     /// Manage operators, their API keys and dashboard accounts
     #[command(subcommand)]
     Operator(OperatorCommand),
@@ -101,7 +108,7 @@ pub fn main() -> ExitCode {
     let CommandLine { global, command } = CommandLine::parse();
     let error_code = match command {
         // 1 means that the login was denied.
-        RootCommand::Login(_) => login::UNDECIDED,
+        RootCommand::Login(_) | RootCommand::Authorize(_) => login::UNDECIDED,
         _ => 1,
     };
     run(command, &global).unwrap_or_else(|error| {
@@ -121,6 +128,8 @@ fn run(command: RootCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode>
         RootCommand::User(command) => block_on(users::run(command, global)),
         RootCommand::Login(options) => block_on(login::run(options, global)),
         RootCommand::Operator(command) => block_on(operators::run(command, global)),
+        RootCommand::Rules(command) => block_on(rules::run(command, global)),
+        RootCommand::Authorize(options) => block_on(authorize::run(options, global)),
         RootCommand::Status => block_on(status::run(global)),
         RootCommand::Doctor => block_on(doctor::run(global)),
         RootCommand::Completion { shell } => print(&completion(shell)).map(|()| ExitCode::SUCCESS),

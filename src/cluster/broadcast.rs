@@ -8,17 +8,21 @@ use serde::{Deserialize, Serialize};
 
 use super::handle::{Cluster, Inner};
 use crate::auth::{
-    AuthenticatorKey, AuthenticatorRecord, AuthenticatorReport, BoxFuture, Health, LoginTest, LoginTestResult,
+    AuthenticatorKey, AuthenticatorRecord, AuthenticatorReport, BoxFuture, CachePages, Health, LoginTest,
+    LoginTestResult,
 };
 use crate::raft::{Member, decode, encode};
 use crate::wire::pb::peer::v1::node_request::Request;
-use crate::wire::pb::peer::v1::{Authenticator, ImportReport, node_response};
+use crate::wire::pb::peer::v1::{Authenticator, CacheCursor, ImportReport, node_response};
 use crate::wire::pb::v1::Hashing;
 
 /// Provided by the authenticators and the password hashing of this node.
 pub trait NodeServices: Send + Sync {
     fn authenticators(&self) -> Vec<AuthenticatorReport>;
     fn hashing(&self) -> Hashing;
+
+    /// Whether the node has copied the caches of the others. It is not ready before.
+    fn has_caches(&self) -> bool;
     /// Imports that were started in the dashboard of this node.
     fn imports(&self) -> Vec<ImportReport>;
     /// Executes a request that an operator sent to this node or to another one.
@@ -38,6 +42,8 @@ pub enum NodeRequest {
     StopImport(String),
     /// Asks for the bad rows of the import of this id.
     ImportBadRows(String),
+    /// Asks for verified passwords and for rules from logins.
+    ReadCaches(CacheCursor),
 }
 
 /// Nodes send it to each other: variants are only added at the end.
@@ -53,6 +59,7 @@ pub enum NodeResponse {
     LoginTested(Box<LoginTestResult>),
     /// The bad rows of an import, as CSV.
     ImportBadRows(Vec<u8>),
+    Caches(CachePages),
 }
 
 /// The response of each node, or why it failed.
@@ -111,6 +118,7 @@ impl NodeRequest {
             Self::TestLogin(test) => Request::TestLogin(encode(test)?),
             Self::StopImport(id) => Request::StopImport(id.clone()),
             Self::ImportBadRows(id) => Request::ImportBadRows(id.clone()),
+            Self::ReadCaches(cursor) => Request::ReadCaches(*cursor),
         })
     }
 
@@ -123,6 +131,7 @@ impl NodeRequest {
             Request::TestLogin(test) => Self::TestLogin(decode(&test)?),
             Request::StopImport(id) => Self::StopImport(id),
             Request::ImportBadRows(id) => Self::ImportBadRows(id),
+            Request::ReadCaches(cursor) => Self::ReadCaches(cursor),
         })
     }
 }

@@ -4,7 +4,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{SetOnce, mpsc, watch};
 
 use super::broadcast::NodeServices;
 use super::caller::LastRefusal;
@@ -54,6 +54,7 @@ pub(super) struct Inner {
     pub(super) started: Instant,
     pub(super) applied: watch::Receiver<u64>,
     pub(super) confirmed_at: ConfirmedAt,
+    pub(super) caught_up: SetOnce<()>,
     pub(super) ready: watch::Sender<bool>,
     pub(super) is_stopping: AtomicBool,
     pub(super) waiting_reads: mpsc::Sender<WaitingRead>,
@@ -86,6 +87,7 @@ impl Cluster {
             started: clock.instant(),
             applied: store.watch_applied(),
             confirmed_at: ConfirmedAt::default(),
+            caught_up: SetOnce::new(),
             ready: watch::Sender::new(false),
             is_stopping: AtomicBool::new(false),
             waiting_reads,

@@ -41,7 +41,8 @@ impl Cluster {
     /// Two operators can initialise the cluster at once. Both writes have the same request id, so only one of them is applied.
     async fn write_first(&self, cluster_id: &str, first: Command) -> Result<(), ClusterError> {
         let operator = match &first {
-            Command::InitializeCluster { operator_id: id, .. } | Command::CreateOperator { id, .. } => Some(id.clone()),
+            Command::InitializeCluster { operator_id: id, .. } => Some(id.clone()),
+            Command::CreateOperator(record) => Some(record.id.clone()),
             _ => None,
         };
         let options = WriteOptions {

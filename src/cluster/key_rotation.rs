@@ -57,6 +57,7 @@ impl Cluster {
             newest,
             sealing: random_key()?,
             decoy: random_key()?,
+            cache: random_key()?,
         };
         let outcome = self.write(&WriteOptions::system(), command).await;
         let revision = outcome.map_err(|error| error.to_string())?.revision;

@@ -17,7 +17,7 @@ mod settings;
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub use crate::wire::pb::peer::v1::{ImportReport, ImportState, NodeReport};
+pub use crate::wire::pb::peer::v1::{CacheCursor, ImportReport, ImportState, NodeReport};
 pub use crate::wire::pb::v1::{Hashing, NodeRole};
 
 pub use self::broadcast::{NodeRequest, NodeResponse, NodeServices};

@@ -23,6 +23,16 @@ impl Cluster {
         self.inner.ready.subscribe()
     }
 
+    /// Waits until this node has caught up with a leader for the first time since its start.
+    pub async fn caught_up(&self) {
+        self.inner.caught_up.wait().await;
+    }
+
+    /// Checks at once whether this node is ready, instead of at the next probe.
+    pub fn update_readiness(&self) {
+        self.inner.update_readiness();
+    }
+
     /// Before a stop: makes this node not ready, and hands leadership over if it leads.
     pub async fn step_down(&self, timeout: Duration) {
         self.inner.is_stopping.store(true, Ordering::Release);
@@ -75,6 +85,8 @@ impl Inner {
         } else if !self.confirmed_at.exists() {
             self.last_refusal
                 .explain("since its start it has not caught up with a leader that has a quorum")
+        } else if !self.services.has_caches() {
+            "it is copying the caches of the other nodes".to_owned()
         } else {
             return Ok(());
         };

@@ -141,6 +141,7 @@ impl Inner {
         self.confirmed_at.record(instant.since(self.started));
         // The first confirmation makes the node ready. Whatever ends that is found by the regular check.
         if !*self.ready.borrow() {
+            let _ = self.caught_up.set(());
             self.update_readiness();
         }
     }

@@ -30,6 +30,10 @@ const PATIENCE: Duration = Duration::from_secs(30);
 pub(crate) struct NoServices;
 
 impl NodeServices for NoServices {
+    fn has_caches(&self) -> bool {
+        true
+    }
+
     fn authenticators(&self) -> Vec<AuthenticatorReport> {
         Vec::new()
     }
@@ -123,12 +127,12 @@ async fn nodes(count: u64) -> Vec<TestNode> {
 }
 
 fn first() -> Command {
-    Command::CreateOperator {
-        id: "root".into(),
-        name: "root".into(),
-        role: Role::Admin,
-        secret_hash: [7; 32],
-    }
+    Command::CreateOperator(Box::new(crate::store::OperatorRecord::new(
+        "root",
+        "root",
+        Role::Admin,
+        [7; 32],
+    )))
 }
 
 fn change() -> Command {

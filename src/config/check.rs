@@ -41,6 +41,8 @@ const LIMITS: &[(&str, i64, i64)] = &[
     ("hash.memory_mib", 0, 1 << 20),
     ("hash.rehash_per_second", 0, 1000),
     ("hash.queue", 1, MAX),
+    ("hash.cache_ttl_s", 0, 30 * 86_400),
+    ("hash.cache_entries", 1, MAX),
     ("hash.queue_timeout_ms", 1, MAX),
 ];
 

@@ -85,7 +85,11 @@ pub(super) fn list_page(session: &Session, chain: &str, notice: Markup) -> Respo
     session.page(
         DashboardPage::new(Section::Authenticators, &title, body)
             .lead(html! { "Checked from top to bottom. The first to allow or deny decides." })
-            .actions(html! { (link("/try", "Try a login")) (add("Add authenticator")) })
+            .actions(html! {
+                @if chains.iter().any(|name| name == chain) { (link(&urls::permissions(chain), "Permissions")) }
+                (link("/try", "Try a login"))
+                (add("Add authenticator"))
+            })
             .notice(notice)
             .live(format!("chain:{chain}"), state_hash),
     )

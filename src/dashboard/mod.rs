@@ -29,6 +29,7 @@ mod origin;
 mod page;
 mod page_error;
 mod palette;
+mod permissions;
 mod read_your_writes;
 mod request;
 mod routes;

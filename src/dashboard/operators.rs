@@ -102,7 +102,12 @@ fn keys(session: &Session, why_disabled: Option<&str>) -> Markup {
             tr {
                 th scope="row" { code { (key.id) } }
                 td { (key.name) }
-                td { (role_name(key.role)) }
+                td {
+                    (role_name(key.role))
+                    @if let Some(chain) = &key.scope.chain { ", chain " (chain) }
+                    @if let Some(adapter) = key.scope.adapter { ", adapter " (adapter.name()) }
+                    @if key.certificate.is_some() { ", by certificate" }
+                }
                 td { (format::ago(session.now(), key.created_at)) " by " (admin.author_name(&key.created_by)) }
                 td { (link_unless(&urls::api_key(&key.id), &format!("Delete {}…", key.name), why_disabled)) }
             }
@@ -197,10 +202,10 @@ pub(super) async fn add_key(session: Session, input: FormData) -> Result<Respons
     let name = input.text("key_name").trim();
     let created = session
         .admin()
-        .create_operator(&session.write_options(), name, role)
+        .create_operator(&session.write_options(), name, role, Default::default(), None)
         .await;
     Ok(match created {
-        Ok(created) => operators_page(&session, Some(&created.api_key), &FormErrors::default()),
+        Ok(created) => operators_page(&session, created.api_key.as_ref(), &FormErrors::default()),
         Err(error) => {
             let errors = FormErrors::from(&error).at_controls(&[("name", "key_name"), ("role", "key_role")]);
             operators_page(&session, None, &errors)

@@ -16,8 +16,8 @@ use super::flash::redirect;
 use super::page_error::{self, PageError};
 use super::{
     account, assets, authenticator_deletion, authenticator_overview, authenticator_settings, authenticators,
-    chain_order, cluster, cluster_settings, help, history, imports, live, operators, origin, palette, read_your_writes,
-    sign_in, try_login, user, users, wizard,
+    chain_order, cluster, cluster_settings, help, history, imports, live, operators, origin, palette, permissions,
+    read_your_writes, sign_in, try_login, user, users, wizard,
 };
 
 type Routes = Router<Arc<AppState>>;
@@ -72,6 +72,7 @@ fn chain_routes() -> Routes {
         .route("/authenticators/new/{mechanism}", get(wizard::backends))
         .route("/authenticators/new/{mechanism}/{backend}", last_step)
         .route("/users", get(users::redirect_to_users))
+        .route("/permissions", get(permissions::page).post(permissions::save))
         .route("/try", get(try_login::form).post(try_login::submit))
 }
 

@@ -18,7 +18,8 @@ use super::ui::{
 use super::{urls, wizard};
 use crate::admin::{AdminError, NodeLoginTest, Role};
 use crate::auth::{
-    ClientIdentity, GLOBAL_CHAIN, LoginStep, LoginTest, LoginTestResult, Reason, StepTimes, StepVerdict, default_id,
+    Access, Action, ClientIdentity, ClientNames, ClientRules, GLOBAL_CHAIN, LoginStep, LoginTest, LoginTestResult,
+    PermissionSource, Reason, StepTimes, StepVerdict, default_id,
 };
 
 const METHODS: &[(&str, &str)] = &[
@@ -64,6 +65,20 @@ fn read_test(input: &FormData, errors: &mut FormErrors) -> LoginTest {
     }
 }
 
+fn read_access(input: &FormData) -> Option<Access> {
+    let topic = Some(input.text("topic")).filter(|topic| !topic.is_empty())?;
+    let action = if input.text("access") == "subscribe" {
+        Action::Subscribe
+    } else {
+        Action::Publish
+    };
+    Some(Access {
+        qos: Some(0),
+        retain: Some(false),
+        ..Access::new(action, topic)
+    })
+}
+
 /// `GET /try`.
 pub(super) async fn form(session: Session, Query(query): Query<LoginTestQuery>) -> Response {
     open_form(&session, &query)
@@ -107,6 +122,9 @@ pub(super) async fn submit(session: Session, input: FormData) -> Result<Response
     let draft = session.open_draft(sealed);
     let mut errors = FormErrors::default();
     let test = read_test(&input, &mut errors);
+    if let Some(Err((field, why))) = read_access(&input).map(|access| access.check()) {
+        errors.add(field, why);
+    }
     match &draft {
         None if !sealed.is_empty() => errors = FormErrors::general(DRAFT_EXPIRED),
         Some(Draft { wanted, .. }) if wanted.chain != GLOBAL_CHAIN && wanted.chain != test.listener => {
@@ -166,7 +184,7 @@ fn test_page(
     errors: &FormErrors,
     results: &[NodeLoginTest],
 ) -> Response {
-    let main_fields = ["username", "client_id", "password"];
+    let main_fields = ["username", "client_id", "password", "topic"];
     let fields: Vec<_> = main_fields
         .into_iter()
         .chain(MORE_FIELDS)
@@ -178,6 +196,7 @@ fn test_page(
     let body = html! {
         (errors.summary())
         (render_results(results))
+        @if let Some(permission) = render_permission(session, form, draft, results) { (permission) }
         @if let Some(draft) = draft { (draft_banner(draft, form.text("draft"))) }
         form.form method="post" action="/try" {
             @if draft.is_some() { (hidden("draft", form.text("draft"))) }
@@ -185,6 +204,8 @@ fn test_page(
             (text(field("client_id", "Client ID")))
             (password(field("password", "Password or token").help("Never stored, logged or shown again.")))
             (select(field("way", "Method"), METHODS))
+            (text(field("topic", "Topic").help("Optional. Checks the permission too, with QoS 0.")))
+            (select(field("access", "Action"), &[("publish", "Publish"), ("subscribe", "Subscribe")]))
             (node_choice(session, form.text("node")))
             details open[has_more || !errors.is_empty()] {
                 summary { "More about the client" }
@@ -241,6 +262,46 @@ fn render_results(results: &[NodeLoginTest]) -> Markup {
             }
         }
     }
+}
+
+/// The decision about the topic, if the form has one and the login is allowed.
+fn render_permission(
+    session: &Session,
+    form: &FormData,
+    draft: Option<&Draft>,
+    results: &[NodeLoginTest],
+) -> Option<Markup> {
+    let access = read_access(form)?;
+    let identity = results
+        .iter()
+        .find_map(|test| test.result.as_ref().ok()?.outcome.as_ref().ok())?;
+    let rules_of = |chain| session.admin().chain_rules(chain);
+    let chain = match draft {
+        Some(draft) => rules_of(&draft.wanted.chain),
+        None => rules_of(form.text("listener")).or_else(|_| rules_of(GLOBAL_CHAIN)),
+    };
+    let names = ClientNames {
+        username: form.text("username"),
+        client_id: form.text("client_id"),
+    };
+    let permission = ClientRules::at_login(identity, chain.unwrap_or_default()).decide(&access, names);
+    let why = match permission.source {
+        PermissionSource::UserStatus => "The user is disabled or has expired.",
+        PermissionSource::Superuser => "The client is a superuser.",
+        PermissionSource::ClientRule => "Rule of the client: ",
+        PermissionSource::ChainRule => "Rule of the chain: ",
+        PermissionSource::NoMatch => "No rule matches.",
+    };
+    Some(html! {
+        section.card.stack aria-label="Permission" {
+            p.verdict {
+                @if permission.denial.is_none() { (pill(Tone::Ok, "Allowed")) } @else { (pill(Tone::Error, "Denied")) }
+                @if access.action == Action::Publish { " Publish to " } @else { " Subscribe to " }
+                code { (access.topic) }
+            }
+            p { (why) @if let Some(rule) = permission.rule { code { (rule) } } }
+        }
+    })
 }
 
 /// The parts of a result that should be equal on all nodes.

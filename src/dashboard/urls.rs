@@ -64,6 +64,10 @@ pub(super) fn chain(name: &str) -> String {
     with_chain("/authenticators", name)
 }
 
+pub(super) fn permissions(chain: &str) -> String {
+    with_chain("/permissions", chain)
+}
+
 /// A page for new authenticators; `step` is empty or starts with a slash.
 pub(super) fn wizard(chain: &str, step: &str) -> String {
     with_chain(&format!("/authenticators/new{step}"), chain)

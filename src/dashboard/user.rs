@@ -10,6 +10,7 @@ use super::flash::Flash;
 use super::form::{FormData, read_named_lines};
 use super::format;
 use super::page_error::PageError;
+use super::permissions::{read_rules, rule_lines, rules_field};
 use super::request::Session;
 use super::ui::{Button, Field, FormErrors, checkbox, hidden, link, password, text, textarea};
 use super::urls;
@@ -23,6 +24,7 @@ const CONTROLS: &[(&str, &str)] = &[
     ("disabled", "disabled"),
     ("expires_at", "expires_at"),
     ("attributes", "attributes"),
+    ("acl", "rules"),
 ];
 const CONTROLS_FOR_NEW_USERS: &[(&str, &str)] = &[
     ("user_id", "user_id"),
@@ -40,7 +42,12 @@ fn form_data(user: &User) -> FormData {
     let attributes: Vec<_> = attributes.map(|(name, value)| format!("{name}: {value}")).collect();
     let attributes = attributes.join("\n");
     let expires_at = user.expires_at.map_or_else(String::new, format::rfc3339);
-    let mut pairs = vec![("expires_at", &*expires_at), ("attributes", &attributes)];
+    let rules = rule_lines(&user.acl);
+    let mut pairs = vec![
+        ("expires_at", &*expires_at),
+        ("attributes", &attributes),
+        ("rules", &rules),
+    ];
     pairs.extend(user.is_superuser.then_some(("is_superuser", "on")));
     pairs.extend(user.disabled.then_some(("disabled", "on")));
     FormData::new(&pairs)
@@ -57,6 +64,7 @@ fn common_fields(form: &FormData, errors: &FormErrors, is_read_only: bool) -> Ma
         (checkbox(field("disabled", "Disabled", "The user cannot log in."), form.has("disabled")))
         (text(field("expires_at", "Expires at", "Optional. Later logins are denied.").placeholder("2027-01-31T12:00:00Z")))
         (textarea(field("attributes", "Attributes", "Returned with each login. One `name: value` per line.")))
+        (rules_field(form, errors, is_read_only))
     }
 }
 
@@ -135,6 +143,7 @@ pub(super) async fn create(session: Session, key: AuthenticatorKey, input: FormD
         disabled: input.has("disabled"),
         expires_at: read_expiry(&input, &mut errors),
         attributes: read_named_lines(input.text("attributes"), "attributes", &mut errors),
+        acl: read_rules(&input, &mut errors),
         ..UserDraft::default()
     };
     if errors.is_empty() {
@@ -217,6 +226,7 @@ pub(super) async fn update(
         disabled: Some(input.has("disabled")),
         expires_at: Some(read_expiry(&input, &mut errors)),
         attributes: Some(read_named_lines(input.text("attributes"), "attributes", &mut errors)),
+        acl: Some(read_rules(&input, &mut errors)),
     };
     if errors.is_empty() {
         let options = session.write_options_at(input.number("revision"));

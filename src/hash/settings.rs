@@ -25,6 +25,12 @@ pub struct Settings {
     pub queue_timeout_ms: u64,
     /// Stored hashes that are replaced by stronger ones per second after a login. 0: none.
     pub rehash_per_second: u32,
+    /// How long a verified password is remembered, in seconds (± 10 %). 0: no cache.
+    pub cache_ttl_s: u64,
+    /// Limit of remembered passwords.
+    pub cache_entries: usize,
+    /// Whether the nodes exchange their remembered passwords.
+    pub cache_shared: bool,
 }
 
 impl Default for Settings {
@@ -35,6 +41,9 @@ impl Default for Settings {
             queue: 4096,
             queue_timeout_ms: 30_000,
             rehash_per_second: 20,
+            cache_ttl_s: 86_400,
+            cache_entries: 1_000_000,
+            cache_shared: true,
         }
     }
 }

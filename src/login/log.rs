@@ -6,7 +6,10 @@ use std::sync::{Mutex, PoisonError};
 use aws_lc_rs::hmac::{HMAC_SHA256, Key, sign};
 use serde::{Deserialize, Serialize};
 
-use crate::auth::{Credentials, Decision, Instant, LoginOutcome, Reason};
+use crate::auth::{Access, Credentials, Decision, Instant, LoginOutcome, Permission, Reason};
+
+/// Longer topics are cut off in the log.
+const MAX_TOPIC_CHARS: usize = 256;
 
 /// How the log shows the names of users and clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -103,6 +106,33 @@ impl LoginLog {
             ?took,
             omitted,
             "login denied"
+        );
+    }
+
+    pub(super) fn record_denied_access(
+        &self,
+        client: &Credentials,
+        access: &Access,
+        permission: &Permission,
+        now: Instant,
+    ) {
+        let Some(omitted) = self.admit(now) else { return };
+        // Topics and rules often contain the names of users and clients.
+        let shown = |text: &str| {
+            (self.names == LoggedNames::Plain).then(|| text.chars().take(MAX_TOPIC_CHARS).collect::<String>())
+        };
+        tracing::info!(
+            username = self.name(&client.username),
+            client_id = self.name(&client.client_id),
+            listener = client.listener,
+            peer_host = client.peer_host,
+            action = ?access.action,
+            topic = shown(&access.topic),
+            reason = permission.denial.map(Reason::name),
+            source = permission.source.name(),
+            rule = permission.rule.as_ref().and_then(|rule| shown(&rule.to_string())),
+            omitted,
+            "access denied"
         );
     }
 

@@ -1,9 +1,13 @@
-//! Decides logins for every interface.
+//! Decides logins and permissions for every interface.
 
+mod authorize;
+mod caches;
+mod client_rules;
 mod log;
 mod login_test;
 mod service;
 
+pub use self::caches::LoginCaches;
 pub use self::log::{LoggedNames, LoginLog};
 pub use self::login_test::test_login;
 pub use self::service::{CallSpan, Explanation, LoginError, LoginRequest, LoginResponse, LoginService};

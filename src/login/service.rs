@@ -5,16 +5,18 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
+use super::caches::LoginCaches;
+use super::client_rules::RuleSources;
 use super::log::LoginLog;
 use crate::auth::{
-    self, Chain, Clock, Credentials, Decision, LoginMetrics, LoginOutcome, LoginResult, LoginStep, LoginTrace,
-    NoAuthenticator, Reason,
+    self, Access, Chain, ClientIdentity, ClientRules, Clock, Credentials, Decision, LoginMetrics, LoginOutcome,
+    LoginResult, LoginStep, LoginTrace, NoAuthenticator, Permission, Reason,
 };
 use crate::backends::{Reconciler, Violation};
 use crate::cluster::{Cluster, Freshness, ReadRequirement};
 use crate::hash::{self, Hasher};
 use crate::store::Store;
-use crate::telemetry::{LoginSpan, Traces};
+use crate::telemetry::{AuthorizationCounts, LoginSpan, Traces};
 
 /// The longest time for one login, whatever its caller asks for.
 const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -32,8 +34,18 @@ const MAX_ATTRIBUTES: usize = 64;
 /// Names and values together.
 const MAX_ATTRIBUTE_BYTES: usize = 16 << 10;
 
-/// A login to decide.
+/// Topics in one request.
+const MAX_ACCESSES: usize = 1000;
+
+/// A login or an authorization to decide.
+#[derive(Default)]
 pub struct LoginRequest {
+    /// The topics of an authorization or an explanation.
+    pub accesses: Vec<Access>,
+    /// The only chain that the caller's API key may use.
+    pub only_chain: Option<String>,
+    /// Whether the caller may ask about topics later. The rules of an allowed login are then kept.
+    pub keeps_rules: bool,
     pub credentials: Credentials,
     pub requirement: ReadRequirement,
     /// How long the caller waits for the response.
@@ -61,6 +73,8 @@ pub struct LoginService {
     pub clock: Arc<dyn Clock>,
     /// Counts whole logins. Each authenticator has its own metrics.
     pub metrics: Arc<LoginMetrics>,
+    pub authorizations: Arc<AuthorizationCounts>,
+    pub caches: Arc<LoginCaches>,
     pub log: LoginLog,
     pub traces: Option<Arc<Traces>>,
 }
@@ -77,6 +91,8 @@ pub struct LoginResponse {
 pub struct Explanation {
     pub response: Result<LoginResponse, LoginError>,
     pub steps: Vec<LoginStep>,
+    /// One for each access of the request, if the login is allowed.
+    pub permissions: Vec<Permission>,
 }
 
 /// Why there is no decision. An error is never a denial.
@@ -84,6 +100,8 @@ pub struct Explanation {
 pub enum LoginError {
     #[error("the request is invalid")]
     Invalid(Vec<Violation>),
+    #[error("the API key is limited to the chain `{allowed}`, but the chain `{requested}` decides for this listener")]
+    OtherChain { allowed: String, requested: String },
     /// This node cannot decide now. A retry or another node may succeed.
     #[error("{message}")]
     Undecided { reason: Reason, message: String },
@@ -98,11 +116,11 @@ struct Decided {
 
 impl LoginService {
     /// Decides a login. Unless the cluster setting `detailed_reasons` is on, the response does not reveal whether a user exists.
-    pub async fn authenticate(&self, request: LoginRequest) -> Result<LoginResponse, LoginError> {
-        let (call, started) = (request.call.clone(), (self.clock.since_epoch(), self.clock.instant()));
-        let decided = self.decide(request).await;
+    pub async fn authenticate(&self, mut request: LoginRequest) -> Result<LoginResponse, LoginError> {
+        let started = (self.clock.since_epoch(), self.clock.instant());
+        let decided = self.decide(&mut request).await;
         if let Some(traces) = &self.traces {
-            traces.record(&span(&call, started, self.clock.instant(), &decided));
+            traces.record(&span(&request.call, started, self.clock.instant(), &decided));
         }
         let Decided {
             response,
@@ -115,37 +133,90 @@ impl LoginService {
     /// Shows an operator how a login would be decided. Counts and changes nothing.
     pub async fn explain(&self, mut request: LoginRequest) -> Result<Explanation, LoginError> {
         request.credentials.trace = LoginTrace::recording(Arc::clone(&self.clock));
-        let mut response = self.decide(request).await?.response;
+        let mut response = self.decide(&mut request).await?.response;
         let steps = std::mem::take(&mut response.decision.steps);
-        let response = response.unless_undecided();
-        Ok(Explanation { response, steps })
+        let mut permissions = Vec::new();
+        if let LoginOutcome::Allow(identity) = &response.decision.outcome {
+            let rules = self.rules_at_login(&request.credentials.listener, identity);
+            permissions.extend(
+                request
+                    .accesses
+                    .iter()
+                    .map(|access| rules.decide(access, request.credentials.names())),
+            );
+        }
+        Ok(Explanation {
+            response: response.unless_undecided(),
+            steps,
+            permissions,
+        })
     }
 
-    async fn decide(&self, request: LoginRequest) -> Result<Decided, LoginError> {
-        let LoginRequest {
-            credentials,
-            requirement,
-            timeout,
-            mut violations,
-            ..
-        } = request;
-        let deadline = Instant::now() + timeout.min(MAX_TIMEOUT);
-        violations.extend(check_limits(&credentials));
+    /// Checks the request and the freshness of this node. Returns the chain that decides.
+    pub(super) async fn admit(&self, request: &mut LoginRequest) -> Result<(Arc<Chain>, Freshness), LoginError> {
+        let mut violations = std::mem::take(&mut request.violations);
+        violations.extend(check_limits(&request.credentials));
+        violations.extend(check_accesses(&request.accesses));
         if !violations.is_empty() {
             return Err(LoginError::Invalid(violations));
         }
-        let fresh = self.cluster.before_read(requirement, timeout).await;
+        let fresh = self.cluster.before_read(request.requirement, request.timeout).await;
         let freshness = fresh.map_err(|error| LoginError::Undecided {
             reason: error.reason,
             message: error.why,
         })?;
-        let chain = self.authenticators.chain(&credentials.listener);
+        let listener = &mut request.credentials.listener;
+        let mut chain = self.authenticators.chain(listener);
+        if let Some(only) = &request.only_chain {
+            // For this caller, its own chain takes the place of `global` as the default.
+            if chain.name != *listener && chain.name != *only {
+                listener.clone_from(only);
+                chain = self.authenticators.chain(only);
+            }
+            if chain.name != *only {
+                return Err(LoginError::OtherChain {
+                    allowed: only.clone(),
+                    requested: chain.name.clone(),
+                });
+            }
+        }
+        Ok((chain, freshness))
+    }
+
+    pub(super) fn rule_sources<'a>(&'a self, listener: &'a str, chain: &'a Chain) -> RuleSources<'a> {
+        RuleSources {
+            listener,
+            chain,
+            store: &self.store,
+            grants: &self.caches.grants,
+            now: self.clock.now(),
+        }
+    }
+
+    /// The rules of a client that has just logged in.
+    pub fn rules_at_login(&self, listener: &str, identity: &ClientIdentity) -> ClientRules {
+        ClientRules::at_login(
+            identity,
+            self.store.chain_rules(&self.authenticators.chain(listener).name),
+        )
+    }
+
+    async fn decide(&self, request: &mut LoginRequest) -> Result<Decided, LoginError> {
+        let deadline = Instant::now() + request.timeout.min(MAX_TIMEOUT);
+        let (chain, freshness) = self.admit(request).await?;
+        let credentials = &request.credentials;
         // Read after the chain: if the last authenticator was just deleted, this setting is what the operator chose for that.
         let settings = self.store.settings();
         let chain_started = self.clock.instant();
-        let decision = ask_chain(&chain, &credentials, settings.no_authenticator, &*self.clock, deadline).await;
+        let decision = ask_chain(&chain, credentials, settings.no_authenticator, &*self.clock, deadline).await;
         if !credentials.trace.is_recording() {
-            self.count_and_log(&credentials, &decision, chain_started);
+            self.count_and_log(credentials, &decision, chain_started);
+            if request.keeps_rules
+                && let LoginOutcome::Allow(identity) = &decision.outcome
+            {
+                let sources = self.rule_sources(&credentials.listener, &chain);
+                sources.remember(credentials.names(), &decision.authenticator, identity);
+            }
         }
         Ok(Decided {
             response: LoginResponse { decision, freshness },
@@ -254,6 +325,20 @@ fn check_limits(credentials: &Credentials) -> Vec<Violation> {
     violations
 }
 
+/// Returns the first mistake.
+fn check_accesses(accesses: &[Access]) -> Option<Violation> {
+    if accesses.len() > MAX_ACCESSES {
+        return Some(Violation::new(
+            "accesses",
+            format!("must have at most {MAX_ACCESSES} entries"),
+        ));
+    }
+    accesses.iter().enumerate().find_map(|(at, access)| {
+        let (field, why) = access.check().err()?;
+        Some(Violation::new(format!("accesses[{at}].{field}"), why))
+    })
+}
+
 fn span<'a>(
     call: &'a CallSpan,
     (since_epoch, started): (Duration, auth::Instant),
@@ -285,7 +370,7 @@ fn span<'a>(
             };
         }
         Err(LoginError::Undecided { reason, .. }) => span.reason = Some(*reason),
-        Err(LoginError::Invalid(_)) => {}
+        Err(LoginError::Invalid(_) | LoginError::OtherChain { .. }) => {}
     }
     span
 }

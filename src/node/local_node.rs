@@ -8,7 +8,7 @@ use crate::auth::{AuthenticatorReport, BoxFuture, Clock};
 use crate::backends::Reconciler;
 use crate::cluster::{Hashing, ImportReport, NodeRequest, NodeResponse, NodeServices};
 use crate::hash::Hasher;
-use crate::login::test_login;
+use crate::login::{LoginCaches, test_login};
 use crate::store::Store;
 
 /// Timeout of a backend that is tested.
@@ -20,6 +20,7 @@ pub(super) struct LocalNode {
     pub(super) upgrades: Arc<RehashQueue>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) store: Store,
+    pub(super) caches: Arc<LoginCaches>,
     pub(super) imports: Arc<ImportJobs>,
 }
 
@@ -39,6 +40,7 @@ impl LocalNode {
                 let result = test_login(&self.reconciler, test, no_authenticator, TEST_TIMEOUT).await?;
                 return Ok(NodeResponse::LoginTested(Box::new(result)));
             }
+            NodeRequest::ReadCaches(cursor) => return Ok(NodeResponse::Caches(self.caches.pages(*cursor))),
             NodeRequest::StopImport(id) => {
                 self.imports.stop(id);
                 return Ok(NodeResponse::Done);
@@ -60,6 +62,10 @@ impl NodeServices for LocalNode {
 
     fn execute(&self, request: NodeRequest) -> BoxFuture<'_, Result<NodeResponse, String>> {
         Box::pin(Self::execute(self, request))
+    }
+
+    fn has_caches(&self) -> bool {
+        self.caches.is_filled()
     }
 
     fn imports(&self) -> Vec<ImportReport> {

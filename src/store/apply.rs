@@ -7,13 +7,14 @@ mod cluster;
 mod deleted_users;
 mod import;
 mod operators;
+mod rules;
 mod sessions;
 mod users;
 
 use super::command::{Command, CommittedEntry, Outcome, Payload, Refusal, Reply, WriteOptions};
 use super::error::StoreError;
 use super::key;
-use super::operators::{NewAccount, Role};
+use super::operators::{NewAccount, OperatorRecord, Role};
 use super::requests::RequestIndex;
 use super::transaction::{ApplyError, Changes, Transaction};
 use super::view::View;
@@ -92,12 +93,7 @@ fn command(tx: &mut Transaction<'_>, command: &Command) -> ApplyResult {
         Command::ReorderAuthenticators { chain, ids, expected } => {
             authenticators::reorder(tx, chain, ids, expected.as_deref())
         }
-        Command::CreateOperator {
-            id,
-            name,
-            role,
-            secret_hash,
-        } => operators::create(tx, id, name, *role, *secret_hash),
+        Command::CreateOperator(record) => operators::create(tx, OperatorRecord::clone(record)),
         Command::DeleteOperator { id } => operators::delete(tx, id),
         Command::InitializeCluster {
             operator_id,
@@ -105,7 +101,10 @@ fn command(tx: &mut Transaction<'_>, command: &Command) -> ApplyResult {
             secret_hash,
             setup_token,
         } => {
-            operators::create(tx, operator_id, operator_name, Role::Admin, *secret_hash)?;
+            operators::create(
+                tx,
+                OperatorRecord::new(operator_id, operator_name, Role::Admin, *secret_hash),
+            )?;
             accounts::issue_setup_token(tx, setup_token)
         }
         Command::IssueSetupToken(token) => accounts::issue_setup_token(tx, token),
@@ -128,7 +127,17 @@ fn command(tx: &mut Transaction<'_>, command: &Command) -> ApplyResult {
         Command::EndOtherSessions { account, kept } => sessions::end_all_except(tx, account, Some(kept)),
         Command::UpdateSettings { change } => cluster::update_settings(tx, change),
         Command::RetireNode { id, incarnation } => cluster::retire_node(tx, *id, *incarnation),
-        Command::RotateKeys { newest, sealing, decoy } => cluster::rotate_keys(tx, *newest, sealing, decoy),
+        Command::RotateKeys {
+            newest,
+            sealing,
+            decoy,
+            cache,
+        } => cluster::rotate_keys(tx, *newest, sealing, decoy, cache),
+        Command::UpdateChainRules {
+            chain,
+            acl,
+            allows_no_match,
+        } => rules::update(tx, chain, acl.clone(), *allows_no_match),
     }
 }
 
@@ -150,11 +159,12 @@ fn written_record(tx: &Transaction<'_>, command: &Command) -> Result<Option<Repl
         Command::UpdateAuthenticator { key, .. } => authenticator(key)?.map(Reply::Authenticator),
         Command::MoveAuthenticator { key, .. } => Some(Reply::Chain(authenticators::chain(tx, &key.chain)?)),
         Command::ReorderAuthenticators { chain, .. } => Some(Reply::Chain(authenticators::chain(tx, chain)?)),
-        Command::CreateOperator { id, .. } => tx.get(&key::operator(id))?.map(Reply::Operator),
+        Command::CreateOperator(record) => tx.get(&key::operator(&record.id))?.map(Reply::Operator),
         Command::CreateAccount {
             account: NewAccount { name, .. },
         }
         | Command::UpdateAccount { name, .. } => tx.get(&key::account(name))?.map(Reply::Account),
+        Command::UpdateChainRules { chain, .. } => tx.get(&key::chain_rules(chain))?.map(Reply::ChainRules),
         Command::UpdateSettings { .. } => tx.get(&[key::SETTINGS])?.map(Reply::Settings),
         _ => None,
     })

@@ -10,11 +10,11 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::operators::{
-    AccountChange, AccountRecord, NewAccount, NewSession, OperatorRecord, Role, SecretHash, SetupTokenRecord,
+    AccountChange, AccountRecord, NewAccount, NewSession, OperatorRecord, SecretHash, SetupTokenRecord,
 };
 use crate::auth::{
-    AuthenticatorKey, AuthenticatorRecord, ClusterKey, ClusterSettings, NoAuthenticator, OnFailure, PasswordRecord,
-    Timestamp, UserKey, UserRecord,
+    AclRule, AuthenticatorKey, AuthenticatorRecord, ChainRules, ClusterKey, ClusterSettings, NoAuthenticator,
+    OnFailure, PasswordRecord, Timestamp, UserKey, UserRecord,
 };
 
 /// Who writes, and under which conditions.
@@ -133,13 +133,8 @@ pub enum Command {
         ids: Vec<String>,
         expected: Option<Vec<String>>,
     },
-    /// Creates an API key. `secret_hash` is the SHA-256 of its secret part.
-    CreateOperator {
-        id: String,
-        name: String,
-        role: Role,
-        secret_hash: SecretHash,
-    },
+    /// Creates an API key.
+    CreateOperator(Box<OperatorRecord>),
     /// Refused for the last admin.
     DeleteOperator {
         id: String,
@@ -206,11 +201,18 @@ pub enum Command {
         incarnation: u64,
     },
     /// Adds a key that encrypts SCRAM exchanges, and drops the oldest. Refused unless `newest` is the id of the newest key (0: none),
-    /// so that two leaders do not both add one. `decoy` is used only if there is none yet.
+    /// so that two leaders do not both add one. `decoy` and `cache` are used only the first time.
     RotateKeys {
         newest: u32,
         sealing: ClusterKey,
         decoy: ClusterKey,
+        cache: ClusterKey,
+    },
+    /// Changes the permission rules of a chain. `None` keeps a value.
+    UpdateChainRules {
+        chain: String,
+        acl: Option<Vec<AclRule>>,
+        allows_no_match: Option<bool>,
     },
 }
 
@@ -245,6 +247,7 @@ pub struct NewUser {
     pub expires_at: Option<Timestamp>,
     /// Returned to the client at login.
     pub attributes: BTreeMap<String, String>,
+    pub acl: Vec<AclRule>,
 }
 
 impl NewUser {
@@ -256,8 +259,9 @@ impl NewUser {
             disabled,
             expires_at,
             attributes,
+            acl,
         } = self;
-        (password, attributes) == (&stored.password, &stored.attributes)
+        (password, attributes, acl) == (&stored.password, &stored.attributes, &stored.acl)
             && (*is_superuser, *disabled, *expires_at) == (stored.is_superuser, stored.disabled, stored.expires_at)
     }
 }
@@ -272,6 +276,8 @@ pub struct UserChange {
     pub expires_at: Option<Option<Timestamp>>,
     /// Replaces all attributes.
     pub attributes: Option<BTreeMap<String, String>>,
+    /// Replaces all rules.
+    pub acl: Option<Vec<AclRule>>,
 }
 
 /// A stronger hash of the same password.
@@ -391,6 +397,7 @@ pub enum Reply {
     Operator(Arc<OperatorRecord>),
     Account(Arc<AccountRecord>),
     Settings(Arc<ClusterSettings>),
+    ChainRules(Arc<ChainRules>),
 }
 
 /// Why a command has changed nothing.

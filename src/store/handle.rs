@@ -19,8 +19,8 @@ use super::user_list::{UserPage, UserQuery, list_users};
 use super::view::{AppliedState, View};
 use super::writer::Writer;
 use crate::auth::{
-    AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, ClusterSettings, KeyRing, SharedKeys, UserDirectory,
-    UserRecord,
+    AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, ChainRules, ClusterSettings, KeyRing, SharedKeys,
+    UserDirectory, UserRecord,
 };
 use crate::disk::Disk;
 
@@ -187,6 +187,15 @@ impl Store {
         self.inner.view.load().decoded.load().operators.get(id).cloned()
     }
 
+    pub fn operator_with_certificate(&self, fingerprint: [u8; 32]) -> Option<Arc<OperatorRecord>> {
+        let decoded = self.inner.view.load().decoded.load();
+        decoded
+            .operators
+            .values()
+            .find(|operator| operator.certificate == Some(fingerprint))
+            .cloned()
+    }
+
     pub fn operators(&self) -> Vec<Arc<OperatorRecord>> {
         let decoded = self.inner.view.load().decoded.load_full();
         decoded.operators.values().cloned().collect()
@@ -226,6 +235,11 @@ impl Store {
 
     pub fn settings(&self) -> Arc<ClusterSettings> {
         Arc::clone(&self.inner.view.load().decoded.load().settings)
+    }
+
+    pub fn chain_rules(&self, chain: &str) -> Arc<ChainRules> {
+        let decoded = self.inner.view.load().decoded.load();
+        decoded.chain_rules.get(chain).cloned().unwrap_or_default()
     }
 
     pub fn is_retired(&self, node_id: u64) -> bool {

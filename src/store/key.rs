@@ -26,6 +26,8 @@ pub(super) const SESSIONS: u8 = 11;
 pub(super) const SETUP_TOKEN: u8 = 12;
 /// Deleted users that can be restored, by time of deletion and Raft index.
 pub(super) const DELETED_USERS: u8 = 13;
+/// The permission rules of each chain.
+pub(super) const CHAIN_RULES: u8 = 14;
 
 pub(super) fn user(chain: &str, authenticator: &str, user_id: &str) -> Vec<u8> {
     named(USERS, &[chain, authenticator, user_id])
@@ -38,6 +40,10 @@ pub(super) fn users_of(owner: &AuthenticatorKey) -> Vec<u8> {
 
 pub(super) fn authenticator(chain: &str, id: &str) -> Vec<u8> {
     named(AUTHENTICATORS, &[chain, id])
+}
+
+pub(super) fn chain_rules(chain: &str) -> Vec<u8> {
+    named(CHAIN_RULES, &[chain])
 }
 
 pub(super) fn bootstraps(owner: &AuthenticatorKey) -> Vec<u8> {

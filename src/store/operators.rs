@@ -1,10 +1,8 @@
 //! Who administers the cluster: API keys, accounts with passwords, and the accounts' sessions.
 
-use std::time::Duration;
-
 use serde::{Deserialize, Serialize};
 
-use crate::auth::{ClusterSettings, PasswordRecord, Timestamp};
+use crate::auth::{ClusterSettings, KeyScope, PasswordRecord, Timestamp};
 
 /// What an operator may do. Each role above `Client` includes the one before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -31,9 +29,29 @@ pub struct OperatorRecord {
     pub role: Role,
     /// Of the secret part of the key.
     pub secret_hash: SecretHash,
+    /// The SHA-256 of a client certificate that takes the place of the key.
+    pub certificate: Option<[u8; 32]>,
+    pub scope: KeyScope,
     pub revision: u64,
     pub created_at: Timestamp,
     pub created_by: String,
+}
+
+impl OperatorRecord {
+    /// An API key without limits. Its revision, time and author are set when it is stored.
+    pub fn new(id: &str, name: &str, role: Role, secret_hash: SecretHash) -> Self {
+        Self {
+            id: id.to_owned(),
+            name: name.to_owned(),
+            role,
+            secret_hash,
+            certificate: None,
+            scope: KeyScope::default(),
+            revision: 0,
+            created_at: Timestamp::default(),
+            created_by: String::new(),
+        }
+    }
 }
 
 /// An operator who signs in with a password.
@@ -110,8 +128,8 @@ impl SessionRecord {
 
     /// When it ends unless it is used before.
     pub fn ends_at(&self, settings: &ClusterSettings) -> Timestamp {
-        let idle = later(self.renewed_at, settings.session_idle);
-        idle.min(later(self.opened_at, settings.session_lifetime))
+        let idle = self.renewed_at.plus(settings.session_idle);
+        idle.min(self.opened_at.plus(settings.session_lifetime))
     }
 
     pub fn is_open(&self, settings: &ClusterSettings, at: Timestamp) -> bool {
@@ -153,11 +171,6 @@ pub fn account_name_error(name: &str) -> Option<&'static str> {
 /// The first eight bytes of the hash, in hex.
 pub(super) fn session_id(hash: &SecretHash) -> String {
     hex::encode(hash.first_chunk::<8>().map_or(&[][..], |head| head))
-}
-
-pub(super) fn later(at: Timestamp, by: Duration) -> Timestamp {
-    let by = u64::try_from(by.as_millis()).unwrap_or(u64::MAX);
-    Timestamp(at.0.saturating_add(by))
 }
 
 #[cfg(test)]

@@ -193,12 +193,12 @@ fn import(on_conflict: OnConflict, rows: &[(&str, &str)]) -> Command {
 }
 
 fn create_operator(id: &str, role: Role) -> Command {
-    Command::CreateOperator {
-        id: id.into(),
-        name: format!("{id}'s key"),
+    Command::CreateOperator(Box::new(crate::store::OperatorRecord::new(
+        id,
+        &format!("{id}'s key"),
         role,
-        secret_hash: [3; 32],
-    }
+        [3; 32],
+    )))
 }
 
 fn read(store: &Store, user_id: &str) -> Option<UserRecord> {

@@ -15,7 +15,7 @@ use super::operators::OperatorRecord;
 use super::transaction::Changes;
 use super::user_list::PrefixCount;
 use super::{key, value};
-use crate::auth::{AuthenticatorRecord, ClusterSettings, SharedKeys};
+use crate::auth::{AuthenticatorRecord, ChainRules, ClusterSettings, SharedKeys};
 
 /// How far the log has been applied.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,6 +56,7 @@ pub(super) struct DecodedRecords {
     pub authenticators: Vec<AuthenticatorRecord>,
     pub operators: BTreeMap<String, Arc<OperatorRecord>>,
     pub settings: Arc<ClusterSettings>,
+    pub chain_rules: BTreeMap<String, Arc<ChainRules>>,
     pub shared_keys: Option<Arc<SharedKeys>>,
 }
 
@@ -118,7 +119,7 @@ impl View {
                     continue;
                 }
                 Some(&(key::AUTHENTICATORS | key::CHAINS)) => authenticators = true,
-                Some(&(key::OPERATORS | key::SETTINGS | key::SHARED_KEYS)) => decoded = true,
+                Some(&(key::OPERATORS | key::SETTINGS | key::SHARED_KEYS | key::CHAIN_RULES)) => decoded = true,
                 _ => {}
             }
             let mut records = self.records.write().unwrap_or_else(PoisonError::into_inner);
@@ -143,11 +144,17 @@ impl View {
                 authenticators.push(self.get(&key::authenticator(chain, &id))?.ok_or_else(missing)?);
             }
         }
+        let mut chain_rules = BTreeMap::new();
+        for key in self.keys_with(&[key::CHAIN_RULES])? {
+            let chain = key::name_after(&key, &[key::CHAIN_RULES]).unwrap_or_default();
+            chain_rules.insert(chain.to_owned(), self.get(&key)?.unwrap_or_default());
+        }
         let operators = self.list::<Arc<OperatorRecord>>(key::OPERATORS)?.into_iter();
         self.decoded.store(Arc::new(DecodedRecords {
             authenticators,
             operators: operators.map(|operator| (operator.id.clone(), operator)).collect(),
             settings: self.get(&[key::SETTINGS])?.unwrap_or_default(),
+            chain_rules,
             shared_keys: self.get(&[key::SHARED_KEYS])?,
         }));
         Ok(())

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use axum::Router;
@@ -24,6 +25,7 @@ const DESCRIPTIONS: &str = "\
 portcullis_authenticator_duration_seconds histogram Duration of authenticator decisions.
 portcullis_authenticator_reasons_total counter Denials and failures of authenticators by reason.
 portcullis_authenticator_results_total counter Decisions of authenticators: success, failed, nomatch (unknown client) or failure.
+portcullis_authorizations_total counter Decisions about topics.
 portcullis_backend_logins gauge Logins that the backend is checking (asking) and that wait for it (waiting).
 portcullis_backend_up gauge Whether this node can use the authenticator's backend.
 portcullis_build_info gauge Version of this node.
@@ -46,6 +48,7 @@ portcullis_raft_snapshot_index gauge Index of the last log entry in the newest s
 portcullis_raft_term gauge Raft term.
 portcullis_ready gauge Whether this node answers logins.
 portcullis_rehashes_total counter Password hashes replaced by stronger ones (done) and postponed to the next login (dropped).
+portcullis_remembered gauge Verified passwords, and clients with rules from their login, in the memory of this node.
 portcullis_snapshot_failing gauge Whether the last snapshot failed.
 portcullis_staleness_seconds gauge Maximum age of the data on this node, in seconds.
 portcullis_uptime_seconds gauge Time since the start of this node, in seconds.
@@ -72,6 +75,13 @@ const BOUNDS: [Duration; 12] = [
     Duration::from_secs(30),
 ];
 
+/// Decisions about topics since the start.
+#[derive(Default)]
+pub struct AuthorizationCounts {
+    pub allowed: AtomicU64,
+    pub denied: AtomicU64,
+}
+
 /// Sources of metrics.
 #[derive(Clone)]
 pub struct Sources {
@@ -79,6 +89,9 @@ pub struct Sources {
     pub cluster: Cluster,
     /// Logins.
     pub logins: Arc<LoginMetrics>,
+    pub authorizations: Arc<AuthorizationCounts>,
+    /// Counts verified passwords, and clients with rules from their login.
+    pub remembered: Arc<dyn Fn() -> (usize, usize) + Send + Sync>,
     pub authenticators: Arc<Reconciler>,
     /// The connections of all ports.
     pub connections: Connections,
@@ -114,6 +127,19 @@ impl Sources {
         exposition.add("portcullis_build_info", &[("version", env!("CARGO_PKG_VERSION"))], 1);
         exposition.add("portcullis_log_lines_dropped_total", &[], dropped_lines());
         self.add_logins(&mut exposition);
+        for (decision, count) in [
+            ("allow", &self.authorizations.allowed),
+            ("deny", &self.authorizations.denied),
+        ] {
+            exposition.add(
+                "portcullis_authorizations_total",
+                &[("decision", decision)],
+                count.load(Ordering::Relaxed),
+            );
+        }
+        let (passwords, rules) = (self.remembered)();
+        exposition.add("portcullis_remembered", &[("kind", "passwords")], passwords);
+        exposition.add("portcullis_remembered", &[("kind", "rules")], rules);
         for authenticator in &self.cluster.authenticators() {
             add_authenticator(&mut exposition, authenticator);
         }

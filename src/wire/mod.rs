@@ -1,4 +1,4 @@
-//! gRPC as a caller sees it: generated code, operator client, peer client. Knows no domain.
+//! gRPC as a caller sees it: generated code, operator client, peer client.
 
 pub mod pb;
 

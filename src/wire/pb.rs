@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::auth::AclRule;
+
 /// The public API.
 pub mod v1 {
     #![allow(
@@ -31,6 +33,30 @@ pub mod peer {
 
 /// The descriptors of all services, for reflection and for tests that go through all methods.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+
+impl From<AclRule> for v1::AclRule {
+    fn from(rule: AclRule) -> Self {
+        Self {
+            permission: rule.permission,
+            action: rule.action,
+            topic: rule.topic,
+            qos: rule.qos,
+            retain: rule.retain,
+        }
+    }
+}
+
+impl From<v1::AclRule> for AclRule {
+    fn from(rule: v1::AclRule) -> Self {
+        Self {
+            permission: rule.permission,
+            action: rule.action,
+            topic: rule.topic,
+            qos: rule.qos,
+            retain: rule.retain,
+        }
+    }
+}
 
 impl v1::Finding {
     pub fn ok(check: &str, about: &str, found: impl Into<String>) -> Self {

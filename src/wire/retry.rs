@@ -16,7 +16,11 @@ use tonic_types::StatusExt as _;
 use tower::Service;
 
 /// Methods with a stream as request, which cannot be repeated.
-pub const CLIENT_STREAMS: [&str; 2] = ["/portcullis.v1.Login/AuthenticateStream", "/portcullis.v1.Users/Import"];
+pub const CLIENT_STREAMS: [&str; 3] = [
+    "/portcullis.v1.Login/AuthenticateStream",
+    "/portcullis.v1.Login/AuthorizeStream",
+    "/portcullis.v1.Users/Import",
+];
 /// The writes of these services have a request id, so a write that may have been applied can be repeated.
 const WITH_REQUEST_IDS: [&str; 2] = ["/portcullis.v1.Authenticators/", "/portcullis.v1.Users/"];
 /// Shorter waits are not reported.
@@ -135,7 +139,9 @@ mod tests {
     use super::{CLIENT_STREAMS, REPORTED_WAIT, retry_after};
     use crate::wire::pb::DESCRIPTORS;
     use crate::wire::pb::v1::login_server::{Login, LoginServer};
-    use crate::wire::pb::v1::{AuthenticateRequest, AuthenticateResponse, ExplainResponse};
+    use crate::wire::pb::v1::{
+        AuthenticateRequest, AuthenticateResponse, AuthorizeRequest, AuthorizeResponse, ExplainResponse,
+    };
     use crate::wire::{Client, Connection};
 
     const TIMEOUT: Duration = Duration::from_secs(60);
@@ -182,6 +188,22 @@ mod tests {
             _request: Request<Streaming<AuthenticateRequest>>,
         ) -> Result<tonic::Response<Self::AuthenticateStreamStream>, Status> {
             Ok(tonic::Response::new(empty()))
+        }
+
+        type AuthorizeStreamStream = Empty<Result<AuthorizeResponse, Status>>;
+
+        async fn authorize(
+            &self,
+            _request: Request<AuthorizeRequest>,
+        ) -> Result<tonic::Response<AuthorizeResponse>, Status> {
+            Err(Status::unimplemented(""))
+        }
+
+        async fn authorize_stream(
+            &self,
+            _request: Request<Streaming<AuthorizeRequest>>,
+        ) -> Result<tonic::Response<Self::AuthorizeStreamStream>, Status> {
+            Err(Status::unimplemented(""))
         }
 
         async fn explain(

@@ -82,7 +82,7 @@ impl Admin {
 }
 
 /// An empty name means `global`.
-pub(crate) fn chain_or_global(chain: &str) -> String {
+pub fn chain_or_global(chain: &str) -> String {
     if chain.is_empty() { GLOBAL_CHAIN } else { chain }.to_owned()
 }
 

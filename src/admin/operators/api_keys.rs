@@ -8,6 +8,7 @@ use subtle::ConstantTimeEq as _;
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, Caller, WriteOptions};
 use crate::admin::operators::tokens::{SecretToken, random_bytes};
+use crate::auth::KeyScope;
 use crate::fields::Violation;
 use crate::store::{Command, OperatorRecord, Reply, Role, SecretHash};
 
@@ -20,11 +21,11 @@ const MAX_NAME_BYTES: usize = 128;
 #[derive(Clone, Debug)]
 pub struct NewOperator {
     pub operator: Arc<OperatorRecord>,
-    /// Shown once.
-    pub api_key: SecretToken,
+    /// Shown once. `None` if the operator uses a certificate.
+    pub api_key: Option<SecretToken>,
 }
 
-/// A new API key and what is stored of it.
+/// A new API key with its stored hash.
 pub(crate) struct NewKey {
     pub(crate) id: String,
     pub(crate) secret_hash: SecretHash,
@@ -43,6 +44,14 @@ impl NewKey {
     }
 }
 
+fn caller(operator: &OperatorRecord) -> Caller {
+    Caller {
+        id: operator.id.clone(),
+        role: operator.role,
+        scope: operator.scope.clone(),
+    }
+}
+
 fn split_key(api_key: &str) -> Option<(&str, &str)> {
     api_key.strip_prefix(PREFIX)?.split_once('_')
 }
@@ -57,10 +66,12 @@ impl Admin {
             .as_ref()
             .map_or(SecretHash::default(), |operator| operator.secret_hash);
         let is_right: bool = SecretHash::from(Sha256::digest(secret)).ct_eq(&stored).into();
-        operator.filter(|_| is_right).map(|operator| Caller {
-            id: operator.id.clone(),
-            role: operator.role,
-        })
+        operator.filter(|_| is_right).as_deref().map(caller)
+    }
+
+    /// The operator that a client certificate with this SHA-256 belongs to.
+    pub fn authenticate_certificate(&self, fingerprint: [u8; 32]) -> Option<Caller> {
+        self.store.operator_with_certificate(fingerprint).as_deref().map(caller)
     }
 
     /// Whether an operator with this id exists.
@@ -82,23 +93,33 @@ impl Admin {
         }
     }
 
-    /// Creates an operator with an API key.
+    /// Creates an operator with an API key, or with the SHA-256 of a client certificate.
     pub async fn create_operator(
         &self,
         options: &WriteOptions,
         name: &str,
         role: Role,
+        scope: KeyScope,
+        certificate: Option<[u8; 32]>,
     ) -> Result<NewOperator, AdminError> {
         check_name(name)?;
+        if role != Role::Client && (scope != KeyScope::default() || certificate.is_some()) {
+            return Err(AdminError::invalid(
+                "role",
+                "must be `client` with a chain, an adapter or a certificate",
+            ));
+        }
         let NewKey { id, secret_hash, key } = NewKey::generate()?;
-        let command = Command::CreateOperator {
-            id,
-            name: name.into(),
-            role,
-            secret_hash,
-        };
+        let command = Command::CreateOperator(Box::new(OperatorRecord {
+            scope,
+            certificate,
+            ..OperatorRecord::new(&id, name, role, secret_hash)
+        }));
         match self.write(options, command).await?.reply {
-            Reply::Operator(operator) => Ok(NewOperator { operator, api_key: key }),
+            Reply::Operator(operator) => Ok(NewOperator {
+                operator,
+                api_key: certificate.is_none().then_some(key),
+            }),
             // A retry is applied once, and the key of the first attempt cannot be shown again.
             _ => Err(AdminError::AlreadyExists {
                 kind: "request".into(),

@@ -54,6 +54,7 @@ pub struct OperatorSession {
 impl OperatorSession {
     pub fn caller(&self) -> Caller {
         Caller {
+            scope: Default::default(),
             id: self.account.name.clone(),
             role: self.account.role,
         }

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, WriteOptions};
+use crate::admin::rules::check_rules;
 use crate::admin::users::list::User;
 use crate::admin::users::names::stored_name;
 use crate::admin::users::passwords::{CheckedPassword, NewPassword};
-use crate::auth::{AuthenticatorKey, Timestamp, UserKey};
+use crate::auth::{AclRule, AuthenticatorKey, Timestamp, UserKey};
 use crate::fields::Violation;
 use crate::hash::Algorithm;
 use crate::store::{Command, NewUser};
@@ -30,6 +31,7 @@ pub struct UserDraft {
     /// May be in the past.
     pub expires_at: Option<Timestamp>,
     pub attributes: BTreeMap<String, String>,
+    pub acl: Vec<AclRule>,
 }
 
 impl Admin {
@@ -37,6 +39,7 @@ impl Admin {
     pub async fn create_user(&self, options: &WriteOptions, draft: UserDraft) -> Result<User, AdminError> {
         let databases = self.databases(&draft).await?;
         let mut violations = check_attributes(&draft.attributes);
+        violations.extend(check_rules(&draft.acl));
         let checked = check_in_databases(&draft, &databases, &mut violations);
         AdminError::unless_empty(violations)?;
         let mut users = Vec::new();
@@ -47,6 +50,7 @@ impl Admin {
                 disabled: draft.disabled,
                 expires_at: draft.expires_at,
                 attributes: draft.attributes.clone(),
+                acl: draft.acl.clone(),
             };
             users.push((key, user));
         }

@@ -11,6 +11,7 @@ use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
 use crate::admin::users::import::{ImportFormat, PasswordType};
 use crate::auth::{AuthenticatorKey, PasswordRecord, Timestamp, UserRecord};
+use crate::backends::rules_to_json;
 use crate::hash::Algorithm;
 use crate::wire::pb::v1::ImportTemplate;
 
@@ -22,6 +23,7 @@ const SAMPLE_HASHES: [&str; 2] = [
     "$argon2id$v=19$m=19456,t=2,p=1$2H/fYmNITcqjDtysLhL1cA$I+peanC7MjE/692njsSF/X/0n8G8rsL4RDmajGEA8YA",
     "$2b$10$MmVcgbW6bd3BFhhgvUzBmefCUdGsM5M4b5gaFCZaDAibDn031W.BK",
 ];
+const SAMPLE_RULE: &str = "allow all devices/${username}/#";
 /// 2030-01-01.
 const SAMPLE_EXPIRY: Timestamp = Timestamp(1_893_456_000_000);
 
@@ -40,6 +42,7 @@ struct FileUser<'a> {
     disabled: bool,
     expires_at: Option<String>,
     attributes: &'a BTreeMap<String, String>,
+    acl: Value,
 }
 
 /// A file that is written piece by piece: the head, the users, the foot.
@@ -62,10 +65,10 @@ impl UserFile {
     pub(crate) const fn head(&self) -> &'static str {
         match (self.format, self.password_type) {
             (ImportFormat::Csv, PasswordType::Hash) => {
-                "user_id,password_hash,salt,is_superuser,disabled,expires_at,attributes\r\n"
+                "user_id,password_hash,salt,is_superuser,disabled,expires_at,attributes,acl\r\n"
             }
             (ImportFormat::Csv, PasswordType::Plain) => {
-                "user_id,password,is_superuser,disabled,expires_at,attributes\r\n"
+                "user_id,password,is_superuser,disabled,expires_at,attributes,acl\r\n"
             }
             (ImportFormat::Json, _) => "[",
             (ImportFormat::Ndjson, _) => "",
@@ -88,6 +91,7 @@ impl UserFile {
             disabled: record.disabled,
             expires_at: record.expires_at.map(time),
             attributes: &record.attributes,
+            acl: rules_to_json(&record.acl),
         };
         // The error itself could quote a user.
         let failed = |_| AdminError::Internal("a user cannot be written to the file".into());
@@ -143,6 +147,7 @@ fn cell(value: &Value) -> String {
         Value::Null => String::new(),
         Value::String(text) => text.clone(),
         Value::Object(attributes) if attributes.is_empty() => String::new(),
+        Value::Array(rules) if rules.is_empty() => String::new(),
         other => other.to_string(),
     }
 }
@@ -192,6 +197,7 @@ fn template(
             disabled: is_second,
             expires_at: is_second.then_some(SAMPLE_EXPIRY),
             attributes: tenant.into_iter().collect(),
+            acl: SAMPLE_RULE.parse().into_iter().filter(|_| is_second).collect(),
             revision: 0,
             updated_at: Timestamp(0),
         };

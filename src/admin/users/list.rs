@@ -7,7 +7,7 @@ use tokio::task::spawn_blocking;
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, WriteOptions, already_applied};
 use crate::admin::paging::{name_before, page_size, token_after};
-use crate::auth::{AuthenticatorKey, Timestamp, UserDirectory as _, UserKey, UserRecord};
+use crate::auth::{AclRule, AuthenticatorKey, Timestamp, UserDirectory as _, UserKey, UserRecord};
 use crate::hash;
 use crate::store::{Outcome, Reply, UserQuery};
 
@@ -19,6 +19,7 @@ pub struct User {
     pub disabled: bool,
     pub expires_at: Option<Timestamp>,
     pub attributes: BTreeMap<String, String>,
+    pub acl: Vec<AclRule>,
     /// The name of the hash algorithm.
     pub hash: String,
     pub revision: u64,
@@ -33,6 +34,7 @@ impl User {
             disabled: record.disabled,
             expires_at: record.expires_at,
             attributes: record.attributes.clone(),
+            acl: record.acl.clone(),
             hash: hash::algorithm_name(record.password.expose()).to_owned(),
             revision: record.revision,
             updated_at: record.updated_at,

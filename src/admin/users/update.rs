@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::handle::{Admin, WriteOptions, already_applied};
+use crate::admin::rules::check_rules;
 use crate::admin::users::create::check_attributes;
 use crate::admin::users::list::User;
 use crate::admin::users::names::stored_user_id_error;
 use crate::admin::users::passwords::NewPassword;
-use crate::auth::{AuthenticatorKey, Timestamp};
+use crate::auth::{AclRule, AuthenticatorKey, Timestamp};
 use crate::fields::Violation;
 use crate::store::{Command, Reply, UserChange};
 use crate::wire::pb::v1::BatchDeleteUsersResponse;
@@ -26,6 +27,8 @@ pub struct UserPatch {
     pub expires_at: Option<Option<Timestamp>>,
     /// Replaces all attributes.
     pub attributes: Option<BTreeMap<String, String>>,
+    /// Replaces all rules.
+    pub acl: Option<Vec<AclRule>>,
 }
 
 impl Admin {
@@ -49,8 +52,10 @@ impl Admin {
             disabled: patch.disabled,
             expires_at: patch.expires_at,
             attributes: patch.attributes,
+            acl: patch.acl,
         };
         let mut violations = change.attributes.as_ref().map(check_attributes).unwrap_or_default();
+        violations.extend(check_rules(change.acl.as_deref().unwrap_or_default()));
         if patch.password.is_none() && change == UserChange::default() {
             violations.push(nothing_to_change());
         }

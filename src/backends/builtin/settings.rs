@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::auth::AuthenticatorRecord;
+use crate::auth::UserIdType;
 use crate::fields::{self, Fields, Violation};
 use crate::hash::Algorithm;
 
@@ -28,15 +29,6 @@ pub(in crate::backends) struct BuiltinSettings {
     /// # Bootstrap type
     /// Whether the file has passwords or hashes.
     bootstrap_type: BootstrapType,
-}
-
-/// Which value of a client is the user ID.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum UserIdType {
-    #[default]
-    Username,
-    ClientId,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -173,6 +173,8 @@ impl ClaimSettings {
             expire_at: expires_at.filter(|_| self.disconnect_after_expire),
             client_id_override: client_id.unwrap_or_default().to_owned(),
             acl,
+            acl_expire_at: expires_at.filter(|_| !self.disconnect_after_expire),
+            subject: Some(claims.get("sub").and_then(Value::as_str).unwrap_or_default().to_owned()),
             ..ClientIdentity::default()
         })
     }

@@ -172,6 +172,11 @@ impl<L: Lookup> BackendClient<L> {
         if let Some(name) = names.find_map(|name| name.value(credentials)) {
             return self.hasher.hash_one(name);
         }
+        self.lookup_key(credentials)
+    }
+
+    /// A hash of all inputs except the password.
+    pub(in crate::backends) fn lookup_key(&self, credentials: &Credentials) -> u64 {
         let others = self.inputs.iter().filter(|input| **input != Placeholder::Password);
         let others: Vec<_> = others.map(|input| input.value(credentials)).collect();
         self.hasher.hash_one(others)

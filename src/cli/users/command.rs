@@ -10,6 +10,7 @@ use super::export::{self, ExportOptions, TemplateOptions};
 use super::import::{self, ImportArgs};
 use crate::cli::options::{DatabaseOptions, GlobalOptions};
 use crate::cli::output::{Column, details, list, pairs, time, yes_no};
+use crate::cli::rules::rule_table;
 use crate::wire::pb::v1::{GetUserRequest, ListUsersRequest, ListUsersResponse, User};
 
 const COLUMNS: &[Column<User>] = &[
@@ -131,5 +132,5 @@ fn user_list(found: &ListUsersResponse) -> String {
 }
 
 fn user_details(user: &User) -> String {
-    details(&[COLUMNS, DETAIL_COLUMNS].concat(), user)
+    details(&[COLUMNS, DETAIL_COLUMNS].concat(), user) + &rule_table(&user.acl)
 }

@@ -6,7 +6,8 @@ use pbjson_types::{FieldMask, Timestamp};
 
 use crate::cli::input;
 use crate::cli::options::{DatabaseOptions, GlobalOptions, IfRevision, NewPasswordOptions};
-use crate::wire::pb::v1::{CreateUserRequest, NewPassword, UpdateUserRequest, User};
+use crate::cli::rules::rule;
+use crate::wire::pb::v1::{AclRule, CreateUserRequest, NewPassword, UpdateUserRequest, User};
 
 const SCRAM_DATABASE: &str = "scram:built_in_database";
 
@@ -53,6 +54,9 @@ pub(in crate::cli) struct NewUserOptions {
     /// Attribute that logins return to the broker; repeat for more
     #[arg(long = "attribute", value_name = "KEY=VALUE", value_parser = attribute)]
     attributes: Vec<(String, String)>,
+    /// Permission such as 'allow publish sensors/#'; repeat for more
+    #[arg(long = "rule", value_name = "RULE", value_parser = rule)]
+    rules: Vec<AclRule>,
     #[command(flatten)]
     database: DatabaseOptions,
 }
@@ -85,6 +89,12 @@ pub(in crate::cli) struct UserChanges {
     /// Remove all attributes
     #[arg(long, conflicts_with = "attributes")]
     no_attributes: bool,
+    /// Replace all permissions with rules such as 'allow publish sensors/#'; repeat for more
+    #[arg(long = "rule", value_name = "RULE", value_parser = rule)]
+    rules: Vec<AclRule>,
+    /// Remove all rules
+    #[arg(long, conflicts_with = "rules")]
+    no_rules: bool,
     #[command(flatten)]
     database: DatabaseOptions,
     #[command(flatten)]
@@ -104,6 +114,7 @@ pub(super) async fn create(options: NewUserOptions, global: &GlobalOptions) -> a
             user_id: options.name,
             is_superuser: options.superuser,
             disabled: options.disabled,
+            acl: options.rules,
             expires_at: options.expires_at,
             attributes: options.attributes.into_iter().collect(),
             ..User::default()
@@ -131,6 +142,7 @@ pub(super) async fn update(options: UserChanges, global: &GlobalOptions) -> anyh
             user_id: options.name,
             is_superuser: options.superuser.unwrap_or_default(),
             disabled: options.disabled.unwrap_or_default(),
+            acl: options.rules,
             expires_at: options.expires_at,
             attributes: options.attributes.into_iter().collect(),
             ..User::default()
@@ -176,6 +188,7 @@ impl UserChanges {
             ("disabled", self.disabled.is_some()),
             ("expires_at", self.expires_at.is_some() || self.never_expires),
             ("attributes", !self.attributes.is_empty() || self.no_attributes),
+            ("acl", !self.rules.is_empty() || self.no_rules),
         ];
         let changed = fields.into_iter().filter(|(_, is_changed)| *is_changed);
         changed.map(|(field, _)| field.to_owned()).collect()

@@ -49,11 +49,13 @@ pub(super) fn rotate_keys(
     newest: u32,
     sealing: &ClusterKey,
     decoy: &ClusterKey,
+    cache: &ClusterKey,
 ) -> ApplyResult {
     let stored: Option<SharedKeys> = tx.get(&[key::SHARED_KEYS])?;
     let mut keys = stored.unwrap_or_else(|| SharedKeys {
         sealing: Vec::new(),
         decoy: decoy.clone(),
+        cache: cache.clone(),
     });
     let actual = keys.sealing.first().map_or(0, |key| key.id);
     if newest != actual {

@@ -8,7 +8,6 @@ use super::{ApplyResult, users};
 use crate::auth::{Timestamp, UserKey, UserRecord};
 use crate::store::command::{Refusal, Reply};
 use crate::store::error::StoreError;
-use crate::store::operators::later;
 use crate::store::transaction::Transaction;
 use crate::store::value::{self, MAX_VALUE};
 use crate::store::{key, key::DELETED_USERS};
@@ -71,7 +70,7 @@ pub(super) fn restore(tx: &mut Transaction<'_>, user_key: &UserKey, deletion: u6
 pub(super) fn drop_expired(tx: &mut Transaction<'_>) -> Result<(), StoreError> {
     for key in tx.keys_with(&[DELETED_USERS])? {
         let deleted_at = Timestamp(key::number(&key).unwrap_or_default());
-        if later(deleted_at, KEPT_FOR) > tx.at {
+        if deleted_at.plus(KEPT_FOR) > tx.at {
             break;
         }
         tx.remove(key);

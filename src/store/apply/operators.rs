@@ -1,33 +1,36 @@
-//! Creates and deletes API keys. The last admin stays, because nobody else could create another.
+//! Creates and deletes API keys. The last admin stays, because only an admin can create another.
 
+use super::rules::check_chain;
 use super::{ApplyResult, check_name};
 use crate::store::command::{Refusal, Reply};
 use crate::store::error::StoreError;
 use crate::store::key;
-use crate::store::operators::{AccountRecord, OperatorRecord, Role, SecretHash};
+use crate::store::operators::{AccountRecord, OperatorRecord, Role};
 use crate::store::transaction::Transaction;
 
-pub(super) fn create(
-    tx: &mut Transaction<'_>,
-    id: &str,
-    name: &str,
-    role: Role,
-    secret_hash: SecretHash,
-) -> ApplyResult {
-    check_name("id", id)?;
-    check_name("name", name)?;
-    let key = key::operator(id);
+pub(super) fn create(tx: &mut Transaction<'_>, record: OperatorRecord) -> ApplyResult {
+    check_name("id", &record.id)?;
+    check_name("name", &record.name)?;
+    let key = key::operator(&record.id);
     if tx.exists(&key) {
-        return Err(Refusal::already_exists("operator", id).into());
+        return Err(Refusal::already_exists("operator", &record.id).into());
+    }
+    if let Some(chain) = &record.scope.chain {
+        check_chain(tx, chain)?;
+    }
+    if record.certificate.is_some() {
+        let mut others = tx.list::<OperatorRecord>(key::OPERATORS)?.into_iter();
+        if let Some((_, other)) = others.find(|(_, other)| other.certificate == record.certificate) {
+            return Err(
+                Refusal::invalid("certificate_sha256", format!("belongs to the operator `{}`", other.id)).into(),
+            );
+        }
     }
     let record = OperatorRecord {
-        id: id.to_owned(),
-        name: name.to_owned(),
-        role,
-        secret_hash,
         revision: tx.index,
         created_at: tx.at,
         created_by: tx.options.by.clone(),
+        ..record
     };
     tx.put("name", key, &record)?;
     Ok(Reply::Done)

@@ -7,7 +7,7 @@ use crate::auth::ClusterSettings;
 use crate::store::command::{Refusal, Reply};
 use crate::store::error::StoreError;
 use crate::store::key;
-use crate::store::operators::{AccountRecord, NewSession, SecretHash, SessionRecord, later, session_id};
+use crate::store::operators::{AccountRecord, NewSession, SecretHash, SessionRecord, session_id};
 use crate::store::transaction::Transaction;
 
 /// Beyond this the oldest session of the account ends.
@@ -70,7 +70,7 @@ pub(super) fn confirm(tx: &mut Transaction<'_>, account: &str, hash: &SecretHash
     let settings = settings(tx)?;
     let session = find(tx, account, hash)?.filter(|session| session.is_open(&settings, tx.at));
     let mut session = session.ok_or_else(|| Refusal::not_found("session", &session_id(hash)))?;
-    session.confirmed_until = Some(later(tx.at, CONFIRMED_FOR));
+    session.confirmed_until = Some(tx.at.plus(CONFIRMED_FOR));
     put(tx, &session)
 }
 

@@ -42,12 +42,14 @@ pub(super) fn update(tx: &mut Transaction<'_>, user_key: &UserKey, change: &User
         disabled,
         expires_at,
         attributes,
+        acl,
     } = change.clone();
     user.password = password.unwrap_or(user.password);
     user.is_superuser = is_superuser.unwrap_or(user.is_superuser);
     user.disabled = disabled.unwrap_or(user.disabled);
     user.expires_at = expires_at.unwrap_or(user.expires_at);
     user.attributes = attributes.unwrap_or(user.attributes);
+    user.acl = acl.unwrap_or(user.acl);
     user.revision = tx.index;
     user.updated_at = tx.at;
     tx.put("attributes", key, &user)?;
@@ -121,6 +123,7 @@ pub(super) fn record(tx: &Transaction<'_>, user: &NewUser) -> UserRecord {
         disabled,
         expires_at,
         attributes,
+        acl,
     } = user.clone();
     UserRecord {
         password,
@@ -128,6 +131,7 @@ pub(super) fn record(tx: &Transaction<'_>, user: &NewUser) -> UserRecord {
         disabled,
         expires_at,
         attributes,
+        acl,
         revision: tx.index,
         updated_at: tx.at,
     }

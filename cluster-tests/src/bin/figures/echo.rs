@@ -94,6 +94,22 @@ impl Login for Echo {
         Ok(Response::new(Box::pin(responses)))
     }
 
+    type AuthorizeStreamStream = tokio_stream::Empty<Result<v1::AuthorizeResponse, Status>>;
+
+    async fn authorize(
+        &self,
+        _request: Request<v1::AuthorizeRequest>,
+    ) -> Result<Response<v1::AuthorizeResponse>, Status> {
+        Err(Status::unimplemented("only logins are compared"))
+    }
+
+    async fn authorize_stream(
+        &self,
+        _request: Request<Streaming<v1::AuthorizeRequest>>,
+    ) -> Result<Response<Self::AuthorizeStreamStream>, Status> {
+        Err(Status::unimplemented("only logins are compared"))
+    }
+
     async fn explain(
         &self,
         _request: Request<v1::AuthenticateRequest>,

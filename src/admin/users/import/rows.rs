@@ -9,10 +9,12 @@ use serde_json::Value;
 
 use super::options::{ImportOptions, PasswordType};
 use crate::admin::error::AdminError;
+use crate::admin::rules::{check_rules, rule_bytes};
 use crate::admin::users::create::check_attributes;
 use crate::admin::users::names::stored_name;
 use crate::admin::users::passwords::{CheckedPassword, NewPassword};
-use crate::auth::{PasswordRecord, Secret, Timestamp};
+use crate::auth::{AclRule, PasswordRecord, Secret, Timestamp};
+use crate::backends::read_rules;
 use crate::fields::Violation;
 use crate::hash::{Algorithm, names_algorithm};
 use crate::store::NewUser;
@@ -34,7 +36,7 @@ const SAMPLE_HASH: &str = "b6c743545a7817ae8c8f624371d5f5f0373234bb0ff36b8ffbf19
 const SAMPLE_SALT: &str = "de1024f462fb83910fd13151bd4bd235";
 
 /// The columns of a CSV file and the fields of a JSON object.
-pub(super) const COLUMNS: [&str; 12] = [
+pub(super) const COLUMNS: [&str; 13] = [
     "user_id",
     "password_hash",
     "salt",
@@ -46,6 +48,7 @@ pub(super) const COLUMNS: [&str; 12] = [
     "disabled",
     "expires_at",
     "attributes",
+    "acl",
     "namespace",
 ];
 
@@ -64,6 +67,7 @@ pub(super) struct FileRow {
     disabled: Value,
     expires_at: Value,
     attributes: Value,
+    acl: Value,
     /// EMQX has namespaces, Portcullis does not.
     namespace: Value,
 }
@@ -98,7 +102,7 @@ impl ImportedUser {
             .attributes
             .iter()
             .map(|(name, value)| name.len() + value.len() + 6);
-        self.user_id.len() + password + attributes.sum::<usize>()
+        self.user_id.len() + password + attributes.sum::<usize>() + rule_bytes(&self.record.acl)
     }
 }
 
@@ -161,6 +165,8 @@ impl RowChecker {
         let expires_at = take("expires_at", time(row.expires_at), &mut faults);
         let attributes = take("attributes", attributes(row.attributes), &mut faults);
         faults.extend(check_attributes(&attributes));
+        let acl = take("acl", rules(row.acl), &mut faults);
+        faults.extend(check_rules(&acl));
         if text(row.namespace) != Ok(None) {
             faults.push(Violation::new("namespace", "is not supported: it must be empty"));
         }
@@ -180,6 +186,7 @@ impl RowChecker {
                 disabled,
                 expires_at,
                 attributes,
+                acl,
             },
             plain_password,
             earlier: None,
@@ -234,7 +241,7 @@ impl RowChecker {
                 let record = &user.record;
                 let flags = (record.is_superuser, record.disabled, record.expires_at);
                 self.hasher
-                    .hash_one((record.password.expose(), flags, &record.attributes))
+                    .hash_one((record.password.expose(), flags, &record.attributes, &record.acl))
             }
         };
         // A file has less than 2³² lines.
@@ -337,6 +344,16 @@ fn attributes(value: Value) -> Result<BTreeMap<String, String>, &'static str> {
         other => serde_json::from_value(other),
     };
     read.map_err(|_| "must be a JSON object whose values are text")
+}
+
+/// EMQX's list of rules in JSON, its text in CSV.
+fn rules(value: Value) -> Result<Vec<AclRule>, &'static str> {
+    match value {
+        Value::Null => Ok(Vec::new()),
+        Value::String(text) if text.trim().is_empty() => Ok(Vec::new()),
+        Value::String(text) => read_rules(&serde_json::from_str(&text).map_err(|_| "must be a JSON list of rules")?),
+        other => read_rules(&other),
+    }
 }
 
 #[cfg(test)]

@@ -1,0 +1,67 @@
+//! Permission rules: checks them, and reads and changes those of a chain.
+
+use std::sync::Arc;
+
+use crate::admin::error::{AdminError, nothing_to_change};
+use crate::admin::handle::{Admin, WriteOptions, already_applied};
+use crate::auth::{AclRule, ChainRules};
+use crate::fields::Violation;
+use crate::store::{Command, Reply};
+
+/// Limit of the rules of one user or chain. A stored record has at most 16 KiB.
+const MAX_BYTES: usize = 12 << 10;
+
+impl Admin {
+    /// The rules for all clients of a chain.
+    pub fn chain_rules(&self, chain: &str) -> Result<Arc<ChainRules>, AdminError> {
+        if !self.chains().iter().any(|name| name == chain) {
+            return Err(AdminError::not_found("chain", chain));
+        }
+        Ok(self.store.chain_rules(chain))
+    }
+
+    /// Changes the rules of a chain. `None` keeps a value.
+    pub async fn update_chain_rules(
+        &self,
+        options: &WriteOptions,
+        chain: &str,
+        acl: Option<Vec<AclRule>>,
+        allows_no_match: Option<bool>,
+    ) -> Result<Arc<ChainRules>, AdminError> {
+        let mut violations = check_rules(acl.as_deref().unwrap_or_default());
+        violations.extend((acl.is_none() && allows_no_match.is_none()).then(nothing_to_change));
+        AdminError::unless_empty(violations)?;
+        let command = Command::UpdateChainRules {
+            chain: chain.to_owned(),
+            acl,
+            allows_no_match,
+        };
+        let outcome = self.write(options, command).await?;
+        let Reply::ChainRules(rules) = outcome.reply else {
+            return Err(already_applied(options, outcome.revision));
+        };
+        if rules.allows_no_match {
+            tracing::warn!(
+                chain,
+                by = options.by,
+                "chain allows every topic without a matching rule"
+            );
+        }
+        Ok(rules)
+    }
+}
+
+/// The stored size of rules, rounded up.
+pub(crate) fn rule_bytes(rules: &[AclRule]) -> usize {
+    rules.iter().map(|rule| rule.topic.len() + rule.qos.len() + 24).sum()
+}
+
+pub(crate) fn check_rules(rules: &[AclRule]) -> Vec<Violation> {
+    let bytes = rule_bytes(rules);
+    if bytes > MAX_BYTES {
+        let why = format!("has {bytes} bytes, the limit is {MAX_BYTES}: combine rules with wildcards and placeholders");
+        return vec![Violation::new("acl", why)];
+    }
+    let violation = |(at, rule): (usize, &AclRule)| Some(Violation::new(format!("acl[{at}]"), rule.check().err()?));
+    rules.iter().enumerate().filter_map(violation).take(10).collect()
+}

@@ -1,0 +1,373 @@
+//! A permission rule: what it matches, and its text form.
+
+use std::borrow::Cow;
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+use super::topic;
+
+/// EMQX's prefix of a topic that is compared as text, without wildcards and placeholders.
+const EXACT: &str = "eq ";
+const USERNAME: &str = "${username}";
+const CLIENT_ID: &str = "${clientid}";
+
+/// Allows or denies access to topics. As text: `allow publish sensors/${clientid}/# qos=0,1 retain=false`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct AclRule {
+    /// `allow` or `deny`.
+    pub permission: String,
+    /// `publish`, `subscribe` or `all`.
+    pub action: String,
+    /// Topic filter.
+    pub topic: String,
+    /// Empty for all.
+    pub qos: Vec<u32>,
+    /// Whether it applies to retained messages only, or to others only; `None` for both.
+    pub retain: Option<bool>,
+}
+
+/// What a client does with a topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    Publish,
+    Subscribe,
+    /// The broker delivers a message for a subscription. The rules for subscriptions decide.
+    Receive,
+}
+
+/// An action on a topic that a client asks for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Access {
+    pub action: Action,
+    pub topic: String,
+    /// `None` if the broker does not send it.
+    pub qos: Option<u32>,
+    /// `None` if the broker does not send it.
+    pub retain: Option<bool>,
+    /// The broker cannot distinguish `a.b` from `a/b`, and `topic` has only slashes.
+    pub dots_are_slashes: bool,
+}
+
+impl Access {
+    /// An access with unknown QoS and retain flag.
+    pub fn new(action: Action, topic: impl Into<String>) -> Self {
+        Self {
+            action,
+            topic: topic.into(),
+            qos: None,
+            retain: None,
+            dots_are_slashes: false,
+        }
+    }
+
+    /// The error is a field and what is wrong with it.
+    pub fn check(&self) -> Result<(), (&'static str, &'static str)> {
+        if self.qos > Some(2) {
+            return Err(("qos", "must be 0, 1 or 2"));
+        }
+        let checked = match self.action {
+            Action::Subscribe => topic::check_filter(self.filter()),
+            Action::Publish | Action::Receive => topic::check_name(&self.topic),
+        };
+        checked.map_err(|why| ("topic", why))
+    }
+
+    fn filter(&self) -> &str {
+        match self.action {
+            Action::Subscribe => topic::without_share(&self.topic),
+            Action::Publish | Action::Receive => &self.topic,
+        }
+    }
+}
+
+/// The values of the placeholders in rules.
+#[derive(Clone, Copy, Debug)]
+pub struct ClientNames<'a> {
+    pub username: &'a str,
+    pub client_id: &'a str,
+}
+
+impl AclRule {
+    pub fn allows(&self) -> bool {
+        self.permission == "allow"
+    }
+
+    /// A rule allows a subscription if it covers the whole filter, and denies it if they have any topic in common.
+    pub(super) fn matches(&self, access: &Access, names: ClientNames<'_>) -> bool {
+        if !self.applies_to(access) {
+            return false;
+        }
+        let Some(mut filter) = self.filter(names) else {
+            return false;
+        };
+        if access.dots_are_slashes {
+            filter = filter.replace('.', "/").into();
+        }
+        // `allow subscribe "eq a/#"` must also allow the messages of that subscription.
+        if self.topic.starts_with(EXACT) && !(self.allows() && access.action == Action::Receive) {
+            filter == access.filter()
+        } else if self.allows() {
+            topic::covers(&filter, access.filter())
+        } else {
+            topic::overlaps(&filter, access.filter())
+        }
+    }
+
+    /// Compares action, QoS and retain flag. An unknown value fits the condition of a rule only if the rule denies.
+    pub fn applies_to(&self, access: &Access) -> bool {
+        let is_for = |action| self.action == action || self.action == "all";
+        let is_any_qos = self.qos.is_empty() || (0..=2).all(|level| self.qos.contains(&level));
+        let qos_fits = is_any_qos || access.qos.map_or(!self.allows(), |level| self.qos.contains(&level));
+        let retain_fits = |wanted| access.retain.map_or(!self.allows(), |retain| retain == wanted);
+        match access.action {
+            Action::Publish => is_for("publish") && qos_fits && self.retain.is_none_or(retain_fits),
+            Action::Subscribe => is_for("subscribe") && qos_fits,
+            // The QoS was checked with the subscription.
+            Action::Receive => is_for("subscribe") && (is_any_qos || self.allows()),
+        }
+    }
+
+    /// Whether a name would extend what this rule allows, as the client ID `#` would in `devices/${clientid}`.
+    pub fn is_unsafe_for(&self, names: ClientNames<'_>) -> bool {
+        let is_unsafe = |placeholder, name: &str| {
+            (name.is_empty() || name.contains(['/', '+', '#']) || name.starts_with('$'))
+                && self.topic.contains(placeholder)
+        };
+        self.allows() && (is_unsafe(USERNAME, names.username) || is_unsafe(CLIENT_ID, names.client_id))
+    }
+
+    /// The topic filter with its placeholders filled in. `None` if the rule does not apply to a client with these names.
+    pub fn filter(&self, names: ClientNames<'_>) -> Option<Cow<'_, str>> {
+        if let Some(exact) = self.topic.strip_prefix(EXACT) {
+            return Some(exact.into());
+        }
+        if !self.topic.contains("${") {
+            return Some(self.topic.as_str().into());
+        }
+        if self.is_unsafe_for(names) {
+            return None;
+        }
+        // Backends can return placeholders that only EMQX knows. Such a level allows nothing and denies everything.
+        let unknown = || (!self.allows()).then(|| "+".to_owned());
+        let levels = self.topic.split('/').map(|level| fill(level, names).or_else(unknown));
+        Some(levels.collect::<Option<Vec<_>>>()?.join("/").into())
+    }
+
+    /// Checks a rule that an operator has written.
+    pub fn check(&self) -> Result<(), String> {
+        let filter = self.topic.strip_prefix(EXACT).unwrap_or(&self.topic);
+        let why = if !matches!(&*self.permission, "allow" | "deny") {
+            "the permission must be `allow` or `deny`"
+        } else if !matches!(&*self.action, "publish" | "subscribe" | "all") {
+            "the action must be `publish`, `subscribe` or `all`"
+        } else if self.qos.iter().any(|level| *level > 2) {
+            "`qos` must be 0, 1 or 2"
+        } else if self.action == "subscribe" && self.retain.is_some() {
+            "subscriptions have no `retain` flag"
+        } else if filter.replace(USERNAME, "x").replace(CLIENT_ID, "x").contains("${") {
+            "the only placeholders are `${username}` and `${clientid}`"
+        } else if filter.starts_with("$share/") {
+            "write the topic without `$share/GROUP/`"
+        } else {
+            return topic::check_filter(filter).map_err(|why| format!("the topic {why}"));
+        };
+        Err(why.to_owned())
+    }
+}
+
+/// Replaces placeholders. `None` if one is unknown.
+fn fill(text: &str, names: ClientNames<'_>) -> Option<String> {
+    let mut parts = text.split("${");
+    let mut filled = parts.next()?.to_owned();
+    for part in parts {
+        filled.extend(match part.split_once('}')? {
+            ("username", rest) => [names.username, rest],
+            ("clientid", rest) => [names.client_id, rest],
+            _ => return None,
+        });
+    }
+    Some(filled)
+}
+
+/// A topic with spaces is written as a JSON string.
+impl fmt::Display for AclRule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {} ", self.permission, self.action)?;
+        if self.topic.contains(|c: char| c.is_whitespace() || c == '"') {
+            write!(f, "{}", serde_json::Value::from(self.topic.as_str()))?;
+        } else {
+            f.write_str(&self.topic)?;
+        }
+        for (at, level) in self.qos.iter().enumerate() {
+            write!(f, "{}{level}", if at == 0 { " qos=" } else { "," })?;
+        }
+        self.retain.map_or(Ok(()), |retain| write!(f, " retain={retain}"))
+    }
+}
+
+impl FromStr for AclRule {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (permission, rest) = first_word(text.trim());
+        let (action, rest) = first_word(rest);
+        let (topic, options) = if rest.starts_with('"') {
+            let (quoted, options) = rest.split_at(rest.rfind('"').unwrap_or_default() + 1);
+            (
+                serde_json::from_str(quoted).map_err(|_| "the quotes of the topic do not match")?,
+                options,
+            )
+        } else {
+            first_word(rest)
+        };
+        if topic.is_empty() {
+            return Err("write permission, action and topic, such as `allow publish sensors/#`".to_owned());
+        }
+        let mut rule = Self {
+            permission,
+            action,
+            topic,
+            ..Self::default()
+        };
+        for option in options.split_whitespace() {
+            match option.split_once('=') {
+                Some(("qos", levels)) => {
+                    let levels: Result<_, _> = levels.split(',').map(str::parse).collect();
+                    rule.qos = levels.map_err(|_| "`qos` must be a list such as `0,1`")?;
+                }
+                Some(("retain", flag)) => {
+                    rule.retain = Some(flag.parse().map_err(|_| "`retain` must be true or false")?)
+                }
+                _ => {
+                    return Err("only `qos=` and `retain=` can follow the topic; quote a topic with spaces".to_owned());
+                }
+            }
+        }
+        rule.check().map(|()| rule)
+    }
+}
+
+fn first_word(text: &str) -> (String, &str) {
+    let (word, rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
+    (word.to_owned(), rest.trim_start())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Action::{Publish, Receive, Subscribe};
+    use super::*;
+
+    const ANN: ClientNames<'_> = ClientNames {
+        username: "ann",
+        client_id: "c1",
+    };
+
+    fn rule(text: &str) -> AclRule {
+        text.parse().unwrap()
+    }
+
+    #[test]
+    fn a_rule_matches_by_action_and_topic() {
+        for (text, action, topic, expected) in [
+            ("allow publish a/#", Publish, "a/b", true),
+            ("allow publish a/#", Subscribe, "a/b", false),
+            ("allow subscribe a/#", Publish, "a/b", false),
+            ("allow all ${username}/x-${clientid}", Publish, "ann/x-c1", true),
+            ("allow all ${username}", Publish, "${username}", false),
+            ("allow all a/+", Subscribe, "a/#", false),
+            ("deny all a/secret", Subscribe, "a/#", true),
+            ("allow all a/#", Subscribe, "$share/group/a/+", true),
+            ("allow all #", Subscribe, "$share/group/$SYS/#", false),
+            ("allow all a/#", Publish, "$share/group/a/b", false),
+            (r#"deny all "eq a/#""#, Subscribe, "a/#", true),
+            (r#"deny all "eq a/#""#, Subscribe, "a/b", false),
+            (r#"deny all "eq a/#""#, Receive, "a/b", false),
+            (r#"allow all "eq a/#""#, Receive, "a/b", true),
+            ("allow subscribe a qos=1", Receive, "a", true),
+            ("deny subscribe a qos=2", Receive, "a", false),
+        ] {
+            assert_eq!(
+                rule(text).matches(&Access::new(action, topic), ANN),
+                expected,
+                "{text}: {action:?} {topic}"
+            );
+        }
+    }
+
+    #[test]
+    fn an_unknown_qos_or_retain_flag_never_allows_more() {
+        for (text, qos, retain, expected) in [
+            ("allow all a qos=0,1 retain=false", Some(1), Some(false), true),
+            ("allow all a qos=0,1", Some(2), None, false),
+            ("allow all a retain=false", None, Some(true), false),
+            ("allow all a qos=0,1", None, None, false),
+            ("allow all a retain=false", None, None, false),
+            ("allow all a qos=0,1,2", None, None, true),
+            ("deny all a qos=2 retain=true", None, None, true),
+        ] {
+            let access = Access {
+                qos,
+                retain,
+                ..Access::new(Publish, "a")
+            };
+            assert_eq!(rule(text).matches(&access, ANN), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_client_cannot_extend_or_escape_a_rule_by_its_name() {
+        for (client_id, topic) in [
+            ("#", "bob/x"),
+            ("+", "bob/x"),
+            ("bob/x", "bob/x"),
+            ("$SYS", "$SYS/x"),
+            ("", "/x"),
+        ] {
+            let (access, names) = (Access::new(Publish, topic), ClientNames { client_id, ..ANN });
+            assert!(!rule("allow all ${clientid}/#").matches(&access, names), "{client_id}");
+            assert!(rule("deny all ${clientid}/#").matches(&access, names), "{client_id}");
+        }
+    }
+
+    #[test]
+    fn an_unknown_placeholder_of_a_backend_only_denies() {
+        for (text, expected) in [("allow all a", None), ("deny all a", Some("a/+"))] {
+            let rule = AclRule {
+                topic: "a/${zone}".into(),
+                ..rule(text)
+            };
+            assert_eq!(rule.filter(ANN).as_deref(), expected);
+        }
+    }
+
+    #[test]
+    fn a_rule_is_printed_as_it_is_written() {
+        for text in [
+            "allow all a/#",
+            "deny publish a qos=0,2 retain=true",
+            r#"deny all "a \"b\" qos=1" qos=0"#,
+        ] {
+            assert_eq!(rule(text).to_string(), text);
+        }
+    }
+
+    #[test]
+    fn mistakes_in_a_rule_are_named() {
+        for (text, expected) in [
+            ("allow a/#", "such as"),
+            ("permit all a", "permission"),
+            ("allow read a", "action"),
+            ("allow all a/#/b", "last level"),
+            ("allow all a qos=3", "`qos`"),
+            ("deny all a qso=1", "can follow"),
+            ("deny all \"a", "quotes"),
+            ("deny all ${user}", "placeholders"),
+            ("deny all $share/g/a", "without"),
+        ] {
+            let why = text.parse::<AclRule>().unwrap_err();
+            assert!(why.contains(expected), "{text}: {why}");
+        }
+    }
+}

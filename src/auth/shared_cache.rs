@@ -1,0 +1,263 @@
+//! A bounded cache in memory that other nodes can copy, page by page.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+
+use serde::{Deserialize, Serialize};
+
+use super::clock::Timestamp;
+use super::permissions::Grant;
+
+/// Limit of all values of a cache together.
+const MAX_BYTES: usize = 256 << 20;
+/// A page ends after this many entries or bytes.
+const PAGE_ENTRIES: usize = 4096;
+const PAGE_BYTES: usize = 1 << 20;
+/// Expired entries that an insert removes. The limit keeps the lock short.
+const EXPIRED_PER_INSERT: usize = 4;
+
+/// The key of an entry: the start of a cryptographic hash.
+pub type CacheTag = [u8; 16];
+
+/// Keeps values until they expire. When it is full, it drops the oldest. `moka` cannot list what was added since a position.
+pub struct SharedCache<V> {
+    max_entries: usize,
+    bytes_of: fn(&V) -> usize,
+    entries: RwLock<CacheEntries<V>>,
+}
+
+struct CacheEntries<V> {
+    by_tag: HashMap<CacheTag, CacheSlot<V>>,
+    /// Each tag in the order of insertion, and whether it is a copy from another node.
+    by_position: BTreeMap<u64, (CacheTag, bool)>,
+    next_position: u64,
+    bytes: usize,
+}
+
+struct CacheSlot<V> {
+    value: V,
+    expires_at: Timestamp,
+    position: u64,
+}
+
+/// Entries for another node.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CachePage<V> {
+    entries: Vec<(CacheTag, V, Timestamp)>,
+    /// The position at which the next page begins.
+    pub next: u64,
+    pub has_more: bool,
+}
+
+/// Hides the tags, because they depend on passwords.
+impl<V> std::fmt::Debug for CachePage<V> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("CachePage")
+            .field("next", &self.next)
+            .finish_non_exhaustive()
+    }
+}
+
+/// One page of each cache of a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CachePages {
+    /// Identifies the process. Positions begin at 0 again after a restart.
+    pub run: u64,
+    pub grants: CachePage<Grant>,
+    /// `None` if the node does not share verified passwords.
+    pub passwords: Option<CachePage<()>>,
+}
+
+impl<V: Clone> SharedCache<V> {
+    /// `bytes_of` estimates the memory that a value has allocated.
+    pub fn new(max_entries: usize, bytes_of: fn(&V) -> usize) -> Self {
+        let entries = CacheEntries {
+            by_tag: HashMap::new(),
+            by_position: BTreeMap::new(),
+            next_position: 0,
+            bytes: 0,
+        };
+        Self {
+            max_entries,
+            bytes_of,
+            entries: RwLock::new(entries),
+        }
+    }
+
+    /// The number of entries, including expired ones that were not removed yet.
+    pub fn count(&self) -> usize {
+        self.read().by_tag.len()
+    }
+
+    pub fn get(&self, tag: &CacheTag, now: Timestamp) -> Option<V> {
+        self.read().get(tag, now)
+    }
+
+    /// Adds or replaces an entry.
+    pub fn insert(&self, tag: CacheTag, value: V, expires_at: Timestamp, now: Timestamp) {
+        let mut entries = self.write();
+        // The later expiry wins on other nodes, and the old entry can come from a node with a fast clock.
+        let earliest = entries
+            .by_tag
+            .get(&tag)
+            .map_or(0, |old| old.expires_at.0.saturating_add(1));
+        self.add(
+            &mut entries,
+            (tag, value, expires_at.max(Timestamp(earliest))),
+            false,
+            now,
+        );
+    }
+
+    /// Returns the value of an entry. Adds the entry first if it is missing.
+    pub fn get_or_insert(&self, tag: CacheTag, value: V, expires_at: Timestamp, now: Timestamp) -> V {
+        let mut entries = self.write();
+        entries.get(&tag, now).unwrap_or_else(|| {
+            self.add(&mut entries, (tag, value.clone(), expires_at), false, now);
+            value
+        })
+    }
+
+    /// The entries from this position on. Entries of other nodes are included only `with_copies`.
+    pub fn page(&self, from: u64, with_copies: bool) -> CachePage<V> {
+        let entries = self.read();
+        let mut page = CachePage {
+            entries: Vec::new(),
+            next: entries.next_position,
+            has_more: false,
+        };
+        let mut bytes = 0;
+        for (count, (position, (tag, is_copy))) in entries.by_position.range(from..).enumerate() {
+            if count == PAGE_ENTRIES || bytes >= PAGE_BYTES {
+                (page.next, page.has_more) = (*position, true);
+                break;
+            }
+            if (with_copies || !is_copy)
+                && let Some(slot) = entries.by_tag.get(tag)
+            {
+                bytes += (self.bytes_of)(&slot.value);
+                page.entries.push((*tag, slot.value.clone(), slot.expires_at));
+            }
+        }
+        page
+    }
+
+    /// Adds the entries of another node. Of two entries with the same tag, the one that expires later stays.
+    pub fn merge(&self, page: CachePage<V>, now: Timestamp) {
+        for (tag, value, expires_at) in page.entries {
+            let mut entries = self.write();
+            if entries.by_tag.get(&tag).map_or(now, |old| old.expires_at) < expires_at {
+                self.add(&mut entries, (tag, value, expires_at), true, now);
+            }
+        }
+    }
+
+    fn add(&self, entries: &mut CacheEntries<V>, entry: (CacheTag, V, Timestamp), is_copy: bool, now: Timestamp) {
+        let ((tag, value, expires_at), position) = (entry, entries.next_position);
+        self.remove(entries, &tag);
+        entries.next_position += 1;
+        entries.bytes += (self.bytes_of)(&value);
+        entries.by_position.insert(position, (tag, is_copy));
+        entries.by_tag.insert(
+            tag,
+            CacheSlot {
+                value,
+                expires_at,
+                position,
+            },
+        );
+        let mut removed = 0;
+        while let Some((_, &(oldest, _))) = entries.by_position.first_key_value() {
+            let is_full = entries.by_tag.len() > self.max_entries || entries.bytes > MAX_BYTES;
+            let is_valid = entries.by_tag.get(&oldest).is_some_and(|slot| now < slot.expires_at);
+            if !is_full && (is_valid || removed >= EXPIRED_PER_INSERT) {
+                break;
+            }
+            self.remove(entries, &oldest);
+            removed += 1;
+        }
+    }
+
+    fn remove(&self, entries: &mut CacheEntries<V>, tag: &CacheTag) {
+        if let Some(slot) = entries.by_tag.remove(tag) {
+            entries.by_position.remove(&slot.position);
+            entries.bytes -= (self.bytes_of)(&slot.value);
+        }
+    }
+
+    fn read(&self) -> RwLockReadGuard<'_, CacheEntries<V>> {
+        self.entries.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn write(&self) -> RwLockWriteGuard<'_, CacheEntries<V>> {
+        self.entries.write().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<V: Clone> CacheEntries<V> {
+    fn get(&self, tag: &CacheTag, now: Timestamp) -> Option<V> {
+        let slot = self.by_tag.get(tag).filter(|slot| now < slot.expires_at);
+        slot.map(|slot| slot.value.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: Timestamp = Timestamp(0);
+    const LATER: Timestamp = Timestamp(100);
+
+    fn tag(number: usize) -> CacheTag {
+        (number as u128).to_le_bytes()
+    }
+
+    /// Each value is its own size.
+    fn filled(max_entries: usize, count: usize, bytes: usize) -> SharedCache<usize> {
+        let cache = SharedCache::new(max_entries, |bytes| *bytes);
+        (0..count).for_each(|number| cache.insert(tag(number), bytes, LATER, NOW));
+        cache
+    }
+
+    #[test]
+    fn a_full_cache_drops_its_oldest_entries() {
+        for cache in [filled(2, 3, 1), filled(100, 3, MAX_BYTES / 2)] {
+            assert_eq!(
+                [0, 1, 2].map(|number| cache.get(&tag(number), NOW).is_some()),
+                [false, true, true]
+            );
+        }
+    }
+
+    #[test]
+    fn expired_entries_are_not_found_and_make_room() {
+        let cache = filled(100, 3, 1);
+        assert_eq!(cache.get(&tag(0), LATER), None);
+        cache.insert(tag(9), 1, Timestamp(200), LATER);
+        assert_eq!(cache.count(), 1);
+    }
+
+    #[test]
+    fn a_cache_is_copied_in_bounded_pages() {
+        for (count, bytes) in [(PAGE_ENTRIES + 1, 0), (3, PAGE_BYTES / 2)] {
+            let (source, copy) = (filled(count, count, bytes), filled(count, 0, 0));
+            let first = source.page(0, false);
+            let second = source.page(first.next, false);
+            assert!(first.has_more && !second.has_more);
+            copy.merge(first, NOW);
+            copy.merge(second, NOW);
+            assert_eq!(copy.count(), count);
+            assert!(copy.page(0, false).entries.is_empty() && !copy.page(0, true).entries.is_empty());
+        }
+    }
+
+    #[test]
+    fn the_last_insert_wins_on_both_nodes_although_its_clock_is_behind() {
+        let (one, other) = (filled(9, 1, 1), filled(9, 0, 0));
+        other.merge(one.page(0, true), NOW);
+        other.insert(tag(0), 2, Timestamp(50), NOW);
+        other.merge(one.page(0, true), NOW);
+        one.merge(other.page(0, true), NOW);
+        assert_eq!([one, other].map(|cache| cache.get(&tag(0), NOW)), [Some(2); 2]);
+    }
+}

@@ -1,0 +1,125 @@
+//! MQTT topic names and filters (MQTT 5, section 4.7).
+
+/// The limit of MQTT.
+const MAX_BYTES: usize = 65_535;
+
+/// Checks a topic filter.
+pub(super) fn check_filter(filter: &str) -> Result<(), &'static str> {
+    let is_mixed = |level: &str| level.len() > 1 && level.contains(['+', '#']);
+    if filter.is_empty() || filter.len() > MAX_BYTES || filter.contains('\0') {
+        Err("must have 1 to 65535 bytes and no NUL")
+    } else if filter.split('/').any(is_mixed) || filter.contains("#/") {
+        Err("may have `+` only as a whole level, and `#` only as the whole last level")
+    } else {
+        Ok(())
+    }
+}
+
+/// Checks the topic of a message.
+pub(super) fn check_name(name: &str) -> Result<(), &'static str> {
+    if name.contains(['+', '#']) {
+        return Err("may contain `+` and `#` only in a subscription");
+    }
+    check_filter(name)
+}
+
+/// Removes `$share/GROUP/` from the filter of a shared subscription.
+pub(super) fn without_share(filter: &str) -> &str {
+    let shared = filter.strip_prefix("$share/").and_then(|rest| rest.split_once('/'));
+    shared.map_or(filter, |(_group, filter)| filter)
+}
+
+/// Whether `outer` matches every topic that `inner` matches.
+pub fn covers(outer: &str, inner: &str) -> bool {
+    if excludes_dollar(outer, inner) {
+        return false;
+    }
+    // Both match the same topics, because a topic has at least one level.
+    let inner = if inner == "#" { "+/#" } else { inner };
+    let (mut outer, mut inner) = (outer.split('/'), inner.split('/'));
+    loop {
+        match (outer.next(), inner.next()) {
+            (Some("#"), _) | (None, None) => return true,
+            (Some("+"), Some(level)) if level != "#" => {}
+            (one, other) if one == other => {}
+            _ => return false,
+        }
+    }
+}
+
+/// Whether some topic matches both filters.
+pub fn overlaps(one: &str, other: &str) -> bool {
+    if excludes_dollar(one, other) || excludes_dollar(other, one) {
+        return false;
+    }
+    let (mut one, mut other) = (one.split('/'), other.split('/'));
+    loop {
+        match (one.next(), other.next()) {
+            (Some("#"), _) | (_, Some("#")) | (None, None) => return true,
+            (Some("+"), Some(_)) | (Some(_), Some("+")) => {}
+            (one, other) if one == other => {}
+            _ => return false,
+        }
+    }
+}
+
+/// A wildcard at the start does not match topics that begin with `$`.
+fn excludes_dollar(filter: &str, topic: &str) -> bool {
+    filter.starts_with(['+', '#']) && topic.starts_with('$')
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn filters_match_as_in_the_mqtt_specification() {
+        for (filter, topic, expected) in [
+            ("sport/tennis/#", "sport/tennis/player1/ranking", true),
+            ("sport/#", "sport", true),
+            ("sport/+", "sport", false),
+            ("sport/+", "sport/", true),
+            ("sport/+", "sport/tennis/player1", false),
+            ("+/+", "/finance", true),
+            ("+", "/finance", false),
+            ("#", "$SYS/uptime", false),
+            ("+/uptime", "$SYS/uptime", false),
+            ("$SYS/#", "$SYS/uptime", true),
+            ("a/+", "a/$b", true),
+            ("Sport", "sport", false),
+        ] {
+            assert_eq!(covers(filter, topic), expected, "{filter} {topic}");
+        }
+    }
+
+    /// All valid filters of these levels.
+    fn combinations(levels: &[&str], depth: usize) -> Vec<String> {
+        let mut all: Vec<_> = levels.iter().map(ToString::to_string).collect();
+        if depth > 1 {
+            for rest in combinations(levels, depth - 1) {
+                all.extend(levels.iter().map(|level| format!("{level}/{rest}")));
+            }
+        }
+        all.retain(|filter| check_filter(filter).is_ok());
+        all
+    }
+
+    #[test]
+    fn filters_compare_like_the_sets_of_their_topics() {
+        let topics = combinations(&["a", "b", "$s"], 4);
+        let with_topics = |filter: String| {
+            let matched: BTreeSet<_> = topics.iter().filter(|topic| covers(&filter, topic)).collect();
+            (filter, matched)
+        };
+        let filters = combinations(&["a", "$s", "+", "#"], 3);
+        let filters: Vec<_> = filters.into_iter().map(with_topics).collect();
+        for (one, ones) in &filters {
+            for (other, others) in &filters {
+                assert_eq!(covers(one, other), ones.is_superset(others), "{one} {other}");
+                assert_eq!(overlaps(one, other), !ones.is_disjoint(others), "{one} {other}");
+            }
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! Remembers which password matches which stored hash, so that a client's next login needs no slow hash.
+//!
+//! Entries never become wrong: a new password has a new stored hash, and each login reads everything else from the current record.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hmac::{Hmac, KeyInit as _, Mac as _};
+use sha2::Sha256;
+use tokio::sync::OnceCell;
+
+use crate::auth::{CacheTag, Clock, ClusterKey, KeyRing, ProviderError, SharedCache};
+use crate::hash;
+
+/// How long a wrong password is remembered.
+const RECENT_TTL: Duration = Duration::from_secs(60);
+const MAX_RECENT: usize = 100_000;
+
+/// The results of slow password checks.
+pub struct CredentialCache {
+    /// Right passwords.
+    pub verified: SharedCache<()>,
+    /// Whether this node exchanges `verified` with the others.
+    pub is_shared: bool,
+    /// Checks of this node that are in progress or have just ended.
+    recent: SharedCache<Arc<OnceCell<bool>>>,
+    ttl: Duration,
+    keys: Arc<dyn KeyRing>,
+    clock: Arc<dyn Clock>,
+}
+
+impl CredentialCache {
+    pub fn new(settings: &hash::Settings, keys: Arc<dyn KeyRing>, clock: Arc<dyn Clock>) -> Self {
+        Self {
+            verified: SharedCache::new(settings.cache_entries, |()| 0),
+            is_shared: settings.cache_shared && settings.cache_ttl_s > 0,
+            recent: SharedCache::new(settings.cache_entries.min(MAX_RECENT), |_| 0),
+            ttl: Duration::from_secs(settings.cache_ttl_s),
+            keys,
+            clock,
+        }
+    }
+
+    /// Returns whether the password matches the stored hash. Runs `hash` only if that is not known.
+    ///
+    /// Wrong passwords are remembered for each `user`. Unknown users share a dummy hash, so they would otherwise be denied faster than others.
+    pub(super) async fn check(
+        &self,
+        user: [&[u8]; 2],
+        stored: &str,
+        password: &[u8],
+        hash: impl Future<Output = Result<bool, ProviderError>>,
+    ) -> Result<bool, ProviderError> {
+        let keys = self.keys.shared_keys().filter(|_| !self.ttl.is_zero());
+        let tag_of = |parts: &[&[u8]]| tag(&keys.as_ref()?.cache, parts);
+        let Some(tag) = tag_of(&[stored.as_bytes(), password]) else {
+            return hash.await;
+        };
+        let now = self.clock.now();
+        if self.verified.get(&tag, now).is_some() {
+            return Ok(true);
+        }
+        let [authenticator, name] = user;
+        let attempt = tag_of(&[&tag, authenticator, name]).unwrap_or(tag);
+        let result = self
+            .recent
+            .get_or_insert(attempt, Arc::default(), now.plus(RECENT_TTL.min(self.ttl)), now);
+        // If this login fails or is cancelled, the next one that waits runs its own hash.
+        let result = result.get_or_try_init(|| async {
+            let is_correct = hash.await?;
+            if is_correct {
+                // 90 to 110 %, so that the entries of a fleet do not expire together.
+                let [random, ..] = tag;
+                let ttl = self.ttl.mul_f64(0.9 + 0.2 * f64::from(random) / 255.0);
+                self.verified.insert(tag, (), now.plus(ttl), now);
+            }
+            Ok(is_correct)
+        });
+        result.await.copied()
+    }
+}
+
+fn tag(key: &ClusterKey, parts: &[&[u8]]) -> Option<CacheTag> {
+    let mut mac = Hmac::<Sha256>::new_from_slice(key.expose()).ok()?;
+    for part in parts {
+        mac.update(&(part.len() as u64).to_le_bytes());
+        mac.update(part);
+    }
+    mac.finalize().into_bytes().first_chunk().copied()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use futures_util::future::{join, join_all};
+
+    use super::*;
+    use crate::auth::{Reason, SharedKeys, TestClock};
+
+    const ANN: [&[u8]; 2] = [b"built-in", b"ann"];
+
+    struct FixedKeys;
+
+    impl KeyRing for FixedKeys {
+        fn shared_keys(&self) -> Option<Arc<SharedKeys>> {
+            Some(Arc::new(SharedKeys {
+                sealing: Vec::new(),
+                decoy: ClusterKey::new([1; 32]),
+                cache: ClusterKey::new([2; 32]),
+            }))
+        }
+    }
+
+    /// A cache in front of a hash function that returns its input.
+    struct CountingCache {
+        cache: CredentialCache,
+        clock: Arc<TestClock>,
+        hashes: Cell<usize>,
+    }
+
+    impl CountingCache {
+        fn new(cache_ttl_s: u64) -> Self {
+            let (settings, clock) = (
+                hash::Settings {
+                    cache_ttl_s,
+                    ..Default::default()
+                },
+                Arc::new(TestClock::default()),
+            );
+            Self {
+                cache: CredentialCache::new(&settings, Arc::new(FixedKeys), clock.clone()),
+                clock,
+                hashes: Cell::new(0),
+            }
+        }
+
+        async fn check(&self, stored: &str, password: &str) {
+            let hash = async {
+                tokio::task::yield_now().await;
+                self.hashes.set(self.hashes.get() + 1);
+                Ok(stored == password)
+            };
+            assert_eq!(
+                self.cache.check(ANN, stored, password.as_bytes(), hash).await,
+                Ok(stored == password)
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn results_expire_and_a_hit_does_not_extend_them() {
+        for (ttl, password, steps) in [
+            (1000, "right", [(0, 1), (899, 1), (202, 2)]),
+            (1000, "wrong", [(0, 1), (59, 1), (2, 2)]),
+            (0, "right", [(0, 1), (0, 2), (0, 3)]),
+        ] {
+            let cache = CountingCache::new(ttl);
+            for (seconds, hashes) in steps {
+                cache.clock.advance(Duration::from_secs(seconds));
+                cache.check("right", password).await;
+                assert_eq!(cache.hashes.get(), hashes, "{ttl} {password} {seconds}");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn concurrent_logins_share_a_hash_only_if_stored_hash_and_password_are_equal() {
+        let (cache, texts) = (CountingCache::new(1000), ["", "a", "aa", "aaa"]);
+        join_all((0..10_000).map(|at| cache.check(texts[at % 4], texts[at / 4 % 4]))).await;
+        assert_eq!(cache.hashes.get(), 16);
+    }
+
+    #[tokio::test]
+    async fn the_error_of_one_login_does_not_reach_those_waiting_for_its_hash() {
+        let cache = CountingCache::new(1000);
+        let late = async {
+            tokio::task::yield_now().await;
+            Err(ProviderError::new(Reason::Overloaded, ""))
+        };
+        let (first, ()) = join(cache.cache.check(ANN, "a", b"a", late), cache.check("a", "a")).await;
+        assert!(first.is_err());
+    }
+}

@@ -1,0 +1,105 @@
+//! `portcullis rules`
+
+use std::process::ExitCode;
+
+use clap::{Args, Subcommand};
+use pbjson_types::FieldMask;
+
+use super::options::{GLOBAL_CHAIN, GlobalOptions, IfRevision, one_of};
+use super::output::{fields, note, table, time};
+use crate::auth;
+use crate::wire::pb::v1::{AclRule, ChainRules, Decision, GetRulesRequest, UpdateRulesRequest};
+
+#[derive(Debug, Subcommand)]
+pub(super) enum RulesCommand {
+    /// Show the rules of a chain
+    Get {
+        /// `global` or a listener ID
+        #[arg(long, default_value = GLOBAL_CHAIN)]
+        chain: String,
+    },
+    /// Replace the rules of a chain
+    Set(RuleChanges),
+}
+
+#[derive(Args, Debug)]
+#[group(id = "change", required = true, multiple = true, args = ["rules", "no_rules", "no_match"])]
+#[command(after_help = "\
+A rule is: allow|deny publish|subscribe|all TOPIC [qos=0,1] [retain=true|false]
+The first matching rule decides. The rules of a user come before those of the chain.
+
+Example:
+  portcullis rules set 'allow all devices/${username}/#' 'allow subscribe news/#'")]
+pub(super) struct RuleChanges {
+    /// All rules, in order
+    #[arg(value_name = "RULE", value_parser = rule)]
+    rules: Vec<AclRule>,
+    /// Remove all rules
+    #[arg(long, conflicts_with = "rules")]
+    no_rules: bool,
+    /// Result if no rule matches
+    #[arg(long, value_name = "RESULT", value_parser = one_of(["allow", "deny"], Decision::from_str_name))]
+    no_match: Option<Decision>,
+    /// `global` or a listener ID
+    #[arg(long, default_value = GLOBAL_CHAIN)]
+    chain: String,
+    #[command(flatten)]
+    condition: IfRevision,
+}
+
+pub(super) async fn run(command: RulesCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
+    let mut client = global.connect().await?.authenticators();
+    let response = match command {
+        RulesCommand::Get { chain } => client.get_rules(GetRulesRequest { chain }).await?,
+        RulesCommand::Set(changes) => client.update_rules(changes.request(global)).await?,
+    };
+    if response.get_ref().no_match() == Decision::Allow {
+        note("warning: every client may use every topic that no rule denies");
+    }
+    global.show(response.get_ref(), |rules| {
+        let head = fields([
+            ("chain", rules.chain.clone()),
+            ("no match", rules.no_match().as_str_name().to_ascii_lowercase()),
+            ("revision", rules.revision.to_string()),
+            ("updated", time(rules.updated_at.as_ref())),
+            ("updated by", rules.updated_by.clone()),
+        ]);
+        head + &rule_table(&rules.acl)
+    })?;
+    Ok(ExitCode::SUCCESS)
+}
+
+impl RuleChanges {
+    fn request(self, global: &GlobalOptions) -> UpdateRulesRequest {
+        let paths = [
+            (self.no_rules || !self.rules.is_empty()).then_some("acl"),
+            self.no_match.map(|_| "no_match"),
+        ];
+        UpdateRulesRequest {
+            rules: Some(ChainRules {
+                chain: self.chain,
+                acl: self.rules,
+                no_match: self.no_match.unwrap_or_default().into(),
+                ..ChainRules::default()
+            }),
+            update_mask: Some(FieldMask {
+                paths: paths.into_iter().flatten().map(str::to_owned).collect(),
+            }),
+            if_revision: self.condition.if_revision,
+            request_id: global.request_id(),
+        }
+    }
+}
+
+pub(super) fn rule(text: &str) -> Result<AclRule, String> {
+    text.parse::<auth::AclRule>().map(Into::into)
+}
+
+/// Formats rules as a further paragraph, or nothing if there are none.
+pub(super) fn rule_table(rules: &[AclRule]) -> String {
+    if rules.is_empty() {
+        return String::new();
+    }
+    let rows = rules.iter().map(|rule| [auth::AclRule::from(rule.clone()).to_string()]);
+    format!("\n\n{}", table(["RULES"], rows))
+}

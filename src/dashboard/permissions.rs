@@ -1,0 +1,103 @@
+//! The page with the permission rules of a chain, and the form field for rules.
+
+use axum::extract::Query;
+use axum::response::Response;
+use maud::{Markup, html};
+
+use super::flash::Flash;
+use super::form::FormData;
+use super::page::{DashboardPage, Section};
+use super::page_error::PageError;
+use super::request::Session;
+use super::ui::{Button, Field, FormErrors, hidden, link, radio_buttons, textarea};
+use super::urls::{self, ChainQuery};
+use crate::admin::{AdminError, Role};
+use crate::auth::{AclRule, GLOBAL_CHAIN};
+
+pub(super) fn rule_lines(rules: &[AclRule]) -> String {
+    rules.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
+}
+
+pub(super) fn rules_field(form: &FormData, errors: &FormErrors, is_read_only: bool) -> Markup {
+    let field = Field::new("rules", "Permission rules").value(form.text("rules"));
+    let help = "One per line, such as `allow publish devices/${username}/#`. The first match decides.";
+    textarea(field.help(help).disabled(is_read_only).errors(errors))
+}
+
+/// Reports the first invalid line.
+pub(super) fn read_rules(input: &FormData, errors: &mut FormErrors) -> Vec<AclRule> {
+    let lines = (1..)
+        .zip(input.text("rules").lines())
+        .filter(|(_, line)| !line.trim().is_empty());
+    let rules = lines.map(|(number, line)| line.parse().map_err(|why| format!("line {number}: {why}")));
+    rules
+        .collect::<Result<_, _>>()
+        .map_err(|why| errors.add("rules", why))
+        .unwrap_or_default()
+}
+
+/// `GET /permissions`.
+pub(super) async fn page(session: Session, Query(query): Query<ChainQuery>) -> Result<Response, PageError> {
+    let rules = session.admin().chain_rules(query.name())?;
+    let no_match = if rules.allows_no_match { "allow" } else { "deny" };
+    let form = FormData::new(&[("rules", &rule_lines(&rules.acl)), ("no_match", no_match)]);
+    Ok(rules_page(
+        &session,
+        query.name(),
+        rules.revision,
+        &form,
+        &FormErrors::default(),
+    ))
+}
+
+fn rules_page(session: &Session, chain: &str, revision: u64, form: &FormData, errors: &FormErrors) -> Response {
+    let why_disabled = session.why_disabled(Role::Editor);
+    let errors = &errors.at_controls(&[("acl", "rules")]);
+    let no_match = Field::new("no_match", "No match").value(form.text("no_match"));
+    let body = html! {
+        (errors.summary())
+        form.form method="post" action=(urls::permissions(chain)) data-guard {
+            (hidden("revision", &revision.to_string()))
+            (rules_field(form, errors, why_disabled.is_some()))
+            (radio_buttons(no_match.disabled(why_disabled.is_some()), &[("deny", "Deny"), ("allow", "Allow every other topic")]))
+            div.foot { (Button::primary("Save").disabled(why_disabled)) (link(&urls::chain(chain), "Cancel")) }
+        }
+    };
+    let title = match chain {
+        GLOBAL_CHAIN => "Permissions".to_owned(),
+        _ => format!("Permissions of {chain}"),
+    };
+    session.page(
+        DashboardPage::new(Section::Authenticators, &title, body)
+            .breadcrumbs([(urls::chain(chain), "Authenticators")])
+            .lead(html! { "For all clients of this chain. Their own rules come first." })
+            .refused(!errors.is_empty()),
+    )
+}
+
+/// `POST /permissions`.
+pub(super) async fn save(
+    session: Session,
+    Query(query): Query<ChainQuery>,
+    input: FormData,
+) -> Result<Response, PageError> {
+    session.require(Role::Editor)?;
+    let (chain, mut errors) = (query.name(), FormErrors::default());
+    let mut revision = input.number("revision").unwrap_or_default();
+    let (acl, allows) = (read_rules(&input, &mut errors), input.text("no_match") == "allow");
+    if errors.is_empty() {
+        let options = session.write_options_at(Some(revision));
+        let updated = session
+            .admin()
+            .update_chain_rules(&options, chain, Some(acl), Some(allows));
+        errors = match updated.await {
+            Ok(_) => return Ok(Flash::new("Permissions saved.").redirect(&urls::permissions(chain))),
+            Err(AdminError::RevisionMismatch { actual, .. }) => {
+                revision = actual;
+                FormErrors::general("Another editor has changed the rules. Save again to replace the changes.")
+            }
+            Err(error) => FormErrors::from(&error),
+        };
+    }
+    Ok(rules_page(&session, chain, revision, &input, &errors))
+}

@@ -1,0 +1,124 @@
+//! What nodes remember of logins and copy from each other: verified passwords, and the rules of tokens and backends.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::time::{Instant, MissedTickBehavior, interval};
+
+use crate::auth::{CachePages, Clock, Grant, SharedCache};
+use crate::backends::CredentialCache;
+use crate::cluster::{CacheCursor, Cluster, NodeRequest, NodeResponse};
+
+const MAX_GRANTS: usize = 100_000;
+/// How often a node asks the others for new entries, and how long it waits for a page.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Limits one round of copying, and so the delay of a node's start.
+const ROUND_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The caches of this node.
+pub struct LoginCaches {
+    pub(super) grants: SharedCache<Grant>,
+    passwords: Arc<CredentialCache>,
+    /// Random for each start.
+    run: u64,
+    is_filled: AtomicBool,
+    clock: Arc<dyn Clock>,
+}
+
+impl LoginCaches {
+    pub fn new(passwords: Arc<CredentialCache>, clock: Arc<dyn Clock>) -> Self {
+        Self {
+            grants: SharedCache::new(MAX_GRANTS, Grant::bytes),
+            passwords,
+            run: uuid::Uuid::new_v4().as_u64_pair().1,
+            is_filled: AtomicBool::new(false),
+            clock,
+        }
+    }
+
+    /// Whether this node has asked the others for their entries since its start.
+    pub fn is_filled(&self) -> bool {
+        self.is_filled.load(Ordering::Acquire)
+    }
+
+    /// The number of verified passwords and of clients with rules.
+    pub fn counts(&self) -> (usize, usize) {
+        (self.passwords.verified.count(), self.grants.count())
+    }
+
+    /// The next entries for another node.
+    pub fn pages(&self, cursor: CacheCursor) -> CachePages {
+        let (grants, passwords) = if cursor.run == self.run {
+            (cursor.grants, cursor.passwords)
+        } else {
+            (0, 0)
+        };
+        let with_copies = !cursor.has_copies;
+        CachePages {
+            run: self.run,
+            grants: self.grants.page(grants, with_copies),
+            passwords: self
+                .passwords
+                .is_shared
+                .then(|| self.passwords.verified.page(passwords, with_copies)),
+        }
+    }
+
+    /// Copies all entries of the other nodes once, and then their new ones every second.
+    pub async fn keep_copying(self: Arc<Self>, cluster: Cluster) {
+        cluster.caught_up().await;
+        let mut cursors = BTreeMap::<u64, CacheCursor>::new();
+        let mut ticks = interval(INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
+            let others = cluster
+                .membership()
+                .members
+                .into_keys()
+                .filter(|id| *id != cluster.node_id());
+            cursors = others
+                .map(|id| (id, cursors.get(&id).copied().unwrap_or_default()))
+                .collect();
+            join_all(
+                cursors
+                    .iter_mut()
+                    .map(|(id, cursor)| self.copy_from(&cluster, *id, cursor)),
+            )
+            .await;
+            if !self.is_filled.swap(true, Ordering::AcqRel) {
+                cluster.update_readiness();
+            }
+        }
+    }
+
+    /// After an error, the next round continues at the same position.
+    async fn copy_from(&self, cluster: &Cluster, node: u64, cursor: &mut CacheCursor) {
+        let started = Instant::now();
+        while started.elapsed() < ROUND_TIMEOUT {
+            let mut responses = cluster
+                .send_to(Some(node), NodeRequest::ReadCaches(*cursor), INTERVAL)
+                .await;
+            let Some((_, Ok(NodeResponse::Caches(pages)))) = responses.pop() else {
+                return;
+            };
+            let mut has_more = pages.grants.has_more;
+            (cursor.run, cursor.grants) = (pages.run, pages.grants.next);
+            self.grants.merge(pages.grants, self.clock.now());
+            if let Some(page) = pages.passwords {
+                cursor.passwords = page.next;
+                if self.passwords.is_shared {
+                    has_more |= page.has_more;
+                    self.passwords.verified.merge(page, self.clock.now());
+                }
+            }
+            if !has_more {
+                cursor.has_copies = true;
+                return;
+            }
+        }
+    }
+}
