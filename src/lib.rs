@@ -22,8 +22,9 @@ pub mod cluster; // membership, forwarding to the leader, freshness, node report
 pub mod admin; // what operators can do, for every interface
 pub mod telemetry; // logs, metrics, traces
 
-pub mod login; // decides logins, for every interface
+pub mod login; // decides logins and permissions, for every interface
 
+pub mod adapters; // protocols of brokers and proxies
 pub mod api; // gRPC interface
 pub mod dashboard; // web interface
 

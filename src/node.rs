@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 use self::listeners::{Listeners, scheme};
 use self::local_node::LocalNode;
 use self::storage::Storage;
+use crate::adapters::{Adapters, NatsCallout};
 use crate::admin::{Admin, Bootstrapper, ImportJobs, rehash_queue};
 use crate::api::{self, PublicParts};
 use crate::auth::{Clock, SystemClock};
@@ -196,6 +197,10 @@ impl Node {
             log: login_log(&settings.api)?,
             traces: traces.clone(),
         });
+        if !settings.adapters.nats.servers.is_empty() {
+            let callout = NatsCallout::connect(&settings.adapters, login.clone()).await;
+            background.spawn(callout.map_err(start_error("cannot use `adapters.nats`"))?.run());
+        }
         let sources = telemetry::Sources {
             cluster: cluster.clone(),
             logins: login.metrics.clone(),
@@ -258,6 +263,13 @@ impl Node {
             api::peer_server(&settings.peer, listener, connections.clone(), cluster, shutdown)
                 .map_err(start_error("cannot serve the peers"))?
         };
+        if let Some(listener) = listeners.adapters {
+            let server = Adapters::port(&settings.adapters, listener, parts.admin.clone(), parts.login.clone())
+                .serve(connections.clone(), self.shutdown.clone())
+                .map_err(start_error("cannot use `adapters.tls`"))?;
+            self.servers
+                .spawn(async move { server.await.map_err(|error| format!("adapters: {error}")) });
+        }
         let public = api::public_server(&settings.api, listeners.api, connections.clone(), parts)
             .map_err(start_error("cannot serve clients"))?;
         for (server, runtime) in [(peer, self.raft.runtime()), (public, &Handle::current())] {

@@ -22,16 +22,17 @@ const MODULES: &[(&str, &str)] = &[
     ("telemetry", "auth backends cluster net"),
     ("login", "auth backends cluster hash store telemetry"),
     ("api", "admin auth cluster fields login net wire"),
+    ("adapters", "admin auth backends fields login net"),
     ("dashboard", "admin auth fields net"),
     // Only the `Settings` of other modules.
     (
         "config",
-        "admin api backends cluster dashboard fields hash journal net raft store telemetry",
+        "adapters admin api backends cluster dashboard fields hash journal net raft store telemetry",
     ),
     // The composition root builds every module.
     (
         "node",
-        "admin api auth backends cluster config dashboard disk hash journal login net raft store telemetry wire",
+        "adapters admin api auth backends cluster config dashboard disk hash journal login net raft store telemetry wire",
     ),
     // `serve` starts the log before the node; `login` is the client of a SCRAM exchange.
     ("cli", "auth config fields hash node telemetry wire"),
@@ -47,6 +48,8 @@ const CRATES: &[(&str, &str)] = &[
     ("redb", "journal"),
     ("openraft", "raft"),
     ("aws_lc_rs", "backends dashboard login"),
+    ("async_nats", "adapters"),
+    ("nkeys", "adapters"),
     ("reqwest", "backends"),
     ("ldap3", "backends"),
     ("mysql_async", "backends"),
@@ -63,7 +66,7 @@ const CRATES: &[(&str, &str)] = &[
     ("cel", "backends"),
     ("regex", "backends"),
     // `cli` prints what a `tonic::Status` says.
-    ("tonic", "api cli cluster net telemetry wire"),
+    ("tonic", "adapters api cli cluster net telemetry wire"),
     ("tonic_types", "api cli wire"),
     ("tonic_health", "api"),
     ("tonic_reflection", "api"),
@@ -73,7 +76,7 @@ const CRATES: &[(&str, &str)] = &[
     ("indicatif", "cli"),
     ("rpassword", "cli"),
     ("anyhow", "cli"),
-    ("axum", "api dashboard net telemetry"),
+    ("axum", "adapters api dashboard net telemetry"),
     ("maud", "dashboard"),
     ("cookie", "dashboard"),
     ("brotli", "dashboard"),

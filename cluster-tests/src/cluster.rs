@@ -174,7 +174,12 @@ impl Cluster {
 
     fn add_node(&mut self, id: u64) -> Result<()> {
         let folder = self.folder.path().join(format!("node-{id}"));
-        let addresses = [self.ports.take()?, self.ports.take()?, self.ports.take()?];
+        let addresses = [
+            self.ports.take()?,
+            self.ports.take()?,
+            self.ports.take()?,
+            self.ports.take()?,
+        ];
         let node = Node::new(id, &self.options.binary, folder, addresses)?;
         self.nodes.insert(id, node);
         Ok(())
@@ -227,6 +232,7 @@ impl Cluster {
         set("api", "listen", address(node.api));
         set("peer", "listen", address(node.peer));
         set("http", "listen", address(node.http));
+        set("adapters", "listen", address(node.adapters));
         if !routes.is_empty() {
             set("peer", "routes", Value::Table(routes));
         }

@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use anyhow::{Context as _, Result, bail};
 
 const FIRST: u16 = 20_000;
-/// Large enough for `dev`, which uses three ports in every ten.
+/// Large enough for `dev`, which uses four ports in every ten.
 const BLOCK: u16 = 64;
 const BLOCKS: u16 = 190;
 

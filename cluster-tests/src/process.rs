@@ -25,6 +25,8 @@ pub struct Node {
     pub peer: SocketAddr,
     /// HTTP address.
     pub http: SocketAddr,
+    /// Address for brokers and proxies.
+    pub adapters: SocketAddr,
     binary: PathBuf,
     folder: PathBuf,
     environment: Vec<(String, PathBuf)>,
@@ -34,13 +36,14 @@ pub struct Node {
 
 impl Node {
     /// Creates a stopped node.
-    pub fn new(id: u64, binary: &Path, folder: PathBuf, [api, peer, http]: [SocketAddr; 3]) -> Result<Self> {
+    pub fn new(id: u64, binary: &Path, folder: PathBuf, [api, peer, http, adapters]: [SocketAddr; 4]) -> Result<Self> {
         fs::create_dir_all(&folder)?;
         Ok(Self {
             id,
             api,
             peer,
             http,
+            adapters,
             binary: binary.into(),
             folder,
             environment: Vec::new(),

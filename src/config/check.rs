@@ -26,6 +26,10 @@ const LIMITS: &[(&str, i64, i64)] = &[
     ("http.max_connections_per_address", 1, MAX),
     ("http.max_head_bytes", 4 << 10, 1 << 20),
     ("http.head_timeout_ms", 100, MAX),
+    ("adapters.max_connections_per_address", 1, MAX),
+    // Brokers keep unused connections for up to two minutes.
+    ("adapters.idle_timeout_s", 120, 86_400),
+    ("adapters.timeout_ms", 1, MAX),
     ("dashboard.max_upload_bytes", 1 << 10, MAX),
     ("dashboard.max_live_pages", 1, 1 << 20),
     ("cluster.write_timeout_ms", 1, MAX),
@@ -66,6 +70,7 @@ pub(super) fn invalid_values(settings: &Settings) -> Vec<Problem> {
         ("api", &settings.api.tls),
         ("peer", &settings.peer.tls),
         ("http", &settings.http.tls),
+        ("adapters", &settings.adapters.tls),
     ] {
         check_tls(section, tls, &mut problems);
     }
@@ -138,8 +143,13 @@ fn check_addresses(settings: &Settings, problems: &mut Problems) {
     for (id, address) in &peer.routes {
         check_node_address(&format!("peer.routes.{id}"), id, address, problems);
     }
-    let is_valid = http.is_empty() || host_and_port(http).is_some();
-    problems.require(is_valid, "http.listen", invalid_address(http));
+    for (key, listen) in [("http.listen", http), ("adapters.listen", &settings.adapters.listen)] {
+        problems.require(
+            listen.is_empty() || host_and_port(listen).is_some(),
+            key,
+            invalid_address(listen),
+        );
+    }
 }
 
 /// Whether this address stands for all addresses of a machine, such as 0.0.0.0. Others cannot connect to it.

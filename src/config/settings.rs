@@ -15,6 +15,7 @@ pub struct Settings {
     pub api: crate::api::Settings,
     pub peer: crate::api::PeerSettings,
     pub http: crate::net::HttpSettings,
+    pub adapters: crate::adapters::Settings,
     pub dashboard: crate::dashboard::Settings,
     pub cluster: crate::cluster::Settings,
     pub raft: crate::raft::Settings,

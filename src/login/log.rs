@@ -136,6 +136,13 @@ impl LoginLog {
         );
     }
 
+    /// Logs a request of a broker or proxy that got no decision. `error` must not contain values of the request.
+    pub fn record_refusal(&self, adapter: &str, error: &str, now: Instant) {
+        if let Some(omitted) = self.admit(now) {
+            tracing::warn!(adapter, error, omitted, "request refused");
+        }
+    }
+
     /// Returns how many denials were omitted since the last line, or `None` if this one is omitted too.
     fn admit(&self, now: Instant) -> Option<u64> {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);

@@ -13,6 +13,7 @@ use rustls::{RootCertStore, ServerConfig};
 use serde::{Deserialize, Serialize};
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
+use super::any_certificate::AnyCertificate;
 use super::cause::deepest_cause;
 
 /// Timeout of TLS handshakes.
@@ -55,7 +56,11 @@ impl TlsSettings {
     }
 
     /// TLS configuration of a server with HTTP/2 and optionally HTTP/1.1. `None` without a certificate.
-    pub(super) fn server(&self, has_http_1: bool) -> Result<Option<Arc<ServerConfig>>, TlsError> {
+    pub(super) fn server(
+        &self,
+        has_http_1: bool,
+        accepts_any_certificate: bool,
+    ) -> Result<Option<Arc<ServerConfig>>, TlsError> {
         let Some((cert, key)) = self.identity()? else {
             return Ok(None);
         };
@@ -70,6 +75,8 @@ impl TlsSettings {
             }
             let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build();
             config.with_client_cert_verifier(verifier.map_err(|e| error(&self.ca, e))?)
+        } else if accepts_any_certificate {
+            config.with_client_cert_verifier(Arc::new(AnyCertificate(provider.signature_verification_algorithms)))
         } else {
             config.with_no_client_auth()
         };
@@ -159,7 +166,7 @@ mod tests {
     #[test]
     fn without_a_certificate_there_is_no_tls() {
         let settings = TlsSettings::default();
-        assert!(settings.server(false).unwrap().is_none());
+        assert!(settings.server(false, false).unwrap().is_none());
         assert!(settings.client().unwrap().is_none());
     }
 
@@ -172,7 +179,7 @@ mod tests {
         };
         assert!(
             settings
-                .server(false)
+                .server(false, false)
                 .unwrap_err()
                 .to_string()
                 .starts_with("`/no/such/cert.pem`: ")
@@ -185,7 +192,7 @@ mod tests {
             cert: "cert.pem".into(),
             ..TlsSettings::default()
         };
-        assert_eq!(settings.server(false).unwrap_err().file, "cert.pem");
+        assert_eq!(settings.server(false, false).unwrap_err().file, "cert.pem");
     }
 
     #[test]
@@ -207,7 +214,7 @@ mod tests {
             key: path.clone(),
             ca: PathBuf::new(),
         };
-        let error = settings.server(false).unwrap_err();
+        let error = settings.server(false, false).unwrap_err();
         assert_eq!(error.file, path.display().to_string());
         assert!(error.why.contains("CERTIFICATE"), "{error}");
     }

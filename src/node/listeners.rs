@@ -13,6 +13,7 @@ pub(super) struct Listeners {
     pub(super) api: TcpListener,
     pub(super) peer: TcpListener,
     pub(super) http: Option<TcpListener>,
+    pub(super) adapters: Option<TcpListener>,
     pub(super) api_address: String,
     pub(super) peer_address: String,
     pub(super) http_address: String,
@@ -26,6 +27,10 @@ impl Listeners {
             "" => None,
             listen => Some(bind("http.listen", listen).await?),
         };
+        let adapters = match settings.adapters.listen.as_str() {
+            "" => None,
+            listen => Some(bind("adapters.listen", listen).await?),
+        };
         let api_address = advertised_address(&settings.api.advertise, &settings.api.listen, api.local_addr());
         let peer_address = advertised_address(&settings.peer.advertise, &settings.peer.listen, peer.local_addr());
         let http_address = http.as_ref().map_or_else(String::new, |http| {
@@ -35,6 +40,7 @@ impl Listeners {
             api,
             peer,
             http,
+            adapters,
             api_address,
             peer_address,
             http_address,

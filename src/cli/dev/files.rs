@@ -26,6 +26,7 @@ pub(super) struct DevNode {
     pub(super) grpc: String,
     pub(super) peer: String,
     pub(super) http: String,
+    pub(super) adapters: String,
     #[serde(skip)]
     folder: PathBuf,
 }
@@ -51,10 +52,10 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// The first node listens on `base_port` and the two ports after it, the next one on ports that are 10 higher.
+    /// The first node listens on `base_port` and the three ports after it, the next one on ports that are 10 higher.
     pub(super) fn new(folder: &Path, nodes: u16, base_port: u16) -> anyhow::Result<Self> {
         let folder = std::path::absolute(folder).with_context(|| format!("cannot use `{}`", folder.display()))?;
-        let last_port = u32::from(base_port) + u32::from(nodes.saturating_sub(1)) * u32::from(PORT_STEP) + 2;
+        let last_port = u32::from(base_port) + u32::from(nodes.saturating_sub(1)) * u32::from(PORT_STEP) + 3;
         ensure!(
             last_port <= 65535,
             "the ports end at 65535. Choose a lower --base-port."
@@ -67,6 +68,7 @@ impl Layout {
                 grpc: format!("127.0.0.1:{port}"),
                 peer: format!("127.0.0.1:{}", port + 1),
                 http: format!("127.0.0.1:{}", port + 2),
+                adapters: format!("127.0.0.1:{}", port + 3),
                 folder: folder.join(format!("node-{}", index + 1)),
             }
         };
@@ -77,7 +79,7 @@ impl Layout {
     /// Fails if a port is in use. The nodes would fail, too, but only report it in their logs.
     pub(super) fn require_free_ports(&self) -> anyhow::Result<()> {
         for node in &self.nodes {
-            for address in [&node.grpc, &node.peer, &node.http] {
+            for address in [&node.grpc, &node.peer, &node.http, &node.adapters] {
                 if let Err(error) = TcpListener::bind(address) {
                     let id = node.id;
                     bail!("node {id} cannot listen on {address} ({error}). Choose another --base-port.");
@@ -122,7 +124,12 @@ impl Layout {
             .map(|node| format!("{} = \"{}\"\n", node.id, node.peer));
         let initial_nodes: String = initial_nodes.collect();
         let DevNode {
-            id, grpc, peer, http, ..
+            id,
+            grpc,
+            peer,
+            http,
+            adapters,
+            ..
         } = node;
         Ok(format!(
             "\
@@ -139,6 +146,9 @@ listen = \"{peer}\"
 
 [http]
 listen = \"{http}\"
+
+[adapters]
+listen = \"{adapters}\"
 
 [cluster.initial_nodes]
 {initial_nodes}"

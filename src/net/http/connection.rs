@@ -20,6 +20,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::graceful::GracefulConnection;
 use rustls::ServerConfig;
+use sha2::{Digest as _, Sha256};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -35,6 +36,7 @@ use crate::net::tls::HTTP_2;
 
 /// Length of the preface (RFC 9113, section 3.4).
 const PREFACE_BYTES: usize = 24;
+const PREFACE_START: &[u8] = b"PRI ";
 /// Time for a closing connection after its last response.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// HTTP/2 keep-alive: interval of pings, and timeout for their response.
@@ -47,6 +49,10 @@ const MAX_LOCAL_RESETS: usize = 256;
 /// Whether the request came over TLS. An extension of every request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IsTls(pub bool);
+
+/// The SHA-256 of the client's certificate. An extension of requests if the client has proved that it has the private key.
+#[derive(Clone, Copy, Debug)]
+pub struct ClientCertificate(pub [u8; 32]);
 
 /// Cancelled when a connection ends because of its age or a shutdown. An extension of every request. The connection
 /// accepts no further requests, and endless responses must end.
@@ -69,6 +75,7 @@ struct ConnectionContext {
     address: SocketAddr,
     activity: Arc<Activity>,
     end: ConnectionEnd,
+    certificate: Option<ClientCertificate>,
 }
 
 impl ConnectionServer {
@@ -113,22 +120,25 @@ impl ConnectionServer {
 
     /// Serves until the connection ends. Connection errors are common (scanners, aborted requests) and not logged.
     pub(super) async fn serve(&self, stream: TcpStream, address: SocketAddr, activity: Arc<Activity>) {
-        let client = ConnectionContext {
+        let mut client = ConnectionContext {
+            certificate: None,
             address,
             activity,
             end: ConnectionEnd::default(),
         };
-        if let Err(error) = self.accept_tls(stream, &client).await {
+        if let Err(error) = self.accept_tls(stream, &mut client).await {
             tracing::debug!(%address, %error, "connection failed");
         }
     }
 
-    async fn accept_tls(&self, stream: TcpStream, client: &ConnectionContext) -> io::Result<()> {
+    async fn accept_tls(&self, stream: TcpStream, client: &mut ConnectionContext) -> io::Result<()> {
         let deadline = Instant::now() + self.limits.handshake_timeout;
         let Some(tls) = &self.tls else {
             return self.serve_http(stream, client, !self.limits.has_http_1, deadline).await;
         };
         let stream = self.handshake(deadline, tls.accept(stream)).await?;
+        let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+        client.certificate = certificate.map(|der| ClientCertificate(Sha256::digest(der).into()));
         let is_http_2 = !self.limits.has_http_1 || stream.get_ref().1.alpn_protocol() == Some(HTTP_2);
         self.serve_http(stream, client, is_http_2, deadline).await
     }
@@ -152,8 +162,14 @@ impl ConnectionServer {
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let service = service_fn(|request| self.respond(client, request));
-        let ended = if is_http_2 {
-            let stream = self.handshake(deadline, with_preface(stream)).await?;
+        let first_bytes = match (is_http_2, self.limits.detects_http_2) {
+            // hyper has no deadline for the preface.
+            (true, _) => PREFACE_BYTES,
+            (false, true) => PREFACE_START.len(),
+            (false, false) => 0,
+        };
+        let (has_preface, stream) = self.handshake(deadline, peek(stream, first_bytes)).await?;
+        let ended = if is_http_2 || has_preface {
             let connection = self.http_2.serve_connection(TokioIo::new(stream), service);
             self.run(connection, client).await
         } else {
@@ -202,6 +218,9 @@ impl ConnectionServer {
         extensions.insert(ConnectInfo(client.address));
         extensions.insert(IsTls(self.tls.is_some()));
         extensions.insert(client.end.clone());
+        if let Some(certificate) = client.certificate {
+            extensions.insert(certificate);
+        }
         extensions.insert(deadline.clone());
         let call_timeout = grpc_timeout(request.headers()).unwrap_or(Duration::MAX);
         // Routers are always ready. Each call needs its own clone.
@@ -226,15 +245,18 @@ impl ConnectionServer {
     }
 }
 
-/// Waits for the preface of HTTP/2, for which hyper has no deadline, and returns the stream with the preface in front.
-async fn with_preface<S>(stream: S) -> io::Result<impl AsyncRead + AsyncWrite + Unpin + Send + 'static>
+/// Waits for the first bytes of a stream. Returns whether they begin the preface of HTTP/2, and the stream with them in front.
+async fn peek<S>(stream: S, bytes: usize) -> io::Result<(bool, impl AsyncRead + AsyncWrite + Unpin + Send + 'static)>
 where
     S: AsyncRead + AsyncWrite + Send + 'static,
 {
     let (mut received, sent) = tokio::io::split(stream);
-    let mut preface = [0; PREFACE_BYTES];
-    received.read_exact(&mut preface).await?;
-    Ok(tokio::io::join(Cursor::new(preface).chain(received), sent))
+    let mut first = vec![0; bytes];
+    received.read_exact(&mut first).await?;
+    Ok((
+        first.starts_with(PREFACE_START),
+        tokio::io::join(Cursor::new(first).chain(received), sent),
+    ))
 }
 
 /// Reads the `grpc-timeout` header. tonic does not export its parser.

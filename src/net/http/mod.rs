@@ -8,6 +8,6 @@ mod port;
 mod tests;
 
 pub use self::body::{BodyDeadline, limit_request_body};
-pub use self::connection::{ConnectionEnd, IsTls, grpc_timeout};
+pub use self::connection::{ClientCertificate, ConnectionEnd, IsTls, grpc_timeout};
 pub use self::port::{HttpSettings, Port, PortLimits};
 pub use axum::body::Body as RequestBody;

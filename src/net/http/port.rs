@@ -76,6 +76,10 @@ pub struct PortLimits {
     pub connections: ConnectionLimits,
     /// Whether HTTP/1.1 is served too.
     pub has_http_1: bool,
+    /// Whether HTTP/2 without TLS is served beside HTTP/1. The first bytes of a connection then choose the version.
+    pub detects_http_2: bool,
+    /// Whether clients may present any certificate if no CA is set. The routes identify it by [`super::ClientCertificate`].
+    pub accepts_any_certificate: bool,
     /// Concurrent requests on one HTTP/2 connection.
     pub max_streams: u32,
     /// Largest head of a request, in bytes.
@@ -108,6 +112,8 @@ impl PortLimits {
             is_reserved: false,
         },
         has_http_1: false,
+        detects_http_2: false,
+        accepts_any_certificate: false,
         max_streams: 1024,
         max_head_bytes: 16 << 10,
         windows: (64 << 10, 16 << 20),
@@ -129,6 +135,27 @@ impl PortLimits {
         max_age: Duration::MAX,
         ..Self::GRPC
     };
+
+    /// For brokers and proxies, which speak HTTP or gRPC. They open connections long before they use them.
+    pub const fn adapters(per_address: usize, idle_timeout: Duration) -> Self {
+        Self {
+            connections: ConnectionLimits {
+                per_address,
+                ..Self::GRPC.connections
+            },
+            has_http_1: true,
+            detects_http_2: true,
+            accepts_any_certificate: true,
+            // Proxies pass on all headers of their visitors.
+            max_head_bytes: 96 << 10,
+            handshake_timeout: idle_timeout,
+            idle_timeout,
+            max_body_pause: Some(MAX_PAUSE),
+            // Some brokers deny a client if its request meets a closed connection.
+            max_age: Duration::MAX,
+            ..Self::GRPC
+        }
+    }
 }
 
 impl Port {
@@ -164,7 +191,9 @@ impl Port {
         connections: Connections,
         shutdown: CancellationToken,
     ) -> Result<impl Future<Output = io::Result<()>> + Send + use<>, TlsError> {
-        let tls = self.tls.server(self.limits.has_http_1)?;
+        let tls = self
+            .tls
+            .server(self.limits.has_http_1, self.limits.accepts_any_certificate)?;
         let server = ConnectionServer::new(self.limits, tls, self.routes, shutdown.clone());
         let mut over_limit = self.routes_over_limit.map(|routes| OverLimit::new(&server, routes));
         let (name, limits, listener) = (self.name, self.limits.connections, self.listener);

@@ -1,0 +1,11 @@
+# Builds the Mosquitto plugin. On Debian it needs: gcc make mosquitto-dev libmosquitto-dev libcurl4-openssl-dev libcjson-dev libssl-dev
+CFLAGS ?= -O2 -Wall -Wextra
+PREFIX ?= /usr/local
+
+portcullis.so: portcullis.c
+	$(CC) $(CFLAGS) -shared -fPIC -o $@ $< -lcurl -lcjson -lcrypto
+
+install: portcullis.so
+	install -D -m 644 $< $(DESTDIR)$(PREFIX)/lib/mosquitto/$<
+
+.PHONY: install

@@ -1,0 +1,164 @@
+//! One request of a broker or proxy. It has three outcomes: allowed, denied, and not decided.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::response::{IntoResponse, Response};
+use http::StatusCode;
+use http::header::RETRY_AFTER;
+use tonic::Status;
+
+use crate::auth::{Access, ClientIdentity, Credentials, LoginOutcome, Reason};
+use crate::fields::Violation;
+use crate::login::{CallSpan, LoginError, LoginRequest, LoginService};
+
+/// Why a request is not allowed.
+#[derive(Debug)]
+pub(super) enum CallError {
+    Denied,
+    /// The program gets a denial, and the log gets this text.
+    Malformed(String),
+    /// This node or a backend has failed.
+    Undecided(Reason),
+}
+
+pub(super) type CallResult<T = ()> = Result<T, CallError>;
+
+impl CallError {
+    pub(super) fn malformed(field: &str, why: &str) -> Self {
+        Self::Malformed(Violation::new(field, why).to_string())
+    }
+}
+
+impl From<LoginError> for CallError {
+    fn from(error: LoginError) -> Self {
+        match error {
+            LoginError::Invalid(violations) => Self::Malformed(
+                violations
+                    .iter()
+                    .map(ToString::to_string)
+                    .collect::<Vec<_>>()
+                    .join("; "),
+            ),
+            LoginError::OtherChain { .. } => Self::Malformed(error.to_string()),
+            LoginError::Undecided { reason, .. } => Self::Undecided(reason),
+        }
+    }
+}
+
+/// There is no decision. It becomes status 503 in HTTP and UNAVAILABLE in gRPC.
+#[derive(Debug, thiserror::Error)]
+#[error("could not decide: {0}")]
+pub(super) struct NoDecision(pub(super) Reason);
+
+pub(super) type HttpResult = Result<Response, NoDecision>;
+
+impl IntoResponse for NoDecision {
+    fn into_response(self) -> Response {
+        (
+            StatusCode::SERVICE_UNAVAILABLE,
+            [(RETRY_AFTER, "1")],
+            format!("{self}\n"),
+        )
+            .into_response()
+    }
+}
+
+impl From<NoDecision> for Status {
+    fn from(error: NoDecision) -> Self {
+        Self::unavailable(error.to_string())
+    }
+}
+
+/// The context of a request.
+pub(super) struct AdapterCall<'a> {
+    pub(super) login: &'a LoginService,
+    /// The adapter's name.
+    pub(super) name: &'static str,
+    /// The chain that the caller's key is limited to.
+    pub(super) only_chain: Option<String>,
+    /// Whether the program asks about topics after a login.
+    pub(super) keeps_rules: bool,
+    pub(super) timeout: Duration,
+    pub(super) traceparent: Arc<str>,
+}
+
+impl AdapterCall<'_> {
+    /// Decides a login, or one step of an exchange.
+    pub(super) async fn exchange(&self, credentials: Credentials) -> CallResult<LoginOutcome> {
+        // Boxed, because otherwise the large future would be part of every request.
+        let response = Box::pin(self.login.authenticate(self.request(credentials))).await?;
+        match response.decision.outcome {
+            LoginOutcome::Deny(reason) if reason.is_failure() => Err(CallError::Undecided(reason)),
+            outcome => Ok(outcome),
+        }
+    }
+
+    pub(super) async fn log_in(&self, credentials: Credentials) -> CallResult<Box<ClientIdentity>> {
+        match self.exchange(credentials).await? {
+            LoginOutcome::Allow(identity) => Ok(identity),
+            LoginOutcome::Deny(_) | LoginOutcome::Continue(_) => Err(CallError::Denied),
+        }
+    }
+
+    /// Returns for each access whether it is allowed.
+    pub(super) async fn authorize_each(&self, client: Credentials, accesses: Vec<Access>) -> CallResult<Vec<bool>> {
+        let (permissions, _) = self
+            .login
+            .authorize(LoginRequest {
+                accesses,
+                ..self.request(client)
+            })
+            .await?;
+        Ok(permissions
+            .iter()
+            .map(|permission| permission.denial.is_none())
+            .collect())
+    }
+
+    /// Succeeds if all accesses are allowed.
+    pub(super) async fn authorize(&self, client: Credentials, accesses: Vec<Access>) -> CallResult {
+        allow_if(!self.authorize_each(client, accesses).await?.contains(&false))
+    }
+
+    pub(super) async fn require_superuser(&self, client: Credentials) -> CallResult {
+        let (rules, _) = self.login.client_rules(&mut self.request(client)).await?;
+        allow_if(rules.is_superuser && rules.blocked.is_none())
+    }
+
+    /// Reduces a result to the three outcomes. `None` is a denial.
+    pub(super) fn outcome<T>(&self, result: CallResult<T>) -> Result<Option<T>, NoDecision> {
+        match result {
+            Ok(allowed) => Ok(Some(allowed)),
+            Err(CallError::Denied) => Ok(None),
+            Err(CallError::Malformed(error)) => {
+                self.login
+                    .log
+                    .record_refusal(self.name, &error, self.login.clock.instant());
+                Ok(None)
+            }
+            Err(CallError::Undecided(reason)) => Err(NoDecision(reason)),
+        }
+    }
+
+    fn request(&self, mut credentials: Credentials) -> LoginRequest {
+        if credentials.listener.is_empty() {
+            credentials.listener = self.only_chain.as_deref().unwrap_or(self.name).to_owned();
+        }
+        LoginRequest {
+            credentials,
+            only_chain: self.only_chain.clone(),
+            keeps_rules: self.keeps_rules,
+            timeout: self.timeout,
+            call: CallSpan {
+                method: self.name,
+                traceparent: Arc::clone(&self.traceparent),
+            },
+            ..LoginRequest::default()
+        }
+    }
+}
+
+pub(super) fn allow_if(is_allowed: bool) -> CallResult {
+    if is_allowed { Ok(()) } else { Err(CallError::Denied) }
+}

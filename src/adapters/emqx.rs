@@ -1,0 +1,73 @@
+//! EMQX: its HTTP authenticator and its HTTP authorizer.
+
+use axum::extract::Request;
+use serde_json::{Value, json};
+
+use super::call::{AdapterCall, CallError, CallResult, HttpResult};
+use super::messages::{RequestFields, json_response, not_found};
+use crate::auth::{Action, ClientNames, Credentials};
+use crate::backends::rules_to_json;
+
+pub(super) async fn serve(call: &AdapterCall<'_>, endpoint: &str, request: Request) -> HttpResult {
+    let result = match endpoint {
+        "authenticate" => authenticate(call, request).await,
+        "authorize" => authorize(call, request).await,
+        _ => return Ok(not_found()),
+    };
+    Ok(json_response(
+        &call.outcome(result)?.unwrap_or_else(|| json!({"result": "deny"})),
+    ))
+}
+
+async fn authenticate(call: &AdapterCall<'_>, request: Request) -> CallResult<Value> {
+    let client = client(&RequestFields::read(request).await?)?;
+    let (username, client_id) = (client.username.clone(), client.client_id.clone());
+    let mut identity = call.log_in(client).await?;
+    let new_id = Some(&identity.client_id_override).filter(|id| !id.is_empty());
+    let names = ClientNames {
+        username: &username,
+        client_id: new_id.unwrap_or(&client_id),
+    };
+    // EMQX would fill in any name. It would also keep the rules for the whole connection, so `authorize` applies those that end earlier.
+    identity
+        .acl
+        .retain(|rule| !rule.is_unsafe_for(names) && identity.acl_expire_at.is_none());
+    let fields = [
+        ("result", Some(json!("allow"))),
+        ("is_superuser", Some(json!(identity.is_superuser))),
+        (
+            "client_attrs",
+            (!identity.client_attrs.is_empty()).then(|| json!(identity.client_attrs)),
+        ),
+        ("expire_at", identity.expire_at.map(|end| json!(end.0.div_ceil(1000)))),
+        ("clientid_override", new_id.map(|id| json!(id))),
+        ("acl", (!identity.acl.is_empty()).then(|| rules_to_json(&identity.acl))),
+    ];
+    Ok(fields
+        .into_iter()
+        .filter_map(|(name, value)| Some((name, value?)))
+        .collect())
+}
+
+async fn authorize(call: &AdapterCall<'_>, request: Request) -> CallResult<Value> {
+    let fields = RequestFields::read(request).await?;
+    // `access` is the older form of `action`.
+    let action = match (fields.text(&["action"])?, fields.parsed("access")?) {
+        ("publish", _) | ("", Some(2)) => Action::Publish,
+        ("subscribe", _) | ("", Some(1)) => Action::Subscribe,
+        _ => return Err(CallError::malformed("action", "must be publish or subscribe")),
+    };
+    call.authorize(client(&fields)?, vec![fields.access(action)?]).await?;
+    Ok(json!({"result": "allow"}))
+}
+
+fn client(fields: &RequestFields) -> CallResult<Credentials> {
+    Ok(Credentials {
+        listener: fields.text(&["listener"])?.into(),
+        zone: fields.text(&["zone"])?.into(),
+        peer_port: fields.parsed("peerport")?.unwrap_or_default(),
+        cert_common_name: fields.text(&["cert_common_name"])?.into(),
+        cert_subject: fields.text(&["cert_subject"])?.into(),
+        ..fields.client()?
+    })
+}

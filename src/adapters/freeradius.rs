@@ -1,0 +1,58 @@
+//! FreeRADIUS: its module `rlm_rest`, with JSON bodies.
+
+use axum::extract::Request;
+use axum::response::IntoResponse as _;
+use http::StatusCode;
+use serde_json::{Value, json};
+
+use super::call::{AdapterCall, CallResult, HttpResult};
+use super::messages::{RequestFields, json_response, not_found, password};
+use crate::auth::Credentials;
+
+/// Both endpoints check the password. `authorize` also tells FreeRADIUS to accept the request without a further check.
+pub(super) async fn serve(call: &AdapterCall<'_>, endpoint: &str, request: Request) -> HttpResult {
+    if !matches!(endpoint, "authorize" | "authenticate") {
+        return Ok(not_found());
+    }
+    let result = match credentials(request).await {
+        // Another module must handle it, such as EAP.
+        Ok(client) if client.password.is_none() && endpoint == "authorize" => {
+            return Ok(StatusCode::NOT_FOUND.into_response());
+        }
+        Ok(client) => call.log_in(client).await,
+        Err(error) => Err(error),
+    };
+    let Some(identity) = call.outcome(result)? else {
+        return Ok(StatusCode::UNAUTHORIZED.into_response());
+    };
+    let mut attributes = Vec::new();
+    if endpoint == "authorize" {
+        attributes.push(("control:Auth-Type", json!("Accept")));
+    }
+    if let Some(end) = identity.expire_at {
+        let seconds = end.0.saturating_sub(call.login.clock.now().0) / 1000;
+        attributes.push(("reply:Session-Timeout", json!(seconds.clamp(1, u32::MAX.into()))));
+    }
+    Ok(if attributes.is_empty() {
+        StatusCode::NO_CONTENT.into_response()
+    } else {
+        json_response(&Value::from_iter(attributes))
+    })
+}
+
+async fn credentials(request: Request) -> CallResult<Credentials> {
+    let mut fields = RequestFields::read(request).await?;
+    // Each attribute is `{"type": …, "value": […]}`.
+    for attribute in fields.0.values_mut() {
+        if let Some(value) = attribute.pointer_mut("/value/0") {
+            *attribute = value.take();
+        }
+    }
+    Ok(Credentials {
+        username: fields.text(&["User-Name"])?.into(),
+        password: password(fields.text(&["User-Password"])?),
+        client_id: fields.text(&["Calling-Station-Id"])?.into(),
+        peer_host: fields.text(&["NAS-IP-Address", "NAS-IPv6-Address"])?.into(),
+        ..Credentials::default()
+    })
+}

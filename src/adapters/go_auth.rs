@@ -1,0 +1,129 @@
+//! The HTTP and gRPC protocols of the plugin mosquitto-go-auth. amqtt speaks the first one too.
+
+use std::time::Duration;
+
+use axum::extract::Request;
+use axum::response::{IntoResponse as _, Response};
+use http::StatusCode;
+use serde_json::json;
+
+use super::call::{AdapterCall, CallError, CallResult, HttpResult};
+use super::messages::{RequestFields, json_response, not_found, password, unary};
+use crate::auth::{Access, Action, Credentials};
+
+/// The plugin sets no deadline for gRPC, and it blocks the broker's only thread.
+const GRPC_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The response fits the modes `status` and `json`. For the mode `text`, the path ends with `/text`.
+pub(super) async fn serve(call: &AdapterCall<'_>, endpoint: &str, request: Request) -> HttpResult {
+    let (check, is_text) = endpoint
+        .strip_suffix("/text")
+        .map_or((endpoint, false), |check| (check, true));
+    if !matches!(check, "user" | "superuser" | "acl") {
+        return Ok(not_found());
+    }
+    let result = async {
+        let fields = RequestFields::read(request).await?;
+        let client = fields.client()?;
+        match check {
+            "user" => call.log_in(client).await.map(drop),
+            "superuser" => call.require_superuser(client).await,
+            _ => {
+                authorize(
+                    call,
+                    client,
+                    fields.text(&["topic"])?,
+                    fields.parsed("acc")?.unwrap_or_default(),
+                )
+                .await
+            }
+        }
+    };
+    Ok(match (call.outcome(result.await)?, is_text) {
+        (Some(()), true) => "ok".into_response(),
+        (Some(()), false) => json_response(&json!({"ok": true, "error": ""})),
+        (None, true) => (StatusCode::FORBIDDEN, "denied").into_response(),
+        (None, false) => (
+            StatusCode::FORBIDDEN,
+            json_response(&json!({"ok": false, "error": "denied"})),
+        )
+            .into_response(),
+    })
+}
+
+/// Its messages with a single field have the encoding of protobuf's wrapper types, for which prost uses `bool` and `String`.
+pub(super) async fn serve_grpc(call: AdapterCall<'_>, method: &str, request: Request) -> Response {
+    let call = &AdapterCall {
+        timeout: call.timeout.min(GRPC_TIMEOUT),
+        ..call
+    };
+    let client = |username, client_id| Credentials {
+        username,
+        client_id,
+        ..Credentials::default()
+    };
+    let log_in = |sent: GoAuthLogin| async move {
+        let client = Credentials {
+            password: password(&sent.password),
+            ..client(sent.username, sent.client_id)
+        };
+        Ok(call.outcome(call.log_in(client).await)?.is_some())
+    };
+    let is_superuser = |username| async move {
+        Ok(call
+            .outcome(call.require_superuser(client(username, String::new())).await)?
+            .is_some())
+    };
+    let check = |sent: GoAuthAccess| async move {
+        let result = authorize(call, client(sent.username, sent.client_id), &sent.topic, sent.acc).await;
+        Ok(call.outcome(result)?.is_some())
+    };
+    match method {
+        "GetUser" => unary(request, log_in).await,
+        "GetSuperuser" => unary(request, is_superuser).await,
+        "CheckAcl" => unary(request, check).await,
+        "GetName" => unary(request, |()| async { Ok("Portcullis".to_owned()) }).await,
+        "Halt" => unary(request, |()| async { Ok(()) }).await,
+        _ => not_found(),
+    }
+}
+
+async fn authorize(call: &AdapterCall<'_>, client: Credentials, topic: &str, acc: i32) -> CallResult {
+    let actions: &[Action] = match acc {
+        1 => &[Action::Receive],
+        2 => &[Action::Publish],
+        3 => &[Action::Receive, Action::Publish],
+        4 => &[Action::Subscribe],
+        // Every client may unsubscribe.
+        8 => &[],
+        _ => return Err(CallError::malformed("acc", "must be 1, 2, 3, 4 or 8")),
+    };
+    let accesses = actions.iter().map(|action| Access::new(*action, topic)).collect();
+    call.authorize(client, accesses).await
+}
+
+/// `grpc.GetUserRequest`
+#[derive(prost::Message)]
+#[prost(skip_debug)]
+struct GoAuthLogin {
+    #[prost(string, tag = "1")]
+    username: String,
+    #[prost(string, tag = "2")]
+    password: String,
+    #[prost(string, tag = "3")]
+    client_id: String,
+}
+
+/// `grpc.CheckAclRequest`
+#[derive(prost::Message)]
+#[prost(skip_debug)]
+struct GoAuthAccess {
+    #[prost(string, tag = "1")]
+    username: String,
+    #[prost(string, tag = "2")]
+    topic: String,
+    #[prost(string, tag = "3")]
+    client_id: String,
+    #[prost(int32, tag = "4")]
+    acc: i32,
+}

@@ -1,0 +1,166 @@
+//! Reads requests and writes responses: JSON, forms, and gRPC messages.
+
+use std::str::FromStr;
+
+use axum::body::{Body, to_bytes};
+use axum::extract::Request;
+use axum::response::{IntoResponse as _, Response};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use http::{HeaderMap, HeaderValue, StatusCode};
+use serde_json::{Map, Value};
+use tonic::Status;
+use tonic::server::Grpc;
+use tonic_prost::ProstCodec;
+
+use super::call::{CallError, CallResult};
+use crate::auth::{Access, Action, Credentials, Secret};
+
+/// Enough for the longest topic or certificate in any encoding.
+const MAX_BODY_BYTES: usize = 1 << 20;
+
+/// The named values of a request. A missing field, `null` and empty text are the same.
+pub(super) struct RequestFields(pub(super) Map<String, Value>);
+
+impl RequestFields {
+    /// Reads a JSON object or a form from the body, or the query if there is no body. Programs do not name the content type reliably.
+    pub(super) async fn read(request: Request) -> CallResult<Self> {
+        let (head, body) = request.into_parts();
+        let body = to_bytes(body, MAX_BODY_BYTES).await;
+        let body = body.map_err(|_| CallError::malformed("body", "is incomplete or has more than 1 MiB"))?;
+        let text = if body.is_empty() {
+            head.uri.query().unwrap_or_default().as_bytes()
+        } else {
+            &body
+        };
+        if text.trim_ascii_start().starts_with(b"{") || !text.contains(&b'=') {
+            let fields = serde_json::from_slice(text);
+            return fields
+                .map(Self)
+                .map_err(|_| CallError::malformed("body", "is not a JSON object or a form"));
+        }
+        let pairs = form_urlencoded::parse(text);
+        Ok(Self(
+            pairs.map(|(name, value)| (name.into_owned(), value.into())).collect(),
+        ))
+    }
+
+    /// The first of these fields that has a value; empty if none has.
+    pub(super) fn text(&self, names: &[&str]) -> CallResult<&str> {
+        // Comparing a few names is faster than hashing each synonym.
+        for (name, value) in self.0.iter().filter(|(name, _)| names.contains(&name.as_str())) {
+            match value {
+                Value::String(text) if !text.is_empty() => return Ok(text),
+                Value::String(_) | Value::Null => {}
+                _ => return Err(CallError::malformed(name, "must be text")),
+            }
+        }
+        Ok("")
+    }
+
+    /// A number or a flag, also as text.
+    pub(super) fn parsed<T: FromStr>(&self, name: &str) -> CallResult<Option<T>> {
+        let parsed = match self.0.get(name) {
+            None | Some(Value::Null) => return Ok(None),
+            Some(Value::String(text)) if text.is_empty() => return Ok(None),
+            Some(Value::String(text)) => text.parse(),
+            Some(other) => other.to_string().parse(),
+        };
+        parsed
+            .map(Some)
+            .map_err(|_| CallError::malformed(name, "has an invalid value"))
+    }
+
+    pub(super) fn base64(&self, name: &str) -> CallResult<Vec<u8>> {
+        STANDARD
+            .decode(self.text(&[name])?)
+            .map_err(|_| CallError::malformed(name, "must be base64"))
+    }
+
+    /// The client, by the field names that brokers use.
+    pub(super) fn client(&self) -> CallResult<Credentials> {
+        Ok(Credentials {
+            username: self.text(&["username", "user"])?.into(),
+            password: password(self.text(&["password", "pass"])?),
+            client_id: self
+                .text(&["clientid", "client_id", "clientId", "variable_map.client_id"])?
+                .into(),
+            peer_host: self.text(&["peerhost", "peer_host", "peer_addr", "ip"])?.into(),
+            ..Credentials::default()
+        })
+    }
+
+    /// The fields `topic`, `qos` and `retain`.
+    pub(super) fn access(&self, action: Action) -> CallResult<Access> {
+        Ok(Access {
+            qos: self.parsed("qos")?,
+            retain: self.parsed("retain")?,
+            ..Access::new(action, self.text(&["topic"])?)
+        })
+    }
+}
+
+/// Most brokers send an empty password for a client without one.
+pub(super) fn password(text: &str) -> Option<Secret> {
+    (!text.is_empty()).then(|| Secret::new(text))
+}
+
+/// The last header of this name; empty if it is missing or not ASCII.
+pub(super) fn header<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
+    let last = headers.get_all(name).into_iter().next_back();
+    last.and_then(|value| value.to_str().ok()).unwrap_or_default()
+}
+
+/// User name and password of an `Authorization` header. A bearer token is a password without a user name.
+pub(super) fn authorization(value: &str) -> CallResult<(String, Option<Secret>)> {
+    let read = || {
+        let (scheme, data) = value.split_once(' ')?;
+        if scheme.eq_ignore_ascii_case("bearer") {
+            return Some((String::new(), password(data.trim())));
+        }
+        let pair = Secret::new(
+            STANDARD
+                .decode(data.trim())
+                .ok()
+                .filter(|_| scheme.eq_ignore_ascii_case("basic"))?,
+        );
+        let mut parts = pair.expose().splitn(2, |byte| *byte == b':');
+        Some((
+            str::from_utf8(parts.next()?).ok()?.to_owned(),
+            Some(Secret::new(parts.next()?)),
+        ))
+    };
+    if value.is_empty() {
+        return Ok((String::new(), None));
+    }
+    read().ok_or_else(|| CallError::malformed(AUTHORIZATION.as_str(), "must be Basic or Bearer"))
+}
+
+pub(super) fn json_response(body: &Value) -> Response {
+    let mut response = Response::new(body.to_string().into());
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response
+}
+
+/// gRPC clients read status 404 as UNIMPLEMENTED.
+pub(super) fn not_found() -> Response {
+    (StatusCode::NOT_FOUND, "No adapter has this path.\n").into_response()
+}
+
+/// Serves a gRPC call with one request and one response.
+pub(super) async fn unary<In, Out, F>(request: Request, respond: impl Fn(In) -> F) -> Response
+where
+    In: prost::Message + Default + 'static,
+    Out: prost::Message + 'static,
+    F: Future<Output = Result<Out, Status>>,
+{
+    let service = tower::service_fn(move |request: tonic::Request<In>| {
+        let response = respond(request.into_inner());
+        async move { response.await.map(tonic::Response::new) }
+    });
+    let mut grpc = Grpc::new(ProstCodec::<Out, In>::default()).max_decoding_message_size(MAX_BODY_BYTES);
+    grpc.unary(service, request).await.map(Body::new)
+}

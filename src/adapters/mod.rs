@@ -1,0 +1,20 @@
+//! The protocols of brokers and proxies, one file for each program.
+
+mod call;
+mod emqx;
+mod envoy;
+mod exhook;
+mod forward_auth;
+mod freeradius;
+mod go_auth;
+mod messages;
+mod mosquitto;
+mod nats;
+mod rabbitmq;
+mod routes;
+mod settings;
+mod vernemq;
+
+pub use self::nats::NatsCallout;
+pub use self::routes::Adapters;
+pub use self::settings::{NatsSettings, Settings};

@@ -1,0 +1,304 @@
+//! NATS: its auth callout. This node connects to the NATS servers and answers their requests with signed tokens.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_nats::{Client, ConnectOptions, Event, Message, ServerAddr};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use futures_util::StreamExt as _;
+use nkeys::{KeyPair, KeyPairType};
+use serde_json::{Value, json};
+use zeroize::Zeroizing;
+
+use super::call::{AdapterCall, CallError, CallResult};
+use super::messages::password;
+use super::settings::Settings;
+use crate::auth::{Access, Action, ClientNames, ClientRules, Credentials, covers, overlaps};
+use crate::login::LoginService;
+
+const LISTENER: &str = "nats";
+const SUBJECT: &str = "$SYS.REQ.USER.AUTH";
+/// NATS gives each request to one node of this group.
+const QUEUE_GROUP: &str = "portcullis";
+const MAX_CONCURRENT: usize = 256;
+const MAX_WAITING: usize = 16_384;
+const READINESS_INTERVAL: Duration = Duration::from_millis(200);
+/// First levels of the subjects of NATS itself. Unlike in MQTT, its wildcards match them.
+const SYSTEM_LEVELS: [&str; 8] = ["$JS", "$JSC", "$KV", "$MQTT", "$NRG", "$O", "$SRV", "$SYS"];
+
+/// Answers the auth callouts of NATS servers.
+pub struct NatsCallout {
+    client: Client,
+    issuer: KeyPair,
+    account: String,
+    timeout: Duration,
+    login: Arc<LoginService>,
+}
+
+impl NatsCallout {
+    /// Reads the files of the settings, and connects in the background.
+    pub async fn connect(settings: &Settings, login: Arc<LoginService>) -> Result<Self, String> {
+        let nats = &settings.nats;
+        let issuer = KeyPair::from_seed(read("issuer_seed_file", &nats.issuer_seed_file)?.trim()).ok();
+        let issuer = issuer.filter(|key| key.key_pair_type() == KeyPairType::Account);
+        let issuer = issuer.ok_or("`issuer_seed_file` must contain the seed of an account, which begins with SA")?;
+        let credentials = read("credentials_file", &nats.credentials_file)?;
+        let mut options = match credentials.trim().split_once(':') {
+            Some((user, password)) => ConnectOptions::with_user_and_password(user.into(), password.into()),
+            None if KeyPair::from_seed(credentials.trim()).is_ok() => {
+                ConnectOptions::with_nkey(credentials.trim().into())
+            }
+            None => return Err("`credentials_file` must contain USER:PASSWORD or the seed of a user".to_owned()),
+        };
+        if !nats.ca_file.as_os_str().is_empty() {
+            options = options.add_root_certificates(nats.ca_file.clone()).require_tls(true);
+        }
+        let servers: Result<Vec<ServerAddr>, _> = nats.servers.iter().map(|server| server.parse()).collect();
+        let servers = servers.map_err(|_| "`servers` must be URLs such as nats://127.0.0.1:4222")?;
+        let options = options
+            .name(QUEUE_GROUP)
+            .retry_on_initial_connect()
+            .subscription_capacity(MAX_WAITING);
+        let options = options.event_callback(async |event| match event {
+            Event::Connected => tracing::info!("nats connected"),
+            _ => tracing::warn!(%event, "nats connection problem"),
+        });
+        Ok(Self {
+            client: options.connect(servers).await.map_err(|error| error.to_string())?,
+            issuer,
+            account: nats.account.clone(),
+            timeout: Duration::from_millis(settings.timeout_ms),
+            login,
+        })
+    }
+
+    /// Subscribes only while this node can decide, so that NATS asks the other nodes otherwise.
+    pub async fn run(self) {
+        loop {
+            self.until_able(true).await;
+            let requests = match self.client.queue_subscribe(SUBJECT, QUEUE_GROUP.into()).await {
+                Ok(requests) => requests,
+                Err(error) => return tracing::error!(%error, "nats subscription failed"),
+            };
+            let requests = requests.take_until(self.until_able(false));
+            requests
+                .for_each_concurrent(MAX_CONCURRENT, |request| self.respond(request))
+                .await;
+        }
+    }
+
+    async fn until_able(&self, is_able: bool) {
+        let mut ticks = tokio::time::interval(READINESS_INTERVAL);
+        while self
+            .login
+            .cluster
+            .before_read(Default::default(), self.timeout)
+            .await
+            .is_ok()
+            != is_able
+        {
+            ticks.tick().await;
+        }
+    }
+
+    async fn respond(&self, message: Message) {
+        let Some(reply) = message.reply else { return };
+        let call = AdapterCall {
+            login: &self.login,
+            name: LISTENER,
+            only_chain: None,
+            keeps_rules: false,
+            timeout: self.timeout,
+            traceparent: Arc::default(),
+        };
+        let request = claims(&message.payload).unwrap_or_default();
+        let (field, value) = match call.outcome(self.user_token(&call, &request).await) {
+            Ok(Some(token)) => ("jwt", token),
+            Ok(None) => ("error", "denied".to_owned()),
+            Err(error) => ("error", error.to_string()),
+        };
+        let response = json!({"type": "authorization_response", "version": 2, field: value});
+        let response = self.sign(&request, text(&request, "/nats/server_id/id"), None, &response);
+        if let Err(error) = self.client.publish(reply, response.into()).await {
+            tracing::warn!(%error, "nats response not sent");
+        }
+    }
+
+    /// Decides the login. The token carries the client's permissions.
+    async fn user_token(&self, call: &AdapterCall<'_>, request: &Value) -> CallResult<String> {
+        let field = |pointer| text(request, pointer);
+        if field("/nats/user_nkey").is_empty() {
+            return Err(CallError::malformed(
+                "user_nkey",
+                "is missing; encrypted requests (`xkey`) are not supported",
+            ));
+        }
+        let names = ClientNames {
+            username: field("/nats/connect_opts/user"),
+            client_id: field("/nats/client_info/mqtt_id"),
+        };
+        let credentials = Credentials {
+            username: names.username.into(),
+            client_id: names.client_id.into(),
+            password: password(field("/nats/connect_opts/pass"))
+                .or_else(|| password(field("/nats/connect_opts/auth_token"))),
+            peer_host: field("/nats/client_info/host").into(),
+            ..Credentials::default()
+        };
+        let identity = call.log_in(credentials).await?;
+        let rules = self.login.rules_at_login(LISTENER, &identity);
+        let user = json!({
+            "type": "user", "version": 2, "subs": -1, "data": -1, "payload": -1,
+            "pub": permissions(&rules, Action::Publish, names),
+            "sub": permissions(&rules, Action::Subscribe, names),
+        });
+        Ok(self.sign(
+            request,
+            &self.account,
+            identity.rules_end().map(|end| end.0.div_ceil(1000)),
+            &user,
+        ))
+    }
+
+    /// A token about the client of this request.
+    fn sign(&self, request: &Value, audience: &str, expires_at: Option<u64>, nats: &Value) -> String {
+        let claims = json!({
+            "iss": self.issuer.public_key(),
+            "sub": text(request, "/nats/user_nkey"),
+            "aud": audience,
+            "iat": self.login.clock.now().0 / 1000,
+            "exp": expires_at,
+            "nats": nats,
+        });
+        let parts = [json!({"typ": "JWT", "alg": "ed25519-nkey"}), claims];
+        let signed = parts.map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
+        // Only a key without a seed cannot sign.
+        let signature = self.issuer.sign(signed.as_bytes()).unwrap_or_default();
+        format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
+    }
+}
+
+fn read(key: &str, file: &Path) -> Result<Zeroizing<String>, String> {
+    let text = std::fs::read_to_string(file).map(Zeroizing::new);
+    text.map_err(|error| format!("cannot read `{}` (`{key}`): {error}", file.display()))
+}
+
+/// The signature is not checked: each server signs with a new key of its own, and only servers may publish to the subject.
+fn claims(token: &[u8]) -> Option<Value> {
+    let encoded = token.split(|byte| *byte == b'.').nth(1)?;
+    serde_json::from_slice(&URL_SAFE_NO_PAD.decode(encoded).ok()?).ok()
+}
+
+fn text<'a>(claims: &'a Value, pointer: &str) -> &'a str {
+    claims.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
+}
+
+/// Converts ordered rules to the two lists of NATS, where `deny` always wins. Where that differs, the client gets less.
+fn permissions(rules: &ClientRules, action: Action, names: ClientNames<'_>) -> Value {
+    if rules.is_superuser {
+        return json!({});
+    }
+    let access = Access::new(action, "");
+    let applicable = rules
+        .own
+        .iter()
+        .chain(&rules.chain.acl)
+        .filter(|rule| rule.applies_to(&access));
+    let filters = applicable.filter_map(|rule| Some((rule.allows(), rule.filter(names)?)));
+    let (mut allowed, mut denied) = (Vec::<String>::new(), Vec::<(String, bool)>::new());
+    for (allows, filter) in filters.chain(rules.chain.allows_no_match.then_some((true, "#".into()))) {
+        if !allows {
+            denied.push((filter.into(), false));
+        } else if !denied.iter().any(|(earlier, _)| covers(earlier, &filter)) {
+            // A denial is needed only against what later rules allow.
+            denied
+                .iter_mut()
+                .for_each(|(earlier, is_needed)| *is_needed |= overlaps(earlier, &filter));
+            allowed.push(filter.into());
+        }
+    }
+    if allowed.iter().any(|filter| filter.starts_with(['+', '#'])) {
+        let system = SYSTEM_LEVELS.map(|level| format!("{level}/#")).into_iter();
+        let closed = system.filter(|system| !allowed.contains(system));
+        denied.extend(closed.map(|system| (system, true)));
+    }
+    let allow: Vec<_> = allowed.iter().flat_map(|filter| subjects(filter)).collect();
+    let needed = denied.iter().filter(|(_, is_needed)| *is_needed);
+    let deny: Vec<_> = needed.flat_map(|(filter, _)| subjects(filter)).collect();
+    // An empty list would allow everything.
+    if allow.is_empty() {
+        json!({"deny": [">"]})
+    } else {
+        json!({"allow": allow, "deny": deny})
+    }
+}
+
+/// The subjects of a topic filter, as the MQTT listener of NATS converts them. Empty if NATS has no such subject.
+fn subjects(filter: &str) -> Vec<String> {
+    let mut tokens = Vec::new();
+    for level in filter.split('/') {
+        match level {
+            "#" if tokens.is_empty() => return vec![">".to_owned()],
+            "#" => return vec![tokens.join("."), tokens.join(".") + ".>"],
+            "+" => tokens.push("*".to_owned()),
+            "" => tokens.push("/".to_owned()),
+            _ if matches!(level, "*" | ">") || level.contains(char::is_whitespace) => return Vec::new(),
+            _ => tokens.push(level.replace('.', "//")),
+        }
+    }
+    vec![tokens.join(".")]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn converted(rules: &str, client_id: &str) -> Value {
+        let rules = ClientRules {
+            own: rules.split(';').map(|rule| rule.parse().unwrap()).collect(),
+            ..ClientRules::default()
+        };
+        permissions(
+            &rules,
+            Action::Publish,
+            ClientNames {
+                username: "ann",
+                client_id,
+            },
+        )
+    }
+
+    #[test]
+    fn the_order_of_rules_is_kept() {
+        for (rules, expected) in [
+            ("allow all a/#; deny all #", json!({"allow": ["a", "a.>"], "deny": []})),
+            (
+                "deny all a/b; allow all a/+",
+                json!({"allow": ["a.*"], "deny": ["a.b"]}),
+            ),
+            (
+                "allow all a; deny all #; allow all b",
+                json!({"allow": ["a"], "deny": []}),
+            ),
+            ("allow subscribe a; allow all b qos=0", json!({"deny": [">"]})),
+        ] {
+            assert_eq!(converted(rules, "c1"), expected, "{rules}");
+        }
+    }
+
+    #[test]
+    fn a_name_cannot_become_a_wildcard_or_a_further_level() {
+        for name in [">", "*", "b queue"] {
+            assert_eq!(converted("allow all a/${clientid}", name), json!({"deny": [">"]}));
+        }
+        assert_eq!(converted("allow all a/${clientid}", "b.>")["allow"], json!(["a.b//>"]));
+    }
+
+    #[test]
+    fn a_wildcard_does_not_open_the_subjects_of_nats_itself() {
+        let denied = converted("allow all #; allow all $KV/#; allow all $JS/API/INFO", "c1")["deny"].to_string();
+        assert!(denied.contains("$JS.>") && !denied.contains("$KV"), "{denied}");
+    }
+}

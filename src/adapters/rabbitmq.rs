@@ -1,0 +1,120 @@
+//! RabbitMQ: its plugin `rabbitmq_auth_backend_http`.
+//!
+//! Routing keys of `amq.topic` are topics. Rules name other resources as `$vhost/NAME`, `$queue/NAME` and `$exchange/NAME`.
+
+use axum::extract::Request;
+use axum::response::IntoResponse as _;
+
+use super::call::{AdapterCall, CallError, CallResult, HttpResult};
+use super::messages::{RequestFields, not_found};
+use crate::auth::{Access, Action};
+
+/// The tags that the attribute `rabbitmq_tags` can give. The list is fixed, because RabbitMQ never frees the memory of a tag.
+const TAGS: [&str; 5] = [
+    "administrator",
+    "impersonator",
+    "management",
+    "monitoring",
+    "policymaker",
+];
+
+pub(super) async fn serve(call: &AdapterCall<'_>, endpoint: &str, request: Request) -> HttpResult {
+    let result = match endpoint {
+        "user" => log_in(call, request).await,
+        "vhost" => authorize(call, request, vhost).await,
+        "resource" => authorize(call, request, resource).await,
+        "topic" => authorize(call, request, topic).await,
+        _ => return Ok(not_found()),
+    };
+    // Most versions take any text after `deny` for an error.
+    Ok(call
+        .outcome(result)?
+        .unwrap_or_else(|| "deny".to_owned())
+        .into_response())
+}
+
+/// The virtual host does not select the chain: clients choose it, and AMQP logins do not have it yet.
+async fn log_in(call: &AdapterCall<'_>, request: Request) -> CallResult<String> {
+    let identity = call.log_in(RequestFields::read(request).await?.client()?).await?;
+    let tags = identity.client_attrs.get("rabbitmq_tags").map_or("", String::as_str);
+    let tags = tags.split([' ', ',']).filter(|tag| TAGS.contains(tag));
+    Ok(tags.fold("allow".to_owned(), |text, tag| text + " " + tag))
+}
+
+async fn authorize(
+    call: &AdapterCall<'_>,
+    request: Request,
+    needed: fn(&RequestFields) -> CallResult<Vec<Access>>,
+) -> CallResult<String> {
+    let fields = RequestFields::read(request).await?;
+    call.authorize(fields.client()?, needed(&fields)?).await?;
+    Ok("allow".to_owned())
+}
+
+fn vhost(fields: &RequestFields) -> CallResult<Vec<Access>> {
+    Ok(match fields.text(&["vhost"])? {
+        "" => return Err(CallError::malformed("vhost", "is missing")),
+        "/" => Vec::new(),
+        name => vec![Access::new(Action::Subscribe, format!("$vhost/{name}"))],
+    })
+}
+
+fn resource(fields: &RequestFields) -> CallResult<Vec<Access>> {
+    let (kind, name) = (fields.text(&["resource"])?, fields.text(&["name"])?);
+    let actions: &[Action] = match (kind, fields.text(&["permission"])?) {
+        // RabbitMQ asks about each routing key too.
+        ("exchange", "read" | "write") if name == "amq.topic" => &[],
+        ("queue", _) if is_own_queue(name, fields.text(&["client_id"])?) => &[],
+        ("exchange" | "queue", "read") => &[Action::Subscribe],
+        ("exchange" | "queue", "write") => &[Action::Publish],
+        ("exchange" | "queue", "configure") => &[Action::Publish, Action::Subscribe],
+        ("exchange" | "queue", _) => {
+            return Err(CallError::malformed("permission", "must be configure, read or write"));
+        }
+        _ => return Err(CallError::malformed("resource", "must be exchange or queue")),
+    };
+    Ok(actions
+        .iter()
+        .map(|action| dotted(*action, &format!("${kind}/{name}")))
+        .collect())
+}
+
+/// The queues of this MQTT client, and those with a random name that only their creator knows.
+fn is_own_queue(name: &str, client_id: &str) -> bool {
+    let after = |prefix| {
+        name.strip_prefix(prefix)?
+            .strip_prefix(client_id)
+            .filter(|_| !client_id.is_empty())
+    };
+    matches!(after("mqtt-subscription-"), Some("qos0" | "qos1"))
+        || after("mqtt-will-") == Some("")
+        || name.starts_with("amq.gen-")
+}
+
+fn topic(fields: &RequestFields) -> CallResult<Vec<Access>> {
+    let key = fields.text(&["routing_key"])?;
+    Ok(vec![match fields.text(&["permission"])? {
+        "write" => dotted(Action::Publish, key),
+        "read" => dotted(Action::Subscribe, &with_mqtt_wildcards(key)),
+        _ => return Err(CallError::malformed("permission", "must be read or write")),
+    }])
+}
+
+/// AMQP allows `#` anywhere. A filter that ends there matches at least as much.
+fn with_mqtt_wildcards(key: &str) -> String {
+    let mut words: Vec<_> = key
+        .split('.')
+        .map(|word| if word == "*" { "+" } else { word })
+        .collect();
+    if let Some(at) = words.iter().position(|word| *word == "#") {
+        words.truncate(at + 1);
+    }
+    words.join(".")
+}
+
+fn dotted(action: Action, name: &str) -> Access {
+    Access {
+        dots_are_slashes: true,
+        ..Access::new(action, name.replace('.', "/"))
+    }
+}

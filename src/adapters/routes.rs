@@ -1,0 +1,153 @@
+//! The adapters' port: identifies the calling program, and passes its request to an adapter.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::response::{IntoResponse as _, Response};
+use futures_util::FutureExt as _;
+use http::StatusCode;
+use tokio::net::TcpListener;
+use tonic::{Code, Status};
+
+use super::call::AdapterCall;
+use super::messages::{authorization, header, not_found};
+use super::settings::Settings;
+use super::{emqx, envoy, exhook, forward_auth, freeradius, go_auth, mosquitto, rabbitmq, vernemq};
+use crate::admin::{Admin, Caller};
+use crate::auth::Adapter;
+use crate::login::LoginService;
+use crate::net::{ClientCertificate, Port, PortLimits};
+
+const GRPC_SERVICES: [(&str, Adapter); 4] = [
+    ("envoy.service.auth.v3.Authorization", Adapter::Envoy),
+    ("emqx.exhook.v2.HookProvider", Adapter::Emqx),
+    ("emqx.exhook.v3.HookProvider", Adapter::Emqx),
+    ("grpc.AuthService", Adapter::GoAuth),
+];
+
+/// Serves brokers and proxies.
+pub struct Adapters {
+    admin: Admin,
+    login: Arc<LoginService>,
+    timeout: Duration,
+}
+
+impl Adapters {
+    pub fn port(settings: &Settings, listener: TcpListener, admin: Admin, login: Arc<LoginService>) -> Port {
+        let adapters = Arc::new(Self {
+            admin,
+            login,
+            timeout: Duration::from_millis(settings.timeout_ms),
+        });
+        let service = tower::service_fn(move |request| Arc::clone(&adapters).serve(request).map(Ok::<_, Infallible>));
+        Port {
+            name: "adapters",
+            listener,
+            tls: settings.tls.clone(),
+            routes: Router::new().fallback_service(service),
+            routes_over_limit: None,
+            limits: PortLimits::adapters(
+                settings.max_connections_per_address,
+                Duration::from_secs(settings.idle_timeout_s),
+            ),
+        }
+    }
+
+    /// Paths are `/NAME/ENDPOINT` or `/key/KEY/NAME/ENDPOINT`, so they must never be logged.
+    async fn serve(self: Arc<Self>, request: Request) -> Response {
+        let uri = request.uri().clone();
+        let (key, path) = match uri.path().strip_prefix("/key/") {
+            Some(rest) => first_segment(rest),
+            None => ("", first_segment(uri.path()).1),
+        };
+        let (name, endpoint) = first_segment(path);
+        let grpc = GRPC_SERVICES.iter().find(|(service, _)| *service == name);
+        let Some(adapter) = grpc.map(|(_, adapter)| *adapter).or_else(|| Adapter::named(name)) else {
+            return not_found();
+        };
+        let caller = match self.caller(adapter, key, &request) {
+            Some(caller) if caller.scope.adapter.is_none_or(|only| only == adapter) => caller,
+            caller => return self.refuse(adapter, caller.is_some(), grpc.is_some()),
+        };
+        let call = AdapterCall {
+            login: &self.login,
+            name: adapter.name(),
+            only_chain: caller.scope.chain,
+            keeps_rules: !matches!(adapter, Adapter::Envoy | Adapter::ForwardAuth | Adapter::FreeRadius),
+            timeout: self.timeout,
+            traceparent: header(request.headers(), "traceparent").into(),
+        };
+        let response = match (adapter, grpc.is_some()) {
+            (Adapter::Emqx, true) => return exhook::serve(&call, endpoint, request).boxed().await,
+            (Adapter::Envoy, true) => return envoy::serve(&call, endpoint, request).boxed().await,
+            (Adapter::GoAuth, true) => return go_auth::serve_grpc(call, endpoint, request).boxed().await,
+            (Adapter::Envoy, false) => return not_found(),
+            (Adapter::Emqx, _) => emqx::serve(&call, endpoint, request).boxed(),
+            (Adapter::ForwardAuth, _) => forward_auth::serve(&call, request.headers()).boxed(),
+            (Adapter::FreeRadius, _) => freeradius::serve(&call, endpoint, request).boxed(),
+            (Adapter::GoAuth, _) => go_auth::serve(&call, endpoint, request).boxed(),
+            (Adapter::Mosquitto, _) => mosquitto::serve(call, endpoint, request).boxed(),
+            (Adapter::RabbitMq, _) => rabbitmq::serve(&call, endpoint, request).boxed(),
+            (Adapter::VerneMq, _) => vernemq::serve(&call, request).boxed(),
+        };
+        response.await.into_response()
+    }
+
+    /// Path and certificate come first, because the visitors of a proxy can add headers.
+    fn caller(&self, adapter: Adapter, path_key: &str, request: &Request) -> Option<Caller> {
+        if !path_key.is_empty() {
+            return self.admin.authenticate(path_key);
+        }
+        let certificate = request.extensions().get::<ClientCertificate>();
+        let in_header = |name| self.admin.authenticate(header(request.headers(), name));
+        let caller = certificate.and_then(|certificate| self.admin.authenticate_certificate(certificate.0));
+        let caller = caller.or_else(|| in_header("x-portcullis-key"));
+        // Behind a proxy, the other headers belong to the visitor.
+        if caller.is_some() || adapter == Adapter::ForwardAuth {
+            return caller;
+        }
+        match authorization(header(request.headers(), "authorization")).ok()? {
+            (_, Some(key)) => self.admin.authenticate(str::from_utf8(key.expose()).ok()?),
+            // The only header that go-auth lets operators set.
+            (_, None) => in_header("user-agent"),
+        }
+    }
+
+    fn refuse(&self, adapter: Adapter, is_known: bool, is_grpc: bool) -> Response {
+        let (status, code, why) = if is_known {
+            (
+                StatusCode::FORBIDDEN,
+                Code::PermissionDenied,
+                "the API key is limited to another adapter",
+            )
+        } else if self.login.cluster.ready().is_err() {
+            // This node may not have heard of the key yet.
+            (
+                StatusCode::SERVICE_UNAVAILABLE,
+                Code::Unavailable,
+                "this node is not ready",
+            )
+        } else {
+            (
+                StatusCode::UNAUTHORIZED,
+                Code::Unauthenticated,
+                "the API key is missing or not valid",
+            )
+        };
+        self.login
+            .log
+            .record_refusal(adapter.name(), why, self.login.clock.instant());
+        if is_grpc {
+            Status::new(code, why).into_http()
+        } else {
+            (status, format!("{why}\n")).into_response()
+        }
+    }
+}
+
+fn first_segment(path: &str) -> (&str, &str) {
+    path.split_once('/').unwrap_or((path, ""))
+}

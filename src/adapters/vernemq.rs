@@ -1,0 +1,81 @@
+//! VerneMQ: its webhooks for logins, messages and subscriptions.
+
+use axum::extract::Request;
+use serde_json::{Value, json};
+
+use super::call::{AdapterCall, CallError, CallResult, HttpResult};
+use super::messages::{RequestFields, header, json_response};
+use crate::auth::{Action, Credentials};
+
+/// Codes in SUBACK for a refused subscription.
+const FAILURE_IN_MQTT_3: u8 = 0x80;
+const NOT_AUTHORIZED_IN_MQTT_5: u8 = 0x87;
+
+pub(super) async fn serve(call: &AdapterCall<'_>, request: Request) -> HttpResult {
+    let response = call.outcome(decide(call, request).await)?;
+    Ok(json_response(
+        &response.unwrap_or_else(|| json!({"result": {"error": "not_allowed"}})),
+    ))
+}
+
+async fn decide(call: &AdapterCall<'_>, request: Request) -> CallResult<Value> {
+    let hook = header(request.headers(), "vernemq-hook").to_owned();
+    let fields = RequestFields::read(request).await?;
+    let client = Credentials {
+        listener: fields.text(&["mountpoint"])?.into(),
+        peer_port: fields.parsed("peer_port")?.unwrap_or_default(),
+        ..fields.client()?
+    };
+    match hook.trim_end_matches("_m5") {
+        "auth_on_register" => drop(call.log_in(client).await?),
+        "auth_on_publish" => call.authorize(client, vec![fields.access(Action::Publish)?]).await?,
+        "auth_on_subscribe" => return subscribe(call, client, fields, hook.ends_with("_m5")).await,
+        _ => {
+            return Err(CallError::malformed(
+                "vernemq-hook",
+                "is not a hook for logins or permissions",
+            ));
+        }
+    }
+    Ok(json!({"result": "ok"}))
+}
+
+/// Refuses single topics by replacing their QoS.
+async fn subscribe(
+    call: &AdapterCall<'_>,
+    client: Credentials,
+    mut fields: RequestFields,
+    is_mqtt_5: bool,
+) -> CallResult<Value> {
+    let topics = serde_json::from_value::<Vec<_>>(fields.0.remove("topics").unwrap_or_default());
+    let topics = topics.map_err(|_| CallError::malformed("topics", "must be a list of objects"))?;
+    let topics: Vec<_> = topics.into_iter().map(RequestFields).collect();
+    let accesses = topics
+        .iter()
+        .map(|topic| topic.access(Action::Subscribe))
+        .collect::<CallResult<_>>()?;
+    let allowed = call.authorize_each(client, accesses).await?;
+    if !allowed.contains(&false) {
+        return Ok(json!({"result": "ok"}));
+    }
+    let refused = if is_mqtt_5 {
+        NOT_AUTHORIZED_IN_MQTT_5
+    } else {
+        FAILURE_IN_MQTT_3
+    };
+    let topics = topics
+        .into_iter()
+        .zip(allowed)
+        .map(|(RequestFields(mut topic), is_allowed)| {
+            if !is_allowed {
+                topic.insert("qos".to_owned(), refused.into());
+            }
+            topic
+        });
+    let topics: Value = topics.collect();
+    Ok(if is_mqtt_5 {
+        json!({"result": "ok", "modifiers": {"topics": topics}})
+    } else {
+        json!({"result": "ok", "topics": topics})
+    })
+}
