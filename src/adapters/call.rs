@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
-use http::header::RETRY_AFTER;
+
 use tonic::Status;
 
 use crate::auth::{Access, ClientIdentity, Credentials, LoginOutcome, Reason};
@@ -53,14 +53,10 @@ pub(super) struct NoDecision(pub(super) Reason);
 
 pub(super) type HttpResult = Result<Response, NoDecision>;
 
+/// It has no `Retry-After`, because the HTTP client of RabbitMQ would then repeat the request forever.
 impl IntoResponse for NoDecision {
     fn into_response(self) -> Response {
-        (
-            StatusCode::SERVICE_UNAVAILABLE,
-            [(RETRY_AFTER, "1")],
-            format!("{self}\n"),
-        )
-            .into_response()
+        (StatusCode::SERVICE_UNAVAILABLE, format!("{self}\n")).into_response()
     }
 }
 

@@ -45,7 +45,10 @@ async fn credentials(request: Request) -> CallResult<Credentials> {
     // Each attribute is `{"type": …, "value": […]}`.
     for attribute in fields.0.values_mut() {
         if let Some(value) = attribute.pointer_mut("/value/0") {
-            *attribute = value.take();
+            *attribute = value
+                .as_str()
+                .and_then(from_escaped_bytes)
+                .map_or_else(|| value.take(), Value::from);
         }
     }
     Ok(Credentials {
@@ -55,4 +58,10 @@ async fn credentials(request: Request) -> CallResult<Credentials> {
         peer_host: fields.text(&["NAS-IP-Address", "NAS-IPv6-Address"])?.into(),
         ..Credentials::default()
     })
+}
+
+/// FreeRADIUS 3 writes each byte of UTF-8 as a character of its own: `ö` arrives as `\u00C3\u00B6`.
+fn from_escaped_bytes(text: &str) -> Option<String> {
+    let bytes: Result<_, _> = text.chars().map(u8::try_from).collect();
+    String::from_utf8(bytes.ok()?).ok()
 }

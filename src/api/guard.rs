@@ -189,7 +189,11 @@ mod tests {
                 "pck_a_x" => Admin,
                 _ => return None,
             };
-            Some(Caller { id: key.into(), role })
+            Some(Caller {
+                id: key.into(),
+                role,
+                scope: Default::default(),
+            })
         };
         let mut headers = HeaderMap::new();
         if let Some(value) = authorization {
@@ -235,7 +239,11 @@ mod tests {
             ] {
                 let expected = match rule {
                     Public => Ok(None),
-                    AtLeast(minimum) if role >= *minimum => Ok(Some(Caller { id: key.into(), role })),
+                    AtLeast(minimum) if role >= *minimum => Ok(Some(Caller {
+                        id: key.into(),
+                        role,
+                        scope: Default::default(),
+                    })),
                     AtLeast(_) => Err(Code::PermissionDenied),
                 };
                 assert_eq!(
@@ -248,7 +256,7 @@ mod tests {
         let open: Vec<_> = RULES.iter().filter(|(_, rule)| *rule == AtLeast(Client)).collect();
         assert!(
             open.iter()
-                .all(|(path, _)| path.starts_with("/portcullis.v1.Login/Authenticate"))
+                .all(|(path, _)| path.starts_with("/portcullis.v1.Login/Auth"))
         );
     }
 

@@ -267,6 +267,7 @@ mod tests {
                 ..AuthenticateResponse::default()
             }),
             steps: vec![step],
+            permissions: Vec::new(),
         });
         for end in ["No free connection.", "too many logins"] {
             assert!(text.lines().any(|line| line.trim().ends_with(end)), "{end}: {text}");

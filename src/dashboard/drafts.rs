@@ -180,6 +180,7 @@ mod tests {
         Arc::new(SharedKeys {
             sealing: ids.iter().map(key).collect(),
             decoy: ClusterKey::new([9; 32]),
+            cache: ClusterKey::new([0; 32]),
         })
     }
 

@@ -61,6 +61,7 @@ pub struct CommittedEntry {
 }
 
 #[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "almost all entries are commands")]
 pub enum Payload {
     Blank,
     /// A new membership with its log id, encoded by the `raft` module.

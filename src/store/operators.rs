@@ -175,7 +175,9 @@ pub(super) fn session_id(hash: &SecretHash) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{ClusterSettings, Duration, SessionRecord, Timestamp, account_name_error};
+    use std::time::Duration;
+
+    use super::{ClusterSettings, SessionRecord, Timestamp, account_name_error};
 
     #[test]
     fn names_of_accounts_need_no_escaping_in_urls_and_commands() {

@@ -148,6 +148,7 @@ fn new_user(password: &str) -> NewUser {
         disabled: false,
         expires_at: None,
         attributes: BTreeMap::new(),
+        acl: Vec::new(),
     }
 }
 

@@ -229,6 +229,7 @@ mod tests {
             attributes: BTreeMap::from([("tenant".to_owned(), "a \"b\",\r\nc".to_owned())]),
             revision: 0,
             updated_at: Timestamp(0),
+            acl: Vec::new(),
         };
         let mut file = UserFile::new(format, PasswordType::Hash);
         let mut text = file.head().as_bytes().to_vec();
@@ -242,9 +243,9 @@ mod tests {
     #[test]
     fn csv_quotes_what_rfc_4180_says_must_be_quoted() {
         let rest = "$sha256$prefix$c2FsdA$ab,,true,false,2030-01-01T00:00:00.123Z,\
-                    \"{\"\"tenant\"\":\"\"a \\\"\"b\\\"\",\\r\\nc\"\"}\"\r\n";
+                    \"{\"\"tenant\"\":\"\"a \\\"\"b\\\"\",\\r\\nc\"\"}\",\r\n";
         let expected = format!(
-            "user_id,password_hash,salt,is_superuser,disabled,expires_at,attributes\r\n\
+            "user_id,password_hash,salt,is_superuser,disabled,expires_at,attributes,acl\r\n\
              \"a, \"\"b\"\"\",{rest}\"of\nold\",{rest}"
         );
         assert_eq!(file(ImportFormat::Csv, ["a, \"b\"", "of\nold"]), expected);

@@ -52,6 +52,7 @@ fn returns(id: &str, result: ProviderResult) -> Link {
         on_failure: OnFailure::Deny,
         provider: provider(result),
         metrics: Arc::default(),
+        users: None,
     }
 }
 
@@ -100,7 +101,10 @@ async fn decide_as(
 ) -> (Decision, Vec<Arc<LoginMetrics>>) {
     let metrics = links.iter().map(|link| Arc::clone(&link.metrics)).collect();
     let clock = TestClock::at(1000);
-    let chain = Chain { links };
+    let chain = Chain {
+        links,
+        name: "global".into(),
+    };
     let decision = chain.decide(credentials, no_authenticator, &clock, pending()).await;
     (decision, metrics)
 }
@@ -324,7 +328,15 @@ impl Provider for BlockedProvider {
 
 #[tokio::test]
 async fn a_login_in_progress_keeps_its_chain_when_the_chains_change() {
-    let chains = |link: Link| HashMap::from([("global".to_owned(), Arc::new(Chain { links: vec![link] }))]);
+    let chains = |link: Link| {
+        HashMap::from([(
+            "global".to_owned(),
+            Arc::new(Chain {
+                links: vec![link],
+                name: "global".into(),
+            }),
+        )])
+    };
     let old = Arc::new(BlockedProvider(Semaphore::new(0)));
     let provider = Arc::clone(&old) as Arc<dyn Provider>;
     let live = LiveChains::default();
@@ -392,6 +404,7 @@ async fn the_callers_deadline_ends_the_login_and_shows_the_slow_authenticator() 
     };
     let chain = Chain {
         links: vec![ignores("a", Reason::UnknownUser), blocked, allows("c")],
+        name: "global".into(),
     };
     let explained = Credentials {
         trace: LoginTrace::recording(clock.clone()),

@@ -52,6 +52,7 @@ fn kept_as(record: String) -> UserRecord {
         attributes: BTreeMap::new(),
         revision: 1,
         updated_at: Timestamp(0),
+        acl: Vec::new(),
     }
 }
 

@@ -175,6 +175,7 @@ mod tests {
         SharedKeys {
             sealing: ids.iter().map(key).collect(),
             decoy: ClusterKey::new([9; 32]),
+            cache: ClusterKey::new([0; 32]),
         }
     }
 

@@ -220,7 +220,7 @@ mod tests {
         assert_eq!(layout.nodes[2].peer, "127.0.0.1:7621");
         assert!(layout.folder.is_absolute());
         assert!(Layout::new(Path::new("dev"), 3, 65520).is_err());
-        assert!(Layout::new(Path::new("dev"), 1, 65533).is_ok());
+        assert!(Layout::new(Path::new("dev"), 1, 65532).is_ok());
     }
 
     #[test]

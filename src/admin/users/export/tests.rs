@@ -45,6 +45,7 @@ fn user(attributes: BTreeMap<String, String>) -> NewUser {
         disabled: false,
         expires_at: None,
         attributes,
+        acl: Vec::new(),
     }
 }
 

@@ -422,6 +422,7 @@ fn a_dry_run_counts_what_an_import_would_do() {
         attributes: Default::default(),
         revision: 1,
         updated_at: Timestamp(1),
+        acl: Vec::new(),
     };
     for (on_conflict, expected) in [(OnConflict::Replace, [1, 2, 2, 0]), (OnConflict::Skip, [1, 1, 1, 2])] {
         let mut counts = ImportCounts::default();

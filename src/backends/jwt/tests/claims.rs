@@ -291,7 +291,10 @@ async fn the_identity_comes_from_the_claims() {
     assert_eq!(identity.acl.len(), 1);
     assert_eq!(
         fixture.identity(&token(json!({"acl": "not looked at"}))).await,
-        ClientIdentity::default()
+        ClientIdentity {
+            subject: Some(String::new()),
+            ..ClientIdentity::default()
+        }
     );
 }
 

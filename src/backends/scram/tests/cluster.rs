@@ -58,6 +58,7 @@ pub(super) fn keys(newest: u8) -> Option<Arc<SharedKeys>> {
     Some(Arc::new(SharedKeys {
         sealing: (1..=newest).rev().take(3).map(key).collect(),
         decoy: ClusterKey::new([77; 32]),
+        cache: ClusterKey::new([0; 32]),
     }))
 }
 
@@ -86,6 +87,7 @@ impl InMemoryCluster {
             attributes: BTreeMap::from([("tenant".to_owned(), "a".to_owned())]),
             revision: 4,
             updated_at: Timestamp(0),
+            acl: Vec::new(),
         };
         self.users.lock().unwrap().insert(name.to_owned(), user);
     }
@@ -121,6 +123,11 @@ impl InMemoryCluster {
             upgrades: self.clone(),
             cache_dir: std::path::PathBuf::new(),
             secrets_dir: std::path::PathBuf::new(),
+            credential_cache: Arc::new(crate::backends::CredentialCache::new(
+                &Settings::default(),
+                self.clone(),
+                Arc::new(TestClock::default()),
+            )),
         }
     }
 }
