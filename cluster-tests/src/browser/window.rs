@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
+use thirtyfour::error::{WebDriverError, WebDriverErrorInner};
 use thirtyfour::{By, WebDriver};
 
 use super::chrome_process::ChromeProcess;
@@ -105,6 +106,7 @@ impl Browser {
     pub async fn find(&self, role: &str, name: &str) -> Result<PageElement> {
         wait_for_page(&format!("the {role} `{name}`"), async || {
             let mut found = self.find_all(role, name).await?;
+            self.require_loaded().await?;
             ensure!(
                 found.len() == 1,
                 "{} elements have the role {role} and the name `{name}`",
@@ -120,6 +122,7 @@ impl Browser {
         wait_for_page(&format!("the {role} `{prefix}…`"), async || {
             let mut found = self.all_with_role(role).await?;
             found.retain(|element| element.name.starts_with(prefix));
+            self.require_loaded().await?;
             ensure!(
                 found.len() == 1,
                 "{} elements have the role {role} and a name that starts with `{prefix}`",
@@ -128,6 +131,13 @@ impl Browser {
             Ok(found.pop())
         })
         .await
+    }
+
+    /// Elements exist before the scripts of their page have run.
+    async fn require_loaded(&self) -> Result<()> {
+        let state = self.run_script("return document.readyState", vec![]).await?;
+        ensure!(state == "complete", "the page is still loading");
+        Ok(())
     }
 
     /// Returns all current elements with this role and name.
@@ -152,7 +162,7 @@ impl Browser {
 
     /// Text of the main part of the page.
     pub async fn text(&self) -> Result<String> {
-        Ok(self.driver.find(By::Css("main")).await?.text().await?)
+        self.text_of("main").await
     }
 
     /// Waits until the page shows this text.
@@ -167,7 +177,7 @@ impl Browser {
 
     /// Text of the element with this CSS selector.
     pub async fn text_of(&self, selector: &str) -> Result<String> {
-        Ok(self.driver.find(By::Css(selector)).await?.text().await?)
+        on_current_page(async || Ok(self.driver.find(By::Css(selector)).await?.text().await?)).await
     }
 
     /// Last message of the live region for screen readers.
@@ -191,12 +201,12 @@ impl Browser {
 
     /// Clicks the element with this role and name.
     pub async fn click(&self, role: &str, name: &str) -> Result<()> {
-        self.find(role, name).await?.click().await
+        on_current_page(async || self.find(role, name).await?.click().await).await
     }
 
     /// Clicks the element with this role whose name starts with `prefix`.
     pub async fn click_by_prefix(&self, role: &str, prefix: &str) -> Result<()> {
-        self.find_by_prefix(role, prefix).await?.click().await
+        on_current_page(async || self.find_by_prefix(role, prefix).await?.click().await).await
     }
 
     /// Clicks the button with this name.
@@ -230,7 +240,7 @@ impl Browser {
 
     /// Fills in the field with this name.
     pub async fn fill(&self, field: &str, text: &str) -> Result<()> {
-        self.find("textbox", field).await?.fill(text).await
+        on_current_page(async || self.find("textbox", field).await?.fill(text).await).await
     }
 
     /// Selects an option of the list with this name.
@@ -402,4 +412,21 @@ impl Browser {
         ensure!(errors.is_empty(), "errors in the console:\n{}", errors.join("\n"));
         Ok(())
     }
+}
+
+/// Finds and uses an element. Repeats both if a live page has reloaded in between; the action has then not happened.
+async fn on_current_page<T>(action: impl AsyncFn() -> Result<T>) -> Result<T> {
+    let is_replaced = |error: &WebDriverError| {
+        matches!(
+            error.as_inner(),
+            WebDriverErrorInner::StaleElementReference(_) | WebDriverErrorInner::NoSuchElement(_)
+        ) || error.to_string().contains("does not belong to the document")
+    };
+    for _ in 0..3 {
+        match action().await {
+            Err(error) if error.downcast_ref().is_some_and(is_replaced) => {}
+            result => return result,
+        }
+    }
+    action().await
 }

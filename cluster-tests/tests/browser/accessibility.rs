@@ -44,6 +44,7 @@ const PAGES: &[(&str, &str)] = &[
     ("/authenticators/password_based:built_in_database/users/import", ""),
     ("/authenticators/remote/settings", ""),
     ("/try?username=device-1", "Try"),
+    ("/permissions", ""),
     ("/cluster", ""),
     ("/operators", ""),
     ("/operators/accounts/ada", ""),

@@ -111,7 +111,8 @@ async fn a_switch_on_an_old_page_changes_no_other_setting(test: &mut BrowserTest
     let server = empty_server().await?;
     add_http(&test.admin_client().await?, HTTP, &server.url()).await?;
     test.sign_in(Role::Editor).await?;
-    // The overview does not reload when settings change, and has a switch too.
+    // With scripts, the page would reload when the settings change.
+    test.browser.enable_javascript(false).await?;
     test.open(1, "/authenticators/password_based:http").await?;
     change_over_grpc(test, HTTP, json!({ "request_timeout": "750ms" })).await?;
     test.browser.click("switch", &switch_name(HTTP)).await?;
