@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _};
+use portcullis::auth::AclRule;
 use portcullis::wire::Client;
 use portcullis::wire::pb::v1;
 use serde::de::DeserializeOwned;
@@ -425,4 +426,24 @@ pub async fn ensure_account(client: &Client, name: &str, role: v1::Role, passwor
         Err(status) if status.code() != Code::AlreadyExists => Err(status.into()),
         _ => Ok(()),
     }
+}
+
+/// Replaces the permission rules of a chain.
+pub async fn set_rules(client: &Client, chain: &str, rules: &[&str]) -> Result<()> {
+    let acl = rules
+        .iter()
+        .map(|rule| rule.parse::<AclRule>().map(Into::into).map_err(anyhow::Error::msg));
+    let rules = v1::ChainRules {
+        chain: chain.into(),
+        acl: acl.collect::<Result<_>>()?,
+        ..Default::default()
+    };
+    client
+        .authenticators()
+        .update_rules(v1::UpdateRulesRequest {
+            rules: Some(rules),
+            ..Default::default()
+        })
+        .await?;
+    Ok(())
 }

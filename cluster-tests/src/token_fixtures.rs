@@ -1,6 +1,9 @@
 //! Keys and tokens made by other JWT implementations with `data/tokens.py`.
 
 use anyhow::{Context as _, Result};
+use aws_lc_rs::hmac;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Value, json};
 
 /// Output of the script.
@@ -79,4 +82,24 @@ impl TokenFixtures {
         let keys = self.pems(&["rsa", "rsa-next", "p256", "p384", "p521", "ed25519"])?;
         Ok(json!({"algorithm": "public-key", "public_key": keys}))
     }
+}
+
+/// The secret of [`hs256_token`].
+const HS256_SECRET: &str = "c2f1b7a9e04d4c6b8f3a5d7e9b1c0a24";
+
+/// An authenticator that accepts the tokens of [`hs256_token`] with any user name.
+pub fn hs256_authenticator() -> Value {
+    json!({"mechanism": "jwt", "settings": {"algorithm": "hmac-based", "secret": HS256_SECRET}})
+}
+
+/// A token with these claims.
+pub fn hs256_token(claims: &Value) -> String {
+    let message = [&json!({"alg": "HS256"}), claims]
+        .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()))
+        .join(".");
+    let signature = hmac::sign(
+        &hmac::Key::new(hmac::HMAC_SHA256, HS256_SECRET.as_bytes()),
+        message.as_bytes(),
+    );
+    format!("{message}.{}", URL_SAFE_NO_PAD.encode(signature))
 }

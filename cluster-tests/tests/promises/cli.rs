@@ -39,6 +39,13 @@ pub(super) async fn ask(cluster: &Cluster, id: u64, arguments: &[&str], input: &
     run(&arguments, &[("PORTCULLIS_API_KEY", cluster.api_key())], input).await
 }
 
+/// Runs a command on the first node, with `pw` as its input. Returns the output if it succeeds.
+pub(super) async fn succeed(cluster: &Cluster, arguments: &[&str]) -> Result<String> {
+    let output = ask(cluster, 1, arguments, "pw").await?;
+    anyhow::ensure!(output.status.success(), "{arguments:?}: {output:?}");
+    Ok(String::from_utf8(output.stdout)?)
+}
+
 pub(super) fn json(output: &Output) -> Result<Value> {
     let text = String::from_utf8_lossy(&output.stdout);
     let errors = String::from_utf8_lossy(&output.stderr);

@@ -28,6 +28,7 @@ async fn every_request_of_a_burst_is_answered() -> Result<()> {
     // Other tests may use the processors at the same time.
     let cluster = Options::new(node_binary!(), 1)
         .set("api", "default_timeout_ms", 60_000)
+        .set("hash", "cache_ttl_s", 0)
         .start()
         .await?;
     let client = cluster.client(1).await?;

@@ -10,7 +10,9 @@
 )]
 
 mod accounts;
+mod adapters;
 mod authenticators;
+mod authorization;
 mod backends;
 mod benchmarks;
 mod blocked_log;
@@ -21,6 +23,7 @@ mod cli;
 mod cluster_settings;
 mod confirmations;
 mod connections;
+mod credential_cache;
 mod dev;
 mod doctor;
 mod export;

@@ -19,6 +19,7 @@ async fn start() -> Result<Cluster> {
     let cluster = Options::new(node_binary!(), 1)
         .set("hash", "memory_mib", i64::from(MEMORY_KIB >> 10))
         .set("hash", "queue", 1)
+        .set("hash", "cache_ttl_s", 0)
         // Other tests may use the processors at the same time.
         .set("api", "default_timeout_ms", 60_000)
         .start()

@@ -59,6 +59,8 @@ async fn viewers_cannot_write_and_editors_cannot_create_operators(cluster: &Clus
         name: "mallory".into(),
         role: 4,
         request_id: String::new(),
+        certificate_sha256: Default::default(),
+        scope: Default::default(),
     };
     assert_eq!(code(editor.operators().create(request).await), Code::PermissionDenied);
     Ok(())

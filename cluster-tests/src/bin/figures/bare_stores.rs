@@ -68,6 +68,7 @@ fn record(algorithm: &Algorithm, row: &str) -> Result<(Vec<u8>, Vec<u8>)> {
         attributes: Default::default(),
         revision: 1000,
         updated_at: Timestamp(1_700_000_000_000),
+        acl: Vec::new(),
     };
     let value = postcard::to_extend(&user, vec![VERSION])?;
     Ok(([KEY, user_id].concat().into_bytes(), value))

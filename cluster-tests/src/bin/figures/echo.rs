@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::process::Stdio;
 
 use anyhow::{Context as _, Result};
+use axum::response::IntoResponse as _;
 use cluster_tests::ports::PortBlock;
 use cluster_tests::wait_for;
 use portcullis::wire::pb::v1;
@@ -12,21 +13,37 @@ use portcullis::wire::pb::v1::login_server::{Login, LoginServer};
 use portcullis::wire::{Client, Connection};
 use tokio::process::{Child, Command};
 use tokio_stream::{Stream, StreamExt as _};
+use tonic::server::Grpc;
+use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
+use tonic_prost::ProstCodec;
 
 /// Serves until the process is killed.
 pub(crate) async fn serve(listen: SocketAddr) -> Result<()> {
-    let server = tonic::transport::Server::builder()
-        .tcp_nodelay(true)
-        .add_service(LoginServer::new(Echo));
-    Ok(server.serve(listen).await?)
+    // Other paths get an empty response: over HTTP/1, or as a gRPC message.
+    let empty = async |request: axum::extract::Request| {
+        if request.version() == axum::http::Version::HTTP_2 {
+            let service = tower::service_fn(async |_: Request<()>| Ok(Response::new(())));
+            return Grpc::new(ProstCodec::<(), ()>::default())
+                .unary(service, request)
+                .await
+                .into_response();
+        }
+        axum::body::to_bytes(request.into_body(), usize::MAX)
+            .await
+            .map_or("", |_| "allow")
+            .into_response()
+    };
+    let routes = Routes::new(LoginServer::new(Echo)).into_axum_router().fallback(empty);
+    let mut server = tonic::transport::Server::builder().tcp_nodelay(true).accept_http1(true);
+    Ok(server.add_routes(routes.into()).serve(listen).await?)
 }
 
 /// The service in a child process.
 #[derive(Debug)]
 pub(crate) struct EchoProcess {
     child: Child,
-    address: SocketAddr,
+    pub(crate) address: SocketAddr,
     _ports: PortBlock,
 }
 

@@ -15,7 +15,7 @@ use crate::process_figures::processor_time;
 use crate::rate::{self, per_second};
 use crate::table::Table;
 
-const IN_FLIGHT: u64 = 64;
+pub(crate) const IN_FLIGHT: u64 = 64;
 
 /// Count, rate and server processor time.
 pub(crate) struct Measured {

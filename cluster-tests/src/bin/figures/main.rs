@@ -2,6 +2,7 @@
 //!
 //! `cargo run --release -p cluster-tests --bin figures` prints one table.
 
+mod adapters;
 mod argon;
 mod bare_stores;
 mod echo;
@@ -50,6 +51,7 @@ struct Arguments {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum Section {
     Logins,
+    Adapters,
     Argon,
     Scram,
     Writes,
@@ -64,6 +66,7 @@ impl Section {
     async fn measure(self, table: &mut Table, span: Duration, users: u64) -> Result<()> {
         match self {
             Self::Logins => logins::measure(table, span).await,
+            Self::Adapters => adapters::measure(table, span).await,
             Self::Argon => argon::measure(table, users).await,
             Self::Scram => scram::measure(table, span).await,
             Self::Writes => writes::measure(table, span).await,

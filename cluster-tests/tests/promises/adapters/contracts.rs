@@ -1,0 +1,269 @@
+//! Requests as programs send them, without the programs. EMQX, VerneMQ, Traefik and go-auth have no other test.
+
+use anyhow::Result;
+use cluster_tests::token_fixtures::hs256_token;
+use reqwest::{Client, RequestBuilder};
+use serde_json::{Value, json};
+
+use super::setup::{ADA, AdapterTest, LOGINS, values};
+
+const UNDECIDED: &str = "503 could not decide: BACKEND_UNAVAILABLE";
+
+/// Status and body of the response.
+pub(super) async fn send(request: RequestBuilder) -> Result<String> {
+    let response = request.send().await?;
+    Ok(format!("{} {}", response.status().as_u16(), response.text().await?)
+        .trim()
+        .to_owned())
+}
+
+fn ok(body: &Value) -> String {
+    format!("200 {body}")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_adapter_allows_denies_and_fails_in_the_form_of_its_program() -> Result<()> {
+    let (test, http) = (AdapterTest::start().await?, Client::new());
+    emqx(&test, &http).await?;
+    vernemq(&test, &http).await?;
+    go_auth(&test, &http).await?;
+    traefik(&test, &http).await?;
+    rabbitmq(&test, &http).await?;
+    malformed_requests_are_denied_and_the_log_names_the_field(&test, &http).await?;
+    test.passed()
+}
+
+async fn emqx(test: &AdapterTest, http: &Client) -> Result<()> {
+    let lines = test.lines("EMQX", 0);
+    // Fills in the documented body, as EMQX does: every value becomes text.
+    let ask = async |number: usize, client: Value| {
+        let template = lines
+            .split("body { ")
+            .nth(number + 1)
+            .unwrap()
+            .split(" }")
+            .next()
+            .unwrap();
+        let fields = template.split(", ").map(|field| field.split_once(" = ").unwrap());
+        let body = fields.map(|(name, value)| {
+            (
+                name,
+                client[value.trim_matches(['"', '$', '{', '}'])].as_str().unwrap_or(""),
+            )
+        });
+        let request = http
+            .post(values(&lines, "url =")[number])
+            .bearer_auth(values(&lines, "Bearer")[number]);
+        send(request.body(body.collect::<Value>().to_string())).await
+    };
+    let (allow, deny) = (
+        ok(&json!({"result": "allow", "is_superuser": false})),
+        ok(&json!({"result": "deny"})),
+    );
+    for ((name, password), expected) in LOGINS.into_iter().zip([&allow, &deny, &deny, UNDECIDED]) {
+        assert_eq!(ask(0, json!({"username": name, "password": password})).await?, expected);
+    }
+    let rule =
+        json!({"permission": "allow", "action": "publish", "topic": "t/${clientid}", "qos": [1], "retain": false});
+    let token = hs256_token(&json!({"exp": 4_000_000_000_u64, "acl": [rule], "client_attrs": {"site": "a"}}));
+    let expected = json!({
+        "result": "allow", "is_superuser": false, "client_attrs": {"site": "a"}, "expire_at": 4_000_000_000_u64, "acl": [rule],
+    });
+    assert_eq!(
+        ask(0, json!({"clientid": "c1", "password": token})).await?,
+        ok(&expected)
+    );
+    assert!(
+        !ask(0, json!({"clientid": "#", "password": token}))
+            .await?
+            .contains("acl")
+    );
+    for (action, qos, retain, result) in [
+        ("publish", "1", "false", "allow"),
+        ("publish", "2", "false", "deny"),
+        ("publish", "1", "true", "deny"),
+        ("subscribe", "1", "", "deny"),
+    ] {
+        let request = json!({"clientid": "c1", "action": action, "topic": "t/c1", "qos": qos, "retain": retain});
+        assert_eq!(ask(1, request).await?, ok(&json!({"result": result})));
+    }
+    let by_get = http.get(test.url("/emqx/authorize?user=ada&access=1&topic=devices%2Fada%2F%23"));
+    let response = by_get.bearer_auth(&test.key).send().await?;
+    assert_eq!(response.headers()["content-type"], "application/json");
+    assert_eq!(response.text().await?, r#"{"result":"allow"}"#);
+    Ok(())
+}
+
+async fn vernemq(test: &AdapterTest, http: &Client) -> Result<()> {
+    let lines = test.lines("VerneMQ", 0);
+    let (allow, deny) = (
+        ok(&json!({"result": "ok"})),
+        ok(&json!({"result": {"error": "not_allowed"}})),
+    );
+    let hooks: Vec<_> = values(&lines, ".hook =")
+        .into_iter()
+        .zip(values(&lines, ".endpoint ="))
+        .collect();
+    assert_eq!(hooks.len(), 6);
+    for (hook, url) in hooks {
+        let ask = async |mut body: Value| {
+            (body["mountpoint"], body["client_id"]) = (json!(""), json!("c1"));
+            send(http.post(url).header("vernemq-hook", hook).body(body.to_string())).await
+        };
+        if hook.contains("register") {
+            for ((name, password), expected) in LOGINS.into_iter().zip([&allow, &deny, &deny, UNDECIDED]) {
+                assert_eq!(
+                    ask(json!({"username": name, "password": password, "peer_port": 8888})).await?,
+                    expected
+                );
+            }
+            assert_eq!(ask(json!({"username": null, "password": null})).await?, deny);
+        } else if hook.contains("publish") {
+            for (topic, expected) in [("devices/ada", &allow), ("devices/bob", &deny)] {
+                assert_eq!(
+                    &ask(json!({"username": "ada", "topic": topic, "qos": 1, "retain": false})).await?,
+                    expected
+                );
+            }
+        } else {
+            let topics = |qos: u8| json!([{"topic": "devices/ada/#", "qos": 1}, {"topic": "#", "qos": qos}]);
+            let expected = match hook.ends_with("_m5") {
+                true => json!({"result": "ok", "modifiers": {"topics": topics(135)}}),
+                false => json!({"result": "ok", "topics": topics(128)}),
+            };
+            assert_eq!(
+                ask(json!({"username": "ada", "topics": topics(0)})).await?,
+                ok(&expected)
+            );
+            assert_eq!(ask(json!({"username": "root", "topics": topics(0)})).await?, allow);
+        }
+    }
+    Ok(())
+}
+
+async fn go_auth(test: &AdapterTest, http: &Client) -> Result<()> {
+    // With the method GET, the plugin sends a body too.
+    let ask = async |path: &str, body: String| send(http.get(test.url(path)).bearer_auth(&test.key).body(body)).await;
+    let (allow, deny) = (r#"200 {"ok":true,"error":""}"#, r#"403 {"ok":false,"error":"denied"}"#);
+    for ((name, password), expected) in LOGINS.into_iter().zip([allow, deny, deny, UNDECIDED]) {
+        assert_eq!(
+            ask(
+                "/go-auth/user",
+                json!({"username": name, "password": password}).to_string()
+            )
+            .await?,
+            expected
+        );
+    }
+    for (path, body, expected) in [
+        ("/go-auth/superuser", "username=root", allow),
+        ("/go-auth/superuser/text", "username=ada", "403 denied"),
+        ("/go-auth/acl/text", "username=ada&topic=devices/ada&acc=3", "200 ok"),
+        (
+            "/go-auth/acl",
+            r#"{"username": "ada", "topic": "devices/bob", "acc": 1}"#,
+            deny,
+        ),
+    ] {
+        assert_eq!(ask(path, body.into()).await?, expected, "{body}");
+    }
+    Ok(())
+}
+
+async fn traefik(test: &AdapterTest, http: &Client) -> Result<()> {
+    let lines = test.lines("Traefik", 0);
+    let request = || {
+        http.get(values(&lines, "address:")[0])
+            .header("x-forwarded-for", "192.0.2.1, 192.0.2.7")
+    };
+    for ((name, password), expected) in LOGINS.into_iter().zip(["200", "401", "401", UNDECIDED]) {
+        assert_eq!(send(request().basic_auth(name, Some(password))).await?, expected);
+    }
+    assert_eq!(
+        request().basic_auth(ADA.0, Some(ADA.1)).send().await?.headers()["remote-user"],
+        "ada"
+    );
+    test.cluster
+        .wait_for_log(1, "listener=\"forward-auth\" peer_host=\"192.0.2.7\"")
+        .await
+}
+
+async fn rabbitmq(test: &AdapterTest, http: &Client) -> Result<()> {
+    let token = hs256_token(&json!({"client_attrs": {"rabbitmq_tags": "management invented"}}));
+    for (path, fields, expected) in [
+        ("user", &*format!("password={token}"), "allow management"),
+        ("vhost", "vhost=%2F", "allow"),
+        ("vhost", "vhost=shop", "deny"),
+        (
+            "resource",
+            "resource=queue&name=mqtt-subscription-c1qos1&permission=read",
+            "allow",
+        ),
+        (
+            "resource",
+            "resource=queue&name=mqtt-subscription-c12qos1&permission=read",
+            "deny",
+        ),
+        (
+            "resource",
+            "resource=exchange&name=amq.default&permission=write",
+            "deny",
+        ),
+        (
+            "resource",
+            "resource=exchange&name=amq.topic&permission=configure",
+            "deny",
+        ),
+        ("topic", "permission=read&routing_key=devices.ann.lee.%23.x", "allow"),
+        ("topic", "permission=read&routing_key=devices.ann.*", "deny"),
+    ] {
+        let request = http
+            .post(test.url(&format!("/rabbitmq/{path}")))
+            .bearer_auth(&test.key)
+            .header("te", "");
+        assert_eq!(
+            send(request.body(format!("username=ann.lee&client_id=c1&{fields}"))).await?,
+            format!("200 {expected}"),
+            "{fields}"
+        );
+    }
+    Ok(())
+}
+
+async fn malformed_requests_are_denied_and_the_log_names_the_field(test: &AdapterTest, http: &Client) -> Result<()> {
+    let too_large = format!("username=root&password=pw&x={}", "x".repeat((1 << 20) - 27));
+    for (path, body, expected, logged) in [
+        ("/emqx/authenticate", "{", "deny", "is not a JSON object"),
+        (
+            "/emqx/authenticate",
+            r#"{"username": "root", "password": ["pw"]}"#,
+            "deny",
+            "password",
+        ),
+        ("/emqx/authorize", "username=root&action=publish", "deny", "topic"),
+        ("/mosquitto/login", "auth_data=!", "deny", "auth_data"),
+        ("/rabbitmq/topic", "username=root&routing_key=a", "deny", "permission"),
+        ("/go-auth/acl", "username=root&topic=a&acc=x", "403", "acc"),
+        ("/vernemq", "{}", "not_allowed", "vernemq-hook"),
+        (
+            "/freeradius/authenticate",
+            r#"{"User-Name": {"value": []}}"#,
+            "401",
+            "User-Name",
+        ),
+        ("/rabbitmq/user", &too_large, "deny", "1 MiB"),
+    ] {
+        let before = test.cluster.node(1)?.log().len();
+        let response = send(http.post(test.url(path)).bearer_auth(&test.key).body(body.to_owned())).await?;
+        assert!(response.contains(expected), "{path}: {response}");
+        cluster_tests::wait_for(logged, async || {
+            let log = test.cluster.node(1)?.log().split_off(before);
+            Ok(log
+                .lines()
+                .any(|line| line.contains("request refused") && line.contains(logged))
+                .then_some(()))
+        })
+        .await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,111 @@
+//! What every MQTT broker must do with Portcullis, checked with Mosquitto's clients.
+
+use std::net::SocketAddr;
+use std::process::Stdio;
+
+use anyhow::{Context as _, Result, ensure};
+use cluster_tests::TIMEOUT;
+use cluster_tests::servers::find;
+use cluster_tests::token_fixtures::hs256_token;
+use serde_json::json;
+use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
+use tokio::process::{Child, ChildStdout, Command};
+
+use super::setup::{ADA, LOGINS, Login, SUPERUSER, run};
+
+fn client(program: &str, broker: SocketAddr, (name, password): Login<'_>, topic: &str) -> Result<Command> {
+    let mut command = Command::new("stdbuf");
+    command.arg("-oL").arg(find(program, "mosquitto-clients")?);
+    command.args([
+        "-h",
+        "127.0.0.1",
+        "-p",
+        &broker.port().to_string(),
+        "-u",
+        name,
+        "-P",
+        password,
+        "-t",
+        topic,
+    ]);
+    command.args(["-i", &uuid::Uuid::new_v4().simple().to_string()[..16], "-d"]);
+    Ok(command)
+}
+
+/// Returns whether the login was accepted. MQTT 3 does not report a refused message.
+pub(super) async fn publish(broker: SocketAddr, login: Login<'_>, topic: &str) -> Result<bool> {
+    let output = run(client("mosquitto_pub", broker, login, topic)?.args(["-m", "x"])).await?;
+    Ok(String::from_utf8_lossy(&output.stdout).contains("received CONNACK (0)"))
+}
+
+pub(super) struct Subscriber {
+    _process: Child,
+    lines: Lines<BufReader<ChildStdout>>,
+}
+
+impl Subscriber {
+    /// `None` if the broker refuses the subscription.
+    pub(super) async fn start(broker: SocketAddr, login: Login<'_>, filter: &str) -> Result<Option<Self>> {
+        let mut command = client("mosquitto_sub", broker, login, filter)?;
+        let mut process = command
+            .args(["-q", "1", "-F", "message %t"])
+            .stdout(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()?;
+        let lines = BufReader::new(process.stdout.take().context("no output")?).lines();
+        let mut subscriber = Self {
+            _process: process,
+            lines,
+        };
+        subscriber
+            .text_after(&["sending SUBSCRIBE"])
+            .await?
+            .context("the login was refused")?;
+        // RabbitMQ closes the connection instead, and the client connects again.
+        let code = subscriber
+            .text_after(&["Subscribed (mid: 1): ", "sending CONNECT"])
+            .await?;
+        Ok(matches!(code.as_deref(), Some("0" | "1")).then_some(subscriber))
+    }
+
+    pub(super) async fn next_topic(&mut self) -> Result<String> {
+        self.text_after(&["message "])
+            .await?
+            .context("the subscriber has ended")
+    }
+
+    async fn text_after(&mut self, marks: &[&str]) -> Result<Option<String>> {
+        while let Some(line) = tokio::time::timeout(TIMEOUT, self.lines.next_line())
+            .await
+            .with_context(|| format!("no {marks:?}"))??
+        {
+            if let Some((_, rest)) = marks.iter().find_map(|mark| line.split_once(mark)) {
+                return Ok(Some(rest.to_owned()));
+            }
+        }
+        Ok(None)
+    }
+}
+
+pub(super) async fn check_broker(broker: SocketAddr) -> Result<()> {
+    for login in LOGINS {
+        ensure!(publish(broker, login, "other").await? == (login == ADA), "{login:?}");
+    }
+    let mut observer = Subscriber::start(broker, SUPERUSER, "devices/#")
+        .await?
+        .context("the superuser may not subscribe")?;
+    let token = hs256_token(&json!({"acl": {"all": ["devices/from-token"]}}));
+    for (login, topic) in [(ADA, "devices/ada/state"), (("joe", &token), "devices/from-token")] {
+        ensure!(
+            Subscriber::start(broker, login, "devices/bob/#").await?.is_none(),
+            "a forbidden subscription works"
+        );
+        let mut own = Subscriber::start(broker, login, topic)
+            .await?
+            .with_context(|| format!("cannot subscribe to {topic}"))?;
+        publish(broker, login, "devices/bob/state").await?;
+        publish(broker, login, topic).await?;
+        assert_eq!([own.next_topic().await?, observer.next_topic().await?], [topic; 2]);
+    }
+    Ok(())
+}

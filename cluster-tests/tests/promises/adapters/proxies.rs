@@ -1,0 +1,93 @@
+//! What every proxy must do with Portcullis, and nginx.
+
+use std::net::SocketAddr;
+
+use anyhow::Result;
+use cluster_tests::TIMEOUT;
+use cluster_tests::auth_server::{AuthServer, Reply};
+use cluster_tests::servers::find;
+use cluster_tests::token_fixtures::hs256_token;
+use reqwest::{Client, RequestBuilder, Url};
+use serde_json::json;
+
+use super::setup::{ADA, AdapterTest, LOGINS};
+
+/// The application behind the proxy, and its port. It responds with all `Remote-User` headers that it gets.
+pub(super) async fn application() -> Result<(AuthServer, u16)> {
+    let server = AuthServer::start(|request| {
+        let head = request.head.to_lowercase();
+        let users = head.lines().filter_map(|line| line.strip_prefix("remote-user:"));
+        Reply::json(users.map(str::trim).collect::<String>())
+    })
+    .await?;
+    let port = Url::parse(&server.url())?.port().unwrap();
+    Ok((server, port))
+}
+
+/// A visitor that claims to be another user.
+fn visit(proxy: SocketAddr) -> RequestBuilder {
+    let request = Client::new()
+        .post(format!("http://{proxy}/shop/cart?listener=other"))
+        .timeout(TIMEOUT);
+    request.header("remote-user", "root").body("x")
+}
+
+/// `undecided` is the status that the proxy sends if there is no decision.
+pub(super) async fn check_proxy(proxy: SocketAddr, undecided: u16) -> Result<()> {
+    let anonymous = visit(proxy).send().await?;
+    assert!(
+        anonymous.status() == 401 && anonymous.headers().contains_key("www-authenticate"),
+        "{anonymous:?}"
+    );
+    for ((name, password), status) in LOGINS.into_iter().zip([200, 401, 401, undecided]) {
+        assert_eq!(
+            visit(proxy).basic_auth(name, Some(password)).send().await?.status(),
+            status,
+            "{name}"
+        );
+    }
+    let token = hs256_token(&json!({"sub": "joe "}));
+    for (request, user) in [
+        (visit(proxy).basic_auth(ADA.0, Some(ADA.1)), "ada"),
+        (visit(proxy).bearer_auth(&token), "joe%20"),
+        (visit(proxy).basic_auth("root", Some(&token)), "joe%20"),
+        (visit(proxy).bearer_auth(hs256_token(&json!({}))), ""),
+    ] {
+        assert_eq!(request.send().await?.error_for_status()?.text().await?, user);
+    }
+    Ok(())
+}
+
+pub(super) async fn check_without_nodes(test: &mut AdapterTest, proxy: SocketAddr) -> Result<()> {
+    test.stop_nodes().await?;
+    assert!(
+        visit(proxy)
+            .basic_auth(ADA.0, Some(ADA.1))
+            .send()
+            .await?
+            .status()
+            .is_server_error()
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nginx_checks_its_visitors() -> Result<()> {
+    let mut test = AdapterTest::start().await?;
+    let (proxy, (_application, port)) = (test.ports.take()?, application().await?);
+    let lines = test.lines("nginx", 0).replace(":8080", &format!(":{port}"));
+    let folders = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
+        .map(|name| format!("{name}_temp_path temp;"))
+        .concat();
+    let process = "daemon off; master_process off; pid pid; error_log stderr; events {}";
+    test.write(
+        "nginx.conf",
+        &format!("{process} http {{ access_log off; {folders} server {{ listen {proxy}; {lines} }} }}"),
+    )?;
+    let _nginx = test
+        .serve(find("nginx", "nginx")?, &["-p", ".", "-c", "nginx.conf"], proxy)
+        .await?;
+    check_proxy(proxy, 500).await?;
+    check_without_nodes(&mut test, proxy).await?;
+    test.passed()
+}

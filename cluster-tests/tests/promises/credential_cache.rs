@@ -1,0 +1,74 @@
+//! Verified passwords need no second hash, and never allow a login that the current user record denies.
+
+use anyhow::Result;
+use cluster_tests::calls::{create_scram_with_user, create_user, is_allowed, set_algorithm, status};
+use cluster_tests::{Cluster, node_binary, wait_for};
+use futures_util::future::try_join_all;
+use serde_json::json;
+
+use super::cli::succeed;
+
+/// Logs in eight times at once. Returns the decision, and how many hashes the node has computed.
+async fn log_in(cluster: &Cluster, node: u64, name: &str, password: &str) -> Result<(bool, u64)> {
+    let client = cluster.client(node).await?;
+    let hashes = async || anyhow::Ok(status(&client).await?.hashing.unwrap_or_default().done);
+    let before = hashes().await?;
+    let allowed = try_join_all((0..8).map(|_| is_allowed(&client, name, password))).await?;
+    assert_eq!(allowed, [allowed[0]; 8]);
+    Ok((allowed[0], hashes().await? - before))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_password_is_hashed_once_for_all_nodes_and_changes_apply_at_once() -> Result<()> {
+    let mut cluster = Cluster::start(node_binary!(), 3).await?;
+    let client = cluster.client(1).await?;
+    // Waits for the keys of the cluster.
+    create_scram_with_user(&client, "other", "pencil").await?;
+    set_algorithm(&client, json!({"name": "argon2id"})).await?;
+    create_user(&client, "ada", "lovelace").await?;
+    // The work must not show which users exist.
+    for (name, password, is_right) in [
+        ("ada", "lovelace", true),
+        ("ada", "x", false),
+        ("bob", "x", false),
+        ("cid", "x", false),
+    ] {
+        assert_eq!(log_in(&cluster, 1, name, password).await?, (is_right, 1), "{name}");
+        assert_eq!(log_in(&cluster, 1, name, password).await?, (is_right, 0), "{name}");
+    }
+
+    cluster.agree().await?;
+    wait_for("node 2 to copy the entry", async || {
+        let metrics = reqwest::get(format!("http://{}/metrics", cluster.node(2)?.http))
+            .await?
+            .text()
+            .await?;
+        Ok(metrics
+            .contains("portcullis_remembered{kind=\"passwords\"} 1\n")
+            .then_some(()))
+    })
+    .await?;
+    assert_eq!(log_in(&cluster, 2, "ada", "lovelace").await?, (true, 0));
+    cluster.node_mut(1)?.kill().await?;
+    cluster.start_all()?;
+    cluster.ready().await?;
+    assert_eq!(log_in(&cluster, 1, "ada", "lovelace").await?, (true, 0));
+
+    for (change, password, expected) in [
+        ("update ada --disabled true", "lovelace", false),
+        ("update ada --disabled false", "lovelace", true),
+        ("update ada --expires-at 2020-01-01T00:00:00Z", "lovelace", false),
+        ("update ada --never-expires", "pw", false),
+        ("update ada --password-stdin", "lovelace", false),
+        ("get ada", "pw", true),
+        ("delete ada", "pw", false),
+    ] {
+        succeed(
+            &cluster,
+            &["user"].into_iter().chain(change.split(' ')).collect::<Vec<_>>(),
+        )
+        .await?;
+        assert_eq!(log_in(&cluster, 1, "ada", password).await?.0, expected, "{change}");
+    }
+    cluster.passed()
+}
