@@ -24,6 +24,8 @@ const SECRET_MESSAGES: &[&str] = &[
     ".portcullis.v1.UpdateAccountRequest",
     ".portcullis.v1.CreateSetupTokenResponse",
     ".portcullis.v1.InitClusterResponse",
+    ".portcullis.v1.InitClusterRequest",
+    ".portcullis.v1.JoinToken",
     ".portcullis.v1.Authenticator",
     ".portcullis.peer.v1.RaftRequest",
     ".portcullis.peer.v1.SnapshotChunk",

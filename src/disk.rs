@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
+use zeroize::Zeroizing;
 
 /// The reserve file takes this part of `min_free`. It is deleted when less than its own size is free.
 const RESERVE_PART: u64 = 4;
@@ -143,6 +144,24 @@ impl Disk {
             tracing::warn!(free, "the disk is full; using the reserved space");
         }
     }
+}
+
+/// Replaces a file atomically and durably. Only its owner can read it. Blocking.
+pub fn write_private(path: &Path, contents: &[u8]) -> io::Result<()> {
+    let folder = path.parent().unwrap_or(Path::new("."));
+    let mut file = tempfile::NamedTempFile::new_in(folder)?;
+    io::Write::write_all(&mut file, contents)?;
+    file.as_file().sync_all()?;
+    file.persist(path)?;
+    File::open(folder)?.sync_all()
+}
+
+/// Reads a text file without the spaces around it. If it does not exist, writes it first with [`write_private`]. Blocking.
+pub fn read_or_create(path: &Path, create: impl FnOnce() -> io::Result<String>) -> io::Result<Zeroizing<String>> {
+    if !path.try_exists()? {
+        write_private(path, Zeroizing::new(create()? + "\n").as_bytes())?;
+    }
+    Ok(Zeroizing::new(fs::read_to_string(path)?).trim().to_owned().into())
 }
 
 #[cfg(test)]

@@ -21,17 +21,17 @@ use self::listeners::{Listeners, scheme};
 use self::local_node::LocalNode;
 use self::storage::Storage;
 use crate::adapters::{Adapters, NatsCallout};
-use crate::admin::{Admin, Bootstrapper, ImportJobs, rehash_queue};
+use crate::admin::{Admin, Bootstrapper, FirstAdmin, ImportJobs, rehash_queue};
 use crate::api::{self, PublicParts};
 use crate::auth::{Clock, SystemClock};
 use crate::backends::{Context, CredentialCache, Reconciler};
-use crate::cluster::{Cluster, NodeAddresses};
+use crate::cluster::{Cluster, JoinOutcome, JoinSecrets, NodeAddresses};
 use crate::config::Settings;
 use crate::dashboard;
 use crate::hash::Hasher;
 use crate::journal::Journal;
 use crate::login::{LoginCaches, LoginLog, LoginService};
-use crate::net::{Connections, Port};
+use crate::net::{Connections, PeerTls, Port};
 use crate::raft;
 use crate::store::Store;
 use crate::telemetry::{self, Traces};
@@ -62,10 +62,20 @@ fn start_error<E: Display>(problem: &str) -> impl FnOnce(E) -> NodeError + '_ {
 
 /// Runs a node until SIGTERM or SIGINT.
 pub fn run(settings: Settings) -> Result<(), NodeError> {
-    run_until_signal(&settings).inspect_err(|error| tracing::error!("{error}"))
+    // Everything that a node writes is private.
+    rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
+    let run = || {
+        while let Some(id) = run_until_signal(&settings)? {
+            tracing::info!(node = id, "node id is taken; starting again with a free one");
+            storage::change_node_id(&settings.node.data_dir, id).map_err(start_error("cannot change the node id"))?;
+        }
+        Ok(())
+    };
+    run().inspect_err(|error| tracing::error!("{error}"))
 }
 
-fn run_until_signal(settings: &Settings) -> Result<(), NodeError> {
+/// Returns an id if the node must start again with it.
+fn run_until_signal(settings: &Settings) -> Result<Option<u64>, NodeError> {
     // Before there are other threads, because this can take long.
     let storage = Storage::open(settings)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -77,12 +87,15 @@ fn run_until_signal(settings: &Settings) -> Result<(), NodeError> {
         let signals = StopSignals::new([SignalKind::terminate(), SignalKind::interrupt()]);
         let mut signals = signals.map_err(start_error("cannot handle signals"))?;
         let mut node = Node::start(settings, storage).await?;
-        node.run(&mut signals).await?;
+        let mut new_id = node.run(&mut signals).await?;
         tokio::select! {
             () = node.stop() => tracing::info!("stopped"),
-            () = signals.receive() => tracing::warn!("second signal: stopping at once"),
+            () = signals.receive() => {
+                tracing::warn!("second signal: stopping at once");
+                new_id = None;
+            }
         }
-        Ok(())
+        Ok(new_id)
     });
     // Abandoned requests must not delay the exit.
     runtime.shutdown_timeout(Duration::from_millis(200));
@@ -118,6 +131,7 @@ struct Node {
 impl Node {
     async fn start(settings: &Settings, storage: Storage) -> Result<Self, NodeError> {
         let Storage {
+            tls,
             journal,
             store,
             snapshots,
@@ -127,11 +141,11 @@ impl Node {
         let connections = Connections::within_file_limit();
         let listeners = Listeners::open(settings).await?;
         let clock: Arc<dyn Clock> = Arc::new(SystemClock);
-        let traces = Traces::start(&settings.telemetry.traces, settings.node.id)
+        let traces = Traces::start(&settings.telemetry.traces, journal.identity().node_id)
             .map_err(start_error("cannot start traces"))?
             .map(Arc::new);
         let hasher = Hasher::new(&settings.hash);
-        let peers = peers(settings, &journal)?;
+        let peers = peers(settings, &journal, tls);
         let (log, state) = (journal.clone(), store.clone());
         let raft = raft::Handle::start(&settings.raft, log, state, snapshots, disk, peers.clone())
             .await
@@ -173,7 +187,9 @@ impl Node {
             caches: caches.clone(),
         });
         let cluster_settings = settings.cluster.clone();
+        let secrets = JoinSecrets::read(&settings.cluster, journal.has_log()).map_err(NodeError::Start)?;
         let cluster = Cluster::start(
+            secrets,
             cluster_settings,
             addresses,
             raft.clone(),
@@ -204,11 +220,20 @@ impl Node {
         let sources = telemetry::Sources {
             cluster: cluster.clone(),
             logins: login.metrics.clone(),
+            store: store.clone(),
             authorizations: login.authorizations.clone(),
             remembered: Arc::new(move || caches.counts()),
             authenticators: reconciler,
             connections,
             clock: clock.clone(),
+        };
+        let first_admin = match store.has_operators() {
+            true => Ok(FirstAdmin::default()),
+            false => FirstAdmin::prepare(
+                &settings.node.data_dir,
+                &settings.admin.first_key_file,
+                !cluster.joins_by_itself(),
+            ),
         };
         let admin = Admin::new(
             cluster.clone(),
@@ -216,8 +241,11 @@ impl Node {
             hasher,
             clock.clone(),
             imports,
+            first_admin.map_err(start_error("cannot prepare the first admin"))?,
             &listeners.dashboard_url(settings),
         );
+        background.spawn(admin.clone().found_cluster());
+        background.spawn(cluster.clone().maintain_membership());
         background.spawn(upgrader.run(admin.clone()));
         let bootstrap_dir = settings.admin.bootstrap_dir(&settings.node.data_dir);
         let bootstrapper = Bootstrapper::new(admin.clone(), bootstrap_dir);
@@ -260,7 +288,7 @@ impl Node {
             let listener = listeners.peer.into_std().and_then(TcpListener::from_std);
             let listener = listener.map_err(start_error("cannot listen for peers"))?;
             let (cluster, shutdown) = (self.cluster.clone(), self.shutdown.clone());
-            api::peer_server(&settings.peer, listener, connections.clone(), cluster, shutdown)
+            api::peer_server(listener, connections.clone(), cluster, shutdown)
                 .map_err(start_error("cannot serve the peers"))?
         };
         if let Some(listener) = listeners.adapters {
@@ -290,28 +318,27 @@ impl Node {
     }
 
     fn log_start(&self, settings: &Settings, listeners: &Listeners) {
-        let (node, api, peer) = (settings.node.id, &listeners.api_address, &listeners.peer_address);
+        let (node, api, peer) = (self.cluster.node_id(), &listeners.api_address, &listeners.peer_address);
         let (version, revision) = (env!("CARGO_PKG_VERSION"), self.store.applied().index);
         tracing::info!(node, api, peer, revision, version, "node runs");
-        if let Some(address) = listeners.http_without_tls(&settings.http) {
-            tracing::warn!(
-                %address,
-                "other machines can reach the HTTP port without TLS; set `http.tls`, or use 127.0.0.1 in `http.listen`"
-            );
-        }
-        if self.cluster.cluster_id().is_none() {
+        if self.cluster.cluster_id().is_none() && !self.cluster.joins_by_itself() {
             let scheme = scheme(&settings.api.tls);
+            let command = format!(
+                "portcullis --endpoint {scheme}://{api} cluster init --data-dir {}",
+                settings.node.data_dir.display()
+            );
             tracing::info!(
-                "node has no cluster; when all of `cluster.initial_nodes` run, form one with \
-                 `portcullis --endpoint {scheme}://{api} cluster init`, or add the node to another with `cluster add`"
+                command,
+                "node has no cluster; form one with this command, or start the node with a join token"
             );
         }
     }
 
-    /// Returns after a signal, or with an error if the node cannot continue.
-    async fn run(&mut self, signals: &mut StopSignals) -> Result<(), NodeError> {
+    /// Returns after a signal, with a free id if the cluster refuses the present one, or with an error if the node cannot continue.
+    async fn run(&mut self, signals: &mut StopSignals) -> Result<Option<u64>, NodeError> {
         tokio::select! {
-            () = signals.receive() => Ok(()),
+            () = signals.receive() => Ok(None),
+            JoinOutcome::NeedsId(id) = self.cluster.join() => Ok(Some(id)),
             error = self.raft.failed() => Err(NodeError::Failed(format!("Raft failed: {error}"))),
             ended = self.servers.join_next() => Err(NodeError::Failed(match ended {
                 Some(Ok(Err(error))) => error,
@@ -367,7 +394,7 @@ fn login_log(settings: &api::Settings) -> Result<LoginLog, NodeError> {
     ))
 }
 
-fn peers(settings: &Settings, journal: &Journal) -> Result<Peers, NodeError> {
+fn peers(settings: &Settings, journal: &Journal, tls: PeerTls) -> Peers {
     let identity = journal.identity();
     let caller = Caller {
         from_id: identity.node_id,
@@ -376,8 +403,8 @@ fn peers(settings: &Settings, journal: &Journal) -> Result<Peers, NodeError> {
         ..Caller::default()
     };
     let peer = &settings.peer;
-    let tls = peer.tls.client().map_err(start_error("cannot use `peer.tls`"))?;
+
     let routes = peer.routes.iter();
     let routes = routes.filter_map(|(id, address)| Some((id.parse().ok()?, address.clone())));
-    Ok(Peers::new(caller, tls, routes.collect()))
+    Peers::new(caller, Arc::new(tls), routes.collect())
 }

@@ -54,6 +54,27 @@ impl Authority {
         self.sign(name, names, ExtendedKeyUsagePurpose::ServerAuth)
     }
 
+    /// A list of revoked certificates as PEM. A certificate is identified by its name.
+    pub fn revocation_list(&self, name: &str) -> io::Result<String> {
+        let (from, until) = (rcgen::date_time_ymd(2020, 1, 1), rcgen::date_time_ymd(2200, 1, 1));
+        let list = rcgen::CertificateRevocationListParams {
+            this_update: from,
+            next_update: until,
+            crl_number: 1.into(),
+            issuing_distribution_point: None,
+            key_identifier_method: rcgen::KeyIdMethod::Sha256,
+            revoked_certs: vec![rcgen::RevokedCertParams {
+                serial_number: serial_number(name),
+                revocation_time: from,
+                reason_code: None,
+                invalidity_date: None,
+            }],
+        };
+        list.signed_by(&self.issuer)
+            .and_then(|list| list.pem())
+            .map_err(io::Error::other)
+    }
+
     /// TLS settings for a server. With `clients`, it requires a client certificate from that authority.
     pub fn acceptor(&self, name: &str, clients: Option<&Self>) -> io::Result<TlsAcceptor> {
         let CertifiedKey { certificate, key } = self.server(&[name])?;
@@ -80,6 +101,7 @@ impl Authority {
     fn sign(&self, name: &str, names: Vec<String>, purpose: ExtendedKeyUsagePurpose) -> io::Result<CertifiedKey> {
         let mut params = named(name, names)?;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.serial_number = Some(serial_number(name));
         params.extended_key_usages = vec![purpose];
         let key = new_key()?;
         let certificate = params.signed_by(&key, &self.issuer).map_err(io::Error::other)?;
@@ -94,6 +116,10 @@ fn named(common_name: &str, names: Vec<String>) -> io::Result<CertificateParams>
     let mut params = CertificateParams::new(names).map_err(io::Error::other)?;
     params.distinguished_name.push(DnType::CommonName, common_name);
     Ok(params)
+}
+
+fn serial_number(name: &str) -> rcgen::SerialNumber {
+    name.bytes().take(16).collect::<Vec<_>>().into()
 }
 
 fn new_key() -> io::Result<KeyPair> {

@@ -447,3 +447,29 @@ pub async fn set_rules(client: &Client, chain: &str, rules: &[&str]) -> Result<(
         .await?;
     Ok(())
 }
+
+pub async fn join_token(client: &Client) -> Result<v1::JoinToken> {
+    Ok(client
+        .nodes()
+        .create_join_token(v1::CreateJoinTokenRequest::default())
+        .await?
+        .into_inner())
+}
+
+/// Waits until exactly these nodes vote and are ready.
+pub async fn wait_for_voters(client: &Client, expected: &[u64]) -> Result<()> {
+    crate::wait_at_most("the voters", 2 * crate::TIMEOUT, async || {
+        let nodes = list_nodes(client).await?.nodes;
+        let voters: Vec<_> = nodes
+            .iter()
+            .filter(|node| node.voter)
+            .map(|node| (node.id, node.answered && node.ready))
+            .collect();
+        ensure!(
+            voters.iter().copied().eq(expected.iter().map(|id| (*id, true))),
+            "the voters are {voters:?}"
+        );
+        Ok(Some(()))
+    })
+    .await
+}

@@ -82,13 +82,13 @@ impl Options {
         Ok(cluster)
     }
 
-    /// Starts the nodes and forms the cluster. Returns its admin key and setup token too.
-    pub async fn start_without_authenticators(self) -> Result<(Cluster, v1::InitClusterResponse)> {
+    /// Starts the nodes and forms the cluster. Returns a setup token too.
+    pub async fn start_without_authenticators(self) -> Result<(Cluster, String)> {
         let mut cluster = self.prepare().await?;
         cluster.start_all()?;
-        let created = cluster.initialize().await?;
+        let setup_token = cluster.initialize().await?;
         cluster.ready().await?;
-        Ok((cluster, created))
+        Ok((cluster, setup_token))
     }
 
     /// Prepares folders, ports, proxies and configuration files without starting nodes.
@@ -200,12 +200,17 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts a node that is not a member yet. It reaches the others through proxies. The others use
+    /// Starts a node that joins with this token. It reaches the others through proxies. The others use
     /// its proxy after their next start, and its own address until then.
-    pub async fn start_empty_node(&mut self, id: u64) -> Result<()> {
+    pub async fn start_empty_node(&mut self, id: u64, token: &v1::JoinToken) -> Result<()> {
         self.add_node(id)?;
         self.connect().await?;
-        self.node_mut(id)?.start()
+        let node = self.node_mut(id)?;
+        let file = node.config_file().with_file_name("token");
+        fs::write(&file, &token.token)?;
+        node.set_environment("PORTCULLIS__CLUSTER__JOIN", token.peer_address.as_ref());
+        node.set_environment("PORTCULLIS__CLUSTER__JOIN_TOKEN_FILE", &file);
+        node.start()
     }
 
     fn config_of(&self, node: &Node) -> Result<String> {
@@ -215,11 +220,8 @@ impl Cluster {
             .map(|((_, to), proxy)| (to.to_string(), address(proxy.address())))
             .collect();
         let initial_ids = self.first_id()..self.first_id() + self.options.nodes;
-        let mut initial_nodes = Table::new();
-        if initial_ids.contains(&node.id) {
-            let initial = self.nodes.values().filter(|node| initial_ids.contains(&node.id));
-            initial_nodes.extend(initial.map(|node| (node.id.to_string(), address(node.peer))));
-        }
+        let initial = self.nodes.values().filter(|node| initial_ids.contains(&node.id));
+        let initial_nodes = initial.map(|node| (node.id.to_string(), address(node.peer))).collect();
         let mut config = Table::new();
         let mut set = |section: &str, key: &str, value: Value| {
             let section = config.entry(section).or_insert_with(|| Value::Table(Table::new()));
@@ -227,7 +229,11 @@ impl Cluster {
                 section.insert(key.into(), value);
             }
         };
-        set("node", "id", Value::from(i64::try_from(node.id)?));
+        if self.options.nodes > 1 {
+            let file = self.folder.path().join("secret");
+            portcullis::admin::secret_in_file(&file)?;
+            set("cluster", "secret_file", Value::from(file.display().to_string()));
+        }
         set("node", "data_dir", Value::from(node.data_dir().display().to_string()));
         set("api", "listen", address(node.api));
         set("peer", "listen", address(node.peer));
@@ -251,26 +257,43 @@ impl Cluster {
             .try_for_each(Node::start)
     }
 
-    /// Forms the cluster when all nodes listen, and keeps the admin key.
-    pub async fn initialize(&mut self) -> Result<v1::InitClusterResponse> {
-        let ids = self.ids();
-        let this = &*self;
-        let response = wait_for("the nodes to form a cluster", async || {
-            for id in &ids {
-                this.try_client(*id).await?;
-            }
-            let first = this.try_client(this.first_id()).await?;
-            Ok(Some(
-                first
-                    .nodes()
-                    .init_cluster(v1::InitClusterRequest {})
-                    .await?
-                    .into_inner(),
-            ))
+    /// Waits until the cluster is formed, and keeps the admin key. A single node needs `cluster init`. Returns a setup token.
+    pub async fn initialize(&mut self) -> Result<String> {
+        let (first, this) = (self.first_id(), &*self);
+        if self.options.nodes == 1 {
+            let created = wait_for("the node to form a cluster", async || {
+                let init_key = fs::read_to_string(this.node(first)?.data_dir().join("init.key"))?
+                    .trim()
+                    .to_owned();
+                Ok(Some(
+                    this.patient_client(first)
+                        .await?
+                        .nodes()
+                        .init_cluster(v1::InitClusterRequest { init_key })
+                        .await?
+                        .into_inner(),
+                ))
+            })
+            .await?;
+            self.api_key = created.api_key;
+            return Ok(created.setup_token);
+        }
+        let file = self.node(first)?.data_dir().join("first-admin.key");
+        self.api_key = wait_for("the first admin key", async || {
+            Ok(Some(fs::read_to_string(&file)?.trim().to_owned()))
         })
         .await?;
-        self.api_key.clone_from(&response.api_key);
-        Ok(response)
+        wait_for("a setup token", async || {
+            let mut operators = self.try_client(first).await?.operators();
+            Ok(Some(
+                operators
+                    .create_setup_token(v1::CreateSetupTokenRequest {})
+                    .await?
+                    .into_inner()
+                    .setup_token,
+            ))
+        })
+        .await
     }
 
     // ---- clients

@@ -2,8 +2,11 @@
 
 use std::collections::HashMap;
 
+use std::path::Path;
+
 use anyhow::{Result, bail, ensure};
 use portcullis::auth::Timestamp;
+use portcullis::net::PeerTls;
 use portcullis::store::{Command, Envelope, Outcome, Reply, WriteOptions};
 use portcullis::wire::pb::peer::v1::{Caller, leader_request, leader_response};
 use portcullis::wire::{PeerNode, Peers};
@@ -17,29 +20,18 @@ const FORMAT: u8 = 1;
 /// Has the leader commit a command that no operator can send in this version.
 pub async fn propose(cluster: &Cluster, command: Command) -> Result<()> {
     let (leader, follower) = (cluster.leader().await?, cluster.follower().await?);
-    let anonymous = Peers::new(Caller::default(), None, HashMap::new());
-    let follower = anonymous
-        .hello(&cluster.node(follower)?.peer.to_string(), TIMEOUT)
-        .await?;
-    let address = cluster.node(leader)?.peer.to_string();
-    let to = PeerNode {
-        id: leader,
-        incarnation: anonymous.hello(&address, TIMEOUT).await?.incarnation,
-        address,
-    };
-    let caller = Caller {
-        from_id: follower.node_id,
-        from_incarnation: follower.incarnation,
-        cluster_id: follower.cluster_id,
-        ..Caller::default()
-    };
+    let (peers, to) = (
+        peers_as(cluster, follower, &cluster.node(follower)?.data_dir().join("identity")).await?,
+        peer_node(cluster, leader)?,
+    );
     let envelope = Envelope {
         at: Timestamp(1),
         options: WriteOptions::by("another version"),
         command,
+        required_role: None,
     };
     let write = postcard::to_extend(&envelope, vec![FORMAT])?;
-    let response = Peers::new(caller, None, HashMap::new())
+    let response = peers
         .forward(&to, leader_request::Request::Write(write.into()), TIMEOUT)
         .await?;
     let Some(leader_response::Response::Written(outcome)) = response else {
@@ -48,4 +40,31 @@ pub async fn propose(cluster: &Cluster, command: Command) -> Result<()> {
     let outcome: Outcome = postcard::from_bytes(outcome.get(1..).unwrap_or_default())?;
     ensure!(!matches!(outcome.reply, Reply::Refused(_)), "{:?}", outcome.reply);
     Ok(())
+}
+
+/// A client that claims to be this node. It has the key in `identity`, or a new one if that folder is empty.
+pub async fn peers_as(cluster: &Cluster, id: u64, identity: &Path) -> Result<Peers> {
+    let nodes = crate::calls::list_nodes(&cluster.client(id).await?).await?;
+    let caller = Caller {
+        from_id: id,
+        cluster_id: nodes.cluster_id,
+        ..Caller::default()
+    };
+    Ok(Peers::new(
+        caller,
+        PeerTls::open(identity, &Default::default())?.into(),
+        HashMap::new(),
+    ))
+}
+
+/// The address and the current key of a node.
+pub fn peer_node(cluster: &Cluster, id: u64) -> Result<PeerNode> {
+    let node = cluster.node(id)?;
+    let key = PeerTls::open(&node.data_dir().join("identity"), &Default::default())?.key();
+    Ok(PeerNode {
+        id,
+        address: node.peer.to_string(),
+        incarnation: 0,
+        keys: vec![key],
+    })
 }

@@ -149,6 +149,11 @@ impl Node {
         self.signal(Signal::TERM)
     }
 
+    /// Sends SIGHUP.
+    pub fn reload(&self) -> Result<()> {
+        self.signal(Signal::HUP)
+    }
+
     /// Sends SIGSTOP: connections stay open, but the node does not respond.
     pub fn pause(&self) -> Result<()> {
         self.signal(Signal::STOP)

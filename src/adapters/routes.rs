@@ -16,10 +16,10 @@ use super::call::AdapterCall;
 use super::messages::{authorization, header, not_found};
 use super::settings::Settings;
 use super::{emqx, envoy, exhook, forward_auth, freeradius, go_auth, mosquitto, rabbitmq, vernemq};
-use crate::admin::{Admin, Caller};
+use crate::admin::{Admin, Caller, Role};
 use crate::auth::Adapter;
 use crate::login::LoginService;
-use crate::net::{ClientCertificate, Port, PortLimits};
+use crate::net::{ClientCertificate, Port, PortLimits, PortTls, client_address};
 
 const GRPC_SERVICES: [(&str, Adapter); 4] = [
     ("envoy.service.auth.v3.Authorization", Adapter::Envoy),
@@ -46,7 +46,7 @@ impl Adapters {
         Port {
             name: "adapters",
             listener,
-            tls: settings.tls.clone(),
+            tls: PortTls::Files(settings.tls.clone()),
             routes: Router::new().fallback_service(service),
             routes_over_limit: None,
             limits: PortLimits::adapters(
@@ -69,7 +69,7 @@ impl Adapters {
             return not_found();
         };
         let caller = match self.caller(adapter, key, &request) {
-            Some(caller) if caller.scope.adapter.is_none_or(|only| only == adapter) => caller,
+            Some(caller) if may_use(&caller, adapter) => caller,
             caller => return self.refuse(adapter, caller.is_some(), grpc.is_some()),
         };
         let call = AdapterCall {
@@ -98,19 +98,20 @@ impl Adapters {
 
     /// Path and certificate come first, because the visitors of a proxy can add headers.
     fn caller(&self, adapter: Adapter, path_key: &str, request: &Request) -> Option<Caller> {
+        let address = client_address(request.extensions())?;
         if !path_key.is_empty() {
-            return self.admin.authenticate(path_key);
+            return self.admin.authenticate(path_key, address);
         }
         let certificate = request.extensions().get::<ClientCertificate>();
-        let in_header = |name| self.admin.authenticate(header(request.headers(), name));
-        let caller = certificate.and_then(|certificate| self.admin.authenticate_certificate(certificate.0));
+        let in_header = |name| self.admin.authenticate(header(request.headers(), name), address);
+        let caller = certificate.and_then(|certificate| self.admin.authenticate_certificate(certificate.0, address));
         let caller = caller.or_else(|| in_header("x-portcullis-key"));
         // Behind a proxy, the other headers belong to the visitor.
         if caller.is_some() || adapter == Adapter::ForwardAuth {
             return caller;
         }
         match authorization(header(request.headers(), "authorization")).ok()? {
-            (_, Some(key)) => self.admin.authenticate(str::from_utf8(key.expose()).ok()?),
+            (_, Some(key)) => self.admin.authenticate(str::from_utf8(key.expose()).ok()?, address),
             // The only header that go-auth lets operators set.
             (_, None) => in_header("user-agent"),
         }
@@ -121,7 +122,7 @@ impl Adapters {
             (
                 StatusCode::FORBIDDEN,
                 Code::PermissionDenied,
-                "the API key is limited to another adapter",
+                "the role or the limits of the API key exclude this adapter",
             )
         } else if self.login.cluster.ready().is_err() {
             // This node may not have heard of the key yet.
@@ -134,7 +135,7 @@ impl Adapters {
             (
                 StatusCode::UNAUTHORIZED,
                 Code::Unauthenticated,
-                "the API key is missing or not valid",
+                "the API key is missing, not valid or expired",
             )
         };
         self.login
@@ -146,6 +147,10 @@ impl Adapters {
             (status, format!("{why}\n")).into_response()
         }
     }
+}
+
+fn may_use(Caller { role, scope, .. }: &Caller, adapter: Adapter) -> bool {
+    *role != Role::Viewer && scope.authenticator.is_none() && scope.adapter.is_none_or(|only| only == adapter)
 }
 
 fn first_segment(path: &str) -> (&str, &str) {

@@ -13,6 +13,8 @@ pub struct Settings {
     /// Address; empty to disable.
     pub listen: String,
     pub tls: TlsSettings,
+    /// Whether other machines may reach the port without TLS.
+    pub allow_plain_text: bool,
     /// IPv6 addresses count by /64 prefix.
     pub max_connections_per_address: usize,
     pub idle_timeout_s: u64,
@@ -26,6 +28,7 @@ impl Default for Settings {
         Self {
             listen: "127.0.0.1:7603".into(),
             tls: TlsSettings::default(),
+            allow_plain_text: false,
             max_connections_per_address: 4096,
             idle_timeout_s: 300,
             timeout_ms: 4000,

@@ -60,6 +60,9 @@ pub enum AdminError {
     /// The request is invalid. Lists all violations.
     #[error("invalid request: {}", join(.0))]
     Invalid(Vec<Violation>),
+    /// The operator may not do this.
+    #[error("{0}")]
+    Forbidden(String),
     /// The request is valid, but not in the current state.
     #[error("{0}")]
     Precondition(String),
@@ -174,6 +177,7 @@ impl From<Refusal> for AdminError {
                 expected,
                 actual,
             },
+            Refusal::Revoked(_) => Self::Forbidden(refusal.to_string()),
             Refusal::Invalid { field, why } => Self::invalid(field, why),
             Refusal::UserExists { user_id, authenticator } => Self::UserExists { user_id, authenticator },
         }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 
 use crate::admin::error::AdminError;
+use crate::admin::nodes::first_admin::FirstAdmin;
 use crate::admin::operators::rate_limit::RateLimit;
 use crate::admin::users::export::MAX_EXPORTS;
 use crate::admin::users::import::ImportJobs;
@@ -31,6 +32,8 @@ pub struct Caller {
     pub id: String,
     pub role: Role,
     pub scope: KeyScope,
+    /// The hash of the API key's secret.
+    pub secret_hash: SecretHash,
 }
 
 /// What a node has returned for a request, or why it failed.
@@ -56,6 +59,7 @@ pub struct Admin {
     pub(crate) login_test_limit: Arc<RateLimit>,
     /// Sessions that are being renewed.
     pub(crate) renewals: Arc<Mutex<HashSet<SecretHash>>>,
+    pub(crate) first_admin: Arc<FirstAdmin>,
     dashboard_url: Arc<str>,
 }
 
@@ -67,6 +71,7 @@ impl Admin {
         hasher: Hasher,
         clock: Arc<dyn Clock>,
         imports: Arc<ImportJobs>,
+        first_admin: FirstAdmin,
         dashboard_url: &str,
     ) -> Self {
         Self {
@@ -79,6 +84,7 @@ impl Admin {
             sign_in_limit: Arc::new(RateLimit::new(MAX_SIGN_INS)),
             login_test_limit: Arc::new(RateLimit::new(MAX_LOGIN_TESTS)),
             renewals: Arc::default(),
+            first_admin: Arc::new(first_admin),
             dashboard_url: dashboard_url.into(),
         }
     }

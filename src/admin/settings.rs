@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 pub struct Settings {
     /// Folder of the bootstrap files of built-in databases. Empty: `bootstrap` in the data folder.
     pub bootstrap_dir: PathBuf,
+    /// Contains the API key of the first admin of a new cluster.
+    pub first_key_file: PathBuf,
 }
 
 impl Settings {

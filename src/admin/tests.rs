@@ -1,12 +1,11 @@
 //! Tests of accounts, sessions, setup and bootstrap files on a cluster of one node, with a test clock.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::json;
 use tempfile::TempDir;
-use tokio_util::sync::CancellationToken;
 
 use crate::admin::handle::MAX_LOGIN_TESTS;
 use crate::admin::operators::rate_limit::LimitKey;
@@ -14,14 +13,12 @@ use crate::admin::{
     AccountPatch, Admin, AdminError, AuthenticatorDraft, Bootstrapper, BrowserInfo, Role, SecretToken, SignInError,
     UnavailableReason, WriteOptions,
 };
-use crate::api;
 use crate::auth::{Clock, LoginTest, Secret, TestClock};
 use crate::cluster::tests::NoServices;
-use crate::cluster::{self, Cluster, NodeAddresses};
+use crate::cluster::{Cluster, NodeAddresses};
 use crate::disk::Disk;
 use crate::hash::{self, Hasher};
 use crate::journal::Journal;
-use crate::net;
 use crate::raft;
 use crate::store::Store;
 use crate::wire::Peers;
@@ -36,7 +33,7 @@ struct TestNode {
     raft: raft::Handle,
     hasher: Hasher,
     clock: Arc<TestClock>,
-    shutdown: CancellationToken,
+
     _dir: TempDir,
 }
 
@@ -51,35 +48,38 @@ impl TestNode {
             from_incarnation: incarnation,
             ..Caller::default()
         };
-        let peers = Peers::new(caller, None, HashMap::new());
+        let peers = Peers::new(
+            caller,
+            Arc::new(crate::net::PeerTls::open(dir.path(), &Default::default()).unwrap()),
+            HashMap::new(),
+        );
         let (settings, snapshots) = (raft::Settings::default(), dir.path().join("snapshots"));
         let (disk, state) = (Disk::open(dir.path(), 0), store.clone());
         let raft = raft::Handle::start(&settings, journal, state, snapshots, disk, peers.clone());
         let raft = raft.await.unwrap();
         let clock = Arc::new(TestClock::at(BEGIN));
         let time: Arc<dyn Clock> = Arc::<TestClock>::clone(&clock);
-        let listener = net::listen("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        let settings = cluster::Settings {
-            initial_nodes: BTreeMap::from([("1".to_owned(), address.clone())]),
-            ..cluster::Settings::default()
-        };
+
         let addresses = NodeAddresses {
-            peer: address,
+            peer: "peer".into(),
             api: "api".into(),
             http: "http".into(),
         };
         let services = Arc::new(NoServices);
-        let cluster = Cluster::start(settings, addresses, raft.clone(), peers, Arc::clone(&time), services);
-        let shutdown = CancellationToken::new();
-        let (settings, connections) = (Default::default(), net::Connections::up_to(100));
-        let served = api::peer_server(&settings, listener, connections, cluster.clone(), shutdown.clone());
-        tokio::spawn(served.unwrap_or_else(|error| panic!("{error}")));
+        let cluster = Cluster::start(
+            Default::default(),
+            Default::default(),
+            addresses,
+            raft.clone(),
+            peers,
+            Arc::clone(&time),
+            services,
+        );
         let hasher = Hasher::new(&hash::Settings::default());
+        let first_admin = super::FirstAdmin::prepare(dir.path(), "".as_ref(), true).unwrap();
         Self {
-            shutdown,
             hasher: hasher.clone(),
-            admin: Admin::new(cluster.clone(), store, hasher, time, Arc::default(), ""),
+            admin: Admin::new(cluster.clone(), store, hasher, time, Arc::default(), first_admin, ""),
             cluster,
             raft,
             clock,
@@ -90,7 +90,11 @@ impl TestNode {
     /// Also returns the setup token.
     async fn start() -> (Self, String) {
         let node = Self::without_cluster().await;
-        let created = node.admin.init_cluster().await.unwrap();
+        let created = node
+            .admin
+            .init_cluster(node.admin.first_admin.init_key.as_ref().unwrap())
+            .await
+            .unwrap();
         let mut ready = node.cluster.watch_ready();
         let waited = tokio::time::timeout(TIMEOUT, ready.wait_for(|ready| *ready)).await;
         waited.unwrap_or_else(|_| panic!("{:?}", node.cluster.ready())).unwrap();
@@ -124,7 +128,6 @@ impl TestNode {
 
     /// Stops consensus, so that there is no quorum.
     async fn stop_raft(&self) {
-        self.shutdown.cancel();
         self.raft.shutdown().await;
     }
 }
@@ -137,10 +140,7 @@ fn secret(text: &str) -> Secret {
 }
 
 fn options() -> WriteOptions {
-    WriteOptions {
-        by: "root".into(),
-        ..WriteOptions::default()
-    }
+    WriteOptions::system()
 }
 
 fn browser() -> BrowserInfo {
@@ -173,7 +173,7 @@ async fn the_setup_token_creates_one_account_and_signs_it_in() {
     }
     let cookie = admin.set_up(&token, "Ann", secret(PASSWORD), browser()).await.unwrap();
     let ann = admin.session(cookie.reveal()).unwrap();
-    assert_eq!((ann.caller().id.as_str(), ann.caller().role), ("Ann", Role::Admin));
+    assert_eq!((ann.account.name.as_str(), ann.account.role), ("Ann", Role::Admin));
     assert_eq!(ann.account.created_by, "Ann");
     assert!(!admin.setup_is_open());
     assert!(is_precondition(
@@ -367,7 +367,7 @@ async fn a_new_role_applies_at_once_and_a_new_password_or_a_deletion_ends_sessio
         .await
         .unwrap();
     assert_eq!(
-        (bob.role, admin.session(cookie.reveal()).unwrap().caller().role),
+        (bob.role, admin.session(cookie.reveal()).unwrap().account.role),
         (Role::Editor, Role::Editor)
     );
     let password = AccountPatch {

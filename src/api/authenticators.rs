@@ -3,9 +3,10 @@
 use tonic::Request;
 
 use super::convert::{
-    RpcResult, duration_from, json_to_struct, known_timestamp, required, struct_to_json, with_caller, write_options,
+    RpcResult, duration_from, json_to_struct, known_timestamp, required, struct_to_json, write_options,
 };
 use super::mask::UpdateMask;
+use super::scope::in_scope;
 use crate::admin::{
     Admin, AdminError, AuthenticatorDraft, AuthenticatorPatch, AuthenticatorStatus, AuthenticatorView, BackendInfo,
     CommonStatus, ListPage, NodeAuthenticatorStatus, NodeResult, NodeTest, Position, Violation, authenticator_key,
@@ -23,7 +24,7 @@ const UPDATABLE: [&str; 5] = ["settings", "precondition", "on_failure", "timeout
 #[tonic::async_trait]
 impl Authenticators for Admin {
     async fn list(&self, request: Request<pb::ListAuthenticatorsRequest>) -> RpcResult<pb::ListAuthenticatorsResponse> {
-        let (caller, request) = with_caller(request)?;
+        let (caller, request) = in_scope(request)?;
         self.ensure_linearizable().await?;
         let views = self.authenticators(caller.role, &request.chain);
         let page = ListPage::new(views, request.page_size, &request.page_token)?;
@@ -31,21 +32,21 @@ impl Authenticators for Admin {
     }
 
     async fn get(&self, request: Request<pb::GetAuthenticatorRequest>) -> RpcResult<pb::Authenticator> {
-        let (caller, request) = with_caller(request)?;
+        let (caller, request) = in_scope(request)?;
         let key = authenticator_key(&request.chain, &request.id)?;
         self.ensure_linearizable().await?;
         Ok(authenticator(self.authenticator(caller.role, &key)?).into())
     }
 
     async fn create(&self, request: Request<pb::CreateAuthenticatorRequest>) -> RpcResult<pb::Authenticator> {
-        let (caller, request) = with_caller(request)?;
+        let (caller, request) = in_scope(request)?;
         let options = write_options(caller, &request.request_id, 0);
         let draft = draft(required(request.authenticator, "authenticator")?);
         Ok(authenticator(self.create_authenticator(&options, draft).await?).into())
     }
 
     async fn update(&self, request: Request<pb::UpdateAuthenticatorRequest>) -> RpcResult<pb::Authenticator> {
-        let (caller, request) = with_caller(request)?;
+        let (caller, request) = in_scope(request)?;
         let options = write_options(caller, &request.request_id, request.if_revision);
         let sent = required(request.authenticator, "authenticator")?;
         let key = authenticator_key(&sent.chain, &sent.id)?;
@@ -57,20 +58,20 @@ impl Authenticators for Admin {
         &self,
         request: Request<pb::DeleteAuthenticatorRequest>,
     ) -> RpcResult<pb::DeleteAuthenticatorResponse> {
-        let (caller, request) = with_caller(request)?;
+        let (caller, request) = in_scope(request)?;
         let options = write_options(caller, &request.request_id, request.if_revision);
         let key = authenticator_key(&request.chain, &request.id)?;
         Ok(self.delete_authenticator(&options, key).await?.into())
     }
 
     async fn get_rules(&self, request: Request<pb::GetRulesRequest>) -> RpcResult<pb::ChainRules> {
-        let chain = chain_or_global(&request.get_ref().chain);
+        let chain = chain_or_global(&in_scope(request)?.1.chain);
         self.ensure_linearizable().await?;
         Ok(chain_rules(&*self.chain_rules(&chain)?, chain).into())
     }
 
     async fn update_rules(&self, request: Request<pb::UpdateRulesRequest>) -> RpcResult<pb::ChainRules> {
-        let (caller, request) = with_caller(request)?;
+        let (caller, request) = in_scope(request)?;
         let options = write_options(caller, &request.request_id, request.if_revision);
         let (sent, paths) = (
             required(request.rules, "rules")?,
@@ -92,7 +93,7 @@ impl Authenticators for Admin {
     }
 
     async fn set_enabled(&self, request: Request<pb::SetEnabledRequest>) -> RpcResult<pb::Authenticator> {
-        let (caller, request) = with_caller(request)?;
+        let (caller, request) = in_scope(request)?;
         let options = write_options(caller, &request.request_id, request.if_revision);
         let key = authenticator_key(&request.chain, &request.id)?;
         let view = self.set_authenticator_enabled(&options, &key, request.enabled);
@@ -103,7 +104,7 @@ impl Authenticators for Admin {
         &self,
         request: Request<pb::MoveAuthenticatorRequest>,
     ) -> RpcResult<pb::ListAuthenticatorsResponse> {
-        let (caller, request) = with_caller(request)?;
+        let (caller, request) = in_scope(request)?;
         let options = write_options(caller, &request.request_id, 0);
         let key = authenticator_key(&request.chain, &request.id)?;
         let chain = self
@@ -116,7 +117,7 @@ impl Authenticators for Admin {
         &self,
         request: Request<pb::ReorderAuthenticatorsRequest>,
     ) -> RpcResult<pb::ListAuthenticatorsResponse> {
-        let (caller, request) = with_caller(request)?;
+        let (caller, request) = in_scope(request)?;
         let options = write_options(caller, &request.request_id, 0);
         let chain = self
             .reorder_authenticators(&options, &request.chain, None, request.ids)
@@ -125,7 +126,7 @@ impl Authenticators for Admin {
     }
 
     async fn test(&self, request: Request<pb::TestAuthenticatorRequest>) -> RpcResult<pb::TestAuthenticatorResponse> {
-        let request = request.into_inner();
+        let (_, request) = in_scope(request)?;
         let draft = draft(required(request.authenticator, "authenticator")?);
         let nodes = if request.warnings_only {
             self.check_authenticator(draft.clone())?;
@@ -141,7 +142,7 @@ impl Authenticators for Admin {
     }
 
     async fn reset_metrics(&self, request: Request<pb::ResetMetricsRequest>) -> RpcResult<pb::EveryNodeResponse> {
-        let request = request.into_inner();
+        let (_, request) = in_scope(request)?;
         let nodes = self
             .reset_metrics(authenticator_key(&request.chain, &request.id)?)
             .await?;
@@ -149,7 +150,7 @@ impl Authenticators for Admin {
     }
 
     async fn purge_cache(&self, request: Request<pb::PurgeCacheRequest>) -> RpcResult<pb::EveryNodeResponse> {
-        let request = request.into_inner();
+        let (_, request) = in_scope(request)?;
         let nodes = self
             .purge_cache(authenticator_key(&request.chain, &request.id)?)
             .await?;
@@ -160,7 +161,7 @@ impl Authenticators for Admin {
         &self,
         request: Request<pb::GetAuthenticatorStatusRequest>,
     ) -> RpcResult<pb::AuthenticatorStatus> {
-        let request = request.into_inner();
+        let (_, request) = in_scope(request)?;
         let status = self.authenticator_status(&authenticator_key(&request.chain, &request.id)?)?;
         Ok(authenticator_status(status).into())
     }

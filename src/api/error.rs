@@ -84,6 +84,7 @@ impl From<AdminError> for Status {
         let mut message = error.to_string();
         let mut details = ErrorDetails::new();
         let (code, reason, metadata) = match error {
+            AdminError::Forbidden(_) => (Code::PermissionDenied, "PERMISSION_DENIED", Vec::new()),
             AdminError::NotFound { kind, name } => (Code::NotFound, "NOT_FOUND", vec![("kind", kind), ("name", name)]),
             AdminError::AlreadyExists { kind, name } => (
                 Code::AlreadyExists,

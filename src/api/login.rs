@@ -12,7 +12,7 @@ use super::convert::{RpcResult, timestamp, with_caller};
 use super::error::unauthenticated;
 use super::pipeline::pipeline;
 use super::settings::Settings;
-use crate::admin::{Admin, Caller, Violation};
+use crate::admin::{Admin, AdminError, Caller, Role, Violation};
 use crate::auth::{
     Access, Action, Credentials, LoginOutcome, LoginStep, LoginTrace, Permission, Reason, Secret, StepVerdict,
 };
@@ -51,13 +51,13 @@ impl LoginApi {
         // A stream ends with the maximum age of its connection, because the client's certificate may have been revoked.
         let end = request.extensions().get::<ConnectionEnd>().cloned().unwrap_or_default();
         let (caller, requests) = with_caller(request)?;
-        let (admin, id) = (self.admin.clone(), caller.id.clone());
+        let (admin, key) = (self.admin.clone(), caller.clone());
         // The guard checked the API key only when the stream began.
         let requests = requests.map(move |request| {
-            if admin.is_operator(&id) {
+            if admin.is_still_valid(&key) {
                 request
             } else {
-                Err(unauthenticated("the operator of this API key was deleted"))
+                Err(unauthenticated("the API key was deleted or rotated, or has expired"))
             }
         });
         Ok((caller, Box::pin(requests.take_until(end.0.cancelled_owned()))))
@@ -137,9 +137,13 @@ impl Login for LoginApi {
 
     async fn explain(&self, request: Request<v1::AuthenticateRequest>) -> RpcResult<v1::ExplainResponse> {
         let timeout = login_timeout(request.metadata(), self.default_timeout);
-        let request = request.into_inner();
+        let (caller, request) = with_caller(request)?;
+        let has_secret = request.password.is_some() || !request.auth_data.is_empty() || !request.exchange.is_empty();
+        if has_secret && caller.role < Role::Editor {
+            return Err(AdminError::Forbidden("viewers can explain only logins without a password".into()).into());
+        }
         let id = request.id;
-        let request = login_request(request, timeout, CallSpan::default());
+        let request = from_caller(&caller, login_request(request, timeout, CallSpan::default()));
         let explanation = self.login.explain(request).await?;
         let response = v1::ExplainResponse {
             decision: Some(response(id, &self.node, explanation.response)),

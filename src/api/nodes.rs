@@ -23,8 +23,8 @@ const UPDATABLE: [&str; 5] = [
 
 #[tonic::async_trait]
 impl Nodes for Admin {
-    async fn init_cluster(&self, _request: Request<pb::InitClusterRequest>) -> RpcResult<pb::InitClusterResponse> {
-        Ok(self.init_cluster().await?.into())
+    async fn init_cluster(&self, request: Request<pb::InitClusterRequest>) -> RpcResult<pb::InitClusterResponse> {
+        Ok(self.init_cluster(&request.get_ref().init_key).await?.into())
     }
 
     async fn list_nodes(&self, _request: Request<pb::ListNodesRequest>) -> RpcResult<pb::ListNodesResponse> {
@@ -48,9 +48,18 @@ impl Nodes for Admin {
         Ok(pb::DiagnoseResponse { findings }.into())
     }
 
-    async fn add_node(&self, request: Request<pb::AddNodeRequest>) -> RpcResult<pb::MembershipResponse> {
-        let request = request.into_inner();
-        Ok(self.add_node(request.id, &request.peer_address).await?.into())
+    async fn create_join_token(&self, request: Request<pb::CreateJoinTokenRequest>) -> RpcResult<pb::JoinToken> {
+        let (caller, request) = with_caller(request)?;
+        let ttl = request.ttl.map(|ttl| duration_from(ttl, "ttl")).transpose()?;
+        Ok(self.create_join_token(&caller.id, ttl)?.into())
+    }
+
+    async fn rotate_identity(
+        &self,
+        request: Request<pb::RotateIdentityRequest>,
+    ) -> RpcResult<pb::RotateIdentityResponse> {
+        let id = self.rotate_identity(request.get_ref().id).await?;
+        Ok(pb::RotateIdentityResponse { id }.into())
     }
 
     async fn promote_node(&self, request: Request<pb::PromoteNodeRequest>) -> RpcResult<pb::MembershipResponse> {

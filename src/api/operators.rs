@@ -1,11 +1,16 @@
 //! The `Operators` service: API keys, and accounts of the dashboard.
 
+use std::net::IpAddr;
+
 use tonic::Request;
 
-use super::convert::{RpcResult, known_timestamp, required, role, role_from, with_caller, write_options};
+use super::convert::{
+    RpcResult, duration_from, known_timestamp, required, role, role_from, timestamp, timestamp_from, with_caller,
+    write_options,
+};
 use super::mask::UpdateMask;
-use crate::admin::{AccountPatch, AccountRecord, Admin, AdminError, ListPage, OperatorRecord, Violation};
-use crate::auth::{Adapter, KeyScope, Secret};
+use crate::admin::{AccountPatch, AccountRecord, Admin, AdminError, ListPage, NewOperator, OperatorRecord, Violation};
+use crate::auth::{Adapter, GLOBAL_CHAIN, KeyScope, Secret, Timestamp};
 use crate::wire::pb::v1 as pb;
 use crate::wire::pb::v1::operators_server::Operators;
 
@@ -28,18 +33,31 @@ impl Operators for Admin {
         let (caller, request) = with_caller(request)?;
         let options = write_options(caller, &request.request_id, 0);
         let role = role_from(request.role)?;
+        let expires_at = match (expiry(request.expires_at)?, request.never_expires) {
+            (Some(_), true) => return Err(Violation::new("never_expires", "contradicts `expires_at`").into()),
+            (None, false) => Some(self.default_expiry(&options.by)),
+            (given, _) => given,
+        };
         let (scope, certificate) = (
-            scope(request.scope.unwrap_or_default())?,
+            scope(request.scope.unwrap_or_default(), expires_at)?,
             fingerprint(&request.certificate_sha256)?,
         );
-        let created = self
-            .create_operator(&options, &request.name, role, scope, certificate)
-            .await?;
-        let response = pb::CreateOperatorResponse {
-            operator: Some(operator(&created.operator)),
-            api_key: created.api_key.map(|key| key.reveal().to_owned()).unwrap_or_default(),
-        };
-        Ok(response.into())
+        Ok(with_key(
+            self.create_operator(&options, &request.name, role, scope, certificate)
+                .await?,
+        )
+        .into())
+    }
+
+    async fn rotate(&self, request: Request<pb::RotateOperatorRequest>) -> RpcResult<pb::CreateOperatorResponse> {
+        let (caller, request) = with_caller(request)?;
+        let options = write_options(caller, &request.request_id, 0);
+        let overlap = duration_from(request.overlap.unwrap_or_default(), "overlap")?;
+        Ok(with_key(
+            self.rotate_operator(&options, &request.id, overlap, expiry(request.expires_at)?)
+                .await?,
+        )
+        .into())
     }
 
     async fn delete(&self, request: Request<pb::DeleteOperatorRequest>) -> RpcResult<pb::DeleteOperatorResponse> {
@@ -108,14 +126,37 @@ fn account_patch(mask: &mut UpdateMask<'_>, role: i32, password: Option<String>)
     }
 }
 
-fn scope(sent: pb::KeyScope) -> Result<KeyScope, Violation> {
+fn with_key(created: NewOperator) -> pb::CreateOperatorResponse {
+    pb::CreateOperatorResponse {
+        operator: Some(operator(&created.operator)),
+        api_key: created.api_key.map(|key| key.reveal().to_owned()).unwrap_or_default(),
+    }
+}
+
+fn expiry(sent: Option<pbjson_types::Timestamp>) -> Result<Option<Timestamp>, Violation> {
+    sent.map(|at| timestamp_from(&at, "expires_at")).transpose()
+}
+
+fn scope(sent: pb::KeyScope, expires_at: Option<Timestamp>) -> Result<KeyScope, Violation> {
     let adapter = Adapter::named(&sent.adapter);
     if adapter.is_none() && !sent.adapter.is_empty() {
         let names = Adapter::ALL.map(Adapter::name).join(", ");
         return Err(Violation::new("scope.adapter", format!("must be one of {names}")));
     }
+    let networks = sent
+        .from
+        .iter()
+        .map(|text| text.parse().or_else(|_| text.parse::<IpAddr>().map(Into::into)));
+    let networks = networks
+        .collect::<Result<_, _>>()
+        .map_err(|_| Violation::new("scope.from", "must be addresses or networks such as 10.0.0.0/8"))?;
+    let [chain, authenticator] =
+        [sent.chain, sent.authenticator].map(|text| Some(text).filter(|text| !text.is_empty()));
     Ok(KeyScope {
-        chain: Some(sent.chain).filter(|chain| !chain.is_empty()),
+        chain: chain.or_else(|| authenticator.as_ref().map(|_| GLOBAL_CHAIN.to_owned())),
+        authenticator,
+        networks,
+        expires_at,
         adapter,
     })
 }
@@ -131,7 +172,10 @@ fn fingerprint(text: &str) -> Result<Option<[u8; 32]>, Violation> {
 fn operator(record: &OperatorRecord) -> pb::Operator {
     pb::Operator {
         id: record.id.clone(),
-        scope: (record.scope != KeyScope::default()).then(|| pb::KeyScope {
+        expires_at: record.scope.expires_at.map(timestamp),
+        scope: Some(pb::KeyScope {
+            authenticator: record.scope.authenticator.clone().unwrap_or_default(),
+            from: record.scope.networks.iter().map(ToString::to_string).collect(),
             chain: record.scope.chain.clone().unwrap_or_default(),
             adapter: record.scope.adapter.map_or("", Adapter::name).to_owned(),
         }),

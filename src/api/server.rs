@@ -5,7 +5,10 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use axum::middleware::from_fn;
+use axum::Extension;
+use axum::extract::{Request, State};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
+use axum::response::Response;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -13,13 +16,15 @@ use tonic::service::Routes;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
+use super::Settings;
 use super::guard::{Guard, PUBLIC_REQUEST_BYTES};
 use super::login::LoginApi;
-use super::{PeerSettings, Settings};
 use crate::admin::Admin;
 use crate::cluster::Cluster;
 use crate::login::LoginService;
-use crate::net::{ConnectionLimits, Connections, Port, PortLimits, TlsError};
+use crate::net::{
+    ConnectionLimits, ConnectionTrust, Connections, NodeKey, Port, PortLimits, PortTls, TlsError, limit_request_body,
+};
 use crate::wire::pb::DESCRIPTORS;
 use crate::wire::pb::peer::v1::peer_server::PeerServer;
 use crate::wire::pb::v1::authenticators_server::{self, AuthenticatorsServer};
@@ -31,6 +36,9 @@ use crate::wire::pb::v1::users_server::{self, UsersServer};
 /// The largest message between nodes: a batch of log entries or a chunk of a snapshot.
 const PEER_MESSAGE_BYTES: usize = 8 << 20;
 
+/// The only call for a node that is not a member, and the limit of its request.
+const JOIN: &str = "/portcullis.peer.v1.Peer/Join";
+const JOIN_BYTES: usize = 4 << 10;
 const PUBLIC_SERVICES: &[&str] = &[
     login_server::SERVICE_NAME,
     users_server::SERVICE_NAME,
@@ -87,7 +95,7 @@ pub(crate) fn public_server(
     let port = Port {
         name: "api",
         listener,
-        tls: settings.tls.clone(),
+        tls: PortTls::Files(settings.tls.clone()),
         routes: routes
             .into_axum_router()
             .layer(from_fn(move |request, next| guard.clone().check(request, next))),
@@ -112,24 +120,42 @@ pub(crate) fn public_server(
 
 /// Serves the other nodes.
 pub(crate) fn peer_server(
-    settings: &PeerSettings,
     listener: TcpListener,
     connections: Connections,
     cluster: Cluster,
     shutdown: CancellationToken,
 ) -> Result<Serving, ServeError> {
-    let service = PeerServer::new(cluster)
+    let service = PeerServer::new(cluster.clone())
         .max_decoding_message_size(PEER_MESSAGE_BYTES)
         .max_encoding_message_size(PEER_MESSAGE_BYTES);
     let port = Port {
         name: "peer",
         listener,
-        tls: settings.tls.clone(),
-        routes: Routes::new(service).into_axum_router(),
+        tls: PortTls::Peer(cluster.tls()),
+        routes: Routes::new(service)
+            .into_axum_router()
+            .layer(from_fn_with_state(cluster, check_node_key)),
         routes_over_limit: None,
         limits: PortLimits::PEER,
     };
     Ok(Box::pin(port.serve(connections, shutdown)?))
+}
+
+/// Refuses strangers before it reads their requests.
+async fn check_node_key(
+    State(cluster): State<Cluster>,
+    Extension(key): Extension<NodeKey>,
+    Extension(trust): Extension<ConnectionTrust>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let known = cluster.check_key(key);
+    trust.set(known.is_ok());
+    match known {
+        _ if request.uri().path() == JOIN => next.run(request.map(|body| limit_request_body(body, JOIN_BYTES))).await,
+        Ok(()) => next.run(request).await,
+        Err(status) => status.into_http(),
+    }
 }
 
 /// Describes the public services, but not those between nodes.

@@ -17,6 +17,8 @@ pub struct Settings {
     pub advertise: String,
     /// TLS.
     pub tls: TlsSettings,
+    /// Whether other machines may reach the port without TLS.
+    pub allow_plain_text: bool,
     /// Maximum number of connections from one address (IPv6: from one /64 prefix).
     pub max_connections_per_address: usize,
     /// Maximum number of concurrent requests on a connection.
@@ -39,6 +41,7 @@ impl Default for Settings {
             listen: "127.0.0.1:7600".into(),
             advertise: String::new(),
             tls: TlsSettings::default(),
+            allow_plain_text: false,
             max_connections_per_address: 1024,
             max_streams: 1024,
             max_pipelined: 256,
@@ -60,7 +63,7 @@ pub struct PeerSettings {
     pub advertise: String,
     /// Other addresses for nodes that this node cannot reach as advertised: node id = host:port.
     pub routes: BTreeMap<String, String>,
-    /// TLS, mutual.
+    /// A certificate instead of the one that the node creates.
     pub tls: TlsSettings,
 }
 

@@ -11,7 +11,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt as _};
 use tonic::{Status, Streaming};
 
-use crate::admin::{Admin, AdminError, ImportFormat, ImportOptions, OnConflict, PasswordType, user_database};
+use super::scope::check_scope;
+use crate::admin::{Admin, AdminError, Caller, ImportFormat, ImportOptions, OnConflict, PasswordType, user_database};
 use crate::wire::pb::v1 as pb;
 use crate::wire::pb::v1::import_users_header as header;
 use crate::wire::pb::v1::import_users_request::Part;
@@ -27,18 +28,21 @@ pub(super) type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>>
 /// Starts an import of the file that follows the header.
 pub(super) async fn import(
     admin: &Admin,
-    by: &str,
+    caller: &Caller,
     mut upload: Streaming<pb::ImportUsersRequest>,
 ) -> Result<ResponseStream<pb::ImportUsersProgress>, Status> {
     let options = match upload.message().await?.and_then(|first| first.part) {
-        Some(Part::Header(header)) => import_options(header)?,
+        Some(Part::Header(header)) => {
+            check_scope(caller, &header)?;
+            import_options(header)?
+        }
         _ => return Err(AdminError::invalid("header", "must be the first message").into()),
     };
     let permit = admin.reserve_import()?;
     let (sender, chunks) = mpsc::channel(CHUNKS_AHEAD);
     let chunk = Bytes::new();
     let file = Box::new(UploadReader { chunks, chunk });
-    let progress = admin.import_users(permit, by, options, file).await?;
+    let progress = admin.import_users(permit, &caller.id, options, file).await?;
     tokio::spawn(receive(upload, sender));
     Ok(Box::pin(ReceiverStream::new(progress).map(|progress| Ok(progress?))))
 }

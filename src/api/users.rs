@@ -4,6 +4,7 @@ use tonic::{Request, Status, Streaming};
 
 use super::convert::{RpcResult, known_timestamp, required, timestamp, timestamp_from, with_caller, write_options};
 use super::mask::UpdateMask;
+use super::scope::in_scope;
 use super::user_files::{self, ResponseStream};
 use crate::admin::{
     Admin, AdminError, NewPassword, User, UserDraft, UserListRequest, UserPatch, Violation, user_database,
@@ -24,7 +25,7 @@ const UPDATABLE: [&str; 6] = [
 #[tonic::async_trait]
 impl Users for Admin {
     async fn list(&self, request: Request<pb::ListUsersRequest>) -> RpcResult<pb::ListUsersResponse> {
-        let request = request.into_inner();
+        let (caller, request) = in_scope(request)?;
         let list = self.list_users(UserListRequest {
             owner: user_database(&request.chain, &request.authenticator),
             prefix: request.prefix,
@@ -35,7 +36,11 @@ impl Users for Admin {
         });
         let list = list.await?;
         let response = pb::ListUsersResponse {
-            users: list.users.into_iter().map(message).collect(),
+            users: list
+                .users
+                .into_iter()
+                .map(|user| message(user.seen_by(caller.role)))
+                .collect(),
             next_page_token: list.next_page_token,
             total_size: list.total_size,
         };
@@ -43,19 +48,19 @@ impl Users for Admin {
     }
 
     async fn get(&self, request: Request<pb::GetUserRequest>) -> RpcResult<pb::User> {
-        let request = request.into_inner();
+        let (caller, request) = in_scope(request)?;
         let owner = user_database(&request.chain, &request.authenticator);
-        Ok(message(self.get_user(&owner, &request.user_id).await?).into())
+        Ok(message(self.get_user(&owner, &request.user_id).await?.seen_by(caller.role)).into())
     }
 
     async fn create(&self, request: Request<pb::CreateUserRequest>) -> RpcResult<pb::User> {
-        let (caller, request) = with_caller(request)?;
+        let (caller, request) = in_scope(request)?;
         let options = write_options(caller, &request.request_id, 0);
         Ok(message(self.create_user(&options, draft(request)?).await?).into())
     }
 
     async fn update(&self, request: Request<pb::UpdateUserRequest>) -> RpcResult<pb::User> {
-        let (caller, request) = with_caller(request)?;
+        let (caller, request) = in_scope(request)?;
         let options = write_options(caller, &request.request_id, request.if_revision);
         let user = required(request.user, "user")?;
         let (owner, user_id) = (user_database(&user.chain, &user.authenticator), user.user_id.clone());
@@ -65,7 +70,7 @@ impl Users for Admin {
     }
 
     async fn delete(&self, request: Request<pb::DeleteUserRequest>) -> RpcResult<pb::DeleteUserResponse> {
-        let (caller, request) = with_caller(request)?;
+        let (caller, request) = in_scope(request)?;
         let options = write_options(caller, &request.request_id, request.if_revision);
         let owner = user_database(&request.chain, &request.authenticator);
         let revision = self.delete_user(&options, &owner, &request.user_id, false).await?;
@@ -76,7 +81,7 @@ impl Users for Admin {
         &self,
         request: Request<pb::BatchDeleteUsersRequest>,
     ) -> RpcResult<pb::BatchDeleteUsersResponse> {
-        let (caller, request) = with_caller(request)?;
+        let (caller, request) = in_scope(request)?;
         let options = write_options(caller, &request.request_id, 0);
         let owner = user_database(&request.chain, &request.authenticator);
         Ok(self.delete_users(&options, owner, request.user_ids).await?.into())
@@ -100,7 +105,7 @@ impl Users for Admin {
 
     async fn import(&self, request: Request<Streaming<pb::ImportUsersRequest>>) -> RpcResult<Self::ImportStream> {
         let (caller, stream) = with_caller(request)?;
-        Ok(user_files::import(self, &caller.id, stream).await?.into())
+        Ok(user_files::import(self, &caller, stream).await?.into())
     }
 }
 

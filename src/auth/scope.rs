@@ -1,12 +1,50 @@
 //! What an API key is limited to.
 
+use std::net::IpAddr;
+
+use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
+
+use super::clock::Timestamp;
 
 /// Limits of an API key within its role. `None` sets no limit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyScope {
     pub chain: Option<String>,
+    /// One authenticator of `chain`.
+    pub authenticator: Option<String>,
     pub adapter: Option<Adapter>,
+    /// The addresses from which the key works. Empty: all.
+    pub networks: Vec<IpNet>,
+    pub expires_at: Option<Timestamp>,
+}
+
+impl KeyScope {
+    pub fn has_expired(&self, now: Timestamp) -> bool {
+        self.expires_at.is_some_and(|end| end <= now)
+    }
+
+    pub fn allows_address(&self, address: IpAddr) -> bool {
+        self.networks.is_empty()
+            || self
+                .networks
+                .iter()
+                .any(|network| network.contains(&address.to_canonical()))
+    }
+
+    /// Whether the key may use an authenticator, or with `None` the whole chain.
+    pub fn allows(&self, chain: &str, authenticator: Option<&str>) -> bool {
+        self.chain.as_ref().is_none_or(|own| own == chain)
+            && (self.authenticator.is_none() || self.authenticator.as_deref() == authenticator)
+    }
+
+    /// Whether another key works no longer than this one, and from no other addresses.
+    pub fn includes(&self, other: &Self) -> bool {
+        let is_inside = |network| self.networks.iter().any(|own| own.contains(network));
+        let has_networks =
+            self.networks.is_empty() || !other.networks.is_empty() && other.networks.iter().all(is_inside);
+        has_networks && self.expires_at.is_none_or(|end| other.has_expired(end))
+    }
 }
 
 /// A protocol on the adapters' port. It is stored, so new ones go to the end.

@@ -5,7 +5,11 @@
 #[expect(unreachable_pub, reason = "the tests with real nodes use the same server")]
 #[path = "../../cluster-tests/src/auth_server.rs"]
 pub(super) mod auth_server;
-#[expect(unreachable_pub, reason = "the tests with real nodes use the same authority")]
+#[expect(
+    unreachable_pub,
+    dead_code,
+    reason = "the tests with real nodes use the same authority"
+)]
 #[path = "../../cluster-tests/src/authority.rs"]
 pub(super) mod authority;
 

@@ -14,6 +14,7 @@ mod output;
 mod output_file;
 mod rules;
 mod run;
+mod secrets;
 mod serve;
 mod settings;
 mod setup_token;

@@ -1,17 +1,21 @@
 //! `portcullis cluster`
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use anyhow::Context as _;
 use clap::Subcommand;
 
-use super::options::GlobalOptions;
-use super::output::{Column, bytes, fields, list, span, yes_no};
+use super::input::read_file;
+use super::options::{GlobalOptions, duration};
+use super::output::{Column, bytes, fields, list, note, span, yes_no};
 use super::setup_token;
 use crate::wire::Client;
 use crate::wire::pb::v1::{
-    AddNodeRequest, InitClusterRequest, InitClusterResponse, ListNodesRequest, ListNodesResponse, MembershipResponse,
-    Node, NodeRole, PromoteNodeRequest, RemoveNodeRequest, TakeSnapshotRequest, TransferLeadershipRequest,
+    CreateJoinTokenRequest, InitClusterRequest, InitClusterResponse, ListNodesRequest, ListNodesResponse,
+    MembershipResponse, Node, NodeRole, PromoteNodeRequest, RemoveNodeRequest, RotateIdentityRequest,
+    TakeSnapshotRequest, TransferLeadershipRequest,
 };
 
 /// Timeout of requests that copy or write the whole state.
@@ -19,23 +23,35 @@ const STATE_TIMEOUT: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
-    /// Form a new cluster of the nodes in `cluster.initial_nodes`, and print the first API key
-    #[command(after_help = "Run this once, when all of these nodes are started.")]
-    Init,
+    /// Make a new node a cluster of one, and print the first API key
+    #[command(after_help = "Run this once, on the machine of the first node. Further nodes need a `join-token`.")]
+    Init {
+        /// Data folder of the node, which contains `init.key`
+        #[arg(
+            long,
+            value_name = "DIR",
+            default_value = "/var/lib/portcullis",
+            env = "PORTCULLIS__NODE__DATA_DIR"
+        )]
+        data_dir: PathBuf,
+    },
     /// List the nodes and their health
     Status,
-    /// Add a new node as a learner, and wait until it has the data
+    /// Print a token with which one new node can join
     #[command(after_help = "\
-Start the new node first, without `cluster.initial_nodes`.
-
 Example:
-  portcullis cluster add 4 node4:7601
-  portcullis cluster promote 4")]
-    Add {
-        /// Node ID
+  portcullis cluster join-token >token
+  portcullis serve --config node.toml --join node1:7601 --join-token-file token")]
+    JoinToken {
+        /// How long the token is valid, at most 24h
+        #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration)]
+        ttl: Duration,
+    },
+    /// Replace the key with which a node identifies itself to the others
+    RotateIdentity {
+        /// Node ID [default: the node at `--endpoint`]
+        #[arg(default_value_t = 0, hide_default_value = true)]
         id: u64,
-        /// Address of the node's peer port, as host:port
-        peer_address: String,
     },
     /// Make a learner a voter, so that it counts for the quorum
     Promote {
@@ -58,21 +74,41 @@ Example:
 }
 
 pub(super) async fn run(command: ClusterCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
-    use ClusterCommand::{Add, Init, Promote, Remove, Snapshot, Status, Transfer};
+    use ClusterCommand::{Init, JoinToken, Promote, Remove, RotateIdentity, Snapshot, Status, Transfer};
     let client = match command {
-        Add { .. } | Promote { .. } | Snapshot => global.connect_with_timeout(STATE_TIMEOUT).await?,
-        Init | Status | Remove { .. } | Transfer { .. } => global.connect().await?,
+        Init { .. } | RotateIdentity { .. } | Promote { .. } | Snapshot => {
+            global.connect_with_timeout(STATE_TIMEOUT).await?
+        }
+        JoinToken { .. } | Status | Remove { .. } | Transfer { .. } => global.connect().await?,
     };
     let mut nodes = client.nodes();
     match command {
-        Init => {
-            let created = nodes.init_cluster(InitClusterRequest {}).await?;
+        Init { data_dir } => {
+            let init_key = read_file(&data_dir.join("init.key"))
+                .context("run this on the machine of a new node, and name its data folder with --data-dir")?;
+            let init_key = String::from_utf8_lossy(&init_key).trim().to_owned();
+            let created = nodes.init_cluster(InitClusterRequest { init_key }).await?;
             global.show(created.get_ref(), |created| new_cluster(created, client.endpoint()))?;
         }
         Status => global.show(&list_nodes(&client).await?, node_list)?,
-        Add { id, peer_address } => {
-            let request = AddNodeRequest { id, peer_address };
-            global.show(nodes.add_node(request).await?.get_ref(), membership)?;
+        JoinToken { ttl } => {
+            let created = nodes
+                .create_join_token(CreateJoinTokenRequest { ttl: Some(ttl.into()) })
+                .await?
+                .into_inner();
+            global.show(&created, |created| created.token.clone())?;
+            note(&format!(
+                "Valid for {}. Put the token into a file on the new node, and start it:\n  \
+                 portcullis serve --config node.toml --join {} --join-token-file FILE",
+                span(created.ttl.as_ref()),
+                created.peer_address
+            ));
+        }
+        RotateIdentity { id } => {
+            let response = nodes.rotate_identity(RotateIdentityRequest { id }).await?;
+            global.show(response.get_ref(), |response| {
+                format!("Node {} has a new key", response.id)
+            })?;
         }
         Promote { id } => {
             let request = PromoteNodeRequest { id };
@@ -155,7 +191,7 @@ fn remarks(node: &Node) -> String {
 
 fn new_cluster(created: &InitClusterResponse, endpoint: &str) -> String {
     format!(
-        "Cluster {} is formed of the nodes {}.\n\n\
+        "Cluster {} is formed of node {}.\n\n\
          Admin API key (it is not shown again):\n{key}\n\n\
          To use it:\n  export PORTCULLIS_API_KEY={key}\n\n{}",
         created.cluster_id,

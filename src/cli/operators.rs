@@ -1,18 +1,20 @@
 //! `portcullis operator`: API keys, and the accounts of the dashboard.
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
 use super::input;
-use super::options::{GlobalOptions, IfRevision, NewPasswordOptions, one_of};
+use super::options::{GlobalOptions, IfRevision, NewPasswordOptions, duration, one_of};
 use super::output::{Column, details, list, time};
 use super::setup_token;
-use crate::auth::Adapter;
+use crate::auth::{Adapter, Clock as _, SystemClock};
+use crate::fields::parse_duration;
 use crate::wire::pb::v1::{
     Account, CreateAccountRequest, CreateOperatorRequest, CreateOperatorResponse, CreateSetupTokenRequest,
     DeleteAccountRequest, DeleteOperatorRequest, KeyScope, ListAccountsRequest, ListOperatorsRequest,
-    ListOperatorsResponse, Operator, Role, UpdateAccountRequest,
+    ListOperatorsResponse, Operator, Role, RotateOperatorRequest, UpdateAccountRequest,
 };
 
 const PAGE_SIZE: i32 = 1000;
@@ -21,11 +23,8 @@ const OPERATOR_COLUMNS: &[Column<Operator>] = &[
     ("ID", |operator| operator.id.clone()),
     ("NAME", |operator| operator.name.clone()),
     ("ROLE", |operator| operator.role().as_str_name().to_ascii_lowercase()),
-    ("CHAIN", |operator| operator.scope.clone().unwrap_or_default().chain),
-    ("ADAPTER", |operator| operator.scope.clone().unwrap_or_default().adapter),
-    ("CERTIFICATE", |operator| {
-        operator.certificate_sha256.chars().take(16).collect()
-    }),
+    ("LIMITS", limits),
+    ("EXPIRES", |operator| time(operator.expires_at.as_ref())),
     ("CREATED", |operator| time(operator.created_at.as_ref())),
     ("CREATED BY", |operator| operator.created_by.clone()),
     ("REVISION", |operator| operator.revision.to_string()),
@@ -60,7 +59,16 @@ Example:
         /// What the operator may do
         #[arg(long, value_parser = one_of(["client", "viewer", "editor", "admin"], Role::from_str_name))]
         role: Role,
-        /// Limit a client to this chain
+        /// How long the key works, such as 90d, or `never` [default: 365d]
+        #[arg(long, value_name = "DURATION", value_parser = lifetime)]
+        expires: Option<Duration>,
+        /// Accept the key only from this address or network, such as 10.0.0.0/8; repeat for more
+        #[arg(long, value_name = "NETWORK")]
+        from: Vec<String>,
+        /// Limit a viewer or editor to this authenticator and its users
+        #[arg(long, value_name = "ID")]
+        authenticator: Option<String>,
+        /// Limit the key to this chain
         #[arg(long)]
         chain: Option<String>,
         /// Limit a client to this adapter
@@ -69,6 +77,17 @@ Example:
         /// Identify a client of the adapters by the fingerprint of its TLS certificate instead of a key
         #[arg(long, value_name = "HEX")]
         certificate_sha256: Option<String>,
+    },
+    /// Give an API key a new secret and a new expiry, and print it
+    Rotate {
+        /// Operator ID
+        id: String,
+        /// How long the old secret still works
+        #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = parse_duration)]
+        overlap: Duration,
+        /// How long the new secret works, unless the key never expires [default: 365d]
+        #[arg(long, value_name = "DURATION", value_parser = duration)]
+        expires: Option<Duration>,
     },
     /// Delete an operator and revoke its API key
     #[command(after_help = "Example:\n  portcullis operator delete 5f3a9c")]
@@ -154,6 +173,9 @@ pub(super) async fn run(command: OperatorCommand, global: &GlobalOptions) -> any
         OperatorCommand::Create {
             name,
             role,
+            expires,
+            from,
+            authenticator,
             chain,
             adapter,
             certificate_sha256,
@@ -161,7 +183,11 @@ pub(super) async fn run(command: OperatorCommand, global: &GlobalOptions) -> any
             let request = CreateOperatorRequest {
                 name,
                 role: role.into(),
+                expires_at: expires.and_then(from_now),
+                never_expires: expires == Some(Duration::MAX),
                 scope: Some(KeyScope {
+                    from,
+                    authenticator: authenticator.unwrap_or_default(),
                     chain: chain.unwrap_or_default(),
                     adapter: adapter.unwrap_or_default(),
                 }),
@@ -170,6 +196,16 @@ pub(super) async fn run(command: OperatorCommand, global: &GlobalOptions) -> any
             };
             let client = global.connect().await?;
             global.show(client.operators().create(request).await?.get_ref(), operator_with_key)?;
+        }
+        OperatorCommand::Rotate { id, overlap, expires } => {
+            let request = RotateOperatorRequest {
+                id,
+                overlap: Some(overlap.into()),
+                expires_at: expires.and_then(from_now),
+                request_id: global.request_id(),
+            };
+            let client = global.connect().await?;
+            global.show(client.operators().rotate(request).await?.get_ref(), operator_with_key)?;
         }
         OperatorCommand::Delete { id, condition } => {
             let request = DeleteOperatorRequest {
@@ -245,6 +281,41 @@ async fn run_account(command: AccountCommand, global: &GlobalOptions) -> anyhow:
             })
         }
     }
+}
+
+/// `never` is the longest duration.
+fn lifetime(text: &str) -> Result<Duration, String> {
+    if text == "never" {
+        Ok(Duration::MAX)
+    } else {
+        duration(text)
+    }
+}
+
+fn from_now(time: Duration) -> Option<pbjson_types::Timestamp> {
+    let seconds = SystemClock.since_epoch().checked_add(time)?.as_secs().try_into().ok()?;
+    Some(pbjson_types::Timestamp { seconds, nanos: 0 })
+}
+
+fn limits(operator: &Operator) -> String {
+    let KeyScope {
+        chain,
+        adapter,
+        authenticator,
+        from,
+    } = operator.scope.clone().unwrap_or_default();
+    let certificate = operator.certificate_sha256.chars().take(16).collect();
+    let limits = [
+        ("chain", chain),
+        ("authenticator", authenticator),
+        ("adapter", adapter),
+        ("from", from.join(" ")),
+        ("certificate", certificate),
+    ];
+    let set = limits.iter().filter(|(_, value)| !value.is_empty());
+    set.map(|(name, value)| format!("{name} {value}"))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 fn account(name: String, role: Role) -> Account {

@@ -16,6 +16,7 @@ use super::operators::{self, OperatorCommand};
 use super::options::GlobalOptions;
 use super::output::{note, print};
 use super::rules::{self, RulesCommand};
+use super::secrets::{self, SecretsCommand};
 use super::settings::{self, SettingsCommand};
 use super::users::{self, UserCommand};
 use super::{doctor, error, serve, status};
@@ -57,7 +58,16 @@ Exit codes: 0 stopped by a signal, 1 cannot start, 70 failed while running, 78 i
         /// Configuration file
         #[arg(long, value_name = "FILE")]
         config: PathBuf,
+        /// Peer address of the node that has issued the join token
+        #[arg(long, value_name = "HOST:PORT", requires = "join_token_file")]
+        join: Option<String>,
+        /// File with a token from `portcullis cluster join-token`
+        #[arg(long, value_name = "FILE", requires = "join")]
+        join_token_file: Option<PathBuf>,
     },
+    /// Create the secrets with which nodes form a cluster
+    #[command(subcommand)]
+    Secrets(SecretsCommand),
     /// Explain the configuration file of a node
     #[command(subcommand)]
     Config(ConfigCommand),
@@ -120,7 +130,12 @@ pub fn main() -> ExitCode {
 fn run(command: RootCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
     match command {
         RootCommand::Dev(options) => block_on(dev::run(options)),
-        RootCommand::Serve { config } => Ok(serve::run(&config)),
+        RootCommand::Serve {
+            config,
+            join,
+            join_token_file,
+        } => Ok(serve::run(&config, join.zip(join_token_file))),
+        RootCommand::Secrets(command) => secrets::run(command),
         RootCommand::Config(ConfigCommand::Reference) => print(config::REFERENCE).map(|()| ExitCode::SUCCESS),
         RootCommand::Cluster(command) => block_on(nodes::run(command, global)),
         RootCommand::Settings(command) => block_on(settings::run(command, global)),

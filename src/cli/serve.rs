@@ -1,7 +1,7 @@
 //! `portcullis serve`
 
 use std::fmt::Display;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use crate::config;
@@ -13,16 +13,20 @@ const INVALID_CONFIGURATION: u8 = 78;
 /// `EX_SOFTWARE`: the node has run, and a restart may help.
 const NODE_FAILED: u8 = 70;
 
-pub(super) fn run(config: &Path) -> ExitCode {
+/// `join` is the address of a member and the file with its token.
+pub(super) fn run(config: &Path, join: Option<(String, PathBuf)>) -> ExitCode {
     // The log does not run yet.
     let invalid = |error: &dyn Display| {
         eprintln!("{error}");
         ExitCode::from(INVALID_CONFIGURATION)
     };
-    let settings = match config::load(config) {
+    let mut settings = match config::load(config) {
         Ok(settings) => settings,
         Err(error) => return invalid(&error),
     };
+    if let Some(join) = join {
+        (settings.cluster.join, settings.cluster.join_token_file) = join;
+    }
     let _flush = match telemetry::start(&settings.telemetry) {
         Ok(flush) => flush,
         Err(error) => return invalid(&error),

@@ -19,6 +19,7 @@ pub(super) async fn run(global: &GlobalOptions) -> anyhow::Result<ExitCode> {
     global.show(&members, node_list)?;
     let diagnosis = client.nodes().diagnose(DiagnoseRequest {}).await?;
     let findings = diagnosis.into_inner().findings.into_iter();
+    let expiring_keys: Vec<_> = findings.clone().filter(|finding| finding.check == "keys").collect();
     let outages: Vec<_> = findings.filter(|finding| is_outage(finding, &members)).collect();
     if global.output == OutputFormat::Table {
         let mut rows = Vec::new();
@@ -42,7 +43,7 @@ pub(super) async fn run(global: &GlobalOptions) -> anyhow::Result<ExitCode> {
     }
     for Finding {
         about, found, advice, ..
-    } in &outages
+    } in outages.iter().chain(&expiring_keys)
     {
         note(&format!("{about}: {found}. {advice}"));
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use super::handle::{Cluster, Inner};
+use super::handle::Cluster;
 use crate::auth::{
     AuthenticatorKey, AuthenticatorRecord, AuthenticatorReport, BoxFuture, CachePages, Health, LoginTest,
     LoginTestResult,
@@ -44,6 +44,8 @@ pub enum NodeRequest {
     ImportBadRows(String),
     /// Asks for verified passwords and for rules from logins.
     ReadCaches(CacheCursor),
+    /// Replaces the key with which the node identifies itself.
+    RotateIdentity,
 }
 
 /// Nodes send it to each other: variants are only added at the end.
@@ -77,13 +79,18 @@ impl Cluster {
         let chosen = members.iter().filter(|(id, _)| only.is_none_or(|only| only == **id));
         let responses = chosen.map(|(&id, member)| {
             let request = request.clone();
-            async move { (id, self.inner.request(id, member, request, timeout).await) }
+            async move { (id, self.request(id, member, request, timeout).await) }
         });
         join_all(responses).await
     }
-}
 
-impl Inner {
+    pub(super) async fn execute_here(&self, request: NodeRequest) -> Result<NodeResponse, String> {
+        match request {
+            NodeRequest::RotateIdentity => Box::pin(self.rotate_identity()).await.map(|()| NodeResponse::Done),
+            _ => self.inner.services.execute(request).await,
+        }
+    }
+
     async fn request(
         &self,
         id: u64,
@@ -91,12 +98,12 @@ impl Inner {
         request: NodeRequest,
         timeout: Duration,
     ) -> Result<NodeResponse, String> {
-        if id == self.node_id {
-            return self.services.execute(request).await;
+        if id == self.node_id() {
+            return self.execute_here(request).await;
         }
         let invalid = |error: io::Error| error.to_string();
         let request = request.encode().map_err(invalid)?;
-        let response = self.peers.execute(&member.peer_node(id), request, timeout).await;
+        let response = self.inner.peers.execute(&member.peer_node(id), request, timeout).await;
         match response.map_err(|error| error.to_string())? {
             Some(node_response::Response::Result(response)) => decode(&response).map_err(invalid),
             Some(node_response::Response::Error(why)) => Err(why),
@@ -119,6 +126,7 @@ impl NodeRequest {
             Self::StopImport(id) => Request::StopImport(id.clone()),
             Self::ImportBadRows(id) => Request::ImportBadRows(id.clone()),
             Self::ReadCaches(cursor) => Request::ReadCaches(*cursor),
+            Self::RotateIdentity => Request::RotateIdentity(true),
         })
     }
 
@@ -132,6 +140,7 @@ impl NodeRequest {
             Request::StopImport(id) => Self::StopImport(id),
             Request::ImportBadRows(id) => Self::ImportBadRows(id),
             Request::ReadCaches(cursor) => Self::ReadCaches(cursor),
+            Request::RotateIdentity(_) => Self::RotateIdentity,
         })
     }
 }

@@ -57,11 +57,12 @@ impl Callee<'_> {
 }
 
 /// Checks that the caller was neither removed nor wiped. `member`: the incarnation of the member with its id.
+/// The key has already identified the caller, so it may leave its incarnation out.
 pub(super) fn check_sender(caller: &Caller, is_removed: bool, member: Option<u64>) -> Result<(), String> {
     let id = caller.from_id;
     if is_removed {
         Err(format!("node {id} was removed; its id is never accepted again"))
-    } else if member.is_some_and(|incarnation| incarnation != caller.from_incarnation) {
+    } else if member.is_some_and(|incarnation| ![0, incarnation].contains(&caller.from_incarnation)) {
         Err(wiped(id))
     } else {
         Ok(())
@@ -69,7 +70,9 @@ pub(super) fn check_sender(caller: &Caller, is_removed: bool, member: Option<u64
 }
 
 fn wiped(id: u64) -> String {
-    format!("node {id} lost its data and came back under its old id; remove it and add it under a new one")
+    format!(
+        "node {id} lost its data and came back under its old id; remove it, empty its data folder and let it join again"
+    )
 }
 
 /// The last refused call, of this node or to it. Only an operator can repair the cause.

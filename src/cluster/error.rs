@@ -10,7 +10,7 @@ use crate::raft::ProposeError;
 /// Why a write or a membership change failed. Nodes send it to each other: variants are only added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum ClusterError {
-    #[error("the cluster is not initialised: run `portcullis cluster init`")]
+    #[error("the cluster is not initialised: start all of `cluster.initial_nodes`, or run `portcullis cluster init`")]
     NotInitialized,
     #[error("this node is not ready: {0}")]
     NotReady(String),

@@ -41,6 +41,7 @@ impl Inner {
     pub(super) fn envelope(&self, options: WriteOptions, command: Command) -> Envelope {
         Envelope {
             at: self.clock.now(),
+            required_role: command.required_role(&options),
             options,
             command,
         }
@@ -92,7 +93,7 @@ impl Inner {
     }
 
     /// `hint`: the leader that another node has named.
-    async fn attempt(
+    pub(super) async fn attempt(
         &self,
         request: Request,
         hint: Option<u64>,

@@ -1,20 +1,25 @@
 //! The handle on the cluster that this node is part of.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use tokio::sync::{SetOnce, mpsc, watch};
 
 use super::broadcast::NodeServices;
 use super::caller::LastRefusal;
 use super::error::ClusterError;
+use super::join::INTRODUCED_FILE;
+use super::join_secrets::JoinSecrets;
 use super::key_rotation;
 use super::reads::{self, ConfirmedAt, WaitingRead};
 use super::reports::{self, Reports};
 use super::settings::Settings;
 use crate::auth::{Clock, Instant};
-use crate::raft::{self, SnapshotTaken};
+use crate::net::PeerTls;
+use crate::raft::{self, Member, SnapshotTaken, decode};
 use crate::store::Store;
 use crate::wire::Peers;
 use crate::wire::pb::v1::NodeRole;
@@ -61,6 +66,11 @@ pub(super) struct Inner {
     pub(super) reports: Reports,
     /// Locked while this node, as the leader, changes who votes.
     pub(super) voter_change: tokio::sync::Mutex<()>,
+    pub(super) secrets: JoinSecrets,
+    /// See [`INTRODUCED_FILE`].
+    pub(super) introduced: ArcSwap<BTreeMap<u64, Member>>,
+    /// Locked while this node changes its own entry in the membership.
+    pub(super) entry_update: tokio::sync::Mutex<()>,
     pub(super) last_refusal: LastRefusal,
     /// The threads of consensus serve the other nodes. Requests that can block run here instead.
     pub(super) api_runtime: tokio::runtime::Handle,
@@ -69,6 +79,7 @@ pub(super) struct Inner {
 impl Cluster {
     /// Must be called within a tokio runtime, which also executes the requests of other nodes.
     pub fn start(
+        secrets: JoinSecrets,
         settings: Settings,
         addresses: NodeAddresses,
         raft: raft::Handle,
@@ -78,7 +89,11 @@ impl Cluster {
     ) -> Self {
         let (identity, store) = (raft.journal().identity(), raft.store().clone());
         let (waiting_reads, queue) = mpsc::channel(reads::MAX_WAITING);
+        let introduced = std::fs::read(peers.tls().folder().join(INTRODUCED_FILE)).and_then(|bytes| decode(&bytes));
         let inner = Arc::new(Inner {
+            secrets,
+            introduced: ArcSwap::from_pointee(introduced.unwrap_or_default()),
+            entry_update: tokio::sync::Mutex::default(),
             settings,
             addresses,
             node_id: identity.node_id,
@@ -101,11 +116,25 @@ impl Cluster {
             clock,
             services,
         });
+        let weak = Arc::downgrade(&inner);
+        inner.peers.set_directory(move |id| {
+            Some(
+                weak.upgrade()?
+                    .raft
+                    .find_member(|other, _| other == id)?
+                    .1
+                    .peer_node(id),
+            )
+        });
         tokio::spawn(reads::serve_read_index(Arc::downgrade(&inner), queue));
         tokio::spawn(reads::keep_confirming(Arc::downgrade(&inner)));
         tokio::spawn(key_rotation::keep_rotating(Arc::downgrade(&inner)));
         tokio::spawn(reports::keep_reporting(Arc::downgrade(&inner)));
         Self { inner }
+    }
+
+    pub fn tls(&self) -> Arc<PeerTls> {
+        Arc::clone(self.inner.peers.tls())
     }
 
     pub fn node_id(&self) -> u64 {
@@ -140,7 +169,7 @@ impl Inner {
     }
 
     /// Stores the id of the cluster and uses it in all calls from now on. Can be repeated; fails if the node belongs to another cluster.
-    pub(super) async fn join(&self, cluster_id: &str) -> Result<(), String> {
+    pub(super) async fn set_cluster_id(&self, cluster_id: &str) -> Result<(), String> {
         let (journal, id) = (self.raft.journal().clone(), cluster_id.to_owned());
         let joined = tokio::task::spawn_blocking(move || journal.adopt(&id));
         let joined = joined.await.map_err(|panic| panic.to_string())?;

@@ -10,23 +10,20 @@ use crate::store::{Command, Reply, WriteOptions};
 use crate::wire::pb::peer::v1::leader_request::Request;
 use crate::wire::pb::peer::v1::leader_response::Response;
 use crate::wire::pb::peer::v1::membership_change::Change;
-use crate::wire::pb::peer::v1::{AddNode, MembershipChange, RemoveNode};
+use crate::wire::pb::peer::v1::{self as pb, MembershipChange, RemoveNode};
 
-/// A new node first fetches a snapshot of everything.
-const ADD_TIMEOUT: Duration = Duration::from_secs(600);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// A node that was silent can become a voter after it has reported for this time.
-const STABLE_TIME: Duration = Duration::from_secs(10);
+pub(super) const STABLE_TIME: Duration = Duration::from_secs(10);
 /// This node learns of a change from the leader within a heartbeat.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Cluster {
-    /// Adds a node as a learner and waits until it has caught up.
-    pub async fn add_node(&self, id: u64, peer_address: &str) -> Result<(), ClusterError> {
-        let peer_address = peer_address.to_owned();
-        let change = Change::Add(AddNode { id, peer_address });
+    /// Adds a node as a learner.
+    pub(super) async fn add_node(&self, member: pb::Member) -> Result<(), ClusterError> {
+        let id = member.id;
         let is_applied = |membership: &Membership| membership.members.contains_key(&id);
-        self.change(change, ADD_TIMEOUT, is_applied).await
+        self.change(Change::Add(member), CHANGE_TIMEOUT, is_applied).await
     }
 
     /// Makes a learner a voter. Fails if the node lags or too few voters answer.
@@ -77,7 +74,8 @@ impl Inner {
     /// Changes the membership as the leader. Returns the node that leads afterwards.
     pub(super) async fn change_membership(&self, change: Change, timeout: Duration) -> Result<u64, ClusterError> {
         match change {
-            Change::Add(AddNode { id, peer_address }) => self.add(id, &peer_address, timeout).await?,
+            Change::Add(member) => self.add(member.id, member.into(), timeout).await?,
+            Change::Update(member) => self.update(member.id, member.into(), timeout).await?,
             Change::Promote(id) => self.promote(id, timeout).await?,
             Change::Remove(RemoveNode { id, by }) => self.remove(id, &by, timeout).await?,
             Change::TransferLeadership(to) => return self.transfer(to, timeout).await,
@@ -85,34 +83,41 @@ impl Inner {
         Ok(self.node_id)
     }
 
-    async fn add(&self, id: u64, peer_address: &str, timeout: Duration) -> Result<(), ClusterError> {
-        if self.store.is_retired(id) {
-            let why = format!("node {id} was removed and its id is never accepted again; use a new one");
-            return Err(ClusterError::Refused(why));
+    async fn add(&self, id: u64, member: Member, timeout: Duration) -> Result<(), ClusterError> {
+        let _lock = self.lock_voters()?;
+        match self.check_unique(id, &member)? {
+            None => Ok(self.raft.add_learner(id, member, timeout).await?),
+            Some(stored) if stored == member => Ok(()),
+            Some(_) => Err(ClusterError::Refused(format!("another node has the id {id}"))),
         }
-        let membership = self.raft.status().membership;
-        let member = match learner(&membership, id, peer_address).map_err(ClusterError::Refused)? {
-            // An earlier attempt ended while the node was catching up.
-            Some(member) => member,
-            None => {
-                let joined = self.invite(id, peer_address).await;
-                let cannot = |why| format!("node {id} at `{peer_address}` cannot be added: {why}");
-                joined.map_err(|why| ClusterError::Refused(cannot(why)))?
-            }
-        };
-        Ok(self.raft.add_learner(id, member, timeout).await?)
     }
 
-    /// Makes the node at an address part of this cluster, if it has the expected id and belongs to no other cluster.
-    async fn invite(&self, id: u64, address: &str) -> Result<Member, String> {
-        let cluster_id = self.initialized().map_err(|error| error.to_string())?;
-        let node = self.find_node(id, address).await?;
-        // An earlier attempt may have ended after the node joined.
-        if !node.cluster_id.is_empty() && node.cluster_id != cluster_id {
-            return Err("it belongs to another cluster".to_owned());
+    async fn update(&self, id: u64, member: Member, timeout: Duration) -> Result<(), ClusterError> {
+        let lock = self.lock_voters()?;
+        if self.check_unique(id, &member)?.ok_or(ClusterError::NoSuchNode(id))? != member {
+            self.raft.update_member(id, member, timeout).await?;
         }
-        self.join_node(id, &node.member, cluster_id).await?;
-        Ok(node.member)
+        // A node repeats this request while a member is down. The operator must be able to remove that member meanwhile.
+        drop(lock);
+        Ok(self.raft.require_membership_everywhere().await?)
+    }
+
+    /// Refuses a removed id, and the address or key of another member. Returns the member that has this id now.
+    fn check_unique(&self, id: u64, member: &Member) -> Result<Option<Member>, ClusterError> {
+        let mut members = self.raft.status().membership.members;
+        let stored = members.remove(&id);
+        let clashes = |other: &Member| {
+            other.peer_address == member.peer_address || other.keys.iter().any(|key| member.keys.contains(key))
+        };
+        match members.iter().find(|(_, other)| clashes(other)) {
+            _ if self.store.is_retired(id) => Err(ClusterError::Refused(format!(
+                "node {id} was removed and its id is never accepted again"
+            ))),
+            Some((other, _)) => Err(ClusterError::Refused(format!(
+                "node {other} has the same address or key; if it is lost, run `portcullis cluster remove {other}`"
+            ))),
+            None => Ok(stored),
+        }
     }
 
     async fn promote(&self, id: u64, timeout: Duration) -> Result<(), ClusterError> {
@@ -132,6 +137,10 @@ impl Inner {
         }
         // Also for a voter: an attempt that ended half way leaves a joint membership, which this completes.
         let checked = self.raft.check_change(VoterChange::Add(id)).await?;
+        // A member that does not know the key of a leader could never catch up.
+        if !self.raft.status().membership.voters.contains(&id) {
+            self.raft.require_membership_everywhere().await?;
+        }
         Ok(self.raft.change_voters(checked, timeout).await?)
     }
 
@@ -208,43 +217,5 @@ impl Inner {
         self.raft.read_index(timeout).await?;
         let to = (to != 0).then_some(to);
         Ok(self.raft.transfer_leadership(to, timeout).await?)
-    }
-}
-
-/// The learner with this id and address. `None` if id and address are free, an error if another member uses one of them.
-fn learner(membership: &Membership, id: u64, address: &str) -> Result<Option<Member>, String> {
-    let Membership { voters, members } = membership;
-    let same_address = |(other, member): &(&u64, &Member)| **other != id && member.peer_address == address;
-    if let Some((other, _)) = members.iter().find(same_address) {
-        return Err(format!("`{address}` is the address of node {other}"));
-    }
-    match members.get(&id) {
-        Some(_) if voters.contains(&id) => Err(format!("node {id} is already a voter")),
-        Some(member) if member.peer_address != address => {
-            Err(format!("node {id} is already a member, at `{}`", member.peer_address))
-        }
-        member => Ok(member.cloned()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{Member, Membership, learner};
-
-    #[test]
-    fn ids_and_addresses_of_members_cannot_be_added_again() {
-        let member = |address: &str| Member {
-            peer_address: address.into(),
-            ..Member::default()
-        };
-        let membership = Membership {
-            voters: [1].into(),
-            members: [(1, member("a")), (2, member("b"))].into(),
-        };
-        assert_eq!(learner(&membership, 3, "c"), Ok(None));
-        assert_eq!(learner(&membership, 2, "b"), Ok(Some(member("b"))));
-        for (id, address) in [(1, "a"), (2, "c"), (3, "a")] {
-            assert!(learner(&membership, id, address).is_err(), "{id} {address}");
-        }
     }
 }

@@ -85,6 +85,8 @@ impl Inner {
         } else if !self.confirmed_at.exists() {
             self.last_refusal
                 .explain("since its start it has not caught up with a leader that has a quorum")
+        } else if !self.store.has_operators() {
+            "the cluster has no admin yet".to_owned()
         } else if !self.services.has_caches() {
             "it is copying the caches of the other nodes".to_owned()
         } else {

@@ -1,6 +1,5 @@
 //! Serves the calls of other nodes.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,7 +11,8 @@ use super::broadcast::NodeRequest;
 use super::caller::{Callee, check_sender};
 use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
-use crate::raft::{decode, encode};
+use crate::net::NodeKey;
+use crate::raft::{Member, decode, encode};
 use crate::wire::pb::peer::v1 as pb;
 use crate::wire::pb::peer::v1::peer_server::Peer;
 
@@ -27,44 +27,24 @@ type RpcResult<T> = Result<Response<T>, Status>;
 /// retried.
 #[tonic::async_trait]
 impl Peer for Cluster {
-    async fn hello(&self, _request: Request<pb::HelloRequest>) -> RpcResult<pb::HelloResponse> {
-        let addresses = &self.inner.addresses;
-        Ok(Response::new(pb::HelloResponse {
-            node_id: self.inner.node_id,
-            incarnation: self.inner.incarnation,
-            cluster_id: self.cluster_id().unwrap_or_default(),
-            peer_address: addresses.peer.clone(),
-            api_address: addresses.api.clone(),
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-        }))
-    }
-
     async fn join(&self, request: Request<pb::JoinRequest>) -> RpcResult<pb::JoinResponse> {
-        let request = request.into_inner();
-        if request.cluster_id.is_empty() {
-            return Err(Status::permission_denied("the cluster has no id"));
-        }
-        let callee = self.inner.callee();
-        let checked = callee.check_target(request.node_id, request.incarnation);
-        checked.map_err(Status::permission_denied)?;
-        let joined = self.inner.join(&request.cluster_id).await;
-        joined.map_err(Status::permission_denied)?;
-        Ok(Response::new(pb::JoinResponse {}))
+        let (key, request) = with_key(request)?;
+        Ok(Response::new(Box::pin(self.answer_join(key, request)).await?))
     }
 
     async fn raft(&self, request: Request<pb::RaftRequest>) -> RpcResult<pb::RaftResponse> {
-        let pb::RaftRequest { caller, kind, payload } = request.into_inner();
-        self.inner.check_caller(caller.as_ref())?;
+        let (key, pb::RaftRequest { caller, kind, payload }) = with_key(request)?;
+        self.inner.check_caller(key, caller.as_ref())?;
         let payload = self.inner.raft.receive(kind, payload).await;
         let payload = payload.map_err(Status::unavailable)?;
         Ok(Response::new(pb::RaftResponse { payload }))
     }
 
     async fn install_snapshot(&self, request: Request<Streaming<pb::SnapshotChunk>>) -> RpcResult<pb::RaftResponse> {
-        let mut chunks = request.into_inner();
+        let (key, mut chunks) = with_key(request)?;
         let first = chunks.message().await?;
         let first = first.ok_or_else(|| Status::invalid_argument("the snapshot has no chunk"))?;
-        self.inner.check_caller(first.caller.as_ref())?;
+        self.inner.check_caller(key, first.caller.as_ref())?;
         let (sender, data) = mpsc::channel(MAX_WAITING_CHUNKS);
         // A task of its own, because this call is dropped when the caller disconnects, and the receiver must learn of that.
         tokio::spawn(pass_on(first.data, chunks, sender));
@@ -74,12 +54,15 @@ impl Peer for Cluster {
     }
 
     async fn forward(&self, request: Request<pb::LeaderRequest>) -> RpcResult<pb::LeaderResponse> {
-        let pb::LeaderRequest {
-            caller,
-            timeout_ms,
-            request,
-        } = request.into_inner();
-        self.inner.check_member(caller.as_ref())?;
+        let (
+            key,
+            pb::LeaderRequest {
+                caller,
+                timeout_ms,
+                request,
+            },
+        ) = with_key(request)?;
+        self.inner.check_caller(key, caller.as_ref())?;
         let request = request.ok_or_else(unknown_request)?;
         let leader = self.inner.raft.status().leader;
         let result = if leader == Some(self.inner.node_id) {
@@ -102,11 +85,11 @@ impl Peer for Cluster {
     }
 
     async fn execute(&self, request: Request<pb::NodeRequest>) -> RpcResult<pb::NodeResponse> {
-        let pb::NodeRequest { caller, request } = request.into_inner();
-        self.inner.check_member(caller.as_ref())?;
+        let (key, pb::NodeRequest { caller, request }) = with_key(request)?;
+        self.inner.check_caller(key, caller.as_ref())?;
         let request = NodeRequest::decode(request.ok_or_else(unknown_request)?)?;
-        let services = Arc::clone(&self.inner.services);
-        let execute = async move { services.execute(request).await };
+        let cluster = self.clone();
+        let execute = async move { cluster.execute_here(request).await };
         let result = AbortOnDropHandle::new(self.inner.api_runtime.spawn(execute)).await;
         let result = result.map_err(|panic| Status::unavailable(panic.to_string()))?;
         let response = match result {
@@ -119,12 +102,15 @@ impl Peer for Cluster {
     }
 
     async fn report(&self, request: Request<pb::ReportRequest>) -> RpcResult<pb::ReportResponse> {
-        let pb::ReportRequest {
-            caller,
-            report,
-            authenticators,
-        } = request.into_inner();
-        self.inner.check_member(caller.as_ref())?;
+        let (
+            key,
+            pb::ReportRequest {
+                caller,
+                report,
+                authenticators,
+            },
+        ) = with_key(request)?;
+        self.inner.check_caller(key, caller.as_ref())?;
         let report = pb::NodeReport {
             id: caller.unwrap_or_default().from_id,
             ..report.unwrap_or_default()
@@ -134,6 +120,29 @@ impl Peer for Cluster {
         let now = self.inner.clock.instant();
         self.inner.reports.record(report, authenticators, now);
         Ok(Response::new(pb::ReportResponse {}))
+    }
+}
+
+/// Splits a request into the key of its connection and its message.
+fn with_key<T>(request: Request<T>) -> Result<(NodeKey, T), Status> {
+    let key = request
+        .extensions()
+        .get()
+        .copied()
+        .ok_or_else(|| Status::unauthenticated("the caller has no key"))?;
+    Ok((key, request.into_inner()))
+}
+
+impl Cluster {
+    /// Refuses a key that belongs to no member. Strangers can cause this at will, so it is not logged here.
+    pub fn check_key(&self, key: NodeKey) -> Result<(), Status> {
+        match self.inner.owner_of(key) {
+            Some((id, _)) if !self.inner.store.is_retired(id) => Ok(()),
+            _ if self.cluster_id().is_none() => Err(Status::unavailable("it belongs to no cluster yet")),
+            _ => Err(Status::permission_denied(
+                "the caller is not a member: it was removed, or it has not joined yet",
+            )),
+        }
     }
 }
 
@@ -150,28 +159,28 @@ impl Inner {
         }
     }
 
-    /// Refuses a caller of another cluster, one that was removed or wiped, and a call that is meant for another node. The caller need not
-    /// be a member: a new leader is heard before its own membership has arrived here.
-    fn check_caller(&self, caller: Option<&pb::Caller>) -> Result<(), Status> {
-        self.check(caller, false)
+    /// The member that has this key.
+    fn owner_of(&self, key: NodeKey) -> Option<(u64, Member)> {
+        self.raft
+            .find_member(|_, member| member.keys.contains(&key))
+            .or_else(|| {
+                let introduced = self.introduced.load();
+                introduced
+                    .iter()
+                    .find(|(_, member)| member.keys.contains(&key))
+                    .map(|(id, member)| (*id, member.clone()))
+            })
     }
 
-    /// As [`Self::check_caller`], but the caller must be a member.
-    fn check_member(&self, caller: Option<&pb::Caller>) -> Result<(), Status> {
-        self.check(caller, true)
-    }
-
-    fn check(&self, caller: Option<&pb::Caller>, must_be_member: bool) -> Result<(), Status> {
+    /// Refuses a caller that is not the member it claims to be, and a call that is meant for another node.
+    fn check_caller(&self, key: NodeKey, caller: Option<&pb::Caller>) -> Result<(), Status> {
         let checked = caller.ok_or_else(|| "the call does not name its caller".to_owned());
         let checked = checked.and_then(|caller| {
+            let owner = self.owner_of(key).filter(|(id, _)| *id == caller.from_id);
+            let (id, member) =
+                owner.ok_or_else(|| format!("the caller does not have the key of node {}", caller.from_id))?;
             self.callee().check_call(caller)?;
-            let (id, members) = (caller.from_id, self.raft.status().membership.members);
-            let member = members.get(&id).map(|member| member.incarnation);
-            check_sender(caller, self.store.is_retired(id), member)?;
-            if must_be_member && member.is_none() {
-                return Err(format!("node {id} is not a member"));
-            }
-            Ok(())
+            check_sender(caller, self.store.is_retired(id), Some(member.incarnation))
         });
         checked.map_err(|why| {
             self.last_refusal.record(&why);

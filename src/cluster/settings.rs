@@ -1,6 +1,7 @@
 //! Settings of the cluster: its initial nodes, and timeouts between nodes.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -9,8 +10,15 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Settings {
-    /// The nodes that `cluster init` makes a cluster of, this node included: node id = peer address.
+    /// The nodes that form a cluster by themselves: node id = peer address.
     pub initial_nodes: BTreeMap<String, String>,
+    /// Contains the secret that the initial nodes share.
+    pub secret_file: PathBuf,
+    /// The peer address of the node that has issued the join token.
+    pub join: String,
+    pub join_token_file: PathBuf,
+    /// Whether this node stays a learner after it has joined.
+    pub learner: bool,
     /// Longest time for a write, in milliseconds.
     pub write_timeout_ms: u64,
     /// How often a node asks the leader whether it is up to date, in milliseconds.
@@ -23,6 +31,10 @@ impl Default for Settings {
     fn default() -> Self {
         Self {
             initial_nodes: BTreeMap::new(),
+            secret_file: PathBuf::new(),
+            join: String::new(),
+            join_token_file: PathBuf::new(),
+            learner: false,
             write_timeout_ms: 5000,
             freshness_probe_ms: 500,
             exchange_key_s: 86_400,
@@ -31,6 +43,16 @@ impl Default for Settings {
 }
 
 impl Settings {
+    /// The id of the initial node with this peer address.
+    pub fn initial_id(&self, address: &str) -> Option<u64> {
+        self.initial_nodes
+            .iter()
+            .find(|(_, listed)| *listed == address)?
+            .0
+            .parse()
+            .ok()
+    }
+
     pub(super) fn write_timeout(&self) -> Duration {
         Duration::from_millis(self.write_timeout_ms)
     }

@@ -8,7 +8,6 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
-use tokio_stream::wrappers::TcpListenerStream;
 
 use super::{
     Cluster, ClusterError, Hashing, ImportReport, NodeAddresses, NodeRequest, NodeResponse, NodeServices, NodeStatus,
@@ -20,7 +19,6 @@ use crate::journal::Journal;
 use crate::raft;
 use crate::store::{Command, Outcome, Reply, Role, SettingsChange, Store, WriteOptions};
 use crate::wire::Peers;
-use crate::wire::pb::peer::v1::peer_server::PeerServer;
 use crate::wire::pb::peer::v1::{Caller, ReportRequest};
 
 /// How long a test waits for what must happen. Much longer than it takes on a busy machine.
@@ -70,13 +68,20 @@ impl TestNode {
             from_incarnation: incarnation,
             ..Caller::default()
         };
-        let peers = Peers::new(caller, None, HashMap::new());
+        let peers = Peers::new(
+            caller,
+            Arc::new(crate::net::PeerTls::open(dir.path(), &Default::default()).unwrap()),
+            HashMap::new(),
+        );
         let raft_settings = raft::Settings::default();
         let (snapshots, disk) = (dir.path().join("snapshots"), Disk::open(dir.path(), 0));
         let raft = raft::Handle::start(&raft_settings, journal, store, snapshots, disk, peers.clone());
         let raft = raft.await.unwrap();
+        let secret_file = dir.path().join("secret");
+        std::fs::write(&secret_file, [b's'; 32]).unwrap();
         let settings = Settings {
             initial_nodes,
+            secret_file,
             write_timeout_ms: 60_000,
             ..Settings::default()
         };
@@ -86,11 +91,15 @@ impl TestNode {
             http: String::new(),
         };
         let (clock, services) = (Arc::new(SystemClock), Arc::new(NoServices));
-        let cluster = Cluster::start(settings, addresses, raft.clone(), peers, clock, services);
-        let service = PeerServer::new(cluster.clone());
-        let serve = tonic::transport::Server::builder()
-            .add_service(service)
-            .serve_with_incoming(TcpListenerStream::new(listener));
+        let secrets = super::JoinSecrets::read(&settings, false).unwrap();
+        let cluster = Cluster::start(secrets, settings, addresses, raft.clone(), peers, clock, services);
+        let serve = crate::api::peer_server(
+            listener,
+            crate::net::Connections::up_to(100),
+            cluster.clone(),
+            Default::default(),
+        )
+        .unwrap();
         let server = tokio::spawn(async move { serve.await.unwrap() });
         Self {
             cluster,
@@ -145,6 +154,7 @@ fn change() -> Command {
 
 async fn formed(count: u64) -> Vec<TestNode> {
     let nodes = nodes(count).await;
+    futures_util::future::join_all(nodes.iter().map(|node| node.cluster.join())).await;
     nodes[0].cluster.init(first()).await.unwrap();
     for node in &nodes {
         until_ready(&node.cluster).await;
@@ -236,24 +246,11 @@ async fn a_cluster_is_initialised_only_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn init_names_a_missing_node_and_can_be_repeated() {
-    let mut initial = BTreeMap::new();
-    let listener = crate::net::listen("127.0.0.1:0").await.unwrap();
-    let later = crate::net::listen("127.0.0.1:0").await.unwrap();
-    let later_address = later.local_addr().unwrap();
-    drop(later);
-    initial.insert("1".to_owned(), listener.local_addr().unwrap().to_string());
-    initial.insert("2".to_owned(), later_address.to_string());
-    let one = TestNode::start(1, listener, initial.clone()).await;
-    let error = one.cluster.init(first()).await.unwrap_err();
-    assert!(error.to_string().contains("node 2 at `127.0.0.1:"), "{error}");
-
-    let listener = crate::net::listen(&later_address.to_string()).await.unwrap();
-    let _two = TestNode::start(2, listener, initial).await;
-    // An earlier attempt has ended after its first step.
-    one.cluster.inner.join("half-finished").await.unwrap();
-    let (id, ids) = one.cluster.init(first()).await.unwrap();
-    assert_eq!((id.as_str(), ids), ("half-finished", vec![1, 2]));
+async fn an_interrupted_formation_continues_with_its_cluster_id() {
+    let nodes = nodes(2).await;
+    nodes[0].cluster.inner.set_cluster_id("half-finished").await.unwrap();
+    tokio::join!(nodes[0].cluster.join(), nodes[1].cluster.join());
+    assert_eq!(nodes[1].cluster.cluster_id().unwrap(), "half-finished");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -309,13 +306,21 @@ async fn without_a_quorum_leadership_is_not_transferred_and_the_error_comes_soon
 async fn a_node_can_be_added_promoted_and_removed_for_good() {
     let nodes = formed(3).await;
     let listener = crate::net::listen("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
     let four = Box::pin(TestNode::start(4, listener, BTreeMap::new())).await;
     assert_eq!(four.cluster.ready(), Err(ClusterError::NotInitialized));
 
     // Every change can be repeated.
     let cluster = &nodes[1].cluster;
-    until_ok(async || cluster.add_node(4, &address).await).await;
+    let (address, shared) = (
+        &cluster.inner.addresses.peer,
+        four.cluster.inner.secrets.shared.as_ref().unwrap(),
+    );
+    let refused = four.cluster.inner.ask_to_join(address, shared).await.unwrap_err();
+    assert!(refused.contains("is not the initial node"), "{refused}");
+    let token =
+        super::join_secrets::parse_token(crate::auth::Secret::new(cluster.create_join_token(PATIENCE).unwrap().0))
+            .unwrap();
+    until_ok(async || four.cluster.inner.ask_to_join(address, &token).await).await;
     assert!(!cluster.membership().voters.contains(&4));
     until_ready(&four.cluster).await;
     until_ok(async || cluster.promote_node(4).await).await;
@@ -327,7 +332,10 @@ async fn a_node_can_be_added_promoted_and_removed_for_good() {
     until_ok(async || cluster.remove_node(4, "root").await).await;
     wait_until("node 4 is a member", || !cluster.membership().members.contains_key(&4)).await;
     write(cluster).await;
-    let error = cluster.add_node(4, &address).await.unwrap_err();
+    let error = cluster
+        .add_node(four.cluster.inner.own_member().message(4))
+        .await
+        .unwrap_err();
     assert!(error.to_string().contains("never accepted again"), "{error}");
     wait_until("node 1 lags", || nodes[0].cluster.inner.store.is_retired(4)).await;
     let refused = four
@@ -337,7 +345,7 @@ async fn a_node_can_be_added_promoted_and_removed_for_good() {
         .report(&peer_node(&nodes[0]), ReportRequest::default(), PATIENCE)
         .await
         .unwrap_err();
-    assert!(refused.to_string().contains("node 4 was removed"), "{refused}");
+    assert!(refused.to_string().contains("was removed"), "{refused}");
 }
 
 fn peer_node(node: &TestNode) -> crate::wire::PeerNode {
@@ -353,4 +361,25 @@ async fn a_leader_that_steps_down_hands_over_and_is_not_ready() {
     wait_until("it still leads", || !leader.leads()).await;
     assert!(matches!(leader.cluster.ready(), Err(ClusterError::NotReady(_))));
     write(&leader.cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_is_refused_if_its_author_was_deleted_earlier_in_the_log() {
+    let nodes = formed(1).await;
+    let write = async |by, command| {
+        nodes[0]
+            .cluster
+            .write(&WriteOptions::by(by), command)
+            .await
+            .unwrap()
+            .reply
+    };
+    let key = crate::store::OperatorRecord::new("ann", "ann", Role::Admin, [1; 32]);
+    write("root", Command::CreateOperator(key.into())).await;
+    assert!(matches!(write("ann", change()).await, Reply::Settings(_)));
+    write("root", Command::DeleteOperator { id: "ann".into() }).await;
+    assert_eq!(
+        write("ann", change()).await,
+        Reply::Refused(crate::store::Refusal::Revoked("ann".into()))
+    );
 }

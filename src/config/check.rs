@@ -15,7 +15,6 @@ const MAX: i64 = i64::MAX;
 
 /// Numbers with their lowest and highest value.
 const LIMITS: &[(&str, i64, i64)] = &[
-    ("node.id", 1, MAX),
     ("api.max_connections_per_address", 1, MAX),
     ("api.max_streams", 1, MAX),
     ("api.max_pipelined", 1, MAX),
@@ -74,12 +73,11 @@ pub(super) fn invalid_values(settings: &Settings) -> Vec<Problem> {
     ] {
         check_tls(section, tls, &mut problems);
     }
-    let tls = &settings.peer.tls;
-    let is_mutual = tls.cert.as_os_str().is_empty() || !tls.ca.as_os_str().is_empty();
+    check_plain_text(settings, &mut problems);
     problems.require(
-        is_mutual,
-        "peer.tls.ca",
-        "is required with `cert`, because the nodes check each other",
+        settings.peer.tls.crl.as_os_str().is_empty(),
+        "peer.tls.crl",
+        "is not supported; use `portcullis cluster remove`",
     );
     let has_data_dir = !settings.node.data_dir.as_os_str().is_empty();
     problems.require(has_data_dir, "node.data_dir", "is empty");
@@ -200,13 +198,46 @@ fn check_initial_nodes(settings: &Settings, problems: &mut Problems) {
             problems.0.push((key, format!("has the same address as node {other}")));
         }
     }
-    let own = settings.node.id.to_string();
-    let has_own = nodes.is_empty() || nodes.contains_key(&own);
+    let cluster = &settings.cluster;
+    let has_secret = !cluster.secret_file.as_os_str().is_empty();
     problems.require(
-        has_own,
-        "cluster.initial_nodes",
-        format!("must contain this node, {own}"),
+        has_secret || nodes.len() < 2,
+        "cluster.secret_file",
+        "is required with `initial_nodes`; `portcullis secrets create DIR` writes one",
     );
+    problems.require(
+        cluster.join.is_empty() || is_reachable(&cluster.join),
+        "cluster.join",
+        invalid_address(&cluster.join),
+    );
+}
+
+/// Passwords and API keys cross these ports.
+fn check_plain_text(settings: &Settings, problems: &mut Problems) {
+    let Settings {
+        api, http, adapters, ..
+    } = settings;
+    for (section, listen, is_accepted) in [
+        ("api", &api.listen, api.tls.is_enabled() || api.allow_plain_text),
+        ("http", &http.listen, http.tls.is_enabled() || http.allow_plain_text),
+        (
+            "adapters",
+            &adapters.listen,
+            adapters.tls.is_enabled() || adapters.allow_plain_text,
+        ),
+    ] {
+        let is_local = |(host, _): (&str, u16)| {
+            host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.to_canonical().is_loopback())
+        };
+        let problem = format!(
+            "lets other machines connect without TLS; set `{section}.tls`, or `{section}.allow_plain_text = true`"
+        );
+        problems.require(
+            is_accepted || host_and_port(listen).is_none_or(is_local),
+            &format!("{section}.listen"),
+            problem,
+        );
+    }
 }
 
 fn check_tls(section: &str, tls: &TlsSettings, problems: &mut Problems) {
@@ -215,6 +246,11 @@ fn check_tls(section: &str, tls: &TlsSettings, problems: &mut Problems) {
         has_key || !has_cert,
         &format!("{section}.tls.key"),
         "is required with `cert`",
+    );
+    problems.require(
+        has_ca || tls.crl.as_os_str().is_empty(),
+        &format!("{section}.tls.ca"),
+        "is required with `crl`",
     );
     let needs_cert = has_key || has_ca;
     problems.require(
@@ -230,13 +266,13 @@ mod tests {
 
     fn invalid_keys(change: impl FnOnce(&mut Settings)) -> Vec<String> {
         let mut settings = Settings::default();
-        settings.node.id = 1;
+
         change(&mut settings);
         invalid_values(&settings).into_iter().map(|(key, _)| key).collect()
     }
 
     #[test]
-    fn the_defaults_are_valid_with_an_id() {
+    fn the_defaults_are_valid() {
         assert_eq!(invalid_keys(|_| {}), [""; 0]);
     }
 
@@ -277,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn initial_nodes_have_ids_and_different_addresses_and_include_this_node() {
+    fn initial_nodes_have_ids_and_different_addresses_and_need_a_secret() {
         let keys = invalid_keys(|s| {
             for (id, address) in [("0", "a:1"), ("x", "b:1"), ("2", "c"), ("3", "a:1")] {
                 s.cluster.initial_nodes.insert(id.into(), address.into());
@@ -285,7 +321,20 @@ mod tests {
         });
         let nodes = ["0", "2", "3", "x"].map(|id| format!("cluster.initial_nodes.{id}"));
         assert_eq!(keys[..4], nodes);
-        assert_eq!(keys[4], "cluster.initial_nodes");
+        assert_eq!(keys[4], "cluster.secret_file");
+    }
+
+    #[test]
+    fn plain_text_beyond_loopback_must_be_requested() {
+        let open = |s: &mut Settings| {
+            (s.api.listen, s.http.listen, s.adapters.listen) = ("node1:1".into(), "0.0.0.0:2".into(), "[::]:3".into());
+        };
+        assert_eq!(invalid_keys(open), ["api.listen", "http.listen", "adapters.listen"]);
+        let keys = invalid_keys(|s| {
+            open(s);
+            (s.api.tls.cert, s.api.tls.key, s.http.allow_plain_text) = ("c.pem".into(), "k.pem".into(), true);
+        });
+        assert_eq!(keys, ["adapters.listen"]);
     }
 
     #[test]

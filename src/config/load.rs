@@ -175,9 +175,8 @@ mod tests {
     }
 
     #[test]
-    fn only_the_id_is_required() {
-        let settings = parse("node.toml", VALID, []).unwrap();
-        assert_eq!(settings.node.id, 1);
+    fn an_empty_file_is_valid() {
+        let settings = parse("node.toml", "", []).unwrap();
         assert_eq!(settings.api.listen, "127.0.0.1:7600");
     }
 
@@ -187,7 +186,7 @@ mod tests {
         let (_, example) = guide.split_once("```toml\n").unwrap();
         let (example, _) = example.split_once("```").unwrap();
         let settings = parse("node.toml", example, []).unwrap();
-        assert_eq!(settings.cluster.initial_nodes["1"], settings.peer.advertise);
+        assert_eq!(settings.cluster.initial_nodes["1"], settings.peer.listen);
     }
 
     #[test]
@@ -212,11 +211,7 @@ mod tests {
     fn all_invalid_values_are_reported_at_once() {
         let text = "[node]\nid = 0\n[raft]\nelection_min_ms = 300\n[api]\nlisten = \"here\"\n";
         let error = error(text, &[]);
-        for place in [
-            "node.toml:2: `node.id`",
-            "node.toml:4: `raft.election_min_ms`",
-            "node.toml:6: `api.listen`",
-        ] {
+        for place in ["node.toml:4: `raft.election_min_ms`", "node.toml:6: `api.listen`"] {
             assert!(error.contains(place), "{error}");
         }
     }

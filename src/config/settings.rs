@@ -31,7 +31,7 @@ pub struct Settings {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct NodeSettings {
-    /// From 1. The default, 0, is invalid.
+    /// The id that a new node prefers. 0: that of its address in `cluster.initial_nodes`, or else a free one.
     pub id: u64,
     pub data_dir: PathBuf,
     /// With less free disk space the node accepts no writes.
@@ -56,9 +56,7 @@ mod tests {
 
     #[test]
     fn the_reference_has_all_keys_with_their_defaults() {
-        let mut defaults = Settings::default();
-        // The only key without a valid default.
-        defaults.node.id = 1;
+        let defaults = Settings::default();
         let reference: Table = toml::from_str(REFERENCE).unwrap();
         assert_eq!(reference, Table::try_from(defaults).unwrap());
     }

@@ -247,7 +247,7 @@ fn actions(list: &NodeList, why_disabled: Option<&str>) -> Markup {
                 }
                 form method="post" action="/cluster/snapshot" { (Button::new("Take a snapshot here").disabled(why_disabled)) }
             }
-            p.small.muted { "To add a node, run " code { "portcullis cluster add" } "." }
+            p.small.muted { "To add a node, run " code { "portcullis cluster join-token" } "." }
         }
     }
 }

@@ -10,10 +10,12 @@ use super::format;
 use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
 use super::request::{Session, role_name};
-use super::ui::{Button, Field, FormErrors, Tone, banner, hidden, link, link_unless, password, select, table, text};
+use super::ui::{
+    Button, Field, FormErrors, Tone, banner, hidden, link, link_unless, password, pill, select, table, text,
+};
 use super::urls;
-use crate::admin::{AccountPatch, AdminError, Role, SecretToken};
-use crate::auth::Secret;
+use crate::admin::{AccountPatch, AdminError, KEY_WARNING, Role, SecretToken};
+use crate::auth::{KeyScope, Secret};
 
 const ROLES: &[(&str, &str)] = &[
     ("client", "Client: checks logins"),
@@ -107,13 +109,27 @@ fn keys(session: &Session, why_disabled: Option<&str>) -> Markup {
                     @if let Some(chain) = &key.scope.chain { ", chain " (chain) }
                     @if let Some(adapter) = key.scope.adapter { ", adapter " (adapter.name()) }
                     @if key.certificate.is_some() { ", by certificate" }
+                    @if let Some(id) = &key.scope.authenticator { ", authenticator " (id) }
+                    @for network in &key.scope.networks { ", from " (network) }
+                }
+                td {
+                    @match key.scope.expires_at {
+                        None => "Never",
+                        Some(end) if end <= session.now() => (pill(Tone::Error, "Expired")),
+                        Some(end) if end <= session.now().plus(KEY_WARNING) => { (format::date_time(end)) " " (pill(Tone::Warn, "Soon")) }
+                        Some(end) => (format::date_time(end)),
+                    }
                 }
                 td { (format::ago(session.now(), key.created_at)) " by " (admin.author_name(&key.created_by)) }
                 td { (link_unless(&urls::api_key(&key.id), &format!("Delete {}…", key.name), why_disabled)) }
             }
         }
     };
-    table("API keys", &["Id", "Name", "Role", "Created", "Actions"], &rows)
+    table(
+        "API keys",
+        &["Id", "Name", "Role", "Expires", "Created", "Actions"],
+        &rows,
+    )
 }
 
 fn new_key_form(errors: &FormErrors, why_disabled: Option<&str>) -> Markup {
@@ -200,10 +216,12 @@ pub(super) async fn add_key(session: Session, input: FormData) -> Result<Respons
     session.require(Role::Admin)?;
     let role = parse_role(input.text("key_role")).ok_or_else(unknown_role)?;
     let name = input.text("key_name").trim();
-    let created = session
-        .admin()
-        .create_operator(&session.write_options(), name, role, Default::default(), None)
-        .await;
+    let options = session.write_options();
+    let scope = KeyScope {
+        expires_at: Some(session.admin().default_expiry(&options.by)),
+        ..KeyScope::default()
+    };
+    let created = session.admin().create_operator(&options, name, role, scope, None).await;
     Ok(match created {
         Ok(created) => operators_page(&session, created.api_key.as_ref(), &FormErrors::default()),
         Err(error) => {

@@ -88,6 +88,7 @@ impl From<AdminError> for PageError {
                 "Reload the page to see the current state, and try again.",
             ),
             AdminError::Invalid(_) => (S::UNPROCESSABLE_ENTITY, "Not saved", "Go back and correct it."),
+            AdminError::Forbidden(_) => (S::FORBIDDEN, "Not allowed", "Ask an admin for the role."),
             AdminError::Precondition(_) => (S::CONFLICT, "Not possible now", "See the cluster page."),
             AdminError::Unavailable { unknown: true, .. } => (
                 S::SERVICE_UNAVAILABLE,

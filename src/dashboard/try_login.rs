@@ -122,6 +122,9 @@ pub(super) async fn submit(session: Session, input: FormData) -> Result<Response
     let draft = session.open_draft(sealed);
     let mut errors = FormErrors::default();
     let test = read_test(&input, &mut errors);
+    if test.password.is_some() || !test.mechanism.is_empty() {
+        session.require(Role::Editor)?;
+    }
     if let Some(Err((field, why))) = read_access(&input).map(|access| access.check()) {
         errors.add(field, why);
     }
@@ -192,6 +195,9 @@ fn test_page(
         .collect();
     let errors = &errors.at_controls(&fields);
     let field = |name, label| Field::new(name, label).value(form.text(name)).errors(errors);
+    let why_no_password = session
+        .missing_role(Role::Editor)
+        .map(|_| "Only editors and admins can test passwords.");
     let has_more = MORE_FIELDS.iter().any(|name| !form.text(name).is_empty());
     let body = html! {
         (errors.summary())
@@ -202,8 +208,9 @@ fn test_page(
             @if draft.is_some() { (hidden("draft", form.text("draft"))) }
             (text(field("username", "Username")))
             (text(field("client_id", "Client ID")))
-            (password(field("password", "Password or token").help("Never stored, logged or shown again.")))
-            (select(field("way", "Method"), METHODS))
+            (password(field("password", "Password or token").disabled(why_no_password.is_some())
+                .help(why_no_password.unwrap_or("Never stored, logged or shown again."))))
+            (select(field("way", "Method").disabled(why_no_password.is_some()), METHODS))
             (text(field("topic", "Topic").help("Optional. Checks the permission too, with QoS 0.")))
             (select(field("access", "Action"), &[("publish", "Publish"), ("subscribe", "Subscribe")]))
             (node_choice(session, form.text("node")))

@@ -54,7 +54,7 @@ fn form_data(user: &User) -> FormData {
 }
 
 /// The fields of both forms.
-fn common_fields(form: &FormData, errors: &FormErrors, is_read_only: bool) -> Markup {
+fn common_fields(role: Role, form: &FormData, errors: &FormErrors, is_read_only: bool) -> Markup {
     let field = |name, label, help| {
         let field = Field::new(name, label).value(form.text(name)).help(help);
         field.disabled(is_read_only).errors(errors)
@@ -63,7 +63,9 @@ fn common_fields(form: &FormData, errors: &FormErrors, is_read_only: bool) -> Ma
         (checkbox(field("is_superuser", "Superuser", "Bypasses all permission checks."), form.has("is_superuser")))
         (checkbox(field("disabled", "Disabled", "The user cannot log in."), form.has("disabled")))
         (text(field("expires_at", "Expires at", "Optional. Later logins are denied.").placeholder("2027-01-31T12:00:00Z")))
-        (textarea(field("attributes", "Attributes", "Returned with each login. One `name: value` per line.")))
+        @if role >= Role::Editor {
+            (textarea(field("attributes", "Attributes", "Returned with each login. One `name: value` per line.")))
+        }
         (rules_field(form, errors, is_read_only))
     }
 }
@@ -114,7 +116,7 @@ fn new_page(session: &Session, authenticator: &AuthenticatorDetails, form: &Form
                     (text(Field::new("salt", "Salt").errors(errors)))
                 }
             }
-            (common_fields(form, errors, false))
+            (common_fields(session.role(), form, errors, false))
             div.foot {
                 (Button::primary("Add user").disabled(session.why_disabled(Role::Editor)))
                 (link(&urls::authenticator(owner, "/users"), "Cancel"))
@@ -166,7 +168,10 @@ pub(super) async fn edit(
     Path(UserPath { user: user_id }): Path<UserPath>,
 ) -> Result<Response, PageError> {
     let authenticator = session.authenticator(&key)?;
-    let user = session.admin().local_user(authenticator.key(), &user_id)?;
+    let user = session
+        .admin()
+        .local_user(authenticator.key(), &user_id)?
+        .seen_by(session.role());
     let (form, errors) = (form_data(&user), FormErrors::default());
     Ok(edit_page(&session, &authenticator, &user, &form, &errors))
 }
@@ -189,7 +194,7 @@ fn edit_page(
         }
         form.form method="post" action=(urls::user(owner, name, "")) data-guard {
             (hidden("revision", &user.revision.to_string()))
-            (common_fields(form, errors, why_disabled.is_some()))
+            (common_fields(session.role(), form, errors, why_disabled.is_some()))
             (password(Field::new("password", "New password").autocomplete("new-password").disabled(why_disabled.is_some()).errors(errors)
                 .help("Leave empty to keep the password.")))
             div.foot {

@@ -41,7 +41,6 @@ impl Default for Settings {
 /// Which node this is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeIdentity {
-    /// From the configuration.
     pub node_id: u64,
     /// Random, drawn when the folder was created, so that a wiped node differs from the one before. Never 0.
     pub incarnation: u64,
@@ -116,6 +115,12 @@ impl Journal {
 
     pub fn identity(&self) -> NodeIdentity {
         self.shared.view().identity.clone()
+    }
+
+    /// Whether this node has ever had a log entry, and so is or was a member of a cluster.
+    pub fn has_log(&self) -> bool {
+        let view = self.shared.view();
+        view.last.is_some() || view.purged.is_some()
     }
 
     /// Joins a cluster, durably. Refused if the node belongs to another one. Blocking.

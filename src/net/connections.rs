@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::future::pending;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -66,10 +66,20 @@ struct State {
 
 #[derive(Debug, Default)]
 struct PortState {
+    certificate: Option<CertificateStatus>,
     open: usize,
     by_network: HashMap<IpAddr, usize>,
     /// Connections that met a limit, and when that was last logged.
     limited: BTreeMap<ConnectionLimit, (u64, Option<Instant>)>,
+}
+
+/// The certificate that a port uses.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct CertificateStatus {
+    /// In seconds since 1970.
+    pub expires_at: u64,
+    /// Whether its files have changed and are invalid.
+    pub is_reload_failing: bool,
 }
 
 #[derive(Debug)]
@@ -102,6 +112,25 @@ impl Connections {
     pub fn open(&self) -> Vec<(&'static str, usize)> {
         let state = self.state();
         state.ports.iter().map(|(name, port)| (*name, port.open)).collect()
+    }
+
+    /// The ports that use certificate files.
+    pub fn certificates(&self) -> Vec<(&'static str, CertificateStatus)> {
+        self.state()
+            .ports
+            .iter()
+            .filter_map(|(name, port)| Some((*name, port.certificate?)))
+            .collect()
+    }
+
+    /// Records the expiry of a new certificate, or with `None` that it is invalid.
+    pub(super) fn record_certificate(&self, port: &'static str, expires_at: Option<u64>) {
+        let mut state = self.state();
+        let status = state.ports.entry(port).or_default().certificate.get_or_insert_default();
+        *status = CertificateStatus {
+            expires_at: expires_at.unwrap_or(status.expires_at),
+            is_reload_failing: expires_at.is_none(),
+        };
     }
 
     /// Connections that met a limit since the start, by port and limit.
@@ -264,6 +293,8 @@ pub(super) struct Activity {
     opened: Instant,
     /// Milliseconds from `opened` to the end of the last request. 0: there was none.
     last_end: AtomicU64,
+    /// Set by [`ConnectionTrust`].
+    is_stranger: AtomicBool,
 }
 
 impl Default for Activity {
@@ -272,6 +303,7 @@ impl Default for Activity {
             requests: AtomicUsize::new(0),
             opened: Instant::now(),
             last_end: AtomicU64::new(0),
+            is_stranger: AtomicBool::new(false),
         }
     }
 }
@@ -291,9 +323,10 @@ impl Activity {
         })
     }
 
-    /// Whether there has never been a request.
-    fn is_unused(&self) -> bool {
-        self.idle_time().is_some() && self.last_end.load(Ordering::Relaxed) == 0
+    /// Whether there has never been a request. Requests of strangers do not count.
+    pub(super) fn is_unused(&self) -> bool {
+        self.is_stranger.load(Ordering::Relaxed)
+            || self.idle_time().is_some() && self.last_end.load(Ordering::Relaxed) == 0
     }
 
     /// Resolves when the connection has been idle for `time`. Polls the clock, so that requests need not wake it.
@@ -305,6 +338,16 @@ impl Activity {
             }
             let _elapsed = timeout(left, pending::<()>()).await;
         }
+    }
+}
+
+/// An extension of each request on the peer port. The connection of a stranger is closed soon, and at once if the port is full.
+#[derive(Clone, Debug)]
+pub struct ConnectionTrust(pub(super) Arc<Activity>);
+
+impl ConnectionTrust {
+    pub fn set(&self, is_known: bool) {
+        self.0.is_stranger.store(!is_known, Ordering::Relaxed);
     }
 }
 
@@ -346,125 +389,4 @@ fn raise_file_limit() -> u64 {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-    use std::time::Duration;
-
-    use tokio::time::{Instant, advance, timeout};
-
-    use super::{Activity, Admitted, ConnectionLimits, Connections, MIN_IDLE};
-
-    const PORT: ConnectionLimits = ConnectionLimits {
-        total: 100,
-        per_address: 100,
-        is_reserved: false,
-    };
-
-    fn connect(connections: &Connections, limits: ConnectionLimits, peer: &str) -> Option<Admitted> {
-        connections.admit("api", &limits, peer.parse().unwrap())
-    }
-
-    #[test]
-    fn one_address_cannot_use_up_a_port() {
-        let connections = Connections::up_to(100);
-        let limits = ConnectionLimits { per_address: 2, ..PORT };
-        let first = connect(&connections, limits, "2001:db8::1");
-        let second = connect(&connections, limits, "2001:db8::2");
-        assert!(first.is_some() && second.is_some());
-        // The same /64 prefix.
-        assert!(connect(&connections, limits, "2001:db8::ffff:3").is_none());
-        let others = ["2001:db8:0:1::1", "192.0.2.1"].map(|peer| connect(&connections, limits, peer));
-        assert!(others.iter().all(Option::is_some));
-        assert_eq!(connections.open(), [("api", 4)]);
-        assert_eq!(connections.limited(), [("api", "address", 1)]);
-        drop(first);
-        assert!(connect(&connections, limits, "2001:db8::3").is_some());
-    }
-
-    #[test]
-    fn a_full_port_accepts_no_further_connection() {
-        let connections = Connections::up_to(100);
-        let limits = ConnectionLimits { total: 1, ..PORT };
-        let _open = connect(&connections, limits, "192.0.2.1");
-        assert!(connect(&connections, limits, "192.0.2.2").is_none());
-        assert_eq!(connections.limited(), [("api", "port", 1)]);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn on_a_full_node_a_new_connection_replaces_the_newest_idle_one() {
-        let connections = Connections::up_to(3);
-        let [old, idle, busy] = ["192.0.2.1", "192.0.2.2", "192.0.2.3"].map(|peer| {
-            let admitted = connect(&connections, PORT, peer);
-            admitted.unwrap()
-        });
-        let _request = busy.activity.begin();
-        // Their first requests may be on the way.
-        assert!(connect(&connections, PORT, "192.0.2.4").is_none());
-        advance(MIN_IDLE).await;
-        let new = connect(&connections, PORT, "192.0.2.4").unwrap();
-        let is_closed = [&old, &idle, &busy, &new].map(|one| one.closed.is_cancelled());
-        assert_eq!(is_closed, [false, true, false, false]);
-        assert_eq!(connections.open(), [("api", 3)]);
-        // Its place is already taken when it ends.
-        drop(idle);
-        assert_eq!(connections.open(), [("api", 3)]);
-    }
-
-    #[test]
-    fn a_full_node_without_idle_connections_accepts_none() {
-        let connections = Connections::up_to(1);
-        let busy = connect(&connections, PORT, "192.0.2.1").unwrap();
-        let _request = busy.activity.begin();
-        assert!(connect(&connections, PORT, "192.0.2.2").is_none());
-        assert_eq!(connections.limited(), [("api", "files", 1)]);
-    }
-
-    #[test]
-    fn on_a_full_port_for_nodes_a_new_connection_replaces_the_oldest_without_a_request() {
-        let connections = Connections::up_to(100);
-        let limits = ConnectionLimits {
-            total: 3,
-            is_reserved: true,
-            ..PORT
-        };
-        let [node, old, new] = ["192.0.2.1", "192.0.2.2", "192.0.2.2"].map(|peer| {
-            let admitted = connect(&connections, limits, peer);
-            admitted.unwrap()
-        });
-        drop(node.activity.begin());
-        let _next = connect(&connections, limits, "192.0.2.3").unwrap();
-        let is_closed = [&node, &old, &new].map(|one| one.closed.is_cancelled());
-        assert_eq!(is_closed, [false, true, false]);
-        assert_eq!(connections.open(), [("api", 3)]);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn connections_of_other_nodes_are_neither_refused_nor_closed_for_clients() {
-        let connections = Connections::up_to(1);
-        let reserved = ConnectionLimits {
-            is_reserved: true,
-            ..PORT
-        };
-        let client = connect(&connections, PORT, "192.0.2.1").unwrap();
-        let node = connections
-            .admit("peer", &reserved, "192.0.2.2".parse().unwrap())
-            .unwrap();
-        advance(MIN_IDLE).await;
-        let _next = connect(&connections, PORT, "192.0.2.3").unwrap();
-        assert!(client.closed.is_cancelled() && !node.closed.is_cancelled());
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_connection_is_idle_from_the_end_of_its_last_request() {
-        let activity = Arc::new(Activity::default());
-        let opened = Instant::now();
-        assert!(activity.is_unused());
-        let request = activity.begin();
-        let limit = Duration::from_secs(10);
-        assert!(timeout(limit * 10, activity.idle_for(limit)).await.is_err());
-        drop(request);
-        assert!(!activity.is_unused());
-        activity.idle_for(limit).await;
-        assert_eq!(opened.elapsed().as_secs(), 110);
-    }
-}
+mod tests;

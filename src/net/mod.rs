@@ -1,17 +1,21 @@
 //! Networking for all servers and clients: TLS, listeners, connection limits and the HTTP server.
 
-mod any_certificate;
 mod cause;
 mod connections;
 mod http;
 mod listen;
+mod peer_tls;
+mod reload;
 mod tls;
+mod verifier;
 
 pub use self::cause::deepest_cause;
-pub use self::connections::{ConnectionLimits, Connections};
+pub use self::connections::{CertificateStatus, ConnectionLimits, ConnectionTrust, Connections};
 pub use self::http::{
-    BodyDeadline, ClientCertificate, ConnectionEnd, HttpSettings, IsTls, Port, PortLimits, RequestBody, grpc_timeout,
-    limit_request_body,
+    BodyDeadline, ClientCertificate, ConnectionEnd, HttpSettings, IsTls, Port, PortLimits, PortTls, RequestBody,
+    client_address, grpc_timeout, limit_request_body,
 };
 pub use self::listen::listen;
+pub use self::peer_tls::{NodeCertificate, NodeKey, PeerTls};
+pub use self::reload::ReloadTimer;
 pub use self::tls::{TlsError, TlsSettings, trusting_client};

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use serde::{Deserialize, Serialize};
-use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
+use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
 
-use super::any_certificate::AnyCertificate;
 use super::cause::deepest_cause;
+use super::verifier::KeyVerifier;
 
 /// Timeout of TLS handshakes.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -22,7 +22,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) const HTTP_2: &[u8] = b"h2";
 const HTTP_1: &[u8] = b"http/1.1";
 
-/// TLS of one port and of the clients that call it. All paths are PEM files.
+/// TLS of one port . All paths are PEM files.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct TlsSettings {
@@ -30,8 +30,10 @@ pub struct TlsSettings {
     pub cert: PathBuf,
     /// Private key.
     pub key: PathBuf,
-    /// CA certificates for the other side. On a server, clients must then present a certificate. Required for the peer port.
+    /// CA certificates for the other side. On a server, clients must then present a certificate.
     pub ca: PathBuf,
+    /// Revocation lists for the certificates of clients.
+    pub crl: PathBuf,
 }
 
 /// An unusable TLS file.
@@ -45,14 +47,29 @@ pub struct TlsError {
 }
 
 impl TlsSettings {
-    /// TLS configuration of a client. `None` without a certificate.
-    pub fn client(&self) -> Result<Option<ClientTlsConfig>, TlsError> {
-        let Some((cert, key)) = self.identity()? else {
+    pub fn is_enabled(&self) -> bool {
+        is_given(&self.cert)
+    }
+
+    /// The authorities in `ca`, if it is set.
+    pub(super) fn roots(&self) -> Result<Option<RootCertStore>, TlsError> {
+        if !is_given(&self.ca) {
             return Ok(None);
-        };
-        let config = ClientTlsConfig::new().identity(Identity::from_pem(cert, key));
-        check_client(&config, &self.cert)?;
-        with_authority(config, &self.ca).map(Some)
+        }
+        let mut roots = RootCertStore::empty();
+        for authority in certificates(&read_pem(&self.ca, "CERTIFICATE")?, &self.ca)? {
+            roots.add(authority).map_err(|e| error(&self.ca, e))?;
+        }
+        Ok(Some(roots))
+    }
+
+    fn revocation_lists(&self) -> Result<Vec<CertificateRevocationListDer<'static>>, TlsError> {
+        if !is_given(&self.crl) {
+            return Ok(Vec::new());
+        }
+        let lists: Result<_, _> =
+            CertificateRevocationListDer::pem_slice_iter(read_pem(&self.crl, "X509 CRL")?.as_bytes()).collect();
+        lists.map_err(|e| error(&self.crl, e))
     }
 
     /// TLS configuration of a server with HTTP/2 and optionally HTTP/1.1. `None` without a certificate.
@@ -68,15 +85,14 @@ impl TlsSettings {
         let config = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .map_err(|e| error(&self.cert, e))?;
-        let config = if is_given(&self.ca) {
-            let mut roots = RootCertStore::empty();
-            for authority in certificates(&read_pem(&self.ca, "CERTIFICATE")?, &self.ca)? {
-                roots.add(authority).map_err(|e| error(&self.ca, e))?;
-            }
-            let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build();
+        let config = if let Some(roots) = self.roots()? {
+            let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
+                .with_crls(self.revocation_lists()?)
+                .only_check_end_entity_revocation()
+                .build();
             config.with_client_cert_verifier(verifier.map_err(|e| error(&self.ca, e))?)
         } else if accepts_any_certificate {
-            config.with_client_cert_verifier(Arc::new(AnyCertificate(provider.signature_verification_algorithms)))
+            config.with_client_cert_verifier(Arc::new(KeyVerifier::optional()))
         } else {
             config.with_no_client_auth()
         };
@@ -91,7 +107,7 @@ impl TlsSettings {
     }
 
     /// Certificate and key (PEM). One without the other is an error, and must not disable TLS.
-    fn identity(&self) -> Result<Option<(String, String)>, TlsError> {
+    pub(super) fn identity(&self) -> Result<Option<(String, String)>, TlsError> {
         match (is_given(&self.cert), is_given(&self.key)) {
             (true, true) => {
                 let cert = read_pem(&self.cert, "CERTIFICATE")?;
@@ -107,11 +123,7 @@ impl TlsSettings {
 
 /// TLS configuration of a client without a certificate. An empty path means the system's CA certificates.
 pub fn trusting_client(ca: &Path) -> Result<ClientTlsConfig, TlsError> {
-    with_authority(ClientTlsConfig::new(), ca)
-}
-
-fn with_authority(config: ClientTlsConfig, ca: &Path) -> Result<ClientTlsConfig, TlsError> {
-    let config = config.timeout(HANDSHAKE_TIMEOUT);
+    let config = ClientTlsConfig::new().timeout(HANDSHAKE_TIMEOUT);
     let config = if is_given(ca) {
         config.ca_certificate(Certificate::from_pem(read_pem(ca, "CERTIFICATE")?))
     } else {
@@ -159,7 +171,6 @@ fn error(file: &Path, why: impl ToString) -> TlsError {
 #[cfg(test)]
 mod tests {
     use std::fs;
-    use std::path::PathBuf;
 
     use super::TlsSettings;
 
@@ -167,7 +178,6 @@ mod tests {
     fn without_a_certificate_there_is_no_tls() {
         let settings = TlsSettings::default();
         assert!(settings.server(false, false).unwrap().is_none());
-        assert!(settings.client().unwrap().is_none());
     }
 
     #[test]
@@ -175,7 +185,7 @@ mod tests {
         let settings = TlsSettings {
             cert: "/no/such/cert.pem".into(),
             key: "/no/such/key.pem".into(),
-            ca: PathBuf::new(),
+            ..TlsSettings::default()
         };
         assert!(
             settings
@@ -201,7 +211,7 @@ mod tests {
             ca: "ca.pem".into(),
             ..TlsSettings::default()
         };
-        assert_eq!(settings.client().unwrap_err().file, "ca.pem");
+        assert_eq!(settings.server(false, false).unwrap_err().file, "ca.pem");
     }
 
     #[test]
@@ -212,7 +222,7 @@ mod tests {
         let settings = TlsSettings {
             cert: path.clone(),
             key: path.clone(),
-            ca: PathBuf::new(),
+            ..TlsSettings::default()
         };
         let error = settings.server(false, false).unwrap_err();
         assert_eq!(error.file, path.display().to_string());

@@ -6,7 +6,7 @@ use tokio::net::TcpListener;
 
 use super::{NodeError, start_error};
 use crate::config::Settings;
-use crate::net::{self, HttpSettings, TlsSettings};
+use crate::net::{self, TlsSettings};
 
 /// The open ports, and the addresses at which others reach them.
 pub(super) struct Listeners {
@@ -54,13 +54,6 @@ impl Listeners {
         }
         format!("{}://{}", scheme(&settings.http.tls), self.http_address)
     }
-
-    /// Returns the address of the HTTP port if other machines can reach it without TLS.
-    pub(super) fn http_without_tls(&self, settings: &HttpSettings) -> Option<SocketAddr> {
-        let bound = self.http.as_ref()?.local_addr().ok()?;
-        let is_loopback = bound.ip().to_canonical().is_loopback();
-        (!is_loopback && scheme(&settings.tls) == "http").then_some(bound)
-    }
 }
 
 pub(super) fn scheme(tls: &TlsSettings) -> &'static str {
@@ -96,6 +89,7 @@ mod tests {
             &mut settings.api.listen,
             &mut settings.peer.listen,
             &mut settings.http.listen,
+            &mut settings.adapters.listen,
         ] {
             *listen = "127.0.0.1:0".into();
         }

@@ -41,6 +41,7 @@ impl LocalNode {
                 return Ok(NodeResponse::LoginTested(Box::new(result)));
             }
             NodeRequest::ReadCaches(cursor) => return Ok(NodeResponse::Caches(self.caches.pages(*cursor))),
+            NodeRequest::RotateIdentity => return Err("only the cluster can replace the key of a node".to_owned()),
             NodeRequest::StopImport(id) => {
                 self.imports.stop(id);
                 return Ok(NodeResponse::Done);

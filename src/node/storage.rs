@@ -1,17 +1,21 @@
 //! Opens the files of a node.
 
 use std::fs;
-use std::os::unix::fs::DirBuilderExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use super::{NodeError, start_error};
 use crate::config::Settings;
-use crate::disk::Disk;
+use crate::disk::{Disk, read_or_create, write_private};
 use crate::journal::Journal;
+use crate::net::PeerTls;
 use crate::raft;
 use crate::store::Store;
 
+const ID_FILE: &str = "identity/node-id";
+
 pub(super) struct Storage {
+    pub(super) tls: PeerTls,
     pub(super) journal: Journal,
     pub(super) store: Store,
     pub(super) snapshots: PathBuf,
@@ -24,15 +28,17 @@ impl Storage {
     /// Opens the journal and the store. If the store is damaged, it is built again from the newest snapshot.
     pub(super) fn open(settings: &Settings) -> Result<Self, NodeError> {
         let data = &settings.node.data_dir;
-        let [journal, state, snapshots, backend_files] =
-            ["journal", "state", "snapshots", "kept"].map(|name| data.join(name));
-        for folder in [data, &journal, &state, &snapshots, &backend_files] {
+        let [journal, state, snapshots, backend_files, identity] =
+            ["journal", "state", "snapshots", "kept", "identity"].map(|name| data.join(name));
+        for folder in [data, &journal, &state, &snapshots, &backend_files, &identity] {
             create_private_folder(folder)
                 .map_err(start_error(&format!("cannot create the folder `{}`", folder.display())))?;
         }
         let disk = Disk::open(data, settings.node.min_free_bytes);
-        let journal = Journal::open(&journal, settings.node.id, &settings.journal)
-            .map_err(start_error("cannot open the journal"))?;
+        let id = node_id(settings).map_err(start_error(&format!("cannot use `{ID_FILE}` in the data folder")))?;
+        let tls = PeerTls::open(&identity, &settings.peer.tls)
+            .map_err(start_error("cannot use the certificate for the peer port"))?;
+        let journal = Journal::open(&journal, id, &settings.journal).map_err(start_error("cannot open the journal"))?;
         let incarnation = journal.identity().incarnation;
         let snapshot = raft::Handle::newest_snapshot(&snapshots);
         let (store, damage) = Store::open(&state, incarnation, snapshot.as_deref(), &settings.store)
@@ -46,6 +52,7 @@ impl Storage {
             );
         }
         Ok(Self {
+            tls,
             journal,
             store,
             snapshots,
@@ -55,9 +62,39 @@ impl Storage {
     }
 }
 
+/// The id in the data folder. The configuration matters only at the first start.
+fn node_id(settings: &Settings) -> std::io::Result<u64> {
+    let peer = &settings.peer;
+    let address = if peer.advertise.is_empty() {
+        &peer.listen
+    } else {
+        &peer.advertise
+    };
+    let preferred = Some(settings.node.id)
+        .filter(|id| *id != 0)
+        .or_else(|| settings.cluster.initial_id(address));
+    let id = read_or_create(&settings.node.data_dir.join(ID_FILE), || {
+        Ok(preferred.unwrap_or(1).to_string())
+    })?;
+    id.parse().map_err(std::io::Error::other)
+}
+
+/// Gives a stopped node another id. It must never have been a member, because its journal is deleted.
+pub(super) fn change_node_id(data: &Path, id: u64) -> std::io::Result<()> {
+    ["state", "journal"]
+        .iter()
+        .try_for_each(|name| fs::remove_dir_all(data.join(name)))?;
+    write_private(&data.join(ID_FILE), id.to_string().as_bytes())
+}
+
 /// Creates a folder that only its owner can read, because it contains password hashes.
 fn create_private_folder(folder: &Path) -> std::io::Result<()> {
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+    if let Err(error) = fs::set_permissions(folder, fs::Permissions::from_mode(0o700)) {
+        // A mounted volume can belong to another user.
+        tracing::warn!(folder = %folder.display(), %error, "folder not made private");
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -39,10 +39,44 @@ impl Handle {
         Ok(initialized.await??)
     }
 
-    /// Adds a learner and waits until it has caught up.
+    /// The first member that `select` accepts. Cheaper than [`Self::status`], and works on every node.
+    pub fn find_member(&self, select: impl Fn(u64, &Member) -> bool) -> Option<(u64, Member)> {
+        let membership = self.node.raft.metrics().borrow_and_update().membership_config.clone();
+        let found = membership.nodes().find(|(id, member)| select(**id, member));
+        found.map(|(id, member)| (*id, member.clone()))
+    }
+
+    /// Changes the addresses or keys of a member.
+    pub async fn update_member(&self, id: u64, member: Member, timeout: Duration) -> Result<(), ProposeError> {
+        self.change_members(ChangeMembers::SetNodes([(id, member)].into()), None, timeout)
+            .await
+    }
+
+    /// Fails unless every member has the latest membership within an election timeout. Nodes refuse keys that they have not heard of.
+    pub async fn require_membership_everywhere(&self) -> Result<(), ProposeError> {
+        let (started, mut ticks) = (Instant::now(), tokio::time::interval(CHECK_INTERVAL));
+        loop {
+            ticks.tick().await;
+            let metrics = self.metrics();
+            let matched = metrics.replication.as_ref().ok_or(ProposeError::NotLeader {
+                leader: metrics.current_leader,
+            })?;
+            let is_behind = |id: &u64| matched.get(id).copied().flatten() < *metrics.membership_config.log_id();
+            let Some(id) = metrics.membership_config.nodes().map(|(id, _)| *id).find(is_behind) else {
+                return Ok(());
+            };
+            if started.elapsed() > self.election_timeout() {
+                return Err(ProposeError::Refused(format!(
+                    "node {id} does not know the keys of all members yet: start it, or remove it if it is lost"
+                )));
+            }
+        }
+    }
+
+    /// Adds a learner. It catches up afterwards.
     pub async fn add_learner(&self, id: u64, member: Member, timeout: Duration) -> Result<(), ProposeError> {
         let raft = self.node.raft.clone();
-        let add = async move { raft.add_learner(id, member, true).await };
+        let add = async move { raft.add_learner(id, member, false).await };
         self.with_quorum(timeout, add).await.map(drop)
     }
 

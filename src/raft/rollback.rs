@@ -80,7 +80,7 @@ impl fmt::Display for LostEntries {
             write!(
                 f,
                 "Replace the node: run `portcullis cluster remove {node}`, start it with an empty data folder and a new `node.id`, \
-                 then run `portcullis cluster add`. If the cluster has no leader for that, first start a node whose data folder is \
+                 then let it join with `portcullis cluster join-token`. If the cluster has no leader for that, first start a node whose data folder is \
                  complete. If there is none, set up a new cluster and import the users"
             )
         }

@@ -7,7 +7,9 @@ use openraft::{Instant, ServerState};
 use serde::{Deserialize, Serialize};
 
 use super::types::{Metrics, revision};
+use crate::net::NodeKey;
 use crate::wire::PeerNode;
+use crate::wire::pb::peer::v1 as pb;
 use crate::wire::pb::v1::NodeRole;
 
 /// A member of the cluster, as all nodes know it.
@@ -16,6 +18,8 @@ pub struct Member {
     pub peer_address: String,
     pub api_address: String,
     pub incarnation: u64,
+    /// The key that identifies it; two during a rotation.
+    pub keys: Vec<NodeKey>,
 }
 
 impl Member {
@@ -24,6 +28,34 @@ impl Member {
             id,
             address: self.peer_address.clone(),
             incarnation: self.incarnation,
+            keys: self.keys.clone(),
+        }
+    }
+
+    pub fn message(&self, id: u64) -> pb::Member {
+        pb::Member {
+            id,
+            incarnation: self.incarnation,
+            peer_address: self.peer_address.clone(),
+            api_address: self.api_address.clone(),
+            keys: self.keys.iter().map(|key| key.0.to_vec().into()).collect(),
+        }
+    }
+}
+
+impl From<pb::Member> for Member {
+    fn from(sent: pb::Member) -> Self {
+        let keys = sent
+            .keys
+            .iter()
+            .filter_map(|key| key.as_ref().try_into().ok())
+            .map(NodeKey)
+            .collect();
+        Self {
+            peer_address: sent.peer_address,
+            api_address: sent.api_address,
+            incarnation: sent.incarnation,
+            keys,
         }
     }
 }

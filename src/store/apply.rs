@@ -46,7 +46,8 @@ pub(super) fn entry(
     let mut outcome = match requests.recall(&tx)? {
         Some(outcome) => outcome,
         None => {
-            let reply = match command(&mut tx, &envelope.command) {
+            let checked = operators::check_author(&tx, envelope.required_role);
+            let reply = match checked.and_then(|()| command(&mut tx, &envelope.command)) {
                 Ok(reply) => reply,
                 Err(ApplyError::Refused(refusal)) => {
                     tx.rollback();
@@ -94,6 +95,12 @@ fn command(tx: &mut Transaction<'_>, command: &Command) -> ApplyResult {
             authenticators::reorder(tx, chain, ids, expected.as_deref())
         }
         Command::CreateOperator(record) => operators::create(tx, OperatorRecord::clone(record)),
+        Command::RotateOperator {
+            id,
+            secret_hash,
+            previous_until,
+            expires_at,
+        } => operators::rotate(tx, id, *secret_hash, *previous_until, *expires_at),
         Command::DeleteOperator { id } => operators::delete(tx, id),
         Command::InitializeCluster {
             operator_id,
@@ -101,6 +108,9 @@ fn command(tx: &mut Transaction<'_>, command: &Command) -> ApplyResult {
             secret_hash,
             setup_token,
         } => {
+            if operators::has_other_admin(tx, &[])? {
+                return Err(Refusal::already_exists("operator", operator_name).into());
+            }
             operators::create(
                 tx,
                 OperatorRecord::new(operator_id, operator_name, Role::Admin, *secret_hash),
@@ -160,6 +170,7 @@ fn written_record(tx: &Transaction<'_>, command: &Command) -> Result<Option<Repl
         Command::MoveAuthenticator { key, .. } => Some(Reply::Chain(authenticators::chain(tx, &key.chain)?)),
         Command::ReorderAuthenticators { chain, .. } => Some(Reply::Chain(authenticators::chain(tx, chain)?)),
         Command::CreateOperator(record) => tx.get(&key::operator(&record.id))?.map(Reply::Operator),
+        Command::RotateOperator { id, .. } => tx.get(&key::operator(id))?.map(Reply::Operator),
         Command::CreateAccount {
             account: NewAccount { name, .. },
         }

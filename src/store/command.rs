@@ -10,7 +10,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::operators::{
-    AccountChange, AccountRecord, NewAccount, NewSession, OperatorRecord, SecretHash, SetupTokenRecord,
+    AccountChange, AccountRecord, NewAccount, NewSession, OperatorRecord, Role, SecretHash, SetupTokenRecord,
 };
 use crate::auth::{
     AclRule, AuthenticatorKey, AuthenticatorRecord, ChainRules, ClusterKey, ClusterSettings, NoAuthenticator,
@@ -49,6 +49,8 @@ pub struct Envelope {
     pub at: Timestamp,
     pub options: WriteOptions,
     pub command: Command,
+    /// The role that the author must still have when the command is applied.
+    pub required_role: Option<Role>,
 }
 
 /// A committed log entry.
@@ -215,27 +217,13 @@ pub enum Command {
         acl: Option<Vec<AclRule>>,
         allows_no_match: Option<bool>,
     },
-}
-
-impl Command {
-    /// Whether it is accepted when disks are almost full: deletions, and what operators need to sign in and delete.
-    pub const fn is_allowed_on_low_disk(&self) -> bool {
-        matches!(
-            self,
-            Self::DeleteUser { .. }
-                | Self::DeleteUsers { .. }
-                | Self::DeleteAuthenticator { .. }
-                | Self::DeleteOperator { .. }
-                | Self::DeleteAccount { .. }
-                | Self::RetireNode { .. }
-                | Self::RotateKeys { .. }
-                | Self::OpenSession { .. }
-                | Self::RenewSession { .. }
-                | Self::ConfirmSession { .. }
-                | Self::EndSession { .. }
-                | Self::EndOtherSessions { .. }
-        )
-    }
+    /// Gives an API key a new secret and a new expiry. The old secret works until `previous_until`.
+    RotateOperator {
+        id: String,
+        secret_hash: SecretHash,
+        previous_until: Timestamp,
+        expires_at: Option<Timestamp>,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -420,6 +408,8 @@ pub enum Refusal {
     /// One of several users that are created together.
     #[error("user `{user_id}` of `{authenticator}` already exists")]
     UserExists { user_id: String, authenticator: String },
+    #[error("operator `{0}` was deleted, has expired or has lost its role")]
+    Revoked(String),
 }
 
 impl Refusal {

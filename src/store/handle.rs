@@ -210,6 +210,11 @@ impl Store {
         self.list(key::ACCOUNTS)
     }
 
+    /// Whether an API key or an account exists, as in every initialised cluster.
+    pub fn has_operators(&self) -> bool {
+        !self.inner.view.load().decoded.load().operators.is_empty() || self.has_accounts()
+    }
+
     pub fn has_accounts(&self) -> bool {
         let accounts = self.inner.view.load().keys_with(&[key::ACCOUNTS]);
         accounts.map_or(true, |accounts| !accounts.is_empty())

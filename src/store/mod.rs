@@ -2,6 +2,7 @@
 
 mod apply;
 mod command;
+mod command_policy;
 mod data_dir;
 mod database;
 mod error;

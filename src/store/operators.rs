@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::auth::{ClusterSettings, KeyScope, PasswordRecord, Timestamp};
 
-/// What an operator may do. Each role above `Client` includes the one before.
+/// What an operator may do. Each role includes those before it, except that a viewer may not log clients in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Role {
     /// Only Login.
@@ -29,6 +29,8 @@ pub struct OperatorRecord {
     pub role: Role,
     /// Of the secret part of the key.
     pub secret_hash: SecretHash,
+    /// The secret from before a rotation, and when it stops working.
+    pub previous_secret: Option<(SecretHash, Timestamp)>,
     /// The SHA-256 of a client certificate that takes the place of the key.
     pub certificate: Option<[u8; 32]>,
     pub scope: KeyScope,
@@ -45,6 +47,7 @@ impl OperatorRecord {
             name: name.to_owned(),
             role,
             secret_hash,
+            previous_secret: None,
             certificate: None,
             scope: KeyScope::default(),
             revision: 0,

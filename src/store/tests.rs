@@ -64,6 +64,7 @@ fn command_entry(index: u64, at: u64, options: WriteOptions, command: Command) -
         at: Timestamp(at),
         options,
         command,
+        required_role: None,
     };
     entry(index, Payload::Command(envelope))
 }

@@ -19,9 +19,11 @@ use crate::auth::{AuthenticatorReport, Clock, LoginMetrics, ProviderStatus};
 use crate::backends::Reconciler;
 use crate::cluster::{Cluster, NodeReport, NodeRole};
 use crate::net::Connections;
+use crate::store::Store;
 
 /// Name, type and help text of each metric.
 const DESCRIPTIONS: &str = "\
+portcullis_api_key_expiry_timestamp_seconds gauge When the first API key expires or has expired.
 portcullis_authenticator_duration_seconds histogram Duration of authenticator decisions.
 portcullis_authenticator_reasons_total counter Denials and failures of authenticators by reason.
 portcullis_authenticator_results_total counter Decisions of authenticators: success, failed, nomatch (unknown client) or failure.
@@ -31,6 +33,8 @@ portcullis_backend_up gauge Whether this node can use the authenticator's backen
 portcullis_build_info gauge Version of this node.
 portcullis_cache_entries gauge Approximate number of cached backend results.
 portcullis_cache_lookups_total counter Lookups in the cache of backend results.
+portcullis_certificate_expiry_timestamp_seconds gauge When the certificate of a port expires.
+portcullis_certificate_reload_failing gauge Whether the certificate files of a port have changed and are invalid.
 portcullis_connections gauge Open connections.
 portcullis_connections_limited_total counter New connections that met a limit: of their address, of the port, or of open files.
 portcullis_decision_duration_seconds histogram Duration of logins.
@@ -89,6 +93,7 @@ pub struct Sources {
     pub cluster: Cluster,
     /// Logins.
     pub logins: Arc<LoginMetrics>,
+    pub store: Store,
     pub authorizations: Arc<AuthorizationCounts>,
     /// Counts verified passwords, and clients with rules from their login.
     pub remembered: Arc<dyn Fn() -> (usize, usize) + Send + Sync>,
@@ -144,6 +149,15 @@ impl Sources {
             add_authenticator(&mut exposition, authenticator);
         }
         self.add_connections(&mut exposition);
+        if let Some(end) = self
+            .store
+            .operators()
+            .iter()
+            .filter_map(|key| key.scope.expires_at)
+            .min()
+        {
+            exposition.add("portcullis_api_key_expiry_timestamp_seconds", &[], end.0 / 1000);
+        }
         add_node(&mut exposition, &self.cluster.report());
         add_process(&mut exposition);
         exposition
@@ -185,6 +199,19 @@ impl Sources {
     }
 
     fn add_connections(&self, exposition: &mut Exposition) {
+        for (port, certificate) in self.connections.certificates() {
+            let labels = [("port", port)];
+            exposition.add(
+                "portcullis_certificate_expiry_timestamp_seconds",
+                &labels,
+                certificate.expires_at,
+            );
+            exposition.add(
+                "portcullis_certificate_reload_failing",
+                &labels,
+                u8::from(certificate.is_reload_failing),
+            );
+        }
         for (port, open) in self.connections.open() {
             exposition.add("portcullis_connections", &[("port", port)], open);
         }

@@ -1,13 +1,15 @@
 //! Channels to the other nodes, opened when they are first used.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
+use tonic::transport::{Channel, Endpoint};
 
 use super::pb::peer::v1::peer_client;
 use super::peer::PeerNode;
+use crate::net::{NodeKey, PeerTls};
 
 /// After this time without a connection, an election is due anyway.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -28,17 +30,19 @@ pub(super) enum Traffic {
     Other,
 }
 
+/// The address of a channel, the keys that it accepts there, and the key of this node.
+type ChannelTarget = (String, Vec<NodeKey>, NodeKey);
+
 /// The channels to all other nodes.
 pub(super) struct Channels {
-    tls: Option<ClientTlsConfig>,
+    pub(super) tls: Arc<PeerTls>,
     /// Addresses that replace those of the membership, by node id.
     routes: HashMap<u64, String>,
-    /// With the address that each channel connects to.
-    open: Mutex<HashMap<(u64, Traffic), (String, PeerClient)>>,
+    open: Mutex<HashMap<(u64, Traffic), (ChannelTarget, PeerClient)>>,
 }
 
 impl Channels {
-    pub(super) fn new(tls: Option<ClientTlsConfig>, routes: HashMap<u64, String>) -> Self {
+    pub(super) fn new(tls: Arc<PeerTls>, routes: HashMap<u64, String>) -> Self {
         Self {
             tls,
             routes,
@@ -46,44 +50,49 @@ impl Channels {
         }
     }
 
-    /// The client of a node. It gets a new channel when the address of the node changes.
-    pub(super) fn client(&self, to: &PeerNode, traffic: Traffic) -> Result<PeerClient, String> {
-        let address = self.routes.get(&to.id).unwrap_or(&to.address);
+    /// The client of a node. It gets a new channel when an address or a key changes.
+    pub(super) fn client(&self, to: PeerNode, traffic: Traffic) -> PeerClient {
+        let target = (
+            self.routes.get(&to.id).cloned().unwrap_or(to.address),
+            to.keys,
+            self.tls.key(),
+        );
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((connected, client)) = open.get(&(to.id, traffic))
-            && connected == address
+            && *connected == target
         {
-            return Ok(client.clone());
+            return client.clone();
         }
-        let client = self.connect(address)?;
-        open.insert((to.id, traffic), (address.clone(), client.clone()));
-        Ok(client)
+        let client = self.connect(target.0.clone(), target.1.clone());
+        open.insert((to.id, traffic), (target, client.clone()));
+        client
     }
 
-    /// A client with a channel of its own.
-    pub(super) fn connect(&self, address: &str) -> Result<PeerClient, String> {
-        let endpoint = self
-            .endpoint(address)
-            .map_err(|error| format!("`{address}` is not a valid address: {error}"))?;
-        Ok(PeerClient::new(endpoint.connect_lazy())
-            .max_decoding_message_size(MAX_MESSAGE_BYTES)
-            .max_encoding_message_size(MAX_MESSAGE_BYTES))
-    }
-
-    fn endpoint(&self, address: &str) -> Result<Endpoint, tonic::transport::Error> {
-        let scheme = if self.tls.is_some() { "https" } else { "http" };
-        let endpoint = Endpoint::from_shared(format!("{scheme}://{address}"))?
+    /// A client with a channel of its own. It sends nothing to a node without one of these keys.
+    pub(super) fn connect(&self, address: String, keys: Vec<NodeKey>) -> PeerClient {
+        let tls = Arc::clone(&self.tls);
+        let connector = tower::service_fn(move |_| {
+            let (tls, address, keys) = (Arc::clone(&tls), address.clone(), keys.clone());
+            async move {
+                match tls.connect(&address).await? {
+                    (key, stream) if keys.contains(&key) => Ok(stream),
+                    _ => Err(io::Error::other(
+                        "it has an unknown key: it has lost its data, or it is another node",
+                    )),
+                }
+            }
+        });
+        // The connector has the address and adds TLS.
+        let endpoint = Endpoint::from_static("http://peer")
             .connect_timeout(CONNECT_TIMEOUT)
-            .tcp_nodelay(true)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
             .keep_alive_while_idle(true)
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW);
-        match &self.tls {
-            Some(tls) => endpoint.tls_config(tls.clone()),
-            None => Ok(endpoint),
-        }
+        PeerClient::new(endpoint.connect_with_connector_lazy(connector))
+            .max_decoding_message_size(MAX_MESSAGE_BYTES)
+            .max_encoding_message_size(MAX_MESSAGE_BYTES)
     }
 }
 
@@ -95,17 +104,23 @@ mod tests {
 
     #[tokio::test]
     async fn a_node_that_moved_gets_a_channel_to_its_new_address() {
-        let channels = Channels::new(None, HashMap::new());
+        let channels = Channels::new(
+            crate::net::PeerTls::open(tempfile::tempdir().unwrap().path(), &Default::default())
+                .unwrap()
+                .into(),
+            HashMap::new(),
+        );
         for address in ["127.0.0.1:1", "127.0.0.1:2"] {
             let node = PeerNode {
                 id: 2,
                 address: address.to_owned(),
                 incarnation: 0,
+                keys: Vec::new(),
             };
-            channels.client(&node, Traffic::Other).unwrap();
+            channels.client(node, Traffic::Other);
         }
         let open = channels.open.lock().unwrap();
-        let addresses: Vec<_> = open.values().map(|(address, _)| address).collect();
+        let addresses: Vec<_> = open.values().map(|((address, ..), _)| address).collect();
         assert_eq!(addresses, ["127.0.0.1:2"]);
     }
 }

@@ -101,6 +101,8 @@ hide_fields!(
     v1::UpdateAccountRequest,
     v1::CreateSetupTokenResponse,
     v1::InitClusterResponse,
+    v1::InitClusterRequest,
+    v1::JoinToken,
     v1::Authenticator,
     peer::v1::RaftRequest,
     peer::v1::SnapshotChunk,

@@ -3,20 +3,20 @@
 use std::collections::HashMap;
 use std::error::Error as _;
 use std::future::Future;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::ClientTlsConfig;
+
 use tonic::{Code, Request, Response, Status};
 
 use super::channel::{Channels, PeerClient, Traffic};
 use super::pb::peer::v1 as pb;
 use super::pb::peer::v1::{leader_request, leader_response, node_request, node_response};
-use crate::net::deepest_cause;
+use crate::net::{NodeKey, PeerTls, deepest_cause};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct PeerNode {
@@ -25,6 +25,8 @@ pub struct PeerNode {
     pub address: String,
     /// The incarnation that a call is meant for; 0: any.
     pub incarnation: u64,
+    /// The node must have one of these keys.
+    pub keys: Vec<NodeKey>,
 }
 
 /// Why a call to another node failed.
@@ -63,21 +65,24 @@ pub trait Transport: Clone + Send + Sync + 'static {
     ) -> impl Future<Output = Result<Bytes, PeerError>> + Send;
 }
 
+type NodeDirectory = Box<dyn Fn(u64) -> Option<PeerNode> + Send + Sync>;
+
 /// Calls other nodes. Cheap to clone.
 #[derive(Clone)]
 pub struct Peers {
-    /// Without the node that is called. `cluster init` sets the cluster id while the node runs.
+    /// Without the node that is called. The cluster id is set when this node joins.
     caller: Arc<RwLock<pb::Caller>>,
     channels: Arc<Channels>,
+    directory: Arc<OnceLock<NodeDirectory>>,
 }
 
 impl Peers {
-    /// `caller` identifies this node. `tls` is the client side of TLS between nodes; `None`: plain text. `routes` holds addresses by node
-    /// id that replace those of the membership.
-    pub fn new(caller: pb::Caller, tls: Option<ClientTlsConfig>, routes: HashMap<u64, String>) -> Self {
+    /// `caller` identifies this node. `routes` holds addresses by node id that replace those of the membership.
+    pub fn new(caller: pb::Caller, tls: Arc<PeerTls>, routes: HashMap<u64, String>) -> Self {
         Self {
             caller: Arc::new(RwLock::new(caller)),
             channels: Arc::new(Channels::new(tls, routes)),
+            directory: Arc::default(),
         }
     }
 
@@ -87,31 +92,37 @@ impl Peers {
         cluster_id.clone_into(&mut caller.cluster_id);
     }
 
-    /// Asks the node at an address for its identity.
-    pub async fn hello(&self, address: &str, timeout: Duration) -> Result<pb::HelloResponse, PeerError> {
-        let to = PeerNode {
-            id: 0,
-            address: address.to_owned(),
-            incarnation: 0,
-        };
-        let from_id = self.caller(&to).map_or(0, |caller| caller.from_id);
-        // The id of the node is not known yet, so the channel cannot be kept for later calls.
-        let client = self.channels.connect(address);
-        let mut client = client.map_err(|why| unreachable(&to, why))?;
-        let request = with_deadline(pb::HelloRequest { from_id }, timeout);
-        receive(&to, timeout, client.hello(request)).await
+    pub fn tls(&self) -> &Arc<PeerTls> {
+        &self.channels.tls
     }
 
-    /// Makes a node part of a cluster.
-    pub async fn join(&self, to: &PeerNode, cluster_id: &str, timeout: Duration) -> Result<(), PeerError> {
-        let request = pb::JoinRequest {
-            cluster_id: cluster_id.to_owned(),
-            node_id: to.id,
-            incarnation: to.incarnation,
+    /// From now on, calls use the current address and keys of a node. Consensus keeps those that it had at the start of a term.
+    pub fn set_directory(&self, find: impl Fn(u64) -> Option<PeerNode> + Send + Sync + 'static) {
+        let _ = self.directory.set(Box::new(find));
+    }
+
+    /// Calls a node that is known only by its address. `request` gets the key of that node, which is returned too.
+    pub async fn join(
+        &self,
+        address: &str,
+        request: impl FnOnce(NodeKey) -> pb::JoinRequest,
+        timeout: Duration,
+    ) -> Result<(NodeKey, pb::JoinResponse), String> {
+        let call = async {
+            let (key, _) = self.tls().connect(address).await.map_err(|error| error.to_string())?;
+            let response = self
+                .channels
+                .connect(address.to_owned(), vec![key])
+                .join(request(key))
+                .await;
+            Ok((
+                key,
+                response.map_err(|status| status.message().to_owned())?.into_inner(),
+            ))
         };
-        let mut client = self.client(to, Traffic::Other)?;
-        let response = receive(to, timeout, client.join(with_deadline(request, timeout)));
-        response.await.map(drop)
+        tokio::time::timeout(timeout, call)
+            .await
+            .unwrap_or_else(|_| Err("it did not answer in time".to_owned()))
     }
 
     /// Forwards a request to the leader. `None`: the leader runs another version, whose response this one does not know.
@@ -126,7 +137,7 @@ impl Peers {
             timeout_ms: u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX),
             request: Some(request),
         };
-        let mut client = self.client(to, Traffic::Other)?;
+        let mut client = self.client(to, Traffic::Other);
         let response = receive(to, timeout, client.forward(with_deadline(request, timeout)));
         Ok(response.await?.response)
     }
@@ -142,7 +153,7 @@ impl Peers {
             caller: self.caller(to),
             request: Some(request),
         };
-        let mut client = self.client(to, Traffic::Other)?;
+        let mut client = self.client(to, Traffic::Other);
         let response = receive(to, timeout, client.execute(with_deadline(request, timeout)));
         Ok(response.await?.response)
     }
@@ -153,14 +164,14 @@ impl Peers {
             caller: self.caller(to),
             ..report
         };
-        let mut client = self.client(to, Traffic::Other)?;
+        let mut client = self.client(to, Traffic::Other);
         let response = receive(to, timeout, client.report(with_deadline(request, timeout)));
         response.await.map(drop)
     }
 
-    fn client(&self, to: &PeerNode, traffic: Traffic) -> Result<PeerClient, PeerError> {
-        let client = self.channels.client(to, traffic);
-        client.map_err(|why| unreachable(to, why))
+    fn client(&self, to: &PeerNode, traffic: Traffic) -> PeerClient {
+        let current = self.directory.get().and_then(|find| find(to.id));
+        self.channels.client(current.unwrap_or_else(|| to.clone()), traffic)
     }
 
     /// Identifies this node in a call.
@@ -186,7 +197,7 @@ impl Transport for Peers {
             kind: message_type,
             payload,
         };
-        let mut client = self.client(to, Traffic::Consensus)?;
+        let mut client = self.client(to, Traffic::Consensus);
         let response = receive(to, timeout, client.raft(with_deadline(request, timeout)));
         Ok(response.await?.payload)
     }
@@ -212,7 +223,7 @@ impl Transport for Peers {
             }
         });
         let chunks = futures_util::stream::iter([first]).chain(rest);
-        let mut client = self.client(to, Traffic::Other)?;
+        let mut client = self.client(to, Traffic::Other);
         let response = while_progressing(to, idle_timeout, progressed, client.install_snapshot(chunks));
         Ok(response.await?.payload)
     }
@@ -312,11 +323,13 @@ mod tests {
             id: 2,
             address: address.to_owned(),
             incarnation: 7,
+            keys: Vec::new(),
         }
     }
 
     fn peers() -> Peers {
-        Peers::new(Caller::default(), None, HashMap::new())
+        let tls = crate::net::PeerTls::open(tempfile::tempdir().unwrap().path(), &Default::default());
+        Peers::new(Caller::default(), tls.unwrap().into(), HashMap::new())
     }
 
     async fn report(address: &str, timeout: Duration) -> Result<(), PeerError> {
@@ -361,7 +374,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_invalid_address_is_named_in_the_error() {
-        let error = peers().hello("not an address", Duration::from_secs(1)).await;
+        let error = report("not an address", Duration::from_secs(1)).await;
         let error = error.unwrap_err().to_string();
         assert!(error.contains("not an address"), "{error}");
     }

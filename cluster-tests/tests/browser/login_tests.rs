@@ -124,7 +124,7 @@ async fn a_login_test_shows_each_result_with_reason_and_time(test: &mut BrowserT
         create_built_in(&client, json!({ "id": id })).await?;
     }
     create_user_of(&client, "", "deciding", "ann", "the right one").await?;
-    test.sign_in(Role::Viewer).await?;
+    test.sign_in(Role::Editor).await?;
     let before = [
         (BUILT_IN, "Not found", "UNKNOWN_USER"),
         ("off", "Skipped", "DISABLED"),
@@ -182,7 +182,7 @@ async fn login_tests_support_scram_and_tokens(test: &mut BrowserTest) -> Result<
     let client = test.admin_client().await?;
     create_scram_with_user(&client, "ann", "the right one").await?;
     add_jwt(&client, fixtures.by_secret()?).await?;
-    test.sign_in(Role::Viewer).await?;
+    test.sign_in(Role::Editor).await?;
     let by_method = (BUILT_IN, "Skipped", "METHOD_MISMATCH");
     for (name, secret, method, decision, expected) in [
         (
@@ -259,7 +259,7 @@ async fn login_tests_leave_no_password_and_no_metrics(test: &mut BrowserTest) ->
     create_user(&client, "ann", RIGHT).await?;
     create_scram_with_user(&client, "ann", RIGHT).await?;
     test.cluster.agree().await?;
-    test.sign_in(Role::Viewer).await?;
+    test.sign_in(Role::Editor).await?;
     for (secret, method, verdict) in [
         (RIGHT, BY_PASSWORD, "Allowed"),
         (WRONG, BY_PASSWORD, "Denied"),
@@ -316,7 +316,7 @@ async fn login_tests_are_rate_limited(test: &mut BrowserTest) -> Result<()> {
     // New accounts, because earlier parts count for the others.
     let mut web_clients = Vec::new();
     for name in ["limited", "other"] {
-        calls::ensure_account(&client, name, Role::Viewer, PASSWORD).await?;
+        calls::ensure_account(&client, name, Role::Editor, PASSWORD).await?;
         web_clients.push(WebClient::new(test.url(1, "")?)?.sign_in(name, PASSWORD).await?);
     }
     let fields = [
@@ -376,7 +376,7 @@ async fn a_login_test_highlights_differing_nodes(test: &mut BrowserTest) -> Resu
     let by_file = json!({ "algorithm": "hmac-based", "secret": "file:jwt", "secret_base64_encoded": true });
     add_jwt(&client, by_file).await?;
     test.cluster.agree().await?;
-    test.sign_in(Role::Viewer).await?;
+    test.sign_in(Role::Editor).await?;
     let browser = &test.browser;
 
     test_login(test, "All nodes", "ann", "the right one", BY_PASSWORD).await?;

@@ -21,8 +21,7 @@ async fn fill_required(browser: &Browser, fields: &[(&str, &str)]) -> Result<()>
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_cluster_gets_its_first_account_and_authenticator_in_the_dashboard() -> Result<()> {
-    let (cluster, created) = Options::new(node_binary!(), 1).start_without_authenticators().await?;
-    let token = created.setup_token;
+    let (cluster, token) = Options::new(node_binary!(), 1).start_without_authenticators().await?;
     run_browser_test_on(cluster, Browser::start().await?, async |test| {
         test.part(async |test: &mut BrowserTest| the_setup_token_creates_the_first_account_once(test, &token).await)
             .await?;

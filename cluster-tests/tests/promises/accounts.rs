@@ -66,8 +66,7 @@ fn files_with(folder: &Path, secrets: &[&str]) -> Result<Vec<String>> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn setup_tokens_are_issued_until_the_first_account_exists() -> Result<()> {
-    let (cluster, created) = Options::new(node_binary!(), 3).start_without_authenticators().await?;
-    let first = created.setup_token;
+    let (cluster, first) = Options::new(node_binary!(), 3).start_without_authenticators().await?;
     let client = cluster.client(2).await?;
     let second = setup_token(&client).await?;
     for token in [&first, &second] {
@@ -189,7 +188,7 @@ async fn only_admins_manage_accounts(cluster: &Cluster) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_file_of_a_node_contains_passwords_or_tokens() -> Result<()> {
-    let (cluster, created) = Options::new(node_binary!(), 3)
+    let (cluster, first) = Options::new(node_binary!(), 3)
         .set("telemetry", "log", "debug,portcullis=trace")
         // The reserve file for a full disk is large and empty: skip it.
         .set("node", "min_free_bytes", 0)
@@ -207,7 +206,9 @@ async fn no_file_of_a_node_contains_passwords_or_tokens() -> Result<()> {
         let folder = folder.parent().context("a node has a folder")?;
         // The search works: the account's name is in the state and in the log.
         assert!(!files_with(folder, &["ann"])?.is_empty());
-        let secrets = [PASSWORD, ANOTHER, &token, &created.setup_token, &created.api_key];
+        // The operator is told to move this file away.
+        let _only_on_the_founder = std::fs::remove_file(cluster.node(id)?.data_dir().join("first-admin.key"));
+        let secrets = [PASSWORD, ANOTHER, &token, &first, cluster.api_key()];
         assert_eq!(files_with(folder, &secrets)?, Vec::<String>::new());
     }
     let log = cluster.node(2)?.log();
@@ -223,7 +224,23 @@ async fn init_prints_the_setup_token_and_its_page() -> Result<()> {
     let mut cluster = Options::new(node_binary!(), 1).prepare().await?;
     cluster.start_all()?;
     cluster.client(1).await?;
-    let printed = ask(&cluster, 1, &["cluster", "init"], "").await?;
+    for init_key in [String::new(), "0".repeat(64)] {
+        let refused = cluster
+            .client(1)
+            .await?
+            .nodes()
+            .init_cluster(v1::InitClusterRequest { init_key })
+            .await;
+        assert_eq!(cluster_tests::calls::faulty_fields(&refused.unwrap_err()), ["init_key"]);
+    }
+    let data_dir = cluster.node(1)?.data_dir().display().to_string();
+    let printed = ask(&cluster, 1, &["cluster", "init", "--data-dir", &data_dir], "").await?;
+    assert_eq!(
+        reqwest::get(format!("http://{}/readyz", cluster.node(1)?.http))
+            .await?
+            .status(),
+        200
+    );
     let printed = String::from_utf8(printed.stdout)?;
     let page = format!("http://{}/setup", cluster.node(1)?.http);
     assert!(printed.contains(&page), "{page}: {printed}");

@@ -200,7 +200,14 @@ async fn the_dashboard_changes_and_tries_rules(cluster: &Cluster, client: &Clien
         ("b", "chain: <code>allow all b"),
         ("c", "No rule matches"),
     ] {
-        let page = viewer
+        assert_eq!(
+            viewer
+                .post("/try", &[("username", "ada"), ("password", "pw")])
+                .await?
+                .status,
+            403
+        );
+        let page = editor
             .post("/try", &[("username", "ada"), ("password", "pw"), ("topic", topic)])
             .await?;
         assert!(page.body.contains(expected), "{}", page.body);

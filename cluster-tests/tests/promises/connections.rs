@@ -82,7 +82,7 @@ async fn a_node_serves_clients_and_monitoring_during_a_connection_flood() -> Res
     }
     for _ in 0..600 {
         let mut stream = TcpStream::connect(cluster.node(1)?.http).await?;
-        let request = "POST /sign-in HTTP/1.1\r\nHost: node\r\nContent-Length: 100\r\n\r\nname=";
+        let request = "POST /sign-in HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100\r\n\r\nname=";
         // The node may already have closed it.
         let _sent = stream.write_all(request.as_bytes()).await;
         slow.push(stream);

@@ -45,7 +45,7 @@ async fn a_cluster_is_initialised_only_once(cluster: &Cluster) -> Result<()> {
             .client(id)
             .await?
             .nodes()
-            .init_cluster(v1::InitClusterRequest {})
+            .init_cluster(v1::InitClusterRequest::default())
             .await;
         assert_eq!(
             again.err().map(|status| status.code()),

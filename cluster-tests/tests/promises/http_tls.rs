@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use cluster_tests::authority::Authority;
 use cluster_tests::{Options, TIMEOUT, node_binary, wait_for};
 use reqwest::{Certificate, Client, Version};
@@ -52,15 +52,74 @@ async fn monitoring_works_over_tls_with_http_1_and_http_2() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_warns_if_others_can_reach_its_http_port_without_tls() -> Result<()> {
+async fn certificates_reload_and_foreign_host_names_are_refused() -> Result<()> {
+    let (old, new, clients, folder) = (
+        Authority::new("old")?,
+        Authority::new("new")?,
+        Authority::new("clients")?,
+        tempfile::tempdir()?,
+    );
+    let (cert, key) = old.local_server()?.write(folder.path(), "node")?;
+    let [ca, crl] = ["ca", "crl"].map(|name| folder.path().join(name));
+    std::fs::write(&ca, &clients.certificate)?;
+    std::fs::write(&crl, clients.revocation_list("eve")?)?;
+    let tls = toml::Value::try_from(serde_json::json!({"cert": cert, "key": key, "ca": ca, "crl": crl}))?;
     let cluster = Options::new(node_binary!(), 1)
-        .set("http", "listen", "0.0.0.0:0")
+        .set("http", "tls", tls)
+        .set("http", "hosts", vec!["auth.example"])
         .start()
         .await?;
-    let log = cluster.node(1)?.log();
-    let line = log.lines().find(|line| line.contains("without TLS"));
-    let line = line.context("the warning is missing")?;
-    ensure!(line.contains("WARN") && line.contains("http.tls"), "{line}");
+    let url = format!("https://localhost:{}/metrics", cluster.node(1)?.http.port());
+    let request = |trusted: &Authority, name| {
+        let own = clients.client(name)?;
+        let client = Client::builder()
+            .http1_only()
+            .tls_certs_only([Certificate::from_pem(trusted.certificate.as_bytes())?]);
+        anyhow::Ok(
+            client
+                .identity(reqwest::Identity::from_pem(
+                    [own.certificate, own.key].concat().as_bytes(),
+                )?)
+                .build()?
+                .get(&url),
+        )
+    };
+    for (host, status) in [
+        ("Auth.example:1", 200),
+        ("[::1]", 200),
+        ("attacker.example", 421),
+        ("localhost.example", 421),
+    ] {
+        assert_eq!(
+            request(&old, "bob")?.header("host", host).send().await?.status(),
+            status,
+            "{host}"
+        );
+    }
+
+    std::fs::write(&cert, "broken")?;
+    cluster.node(1)?.reload()?;
+    cluster.wait_for_log(1, "certificate not reloaded").await?;
+    let metrics = request(&old, "bob")?.send().await?.text().await?;
+    // The certificates of the tests expire in the year 4096.
+    for line in [
+        "reload_failing{port=\"http\"} 1",
+        "expiry_timestamp_seconds{port=\"http\"} 67090118400",
+    ] {
+        ensure!(metrics.contains(line), "{metrics}");
+    }
+
+    std::fs::write(&crl, clients.revocation_list("bob")?)?;
+    new.local_server()?.write(folder.path(), "node")?;
+    cluster.node(1)?.reload()?;
+    wait_for("the new certificate", async || {
+        Ok(Some(request(&new, "ann")?.send().await?))
+    })
+    .await?;
+    assert!(
+        request(&new, "bob")?.send().await.is_err(),
+        "a revoked certificate works"
+    );
     cluster.passed()
 }
 

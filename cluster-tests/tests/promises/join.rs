@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 use bytes::Bytes;
-use cluster_tests::calls::{all_log_in, create_user, import, is_allowed, sha256_file, status, take_snapshot};
+use cluster_tests::calls::{
+    all_log_in, create_user, import, is_allowed, join_token, sha256_file, status, take_snapshot, wait_for_voters,
+};
 use cluster_tests::load::Load;
-use cluster_tests::{Options, node_binary};
+use cluster_tests::{Options, node_binary, wait_for};
 use portcullis::wire::pb::v1;
 use sha2::{Digest as _, Sha256};
 
@@ -38,26 +40,8 @@ async fn a_fourth_node_joins_by_snapshot_while_writes_go_on() -> Result<()> {
     }
 
     let load = Load::start(&cluster, 2, Duration::from_millis(20))?;
-    cluster.start_empty_node(4).await?;
-    cluster.client(4).await?;
-    let address = cluster.node(4)?.peer.to_string();
-    let nodes = admin.nodes();
-    let joined = nodes
-        .clone()
-        .add_node(v1::AddNodeRequest {
-            id: 4,
-            peer_address: address,
-        })
-        .await?
-        .into_inner();
-    assert_eq!((joined.voters, joined.learners), (vec![1, 2, 3], vec![4]));
-    cluster.node_ready(4).await?;
-    let promoted = nodes
-        .clone()
-        .promote_node(v1::PromoteNodeRequest { id: 4 })
-        .await?
-        .into_inner();
-    assert_eq!((promoted.voters, promoted.learners), (vec![1, 2, 3, 4], vec![]));
+    cluster.start_empty_node(4, &join_token(&admin).await?).await?;
+    wait_for_voters(&admin, &[1, 2, 3, 4]).await?;
     let acknowledged = load.finish().await?;
 
     let state = cluster.agree().await?;
@@ -68,11 +52,16 @@ async fn a_fourth_node_joins_by_snapshot_while_writes_go_on() -> Result<()> {
     all_log_in(&fourth, &acknowledged).await?;
     create_user(&fourth, "ada", "lovelace").await?;
 
-    let removed = nodes
-        .clone()
-        .remove_node(v1::RemoveNodeRequest { id: 4 })
-        .await?
-        .into_inner();
+    let removed = wait_for("the end of the promotion", async || {
+        Ok(Some(
+            admin
+                .nodes()
+                .remove_node(v1::RemoveNodeRequest { id: 4 })
+                .await?
+                .into_inner(),
+        ))
+    })
+    .await?;
     assert_eq!((removed.voters, removed.learners), (vec![1, 2, 3], vec![]));
     cluster.node_mut(4)?.kill().await?;
     cluster.leader().await?;

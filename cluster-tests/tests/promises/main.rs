@@ -44,6 +44,7 @@ mod node_identity;
 mod overload;
 mod page_access;
 mod partition;
+mod peer_port;
 mod preconditions;
 mod rehash;
 mod request_id;

@@ -12,7 +12,7 @@ use tokio::process::Command;
 /// Returns status line with headers, and body.
 async fn get(cluster: &Cluster, id: u64, path: &str) -> Result<(String, String)> {
     let mut stream = TcpStream::connect(cluster.node(id)?.http).await?;
-    let request = format!("GET {path} HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n");
+    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
     let mut response = String::new();
     stream.read_to_string(&mut response).await?;

@@ -5,7 +5,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use cluster_tests::calls::{all_log_in, create_user, list_nodes, login, login_linearizable, reason_of, status};
+use cluster_tests::calls::{
+    all_log_in, create_user, list_nodes, login, login_linearizable, reason_of, status, wait_for_voters,
+};
 use cluster_tests::proxy::Fault;
 use cluster_tests::{Cluster, Options, node_binary, wait_for};
 use portcullis::wire::pb::v1;
@@ -23,7 +25,7 @@ async fn connection_error(cluster: &Cluster, queried: u64, id: u64) -> Result<Op
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removed_node_is_refused_and_its_id_is_never_used_again() -> Result<()> {
+async fn a_removed_node_is_refused_and_causes_no_elections() -> Result<()> {
     let mut cluster = Cluster::start(node_binary!(), 3).await?;
     let removed = cluster.follower().await?;
     let leader = cluster.leader().await?;
@@ -48,15 +50,6 @@ async fn a_removed_node_is_refused_and_its_id_is_never_used_again() -> Result<()
         "a removed node accepted a write"
     );
 
-    let address = cluster.node(removed)?.peer.to_string();
-    let again = admin
-        .nodes()
-        .add_node(v1::AddNodeRequest {
-            id: removed,
-            peer_address: address,
-        })
-        .await;
-    assert_eq!(again.err().map(|status| status.code()), Some(Code::FailedPrecondition));
     create_user(&admin, "grace", "hopper").await?;
     // A node that asks for votes raises the term each time. A busy machine can cause an election too, but not again and again.
     let mut last = (0, Instant::now());
@@ -72,26 +65,15 @@ async fn a_removed_node_is_refused_and_its_id_is_never_used_again() -> Result<()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_wiped_node_is_refused_under_its_old_id() -> Result<()> {
+async fn a_founder_without_its_data_returns_under_a_new_id_and_forms_no_second_cluster() -> Result<()> {
     let mut cluster = Cluster::start(node_binary!(), 3).await?;
-    let wiped = cluster.follower().await?;
-    cluster.node_mut(wiped)?.kill().await?;
-    cluster.node(wiped)?.wipe()?;
-    cluster.node_mut(wiped)?.start()?;
-
-    let client = cluster.client(wiped).await?;
-    let leader = cluster.leader_among(&cluster.others(wiped)).await?;
-    create_user(&cluster.client(leader).await?, "ada", "lovelace").await?;
-    let error = wait_for("the wiped node to be refused", async || {
-        connection_error(&cluster, leader, wiped).await
-    })
-    .await?;
-    assert!(!error.is_empty());
-    let response = login(&client, "ada", "lovelace")
-        .await
-        .expect_err("the wiped node is not ready");
-    assert_eq!(response.code(), Code::Unavailable, "{response:?}");
-    assert_eq!(reason_of(&response), "NOT_READY");
+    let admin = cluster.client(2).await?;
+    create_user(&admin, "ada", "ada").await?;
+    cluster.node_mut(1)?.kill().await?;
+    cluster.node(1)?.wipe()?;
+    cluster.start_all()?;
+    wait_for_voters(&admin, &[2, 3, 4]).await?;
+    all_log_in(&cluster.client(1).await?, &["ada".into()]).await?;
     cluster.passed()
 }
 
@@ -112,16 +94,6 @@ async fn a_node_of_another_cluster_is_refused() -> Result<()> {
         connection_error(&ours, leader, 3).await
     })
     .await?;
-    let address = foreign.node(3)?.peer.to_string();
-    let request = v1::AddNodeRequest {
-        id: 4,
-        peer_address: address,
-    };
-    assert!(
-        ours.client(leader).await?.nodes().add_node(request).await.is_err(),
-        "a node of another cluster was added"
-    );
-
     let after = foreign.agree().await?;
     assert_eq!(
         (after.users, after.term),

@@ -1,11 +1,23 @@
 //! Roles of API keys.
 
+use std::collections::BTreeSet;
+
 use anyhow::Result;
-use cluster_tests::calls::{create_operator, create_user, login};
+use cluster_tests::calls::{
+    BUILT_IN, create_built_in, create_operator, create_user, credentials, explain, get_user, login, message, new_user,
+};
 use cluster_tests::{Cluster, node_binary, wait_for};
 use portcullis::wire::Client;
+use portcullis::wire::pb::DESCRIPTORS;
 use portcullis::wire::pb::v1;
-use tonic::{Code, Status};
+use prost_reflect::DescriptorPool;
+use serde_json::json;
+use tonic::client::Grpc;
+use tonic::transport::Endpoint;
+use tonic::{Code, Request, Status};
+use tonic_prost::ProstCodec;
+
+use super::cli::{ask, succeed};
 
 async fn list_users(client: &Client) -> Result<v1::ListUsersResponse, Status> {
     Ok(client.users().list(v1::ListUsersRequest::default()).await?.into_inner())
@@ -26,7 +38,9 @@ async fn with_role(cluster: &Cluster, role: v1::Role) -> Result<Client> {
 async fn an_api_key_allows_only_what_its_role_allows() -> Result<()> {
     let cluster = Cluster::start(node_binary!(), 3).await?;
     a_client_key_may_only_log_in(&cluster).await?;
-    viewers_cannot_write_and_editors_cannot_create_operators(&cluster).await?;
+    every_method_checks_role_and_scope(&cluster).await?;
+    viewers_test_no_passwords_and_see_no_attributes(&cluster).await?;
+    keys_expire_rotate_and_give_no_more_than_they_have(&cluster).await?;
     missing_wrong_and_deleted_keys_are_refused(&cluster).await?;
     cluster.passed()
 }
@@ -45,25 +59,169 @@ async fn a_client_key_may_only_log_in(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-async fn viewers_cannot_write_and_editors_cannot_create_operators(cluster: &Cluster) -> Result<()> {
-    let viewer = with_role(cluster, v1::Role::Viewer).await?;
-    list_users(&viewer).await?;
+/// Creates a key on the command line, and returns it with a client.
+async fn key_with(cluster: &Cluster, options: &str) -> Result<(String, Client)> {
+    let command = format!("operator create test --role {options}");
+    let key = succeed(cluster, &command.split(' ').collect::<Vec<_>>())
+        .await?
+        .lines()
+        .last()
+        .unwrap()
+        .to_owned();
+    Ok((key.clone(), cluster.client_with_key(1, Some(key)).await?))
+}
+
+/// The methods that do not refuse this key. Each gets an empty request, which is about the chain `global`.
+async fn allowed_methods(cluster: &Cluster, options: &str) -> Result<BTreeSet<String>> {
+    let (key, _) = key_with(cluster, options).await?;
+    let mut grpc = Grpc::new(
+        Endpoint::try_from(format!("http://{}", cluster.node(1)?.api))?
+            .connect()
+            .await?,
+    );
+    let (pool, mut allowed) = (DescriptorPool::decode(DESCRIPTORS)?, BTreeSet::new());
+    for service in pool
+        .services()
+        .filter(|service| service.package_name() == "portcullis.v1")
+    {
+        for method in service.methods().filter(|method| method.name() != "InitCluster") {
+            // Other messages are empty if they are encoded like this one without its header.
+            let part = (method.name() == "Import").then(|| v1::import_users_request::Part::Header(Default::default()));
+            let mut request = Request::new(v1::ImportUsersRequest { part });
+            request
+                .metadata_mut()
+                .insert("authorization", format!("Bearer {key}").parse()?);
+            let name = format!("{}/{}", service.name(), method.name());
+            grpc.ready().await?;
+            let response = grpc
+                .unary(
+                    request,
+                    format!("/portcullis.v1.{name}").parse()?,
+                    ProstCodec::<_, ()>::default(),
+                )
+                .await;
+            allowed.extend((code(response) != Code::PermissionDenied).then_some(name));
+        }
+    }
+    Ok(allowed)
+}
+
+async fn every_method_checks_role_and_scope(cluster: &Cluster) -> Result<()> {
+    const LOGINS: &str = "Login/Authenticate Login/AuthenticateStream Login/Authorize Login/AuthorizeStream";
+    const CONSTANTS: &str = "Users/GetImportTemplate Authenticators/ListBackends";
+    const READS: &str = "Login/Explain Users/List Users/Get Authenticators/List Authenticators/Get Authenticators/GetStatus \
+        Authenticators/GetRules Nodes/ListNodes Nodes/GetNodeStatus Nodes/Diagnose Nodes/GetSettings";
+    const WRITES: &str = "Users/Create Users/Update Users/Delete Users/BatchDelete Users/Import Authenticators/Create \
+        Authenticators/Update Authenticators/Delete Authenticators/SetEnabled Authenticators/Move Authenticators/Reorder \
+        Authenticators/Test Authenticators/ResetMetrics Authenticators/PurgeCache Authenticators/UpdateRules";
+    create_built_in(&cluster.client(1).await?, json!({"chain": "shop"})).await?;
+    for (options, expected) in [
+        ("client", &[LOGINS][..]),
+        ("client --adapter emqx", &[]),
+        ("viewer", &[CONSTANTS, READS]),
+        ("editor", &[LOGINS, CONSTANTS, READS, WRITES]),
+        // Its logins go to its own chain.
+        ("editor --chain shop", &[LOGINS, CONSTANTS, "Login/Explain"]),
+        ("editor --authenticator other", &[CONSTANTS]),
+    ] {
+        let expected: BTreeSet<_> = expected
+            .iter()
+            .flat_map(|names| names.split(' '))
+            .map(str::to_owned)
+            .collect();
+        assert_eq!(allowed_methods(cluster, options).await?, expected, "{options}");
+    }
+    let (_, limited) = key_with(cluster, &format!("editor --authenticator {BUILT_IN}")).await?;
+    create_user(&limited, "joan", "clarke").await?;
+    let in_two = v1::CreateUserRequest {
+        also_in: vec!["other".into()],
+        ..new_user("bob", "pw", "")
+    };
+    assert_eq!(code(limited.users().create(in_two).await), Code::PermissionDenied);
+    Ok(())
+}
+
+async fn viewers_test_no_passwords_and_see_no_attributes(cluster: &Cluster) -> Result<()> {
+    succeed(cluster, &["user", "update", "ada", "--attribute", "phone=1"]).await?;
+    let (_, viewer) = key_with(cluster, "viewer").await?;
     assert_eq!(
-        code(create_user(&viewer, "joan", "clarke").await),
+        code(explain(&viewer, credentials("ada", "guess")).await),
         Code::PermissionDenied
     );
-
-    let editor = with_role(cluster, v1::Role::Editor).await?;
-    create_user(&editor, "joan", "clarke").await?;
-    let request = v1::CreateOperatorRequest {
-        name: "mallory".into(),
-        role: 4,
-        request_id: String::new(),
-        certificate_sha256: Default::default(),
-        scope: Default::default(),
-    };
-    assert_eq!(code(editor.operators().create(request).await), Code::PermissionDenied);
+    assert!(
+        get_user(&viewer, "ada").await?.attributes.is_empty()
+            && list_users(&viewer).await?.users[0].attributes.is_empty()
+    );
     Ok(())
+}
+
+async fn keys_expire_rotate_and_give_no_more_than_they_have(cluster: &Cluster) -> Result<()> {
+    let (_, elsewhere) = key_with(cluster, "viewer --from 192.0.2.0/24").await?;
+    assert_eq!(code(list_users(&elsewhere).await), Code::Unauthenticated);
+    let (_, short) = key_with(cluster, "viewer --expires 8s").await?;
+    list_users(&short).await?;
+
+    let (key, admin) = key_with(cluster, "admin --expires 10d --from 127.0.0.0/8").await?;
+    for (from, never_expires, expected) in [
+        (json!(["127.0.0.1"]), false, Code::Ok),
+        (json!(["127.0.0.1"]), true, Code::PermissionDenied),
+        (json!([]), false, Code::PermissionDenied),
+    ] {
+        let request = json!({"name": "next", "role": "ADMIN", "scope": {"from": from}, "neverExpires": never_expires});
+        assert_eq!(
+            code(
+                admin
+                    .operators()
+                    .create(message::<v1::CreateOperatorRequest>(request)?)
+                    .await
+            ),
+            expected
+        );
+    }
+    assert_eq!(
+        code(
+            admin
+                .operators()
+                .create_account(v1::CreateAccountRequest::default())
+                .await
+        ),
+        Code::PermissionDenied
+    );
+    let first_admin = v1::RotateOperatorRequest {
+        id: id_of(cluster.api_key()).into(),
+        ..Default::default()
+    };
+    assert_eq!(
+        code(admin.operators().rotate(first_admin).await),
+        Code::PermissionDenied
+    );
+    assert!(
+        succeed(cluster, &["operator", "delete", id_of(cluster.api_key())])
+            .await
+            .is_err(),
+        "only keys that expire would be left"
+    );
+    assert!(
+        format!("{:?}", ask(cluster, 1, &["status"], "").await?).contains(&format!("operator rotate {}", id_of(&key)))
+    );
+
+    let mut old = admin;
+    for (overlap, expected) in [("1h", Code::Ok), ("0s", Code::Unauthenticated)] {
+        let output = succeed(cluster, &["operator", "rotate", id_of(&key), "--overlap", overlap]).await?;
+        assert_eq!(code(list_users(&old).await), expected);
+        old = cluster
+            .client_with_key(1, output.lines().last().map(str::to_owned))
+            .await?;
+        list_users(&old).await?;
+    }
+    wait_for("the key to expire", async || {
+        Ok((code(list_users(&short).await) == Code::Unauthenticated).then_some(()))
+    })
+    .await
+}
+
+fn id_of(key: &str) -> &str {
+    key.split('_').nth(1).unwrap()
 }
 
 async fn missing_wrong_and_deleted_keys_are_refused(cluster: &Cluster) -> Result<()> {

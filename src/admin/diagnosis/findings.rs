@@ -1,10 +1,15 @@
 //! All health checks of a cluster. `portcullis doctor` and the dashboard print what they find.
 
+use std::time::Duration;
+
 use crate::admin::diagnosis::backends::check_backends;
 use crate::admin::diagnosis::nodes::{CLUSTER, check_cluster, check_node};
 use crate::admin::handle::Admin;
 use crate::wire::pb::v1::Finding;
 use crate::wire::pb::v1::finding::Severity;
+
+/// Operators are warned this long before an API key expires.
+pub const KEY_WARNING: Duration = Duration::from_secs(30 * 24 * 3600);
 
 impl Admin {
     /// Runs all health checks. They read memory only, so they work without a quorum.
@@ -25,6 +30,26 @@ impl Admin {
             let found = "clients are told the exact reason of a denial, which shows attackers which users exist";
             let advice = "Run `portcullis settings set --detailed-reasons false`.";
             findings.push(Finding::new(Severity::Warning, "settings", CLUSTER, found, advice));
+        }
+        let now = self.clock.now();
+        for key in self
+            .operators()
+            .iter()
+            .filter(|key| key.scope.has_expired(now.plus(KEY_WARNING)))
+        {
+            let found = if key.scope.has_expired(now) {
+                "it has expired"
+            } else {
+                "it expires within 30 days"
+            };
+            let advice = format!("Run `portcullis operator rotate {}`, or delete the key.", key.id);
+            findings.push(Finding::new(
+                Severity::Warning,
+                "keys",
+                &format!("API key {}", key.name),
+                found,
+                advice,
+            ));
         }
         let rows = self.chain_status("");
         findings.extend(check_backends(&rows));

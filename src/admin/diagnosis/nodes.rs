@@ -50,7 +50,7 @@ fn check_quorum(quorum: Quorum) -> Finding {
         (true, 0) if voters == 1 => (
             Severity::Warning,
             ": there is only one node".to_owned(),
-            "Add two nodes with `portcullis cluster add` and `portcullis cluster promote`.",
+            "Add two nodes with `portcullis cluster join-token`.",
         ),
         (true, 0) => (
             Severity::Warning,

@@ -1,11 +1,13 @@
-//! The members of the cluster: create the cluster, list nodes, add and remove them, and move leadership.
+//! The members of the cluster: list nodes, add and remove them, and move leadership.
+
+use std::time::Duration;
 
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, WriteOptions};
-use crate::admin::operators::api_keys::NewKey;
-use crate::cluster::NodeStatus;
-use crate::store::Command;
-use crate::wire::pb::v1::{InitClusterResponse, MembershipResponse};
+
+use crate::cluster::{NodeRequest, NodeStatus};
+
+use crate::wire::pb::v1::{JoinToken, MembershipResponse};
 
 /// All members with their latest reports.
 #[derive(Clone, Debug, PartialEq)]
@@ -20,26 +22,6 @@ pub struct NodeList {
 }
 
 impl Admin {
-    /// Creates a cluster of the configured nodes. Its first log entry holds the first admin key and the setup token.
-    pub async fn init_cluster(&self) -> Result<InitClusterResponse, AdminError> {
-        let NewKey { id, secret_hash, key } = NewKey::generate()?;
-        let (token, setup_token) = self.generate_setup_token()?;
-        let first = Command::InitializeCluster {
-            operator_id: id,
-            operator_name: "admin".into(),
-            secret_hash,
-            setup_token,
-        };
-        let (cluster_id, nodes) = Box::pin(self.cluster.init(first)).await?;
-        Ok(InitClusterResponse {
-            cluster_id,
-            api_key: key.reveal().to_owned(),
-            setup_token: token.reveal().to_owned(),
-            nodes,
-            dashboard_url: self.dashboard_url().to_owned(),
-        })
-    }
-
     /// All members. Needs no quorum.
     pub fn list_nodes(&self) -> NodeList {
         let nodes = self.cluster.nodes();
@@ -61,14 +43,37 @@ impl Admin {
         Ok((status, list.leader_log_index))
     }
 
-    /// Adds a running, empty node as a learner. Returns once it has caught up.
-    pub async fn add_node(&self, id: u64, peer_address: &str) -> Result<MembershipResponse, AdminError> {
-        check_node_id(id)?;
-        if peer_address.is_empty() {
-            return Err(AdminError::invalid("peer_address", "must be `host:port`"));
+    /// Creates a token with which one node can join through this one. `None`: valid for ten minutes.
+    pub fn create_join_token(&self, by: &str, ttl: Option<Duration>) -> Result<JoinToken, AdminError> {
+        let ttl = ttl.unwrap_or(Duration::from_secs(600));
+        if ttl.is_zero() || ttl > Duration::from_secs(24 * 3600) {
+            return Err(AdminError::invalid(
+                "ttl",
+                "must be more than zero and at most 24 hours",
+            ));
         }
-        Box::pin(self.cluster.add_node(id, peer_address)).await?;
-        Ok(self.membership())
+        let (token, peer_address) = self.cluster.create_join_token(ttl)?;
+        tracing::info!(by, ?ttl, "join token created");
+        Ok(JoinToken {
+            token,
+            peer_address,
+            ttl: Some(ttl.into()),
+        })
+    }
+
+    /// Replaces the key of a node; 0 means this node. Returns its id.
+    pub async fn rotate_identity(&self, id: u64) -> Result<u64, AdminError> {
+        let id = self.node_status(id)?.0.id;
+        let responses = self
+            .cluster
+            .send_to(Some(id), NodeRequest::RotateIdentity, Duration::from_secs(30))
+            .await;
+        match responses.into_iter().find_map(|(_, response)| response.err()) {
+            Some(why) => Err(AdminError::Precondition(format!(
+                "node {id} has not replaced its key yet: {why}"
+            ))),
+            None => Ok(id),
+        }
     }
 
     /// Makes a learner a voter.

@@ -1,5 +1,6 @@
 //! Nodes: members, health and the settings of the cluster.
 
+pub(crate) mod first_admin;
 pub(crate) mod health;
 pub(crate) mod members;
 pub(crate) mod settings;

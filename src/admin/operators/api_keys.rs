@@ -1,6 +1,8 @@
 //! Operators that use an API key: `pck_<id>_<secret>`. Only the SHA-256 of the secret is stored.
 
+use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq as _;
@@ -8,7 +10,7 @@ use subtle::ConstantTimeEq as _;
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, Caller, WriteOptions};
 use crate::admin::operators::tokens::{SecretToken, random_bytes};
-use crate::auth::KeyScope;
+use crate::auth::{KeyScope, Timestamp};
 use crate::fields::Violation;
 use crate::store::{Command, OperatorRecord, Reply, Role, SecretHash};
 
@@ -16,6 +18,7 @@ const PREFIX: &str = "pck_";
 const ID_BYTES: usize = 6;
 const SECRET_BYTES: usize = 32;
 const MAX_NAME_BYTES: usize = 128;
+const DEFAULT_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// A new operator.
 #[derive(Clone, Debug)]
@@ -26,6 +29,7 @@ pub struct NewOperator {
 }
 
 /// A new API key with its stored hash.
+#[derive(Clone)]
 pub(crate) struct NewKey {
     pub(crate) id: String,
     pub(crate) secret_hash: SecretHash,
@@ -33,8 +37,24 @@ pub(crate) struct NewKey {
 }
 
 impl NewKey {
+    /// Reads a key that an operator has provided. Its secret must be too long to guess.
+    pub(crate) fn parse(key: &str) -> Option<Self> {
+        let (id, secret) = split_key(key)?;
+        let is_valid = (1..=MAX_NAME_BYTES).contains(&id.len())
+            && secret.len() >= SECRET_BYTES
+            && key.bytes().all(|byte| byte.is_ascii_graphic());
+        is_valid.then(|| Self {
+            id: id.to_owned(),
+            secret_hash: Sha256::digest(secret).into(),
+            key: SecretToken::new(key.to_owned()),
+        })
+    }
+
     pub(crate) fn generate() -> Result<Self, AdminError> {
-        let id = hex::encode(random_bytes::<ID_BYTES>()?.as_slice());
+        Self::with_id(hex::encode(random_bytes::<ID_BYTES>()?.as_slice()))
+    }
+
+    fn with_id(id: String) -> Result<Self, AdminError> {
         let secret = SecretToken::new(hex::encode(random_bytes::<SECRET_BYTES>()?.as_slice()));
         Ok(Self {
             secret_hash: Sha256::digest(secret.reveal()).into(),
@@ -44,39 +64,72 @@ impl NewKey {
     }
 }
 
-fn caller(operator: &OperatorRecord) -> Caller {
-    Caller {
-        id: operator.id.clone(),
-        role: operator.role,
-        scope: operator.scope.clone(),
-    }
-}
-
 fn split_key(api_key: &str) -> Option<(&str, &str)> {
     api_key.strip_prefix(PREFIX)?.split_once('_')
 }
 
 impl Admin {
-    /// The operator that an API key belongs to. Reads memory only.
-    pub fn authenticate(&self, api_key: &str) -> Option<Caller> {
+    /// The operator that an API key belongs to, if the key works now and from this address. Reads memory only.
+    pub fn authenticate(&self, api_key: &str, address: IpAddr) -> Option<Caller> {
         let (id, secret) = split_key(api_key)?;
-        let operator = self.store.operator(id);
-        // The comparison takes the same time for an unknown id and for every wrong secret.
-        let stored = operator
-            .as_ref()
-            .map_or(SecretHash::default(), |operator| operator.secret_hash);
-        let is_right: bool = SecretHash::from(Sha256::digest(secret)).ct_eq(&stored).into();
-        operator.filter(|_| is_right).as_deref().map(caller)
+        let hash = SecretHash::from(Sha256::digest(secret));
+        let operator = self
+            .store
+            .operator(id)
+            .filter(|operator| self.has_secret(operator, hash))?;
+        self.caller(&operator, hash, address)
     }
 
-    /// The operator that a client certificate with this SHA-256 belongs to.
-    pub fn authenticate_certificate(&self, fingerprint: [u8; 32]) -> Option<Caller> {
-        self.store.operator_with_certificate(fingerprint).as_deref().map(caller)
+    /// The same for a client certificate with this SHA-256.
+    pub fn authenticate_certificate(&self, fingerprint: [u8; 32], address: IpAddr) -> Option<Caller> {
+        let operator = self.store.operator_with_certificate(fingerprint)?;
+        self.caller(&operator, operator.secret_hash, address)
     }
 
-    /// Whether an operator with this id exists.
-    pub fn is_operator(&self, id: &str) -> bool {
-        self.store.operator(id).is_some()
+    /// Whether the key of a caller still works, for streams.
+    pub fn is_still_valid(&self, caller: &Caller) -> bool {
+        self.store.operator(&caller.id).is_some_and(|operator| {
+            self.has_secret(&operator, caller.secret_hash) && !operator.scope.has_expired(self.clock.now())
+        })
+    }
+
+    fn has_secret(&self, operator: &OperatorRecord, hash: SecretHash) -> bool {
+        let previous = operator.previous_secret.filter(|(_, until)| self.clock.now() < *until);
+        previous
+            .iter()
+            .map(|(hash, _)| hash)
+            .chain([&operator.secret_hash])
+            .any(|stored| stored.ct_eq(&hash).into())
+    }
+
+    fn caller(&self, operator: &OperatorRecord, secret_hash: SecretHash, address: IpAddr) -> Option<Caller> {
+        let works = !operator.scope.has_expired(self.clock.now()) && operator.scope.allows_address(address);
+        works.then(|| Caller {
+            id: operator.id.clone(),
+            role: operator.role,
+            scope: operator.scope.clone(),
+            secret_hash,
+        })
+    }
+
+    /// Fails if the key `by` has narrower limits. Accounts have none.
+    pub fn require_scope(&self, by: &str, wanted: &KeyScope) -> Result<(), AdminError> {
+        if self
+            .store
+            .operator(by)
+            .is_none_or(|author| author.scope.includes(wanted))
+        {
+            return Ok(());
+        }
+        let why = "this API key cannot give access for longer or from more addresses than it has itself: use a key without limits, or an account";
+        Err(AdminError::Forbidden(why.into()))
+    }
+
+    /// When a new key of this author expires unless the request says otherwise: in a year, or with the author's key.
+    pub fn default_expiry(&self, by: &str) -> Timestamp {
+        let own = self.store.operator(by).and_then(|author| author.scope.expires_at);
+        own.into_iter()
+            .fold(self.clock.now().plus(DEFAULT_LIFETIME), Timestamp::min)
     }
 
     /// All operators that use an API key, sorted by id.
@@ -103,22 +156,66 @@ impl Admin {
         certificate: Option<[u8; 32]>,
     ) -> Result<NewOperator, AdminError> {
         check_name(name)?;
-        if role != Role::Client && (scope != KeyScope::default() || certificate.is_some()) {
-            return Err(AdminError::invalid(
-                "role",
-                "must be `client` with a chain, an adapter or a certificate",
-            ));
-        }
+        check_scope(role, &scope, certificate.is_some(), self.clock.now())?;
+        self.require_scope(&options.by, &scope)?;
         let NewKey { id, secret_hash, key } = NewKey::generate()?;
         let command = Command::CreateOperator(Box::new(OperatorRecord {
             scope,
             certificate,
             ..OperatorRecord::new(&id, name, role, secret_hash)
         }));
+        self.write_key(options, command, secret_hash, key).await
+    }
+
+    /// Gives an API key a new secret. The old one works for `overlap`. A key that expires gets `expires_at`, or the default.
+    pub async fn rotate_operator(
+        &self,
+        options: &WriteOptions,
+        id: &str,
+        overlap: Duration,
+        expires_at: Option<Timestamp>,
+    ) -> Result<NewOperator, AdminError> {
+        self.ensure_linearizable().await?;
+        let old = self
+            .store
+            .operator(id)
+            .ok_or_else(|| AdminError::not_found("operator", id))?;
+        let expires_at = match (old.scope.expires_at, expires_at) {
+            (None, Some(_)) => {
+                return Err(AdminError::invalid(
+                    "expires_at",
+                    "cannot be set for a key that never expires: create another key",
+                ));
+            }
+            (old, new) => old.map(|_| new.unwrap_or_else(|| self.default_expiry(&options.by))),
+        };
+        let scope = KeyScope {
+            expires_at,
+            ..old.scope.clone()
+        };
+        check_scope(old.role, &scope, false, self.clock.now())?;
+        self.require_scope(&options.by, &scope)?;
+        let NewKey { id, secret_hash, key } = NewKey::with_id(id.to_owned())?;
+        let command = Command::RotateOperator {
+            id,
+            secret_hash,
+            previous_until: self.clock.now().plus(overlap),
+            expires_at,
+        };
+        self.write_key(options, command, secret_hash, key).await
+    }
+
+    async fn write_key(
+        &self,
+        options: &WriteOptions,
+        command: Command,
+        hash: SecretHash,
+        key: SecretToken,
+    ) -> Result<NewOperator, AdminError> {
         match self.write(options, command).await?.reply {
-            Reply::Operator(operator) => Ok(NewOperator {
+            Reply::Operator(operator) if operator.secret_hash == hash => Ok(NewOperator {
+                api_key: operator.certificate.is_none().then_some(key),
                 operator,
-                api_key: certificate.is_none().then_some(key),
             }),
             // A retry is applied once, and the key of the first attempt cannot be shown again.
             _ => Err(AdminError::AlreadyExists {
@@ -136,6 +233,29 @@ impl Admin {
         let command = Command::DeleteOperator { id: id.into() };
         Ok(self.write(options, command).await?.revision)
     }
+}
+
+fn check_scope(role: Role, scope: &KeyScope, has_certificate: bool, now: Timestamp) -> Result<(), AdminError> {
+    let faults = [
+        (
+            role != Role::Client && (scope.adapter.is_some() || has_certificate),
+            "role",
+            "must be `client` with an adapter or a certificate",
+        ),
+        (
+            role == Role::Admin && scope.chain.is_some(),
+            "role",
+            "must not be `admin` with a chain or an authenticator",
+        ),
+        (
+            role == Role::Client && scope.authenticator.is_some(),
+            "role",
+            "must be `viewer` or `editor` with an authenticator",
+        ),
+        (scope.has_expired(now), "expires_at", "must be in the future"),
+    ];
+    let faults = faults.into_iter().filter(|(is_fault, ..)| *is_fault);
+    AdminError::unless_empty(faults.map(|(_, field, why)| Violation::new(field, why)).collect())
 }
 
 fn check_name(name: &str) -> Result<(), AdminError> {

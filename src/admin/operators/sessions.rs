@@ -4,7 +4,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use crate::admin::error::AdminError;
-use crate::admin::handle::{Admin, Caller, WriteOptions};
+use crate::admin::handle::{Admin, WriteOptions};
 use crate::admin::operators::tokens::token_hash;
 use crate::auth::Timestamp;
 use crate::store::{AccountRecord, Command, NewSession, SecretHash, SessionRecord};
@@ -49,16 +49,6 @@ pub struct OperatorSession {
     pub opened_at: Timestamp,
     /// When the session ends if it is not used.
     pub expires_at: Timestamp,
-}
-
-impl OperatorSession {
-    pub fn caller(&self) -> Caller {
-        Caller {
-            scope: Default::default(),
-            id: self.account.name.clone(),
-            role: self.account.role,
-        }
-    }
 }
 
 pub(crate) fn session_ended() -> AdminError {

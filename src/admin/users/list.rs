@@ -9,7 +9,7 @@ use crate::admin::handle::{Admin, WriteOptions, already_applied};
 use crate::admin::paging::{name_before, page_size, token_after};
 use crate::auth::{AclRule, AuthenticatorKey, Timestamp, UserDirectory as _, UserKey, UserRecord};
 use crate::hash;
-use crate::store::{Outcome, Reply, UserQuery};
+use crate::store::{Outcome, Reply, Role, UserQuery};
 
 /// A user without its password hash.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,6 +39,14 @@ impl User {
             revision: record.revision,
             updated_at: record.updated_at,
         }
+    }
+
+    /// Viewers do not see attributes, which can be personal data.
+    pub fn seen_by(mut self, role: Role) -> Self {
+        if role < Role::Editor {
+            self.attributes.clear();
+        }
+        self
     }
 
     /// The user that a write has stored.

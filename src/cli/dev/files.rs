@@ -9,6 +9,7 @@ use anyhow::{Context as _, bail, ensure};
 use serde::{Deserialize, Serialize};
 
 use crate::cli::output_file::OutputFile;
+use crate::cli::secrets;
 
 /// Name of the file for scripts while all nodes are ready. Scripts wait for it.
 const READY: &str = "dev.json";
@@ -104,8 +105,14 @@ impl Layout {
         Ok(())
     }
 
+    /// Keeps existing secrets. Returns the API key of the first admin.
+    pub(super) fn create_secrets(&self) -> anyhow::Result<String> {
+        Ok(secrets::create(&self.folder.join("secrets"))?.to_string())
+    }
+
     /// Writes the configuration files. `keep` keeps existing ones, which the user may have changed.
     pub(super) fn write(&self, keep: bool) -> anyhow::Result<()> {
+        self.create_secrets()?;
         for node in &self.nodes {
             let file = node.config_file();
             fs::create_dir_all(&node.folder).with_context(|| format!("cannot create `{}`", node.folder.display()))?;
@@ -118,6 +125,8 @@ impl Layout {
 
     fn config(&self, node: &DevNode) -> anyhow::Result<String> {
         let data_dir = toml::Value::try_from(node.folder.join("data"))?;
+        let secret_file = toml::Value::try_from(self.folder.join("secrets/cluster"))?;
+        let first_key_file = toml::Value::try_from(self.folder.join("secrets/admin"))?;
         let initial_nodes = self
             .nodes
             .iter()
@@ -149,6 +158,12 @@ listen = \"{http}\"
 
 [adapters]
 listen = \"{adapters}\"
+
+[admin]
+first_key_file = {first_key_file}
+
+[cluster]
+secret_file = {secret_file}
 
 [cluster.initial_nodes]
 {initial_nodes}"
@@ -187,7 +202,6 @@ impl DevState {
 
     /// Writes the file under its name for nodes that are not ready.
     pub(super) fn write(&self, folder: &Path) -> anyhow::Result<()> {
-        // The file has the only copy of the admin key.
         let mut file = OutputFile::create(&folder.join(NOT_READY))?;
         file.write(serde_json::to_string_pretty(self)?.as_bytes())?;
         file.finish()

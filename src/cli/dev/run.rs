@@ -83,31 +83,26 @@ pub(in crate::cli) async fn run(options: DevOptions) -> anyhow::Result<ExitCode>
 
 /// Brings up the cluster and tests logins. Returns whether the results are as expected.
 async fn start_cluster(layout: &Layout, stored: Option<DevState>) -> anyhow::Result<bool> {
-    let is_new = stored.is_none();
     let mut state = match stored {
         Some(state) => state,
-        None => {
-            let cluster = setup::form_cluster(layout).await?;
-            DevState {
-                nodes: Vec::new(),
-                admin_api_key: cluster.api_key,
-                setup_token: cluster.setup_token,
-                dashboard_url: cluster.dashboard_url,
-                demo_password: uuid::Uuid::new_v4().simple().to_string(),
-            }
-        }
+        None => DevState {
+            nodes: Vec::new(),
+            admin_api_key: layout.create_secrets()?,
+            setup_token: String::new(),
+            dashboard_url: String::new(),
+            demo_password: uuid::Uuid::new_v4().simple().to_string(),
+        },
     };
     state.nodes.clone_from(&layout.nodes);
-    // At once, because the cluster does not show its admin key again.
+    // At once, so that the next start knows the nodes of this cluster.
     state.write(&layout.folder)?;
     setup::wait_until_ready(layout, &state.admin_api_key).await?;
     let first = layout.nodes.first().context("there is no node")?;
-    let client = setup::connect(first, Some(&state.admin_api_key)).await?;
-    if !is_new {
-        let created = setup::create_setup_token(&client).await?;
-        (state.setup_token, state.dashboard_url) = (created.setup_token, created.dashboard_url);
-        state.write(&layout.folder)?;
-    }
+    let client = setup::connect(first, &state.admin_api_key).await?;
+
+    let created = setup::create_setup_token(&client).await?;
+    (state.setup_token, state.dashboard_url) = (created.setup_token, created.dashboard_url);
+    state.write(&layout.folder)?;
     let revision = setup::create_demo_user(&client, &state.demo_password).await?;
     let (results, passed) = setup::test_logins(&state, revision).await;
     DevState::set_ready(&layout.folder, true)?;

@@ -1,11 +1,10 @@
-//! Forms the cluster, creates an authenticator and a user, and tests logins on each node.
+//! Waits for the cluster, creates an authenticator and a user, and tests logins on each node.
 
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow, bail};
+use anyhow::bail;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tonic::{Code, Status};
-use tonic_types::StatusExt as _;
 
 use super::files::{DevNode, DevState, Layout};
 use crate::cli::error::describe;
@@ -13,8 +12,7 @@ use crate::cli::login::reason_name;
 use crate::cli::output::table;
 use crate::wire::pb::v1::{
     AuthenticateRequest, Authenticator, CreateAuthenticatorRequest, CreateSetupTokenRequest, CreateSetupTokenResponse,
-    CreateUserRequest, GetNodeStatusRequest, GetUserRequest, InitClusterRequest, InitClusterResponse, NewPassword,
-    Node, User,
+    CreateUserRequest, GetNodeStatusRequest, GetUserRequest, NewPassword, Node, User,
 };
 use crate::wire::{Client, Connection};
 
@@ -24,51 +22,19 @@ pub(super) const DEMO_USER: &str = "demo";
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-pub(super) async fn connect(node: &DevNode, api_key: Option<&str>) -> anyhow::Result<Client> {
+pub(super) async fn connect(node: &DevNode, api_key: &str) -> anyhow::Result<Client> {
     let connection = Connection {
         endpoints: vec![node.endpoint()],
-        api_key: api_key.map(str::to_owned),
+        api_key: Some(api_key.to_owned()),
         ..Connection::default()
     };
     Ok(Client::connect(&connection).await?)
 }
 
-/// Waits until all nodes respond, and forms the cluster.
-pub(super) async fn form_cluster(layout: &Layout) -> anyhow::Result<InitClusterResponse> {
-    for node in &layout.nodes {
-        wait_for(
-            &format!("node {} to respond on {}", node.id, node.grpc),
-            async || match node_status(&connect(node, None).await?).await {
-                Err(status) if !is_from_node(&status) => Err(status.into()),
-                _ => Ok(()),
-            },
-        )
-        .await?;
-    }
-    let first = layout.nodes.first().context("there is no node")?;
-    let response = wait_for("the cluster to form", async || {
-        let client = connect(first, None).await?;
-        match client.nodes().init_cluster(InitClusterRequest {}).await {
-            // Another attempt would fail, too.
-            Err(status) if status.code() == Code::FailedPrecondition => Ok(Err(status)),
-            response => Ok(Ok(response?.into_inner())),
-        }
-    });
-    response.await?.map_err(|status| {
-        let (message, folder) = (status.message(), layout.folder.display());
-        anyhow!("{message}. If dev.json of an earlier cluster is lost, delete `{folder}` and start again.")
-    })
-}
-
-/// A status without a reason comes from the connection, not from the node.
-fn is_from_node(status: &Status) -> bool {
-    status.code() == Code::Unauthenticated || status.get_details_error_info().is_some()
-}
-
 pub(super) async fn wait_until_ready(layout: &Layout, api_key: &str) -> anyhow::Result<()> {
     for node in &layout.nodes {
         wait_for(&format!("node {} to be ready", node.id), async || {
-            let status = node_status(&connect(node, Some(api_key)).await?).await?;
+            let status = node_status(&connect(node, api_key).await?).await?;
             if status.ready { Ok(()) } else { bail!(status.error) }
         })
         .await?;
@@ -178,7 +144,7 @@ async fn log_in(node: &DevNode, state: &DevState, password: &str, min_revision: 
         min_revision,
         ..AuthenticateRequest::default()
     };
-    let client = connect(node, Some(&state.admin_api_key)).await?;
+    let client = connect(node, &state.admin_api_key).await?;
     let response = client.login().authenticate(request).await?.into_inner();
     let decision = response.decision().as_str_name();
     Ok(format!("{decision} {}", reason_name(response.reason())))

@@ -31,7 +31,8 @@ use tower::Service as _;
 
 use super::body::{BodyDeadline, with_deadline};
 use super::port::PortLimits;
-use crate::net::connections::Activity;
+use crate::net::connections::{Activity, ConnectionTrust};
+use crate::net::peer_tls::NodeKey;
 use crate::net::tls::HTTP_2;
 
 /// Length of the preface (RFC 9113, section 3.4).
@@ -59,13 +60,16 @@ pub struct ClientCertificate(pub [u8; 32]);
 #[derive(Clone, Debug, Default)]
 pub struct ConnectionEnd(pub CancellationToken);
 
+/// Returns the TLS configuration for a new connection.
+pub(super) type CurrentTls = Arc<dyn Fn() -> Arc<ServerConfig> + Send + Sync>;
+
 /// How the connections of a port are served. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct ConnectionServer {
     routes: Router,
     http_1: http1::Builder,
     http_2: http2::Builder<TokioExecutor>,
-    tls: Option<TlsAcceptor>,
+    tls: Option<CurrentTls>,
     limits: PortLimits,
     shutdown: CancellationToken,
 }
@@ -76,12 +80,14 @@ struct ConnectionContext {
     activity: Arc<Activity>,
     end: ConnectionEnd,
     certificate: Option<ClientCertificate>,
+    /// Only on the peer port.
+    node_key: Option<NodeKey>,
 }
 
 impl ConnectionServer {
     pub(super) fn new(
         limits: PortLimits,
-        tls: Option<Arc<ServerConfig>>,
+        tls: Option<CurrentTls>,
         routes: Router,
         shutdown: CancellationToken,
     ) -> Self {
@@ -104,7 +110,7 @@ impl ConnectionServer {
             routes: routes.with_state(()),
             http_1,
             http_2,
-            tls: tls.map(TlsAcceptor::from),
+            tls,
             limits,
             shutdown,
         }
@@ -122,6 +128,7 @@ impl ConnectionServer {
     pub(super) async fn serve(&self, stream: TcpStream, address: SocketAddr, activity: Arc<Activity>) {
         let mut client = ConnectionContext {
             certificate: None,
+            node_key: None,
             address,
             activity,
             end: ConnectionEnd::default(),
@@ -136,9 +143,14 @@ impl ConnectionServer {
         let Some(tls) = &self.tls else {
             return self.serve_http(stream, client, !self.limits.has_http_1, deadline).await;
         };
-        let stream = self.handshake(deadline, tls.accept(stream)).await?;
+        let stream = self
+            .handshake(deadline, TlsAcceptor::from(tls()).accept(stream))
+            .await?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         client.certificate = certificate.map(|der| ClientCertificate(Sha256::digest(der).into()));
+        if self.limits.connections.is_reserved {
+            client.node_key = NodeKey::of_peer(stream.get_ref().1);
+        }
         let is_http_2 = !self.limits.has_http_1 || stream.get_ref().1.alpn_protocol() == Some(HTTP_2);
         self.serve_http(stream, client, is_http_2, deadline).await
     }
@@ -184,8 +196,17 @@ impl ConnectionServer {
         // Varies, so that clients do not reconnect at the same time.
         let max_age = self.limits.max_age - self.limits.max_age / 1000 * u32::from(client.address.port() % 200);
         let mut connection = pin!(connection);
+        let is_stranger = async {
+            loop {
+                let _elapsed = timeout(self.limits.handshake_timeout, pending::<()>()).await;
+                if client.activity.is_unused() {
+                    break;
+                }
+            }
+        };
         tokio::select! {
             ended = &mut connection => return ended,
+            () = is_stranger, if client.node_key.is_some() => return Ok(()),
             () = client.activity.idle_for(self.limits.idle_timeout) => {}
             _ = timeout(max_age, pending::<()>()) => {}
             () = self.shutdown.cancelled() => {}
@@ -222,6 +243,10 @@ impl ConnectionServer {
             extensions.insert(certificate);
         }
         extensions.insert(deadline.clone());
+        if let Some(key) = client.node_key {
+            extensions.insert(key);
+            extensions.insert(ConnectionTrust(Arc::clone(&client.activity)));
+        }
         let call_timeout = grpc_timeout(request.headers()).unwrap_or(Duration::MAX);
         // Routers are always ready. Each call needs its own clone.
         let response = self.routes.clone().call(request);
@@ -257,6 +282,11 @@ where
         first.starts_with(PREFACE_START),
         tokio::io::join(Cursor::new(first).chain(received), sent),
     ))
+}
+
+/// The address of the connection of a request.
+pub fn client_address(extensions: &http::Extensions) -> Option<std::net::IpAddr> {
+    extensions.get::<ConnectInfo<SocketAddr>>().map(|address| address.ip())
 }
 
 /// Reads the `grpc-timeout` header. tonic does not export its parser.

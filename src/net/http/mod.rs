@@ -2,12 +2,13 @@
 
 mod body;
 mod connection;
+mod host;
 mod port;
 
 #[cfg(test)]
 mod tests;
 
 pub use self::body::{BodyDeadline, limit_request_body};
-pub use self::connection::{ClientCertificate, ConnectionEnd, IsTls, grpc_timeout};
-pub use self::port::{HttpSettings, Port, PortLimits};
+pub use self::connection::{ClientCertificate, ConnectionEnd, IsTls, client_address, grpc_timeout};
+pub use self::port::{HttpSettings, Port, PortLimits, PortTls};
 pub use axum::body::Body as RequestBody;

@@ -6,18 +6,24 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use axum::Router;
 use axum::http::StatusCode;
+use axum::middleware::from_fn_with_state;
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::body::MAX_PAUSE;
-use super::connection::ConnectionServer;
+use super::connection::{ConnectionServer, CurrentTls};
+use super::host::check_host;
 use crate::net::connections::{Activity, ConnectionLimits, Connections};
+use crate::net::peer_tls::PeerTls;
+use crate::net::reload::keep_reloading;
 use crate::net::tls::{TlsError, TlsSettings};
 
 /// Pause after the system refused to accept a connection.
@@ -34,6 +40,10 @@ pub struct HttpSettings {
     pub listen: String,
     /// TLS.
     pub tls: TlsSettings,
+    /// Whether other machines may reach the port without TLS.
+    pub allow_plain_text: bool,
+    /// Host names that are served, besides `localhost` and IP addresses.
+    pub hosts: Vec<String>,
     /// Maximum number of connections. 16 more are accepted for health checks and metrics.
     pub max_connections: usize,
     /// Maximum number of connections per address (IPv6: per /64 prefix).
@@ -49,6 +59,8 @@ impl Default for HttpSettings {
         Self {
             listen: "127.0.0.1:7602".into(),
             tls: TlsSettings::default(),
+            allow_plain_text: false,
+            hosts: Vec::new(),
             max_connections: 512,
             max_connections_per_address: 64,
             max_head_bytes: 16 << 10,
@@ -57,13 +69,19 @@ impl Default for HttpSettings {
     }
 }
 
+/// Where the certificate of a port comes from.
+pub enum PortTls {
+    /// Files that are reloaded when they change. Without a certificate, the port has no TLS.
+    Files(TlsSettings),
+    Peer(Arc<PeerTls>),
+}
+
 /// A port with its listener and routes.
-#[derive(Debug)]
 pub struct Port {
     /// Its name in logs and metrics.
     pub name: &'static str,
     pub listener: TcpListener,
-    pub tls: TlsSettings,
+    pub tls: PortTls,
     pub routes: Router,
     /// Served on 16 further connections while the port is over a limit. Other requests get 503 there.
     pub routes_over_limit: Option<Router>,
@@ -161,12 +179,13 @@ impl PortLimits {
 impl Port {
     /// For browsers and monitoring. `monitoring` stays available when the port is over a limit.
     pub fn http(settings: &HttpSettings, listener: TcpListener, routes: Router, monitoring: Router) -> Self {
+        let hosts = from_fn_with_state(Arc::from(settings.hosts.as_slice()), check_host);
         Self {
             name: "http",
             listener,
-            tls: settings.tls.clone(),
-            routes,
-            routes_over_limit: Some(monitoring),
+            tls: PortTls::Files(settings.tls.clone()),
+            routes: routes.layer(hosts.clone()),
+            routes_over_limit: Some(monitoring.layer(hosts)),
             limits: PortLimits {
                 connections: ConnectionLimits {
                     total: settings.max_connections,
@@ -191,15 +210,29 @@ impl Port {
         connections: Connections,
         shutdown: CancellationToken,
     ) -> Result<impl Future<Output = io::Result<()>> + Send + use<>, TlsError> {
-        let tls = self
-            .tls
-            .server(self.limits.has_http_1, self.limits.accepts_any_certificate)?;
+        let (limits, mut reloading) = (self.limits, None);
+        let load = move |files: &TlsSettings| files.server(limits.has_http_1, limits.accepts_any_certificate);
+        let tls: Option<CurrentTls> = match self.tls {
+            PortTls::Peer(tls) => Some(Arc::new(move || tls.server())),
+            PortTls::Files(files) => load(&files)?.map(|config| -> CurrentTls {
+                let current = Arc::new(ArcSwap::new(config));
+                reloading = Some(keep_reloading(
+                    self.name,
+                    files,
+                    load,
+                    current.clone(),
+                    connections.clone(),
+                ));
+                Arc::new(move || current.load_full())
+            }),
+        };
         let server = ConnectionServer::new(self.limits, tls, self.routes, shutdown.clone());
         let mut over_limit = self.routes_over_limit.map(|routes| OverLimit::new(&server, routes));
         let (name, limits, listener) = (self.name, self.limits.connections, self.listener);
         Ok(async move {
             // Registers it with the runtime that runs this.
             let listener = TcpListener::from_std(listener.into_std()?)?;
+            let _reloading = reloading.map(|reloading| AbortOnDropHandle::new(tokio::spawn(reloading)));
             let mut tasks = JoinSet::new();
             loop {
                 let (stream, peer) = tokio::select! {

@@ -129,7 +129,7 @@ async fn an_endless_response_ends_with_the_maximum_age_of_its_connection() {
     let server = TestServer::with_limits(HttpSettings::default(), routes, |limits| limits.max_age = age).await;
     let mut stream = server.connect().await;
     stream
-        .write_all(b"GET /endless HTTP/1.1\r\nHost: x\r\n\r\n")
+        .write_all(b"GET /endless HTTP/1.1\r\nHost: localhost\r\n\r\n")
         .await
         .unwrap();
     arrived.recv().await.unwrap();
@@ -142,7 +142,7 @@ async fn routes_know_that_a_connection_has_no_tls() {
     let server = TestServer::start(HttpSettings::default(), client_route()).await;
     let mut stream = server.connect().await;
     let client = stream.local_addr().unwrap();
-    let request = b"GET /client HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
+    let request = b"GET /client HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
     stream.write_all(request).await.unwrap();
     let response = read_to_end(&mut stream).await;
     assert!(response.ends_with(&format!("{client} false")), "{response}");
@@ -166,7 +166,7 @@ async fn a_connection_without_a_complete_request_head_is_closed() {
     for (server, sent) in [
         (&plain, ""),
         (&plain, "GET /client HTTP/1.1\r\nHost: "),
-        (&plain, "GET /client HTTP/1.1\r\nHost: x\r\n\r\nGET"),
+        (&plain, "GET /client HTTP/1.1\r\nHost: localhost\r\n\r\nGET"),
         (&encrypted, ""),
     ] {
         let mut stream = server.connect().await;
@@ -183,7 +183,7 @@ async fn a_response_may_take_longer_than_a_request_head() {
     let server = TestServer::start(HttpSettings::default(), Router::new().route("/events", get(events))).await;
     let mut client = server.connect().await;
     client
-        .write_all(b"GET /events HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
+        .write_all(b"GET /events HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
         .await
         .unwrap();
     let mut head = vec![0; 1024];
@@ -202,7 +202,7 @@ async fn a_head_that_is_too_large_is_refused() {
     let server = TestServer::start(HttpSettings::default(), client_route()).await;
     let mut stream = server.connect().await;
     let request = format!(
-        "GET /client HTTP/1.1\r\nHost: x\r\nCookie: {}\r\n\r\n",
+        "GET /client HTTP/1.1\r\nHost: localhost\r\nCookie: {}\r\n\r\n",
         "c".repeat(20_000)
     );
     stream.write_all(request.as_bytes()).await.unwrap();
@@ -235,7 +235,7 @@ async fn health_checks_are_answered_while_slow_requests_fill_the_port() {
     let mut slow = Vec::new();
     for _ in 0..2 {
         let mut stream = server.connect().await;
-        let head = "POST /slow HTTP/1.1\r\nHost: x\r\nContent-Length: 100\r\n\r\n1";
+        let head = "POST /slow HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100\r\n\r\n1";
         stream.write_all(head.as_bytes()).await.unwrap();
         arrived.recv().await.unwrap();
         slow.push(stream);
@@ -245,13 +245,13 @@ async fn health_checks_are_answered_while_slow_requests_fill_the_port() {
         slow.push(server.connect().await);
     }
     for _ in 0..3 {
-        let response = send(&server, "GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n").await;
+        let response = send(&server, "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n").await;
         assert!(
             response.starts_with("HTTP/1.1 200 ") && response.ends_with("ok"),
             "{response}"
         );
     }
-    let refused = send(&server, "GET /client HTTP/1.1\r\nHost: x\r\n\r\n").await;
+    let refused = send(&server, "GET /client HTTP/1.1\r\nHost: localhost\r\n\r\n").await;
     assert!(refused.starts_with("HTTP/1.1 503 "), "{refused}");
 }
 
@@ -261,7 +261,7 @@ async fn a_stalled_request_body_gets_408() {
     let short = |limits: &mut PortLimits| limits.max_body_pause = Some(Duration::from_millis(100));
     let server =
         TestServer::with_limits(HttpSettings::default(), Router::new().route("/form", post(read)), short).await;
-    let request = "POST /form HTTP/1.1\r\nHost: x\r\nContent-Length: 3\r\nConnection: close\r\n\r\n";
+    let request = "POST /form HTTP/1.1\r\nHost: localhost\r\nContent-Length: 3\r\nConnection: close\r\n\r\n";
     let response = send(&server, &format!("{request}abc")).await;
     assert!(response.ends_with("abc"), "{response}");
     let response = send(&server, &format!("{request}ab")).await;
@@ -290,7 +290,7 @@ async fn a_client_without_the_preface_of_http_2_is_closed() {
 async fn a_grpc_call_ends_at_its_deadline() {
     let never = Router::new().route("/never", get(async || std::future::pending::<()>().await));
     let server = TestServer::start(HttpSettings::default(), never).await;
-    let request = "GET /never HTTP/1.1\r\nHost: x\r\ngrpc-timeout: 50m\r\nConnection: close\r\n\r\n";
+    let request = "GET /never HTTP/1.1\r\nHost: localhost\r\ngrpc-timeout: 50m\r\nConnection: close\r\n\r\n";
     let response = send(&server, request).await;
     assert!(response.contains("grpc-status: 4"), "{response}");
 }
@@ -350,7 +350,9 @@ async fn requests_in_progress_are_finished_at_shutdown() {
     };
     let server = TestServer::start(HttpSettings::default(), Router::new().route("/slow", get(slow))).await;
     let (mut busy, mut idle) = (server.connect().await, server.connect().await);
-    busy.write_all(b"GET /slow HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
+    busy.write_all(b"GET /slow HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        .await
+        .unwrap();
     arrived.recv().await.unwrap();
     server.shutdown.cancel();
     read_to_end(&mut idle).await;

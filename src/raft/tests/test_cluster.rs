@@ -31,6 +31,7 @@ pub(super) fn envelope(id: u64) -> Bytes {
         at: Default::default(),
         options: WriteOptions::system(),
         command: store::Command::RetireNode { id, incarnation: 1 },
+        required_role: None,
     };
     encode(&envelope).unwrap()
 }
@@ -192,6 +193,7 @@ impl TestCluster {
             peer_address: format!("127.0.0.1:{id}"),
             api_address: String::new(),
             incarnation: 1,
+            keys: Vec::new(),
         }
     }
 

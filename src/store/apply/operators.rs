@@ -1,12 +1,13 @@
-//! Creates and deletes API keys. The last admin stays, because only an admin can create another.
+//! Creates, rotates and deletes API keys. The last admin stays, because only an admin can create another.
 
 use super::rules::check_chain;
 use super::{ApplyResult, check_name};
+use crate::auth::{KeyScope, Timestamp};
 use crate::store::command::{Refusal, Reply};
 use crate::store::error::StoreError;
 use crate::store::key;
-use crate::store::operators::{AccountRecord, OperatorRecord, Role};
-use crate::store::transaction::Transaction;
+use crate::store::operators::{AccountRecord, OperatorRecord, Role, SecretHash};
+use crate::store::transaction::{ApplyError, Transaction};
 
 pub(super) fn create(tx: &mut Transaction<'_>, record: OperatorRecord) -> ApplyResult {
     check_name("id", &record.id)?;
@@ -36,6 +37,40 @@ pub(super) fn create(tx: &mut Transaction<'_>, record: OperatorRecord) -> ApplyR
     Ok(Reply::Done)
 }
 
+pub(super) fn rotate(
+    tx: &mut Transaction<'_>,
+    id: &str,
+    secret_hash: SecretHash,
+    previous_until: Timestamp,
+    expires_at: Option<Timestamp>,
+) -> ApplyResult {
+    let key = key::operator(id);
+    let mut operator: OperatorRecord = tx.require("operator", id, &key)?;
+    // The old secret must not outlive its own expiry.
+    let until = operator
+        .scope
+        .expires_at
+        .map_or(previous_until, |end| end.min(previous_until));
+    operator.previous_secret = Some((operator.secret_hash, until));
+    (operator.secret_hash, operator.scope.expires_at, operator.revision) = (secret_hash, expires_at, tx.index);
+    tx.put("id", key, &operator)?;
+    Ok(Reply::Done)
+}
+
+/// The node that accepted a write may not have heard of a revocation yet. So the order of the log decides.
+pub(super) fn check_author(tx: &Transaction<'_>, required: Option<Role>) -> Result<(), ApplyError> {
+    let by = &tx.options.by;
+    let role = match tx.get::<OperatorRecord>(&key::operator(by))? {
+        Some(operator) => Some(operator.role).filter(|_| !operator.scope.has_expired(tx.at)),
+        None => tx.get::<AccountRecord>(&key::account(by))?.map(|account| account.role),
+    };
+    if role < required {
+        Err(Refusal::Revoked(by.clone()).into())
+    } else {
+        Ok(())
+    }
+}
+
 pub(super) fn delete(tx: &mut Transaction<'_>, id: &str) -> ApplyResult {
     let key = key::operator(id);
     let operator: OperatorRecord = tx.require("operator", id, &key)?;
@@ -47,11 +82,13 @@ pub(super) fn delete(tx: &mut Transaction<'_>, id: &str) -> ApplyResult {
     Ok(Reply::Done)
 }
 
-/// Whether an API key or an account other than `key` has the role of an admin.
+/// Whether an API key or an account other than `key` has the role of an admin. Keys with limits do not count, because they
+/// cannot create one without limits.
 pub(super) fn has_other_admin(tx: &Transaction<'_>, key: &[u8]) -> Result<bool, StoreError> {
     let operators = tx.list::<OperatorRecord>(key::OPERATORS)?.into_iter();
     let accounts = tx.list::<AccountRecord>(key::ACCOUNTS)?.into_iter();
     let mut roles = operators
+        .filter(|(_, operator)| operator.scope == KeyScope::default())
         .map(|(key, operator)| (key, operator.role))
         .chain(accounts.map(|(key, account)| (key, account.role)));
     Ok(roles.any(|(other, role)| other != key && role == Role::Admin))

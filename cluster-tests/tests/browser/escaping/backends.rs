@@ -51,7 +51,7 @@ pub(super) async fn live_updates_escape_errors(test: &mut BrowserTest) -> Result
     let message = ErrorMessage::default();
     let address = refusing_database(message.clone()).await?;
     let server = AuthServer::start(|_| Reply::json(json!({ "result": "ignore" }))).await?;
-    sign_in_without_content_policy(test, Role::Viewer).await?;
+    sign_in_without_content_policy(test, Role::Editor).await?;
     let client = test.admin_client().await?;
     add_http(&client, "http", &server.url()).await?;
     for id in IDS {
@@ -100,7 +100,7 @@ async fn check_error_messages(
 
 pub(super) async fn login_tests_escape_responses(test: &mut BrowserTest) -> Result<()> {
     let server = AuthServer::start(|_| Reply::json(json!({ "result": "ignore" }))).await?;
-    sign_in_without_content_policy(test, Role::Viewer).await?;
+    sign_in_without_content_policy(test, Role::Editor).await?;
     let client = test.admin_client().await?;
     add_http(&client, IDS[0], &server.url()).await?;
     let browser = &test.browser;

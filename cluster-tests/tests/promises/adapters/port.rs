@@ -48,12 +48,17 @@ async fn a_key_works_in_every_form_and_only_within_its_limits() -> Result<()> {
     let get = async |path: &str, key: &str| send(http.get(test.url(path)).bearer_auth(key)).await;
     assert_eq!(
         get("/forward-auth", &test.key).await?,
-        "401 the API key is missing or not valid"
+        "401 the API key is missing, not valid or expired"
     );
     for path in ["/", "/login", "/metrics", "/portcullis.v1.Users/List"] {
         assert!(get(path, &test.key).await?.starts_with("404"), "{path}");
     }
 
+    assert!(
+        get(LOGIN, &create_key(&test, &["viewer"]).await?)
+            .await?
+            .starts_with("403")
+    );
     let only_emqx = create_key(&test, &["client", "--adapter", "emqx"]).await?;
     assert!(
         get("/emqx/authenticate?username=root&password=pw", &only_emqx)

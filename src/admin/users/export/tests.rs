@@ -29,6 +29,7 @@ fn apply(store: &Store, command: Command) {
         at: Timestamp(1000),
         options: WriteOptions::by("root"),
         command,
+        required_role: None,
     };
     let entry = CommittedEntry {
         index,

@@ -1,0 +1,135 @@
+//! Creates the first admin of a cluster: with `cluster init`, or when the initial nodes have formed the cluster.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use subtle::ConstantTimeEq as _;
+use zeroize::Zeroizing;
+
+use crate::admin::error::AdminError;
+use crate::admin::handle::Admin;
+use crate::admin::operators::api_keys::NewKey;
+use crate::admin::operators::tokens::random_bytes;
+use crate::disk::read_or_create;
+use crate::store::Command;
+use crate::wire::pb::v1::InitClusterResponse;
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Reads a random secret from a file. Creates the file if it is missing.
+pub fn secret_in_file(file: &Path) -> io::Result<Zeroizing<String>> {
+    read_or_create(file, || {
+        Ok(hex::encode(random_bytes::<32>().map_err(io::Error::other)?.as_slice()))
+    })
+}
+
+/// Reads an API key from a file. Creates the file if it is missing.
+pub fn api_key_in_file(file: &Path) -> io::Result<Zeroizing<String>> {
+    read_or_create(file, || {
+        Ok(NewKey::generate().map_err(io::Error::other)?.key.reveal().to_owned())
+    })
+}
+
+/// What a node needs to create the first admin.
+#[derive(Default)]
+pub struct FirstAdmin {
+    /// `cluster init` must send this secret, and so prove access to the data folder.
+    pub(crate) init_key: Option<Zeroizing<String>>,
+    /// From `admin.first_key_file`.
+    key: Option<NewKey>,
+    data_dir: PathBuf,
+}
+
+impl FirstAdmin {
+    /// Reads the configured key. Creates `init.key` if the node waits for `cluster init`. Blocking.
+    pub fn prepare(data_dir: &Path, key_file: &Path, waits_for_init: bool) -> io::Result<Self> {
+        let key =
+            (!key_file.as_os_str().is_empty()).then(|| parse(&Zeroizing::new(std::fs::read_to_string(key_file)?)));
+        let key = key
+            .transpose()
+            .map_err(|error| io::Error::other(format!("`{}` (`admin.first_key_file`): {error}", key_file.display())))?;
+        let init_key = waits_for_init
+            .then(|| secret_in_file(&data_dir.join("init.key")))
+            .transpose()?;
+        Ok(Self {
+            init_key,
+            key,
+            data_dir: data_dir.into(),
+        })
+    }
+}
+
+fn parse(text: &str) -> io::Result<NewKey> {
+    NewKey::parse(text.trim()).ok_or_else(|| io::Error::other("not a valid API key: use `portcullis secrets create`"))
+}
+
+impl Admin {
+    /// Makes this node a cluster of one.
+    pub async fn init_cluster(&self, init_key: &str) -> Result<InitClusterResponse, AdminError> {
+        if self.store.has_operators() {
+            return Err(AdminError::Precondition("the cluster is already initialised".into()));
+        }
+        let Some(expected) = &self.first_admin.init_key else {
+            return Err(AdminError::Precondition(
+                "this node joins its cluster by itself: see its log".into(),
+            ));
+        };
+        if init_key.is_empty() || !bool::from(expected.as_bytes().ct_eq(init_key.as_bytes())) {
+            return Err(AdminError::invalid(
+                "init_key",
+                "must be the text of `init.key` in the data folder of this node",
+            ));
+        }
+        self.create_first_admin(self.first_admin.key.clone().map_or_else(NewKey::generate, Ok)?)
+            .await
+    }
+
+    /// On the founder of a cluster: creates the first admin as soon as there is a leader.
+    pub async fn found_cluster(self) {
+        self.cluster.caught_up().await;
+        let (file, mut ticks) = (
+            self.first_admin.data_dir.join("first-admin.key"),
+            tokio::time::interval(RETRY_INTERVAL),
+        );
+        while self.cluster.is_founder() && !self.store.has_operators() {
+            let created = async {
+                let key = self
+                    .first_admin
+                    .key
+                    .clone()
+                    .map_or_else(|| parse(&api_key_in_file(&file)?), Ok)?;
+                self.create_first_admin(key).await.map_err(io::Error::other)
+            };
+            match created.await {
+                Ok(_) => {
+                    let admin_key_file = self.first_admin.key.is_none().then(|| file.display().to_string());
+                    return tracing::info!(admin_key_file, "cluster formed");
+                }
+                Err(error) => tracing::warn!(%error, "first admin not created"),
+            }
+            ticks.tick().await;
+        }
+    }
+
+    async fn create_first_admin(
+        &self,
+        NewKey { id, secret_hash, key }: NewKey,
+    ) -> Result<InitClusterResponse, AdminError> {
+        let (token, setup_token) = self.generate_setup_token()?;
+        let first = Command::InitializeCluster {
+            operator_id: id,
+            operator_name: "admin".into(),
+            secret_hash,
+            setup_token,
+        };
+        Box::pin(self.cluster.init(first)).await?;
+        Ok(InitClusterResponse {
+            cluster_id: self.cluster.cluster_id().unwrap_or_default(),
+            api_key: key.reveal().to_owned(),
+            setup_token: token.reveal().to_owned(),
+            nodes: self.cluster.membership().voters.into_iter().collect(),
+            dashboard_url: self.dashboard_url().to_owned(),
+        })
+    }
+}

@@ -1,0 +1,41 @@
+//! `portcullis secrets`
+
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use anyhow::Context as _;
+use clap::Subcommand;
+use zeroize::Zeroizing;
+
+use super::output::print;
+use crate::admin::{api_key_in_file, secret_in_file};
+
+#[derive(Subcommand)]
+pub(super) enum SecretsCommand {
+    /// Write the files `cluster` and `admin` for a new cluster; existing files are kept
+    Create {
+        /// Folder for the files
+        #[arg(value_name = "DIR")]
+        folder: PathBuf,
+    },
+}
+
+pub(super) fn run(SecretsCommand::Create { folder }: SecretsCommand) -> anyhow::Result<ExitCode> {
+    create(&folder)?;
+    let [cluster, admin] = ["cluster", "admin"].map(|name| folder.join(name).display().to_string());
+    print(&format!(
+        "{cluster} is the shared secret, for `cluster.secret_file`.\n{admin} is the first API key, for `admin.first_key_file`."
+    ))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the API key.
+pub(super) fn create(folder: &Path) -> anyhow::Result<Zeroizing<String>> {
+    let created = DirBuilder::new().recursive(true).mode(0o700).create(folder);
+    let created = created.and_then(|()| secret_in_file(&folder.join("cluster")));
+    created
+        .and_then(|_| api_key_in_file(&folder.join("admin")))
+        .with_context(|| format!("cannot write to `{}`", folder.display()))
+}

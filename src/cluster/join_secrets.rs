@@ -1,0 +1,218 @@
+//! The secrets with which a node joins a cluster: one-time tokens, and the secret of the initial nodes.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use hmac::{Hmac, KeyInit as _, Mac as _};
+use sha2::Sha256;
+use subtle::ConstantTimeEq as _;
+
+use super::settings::Settings;
+use crate::auth::{Instant, Secret};
+use crate::net::NodeKey;
+
+const TOKEN_PREFIX: &str = "pcj_";
+const MAX_TOKENS: usize = 16;
+/// A node sends a proof to any address in its configuration, so a short secret could be guessed from it.
+const MIN_SECRET_BYTES: usize = 32;
+const REFUSED: &str = "the join token or the cluster's secret is wrong, expired or used, or another node has issued it";
+
+/// A secret that both sides of a join know. It is never sent.
+#[derive(Clone, Debug)]
+pub(super) struct JoinSecret {
+    /// Empty for the secret of the initial nodes.
+    pub(super) token_id: String,
+    secret: Secret,
+}
+
+/// Which side of a connection sends a proof.
+#[derive(Clone, Copy)]
+pub(super) enum ProofSide {
+    Client,
+    Server,
+}
+
+impl JoinSecret {
+    /// `keys` are those of the client and the server. A man in the middle cannot use the proof, because its connections have other keys.
+    pub(super) fn proof(&self, side: ProofSide, keys: [NodeKey; 2]) -> Vec<u8> {
+        let ([client, server], mac) = (keys, Hmac::<Sha256>::new_from_slice(self.secret.expose()));
+        let message = [&b"join"[..], &[side as u8], &client.0, &server.0].concat();
+        mac.map(|mac| mac.chain_update(message).finalize().into_bytes().to_vec())
+            .unwrap_or_default()
+    }
+
+    pub(super) fn accepts(&self, proof: &[u8], side: ProofSide, keys: [NodeKey; 2]) -> bool {
+        !proof.is_empty() && self.proof(side, keys).ct_eq(proof).into()
+    }
+}
+
+/// The secrets that this node uses or accepts.
+#[derive(Default)]
+pub struct JoinSecrets {
+    pub(super) shared: Option<JoinSecret>,
+    /// The token with which this node joins.
+    pub(super) own_token: Option<JoinSecret>,
+    /// By id. They exist only in the memory of this node.
+    issued: Mutex<BTreeMap<String, IssuedToken>>,
+}
+
+struct IssuedToken {
+    secret: JoinSecret,
+    issued_at: Instant,
+    ttl: Duration,
+    /// The first node that has used it. That node may repeat its request.
+    user: Option<NodeKey>,
+    /// The id with which that node has joined.
+    node_id: Option<u64>,
+}
+
+impl JoinSecrets {
+    /// Reads the files of the settings. A member no longer needs its token. Blocking.
+    pub fn read(settings: &Settings, is_member: bool) -> Result<Self, String> {
+        let mut secrets = Self::default();
+        if !settings.secret_file.as_os_str().is_empty() {
+            let secret = read("secret_file", &settings.secret_file)?;
+            if secret.expose().len() < MIN_SECRET_BYTES {
+                return Err(
+                    "the secret in `cluster.secret_file` is too short: use `portcullis secrets create`".to_owned(),
+                );
+            }
+            secrets.shared = Some(JoinSecret {
+                token_id: String::new(),
+                secret,
+            });
+        }
+        if !settings.join.is_empty() && !is_member {
+            let token = parse_token(read("join_token_file", &settings.join_token_file)?);
+            secrets.own_token =
+                Some(token.ok_or("the join token must begin with pcj_: use `portcullis cluster join-token`")?);
+        }
+        Ok(secrets)
+    }
+
+    pub(super) fn issue(&self, ttl: Duration, now: Instant) -> Result<String, String> {
+        let mut issued = self.valid_tokens(now);
+        if issued.len() >= MAX_TOKENS {
+            return Err(format!(
+                "this node has issued {MAX_TOKENS} join tokens: wait until one expires"
+            ));
+        }
+        let mut random = [0; 38];
+        getrandom::fill(&mut random).map_err(|error| format!("no random bytes: {error}"))?;
+        let (id, secret) = random.split_at(6);
+        let token = format!("{TOKEN_PREFIX}{}_{}", hex::encode(id), hex::encode(secret));
+        let secret = JoinSecret {
+            token_id: hex::encode(id),
+            secret: Secret::new(token.as_str()),
+        };
+        issued.insert(
+            hex::encode(id),
+            IssuedToken {
+                secret,
+                issued_at: now,
+                ttl,
+                user: None,
+                node_id: None,
+            },
+        );
+        Ok(token)
+    }
+
+    /// Checks the proof of a client that wants to be the node `node_id`. A token then belongs to that client.
+    pub(super) fn verify(
+        &self,
+        token_id: &str,
+        proof: &[u8],
+        keys: [NodeKey; 2],
+        node_id: u64,
+        now: Instant,
+    ) -> Result<JoinSecret, &'static str> {
+        let is_proven = |secret: &JoinSecret| secret.accepts(proof, ProofSide::Client, keys);
+        if token_id.is_empty() {
+            return self.shared.clone().filter(is_proven).ok_or(REFUSED);
+        }
+        let ([client, _], mut issued) = (keys, self.valid_tokens(now));
+        let token = issued
+            .get_mut(token_id)
+            .filter(|token| is_proven(&token.secret))
+            .ok_or(REFUSED)?;
+        let is_same_node = *token.user.get_or_insert(client) == client && token.node_id.is_none_or(|id| id == node_id);
+        is_same_node.then(|| token.secret.clone()).ok_or(REFUSED)
+    }
+
+    /// After this, a removed node cannot use its token again with a new id.
+    pub(super) fn record_join(&self, token_id: &str, node_id: u64, now: Instant) {
+        if let Some(token) = self.valid_tokens(now).get_mut(token_id) {
+            token.node_id = Some(node_id);
+        }
+    }
+
+    fn valid_tokens(&self, now: Instant) -> MutexGuard<'_, BTreeMap<String, IssuedToken>> {
+        let mut issued = self.issued.lock().unwrap_or_else(PoisonError::into_inner);
+        issued.retain(|_, token| now.since(token.issued_at) < token.ttl);
+        issued
+    }
+}
+
+fn read(key: &str, file: &Path) -> Result<Secret, String> {
+    let text =
+        std::fs::read(file).map_err(|error| format!("cannot read `{}` (`cluster.{key}`): {error}", file.display()))?;
+    Ok(Secret::new(Secret::new(text).expose().trim_ascii()))
+}
+
+pub(super) fn parse_token(secret: Secret) -> Option<JoinSecret> {
+    let (id, _) = str::from_utf8(secret.expose())
+        .ok()?
+        .strip_prefix(TOKEN_PREFIX)?
+        .split_once('_')?;
+    Some(JoinSecret {
+        token_id: id.to_owned(),
+        secret,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::auth::{Clock as _, TestClock};
+
+    const TTL: Duration = Duration::from_secs(600);
+    const NEW: NodeKey = NodeKey([1; 32]);
+    const ISSUER: NodeKey = NodeKey([2; 32]);
+    const ATTACKER: NodeKey = NodeKey([3; 32]);
+
+    #[test]
+    fn a_token_admits_one_node_on_a_direct_connection_until_it_expires() {
+        let (secrets, clock) = (JoinSecrets::default(), TestClock::default());
+        let token = parse_token(Secret::new(secrets.issue(TTL, clock.instant()).unwrap())).unwrap();
+        let admits = |proven, caller, id| {
+            let proof = token.proof(ProofSide::Client, proven);
+            secrets
+                .verify(&token.token_id, &proof, [caller, ISSUER], id, clock.instant())
+                .is_ok()
+        };
+        assert!(!admits([NEW, ATTACKER], ATTACKER, 4), "through a man in the middle");
+        assert!(!admits([NEW, ISSUER], ATTACKER, 4), "replayed");
+        assert!(admits([NEW, ISSUER], NEW, 4));
+        assert!(!admits([ATTACKER, ISSUER], ATTACKER, 5), "used twice");
+        secrets.record_join(&token.token_id, 4, clock.instant());
+        assert!(admits([NEW, ISSUER], NEW, 4) && !admits([NEW, ISSUER], NEW, 5));
+        clock.advance(TTL);
+        assert!(!admits([NEW, ISSUER], NEW, 4), "expired");
+        let reflected = token.proof(ProofSide::Client, [NEW, ATTACKER]);
+        assert!(!token.accepts(&reflected, ProofSide::Server, [NEW, ATTACKER]));
+    }
+
+    #[test]
+    fn a_node_keeps_a_limited_number_of_tokens() {
+        let (secrets, clock) = (JoinSecrets::default(), TestClock::default());
+        assert_eq!(
+            (0..100).flat_map(|_| secrets.issue(TTL, clock.instant())).count(),
+            MAX_TOKENS
+        );
+        clock.advance(TTL);
+        assert!(secrets.issue(TTL, clock.instant()).is_ok());
+    }
+}

@@ -1,0 +1,124 @@
+//! Keeps this node's entry in the membership up to date: its addresses, its key and its vote.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, timeout};
+
+use super::error::ClusterError;
+use super::handle::Cluster;
+use super::join::INTRODUCED_FILE;
+use super::membership::STABLE_TIME;
+use crate::net::ReloadTimer;
+use crate::raft::Member;
+use crate::wire::pb::peer::v1::MembershipChange;
+use crate::wire::pb::peer::v1::leader_request::Request;
+use crate::wire::pb::peer::v1::membership_change::Change;
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const UPDATE_TIMEOUT: Duration = Duration::from_secs(10);
+/// After a change of the key, calls on connections with the old one get this time to arrive.
+const OVERLAP: Duration = Duration::from_secs(1);
+
+impl Cluster {
+    /// Runs until it is dropped.
+    pub async fn maintain_membership(self) {
+        tokio::join!(self.keep_entry_current(), self.become_voter());
+    }
+
+    /// Replaces the key of this node. If this fails because a member is down, the node completes it later.
+    pub(super) async fn rotate_identity(&self) -> Result<(), String> {
+        let (tls, lock) = (self.tls(), self.inner.entry_update.lock().await);
+        blocking(move || tls.begin_rotation()).await?;
+        drop(lock);
+        self.update_entry().await
+    }
+
+    async fn keep_entry_current(&self) {
+        let (mut timer, mut logged) = (ReloadTimer::start(), None);
+        let mut changes = self.inner.raft.watch();
+        while !self.inner.raft.status().initialized && changes.changed().await.is_ok() {}
+        loop {
+            match self.update_entry().await {
+                Ok(()) => timer.tick().await,
+                Err(error) => {
+                    if logged.as_ref() != Some(&error) {
+                        tracing::warn!(error, "address or certificate of this node not updated");
+                    }
+                    logged = Some(error);
+                    let _elapsed = timeout(RETRY_INTERVAL, timer.tick()).await;
+                }
+            }
+        }
+    }
+
+    /// A new key is announced beside the old one, used when all members know it, and then announced alone.
+    async fn update_entry(&self) -> Result<(), String> {
+        let (inner, tls) = (&self.inner, self.tls());
+        let _lock = inner.entry_update.lock().await;
+        let wanted = blocking(move || tls.wanted()).await?;
+        let stored = || {
+            inner
+                .raft
+                .find_member(|id, _| id == inner.node_id)
+                .map(|(_, member)| member)
+        };
+        let (mut both, tls) = (inner.own_member(), self.tls());
+        let is_rotation = wanted.key != tls.key();
+        if is_rotation {
+            both.keys.push(wanted.key);
+            self.announce(&both).await?;
+        }
+        blocking(move || tls.switch_to(wanted)).await?;
+        if is_rotation {
+            let _elapsed = timeout(OVERLAP, std::future::pending::<()>()).await;
+        }
+        if stored().is_some_and(|stored| stored != inner.own_member()) && inner.raft.lost_entries().is_none() {
+            self.announce(&inner.own_member()).await?;
+        }
+        Ok(())
+    }
+
+    /// Succeeds when every member has this entry. Asks each voter, because a node with a new address does not hear of the leader.
+    async fn announce(&self, member: &Member) -> Result<(), String> {
+        let change = Some(Change::Update(member.message(self.node_id())));
+        for voter in self.membership().voters {
+            let (request, deadline) = (
+                Request::Membership(MembershipChange { change: change.clone() }),
+                Instant::now() + UPDATE_TIMEOUT,
+            );
+            if voter != self.node_id() || self.is_leader() {
+                match Box::pin(self.inner.attempt(request, Some(voter), deadline, deadline)).await {
+                    Err(ClusterError::NoQuorum { .. }) => {}
+                    result => return result.map(drop).map_err(ClusterError::why),
+                }
+            }
+        }
+        Err("no leader with a quorum has answered".to_owned())
+    }
+
+    async fn become_voter(&self) {
+        let inner = &self.inner;
+        self.caught_up().await;
+        // The log now has the current keys.
+        let _missing = tokio::fs::remove_file(self.tls().folder().join(INTRODUCED_FILE)).await;
+        inner.introduced.store(Arc::default());
+        let is_learner = || !self.membership().voters.contains(&inner.node_id);
+        while !inner.settings.learner && is_learner() {
+            let _elapsed = timeout(STABLE_TIME, std::future::pending::<()>()).await;
+            if self.ready().is_ok()
+                && let Err(error) = self.promote_node(inner.node_id).await
+            {
+                tracing::warn!(%error, "node not promoted yet");
+            }
+        }
+    }
+}
+
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> std::io::Result<T> + Send + 'static) -> Result<T, String> {
+    spawn_blocking(work)
+        .await
+        .unwrap_or_else(|panic| Err(panic.into()))
+        .map_err(|error| error.to_string())
+}

@@ -1,0 +1,188 @@
+//! TLS between nodes. Each node has a key of its own, and the others know it by that key.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::{fs, io};
+
+use arc_swap::ArcSwap;
+use hyper_util::rt::TokioIo;
+use rustls::client::Resumption;
+use rustls::crypto::aws_lc_rs::default_provider;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::version::TLS13;
+use rustls::{ClientConfig, CommonState, ServerConfig};
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+use zeroize::Zeroizing;
+
+use super::tls::{HTTP_2, TlsSettings};
+use super::verifier::KeyVerifier;
+use crate::disk::{read_or_create, write_private};
+
+/// The certificate and key in use. Those of `peer.tls` are copied, because a node needs its old key to announce a new one.
+const CURRENT: &str = "current.pem";
+/// The certificate and key that a rotation has created.
+const NEXT: &str = "next.pem";
+
+/// The SHA-256 of a node's public key. An extension of each request on the peer port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct NodeKey(pub [u8; 32]);
+
+impl NodeKey {
+    /// The key of the other side of a connection.
+    pub(super) fn of_peer(connection: &CommonState) -> Option<Self> {
+        Self::of_certificate(connection.peer_certificates()?.first()?).ok()
+    }
+
+    fn of_certificate(certificate: &CertificateDer<'_>) -> Result<Self, rustls::Error> {
+        Ok(Self(
+            Sha256::digest(ParsedCertificate::try_from(certificate)?.subject_public_key_info()).into(),
+        ))
+    }
+}
+
+/// A certificate with its private key, ready for use.
+pub struct NodeCertificate {
+    pub key: NodeKey,
+    pem: Zeroizing<String>,
+    server: Arc<ServerConfig>,
+    client: Arc<ClientConfig>,
+}
+
+/// The identity of this node on the peer port. Only [`Self::connect`] is async; the methods that can fail use files.
+pub struct PeerTls {
+    folder: PathBuf,
+    settings: TlsSettings,
+    current: ArcSwap<NodeCertificate>,
+}
+
+impl PeerTls {
+    /// Creates a key in the folder at the first start, unless the settings name a certificate.
+    pub fn open(folder: &Path, settings: &TlsSettings) -> io::Result<Self> {
+        let pem = read_or_create(&folder.join(CURRENT), || {
+            configured(settings)?.map_or_else(generate, Ok)
+        })?;
+        let current = ArcSwap::from_pointee(NodeCertificate::new(pem, settings)?);
+        Ok(Self {
+            folder: folder.into(),
+            settings: settings.clone(),
+            current,
+        })
+    }
+
+    pub fn folder(&self) -> &Path {
+        &self.folder
+    }
+
+    pub fn key(&self) -> NodeKey {
+        self.current.load().key
+    }
+
+    /// Creates the key that [`Self::wanted`] returns from now on.
+    pub fn begin_rotation(&self) -> io::Result<()> {
+        if self.settings.is_enabled() {
+            return Err(io::Error::other(
+                "its key comes from `peer.tls`: replace these files instead",
+            ));
+        }
+        write_private(&self.folder.join(NEXT), generate()?.as_bytes())
+    }
+
+    /// The certificate that this node should use, as the files have it now.
+    pub fn wanted(&self) -> io::Result<NodeCertificate> {
+        let pem = match (configured(&self.settings)?, fs::read_to_string(self.folder.join(NEXT))) {
+            (Some(pem), _) | (None, Ok(pem)) => pem.into(),
+            (None, Err(_)) => self.current.load().pem.clone(),
+        };
+        NodeCertificate::new(pem, &self.settings)
+    }
+
+    /// Uses a certificate for all new connections. The other nodes must know its key.
+    pub fn switch_to(&self, certificate: NodeCertificate) -> io::Result<()> {
+        if certificate.pem.trim() != self.current.load().pem.trim() {
+            write_private(&self.folder.join(CURRENT), certificate.pem.as_bytes())?;
+            let _missing = fs::remove_file(self.folder.join(NEXT));
+            tracing::info!(key = hex::encode(certificate.key.0), "node certificate changed");
+        }
+        self.current.store(Arc::new(certificate));
+        Ok(())
+    }
+
+    pub(super) fn server(&self) -> Arc<ServerConfig> {
+        Arc::clone(&self.current.load().server)
+    }
+
+    /// Connects to any node. The caller must check its key before it sends anything.
+    pub async fn connect(&self, address: &str) -> io::Result<(NodeKey, TokioIo<TlsStream<TcpStream>>)> {
+        let stream = TcpStream::connect(address).await?;
+        stream.set_nodelay(true)?;
+        let connector = TlsConnector::from(Arc::clone(&self.current.load().client));
+        let stream = connector.connect(stream.peer_addr()?.ip().into(), stream).await?;
+        let key = NodeKey::of_peer(stream.get_ref().1).ok_or(io::ErrorKind::InvalidData)?;
+        Ok((key, TokioIo::new(stream)))
+    }
+}
+
+impl NodeCertificate {
+    fn new(pem: Zeroizing<String>, settings: &TlsSettings) -> io::Result<Self> {
+        Self::build(pem, settings).map_err(io::Error::other)
+    }
+
+    fn build(pem: Zeroizing<String>, settings: &TlsSettings) -> Result<Self, Box<dyn std::error::Error + Send + Sync>> {
+        let chain: Vec<_> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>()?;
+        let key = NodeKey::of_certificate(chain.first().ok_or("there is no certificate")?)?;
+        let private_key = PrivateKeyDer::from_pem_slice(pem.as_bytes())?;
+        let (provider, verifier) = (
+            Arc::new(default_provider()),
+            Arc::new(KeyVerifier::mandatory(settings.roots()?)),
+        );
+        let mut server = ServerConfig::builder_with_provider(provider.clone())
+            .with_protocol_versions(&[&TLS13])?
+            .with_client_cert_verifier(verifier.clone())
+            .with_single_cert(chain.clone(), private_key.clone_key())?;
+        let mut client = ClientConfig::builder_with_provider(provider)
+            .with_protocol_versions(&[&TLS13])?
+            .dangerous()
+            .with_custom_certificate_verifier(verifier)
+            .with_client_auth_cert(chain, private_key)?;
+        server.alpn_protocols.push(HTTP_2.to_vec());
+        client.alpn_protocols.push(HTTP_2.to_vec());
+        // A resumed session would keep the keys of an earlier one.
+        server.send_tls13_tickets = 0;
+        client.resumption = Resumption::disabled();
+        Ok(Self {
+            key,
+            pem,
+            server: Arc::new(server),
+            client: Arc::new(client),
+        })
+    }
+}
+
+/// The certificate and key of `peer.tls`. Fails if the other nodes would refuse them.
+fn configured(settings: &TlsSettings) -> io::Result<Option<String>> {
+    let Some((chain, key)) = settings.identity().map_err(io::Error::other)? else {
+        return Ok(None);
+    };
+    let pem = format!("{chain}\n{key}");
+    NodeCertificate::new(pem.clone().into(), settings)?;
+    let chain: Vec<_> = CertificateDer::pem_slice_iter(chain.as_bytes()).flatten().collect();
+    if let Some((own, intermediates)) = chain.split_first() {
+        let verifier = KeyVerifier::mandatory(settings.roots().map_err(io::Error::other)?);
+        verifier
+            .check_chain(own, intermediates, UnixTime::now())
+            .map_err(io::Error::other)?;
+    }
+    Ok(Some(pem))
+}
+
+/// A self-signed certificate for a new ECDSA P-256 key. Its name and its dates play no role.
+fn generate() -> io::Result<String> {
+    let generated = rcgen::generate_simple_self_signed(["portcullis".to_owned()]).map_err(io::Error::other)?;
+    Ok([generated.cert.pem(), generated.signing_key.serialize_pem()].concat())
+}

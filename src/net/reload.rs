@@ -1,0 +1,91 @@
+//! Reloads the certificate of a port when its files change.
+
+use std::fs;
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::{CertificateError, RootCertStore, ServerConfig};
+use sha2::{Digest as _, Sha256};
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use super::connections::Connections;
+use super::tls::{TlsError, TlsSettings};
+use super::verifier::KeyVerifier;
+
+const INTERVAL: Duration = Duration::from_secs(10);
+
+/// Says when to read certificate files again: every ten seconds, and on SIGHUP. Once one exists, SIGHUP no longer ends the process.
+pub struct ReloadTimer(Option<Signal>);
+
+impl ReloadTimer {
+    pub fn start() -> Self {
+        Self(signal(SignalKind::hangup()).ok())
+    }
+
+    pub async fn tick(&mut self) {
+        let hangup = async {
+            match &mut self.0 {
+                Some(signal) => signal.recv().await,
+                None => std::future::pending().await,
+            }
+        };
+        let _elapsed = timeout(INTERVAL, hangup).await;
+    }
+}
+
+/// Keeps `current` up to date. If the files are invalid, the old certificate stays in use.
+pub(super) async fn keep_reloading(
+    port: &'static str,
+    settings: TlsSettings,
+    load: impl Fn(&TlsSettings) -> Result<Option<Arc<ServerConfig>>, TlsError> + Copy + Send + 'static,
+    current: Arc<ArcSwap<ServerConfig>>,
+    connections: Connections,
+) {
+    let (mut timer, mut known) = (ReloadTimer::start(), None);
+    loop {
+        let settings = settings.clone();
+        let read = spawn_blocking(move || (digest(&settings), load(&settings), expiry(&settings)));
+        if let Ok((digest, loaded, expires_at)) = read.await
+            && known.replace(digest) != Some(digest)
+        {
+            connections.record_certificate(port, loaded.is_ok().then_some(expires_at));
+            match loaded {
+                Ok(config) => {
+                    config.into_iter().for_each(|config| current.store(config));
+                    tracing::info!(port, "certificate loaded");
+                }
+                Err(error) => tracing::error!(port, %error, "certificate not reloaded; the old one stays in use"),
+            }
+        }
+        timer.tick().await;
+    }
+}
+
+fn digest(settings: &TlsSettings) -> [u8; 32] {
+    let files = [&settings.cert, &settings.key, &settings.ca, &settings.crl].into_iter();
+    files
+        .fold(Sha256::new(), |digest, file| {
+            digest.chain_update(fs::read(file).unwrap_or_default())
+        })
+        .finalize()
+        .into()
+}
+
+/// In seconds since 1970; 0 if unknown. rustls reveals the date only in the error for an expired certificate.
+fn expiry(settings: &TlsSettings) -> u64 {
+    let (verifier, far_future) = (
+        KeyVerifier::mandatory(Some(RootCertStore::empty())),
+        UnixTime::since_unix_epoch(Duration::MAX),
+    );
+    match CertificateDer::from_pem_file(&settings.cert).map(|own| verifier.check_chain(&own, &[], far_future)) {
+        Ok(Err(rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. }))) => {
+            not_after.as_secs()
+        }
+        _ => 0,
+    }
+}
