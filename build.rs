@@ -10,6 +10,7 @@ const PROTOS: &[&str] = &[
     "proto/portcullis/v1/users.proto",
     "proto/portcullis/v1/operators.proto",
     "proto/portcullis/v1/nodes.proto",
+    "proto/portcullis/v1/audit.proto",
     "proto/portcullis/peer/v1/peer.proto",
 ];
 
@@ -26,6 +27,7 @@ const SECRET_MESSAGES: &[&str] = &[
     ".portcullis.v1.InitClusterResponse",
     ".portcullis.v1.InitClusterRequest",
     ".portcullis.v1.JoinToken",
+    ".portcullis.v1.RootKey",
     ".portcullis.v1.Authenticator",
     ".portcullis.peer.v1.RaftRequest",
     ".portcullis.peer.v1.SnapshotChunk",

@@ -15,6 +15,7 @@ pub mod journal; // Raft log, vote and node identity, on disk (redb)
 pub mod store; // replicated state: users, authenticators, operators, settings (sled)
 pub mod wire; // generated gRPC code and clients
 
+pub mod audit; // the audit files of a node
 pub mod raft; // consensus (openraft)
 
 pub mod cluster; // membership, forwarding to the leader, freshness, node reports

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::select_all;
+use rustix::process::{DumpableBehavior, Resource, Rlimit, set_dumpable_behavior, setrlimit};
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -23,9 +24,10 @@ use self::storage::Storage;
 use crate::adapters::{Adapters, NatsCallout};
 use crate::admin::{Admin, Bootstrapper, FirstAdmin, ImportJobs, rehash_queue};
 use crate::api::{self, PublicParts};
+use crate::audit::AuditLog;
 use crate::auth::{Clock, SystemClock};
 use crate::backends::{Context, CredentialCache, Reconciler};
-use crate::cluster::{Cluster, JoinOutcome, JoinSecrets, NodeAddresses};
+use crate::cluster::{Cluster, JoinOutcome, JoinSecrets, NodeAddresses, RootKeys};
 use crate::config::Settings;
 use crate::dashboard;
 use crate::hash::Hasher;
@@ -65,6 +67,7 @@ pub fn run(settings: Settings) -> Result<(), NodeError> {
     // Everything that a node writes is private.
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
     let run = || {
+        protect_memory().map_err(start_error("cannot turn off core dumps"))?;
         while let Some(id) = run_until_signal(&settings)? {
             tracing::info!(node = id, "node id is taken; starting again with a free one");
             storage::change_node_id(&settings.node.data_dir, id).map_err(start_error("cannot change the node id"))?;
@@ -72,6 +75,18 @@ pub fn run(settings: Settings) -> Result<(), NodeError> {
         Ok(())
     };
     run().inspect_err(|error| tracing::error!("{error}"))
+}
+
+/// The memory of a node contains keys and passwords. Core dumps and other processes of the same user must not get them.
+fn protect_memory() -> rustix::io::Result<()> {
+    setrlimit(
+        Resource::Core,
+        Rlimit {
+            current: Some(0),
+            maximum: Some(0),
+        },
+    )?;
+    set_dumpable_behavior(DumpableBehavior::NotDumpable)
 }
 
 /// Returns an id if the node must start again with it.
@@ -118,6 +133,7 @@ impl StopSignals {
 
 /// A running node.
 struct Node {
+    audit: Arc<AuditLog>,
     cluster: Cluster,
     raft: raft::Handle,
     journal: Journal,
@@ -145,6 +161,12 @@ impl Node {
             .map_err(start_error("cannot start traces"))?
             .map(Arc::new);
         let hasher = Hasher::new(&settings.hash);
+        settings.backends.restrict_connections(listeners.addresses());
+        let mut root_keys =
+            RootKeys::open(&settings.secrets, &settings.node.data_dir, store.clone()).map_err(NodeError::Start)?;
+        // A sealed node still votes. It has logged the error, and tries again.
+        let _is_sealed = root_keys.load().await.is_err();
+        let audit = audit_log(settings, &journal, store.clone(), clock.clone());
         let peers = peers(settings, &journal, tls);
         let (log, state) = (journal.clone(), store.clone());
         let raft = raft::Handle::start(&settings.raft, log, state, snapshots, disk, peers.clone())
@@ -164,6 +186,7 @@ impl Node {
             keys: shared.clone(),
             upgrades: upgrades.clone(),
             cache_dir: backend_files,
+            secret_hosts: Arc::new(settings.backends.secret_hosts.clone()),
             secrets_dir: settings.backends.secrets_dir(&settings.node.data_dir),
         };
         let reconciler = Arc::new(Reconciler::new(shared, context));
@@ -178,6 +201,7 @@ impl Node {
             http: listeners.http_address.clone(),
         };
         let services = Arc::new(LocalNode {
+            audit: audit.clone(),
             reconciler: reconciler.clone(),
             hasher: hasher.clone(),
             upgrades,
@@ -189,7 +213,7 @@ impl Node {
         let cluster_settings = settings.cluster.clone();
         let secrets = JoinSecrets::read(&settings.cluster, journal.has_log()).map_err(NodeError::Start)?;
         let cluster = Cluster::start(
-            secrets,
+            (secrets, root_keys),
             cluster_settings,
             addresses,
             raft.clone(),
@@ -240,17 +264,21 @@ impl Node {
             store.clone(),
             hasher,
             clock.clone(),
-            imports,
+            (imports, audit.clone()),
             first_admin.map_err(start_error("cannot prepare the first admin"))?,
             &listeners.dashboard_url(settings),
         );
         background.spawn(admin.clone().found_cluster());
+        background.spawn(audit.clone().keep_writing());
+        background.spawn(admin.clone().audit_other_nodes());
+        background.spawn(admin.clone().keep_recording_key_use());
         background.spawn(cluster.clone().maintain_membership());
         background.spawn(upgrader.run(admin.clone()));
         let bootstrap_dir = settings.admin.bootstrap_dir(&settings.node.data_dir);
         let bootstrapper = Bootstrapper::new(admin.clone(), bootstrap_dir);
         background.spawn(bootstrapper.run(store.watch_authenticators()));
         let mut node = Self {
+            audit,
             cluster,
             raft,
             journal,
@@ -368,8 +396,9 @@ impl Node {
         let exported = traces.map(|traces| spawn_blocking(move || traces.stop(TRACES_TIMEOUT)));
         self.background.shutdown().await;
         self.raft.shutdown().await;
-        let (store, journal) = (self.store.clone(), self.journal.clone());
+        let (store, journal, audit) = (self.store.clone(), self.journal.clone(), self.audit.clone());
         let closed = spawn_blocking(move || {
+            audit.flush(Duration::ZERO);
             let closed = store.close().map_err(|error| error.to_string());
             journal.close();
             closed
@@ -382,6 +411,17 @@ impl Node {
             let _ = exported.await;
         }
     }
+}
+
+fn audit_log(settings: &Settings, journal: &Journal, store: Store, clock: Arc<dyn Clock>) -> Arc<AuditLog> {
+    let key = Box::new(move || Some(store.open_keys()?.keys.permanent.derive(b"audit")));
+    AuditLog::new(
+        &settings.audit,
+        settings.node.data_dir.join("audit"),
+        journal.identity().node_id,
+        clock,
+        key,
+    )
 }
 
 fn login_log(settings: &api::Settings) -> Result<LoginLog, NodeError> {

@@ -16,23 +16,24 @@ const MODULES: &[(&str, &str)] = &[
     ("journal", ""),
     ("backends", "auth fields hash net"),
     ("wire", "auth net"),
+    ("audit", "auth store wire"),
     ("raft", "disk net store journal wire"),
     ("cluster", "auth disk journal net raft store wire"),
-    ("admin", "auth backends cluster disk fields hash store wire"),
+    ("admin", "audit auth backends cluster disk fields hash store wire"),
     ("telemetry", "auth backends cluster net store"),
     ("login", "auth backends cluster hash store telemetry"),
-    ("api", "admin auth cluster fields login net wire"),
+    ("api", "admin audit auth cluster fields login net wire"),
     ("adapters", "admin auth backends fields login net"),
-    ("dashboard", "admin auth fields net"),
+    ("dashboard", "admin audit auth fields net"),
     // Only the `Settings` of other modules.
     (
         "config",
-        "adapters admin api backends cluster dashboard fields hash journal net raft store telemetry",
+        "adapters admin api audit backends cluster dashboard fields hash journal net raft store telemetry",
     ),
     // The composition root builds every module.
     (
         "node",
-        "adapters admin api auth backends cluster config dashboard disk hash journal login net raft store telemetry wire",
+        "adapters admin api audit auth backends cluster config dashboard disk hash journal login net raft store telemetry wire",
     ),
     // `serve` starts the log before the node; `login` is the client of a SCRAM exchange.
     ("cli", "admin auth config disk fields hash node telemetry wire"),
@@ -47,7 +48,7 @@ const CRATES: &[(&str, &str)] = &[
     ("zstd", "store"),
     ("redb", "journal"),
     ("openraft", "raft"),
-    ("aws_lc_rs", "backends dashboard login"),
+    ("aws_lc_rs", "auth backends dashboard login store"),
     ("async_nats", "adapters"),
     ("nkeys", "adapters"),
     ("rcgen", "net"),

@@ -23,6 +23,7 @@ pub enum UnavailableReason {
     NotInitialized,
     Overloaded,
     DiskFull,
+    AuditUnavailable,
 }
 
 impl UnavailableReason {
@@ -35,6 +36,7 @@ impl UnavailableReason {
             Self::NotInitialized => "NOT_INITIALIZED",
             Self::Overloaded => "OVERLOADED",
             Self::DiskFull => "DISK_FULL",
+            Self::AuditUnavailable => "AUDIT_UNAVAILABLE",
         }
     }
 }

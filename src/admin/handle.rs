@@ -1,16 +1,18 @@
 //! The handle on all administrative operations, and how they read and write.
 
-use std::collections::HashSet;
-use std::sync::{Arc, Mutex};
+use std::collections::{BTreeSet, HashSet};
+use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
 
+use super::audit::audit_object;
 use crate::admin::error::AdminError;
 use crate::admin::nodes::first_admin::FirstAdmin;
 use crate::admin::operators::rate_limit::RateLimit;
 use crate::admin::users::export::MAX_EXPORTS;
 use crate::admin::users::import::ImportJobs;
+use crate::audit::{self, AuditLog};
 use crate::auth::{Clock, KeyRing as _, KeyScope, SharedKeys};
 use crate::cluster::{Cluster, NodeRequest, NodeResponse, ReadRequirement};
 use crate::hash::Hasher;
@@ -60,6 +62,9 @@ pub struct Admin {
     /// Sessions that are being renewed.
     pub(crate) renewals: Arc<Mutex<HashSet<SecretHash>>>,
     pub(crate) first_admin: Arc<FirstAdmin>,
+    pub audit: Arc<AuditLog>,
+    /// Ids of API keys that were used for the first time today.
+    pub(crate) used_keys: Arc<RwLock<BTreeSet<String>>>,
     dashboard_url: Arc<str>,
 }
 
@@ -70,7 +75,7 @@ impl Admin {
         store: Store,
         hasher: Hasher,
         clock: Arc<dyn Clock>,
-        imports: Arc<ImportJobs>,
+        (imports, audit): (Arc<ImportJobs>, Arc<AuditLog>),
         first_admin: FirstAdmin,
         dashboard_url: &str,
     ) -> Self {
@@ -84,6 +89,8 @@ impl Admin {
             sign_in_limit: Arc::new(RateLimit::new(MAX_SIGN_INS)),
             login_test_limit: Arc::new(RateLimit::new(MAX_LOGIN_TESTS)),
             renewals: Arc::default(),
+            audit,
+            used_keys: Arc::default(),
             first_admin: Arc::new(first_admin),
             dashboard_url: dashboard_url.into(),
         }
@@ -110,9 +117,46 @@ impl Admin {
     /// Commits a command. The reply carries the record as it is stored now. Waits until this node has applied it too, so that the
     /// caller's next read on this node sees it; a node that cannot catch up in time answers all the same.
     pub(crate) async fn write(&self, options: &WriteOptions, command: Command) -> Result<Outcome, AdminError> {
-        let outcome = Box::pin(self.cluster.write(options, command)).await?;
+        let summary = command.summary();
+        if let Some(summary) = &summary {
+            audit_object(&summary.owner, &summary.name);
+        }
+        let result = self
+            .commit(
+                &WriteOptions {
+                    origin: audit::origin(),
+                    ..options.clone()
+                },
+                command,
+            )
+            .await;
+        audit::annotate(|event| {
+            event.request_id.clone_from(&options.request_id);
+            match (&result, summary) {
+                (Ok(Outcome { revision, .. }), Some(summary)) => {
+                    (event.action, event.detail, event.revision) = (summary.action, summary.detail, *revision);
+                    event.differences = self.differences_at(*revision, Role::Viewer);
+                }
+                (Ok(_), None) => {}
+                (Err(_), _) => event.outcome = audit::FAILED.into(),
+            }
+        });
+        result
+    }
+
+    async fn commit(&self, options: &WriteOptions, command: Command) -> Result<Outcome, AdminError> {
+        let mut outcome = Box::pin(self.cluster.write(options, command)).await?;
         self.catch_up(outcome.revision, READ_TIMEOUT).await;
+        self.store.decrypt(&mut outcome.reply);
         accepted(outcome)
+    }
+
+    /// The role of an API key or an account.
+    pub(crate) fn role_of(&self, by: &str) -> Option<Role> {
+        self.store
+            .operator(by)
+            .map(|key| key.role)
+            .or_else(|| Some(self.store.account(by)?.role))
     }
 
     /// Waits until this node has applied a revision, or until the timeout.

@@ -1,9 +1,11 @@
 //! All administrative operations, for every interface: users, authenticators, operators, nodes, diagnosis.
 
+mod audit;
 mod authenticators;
 mod diagnosis;
 mod error;
 mod handle;
+mod history;
 mod nodes;
 mod operators;
 mod paging;
@@ -13,6 +15,7 @@ mod settings;
 mod tests;
 mod users;
 
+pub use self::audit::audit_object;
 pub use self::authenticators::chains::{EffectiveChain, chain_or_global};
 pub use self::authenticators::create::{AuthenticatorDraft, DEFAULT_TIMEOUT};
 pub use self::authenticators::list::{AuthenticatorView, authenticator_key};
@@ -49,5 +52,5 @@ pub use self::users::update::UserPatch;
 pub use crate::backends::{BackendInfo, HIDDEN, kind, kinds};
 pub use crate::cluster::{ImportReport, ImportState, NodeStatus};
 pub use crate::fields::Violation;
-pub use crate::store::{AccountRecord, OnConflict, OperatorRecord, Position, Role, SettingsChange};
+pub use crate::store::{AccountRecord, OnConflict, OperatorRecord, Position, Role, SettingsChange, VersionedObject};
 pub use crate::wire::pb::v1::finding::Severity;

@@ -9,8 +9,8 @@ use super::mask::UpdateMask;
 use super::scope::in_scope;
 use crate::admin::{
     Admin, AdminError, AuthenticatorDraft, AuthenticatorPatch, AuthenticatorStatus, AuthenticatorView, BackendInfo,
-    CommonStatus, ListPage, NodeAuthenticatorStatus, NodeResult, NodeTest, Position, Violation, authenticator_key,
-    chain_or_global, kinds,
+    CommonStatus, ListPage, NodeAuthenticatorStatus, NodeResult, NodeTest, Position, VersionedObject, Violation,
+    authenticator_key, chain_or_global, kinds,
 };
 use crate::auth::{ChainRules, MetricsSnapshot, OnFailure, ProviderStatus};
 use crate::wire::pb::v1 as pb;
@@ -62,6 +62,21 @@ impl Authenticators for Admin {
         let options = write_options(caller, &request.request_id, request.if_revision);
         let key = authenticator_key(&request.chain, &request.id)?;
         Ok(self.delete_authenticator(&options, key).await?.into())
+    }
+
+    async fn list_versions(&self, request: Request<pb::ListVersionsRequest>) -> RpcResult<pb::ListVersionsResponse> {
+        let (caller, request) = in_scope(request)?;
+        let object = chain_part(&request.chain, &request.id, request.part())?;
+        self.ensure_linearizable().await?;
+        let versions = self.versions(caller.role, &object, Some(request.compare_to).filter(|to| *to != 0))?;
+        Ok(pb::ListVersionsResponse { versions }.into())
+    }
+
+    async fn restore(&self, request: Request<pb::RestoreRequest>) -> RpcResult<pb::RestoreResponse> {
+        let (caller, request) = in_scope(request)?;
+        let options = write_options(caller, &request.request_id, request.if_revision);
+        let object = chain_part(&request.chain, &request.id, request.part())?;
+        Ok(self.restore_version(&options, object, request.revision).await?.into())
     }
 
     async fn get_rules(&self, request: Request<pb::GetRulesRequest>) -> RpcResult<pb::ChainRules> {
@@ -126,13 +141,13 @@ impl Authenticators for Admin {
     }
 
     async fn test(&self, request: Request<pb::TestAuthenticatorRequest>) -> RpcResult<pb::TestAuthenticatorResponse> {
-        let (_, request) = in_scope(request)?;
+        let (caller, request) = in_scope(request)?;
         let draft = draft(required(request.authenticator, "authenticator")?);
         let nodes = if request.warnings_only {
             self.check_authenticator(draft.clone())?;
             Vec::new()
         } else {
-            Box::pin(self.test_authenticator(draft.clone())).await?
+            Box::pin(self.test_authenticator(&caller.id, draft.clone())).await?
         };
         let response = pb::TestAuthenticatorResponse {
             nodes: nodes.into_iter().map(node_test).collect(),
@@ -169,6 +184,16 @@ impl Authenticators for Admin {
     async fn list_backends(&self, _request: Request<pb::ListBackendsRequest>) -> RpcResult<pb::ListBackendsResponse> {
         let backends = kinds().iter().map(backend).collect();
         Ok(pb::ListBackendsResponse { backends }.into())
+    }
+}
+
+fn chain_part(chain: &str, id: &str, part: pb::ChainPart) -> Result<VersionedObject, AdminError> {
+    match part {
+        pb::ChainPart::Authenticator => authenticator_key(chain, id).map(VersionedObject::Authenticator),
+        // Otherwise a key that is limited to this authenticator could change the whole chain.
+        _ if !id.is_empty() => Err(AdminError::invalid("id", "must be empty for the order and the rules")),
+        pb::ChainPart::Order => Ok(VersionedObject::Order(chain_or_global(chain))),
+        pb::ChainPart::Rules => Ok(VersionedObject::Rules(chain_or_global(chain))),
     }
 }
 

@@ -9,6 +9,7 @@ use tonic::{Request, Response, Status};
 use super::error::unauthenticated;
 use crate::admin::{Caller, Role, Violation, WriteOptions};
 use crate::auth::Timestamp;
+pub(super) use crate::wire::pb::timestamp;
 use crate::wire::pb::v1 as pb;
 
 /// The end of the year 9999, the latest time that a protobuf timestamp can hold.
@@ -31,19 +32,12 @@ pub(super) fn write_options(caller: Caller, request_id: &str, if_revision: u64) 
         by: caller.id,
         request_id: request_id.to_owned(),
         if_revision: (if_revision != 0).then_some(if_revision),
+        ..WriteOptions::default()
     }
 }
 
 pub(super) fn required<T>(value: Option<T>, field: &str) -> Result<T, Violation> {
     value.ok_or_else(|| Violation::new(field, "must be given"))
-}
-
-pub(super) fn timestamp(Timestamp(millis): Timestamp) -> pbjson_types::Timestamp {
-    let nanos = (millis % 1000) * 1_000_000;
-    pbjson_types::Timestamp {
-        seconds: i64::try_from(millis / 1000).unwrap_or(i64::MAX),
-        nanos: i32::try_from(nanos).unwrap_or(0),
-    }
 }
 
 /// `None` if the time is zero, which means unknown.

@@ -3,17 +3,20 @@
 use std::fmt::Display;
 
 use axum::middleware::Next;
-use http::header::AUTHORIZATION;
+use http::header::{AUTHORIZATION, USER_AGENT};
 use http::{HeaderMap, Request, Response};
 use tonic::{Code, Status};
+use tonic_types::StatusExt as _;
 
 use super::convert::role;
 use super::error::{permission_denied, status, unauthenticated};
 use crate::admin::{self, Caller, Role};
+use crate::audit::AuditClass::{Change, Read, Sensitive, Unrecorded};
+use crate::audit::{self, AuditClass, AuditEvent};
 use crate::auth::KeyScope;
 use crate::cluster::Cluster;
 use crate::net::{RequestBody, client_address, limit_request_body};
-use crate::wire::CLIENT_STREAMS;
+use crate::wire::{CLI_AGENT, CLIENT_STREAMS};
 
 /// The largest request of a method that needs no API key.
 pub(super) const PUBLIC_REQUEST_BYTES: usize = 16 << 10;
@@ -34,69 +37,100 @@ use Role::{Admin, Client, Editor, Viewer};
 use Rule::{AtLeast, Logins, Public, UnlimitedAdmin};
 
 /// Every public method. Logins are first, because most calls are logins.
-const RULES: &[(&str, Rule)] = &[
-    ("/portcullis.v1.Login/Authenticate", Logins),
-    ("/portcullis.v1.Login/AuthenticateStream", Logins),
-    ("/portcullis.v1.Login/Authorize", Logins),
-    ("/portcullis.v1.Login/AuthorizeStream", Logins),
-    ("/portcullis.v1.Login/Explain", AtLeast(Viewer)),
-    ("/portcullis.v1.Users/List", AtLeast(Viewer)),
-    ("/portcullis.v1.Users/Get", AtLeast(Viewer)),
-    ("/portcullis.v1.Users/Create", AtLeast(Editor)),
-    ("/portcullis.v1.Users/Update", AtLeast(Editor)),
-    ("/portcullis.v1.Users/Delete", AtLeast(Editor)),
-    ("/portcullis.v1.Users/BatchDelete", AtLeast(Editor)),
-    ("/portcullis.v1.Users/Import", AtLeast(Editor)),
+const RULES: &[(&str, Rule, AuditClass)] = &[
+    ("Login/Authenticate", Logins, Unrecorded),
+    ("Login/AuthenticateStream", Logins, Unrecorded),
+    ("Login/Authorize", Logins, Unrecorded),
+    ("Login/AuthorizeStream", Logins, Unrecorded),
+    ("Login/Explain", AtLeast(Viewer), Sensitive),
+    ("Users/List", AtLeast(Viewer), Read),
+    ("Users/Get", AtLeast(Viewer), Read),
+    ("Users/Create", AtLeast(Editor), Change),
+    ("Users/Update", AtLeast(Editor), Change),
+    ("Users/Delete", AtLeast(Editor), Change),
+    ("Users/BatchDelete", AtLeast(Editor), Change),
+    ("Users/Import", AtLeast(Editor), Change),
     // An export contains the password hashes.
-    ("/portcullis.v1.Users/Export", AtLeast(Admin)),
-    ("/portcullis.v1.Users/GetImportTemplate", AtLeast(Viewer)),
-    ("/portcullis.v1.Authenticators/List", AtLeast(Viewer)),
-    ("/portcullis.v1.Authenticators/Get", AtLeast(Viewer)),
-    ("/portcullis.v1.Authenticators/GetStatus", AtLeast(Viewer)),
-    ("/portcullis.v1.Authenticators/ListBackends", AtLeast(Viewer)),
+    ("Users/Export", AtLeast(Admin), Sensitive),
+    ("Users/GetImportTemplate", AtLeast(Viewer), Read),
+    ("Authenticators/List", AtLeast(Viewer), Read),
+    ("Authenticators/Get", AtLeast(Viewer), Read),
+    ("Authenticators/GetStatus", AtLeast(Viewer), Read),
+    ("Authenticators/ListBackends", AtLeast(Viewer), Read),
     // It lets every node connect to an address that the caller chooses.
-    ("/portcullis.v1.Authenticators/Test", AtLeast(Editor)),
-    ("/portcullis.v1.Authenticators/ResetMetrics", AtLeast(Editor)),
-    ("/portcullis.v1.Authenticators/PurgeCache", AtLeast(Editor)),
-    ("/portcullis.v1.Authenticators/Create", AtLeast(Editor)),
-    ("/portcullis.v1.Authenticators/Update", AtLeast(Editor)),
-    ("/portcullis.v1.Authenticators/Delete", AtLeast(Editor)),
-    ("/portcullis.v1.Authenticators/SetEnabled", AtLeast(Editor)),
-    ("/portcullis.v1.Authenticators/Move", AtLeast(Editor)),
-    ("/portcullis.v1.Authenticators/Reorder", AtLeast(Editor)),
-    ("/portcullis.v1.Authenticators/GetRules", AtLeast(Viewer)),
-    ("/portcullis.v1.Authenticators/UpdateRules", AtLeast(Editor)),
-    ("/portcullis.v1.Operators/List", AtLeast(Admin)),
-    ("/portcullis.v1.Operators/Create", AtLeast(Admin)),
-    ("/portcullis.v1.Operators/Rotate", AtLeast(Admin)),
-    ("/portcullis.v1.Operators/Delete", AtLeast(Admin)),
-    ("/portcullis.v1.Operators/ListAccounts", AtLeast(Admin)),
-    ("/portcullis.v1.Operators/CreateAccount", UnlimitedAdmin),
-    ("/portcullis.v1.Operators/UpdateAccount", UnlimitedAdmin),
-    ("/portcullis.v1.Operators/DeleteAccount", AtLeast(Admin)),
-    ("/portcullis.v1.Operators/CreateSetupToken", UnlimitedAdmin),
+    ("Authenticators/Test", AtLeast(Editor), Sensitive),
+    ("Authenticators/ResetMetrics", AtLeast(Editor), Change),
+    ("Authenticators/PurgeCache", AtLeast(Editor), Change),
+    ("Authenticators/Create", AtLeast(Editor), Change),
+    ("Authenticators/Update", AtLeast(Editor), Change),
+    ("Authenticators/Delete", AtLeast(Editor), Change),
+    ("Authenticators/SetEnabled", AtLeast(Editor), Change),
+    ("Authenticators/Move", AtLeast(Editor), Change),
+    ("Authenticators/Reorder", AtLeast(Editor), Change),
+    ("Authenticators/GetRules", AtLeast(Viewer), Read),
+    ("Authenticators/UpdateRules", AtLeast(Editor), Change),
+    ("Authenticators/ListVersions", AtLeast(Viewer), Read),
+    ("Authenticators/Restore", AtLeast(Editor), Change),
+    ("Operators/List", AtLeast(Admin), Sensitive),
+    ("Operators/Create", AtLeast(Admin), Change),
+    ("Operators/Rotate", AtLeast(Admin), Change),
+    ("Operators/Delete", AtLeast(Admin), Change),
+    ("Operators/ListAccounts", AtLeast(Admin), Sensitive),
+    ("Operators/CreateAccount", UnlimitedAdmin, Change),
+    ("Operators/UpdateAccount", UnlimitedAdmin, Change),
+    ("Operators/DeleteAccount", AtLeast(Admin), Change),
+    ("Operators/CreateSetupToken", UnlimitedAdmin, Change),
     // There is no API key before the cluster exists. The request has a secret of its own.
-    ("/portcullis.v1.Nodes/InitCluster", Public),
-    ("/portcullis.v1.Nodes/ListNodes", AtLeast(Viewer)),
-    ("/portcullis.v1.Nodes/GetNodeStatus", AtLeast(Viewer)),
-    ("/portcullis.v1.Nodes/Diagnose", AtLeast(Viewer)),
-    ("/portcullis.v1.Nodes/CreateJoinToken", UnlimitedAdmin),
-    ("/portcullis.v1.Nodes/RotateIdentity", AtLeast(Admin)),
-    ("/portcullis.v1.Nodes/PromoteNode", AtLeast(Admin)),
-    ("/portcullis.v1.Nodes/RemoveNode", AtLeast(Admin)),
-    ("/portcullis.v1.Nodes/TransferLeadership", AtLeast(Admin)),
-    ("/portcullis.v1.Nodes/TakeSnapshot", AtLeast(Admin)),
-    ("/portcullis.v1.Nodes/GetSettings", AtLeast(Viewer)),
-    ("/portcullis.v1.Nodes/UpdateSettings", AtLeast(Admin)),
-    ("/grpc.health.v1.Health/Check", Public),
-    ("/grpc.health.v1.Health/Watch", Public),
-    ("/grpc.health.v1.Health/List", Public),
-    ("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", Public),
-    ("/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", Public),
+    ("Nodes/InitCluster", Public, Change),
+    ("Nodes/ListNodes", AtLeast(Viewer), Read),
+    ("Nodes/GetNodeStatus", AtLeast(Viewer), Read),
+    ("Nodes/Diagnose", AtLeast(Viewer), Read),
+    ("Nodes/CreateJoinToken", UnlimitedAdmin, Change),
+    ("Nodes/RotateIdentity", AtLeast(Admin), Change),
+    ("Nodes/PromoteNode", AtLeast(Admin), Change),
+    ("Nodes/RemoveNode", AtLeast(Admin), Change),
+    ("Nodes/TransferLeadership", AtLeast(Admin), Change),
+    ("Nodes/TakeSnapshot", AtLeast(Admin), Change),
+    ("Nodes/GetSettings", AtLeast(Viewer), Read),
+    ("Nodes/UpdateSettings", AtLeast(Admin), Change),
+    ("Nodes/ListSettingsVersions", AtLeast(Viewer), Read),
+    ("Nodes/RestoreSettings", AtLeast(Admin), Change),
+    ("Nodes/RotateRootKey", AtLeast(Admin), Change),
+    ("Nodes/ExportRootKey", UnlimitedAdmin, Sensitive),
+    ("Audit/ListChanges", AtLeast(Viewer), Read),
+    ("Audit/List", AtLeast(Admin), Read),
+    ("Audit/Watch", AtLeast(Admin), Read),
+    ("Audit/Verify", AtLeast(Admin), Read),
+    ("/grpc.health.v1.Health/Check", Public, Unrecorded),
+    ("/grpc.health.v1.Health/Watch", Public, Unrecorded),
+    ("/grpc.health.v1.Health/List", Public, Unrecorded),
+    (
+        "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
+        Public,
+        Unrecorded,
+    ),
+    (
+        "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
+        Public,
+        Unrecorded,
+    ),
 ];
 
+/// The name of a method in [`RULES`] and in audit events.
+fn method(path: &str) -> &str {
+    path.strip_prefix("/portcullis.v1.").unwrap_or(path)
+}
+
+fn policy(path: &str) -> Option<(Rule, AuditClass)> {
+    let name = method(path);
+    RULES
+        .iter()
+        .find(|(method, ..)| *method == name)
+        .map(|(_, rule, class)| (*rule, *class))
+}
+
 fn rule(path: &str) -> Option<Rule> {
-    RULES.iter().find(|(method, _)| *method == path).map(|(_, rule)| *rule)
+    policy(path).map(|(rule, _)| rule)
 }
 
 /// Limits the size and the duration of a request with a single message. Streams may pause, so their services limit each message.
@@ -116,25 +150,67 @@ pub(super) struct Guard {
 }
 
 impl Guard {
-    /// Passes an allowed call on, with its [`Caller`] as an extension.
-    pub(super) async fn check(self, mut request: Request<RequestBody>, next: Next) -> Response<RequestBody> {
-        let path = request.uri().path();
-        let find_caller = |key: &str| self.admin.authenticate(key, client_address(request.extensions())?);
-        let caller = match authorize(path, request.headers(), find_caller, || self.cluster.ready()) {
-            Ok(caller) => caller,
-            Err(status) => {
-                tracing::debug!(path, code = ?status.code(), "call refused");
-                return status.into_http();
-            }
+    /// Passes an allowed call on, and records it unless it is a login.
+    pub(super) async fn check(self, request: Request<RequestBody>, next: Next) -> Response<RequestBody> {
+        let (path, headers, address) = (
+            request.uri().path(),
+            request.headers(),
+            client_address(request.extensions()),
+        );
+        let find_caller = |key: &str| self.admin.authenticate(key, address?);
+        let class = policy(path).map_or(Unrecorded, |(_, class)| class);
+        let (checked, actor) = match authorize(path, headers, find_caller, || self.cluster.ready()) {
+            Ok(caller) if class == Unrecorded => return pass_on(caller, request, next).await,
+            Ok(caller) => (self.admin.require_audit(class).map_err(Status::from), caller),
+            Err(status) => (Err(status), bearer(headers).and_then(find_caller)),
         };
-        // Services must not see the API key.
-        request.headers_mut().remove(AUTHORIZATION);
-        if let Some(caller) = caller {
-            request.extensions_mut().insert(caller);
-        }
-        let (head, body) = request.into_parts();
-        let body = limit_body(head.uri.path(), body);
-        next.run(Request::from_parts(head, body)).await
+        let is_cli = headers
+            .get(USER_AGENT)
+            .is_some_and(|agent| agent.as_bytes().starts_with(CLI_AGENT.as_bytes()));
+        let event = AuditEvent {
+            method: method(path).to_owned(),
+            address: address
+                .map(|address| address.to_canonical().to_string())
+                .unwrap_or_default(),
+            interface: if is_cli { "cli" } else { "grpc" }.to_owned(),
+            ..actor
+                .as_ref()
+                .map(|caller| self.admin.event_by(&caller.id))
+                .unwrap_or_default()
+        };
+        let call = async {
+            let response = match checked {
+                Ok(()) => pass_on(actor, request, next).await,
+                Err(status) => status.into_http(),
+            };
+            audit::annotate(|event| set_outcome(event, response.headers()));
+            response
+        };
+        // Boxed, so that the future of a login stays small.
+        Box::pin(self.admin.audit.record_call(class, event, call)).await
+    }
+}
+
+/// Services get the [`Caller`] as an extension, and must not see the API key.
+async fn pass_on(caller: Option<Caller>, request: Request<RequestBody>, next: Next) -> Response<RequestBody> {
+    let (mut head, body) = request.into_parts();
+    head.headers.remove(AUTHORIZATION);
+    if let Some(caller) = caller {
+        head.extensions.insert(caller);
+    }
+    let body = limit_body(head.uri.path(), body);
+    next.run(Request::from_parts(head, body)).await
+}
+
+/// A call that fails has its status in the headers. Its message is left out, because that can repeat the request.
+fn set_outcome(event: &mut AuditEvent, headers: &HeaderMap) {
+    event.outcome = audit::OK.into();
+    if let Some(status) = Status::from_header_map(headers).filter(|status| status.code() != Code::Ok) {
+        let is_denied = matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated);
+        event.outcome = if is_denied { audit::DENIED } else { audit::FAILED }.into();
+        event.reason = status
+            .get_details_error_info()
+            .map_or_else(|| format!("{:?}", status.code()), |info| info.reason);
     }
 }
 
@@ -174,10 +250,7 @@ fn authorize<E: Display>(
 /// Why a caller may not use a method. The services check the chain and the authenticator of a request (see [`super::scope`]).
 fn refusal(rule: Rule, path: &str, Caller { role, scope, .. }: &Caller) -> Option<String> {
     let needs = |needed: Role| format!("has role {role:?}, but `{path}` needs {needed:?}");
-    let is_of = |service: &str| {
-        path.strip_prefix("/portcullis.v1.")
-            .is_some_and(|rest| rest.starts_with(service))
-    };
+    let is_of = |service: &str| method(path).starts_with(service);
     Some(match rule {
         AtLeast(minimum) if *role < minimum => needs(minimum),
         Logins if *role == Viewer => needs(Client),
@@ -185,7 +258,7 @@ fn refusal(rule: Rule, path: &str, Caller { role, scope, .. }: &Caller) -> Optio
         UnlimitedAdmin if *scope != KeyScope::default() => {
             "expires or is limited to addresses, so it cannot give access without these limits".to_owned()
         }
-        _ if scope.chain.is_some() && is_of("Nodes/") => "is limited to a chain".to_owned(),
+        _ if scope.chain.is_some() && (is_of("Nodes/") || is_of("Audit/")) => "is limited to a chain".to_owned(),
         _ if scope.authenticator.is_some() && is_of("Login/") => "is limited to an authenticator".to_owned(),
         _ => format!("is limited to the adapter `{}`", scope.adapter?.name()),
     })
@@ -250,8 +323,8 @@ mod tests {
             .collect();
         let rules: BTreeSet<String> = RULES
             .iter()
-            .map(|(path, _)| (*path).to_owned())
-            .filter(|p| p.starts_with("/portcullis."))
+            .filter(|(name, ..)| !name.starts_with("/grpc."))
+            .map(|(name, ..)| format!("/portcullis.v1.{name}"))
             .collect();
         assert_eq!(methods, rules);
     }

@@ -15,6 +15,7 @@ use super::settings::Settings;
 use crate::admin::{Admin, AdminError, Caller, Role, Violation};
 use crate::auth::{
     Access, Action, Credentials, LoginOutcome, LoginStep, LoginTrace, Permission, Reason, Secret, StepVerdict,
+    without_token,
 };
 use crate::cluster::{Freshness, ReadRequirement};
 use crate::login::{CallSpan, LoginError, LoginRequest, LoginResponse, LoginService};
@@ -136,6 +137,10 @@ impl Login for LoginApi {
     }
 
     async fn explain(&self, request: Request<v1::AuthenticateRequest>) -> RpcResult<v1::ExplainResponse> {
+        let sent = request.get_ref();
+        crate::audit::annotate(|event| {
+            (event.chain, event.name) = (sent.listener.clone(), without_token(&sent.username).into())
+        });
         let timeout = login_timeout(request.metadata(), self.default_timeout);
         let (caller, request) = with_caller(request)?;
         let has_secret = request.password.is_some() || !request.auth_data.is_empty() || !request.exchange.is_empty();

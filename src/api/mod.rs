@@ -1,5 +1,6 @@
 //! The gRPC interface for clients and operators: one file for each service.
 
+mod audit;
 mod authenticators;
 mod convert;
 mod error;

@@ -6,7 +6,7 @@ use tonic::Request;
 
 use super::convert::{RpcResult, duration_from, known_timestamp, required, with_caller, write_options};
 use super::mask::UpdateMask;
-use crate::admin::{Admin, SettingsChange, SettingsView, Violation};
+use crate::admin::{Admin, SettingsChange, SettingsView, VersionedObject, Violation};
 use crate::auth::NoAuthenticator;
 use crate::cluster::{NodeReport, NodeStatus};
 use crate::wire::pb::v1 as pb;
@@ -83,6 +83,41 @@ impl Nodes for Admin {
     async fn take_snapshot(&self, _request: Request<pb::TakeSnapshotRequest>) -> RpcResult<pb::TakeSnapshotResponse> {
         let (index, bytes) = self.take_snapshot().await?;
         Ok(pb::TakeSnapshotResponse { index, bytes }.into())
+    }
+
+    async fn rotate_root_key(
+        &self,
+        request: Request<pb::RotateRootKeyRequest>,
+    ) -> RpcResult<pb::RotateRootKeyResponse> {
+        let (caller, request) = with_caller(request)?;
+        Ok(self.rotate_root_key(&caller.id, request.compromised).await?.into())
+    }
+
+    async fn export_root_key(&self, _request: Request<pb::ExportRootKeyRequest>) -> RpcResult<pb::RootKey> {
+        Ok(self.export_root_key().await?.into())
+    }
+
+    async fn list_settings_versions(
+        &self,
+        request: Request<pb::ListSettingsVersionsRequest>,
+    ) -> RpcResult<pb::ListVersionsResponse> {
+        let (caller, request) = with_caller(request)?;
+        self.ensure_linearizable().await?;
+        let versions = self.versions(
+            caller.role,
+            &VersionedObject::Settings,
+            Some(request.compare_to).filter(|to| *to != 0),
+        )?;
+        Ok(pb::ListVersionsResponse { versions }.into())
+    }
+
+    async fn restore_settings(&self, request: Request<pb::RestoreSettingsRequest>) -> RpcResult<pb::RestoreResponse> {
+        let (caller, request) = with_caller(request)?;
+        let options = write_options(caller, &request.request_id, request.if_revision);
+        Ok(self
+            .restore_version(&options, VersionedObject::Settings, request.revision)
+            .await?
+            .into())
     }
 
     async fn get_settings(&self, _request: Request<pb::GetSettingsRequest>) -> RpcResult<pb::ClusterSettings> {

@@ -172,6 +172,7 @@ fn fingerprint(text: &str) -> Result<Option<[u8; 32]>, Violation> {
 fn operator(record: &OperatorRecord) -> pb::Operator {
     pb::Operator {
         id: record.id.clone(),
+        last_used_at: record.last_used_at.map(timestamp),
         expires_at: record.scope.expires_at.map(timestamp),
         scope: Some(pb::KeyScope {
             authenticator: record.scope.authenticator.clone().unwrap_or_default(),

@@ -3,12 +3,13 @@
 use tonic::{Request, Status};
 
 use super::convert::with_caller;
-use crate::admin::{AdminError, Caller, chain_or_global, user_database};
-use crate::auth::KeyScope;
+use crate::admin::{AdminError, Caller, audit_object, chain_or_global, user_database};
+use crate::auth::{AuthenticatorKey, KeyScope};
 use crate::wire::pb::v1 as pb;
 
 /// A request about a chain, an authenticator or its users.
 pub(super) trait ScopedRequest {
+    /// Also names the authenticator in the audit event.
     fn is_within(&self, scope: &KeyScope) -> bool;
 }
 
@@ -19,7 +20,8 @@ pub(super) fn in_scope<T: ScopedRequest>(request: Request<T>) -> Result<(Caller,
 }
 
 pub(super) fn check_scope(Caller { scope, .. }: &Caller, request: &impl ScopedRequest) -> Result<(), Status> {
-    let Some(chain) = scope.chain.as_ref().filter(|_| !request.is_within(scope)) else {
+    let is_within = request.is_within(scope);
+    let Some(chain) = scope.chain.as_ref().filter(|_| !is_within) else {
         return Ok(());
     };
     let authenticator = scope
@@ -47,6 +49,7 @@ scoped!(
     User, ListUsersRequest, GetUserRequest, DeleteUserRequest, BatchDeleteUsersRequest, ImportUsersHeader
     => |sent, scope| {
         let database = user_database(&sent.chain, &sent.authenticator);
+        audit_object(&database, "");
         scope.allows(&database.chain, Some(&database.id))
     }
 );
@@ -54,8 +57,12 @@ scoped!(CreateUserRequest => |sent, scope| sent.user.is_within(scope) && (sent.a
 scoped!(UpdateUserRequest => |sent, scope| sent.user.is_within(scope));
 scoped!(
     Authenticator, GetAuthenticatorRequest, DeleteAuthenticatorRequest, SetEnabledRequest, GetAuthenticatorStatusRequest,
-    ResetMetricsRequest, PurgeCacheRequest
-    => |sent, scope| scope.allows(&chain_or_global(&sent.chain), Some(&sent.id))
+    ResetMetricsRequest, PurgeCacheRequest, ListVersionsRequest, RestoreRequest
+    => |sent, scope| {
+        let key = AuthenticatorKey { chain: chain_or_global(&sent.chain), id: sent.id.clone() };
+        audit_object(&key, "");
+        scope.allows(&key.chain, Some(&key.id))
+    }
 );
 scoped!(
     CreateAuthenticatorRequest, UpdateAuthenticatorRequest, TestAuthenticatorRequest

@@ -27,6 +27,7 @@ use crate::net::{
 };
 use crate::wire::pb::DESCRIPTORS;
 use crate::wire::pb::peer::v1::peer_server::PeerServer;
+use crate::wire::pb::v1::audit_server::{self, AuditServer};
 use crate::wire::pb::v1::authenticators_server::{self, AuthenticatorsServer};
 use crate::wire::pb::v1::login_server::{self, LoginServer};
 use crate::wire::pb::v1::nodes_server::{self, NodesServer};
@@ -45,6 +46,7 @@ const PUBLIC_SERVICES: &[&str] = &[
     authenticators_server::SERVICE_NAME,
     operators_server::SERVICE_NAME,
     nodes_server::SERVICE_NAME,
+    audit_server::SERVICE_NAME,
 ];
 
 #[derive(Debug, thiserror::Error)]
@@ -84,6 +86,7 @@ pub(crate) fn public_server(
         .add_service(UsersServer::new(admin.clone()).max_decoding_message_size(max))
         .add_service(AuthenticatorsServer::new(admin.clone()).max_decoding_message_size(max))
         .add_service(OperatorsServer::new(admin.clone()).max_decoding_message_size(max))
+        .add_service(AuditServer::new(admin.clone()).max_decoding_message_size(max))
         .add_service(NodesServer::new(admin).max_decoding_message_size(max))
         .add_service(health_service.max_decoding_message_size(PUBLIC_REQUEST_BYTES))
         .add_service(reflection().build_v1()?.max_decoding_message_size(PUBLIC_REQUEST_BYTES))

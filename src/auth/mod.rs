@@ -34,7 +34,7 @@ pub use self::provider::{
 pub use self::reason::Reason;
 pub use self::rule::{Access, AclRule, Action, ClientNames};
 pub use self::scope::{Adapter, KeyScope};
-pub use self::secrets::{ClusterKey, KeyRing, SealingKey, Secret, SharedKeys};
+pub use self::secrets::{ClusterKey, KeyRing, SealingKey, Secret, SharedKeys, without_token};
 pub use self::settings::{ClusterSettings, NoAuthenticator};
 pub use self::shared_cache::{CachePage, CachePages, CacheTag, SharedCache};
 pub use self::status::{AuthenticatorReport, BackendUsage, CacheUsage, Health, ProviderStatus};

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use aws_lc_rs::hmac;
 use serde::{Deserialize, Serialize};
 use zeroize::{Zeroize, Zeroizing};
 
@@ -34,6 +35,20 @@ impl fmt::Debug for Secret {
 pub struct ClusterKey([u8; 32]);
 
 impl ClusterKey {
+    /// Another key, or a tag: the HMAC-SHA256 of `input`.
+    #[must_use]
+    pub fn derive(&self, input: &[u8]) -> Self {
+        let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &self.0), input);
+        let mut bytes = [0; 32];
+        bytes.copy_from_slice(tag.as_ref());
+        Self(bytes)
+    }
+
+    /// A name for messages, which does not reveal the key.
+    pub fn id(&self) -> String {
+        hex::encode(self.derive(b"id").0.split_at(4).0)
+    }
+
     pub const fn new(bytes: [u8; 32]) -> Self {
         Self(bytes)
     }
@@ -80,6 +95,13 @@ pub struct SharedKeys {
 pub trait KeyRing: Send + Sync {
     /// `None` until the cluster has created them.
     fn shared_keys(&self) -> Option<Arc<SharedKeys>>;
+}
+
+/// Replaces a user name that is a JWT (see `from` in the settings of `jwt`), because logs must not contain valid tokens. The header of a
+/// JWT is a JSON object, which begins with `ey` in Base64.
+pub fn without_token(username: &str) -> &str {
+    let is_token = username.starts_with("ey") && username.matches('.').count() == 2;
+    if is_token { "(a token)" } else { username }
 }
 
 #[cfg(test)]

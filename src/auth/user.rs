@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use zeroize::Zeroize as _;
 
 use super::authenticator::AuthenticatorKey;
 use super::clock::Timestamp;
@@ -45,11 +46,22 @@ impl AuthenticatorKey {
 
 /// A password hash with its algorithm, parameters and salt, encoded by the `hash` module. Its `Debug` prints `***`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PasswordRecord(Box<str>);
+pub struct PasswordRecord(String);
+
+impl Drop for PasswordRecord {
+    fn drop(&mut self) {
+        self.0.zeroize();
+    }
+}
 
 impl PasswordRecord {
-    pub fn new(encoded: impl Into<Box<str>>) -> Self {
+    pub fn new(encoded: impl Into<String>) -> Self {
         Self(encoded.into())
+    }
+
+    /// For the store, which encrypts and decrypts it.
+    pub const fn expose_mut(&mut self) -> &mut String {
+        &mut self.0
     }
 
     pub fn expose(&self) -> &str {

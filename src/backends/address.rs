@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::io;
-use std::net::Ipv6Addr;
+use std::net::{Ipv6Addr, SocketAddr};
 use std::ops::Deref;
 use std::time::Duration;
 
@@ -26,9 +26,14 @@ pub(super) struct Address {
 }
 
 impl Address {
+    /// The addresses to which backends may connect.
+    pub(super) async fn resolve(&self) -> io::Result<Vec<SocketAddr>> {
+        super::egress::resolve(&self.host, self.port).await
+    }
+
     /// Opens a connection that can stay idle in a pool.
     pub(super) async fn connect(&self) -> io::Result<TcpStream> {
-        let stream = TcpStream::connect((self.host.as_str(), self.port)).await?;
+        let stream = TcpStream::connect(&*self.resolve().await?).await?;
         stream.set_nodelay(true)?;
         SockRef::from(&stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(TCP_KEEPALIVE))?;
         Ok(stream)

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::credential_cache::CredentialCache;
+use super::egress::SecretHosts;
 use crate::auth::{
     AuthenticatorKey, Clock, KeyRing, Provider, ProviderError, Reason, Rehasher, UserDirectory, UserIdType,
 };
@@ -101,4 +102,5 @@ pub struct Context {
     pub cache_dir: PathBuf,
     /// Folder with the secrets that settings name as `file:NAME`.
     pub secrets_dir: PathBuf,
+    pub secret_hosts: Arc<SecretHosts>,
 }

@@ -14,6 +14,7 @@ use tokio::time::{Instant, timeout};
 
 use super::backend::{Context, unavailable};
 use super::catalog;
+use super::egress::check_secret_hosts;
 use super::expression::Precondition;
 use super::secrets::NamedSecrets;
 use crate::auth::{
@@ -47,6 +48,7 @@ impl OpenAuthenticator {
             let detail = format!("the precondition cannot be used: {error}");
             ProviderError::new(Reason::PreconditionError, detail)
         })?;
+        check_secret_hosts(&context.secret_hosts, &record.settings).map_err(unavailable)?;
         // Another version of the program can have stored settings that this one refuses.
         let settings = catalog::settings_of(record).map_err(|violations| {
             let violations: Vec<_> = violations.iter().map(Violation::to_string).collect();

@@ -9,6 +9,7 @@ mod catalog;
 mod cinfo;
 mod credential_cache;
 mod draft;
+mod egress;
 mod expression;
 mod http;
 mod instance;
@@ -41,12 +42,13 @@ pub use self::catalog::{
     BackendInfo, check, check_precondition, is_remote, kind, kinds, password_algorithm, warnings, weaker_passwords,
 };
 pub use self::credential_cache::CredentialCache;
+pub use self::egress::receivers;
 #[cfg(fuzzing)]
 pub use self::jwt::{check_token, check_token_parts};
 pub use self::mask::{HIDDEN, mask_constants, mask_query};
 pub use self::reconcile::Reconciler;
 #[cfg(fuzzing)]
 pub use self::scram::rewrite_scram_message;
-pub use self::secrets::names_a_secret;
+pub use self::secrets::{named_secrets, names_a_secret};
 pub use self::settings::Settings;
 pub use crate::fields::Violation;

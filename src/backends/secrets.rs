@@ -56,7 +56,8 @@ impl TryFrom<String> for SecretSource {
         };
         let mut parts = Path::new(path).components().peekable();
         if parts.peek().is_some() && parts.all(|part| matches!(part, Component::Normal(_))) {
-            Ok(Self::File(path.into()))
+            // One spelling for each file, because `backends.secret_hosts` compares names.
+            Ok(Self::File(Path::new(path).components().collect()))
         } else {
             Err("must name a file in the folder `backends.secrets_dir` of each node, as `file:NAME`".to_owned())
         }
@@ -120,13 +121,12 @@ pub(super) enum NamedSecrets {
 impl NamedSecrets {
     /// Reads the secrets that the settings name. Blocking.
     pub(super) fn read(settings: &Value, secrets_dir: &Path, key: &RandomState) -> Self {
-        let mut sources = Vec::new();
-        collect(settings, &mut sources);
+        let sources = collect("", settings);
         if sources.is_empty() {
             return Self::None;
         }
         let mut digest = key.build_hasher();
-        for source in sources {
+        for (_, source) in sources {
             match source.resolve(secrets_dir) {
                 Ok(secret) => secret.expose().hash(&mut digest),
                 Err(_) => return Self::Unreadable,
@@ -136,13 +136,27 @@ impl NamedSecrets {
     }
 }
 
+/// Each `file:NAME` and `env:NAME` in stored settings, behind the path of its field.
+pub fn named_secrets(settings: &str) -> Vec<(String, String)> {
+    let sources = collect("", &serde_json::from_str(settings).unwrap_or_default());
+    sources
+        .into_iter()
+        .map(|(path, source)| (path, source.into()))
+        .collect()
+}
+
 /// Finds named secrets anywhere in the settings: no other text begins with `file:` or `env:`.
-fn collect(value: &Value, sources: &mut Vec<SecretSource>) {
+fn collect(path: &str, value: &Value) -> Vec<(String, SecretSource)> {
     match value {
-        Value::String(text) if names_a_secret(text) => sources.extend(SecretSource::try_from(text.clone())),
-        Value::Array(items) => items.iter().for_each(|item| collect(item, sources)),
-        Value::Object(fields) => fields.values().for_each(|field| collect(field, sources)),
-        _ => {}
+        Value::String(text) if names_a_secret(text) => {
+            Vec::from_iter(text.clone().try_into().map(|source| (path.to_owned(), source)))
+        }
+        Value::Array(items) => items.iter().flat_map(|item| collect(path, item)).collect(),
+        Value::Object(fields) => fields
+            .iter()
+            .flat_map(|(name, field)| collect(&format!("{path}/{name}"), field))
+            .collect(),
+        _ => Vec::new(),
     }
 }
 

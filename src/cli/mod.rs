@@ -1,10 +1,12 @@
 //! The command line.
 
+mod audit;
 mod authenticators;
 mod authorize;
 mod dev;
 mod doctor;
 mod error;
+mod history;
 mod input;
 mod login;
 mod nodes;

@@ -13,9 +13,9 @@ use super::output::{Column, bytes, fields, list, note, span, yes_no};
 use super::setup_token;
 use crate::wire::Client;
 use crate::wire::pb::v1::{
-    CreateJoinTokenRequest, InitClusterRequest, InitClusterResponse, ListNodesRequest, ListNodesResponse,
-    MembershipResponse, Node, NodeRole, PromoteNodeRequest, RemoveNodeRequest, RotateIdentityRequest,
-    TakeSnapshotRequest, TransferLeadershipRequest,
+    CreateJoinTokenRequest, ExportRootKeyRequest, InitClusterRequest, InitClusterResponse, ListNodesRequest,
+    ListNodesResponse, MembershipResponse, Node, NodeRole, PromoteNodeRequest, RemoveNodeRequest,
+    RotateIdentityRequest, RotateRootKeyRequest, TakeSnapshotRequest, TransferLeadershipRequest,
 };
 
 /// Timeout of requests that copy or write the whole state.
@@ -62,7 +62,14 @@ Example:
     Remove {
         /// Node ID
         id: u64,
+        /// The node or its disk was stolen: also replace the keys of the cluster, and list the secrets to change
+        #[arg(long)]
+        compromised: bool,
     },
+    /// Switch to the key of `secrets.root_key`, or to a new one for `auto`
+    RotateRootKey,
+    /// Print the root key, without which a snapshot cannot be read
+    ExportRootKey,
     /// Make another node the leader
     Transfer {
         /// ID of the new leader [default: the voter with the newest log]
@@ -74,12 +81,14 @@ Example:
 }
 
 pub(super) async fn run(command: ClusterCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
-    use ClusterCommand::{Init, JoinToken, Promote, Remove, RotateIdentity, Snapshot, Status, Transfer};
+    use ClusterCommand::{
+        ExportRootKey, Init, JoinToken, Promote, Remove, RotateIdentity, RotateRootKey, Snapshot, Status, Transfer,
+    };
     let client = match command {
-        Init { .. } | RotateIdentity { .. } | Promote { .. } | Snapshot => {
+        Init { .. } | RotateIdentity { .. } | Promote { .. } | Snapshot | RotateRootKey => {
             global.connect_with_timeout(STATE_TIMEOUT).await?
         }
-        JoinToken { .. } | Status | Remove { .. } | Transfer { .. } => global.connect().await?,
+        JoinToken { .. } | Status | ExportRootKey | Remove { .. } | Transfer { .. } => global.connect().await?,
     };
     let mut nodes = client.nodes();
     match command {
@@ -114,9 +123,19 @@ pub(super) async fn run(command: ClusterCommand, global: &GlobalOptions) -> anyh
             let request = PromoteNodeRequest { id };
             global.show(nodes.promote_node(request).await?.get_ref(), membership)?;
         }
-        Remove { id } => {
+        RotateRootKey => rotate_root_key(global, false).await?,
+        ExportRootKey => global.show(
+            nodes.export_root_key(ExportRootKeyRequest {}).await?.get_ref(),
+            |root| root.key.clone(),
+        )?,
+        Remove { id, compromised } => {
             let request = RemoveNodeRequest { id };
             global.show(nodes.remove_node(request).await?.get_ref(), membership)?;
+            if compromised {
+                rotate_root_key(global, true)
+                    .await
+                    .context("the node is removed, but the keys are not replaced yet; repeat this command")?;
+            }
         }
         Transfer { to } => {
             let request = TransferLeadershipRequest { to };
@@ -133,6 +152,29 @@ pub(super) async fn run(command: ClusterCommand, global: &GlobalOptions) -> anyh
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn rotate_root_key(global: &GlobalOptions, compromised: bool) -> anyhow::Result<()> {
+    let mut nodes = global.connect_with_timeout(Duration::from_secs(60)).await?.nodes();
+    global.show(
+        nodes
+            .rotate_root_key(RotateRootKeyRequest { compromised })
+            .await?
+            .get_ref(),
+        |response| {
+            let (id, previous) = (&response.id, &response.previous_id);
+            let root = match id == previous {
+                true => format!("The root key is still {id}, because `secrets.root_key` has not changed."),
+                false => format!("The root key is now {id}. Older snapshots need the key {previous}."),
+            };
+            let tasks: String = response
+                .secrets_to_change
+                .iter()
+                .map(|secret| format!("\nChange {secret}."))
+                .collect();
+            format!("{root}\nThe leader encrypts all records with a new data key.{tasks}")
+        },
+    )
 }
 
 pub(super) async fn list_nodes(client: &Client) -> anyhow::Result<ListNodesResponse> {

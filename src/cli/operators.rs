@@ -24,6 +24,12 @@ const OPERATOR_COLUMNS: &[Column<Operator>] = &[
     ("NAME", |operator| operator.name.clone()),
     ("ROLE", |operator| operator.role().as_str_name().to_ascii_lowercase()),
     ("LIMITS", limits),
+    ("LAST USED", |operator| {
+        time(operator.last_used_at.as_ref())
+            .chars()
+            .take_while(|c| *c != 'T')
+            .collect()
+    }),
     ("EXPIRES", |operator| time(operator.expires_at.as_ref())),
     ("CREATED", |operator| time(operator.created_at.as_ref())),
     ("CREATED BY", |operator| operator.created_by.clone()),

@@ -149,7 +149,7 @@ fn new_table() -> Table {
 }
 
 /// Replaces control characters, because a user name could contain commands for the terminal.
-fn printable(text: &str) -> String {
+pub(super) fn printable(text: &str) -> String {
     match text {
         "" => "-".to_owned(),
         _ => text.replace(char::is_control, "\u{fffd}"),

@@ -5,21 +5,33 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 use pbjson_types::FieldMask;
 
+use super::history::{HistoryCommand, HistoryTarget};
 use super::options::{GLOBAL_CHAIN, GlobalOptions, IfRevision, one_of};
 use super::output::{fields, note, table, time};
 use crate::auth;
-use crate::wire::pb::v1::{AclRule, ChainRules, Decision, GetRulesRequest, UpdateRulesRequest};
+use crate::wire::pb::v1::{AclRule, ChainPart, ChainRules, Decision, GetRulesRequest, UpdateRulesRequest};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum RulesCommand {
     /// Show the rules of a chain
-    Get {
-        /// `global` or a listener ID
-        #[arg(long, default_value = GLOBAL_CHAIN)]
-        chain: String,
-    },
+    Get(ChainName),
     /// Replace the rules of a chain
     Set(RuleChanges),
+    #[command(flatten)]
+    Versions(HistoryCommand<ChainName>),
+}
+
+#[derive(Args, Debug)]
+pub(super) struct ChainName {
+    /// `global` or a listener ID
+    #[arg(long, default_value = GLOBAL_CHAIN)]
+    chain: String,
+}
+
+impl HistoryTarget for ChainName {
+    fn chain_part(self) -> Option<(String, String, ChainPart)> {
+        Some((self.chain, String::new(), ChainPart::Rules))
+    }
 }
 
 #[derive(Args, Debug)]
@@ -50,7 +62,8 @@ pub(super) struct RuleChanges {
 pub(super) async fn run(command: RulesCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
     let mut client = global.connect().await?.authenticators();
     let response = match command {
-        RulesCommand::Get { chain } => client.get_rules(GetRulesRequest { chain }).await?,
+        RulesCommand::Versions(command) => return command.run(global).await,
+        RulesCommand::Get(ChainName { chain }) => client.get_rules(GetRulesRequest { chain }).await?,
         RulesCommand::Set(changes) => client.update_rules(changes.request(global)).await?,
     };
     if response.get_ref().no_match() == Decision::Allow {

@@ -7,6 +7,7 @@ use anyhow::Context as _;
 use clap::{CommandFactory as _, Parser, Subcommand};
 use clap_complete::Shell;
 
+use super::audit::{self, AuditCommand};
 use super::authenticators::{self, AuthenticatorCommand};
 use super::authorize::{self, AuthorizeOptions};
 use super::dev::{self, DevOptions};
@@ -93,6 +94,9 @@ Exit codes: 0 stopped by a signal, 1 cannot start, 70 failed while running, 78 i
     /// Manage operators, their API keys and dashboard accounts
     #[command(subcommand)]
     Operator(OperatorCommand),
+    /// Show who did what, and check the audit files
+    #[command(subcommand)]
+    Audit(AuditCommand),
     /// Show the nodes, the authenticators and what does not work
     #[command(after_help = "Exit codes: 0 all nodes and backends are ready, 1 there is a problem")]
     Status,
@@ -145,6 +149,7 @@ fn run(command: RootCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode>
         RootCommand::Operator(command) => block_on(operators::run(command, global)),
         RootCommand::Rules(command) => block_on(rules::run(command, global)),
         RootCommand::Authorize(options) => block_on(authorize::run(options, global)),
+        RootCommand::Audit(command) => block_on(audit::run(command, global)),
         RootCommand::Status => block_on(status::run(global)),
         RootCommand::Doctor => block_on(doctor::run(global)),
         RootCommand::Completion { shell } => print(&completion(shell)).map(|()| ExitCode::SUCCESS),

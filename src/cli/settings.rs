@@ -6,10 +6,11 @@ use std::time::Duration;
 use anyhow::ensure;
 use clap::{ArgAction, Args, Subcommand};
 
+use super::history::{HistoryCommand, HistoryTarget};
 use super::options::{GlobalOptions, IfRevision, duration, one_of};
 use super::output::{Column, details, span, time, warn, yes_no};
 use crate::wire::pb::v1::cluster_settings::NoAuthenticator;
-use crate::wire::pb::v1::{ClusterSettings, GetSettingsRequest, UpdateSettingsRequest};
+use crate::wire::pb::v1::{ChainPart, ClusterSettings, GetSettingsRequest, UpdateSettingsRequest};
 
 const COLUMNS: &[Column<ClusterSettings>] = &[
     ("no_authenticator", |settings| {
@@ -31,6 +32,17 @@ pub(super) enum SettingsCommand {
     /// Change settings; the others keep their values
     #[command(after_help = "Example:\n  portcullis settings set --no-authenticator deny --session-idle 15m")]
     Set(SetOptions),
+    #[command(flatten)]
+    Versions(HistoryCommand<WholeCluster>),
+}
+
+#[derive(Args, Debug)]
+pub(super) struct WholeCluster {}
+
+impl HistoryTarget for WholeCluster {
+    fn chain_part(self) -> Option<(String, String, ChainPart)> {
+        None
+    }
 }
 
 #[derive(Args, Debug)]
@@ -57,6 +69,7 @@ pub(super) struct SetOptions {
 pub(super) async fn run(command: SettingsCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
     let mut nodes = global.connect().await?.nodes();
     let response = match command {
+        SettingsCommand::Versions(command) => return command.run(global).await,
         SettingsCommand::Get => nodes.get_settings(GetSettingsRequest {}).await?,
         SettingsCommand::Set(options) => nodes.update_settings(options.request(global)?).await?,
     };

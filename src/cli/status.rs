@@ -20,6 +20,7 @@ pub(super) async fn run(global: &GlobalOptions) -> anyhow::Result<ExitCode> {
     let diagnosis = client.nodes().diagnose(DiagnoseRequest {}).await?;
     let findings = diagnosis.into_inner().findings.into_iter();
     let expiring_keys: Vec<_> = findings.clone().filter(|finding| finding.check == "keys").collect();
+    let root_key = findings.clone().find(|finding| finding.about == "root key");
     let outages: Vec<_> = findings.filter(|finding| is_outage(finding, &members)).collect();
     if global.output == OutputFormat::Table {
         let mut rows = Vec::new();
@@ -35,6 +36,9 @@ pub(super) async fn run(global: &GlobalOptions) -> anyhow::Result<ExitCode> {
         let nodes = members.nodes.iter().map(|node| format!("NODE {}", node.id));
         let headings = ["CHAIN", "AUTHENTICATOR"].map(str::to_owned).into_iter().chain(nodes);
         print(&format!("\n{}", table(headings, rows)))?;
+        if let Some(Finding { found, .. }) = root_key {
+            print(&format!("\nroot key: {found}"))?;
+        }
         if outages.is_empty() {
             print("\nevery node is ready, and every backend answers")?;
         }
@@ -58,7 +62,7 @@ fn is_outage(finding: &Finding, members: &ListNodesResponse) -> bool {
     };
     finding.severity() == Severity::Failure
         && match finding.check.as_str() {
-            "node" | "snapshot" | "backend" => true,
+            "node" | "snapshot" | "audit" | "backend" => true,
             "disk" => refuses_writes(),
             _ => false,
         }

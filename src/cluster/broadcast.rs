@@ -8,18 +8,22 @@ use serde::{Deserialize, Serialize};
 
 use super::handle::Cluster;
 use crate::auth::{
-    AuthenticatorKey, AuthenticatorRecord, AuthenticatorReport, BoxFuture, CachePages, Health, LoginTest,
+    AuthenticatorKey, AuthenticatorRecord, AuthenticatorReport, BoxFuture, CachePages, ClusterKey, Health, LoginTest,
     LoginTestResult,
 };
 use crate::raft::{Member, decode, encode};
 use crate::wire::pb::peer::v1::node_request::Request;
-use crate::wire::pb::peer::v1::{Authenticator, CacheCursor, ImportReport, node_response};
+use crate::wire::pb::peer::v1::{
+    AuditCheckpoints, AuditQuery, AuditStatus, Authenticator, CacheCursor, ImportReport, node_response,
+};
 use crate::wire::pb::v1::Hashing;
 
 /// Provided by the authenticators and the password hashing of this node.
 pub trait NodeServices: Send + Sync {
     fn authenticators(&self) -> Vec<AuthenticatorReport>;
     fn hashing(&self) -> Hashing;
+
+    fn audit(&self) -> AuditStatus;
 
     /// Whether the node has copied the caches of the others. It is not ready before.
     fn has_caches(&self) -> bool;
@@ -30,7 +34,7 @@ pub trait NodeServices: Send + Sync {
 }
 
 /// A request that each node executes for itself.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum NodeRequest {
     ResetMetrics(AuthenticatorKey),
     PurgeCache(AuthenticatorKey),
@@ -46,6 +50,12 @@ pub enum NodeRequest {
     ReadCaches(CacheCursor),
     /// Replaces the key with which the node identifies itself.
     RotateIdentity,
+    /// Checks that the node has the root key with this id. For `auto`, it gets the key.
+    PrepareRootKey(String, Option<ClusterKey>),
+    /// Asks for the `auto` root key with this id.
+    ReadRootKey(String),
+    ReadAudit(Box<AuditQuery>),
+    VerifyAudit(AuditCheckpoints),
 }
 
 /// Nodes send it to each other: variants are only added at the end.
@@ -62,6 +72,11 @@ pub enum NodeResponse {
     /// The bad rows of an import, as CSV.
     ImportBadRows(Vec<u8>),
     Caches(CachePages),
+    RootKey(ClusterKey),
+    /// Lines of the audit files, and the sequence number up to which the files were read.
+    AuditLines(Vec<String>, u64),
+    /// The number of events, and what is wrong with them.
+    AuditVerified(u64, Vec<String>),
 }
 
 /// The response of each node, or why it failed.
@@ -87,6 +102,8 @@ impl Cluster {
     pub(super) async fn execute_here(&self, request: NodeRequest) -> Result<NodeResponse, String> {
         match request {
             NodeRequest::RotateIdentity => Box::pin(self.rotate_identity()).await.map(|()| NodeResponse::Done),
+            NodeRequest::PrepareRootKey(id, key) => self.prepare_root_key(&id, key).await,
+            NodeRequest::ReadRootKey(id) => self.stored_root_key(&id).await.map(NodeResponse::RootKey),
             _ => self.inner.services.execute(request).await,
         }
     }
@@ -127,6 +144,10 @@ impl NodeRequest {
             Self::ImportBadRows(id) => Request::ImportBadRows(id.clone()),
             Self::ReadCaches(cursor) => Request::ReadCaches(*cursor),
             Self::RotateIdentity => Request::RotateIdentity(true),
+            Self::PrepareRootKey(id, key) => Request::PrepareRootKey(encode(&(id, key))?),
+            Self::ReadRootKey(id) => Request::ReadRootKey(id.clone()),
+            Self::ReadAudit(query) => Request::ReadAudit(AuditQuery::clone(query)),
+            Self::VerifyAudit(checkpoints) => Request::VerifyAudit(checkpoints.clone()),
         })
     }
 
@@ -141,6 +162,10 @@ impl NodeRequest {
             Request::ImportBadRows(id) => Self::ImportBadRows(id),
             Request::ReadCaches(cursor) => Self::ReadCaches(cursor),
             Request::RotateIdentity(_) => Self::RotateIdentity,
+            Request::PrepareRootKey(bytes) => decode(&bytes).map(|(id, key)| Self::PrepareRootKey(id, key))?,
+            Request::ReadRootKey(id) => Self::ReadRootKey(id),
+            Request::ReadAudit(query) => Self::ReadAudit(Box::new(query)),
+            Request::VerifyAudit(checkpoints) => Self::VerifyAudit(checkpoints),
         })
     }
 }

@@ -21,13 +21,18 @@ const MEMBERSHIP_SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Cluster {
-    /// Commits a command and returns the outcome of the leader.
+    /// Encrypts the secrets of a command, commits it, and returns the outcome of the leader.
     pub async fn write(&self, options: &WriteOptions, command: Command) -> Result<Outcome, ClusterError> {
         let mut options = options.clone();
         if options.request_id.is_empty() {
             // With an id, a write can be sent again after a broken connection.
             options.request_id = uuid::Uuid::new_v4().to_string();
         }
+        self.inner.initialized()?;
+        let Some(command) = self.inner.store.encrypt(command) else {
+            self.inner.open_keys()?;
+            return Err(ClusterError::NotReady("it cannot encrypt secrets yet".to_owned()));
+        };
         let envelope = encode(&self.inner.envelope(options, command))?;
         let timeout = self.inner.settings.write_timeout();
         match self.inner.forward_to_leader(Request::Write(envelope), timeout).await? {

@@ -1,11 +1,12 @@
 //! The handle on the cluster that this node is part of.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use tokio::sync::{SetOnce, mpsc, watch};
 
 use super::broadcast::NodeServices;
@@ -16,6 +17,7 @@ use super::join_secrets::JoinSecrets;
 use super::key_rotation;
 use super::reads::{self, ConfirmedAt, WaitingRead};
 use super::reports::{self, Reports};
+use super::root_keys::RootKeys;
 use super::settings::Settings;
 use crate::auth::{Clock, Instant};
 use crate::net::PeerTls;
@@ -67,6 +69,10 @@ pub(super) struct Inner {
     /// Locked while this node, as the leader, changes who votes.
     pub(super) voter_change: tokio::sync::Mutex<()>,
     pub(super) secrets: JoinSecrets,
+    pub(super) root_keys: tokio::sync::Mutex<RootKeys>,
+    pub(super) root_key_file: PathBuf,
+    /// Why the key ring was not opened or updated.
+    pub(super) key_error: ArcSwapOption<String>,
     /// See [`INTRODUCED_FILE`].
     pub(super) introduced: ArcSwap<BTreeMap<u64, Member>>,
     /// Locked while this node changes its own entry in the membership.
@@ -79,7 +85,7 @@ pub(super) struct Inner {
 impl Cluster {
     /// Must be called within a tokio runtime, which also executes the requests of other nodes.
     pub fn start(
-        secrets: JoinSecrets,
+        (secrets, root_keys): (JoinSecrets, RootKeys),
         settings: Settings,
         addresses: NodeAddresses,
         raft: raft::Handle,
@@ -91,6 +97,9 @@ impl Cluster {
         let (waiting_reads, queue) = mpsc::channel(reads::MAX_WAITING);
         let introduced = std::fs::read(peers.tls().folder().join(INTRODUCED_FILE)).and_then(|bytes| decode(&bytes));
         let inner = Arc::new(Inner {
+            root_key_file: root_keys.file.clone(),
+            root_keys: root_keys.into(),
+            key_error: ArcSwapOption::empty(),
             secrets,
             introduced: ArcSwap::from_pointee(introduced.unwrap_or_default()),
             entry_update: tokio::sync::Mutex::default(),

@@ -1,39 +1,56 @@
 //! Replaces the secret keys that all nodes share. The leader draws a new key and writes it to the log.
 
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::time::MissedTickBehavior;
 
+use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
-use crate::auth::{ClusterKey, KeyRing as _, Timestamp};
+use super::key_ring::random_key;
+use crate::auth::{KeyRing as _, Timestamp};
 use crate::store::{Command, WriteOptions};
 
-/// The leader also checks when the node becomes ready, so that a new cluster soon has its first key.
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
+/// Also the pause between two batches of records that are encrypted again.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// The three newest keys are kept, and a SCRAM exchange takes up to 30 seconds.
 const MIN_PERIOD: Duration = Duration::from_secs(15);
 
-/// Rotates the keys until the cluster is dropped.
+/// Maintains the key ring and rotates the keys until the cluster is dropped.
 pub(super) async fn keep_rotating(inner: Weak<Inner>) {
     let mut ticks = tokio::time::interval(CHECK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let Some(mut ready) = inner.upgrade().map(|inner| inner.ready.subscribe()) else {
-        return;
-    };
+    let (mut cursor, mut backoff) = (Vec::new(), CHECK_INTERVAL);
     loop {
-        tokio::select! {
-            _ = ticks.tick() => {}
-            Ok(()) = ready.changed() => {}
-        }
+        ticks.tick().await;
         let Some(inner) = inner.upgrade() else { return };
+        if !inner.confirmed_at.exists() {
+            continue;
+        }
         let cluster = Cluster { inner };
+        let error = Box::pin(cluster.maintain_key_ring(&mut cursor))
+            .await
+            .err()
+            .map(|error| Arc::new(error.why()));
+        if cluster.inner.key_error.swap(error.clone()) != error
+            && let Some(error) = &error
+        {
+            tracing::warn!(%error, "key ring not opened or updated");
+        }
         if let Some(newest) = cluster.key_to_replace()
             && let Err(error) = cluster.rotate_keys(newest).await
         {
             // Another leader was faster, or there is no quorum.
             tracing::debug!(%error, "keys not rotated");
         }
+        cluster.update_readiness();
+        ticks.reset_after(backoff);
+        backoff = if error.is_some() {
+            MAX_BACKOFF.min(backoff * 2)
+        } else {
+            CHECK_INTERVAL
+        };
     }
 }
 
@@ -41,7 +58,7 @@ impl Cluster {
     /// The id of the newest key (0: none) if this node leads and the key is old enough.
     fn key_to_replace(&self) -> Option<u32> {
         let inner = &self.inner;
-        if inner.cluster_id.get().is_none() || !self.is_leader() {
+        if inner.store.open_keys().is_none() || !self.is_leader() {
             return None;
         }
         let keys = inner.store.shared_keys();
@@ -52,7 +69,7 @@ impl Cluster {
         is_over(newest.since, period, inner.clock.now()).then_some(newest.id)
     }
 
-    async fn rotate_keys(&self, newest: u32) -> Result<(), String> {
+    async fn rotate_keys(&self, newest: u32) -> Result<(), ClusterError> {
         let command = Command::RotateKeys {
             newest,
             sealing: random_key()?,
@@ -60,16 +77,10 @@ impl Cluster {
             cache: random_key()?,
         };
         let outcome = self.write(&WriteOptions::system(), command).await;
-        let revision = outcome.map_err(|error| error.to_string())?.revision;
+        let revision = outcome?.revision;
         tracing::info!(revision, "keys rotated");
         Ok(())
     }
-}
-
-fn random_key() -> Result<ClusterKey, String> {
-    let mut bytes = [0; 32];
-    getrandom::fill(&mut bytes).map_err(|error| format!("no random bytes for a key: {error}"))?;
-    Ok(ClusterKey::new(bytes))
 }
 
 fn is_over(since: Timestamp, period: Duration, now: Timestamp) -> bool {

@@ -7,6 +7,7 @@ use tokio::sync::watch;
 
 use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
+use crate::auth::KeyRing as _;
 
 impl Cluster {
     /// `Ok` if this node answers logins: it is a member, has caught up since its start and is not stopping.
@@ -87,6 +88,9 @@ impl Inner {
                 .explain("since its start it has not caught up with a leader that has a quorum")
         } else if !self.store.has_operators() {
             "the cluster has no admin yet".to_owned()
+        } else if self.store.shared_keys().is_none() {
+            self.open_keys()?;
+            "the cluster has no keys yet".to_owned()
         } else if !self.services.has_caches() {
             "it is copying the caches of the other nodes".to_owned()
         } else {

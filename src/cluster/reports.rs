@@ -216,6 +216,8 @@ impl Inner {
             max_files: getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX),
             http_address: self.addresses.http.clone(),
             imports: self.services.imports(),
+            audit: Some(self.services.audit()),
+            stores_root_key: self.root_key_file.exists(),
         }
     }
 }

@@ -28,6 +28,10 @@ const PATIENCE: Duration = Duration::from_secs(30);
 pub(crate) struct NoServices;
 
 impl NodeServices for NoServices {
+    fn audit(&self) -> crate::wire::pb::peer::v1::AuditStatus {
+        Default::default()
+    }
+
     fn has_caches(&self) -> bool {
         true
     }
@@ -92,7 +96,16 @@ impl TestNode {
         };
         let (clock, services) = (Arc::new(SystemClock), Arc::new(NoServices));
         let secrets = super::JoinSecrets::read(&settings, false).unwrap();
-        let cluster = Cluster::start(secrets, settings, addresses, raft.clone(), peers, clock, services);
+        let roots = super::RootKeys::open(&Default::default(), dir.path(), raft.store().clone()).unwrap();
+        let cluster = Cluster::start(
+            (secrets, roots),
+            settings,
+            addresses,
+            raft.clone(),
+            peers,
+            clock,
+            services,
+        );
         let serve = crate::api::peer_server(
             listener,
             crate::net::Connections::up_to(100),

@@ -18,6 +18,8 @@ pub struct Settings {
     pub adapters: crate::adapters::Settings,
     pub dashboard: crate::dashboard::Settings,
     pub cluster: crate::cluster::Settings,
+    pub secrets: crate::cluster::SecretsSettings,
+    pub audit: crate::audit::Settings,
     pub raft: crate::raft::Settings,
     pub store: crate::store::Settings,
     pub journal: crate::journal::Settings,

@@ -134,7 +134,11 @@ pub(super) async fn submit(session: Session, key: AuthenticatorKey, input: FormD
                 Ok(()) => return Ok(try_login::go_to_form(&session, &sealed)),
                 Err(error) => errors = FormErrors::from(&error),
             },
-            _ => match session.admin().test_authenticator(wanted).await {
+            _ => match session
+                .admin()
+                .test_authenticator(&session.operator.account.name, wanted)
+                .await
+            {
                 Ok(results) => tested = results,
                 Err(error) => errors = FormErrors::from(&error),
             },
@@ -178,7 +182,10 @@ async fn tested_review(
 ) -> Response {
     let tested = if authenticator.view.record.enabled {
         // Errors of the draft itself are shown when it is applied.
-        let tested = session.admin().test_authenticator(draft.wanted.clone()).await;
+        let tested = session
+            .admin()
+            .test_authenticator(&session.operator.account.name, draft.wanted.clone())
+            .await;
         tested.unwrap_or_default()
     } else {
         Vec::new()

@@ -3,6 +3,7 @@
 mod account;
 mod app_state;
 mod assets;
+mod audit;
 mod authenticator_deletion;
 mod authenticator_details;
 mod authenticator_form;
@@ -10,6 +11,7 @@ mod authenticator_overview;
 mod authenticator_settings;
 mod authenticators;
 mod chain_order;
+mod changes;
 mod chart;
 mod cluster;
 mod cluster_health;

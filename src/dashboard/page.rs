@@ -20,6 +20,7 @@ pub(super) enum Section {
     Users,
     Try,
     Cluster,
+    Changes,
     Operators,
     Settings,
     Account,
@@ -246,6 +247,7 @@ static NAVIGATION: &[(&str, &[NavigationLink])] = &[
         "System",
         &[
             ("/cluster", "Cluster", Section::Cluster),
+            ("/changes", "Changes", Section::Changes),
             ("/operators", "Operators", Section::Operators),
             ("/settings", "Settings", Section::Settings),
             ("/help", "Help", Section::Help),

@@ -153,8 +153,8 @@ impl Session {
     pub(super) fn write_options_at(&self, if_revision: Option<u64>) -> WriteOptions {
         WriteOptions {
             by: self.operator.account.name.clone(),
-            request_id: String::new(),
             if_revision,
+            ..WriteOptions::default()
         }
     }
 }

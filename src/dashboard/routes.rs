@@ -15,9 +15,9 @@ use super::app_state::AppState;
 use super::flash::redirect;
 use super::page_error::{self, PageError};
 use super::{
-    account, assets, authenticator_deletion, authenticator_overview, authenticator_settings, authenticators,
-    chain_order, cluster, cluster_settings, help, history, imports, live, operators, origin, palette, permissions,
-    read_your_writes, sign_in, try_login, user, users, wizard,
+    account, assets, audit, authenticator_deletion, authenticator_overview, authenticator_settings, authenticators,
+    chain_order, changes, cluster, cluster_settings, help, history, imports, live, operators, origin, palette,
+    permissions, read_your_writes, sign_in, try_login, user, users, wizard,
 };
 
 type Routes = Router<Arc<AppState>>;
@@ -46,6 +46,7 @@ pub fn routes(app: AppState) -> Router {
             read_your_writes::wait_for_last_write,
         ))
         .layer(from_fn(origin::refuse_cross_site))
+        .layer(from_fn_with_state(Arc::clone(&app), audit::record))
         .layer(from_fn_with_state(Arc::clone(&app), page_error::render_errors))
         .layer(from_fn(origin::add_security_headers))
         .layer(CompressionLayer::new().quality(CompressionLevel::Precise(COMPRESSION_LEVEL)))
@@ -130,6 +131,10 @@ fn system_routes() -> Routes {
         .route("/cluster/snapshot", post(cluster::take_snapshot))
         .route("/cluster/nodes/{id}/hand-over", leadership)
         .route("/cluster/nodes/{id}/remove", one_node)
+        .route("/changes", get(changes::list))
+        .route("/changes/events", get(changes::events))
+        .route("/changes/{revision}", get(changes::show))
+        .route("/changes/{revision}/restore/{version}", post(changes::restore))
         .route("/operators", get(operators::page))
         .route("/operators/accounts", post(operators::add_account))
         .route("/operators/accounts/{name}", one_account)

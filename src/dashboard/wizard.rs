@@ -218,7 +218,10 @@ pub(super) async fn submit(
     let admin = session.admin();
     if step.errors.is_empty() {
         match action {
-            "test" => match admin.test_authenticator(step.draft.clone()).await {
+            "test" => match admin
+                .test_authenticator(&session.operator.account.name, step.draft.clone())
+                .await
+            {
                 Ok(tested) => step.test_results = tested,
                 Err(error) => step.errors = FormErrors::from(&error),
             },
@@ -251,7 +254,9 @@ async fn create(
 ) -> Result<Option<AuthenticatorView>, AdminError> {
     let admin = session.admin();
     if !anyway && step.draft.enabled != Some(false) {
-        step.test_results = admin.test_authenticator(step.draft.clone()).await?;
+        step.test_results = admin
+            .test_authenticator(&session.operator.account.name, step.draft.clone())
+            .await?;
         step.has_failed_test = step.test_results.iter().any(NodeTest::has_failed);
     }
     if step.has_failed_test {

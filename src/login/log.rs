@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use aws_lc_rs::hmac::{HMAC_SHA256, Key, sign};
 use serde::{Deserialize, Serialize};
 
-use crate::auth::{Access, Credentials, Decision, Instant, LoginOutcome, Permission, Reason};
+use crate::auth::{Access, Credentials, Decision, Instant, LoginOutcome, Permission, Reason, without_token};
 
 /// Longer topics are cut off in the log.
 const MAX_TOPIC_CHARS: usize = 256;
@@ -169,13 +169,6 @@ impl LoginLog {
             }
         }
     }
-}
-
-/// Replaces a user name that is a JWT (see `from` in the settings of `jwt`), because the log must not contain valid tokens. The header of a
-/// JWT is a JSON object, which begins with `ey` in Base64.
-fn without_token(username: &str) -> &str {
-    let is_token = username.starts_with("ey") && username.matches('.').count() == 2;
-    if is_token { "(a token)" } else { username }
 }
 
 #[cfg(test)]

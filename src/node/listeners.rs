@@ -47,6 +47,14 @@ impl Listeners {
         })
     }
 
+    pub(super) fn addresses(&self) -> Vec<SocketAddr> {
+        let all = [&self.api, &self.peer]
+            .into_iter()
+            .chain(&self.http)
+            .chain(&self.adapters);
+        all.filter_map(|listener| listener.local_addr().ok()).collect()
+    }
+
     /// Returns the address of the dashboard, or nothing if it is disabled.
     pub(super) fn dashboard_url(&self, settings: &Settings) -> String {
         if self.http.is_none() || !settings.dashboard.enabled {

@@ -4,12 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::admin::{ImportJobs, RehashQueue};
+use crate::audit::AuditLog;
 use crate::auth::{AuthenticatorReport, BoxFuture, Clock};
 use crate::backends::Reconciler;
 use crate::cluster::{Hashing, ImportReport, NodeRequest, NodeResponse, NodeServices};
 use crate::hash::Hasher;
 use crate::login::{LoginCaches, test_login};
 use crate::store::Store;
+use crate::wire::pb::peer::v1::AuditStatus;
 
 /// Timeout of a backend that is tested.
 const TEST_TIMEOUT: Duration = Duration::from_secs(18);
@@ -20,6 +22,7 @@ pub(super) struct LocalNode {
     pub(super) upgrades: Arc<RehashQueue>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) store: Store,
+    pub(super) audit: Arc<AuditLog>,
     pub(super) caches: Arc<LoginCaches>,
     pub(super) imports: Arc<ImportJobs>,
 }
@@ -41,7 +44,21 @@ impl LocalNode {
                 return Ok(NodeResponse::LoginTested(Box::new(result)));
             }
             NodeRequest::ReadCaches(cursor) => return Ok(NodeResponse::Caches(self.caches.pages(*cursor))),
-            NodeRequest::RotateIdentity => return Err("only the cluster can replace the key of a node".to_owned()),
+            NodeRequest::RotateIdentity | NodeRequest::PrepareRootKey(..) | NodeRequest::ReadRootKey(_) => {
+                return Err("only the cluster handles keys".to_owned());
+            }
+            NodeRequest::ReadAudit(query) => {
+                let (audit, query) = (self.audit.clone(), query.clone());
+                return read_files(move || audit.read(*query))
+                    .await
+                    .map(|(lines, end)| NodeResponse::AuditLines(lines, end));
+            }
+            NodeRequest::VerifyAudit(checkpoints) => {
+                let (audit, heads) = (self.audit.clone(), checkpoints.heads.clone());
+                return read_files(move || audit.verify(&heads))
+                    .await
+                    .map(|(events, problems)| NodeResponse::AuditVerified(events, problems));
+            }
             NodeRequest::StopImport(id) => {
                 self.imports.stop(id);
                 return Ok(NodeResponse::Done);
@@ -56,7 +73,20 @@ impl LocalNode {
     }
 }
 
+async fn read_files<T: Send + 'static>(
+    read: impl FnOnce() -> std::io::Result<T> + Send + 'static,
+) -> Result<T, String> {
+    tokio::task::spawn_blocking(read)
+        .await
+        .unwrap_or_else(|panic| Err(panic.into()))
+        .map_err(|error| error.to_string())
+}
+
 impl NodeServices for LocalNode {
+    fn audit(&self) -> AuditStatus {
+        self.audit.status()
+    }
+
     fn authenticators(&self) -> Vec<AuthenticatorReport> {
         self.reconciler.status()
     }

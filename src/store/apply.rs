@@ -5,6 +5,7 @@ mod accounts;
 mod authenticators;
 mod cluster;
 mod deleted_users;
+mod history;
 mod import;
 mod operators;
 mod rules;
@@ -48,7 +49,10 @@ pub(super) fn entry(
         None => {
             let checked = operators::check_author(&tx, envelope.required_role);
             let reply = match checked.and_then(|()| command(&mut tx, &envelope.command)) {
-                Ok(reply) => reply,
+                Ok(reply) => {
+                    history::record(&mut tx, &envelope.command, &reply)?;
+                    reply
+                }
                 Err(ApplyError::Refused(refusal)) => {
                     tx.rollback();
                     Reply::Refused(refusal)
@@ -101,6 +105,9 @@ fn command(tx: &mut Transaction<'_>, command: &Command) -> ApplyResult {
             previous_until,
             expires_at,
         } => operators::rotate(tx, id, *secret_hash, *previous_until, *expires_at),
+        Command::SetKeyRing(keys) => cluster::set_key_ring(tx, keys),
+        Command::RewriteRecords(records) => Ok(cluster::rewrite(tx, records)),
+        Command::RecordKeyUse(ids) => operators::record_use(tx, ids),
         Command::DeleteOperator { id } => operators::delete(tx, id),
         Command::InitializeCluster {
             operator_id,

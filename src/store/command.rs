@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::cipher::WrappedKeys;
 use super::operators::{
     AccountChange, AccountRecord, NewAccount, NewSession, OperatorRecord, Role, SecretHash, SetupTokenRecord,
 };
@@ -26,6 +27,18 @@ pub struct WriteOptions {
     pub request_id: String,
     /// Refuse the change if the object is at another revision.
     pub if_revision: Option<u64>,
+    pub origin: Origin,
+}
+
+/// Where a write comes from. Empty for the writes of the nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Origin {
+    /// The node that took the call.
+    pub node: u64,
+    /// The caller's IP address.
+    pub address: String,
+    /// `grpc`, `cli` or `dashboard`.
+    pub interface: String,
 }
 
 impl WriteOptions {
@@ -224,6 +237,19 @@ pub enum Command {
         previous_until: Timestamp,
         expires_at: Option<Timestamp>,
     },
+    /// Refused unless its version follows the stored one.
+    SetKeyRing(WrappedKeys),
+    /// Encrypts records with a new data key, and keeps their revisions. Skips records that have changed since.
+    RewriteRecords(Vec<RewrittenRecord>),
+    /// Notes that the API keys with these ids were used.
+    RecordKeyUse(Vec<String>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RewrittenRecord {
+    pub key: Vec<u8>,
+    pub(super) old_hash: u64,
+    pub(super) new: Vec<u8>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

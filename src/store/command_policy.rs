@@ -15,6 +15,7 @@ impl Command {
                 | Self::DeleteAccount { .. }
                 | Self::RetireNode { .. }
                 | Self::RotateKeys { .. }
+                | Self::SetKeyRing(_)
                 | Self::OpenSession { .. }
                 | Self::RenewSession { .. }
                 | Self::ConfirmSession { .. }

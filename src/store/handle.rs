@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, Guard};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use super::command::{CommittedEntry, Outcome};
 use super::data_dir::DataDir;
 use super::error::StoreError;
+use super::history::{ChangeRecord, Version, VersionContent, VersionedObject};
 use super::key;
 use super::operators::{AccountRecord, OperatorRecord, SecretHash, SessionRecord, SetupTokenRecord};
 use super::pending_snapshot::PendingSnapshot;
@@ -19,8 +20,8 @@ use super::user_list::{UserPage, UserQuery, list_users};
 use super::view::{AppliedState, View};
 use super::writer::Writer;
 use crate::auth::{
-    AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, ChainRules, ClusterSettings, KeyRing, SharedKeys,
-    UserDirectory, UserRecord,
+    AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, ChainRules, ClusterKey, ClusterSettings, KeyRing,
+    PasswordRecord, SharedKeys, UserDirectory, UserRecord,
 };
 use crate::disk::Disk;
 
@@ -128,6 +129,7 @@ impl Store {
     /// Replaces the state. Readers see the old state or the new one, never a mixture. Blocking.
     pub fn replace(&self, loaded: LoadedSnapshot) -> Result<SnapshotHeader, StoreError> {
         let mut writer = self.writer();
+        loaded.writer.view.set_root_keys(writer.view.root_keys.load_full())?;
         loaded.writer.make_current(&self.inner.dir)?;
         self.inner.view.store(Arc::clone(&loaded.writer.view));
         let old = std::mem::replace(&mut *writer, loaded.writer);
@@ -152,8 +154,47 @@ impl Store {
         Ok(())
     }
 
+    /// Sets the keys with which this node tries to decrypt the key ring. Blocking.
+    pub fn set_root_keys(&self, keys: Vec<ClusterKey>) -> Result<(), StoreError> {
+        self.writer().view.set_root_keys(Arc::new(keys))?;
+        self.inner.authenticators.send_modify(|version| *version += 1);
+        Ok(())
+    }
+
+    /// The recorded changes, newest first.
+    pub fn changes(&self) -> impl Iterator<Item = ChangeRecord> {
+        let numbers = (1..=self.view().last_number(key::CHANGES)).rev();
+        numbers.map_while(|number| self.get(&key::numbered(key::CHANGES, &[number])))
+    }
+
+    /// The versions of an object, newest first.
+    pub fn versions(&self, object: &VersionedObject) -> Vec<Version> {
+        let (record, keys) = (object.key(), self.view().keys_with(&[key::HISTORY]).unwrap_or_default());
+        let keys = keys.iter().rev().filter(|key| key::is_version_of(key, &record));
+        keys.filter_map(|key| self.version(Some(object), key::number(key)?))
+            .collect()
+    }
+
+    /// The version that a change has created: of `object`, or else of the main object of that change.
+    pub fn version(&self, object: Option<&VersionedObject>, revision: u64) -> Option<Version> {
+        let key = match object {
+            Some(object) => key::version(revision, &object.key()),
+            None => self
+                .view()
+                .keys_with(&key::version(revision, &[]))
+                .ok()?
+                .into_iter()
+                .next()?,
+        };
+        let mut version: Version = self.get(&key)?;
+        if let Some(VersionContent::Authenticator(record)) = &mut version.content {
+            self.view().decoded.load().decrypt_settings(record);
+        }
+        Some(version)
+    }
+
     pub fn applied(&self) -> AppliedState {
-        AppliedState::clone(&self.inner.view.load().applied.load())
+        AppliedState::clone(&self.view().applied.load())
     }
 
     pub fn watch_applied(&self) -> watch::Receiver<u64> {
@@ -171,24 +212,24 @@ impl Store {
     }
 
     pub fn user_count(&self) -> u64 {
-        self.inner.view.load().users.total()
+        self.view().users.total()
     }
 
     pub fn users_of(&self, owner: &AuthenticatorKey) -> u64 {
-        self.inner.view.load().users.count(&key::users_of(owner))
+        self.view().users.count(&key::users_of(owner))
     }
 
     pub fn authenticator(&self, key: &AuthenticatorKey) -> Option<AuthenticatorRecord> {
-        let decoded = self.inner.view.load().decoded.load_full();
+        let decoded = self.view().decoded.load_full();
         decoded.authenticators.iter().find(|record| record.key == *key).cloned()
     }
 
     pub fn operator(&self, id: &str) -> Option<Arc<OperatorRecord>> {
-        self.inner.view.load().decoded.load().operators.get(id).cloned()
+        self.view().decoded.load().operators.get(id).cloned()
     }
 
     pub fn operator_with_certificate(&self, fingerprint: [u8; 32]) -> Option<Arc<OperatorRecord>> {
-        let decoded = self.inner.view.load().decoded.load();
+        let decoded = self.view().decoded.load();
         decoded
             .operators
             .values()
@@ -197,26 +238,27 @@ impl Store {
     }
 
     pub fn operators(&self) -> Vec<Arc<OperatorRecord>> {
-        let decoded = self.inner.view.load().decoded.load_full();
+        let decoded = self.view().decoded.load_full();
         decoded.operators.values().cloned().collect()
     }
 
     /// An account, by its name in any case.
     pub fn account(&self, name: &str) -> Option<Arc<AccountRecord>> {
-        self.get(&key::account(name))
+        self.get_decrypted(&key::account(name), |account: &mut AccountRecord| &mut account.password)
     }
 
+    /// Their password hashes stay encrypted.
     pub fn accounts(&self) -> Vec<Arc<AccountRecord>> {
         self.list(key::ACCOUNTS)
     }
 
     /// Whether an API key or an account exists, as in every initialised cluster.
     pub fn has_operators(&self) -> bool {
-        !self.inner.view.load().decoded.load().operators.is_empty() || self.has_accounts()
+        !self.view().decoded.load().operators.is_empty() || self.has_accounts()
     }
 
     pub fn has_accounts(&self) -> bool {
-        let accounts = self.inner.view.load().keys_with(&[key::ACCOUNTS]);
+        let accounts = self.view().keys_with(&[key::ACCOUNTS]);
         accounts.map_or(true, |accounts| !accounts.is_empty())
     }
 
@@ -239,17 +281,17 @@ impl Store {
     }
 
     pub fn settings(&self) -> Arc<ClusterSettings> {
-        Arc::clone(&self.inner.view.load().decoded.load().settings)
+        Arc::clone(&self.view().decoded.load().settings)
     }
 
     pub fn chain_rules(&self, chain: &str) -> Arc<ChainRules> {
-        let decoded = self.inner.view.load().decoded.load();
+        let decoded = self.view().decoded.load();
         decoded.chain_rules.get(chain).cloned().unwrap_or_default()
     }
 
     pub fn is_retired(&self, node_id: u64) -> bool {
         let key = key::numbered(key::RETIRED_NODES, &[node_id]);
-        self.inner.view.load().read(&key, |record| record.is_some())
+        self.view().read(&key, |record| record.is_some())
     }
 
     /// Whether the authenticator was already filled from this file.
@@ -264,8 +306,8 @@ impl Store {
     }
 
     /// A record that cannot be decoded was checked when it was written, so the memory is damaged. It counts as missing.
-    fn get<T: DeserializeOwned>(&self, key: &[u8]) -> Option<T> {
-        let record = self.inner.view.load().get(key);
+    pub(super) fn get<T: DeserializeOwned>(&self, key: &[u8]) -> Option<T> {
+        let record = self.view().get(key);
         record.unwrap_or_else(|error| {
             tracing::error!(%error, "cannot decode a record in memory");
             None
@@ -273,11 +315,25 @@ impl Store {
     }
 
     fn list<T: DeserializeOwned>(&self, table: u8) -> Vec<T> {
-        let records = self.inner.view.load().list(table);
+        let records = self.view().list(table);
         records.unwrap_or_else(|error| {
             tracing::error!(%error, "cannot decode records in memory");
             Vec::new()
         })
+    }
+
+    fn get_decrypted<T: DeserializeOwned>(
+        &self,
+        key: &[u8],
+        hash: fn(&mut T) -> &mut PasswordRecord,
+    ) -> Option<Arc<T>> {
+        let mut record = self.get(key)?;
+        self.view().decoded.load().decrypt(key, hash(&mut record).expose_mut());
+        Some(Arc::new(record))
+    }
+
+    pub(super) fn view(&self) -> Guard<Arc<View>> {
+        self.inner.view.load()
     }
 
     fn writer(&self) -> MutexGuard<'_, Writer> {
@@ -287,19 +343,21 @@ impl Store {
 
 impl UserDirectory for Store {
     fn user(&self, chain: &str, authenticator: &str, user_id: &str) -> Option<Arc<UserRecord>> {
-        self.get(&key::user(chain, authenticator, user_id))
+        self.get_decrypted(&key::user(chain, authenticator, user_id), |user: &mut UserRecord| {
+            &mut user.password
+        })
     }
 }
 
 impl KeyRing for Store {
     fn shared_keys(&self) -> Option<Arc<SharedKeys>> {
-        self.inner.view.load().decoded.load().shared_keys.clone()
+        self.view().decoded.load().shared_keys.clone()
     }
 }
 
 impl AuthenticatorFeed for Store {
     fn authenticators(&self) -> Vec<AuthenticatorRecord> {
-        self.inner.view.load().decoded.load().authenticators.clone()
+        self.view().decoded.load().authenticators.clone()
     }
 
     fn authenticators_version(&self) -> u64 {

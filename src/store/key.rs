@@ -17,7 +17,7 @@ pub(super) const RETIRED_NODES: u8 = 6;
 pub(super) const REQUESTS: u8 = 7;
 /// Bootstrap files that were read to their end, by authenticator.
 pub(super) const BOOTSTRAPS: u8 = 8;
-/// The secret keys that all nodes share; one record.
+/// Random values from which the key ring derives the shared keys; one record.
 pub(super) const SHARED_KEYS: u8 = 9;
 pub(super) const ACCOUNTS: u8 = 10;
 /// Sessions of accounts, by the hash of their cookie.
@@ -28,6 +28,20 @@ pub(super) const SETUP_TOKEN: u8 = 12;
 pub(super) const DELETED_USERS: u8 = 13;
 /// The permission rules of each chain.
 pub(super) const CHAIN_RULES: u8 = 14;
+/// The encrypted keys of the cluster; one record.
+pub(super) const KEY_RING: u8 = 15;
+/// Who changed what, numbered from 1.
+pub(super) const CHANGES: u8 = 16;
+/// Versions, by Raft index and key of the record.
+pub(super) const HISTORY: u8 = 17;
+
+pub(super) fn version(revision: u64, record: &[u8]) -> Vec<u8> {
+    [&numbered(HISTORY, &[revision]), record].concat()
+}
+
+pub(super) fn is_version_of(key: &[u8], record: &[u8]) -> bool {
+    key.get(1 + size_of::<u64>()..) == Some(record)
+}
 
 pub(super) fn user(chain: &str, authenticator: &str, user_id: &str) -> Vec<u8> {
     named(USERS, &[chain, authenticator, user_id])

@@ -1,16 +1,19 @@
 //! The applied state: users, authenticators, operators, settings. In memory, and kept on disk by sled, which only this module uses.
 
 mod apply;
+mod cipher;
 mod command;
 mod command_policy;
 mod data_dir;
 mod database;
 mod error;
 mod handle;
+mod history;
 mod key;
 mod operators;
 mod pending_snapshot;
 mod requests;
+mod secrets;
 mod snapshot_file;
 #[cfg(test)]
 mod tests;
@@ -21,12 +24,14 @@ mod value;
 mod view;
 mod writer;
 
+pub use self::cipher::{ClusterKeys, OpenKeys, WrappedKeys};
 pub use self::command::{
-    AuthenticatorChange, Command, CommittedEntry, Envelope, ImportCounts, NewUser, OnConflict, Outcome,
+    AuthenticatorChange, Command, CommittedEntry, Envelope, ImportCounts, NewUser, OnConflict, Origin, Outcome,
     PasswordUpgrade, Payload, Position, Refusal, Reply, SettingsChange, UserChange, WriteOptions,
 };
 pub use self::error::StoreError;
 pub use self::handle::{LoadedSnapshot, Settings, Store};
+pub use self::history::{ChangeRecord, ChangeSummary, Version, VersionContent, VersionedObject};
 pub use self::operators::{
     AccountChange, AccountRecord, NewAccount, NewSession, OperatorRecord, Role, SecretHash, SessionRecord,
     SetupTokenRecord, account_name_error,

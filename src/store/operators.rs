@@ -34,6 +34,8 @@ pub struct OperatorRecord {
     /// The SHA-256 of a client certificate that takes the place of the key.
     pub certificate: Option<[u8; 32]>,
     pub scope: KeyScope,
+    /// Updated once a day.
+    pub last_used_at: Option<Timestamp>,
     pub revision: u64,
     pub created_at: Timestamp,
     pub created_by: String,
@@ -50,6 +52,7 @@ impl OperatorRecord {
             previous_secret: None,
             certificate: None,
             scope: KeyScope::default(),
+            last_used_at: None,
             revision: 0,
             created_at: Timestamp::default(),
             created_by: String::new(),

@@ -20,6 +20,7 @@ mod applying;
 mod bootstraps;
 mod damage;
 mod deleted_users;
+mod history;
 mod model;
 mod paging;
 mod refusals;

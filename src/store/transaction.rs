@@ -7,6 +7,7 @@ use serde::de::DeserializeOwned;
 
 use super::command::{Envelope, Refusal, WriteOptions};
 use super::error::StoreError;
+use super::key;
 use super::value::{self, MAX_VALUE};
 use super::view::View;
 use crate::auth::Timestamp;
@@ -71,11 +72,25 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    pub(super) fn get<T: DeserializeOwned>(&self, key: &[u8]) -> Result<Option<T>, StoreError> {
+    /// Calls `read` with the bytes of a record, or with `None` if it does not exist.
+    pub(super) fn read<T>(&self, key: &[u8], read: impl FnOnce(Option<&[u8]>) -> T) -> T {
         match self.changes.get(key) {
-            Some(changed) => changed.as_deref().map(value::decode).transpose(),
-            None => self.view.get(key),
+            Some(changed) => read(changed.as_deref()),
+            None => self.view.read(key, read),
         }
+    }
+
+    pub(super) fn get<T: DeserializeOwned>(&self, key: &[u8]) -> Result<Option<T>, StoreError> {
+        self.read(key, |bytes| bytes.map(value::decode).transpose())
+    }
+
+    /// The highest number in a table that only grows at its end; 0 if it is empty.
+    pub(super) fn last_number(&self, table: u8) -> u64 {
+        let changed = self.changes.range(vec![table]..vec![table + 1]).next_back();
+        changed
+            .and_then(|(key, _)| key::number(key))
+            .unwrap_or(0)
+            .max(self.view.last_number(table))
     }
 
     /// A record that the command needs.
@@ -84,10 +99,7 @@ impl<'a> Transaction<'a> {
     }
 
     pub(super) fn exists(&self, key: &[u8]) -> bool {
-        match self.changes.get(key) {
-            Some(changed) => changed.is_some(),
-            None => self.view.read(key, |bytes| bytes.is_some()),
-        }
+        self.read(key, |bytes| bytes.is_some())
     }
 
     /// The keys of all records with this prefix, in order.

@@ -65,8 +65,9 @@ pub(super) fn list_users(view: &View, query: &UserQuery) -> Result<UserPage, Sto
         let name = key::name_after(&key, &owner).ok_or_else(|| StoreError::damaged("user", "its name is not text"))?;
         name.clone_into(&mut page.next_after);
         if name.contains(&query.contains) {
-            let record: UserRecord = value::decode(&bytes)?;
+            let mut record: UserRecord = value::decode(&bytes)?;
             if query.is_superuser.is_none_or(|wanted| wanted == record.is_superuser) {
+                view.decoded.load().decrypt(&key, record.password.expose_mut());
                 page.users.push((query.owner.user(name), Arc::new(record)));
             }
         }

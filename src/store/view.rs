@@ -9,13 +9,14 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::cipher::{OpenKeys, WrappedKeys};
 use super::database::Database;
 use super::error::StoreError;
 use super::operators::OperatorRecord;
 use super::transaction::Changes;
 use super::user_list::PrefixCount;
 use super::{key, value};
-use crate::auth::{AuthenticatorRecord, ChainRules, ClusterSettings, SharedKeys};
+use crate::auth::{AuthenticatorRecord, ChainRules, ClusterKey, ClusterSettings, SharedKeys};
 
 /// How far the log has been applied.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,6 +48,7 @@ pub(super) struct View {
     pub decoded: ArcSwap<DecodedRecords>,
     pub applied: ArcSwap<AppliedState>,
     pub prefix_count: PrefixCount,
+    pub root_keys: ArcSwap<Vec<ClusterKey>>,
 }
 
 /// Records that are needed for many requests.
@@ -58,6 +60,29 @@ pub(super) struct DecodedRecords {
     pub settings: Arc<ClusterSettings>,
     pub chain_rules: BTreeMap<String, Arc<ChainRules>>,
     pub shared_keys: Option<Arc<SharedKeys>>,
+    /// Without a key ring nothing is encrypted, and the node is not ready.
+    has_key_ring: bool,
+    pub keys: Option<Arc<OpenKeys>>,
+}
+
+impl DecodedRecords {
+    /// Decrypts a secret of the record with the key `place`. If that fails, the text becomes one that no backend accepts.
+    pub(super) fn decrypt(&self, place: &[u8], text: &mut String) {
+        if self.has_key_ring {
+            *text = self
+                .keys
+                .as_ref()
+                .and_then(|keys| keys.decrypt(place, text))
+                .unwrap_or_else(|| "$undecryptable$".to_owned());
+        }
+    }
+
+    pub(super) fn decrypt_settings(&self, record: &mut AuthenticatorRecord) {
+        self.decrypt(
+            &key::authenticator(&record.key.chain, &record.key.id),
+            &mut record.settings,
+        );
+    }
 }
 
 impl View {
@@ -74,6 +99,7 @@ impl View {
             decoded: ArcSwap::default(),
             applied: ArcSwap::from_pointee(applied),
             prefix_count: PrefixCount::default(),
+            root_keys: ArcSwap::default(),
         };
         view.decode_records()?;
         Ok(view)
@@ -111,14 +137,14 @@ impl View {
 
     /// Shows readers the changes of a run. Returns whether an authenticator or a chain changed.
     pub(super) fn update(&self, changes: Changes, applied: AppliedState) -> Result<bool, StoreError> {
-        let (mut authenticators, mut decoded) = (false, false);
+        let (mut authenticators, mut decoded, mut users) = (false, false, Vec::new());
         for (key, new) in changes {
             match key.first() {
                 Some(&key::USERS) => {
-                    self.users.set(&key, new);
+                    users.push((key, new));
                     continue;
                 }
-                Some(&(key::AUTHENTICATORS | key::CHAINS)) => authenticators = true,
+                Some(&(key::AUTHENTICATORS | key::CHAINS | key::KEY_RING)) => authenticators = true,
                 Some(&(key::OPERATORS | key::SETTINGS | key::SHARED_KEYS | key::CHAIN_RULES)) => decoded = true,
                 _ => {}
             }
@@ -131,8 +157,25 @@ impl View {
         if authenticators || decoded {
             self.decode_records()?;
         }
+        // After the key ring, because they can have its newest key.
+        users.into_iter().for_each(|(key, new)| self.users.set(&key, new));
         self.applied.store(Arc::new(applied));
         Ok(authenticators)
+    }
+
+    /// The highest number in a table; 0 if it is empty.
+    pub(super) fn last_number(&self, table: u8) -> u64 {
+        self.records()
+            .range(vec![table]..vec![table + 1])
+            .next_back()
+            .and_then(|(key, _)| key::number(key))
+            .unwrap_or(0)
+    }
+
+    /// Must be called with the lock of the writer.
+    pub(super) fn set_root_keys(&self, keys: Arc<Vec<ClusterKey>>) -> Result<(), StoreError> {
+        self.root_keys.store(keys);
+        self.decode_records()
     }
 
     fn decode_records(&self) -> Result<(), StoreError> {
@@ -150,13 +193,27 @@ impl View {
             chain_rules.insert(chain.to_owned(), self.get(&key)?.unwrap_or_default());
         }
         let operators = self.list::<Arc<OperatorRecord>>(key::OPERATORS)?.into_iter();
-        self.decoded.store(Arc::new(DecodedRecords {
-            authenticators,
+        let wrapped: Option<WrappedKeys> = self.get(&[key::KEY_RING])?;
+        let keys = wrapped
+            .clone()
+            .and_then(|wrapped| OpenKeys::new(wrapped, &self.root_keys.load()));
+        let seeds: Option<SharedKeys> = self.get(&[key::SHARED_KEYS])?;
+        let mut decoded = DecodedRecords {
+            authenticators: Vec::new(),
             operators: operators.map(|operator| (operator.id.clone(), operator)).collect(),
             settings: self.get(&[key::SETTINGS])?.unwrap_or_default(),
             chain_rules,
-            shared_keys: self.get(&[key::SHARED_KEYS])?,
-        }));
+            shared_keys: seeds
+                .zip(keys.as_ref())
+                .map(|(seeds, open)| Arc::new(open.keys.derive(seeds))),
+            has_key_ring: wrapped.is_some(),
+            keys: keys.map(Arc::new),
+        };
+        authenticators
+            .iter_mut()
+            .for_each(|record| decoded.decrypt_settings(record));
+        decoded.authenticators = authenticators;
+        self.decoded.store(Arc::new(decoded));
         Ok(())
     }
 

@@ -24,6 +24,8 @@ use crate::store::Store;
 /// Name, type and help text of each metric.
 const DESCRIPTIONS: &str = "\
 portcullis_api_key_expiry_timestamp_seconds gauge When the first API key expires or has expired.
+portcullis_audit_events_lost_total counter Audit events that were dropped because too many were waiting.
+portcullis_audit_failing gauge Whether this node cannot write its audit files.
 portcullis_authenticator_duration_seconds histogram Duration of authenticator decisions.
 portcullis_authenticator_reasons_total counter Denials and failures of authenticators by reason.
 portcullis_authenticator_results_total counter Decisions of authenticators: success, failed, nomatch (unknown client) or failure.
@@ -53,6 +55,7 @@ portcullis_raft_term gauge Raft term.
 portcullis_ready gauge Whether this node answers logins.
 portcullis_rehashes_total counter Password hashes replaced by stronger ones (done) and postponed to the next login (dropped).
 portcullis_remembered gauge Verified passwords, and clients with rules from their login, in the memory of this node.
+portcullis_sealed gauge Whether this node lacks the root key.
 portcullis_snapshot_failing gauge Whether the last snapshot failed.
 portcullis_staleness_seconds gauge Maximum age of the data on this node, in seconds.
 portcullis_uptime_seconds gauge Time since the start of this node, in seconds.
@@ -158,7 +161,12 @@ impl Sources {
         {
             exposition.add("portcullis_api_key_expiry_timestamp_seconds", &[], end.0 / 1000);
         }
-        add_node(&mut exposition, &self.cluster.report());
+        let report = self.cluster.report();
+        add_node(&mut exposition, &report);
+        let audit = report.audit.unwrap_or_default();
+        exposition.add("portcullis_audit_events_lost_total", &[], audit.lost);
+        exposition.add("portcullis_audit_failing", &[], u8::from(!audit.error.is_empty()));
+        exposition.add("portcullis_sealed", &[], u8::from(self.store.open_keys().is_none()));
         add_process(&mut exposition);
         exposition
     }

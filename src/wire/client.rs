@@ -7,6 +7,7 @@ use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
+use super::pb::v1::audit_client::AuditClient;
 use super::pb::v1::authenticators_client::AuthenticatorsClient;
 use super::pb::v1::login_client::LoginClient;
 use super::pb::v1::nodes_client::NodesClient;
@@ -15,6 +16,8 @@ use super::pb::v1::users_client::UsersClient;
 use super::retry::Retry;
 use crate::net::deepest_cause;
 
+/// Shows the audit log that a call comes from the command line.
+pub const CLI_AGENT: &str = "portcullis-cli";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -153,6 +156,10 @@ impl Client {
         OperatorsClient::new(self.service.clone())
     }
 
+    pub fn audit(&self) -> AuditClient<Service> {
+        AuditClient::new(self.service.clone()).max_decoding_message_size(64 << 20)
+    }
+
     pub fn nodes(&self) -> NodesClient<Service> {
         NodesClient::new(self.service.clone())
     }
@@ -161,6 +168,8 @@ impl Client {
 fn endpoint(connection: &Connection, url: &str) -> Result<Endpoint, ClientError> {
     let invalid_url = |e: tonic::transport::Error| invalid(&format!("endpoint `{url}`"), &deepest_cause(&e));
     let endpoint = Endpoint::from_shared(url.to_owned())
+        .map_err(invalid_url)?
+        .user_agent(CLI_AGENT)
         .map_err(invalid_url)?
         .connect_timeout(CONNECT_TIMEOUT)
         .tcp_nodelay(true);

@@ -7,6 +7,6 @@ mod client;
 mod peer;
 mod retry;
 
-pub use self::client::{Client, ClientError, Connection};
+pub use self::client::{CLI_AGENT, Client, ClientError, Connection};
 pub use self::peer::{PeerError, PeerNode, Peers, Transport};
 pub use self::retry::CLIENT_STREAMS;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::auth::AclRule;
+use crate::auth::{AclRule, Timestamp};
 
 /// The public API.
 pub mod v1 {
@@ -33,6 +33,48 @@ pub mod peer {
 
 /// The descriptors of all services, for reflection and for tests that go through all methods.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+
+pub fn timestamp(Timestamp(millis): Timestamp) -> pbjson_types::Timestamp {
+    pbjson_types::Timestamp {
+        seconds: i64::try_from(millis / 1000).unwrap_or(i64::MAX),
+        nanos: i32::try_from(millis % 1000 * 1_000_000).unwrap_or(0),
+    }
+}
+
+/// The opposite of [`timestamp`]. Times before 1970 become zero.
+pub fn millis(time: pbjson_types::Timestamp) -> Timestamp {
+    let millis = time
+        .seconds
+        .saturating_mul(1000)
+        .saturating_add(i64::from(time.nanos) / 1_000_000);
+    Timestamp(u64::try_from(millis).unwrap_or(0))
+}
+
+impl v1::AuditEvent {
+    pub fn at(&self) -> Timestamp {
+        self.time.map(millis).unwrap_or_default()
+    }
+}
+
+impl v1::AuditFilter {
+    pub fn matches(&self, event: &v1::AuditEvent) -> bool {
+        let is_among = |wanted: &String, values: &[&String]| wanted.is_empty() || values.contains(&wanted);
+        self.since.is_none_or(|since| millis(since) <= event.at())
+            && self.until.is_none_or(|until| event.at() <= millis(until))
+            && is_among(&self.actor, &[&event.actor, &event.key_id])
+            && is_among(&self.object, &[&event.chain, &event.authenticator, &event.name])
+            && is_among(&self.outcome, &[&event.outcome])
+            && is_among(&self.method, &[&event.method])
+            && (self.routine || !event.routine)
+    }
+
+    pub fn max_events(&self) -> usize {
+        match self.limit {
+            0 => 100,
+            limit => limit.min(1000) as usize,
+        }
+    }
+}
 
 impl From<AclRule> for v1::AclRule {
     fn from(rule: AclRule) -> Self {
@@ -103,6 +145,7 @@ hide_fields!(
     v1::InitClusterResponse,
     v1::InitClusterRequest,
     v1::JoinToken,
+    v1::RootKey,
     v1::Authenticator,
     peer::v1::RaftRequest,
     peer::v1::SnapshotChunk,

@@ -1,8 +1,5 @@
 //! Dashboard accounts: management on the command line, sessions, and secrets on disk.
 
-use std::fs;
-use std::path::Path;
-
 use anyhow::{Context as _, Result};
 use cluster_tests::calls::{create_operator, faulty_fields, message, reason_of};
 use cluster_tests::{Cluster, Options, node_binary};
@@ -12,6 +9,7 @@ use serde_json::json;
 use tonic::{Code, Status};
 
 use super::cli::{ask, errors, json};
+use super::secrets_at_rest::files_with;
 
 const PASSWORD: &str = "correct horse battery";
 const ANOTHER: &str = "staple of a battery";
@@ -41,27 +39,6 @@ async fn names(client: &Client) -> Result<Vec<String>> {
     let request = v1::ListAccountsRequest::default();
     let listed = client.operators().list_accounts(request).await?.into_inner();
     Ok(listed.accounts.into_iter().map(|account| account.name).collect())
-}
-
-/// Returns all files that contain one of these texts.
-fn files_with(folder: &Path, secrets: &[&str]) -> Result<Vec<String>> {
-    let mut found = Vec::new();
-    for item in fs::read_dir(folder)? {
-        let path = item?.path();
-        if path.is_dir() {
-            found.extend(files_with(&path, secrets)?);
-            continue;
-        }
-        let bytes = fs::read(&path)?;
-        let holds = |secret: &&&str| bytes.windows(secret.len()).any(|window| window == secret.as_bytes());
-        found.extend(
-            secrets
-                .iter()
-                .find(holds)
-                .map(|secret| format!("`{secret}` in {}", path.display())),
-        );
-    }
-    Ok(found)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -206,7 +183,7 @@ async fn no_file_of_a_node_contains_passwords_or_tokens() -> Result<()> {
         let folder = folder.parent().context("a node has a folder")?;
         // The search works: the account's name is in the state and in the log.
         assert!(!files_with(folder, &["ann"])?.is_empty());
-        // The operator is told to move this file away.
+        // The guide tells operators to move this file away.
         let _only_on_the_founder = std::fs::remove_file(cluster.node(id)?.data_dir().join("first-admin.key"));
         let secrets = [PASSWORD, ANOTHER, &token, &first, cluster.api_key()];
         assert_eq!(files_with(folder, &secrets)?, Vec::<String>::new());

@@ -11,6 +11,7 @@
 
 mod accounts;
 mod adapters;
+mod audit;
 mod authenticators;
 mod authorization;
 mod backends;
@@ -52,6 +53,7 @@ mod roles;
 mod scram;
 mod scram_clients;
 mod scram_users;
+mod secrets_at_rest;
 mod shutdown;
 mod state_rebuild;
 mod status;

@@ -42,6 +42,11 @@ async fn an_api_key_allows_only_what_its_role_allows() -> Result<()> {
     viewers_test_no_passwords_and_see_no_attributes(&cluster).await?;
     keys_expire_rotate_and_give_no_more_than_they_have(&cluster).await?;
     missing_wrong_and_deleted_keys_are_refused(&cluster).await?;
+    assert!(
+        allowed_methods(&cluster, "admin --expires never")
+            .await?
+            .contains("Nodes/ExportRootKey")
+    );
     cluster.passed()
 }
 
@@ -79,6 +84,7 @@ async fn allowed_methods(cluster: &Cluster, options: &str) -> Result<BTreeSet<St
             .connect()
             .await?,
     );
+    let mut expected_events = Vec::new();
     let (pool, mut allowed) = (DescriptorPool::decode(DESCRIPTORS)?, BTreeSet::new());
     for service in pool
         .services()
@@ -94,15 +100,24 @@ async fn allowed_methods(cluster: &Cluster, options: &str) -> Result<BTreeSet<St
             let name = format!("{}/{}", service.name(), method.name());
             grpc.ready().await?;
             let response = grpc
-                .unary(
+                .server_streaming(
                     request,
                     format!("/portcullis.v1.{name}").parse()?,
                     ProstCodec::<_, ()>::default(),
                 )
                 .await;
-            allowed.extend((code(response) != Code::PermissionDenied).then_some(name));
+            let is_denied = code(response) == Code::PermissionDenied;
+            expected_events.extend((is_denied || !name.starts_with("Login/Auth")).then(|| (name.clone(), is_denied)));
+            allowed.extend((!is_denied).then_some(name));
         }
     }
+    let events = super::audit::events(cluster, json!({"actor": id_of(&key), "routine": true})).await?;
+    let events: Vec<_> = events
+        .into_iter()
+        .rev()
+        .map(|event| (event.method, event.outcome == "denied"))
+        .collect();
+    assert_eq!(events, expected_events, "each call leaves one event");
     Ok(allowed)
 }
 
@@ -110,10 +125,12 @@ async fn every_method_checks_role_and_scope(cluster: &Cluster) -> Result<()> {
     const LOGINS: &str = "Login/Authenticate Login/AuthenticateStream Login/Authorize Login/AuthorizeStream";
     const CONSTANTS: &str = "Users/GetImportTemplate Authenticators/ListBackends";
     const READS: &str = "Login/Explain Users/List Users/Get Authenticators/List Authenticators/Get Authenticators/GetStatus \
-        Authenticators/GetRules Nodes/ListNodes Nodes/GetNodeStatus Nodes/Diagnose Nodes/GetSettings";
+        Authenticators/GetRules Nodes/ListNodes Nodes/GetNodeStatus Nodes/Diagnose Nodes/GetSettings \
+        Authenticators/ListVersions Nodes/ListSettingsVersions Audit/ListChanges";
     const WRITES: &str = "Users/Create Users/Update Users/Delete Users/BatchDelete Users/Import Authenticators/Create \
         Authenticators/Update Authenticators/Delete Authenticators/SetEnabled Authenticators/Move Authenticators/Reorder \
-        Authenticators/Test Authenticators/ResetMetrics Authenticators/PurgeCache Authenticators/UpdateRules";
+        Authenticators/Test Authenticators/ResetMetrics Authenticators/PurgeCache Authenticators/UpdateRules \
+        Authenticators/Restore";
     create_built_in(&cluster.client(1).await?, json!({"chain": "shop"})).await?;
     for (options, expected) in [
         ("client", &[LOGINS][..]),

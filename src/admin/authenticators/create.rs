@@ -7,15 +7,17 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use super::secrets::redirected_reference;
 use crate::admin::authenticators::chains::chain_or_global;
 use crate::admin::authenticators::list::AuthenticatorView;
 use crate::admin::authenticators::secrets::{check_settings, hide_unchanged, schema_of};
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, WriteOptions};
+use crate::audit::{self, AuditClass};
 use crate::auth::{AuthenticatorKey, AuthenticatorRecord, OnFailure, default_id};
 use crate::backends;
 use crate::fields::Violation;
-use crate::store::Command;
+use crate::store::{Command, Role};
 
 /// How long an authenticator may take for a login by default.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -72,6 +74,7 @@ impl Admin {
         draft: AuthenticatorDraft,
     ) -> Result<AuthenticatorView, AdminError> {
         let record = check_draft(draft, |_| None)?;
+        self.check_references(&options.by, None, &record)?;
         self.check_hash_cost(&record)?;
         let chain = record.key.chain.clone();
         let command = Command::CreateAuthenticator(Box::new(record));
@@ -107,6 +110,41 @@ impl Admin {
         let record = check_draft(draft, |key| self.store.authenticator(key))?;
         self.check_hash_cost(&record)?;
         Ok(record)
+    }
+
+    /// The same for a draft that the nodes will connect with.
+    pub(crate) fn record_to_test(
+        &self,
+        by: &str,
+        draft: AuthenticatorDraft,
+    ) -> Result<AuthenticatorRecord, AdminError> {
+        self.require_audit(AuditClass::Sensitive)?;
+        let record = self.record_of_draft(draft)?;
+        self.check_references(by, self.store.authenticator(&record.key).as_ref(), &record)?;
+        audit::annotate(|event| {
+            event.detail = backends::receivers(&record.settings)
+                .into_iter()
+                .take(8)
+                .collect::<Vec<_>>()
+                .join(", ")
+        });
+        Ok(record)
+    }
+
+    /// Only an admin decides where a secret of the nodes (`file:NAME`, `env:NAME`) goes. Also names the authenticator in the audit event.
+    pub(crate) fn check_references(
+        &self,
+        by: &str,
+        before: Option<&AuthenticatorRecord>,
+        after: &AuthenticatorRecord,
+    ) -> Result<(), AdminError> {
+        audit::annotate(|event| (event.chain, event.authenticator) = (after.key.chain.clone(), after.key.id.clone()));
+        match redirected_reference(before, after) {
+            Some(name) if self.role_of(by) != Some(Role::Admin) => Err(AdminError::Forbidden(format!(
+                "only an admin may add `{name}` or change the server that receives it"
+            ))),
+            _ => Ok(()),
+        }
     }
 
     /// Refuses a hash algorithm that needs more memory than this node has for hashing.

@@ -144,6 +144,29 @@ pub(crate) fn check_settings(
     (settings.to_string(), !restored.is_empty())
 }
 
+/// A `file:NAME` or `env:NAME` that is new in its field, or that can reach another server now.
+pub(crate) fn redirected_reference(
+    before: Option<&AuthenticatorRecord>,
+    after: &AuthenticatorRecord,
+) -> Option<String> {
+    let schema = schema_of(&after.mechanism, &after.backend).unwrap_or(&Value::Null);
+    let settings = |record: &AuthenticatorRecord| {
+        let settings = serde_json::from_str(&record.settings).unwrap_or_default();
+        backends::check(&record.mechanism, &record.backend, &settings).unwrap_or(settings)
+    };
+    let before = before.filter(|before| {
+        (&before.mechanism, &before.backend) == (&after.mechanism, &after.backend)
+            && changed_receiver(schema, "settings", &settings(before), &settings(after)).is_none()
+    });
+    let allowed = before
+        .map(|before| backends::named_secrets(&before.settings))
+        .unwrap_or_default();
+    let mut references = backends::named_secrets(&after.settings).into_iter();
+    references
+        .find(|reference| !allowed.contains(reference))
+        .map(|(_, name)| name)
+}
+
 /// The name of the first changed setting that can decide which server receives the secrets.
 fn changed_receiver(schema: &Value, name: &str, before: &Value, after: &Value) -> Option<String> {
     // Backends treat null and empty text as absent.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::admin::audit::audit_object;
 use crate::admin::authenticators::create::AuthenticatorDraft;
 use crate::admin::authenticators::list::AuthenticatorView;
 use crate::admin::error::AdminError;
@@ -79,6 +80,7 @@ impl Admin {
 
     /// Sets the metrics of an authenticator to zero on all nodes.
     pub async fn reset_metrics(&self, key: AuthenticatorKey) -> Result<Vec<NodeResult<()>>, AdminError> {
+        audit_object(&key, "");
         self.authenticator_record(&key)?;
         let request = NodeRequest::ResetMetrics(key);
         Ok(self.ask_nodes(None, request, RESET_TIMEOUT, |_| Some(())).await)
@@ -86,14 +88,15 @@ impl Admin {
 
     /// Empties the cache of an authenticator on all nodes.
     pub async fn purge_cache(&self, key: AuthenticatorKey) -> Result<Vec<NodeResult<()>>, AdminError> {
+        audit_object(&key, "");
         self.authenticator_record(&key)?;
         let request = NodeRequest::PurgeCache(key);
         Ok(self.ask_nodes(None, request, RESET_TIMEOUT, |_| Some(())).await)
     }
 
     /// Tests the settings on all nodes without storing them.
-    pub async fn test_authenticator(&self, draft: AuthenticatorDraft) -> Result<Vec<NodeTest>, AdminError> {
-        let request = NodeRequest::TestAuthenticator(Box::new(self.record_of_draft(draft)?));
+    pub async fn test_authenticator(&self, by: &str, draft: AuthenticatorDraft) -> Result<Vec<NodeTest>, AdminError> {
+        let request = NodeRequest::TestAuthenticator(Box::new(self.record_to_test(by, draft)?));
         let read = |response| match response {
             NodeResponse::AuthenticatorTested { health, took } => Some((health, took)),
             _ => None,

@@ -55,6 +55,7 @@ impl Admin {
                 settings,
                 ..before.clone()
             };
+            self.check_references(&options.by, Some(&before), &after)?;
             self.check_hash_cost(&after)?;
             weaker_passwords = backends::weaker_passwords(&before, &after);
         }

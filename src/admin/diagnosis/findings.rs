@@ -27,9 +27,35 @@ impl Admin {
             findings.push(Finding::new(Severity::Warning, "chains", CLUSTER, warning, advice));
         }
         if settings.detailed_reasons {
-            let found = "clients are told the exact reason of a denial, which shows attackers which users exist";
+            let found = "clients get the exact reason of a denial, which shows attackers which users exist";
             let advice = "Run `portcullis settings set --detailed-reasons false`.";
             findings.push(Finding::new(Severity::Warning, "settings", CLUSTER, found, advice));
+        }
+        if let Some(keys) = self.store.wrapped_keys() {
+            let is_stored = list
+                .nodes
+                .iter()
+                .filter_map(|node| node.report.as_ref())
+                .any(|report| report.stores_root_key);
+            let (place, advice) = match is_stored {
+                true => (
+                    "stored beside the data",
+                    "To protect stolen disks, set `secrets.root_key` and remove `root.key`.",
+                ),
+                false => ("stored outside the data folders", ""),
+            };
+            let progress = if keys.has_old_records {
+                "; records are being encrypted with a new data key"
+            } else {
+                ""
+            };
+            findings.push(Finding::new(
+                Severity::Ok,
+                "security",
+                "root key",
+                format!("{place} (id {}){progress}", keys.root_id),
+                advice,
+            ));
         }
         let now = self.clock.now();
         for key in self

@@ -6,7 +6,8 @@ use crate::admin::authenticators::create::AuthenticatorDraft;
 use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::handle::{Admin, MAX_LOGIN_TESTS, NodeResult};
 use crate::admin::operators::rate_limit::LimitKey;
-use crate::auth::{LoginTest, LoginTestResult};
+use crate::audit::AuditClass;
+use crate::auth::{LoginTest, LoginTestResult, without_token};
 use crate::cluster::{NodeRequest, NodeResponse};
 use crate::fields::Violation;
 
@@ -29,6 +30,10 @@ impl Admin {
         node: Option<u64>,
     ) -> Result<Vec<NodeLoginTest>, AdminError> {
         check(&login)?;
+        self.require_audit(AuditClass::Sensitive)?;
+        crate::audit::annotate(|event| {
+            (event.chain, event.name) = (login.listener.clone(), without_token(&login.username).into())
+        });
         let admitted = self
             .login_test_limit
             .begin(&[LimitKey::Account(operator)], self.clock.instant());
@@ -38,7 +43,7 @@ impl Admin {
             retry_after,
             unknown: false,
         })?;
-        login.draft = draft.map(|draft| self.record_of_draft(draft)).transpose()?;
+        login.draft = draft.map(|draft| self.record_to_test(operator, draft)).transpose()?;
         let request = NodeRequest::TestLogin(Box::new(login));
         let read = |response| match response {
             NodeResponse::LoginTested(result) => Some(*result),

@@ -145,6 +145,19 @@ pub fn check_node(node: &NodeStatus, leader_log_index: u64, max_staleness: Durat
         let advice = "Check its disk. The node tries again; until then its log grows.";
         findings.push(Finding::new(Severity::Failure, "snapshot", about, found, advice));
     }
+    if let Some(audit) = report.audit.as_ref().filter(|audit| !audit.error.is_empty()) {
+        let found = format!(
+            "cannot write audit events ({} wait, {} are lost): {}",
+            audit.waiting, audit.lost, audit.error
+        );
+        findings.push(Finding::new(
+            Severity::Failure,
+            "audit",
+            about,
+            found,
+            "Check the folder `audit` and its disk.",
+        ));
+    }
     findings.extend([check_files(report, about), check_monitoring(report, about)]);
     findings
 }

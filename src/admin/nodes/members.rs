@@ -134,7 +134,9 @@ fn log_end(nodes: &[NodeStatus], leader: u64) -> u64 {
     }
 }
 
+/// Also names the node in the audit event.
 fn check_node_id(id: u64) -> Result<(), AdminError> {
+    crate::audit::annotate(|event| event.name = id.to_string());
     if id == 0 {
         return Err(AdminError::invalid("id", "must be at least 1"));
     }

@@ -3,4 +3,5 @@
 pub(crate) mod first_admin;
 pub(crate) mod health;
 pub(crate) mod members;
+mod root_key;
 pub(crate) mod settings;

@@ -1,7 +1,7 @@
 //! Operators that use an API key: `pck_<id>_<secret>`. Only the SHA-256 of the secret is stored.
 
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use sha2::{Digest as _, Sha256};
@@ -15,6 +15,8 @@ use crate::fields::Violation;
 use crate::store::{Command, OperatorRecord, Reply, Role, SecretHash};
 
 const PREFIX: &str = "pck_";
+const DAY_MS: u64 = 24 * 3600 * 1000;
+const USE_INTERVAL: Duration = Duration::from_secs(300);
 const ID_BYTES: usize = 6;
 const SECRET_BYTES: usize = 32;
 const MAX_NAME_BYTES: usize = 128;
@@ -104,12 +106,49 @@ impl Admin {
 
     fn caller(&self, operator: &OperatorRecord, secret_hash: SecretHash, address: IpAddr) -> Option<Caller> {
         let works = !operator.scope.has_expired(self.clock.now()) && operator.scope.allows_address(address);
+        let day = |time: Timestamp| time.0 / DAY_MS;
+        let is_noted = || {
+            self.used_keys
+                .read()
+                .unwrap_or_else(PoisonError::into_inner)
+                .contains(&operator.id)
+        };
+        if works && operator.last_used_at.map(day) < Some(day(self.clock.now())) && !is_noted() {
+            self.used_keys
+                .write()
+                .unwrap_or_else(PoisonError::into_inner)
+                .insert(operator.id.clone());
+        }
         works.then(|| Caller {
             id: operator.id.clone(),
             role: operator.role,
             scope: operator.scope.clone(),
             secret_hash,
         })
+    }
+
+    /// Stores which API keys were used. It runs in the background, because a login must not write.
+    pub async fn keep_recording_key_use(self) {
+        let mut ticks = tokio::time::interval_at(tokio::time::Instant::now() + USE_INTERVAL, USE_INTERVAL);
+        loop {
+            ticks.tick().await;
+            self.record_key_use().await;
+        }
+    }
+
+    pub(crate) async fn record_key_use(&self) {
+        let ids = Vec::from_iter(self.used_keys.read().unwrap_or_else(PoisonError::into_inner).clone());
+        if !ids.is_empty()
+            && self
+                .write(&WriteOptions::system(), Command::RecordKeyUse(ids.clone()))
+                .await
+                .is_ok()
+        {
+            self.used_keys
+                .write()
+                .unwrap_or_else(PoisonError::into_inner)
+                .retain(|id| !ids.contains(id));
+        }
     }
 
     /// Fails if the key `by` has narrower limits. Accounts have none.

@@ -11,6 +11,7 @@ use crate::admin::operators::accounts::{ALGORITHM, check_password};
 use crate::admin::operators::rate_limit::LimitKey;
 use crate::admin::operators::sessions::{BrowserInfo, session_ended};
 use crate::admin::operators::tokens::{SecretToken, new_token};
+use crate::audit::{self, AuditEvent};
 use crate::auth::Secret;
 use crate::hash::StoredHash;
 use crate::store::{AccountChange, AccountRecord, Command, SessionRecord};
@@ -45,6 +46,15 @@ impl Admin {
             Err(error) => Err(error),
         };
         let account: String = name.chars().take(MAX_LOGGED_NAME).collect();
+        audit::annotate(|event| {
+            let AuditEvent { actor, role, .. } = self.event_by(name);
+            match &result {
+                Ok(_) => (event.actor, event.role) = (actor, role),
+                // An unknown name could be a password in the wrong field.
+                Err(SignInError::Wrong) if !role.is_empty() => event.name = actor,
+                Err(_) => {}
+            }
+        });
         let address = &browser.address;
         match &result {
             Ok(_) => tracing::info!(account, address, "signed in"),
@@ -151,7 +161,10 @@ impl Admin {
         if !matches!(account, Ok(None)) {
             self.sign_in_limit.forgive(&attempt);
         }
-        account?.ok_or(SignInError::Wrong)
+        account?.ok_or_else(|| {
+            audit::annotate(|event| (event.outcome, event.reason) = (audit::DENIED.into(), "WRONG_PASSWORD".into()));
+            SignInError::Wrong
+        })
     }
 
     /// `None`: the name or the password is wrong.

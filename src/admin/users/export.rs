@@ -8,6 +8,7 @@ use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::SendTimeoutError;
 use tokio::task::spawn_blocking;
 
+use crate::admin::audit::audit_object;
 use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::handle::Admin;
 use crate::admin::users::file::UserFile;
@@ -39,6 +40,7 @@ impl Admin {
         prefix: String,
         format: ImportFormat,
     ) -> Result<mpsc::Receiver<ExportResult>, AdminError> {
+        audit_object(&owner, &prefix);
         let overloaded =
             |_| AdminError::unavailable(UnavailableReason::Overloaded, "other exports are running on this node");
         let permit = self.exports.clone().try_acquire_owned().map_err(overloaded)?;

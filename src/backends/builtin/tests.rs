@@ -386,8 +386,8 @@ fn a_weak_hash_lets_in_only_where_it_is_allowed_and_looks_like_a_wrong_password_
     let forbids = open(&json!({}), "main", vec![]).provider;
     let objection = forbids.rejection(&weak, &stored(&weak)).unwrap();
     assert_eq!(objection.reason.coarse(), Reason::BadUsernameOrPassword);
-    for told in ["one round of MD5", "allow_legacy_hashes"] {
-        assert!(objection.detail.contains(told), "{}", objection.detail);
+    for reported in ["one round of MD5", "allow_legacy_hashes"] {
+        assert!(objection.detail.contains(reported), "{}", objection.detail);
     }
     let fit = user("$sha256$disable$$30c952fab122c3f9759f02a6d95c3758b246b4fee239957b2d4fee46e26170c4");
     assert_eq!(forbids.rejection(&fit, &stored(&fit)), None);

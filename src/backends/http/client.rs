@@ -13,11 +13,13 @@ use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder, Method, RequestBuilder, Response, Url};
 use rustls::pki_types::ServerName;
 use tokio::io::AsyncWriteExt as _;
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use crate::auth::{ProviderError, Reason};
+use crate::backends::address::Address;
+use crate::backends::egress;
 use crate::backends::ssl::Ssl;
 use crate::net::deepest_cause;
 
@@ -46,15 +48,20 @@ impl HttpClient {
             .user_agent(concat!("portcullis/", env!("CARGO_PKG_VERSION")))
             .redirect(Policy::none());
         builder = ssl.material(secrets_dir)?.apply(builder).map_err(no_tls)?;
+        let port = url.port_or_known_default().unwrap_or_default();
+        builder = builder.dns_resolver(Arc::new(HostResolver(Address { host: host(&url), port })));
         let server_name = &ssl.server_name_indication;
         if !server_name.is_empty() {
             // reqwest verifies the host of the URL. So the URL gets the expected name, which resolves to the addresses of the host.
-            builder = builder.dns_resolver(Arc::new(HostResolver(host(&url))));
             if let Ok(value) = HeaderValue::from_str(url.authority()) {
                 headers.insert(HOST, value);
             }
             url.set_host(Some(server_name))
                 .map_err(|error| format!("`server_name_indication` is not a host name: {error}"))?;
+        }
+        // reqwest does not ask the resolver about an IP address.
+        if let Ok(ip) = host(&url).parse() {
+            egress::check_address(SocketAddr::new(ip, port)).map_err(|error| error.to_string())?;
         }
         Ok(Self {
             client: configure(builder).build().map_err(no_tls)?,
@@ -82,15 +89,19 @@ fn host(url: &Url) -> String {
 }
 
 /// Resolves every name to the addresses of this host.
-struct HostResolver(String);
+struct HostResolver(Address);
 
 impl Resolve for HostResolver {
     fn resolve(&self, _name: Name) -> Resolving {
         let host = self.0.clone();
         Box::pin(async move {
             // Port zero keeps the port of the URL.
-            let addresses: Vec<SocketAddr> = lookup_host((host.as_str(), 0)).await?.collect();
-            Ok(Box::new(addresses.into_iter()) as Addrs)
+            let addresses = host
+                .resolve()
+                .await?
+                .into_iter()
+                .map(|address| SocketAddr::new(address.ip(), 0));
+            Ok(Box::new(addresses) as Addrs)
         })
     }
 }
@@ -212,11 +223,9 @@ impl HealthCheck {
 
     async fn connect(&self) -> io::Result<()> {
         // Tries all addresses at once, because one reachable address is enough for logins.
-        let addresses = lookup_host((self.host.as_str(), self.port)).await?;
+        let addresses = egress::resolve(&self.host, self.port).await?.into_iter();
         let attempts: Vec<_> = addresses.map(|address| Box::pin(TcpStream::connect(address))).collect();
-        if attempts.is_empty() {
-            return Err(io::Error::new(io::ErrorKind::NotFound, "the host name has no address"));
-        }
+
         let (stream, _others) = select_ok(attempts).await?;
         if let Some((connector, name)) = &self.tls {
             let mut stream = connector.connect(name.clone(), stream).await?;

@@ -33,6 +33,7 @@ impl BackendSettings for HttpBackendSettings {
         let is_oauth2_https = self.oauth2.enable && is_https(&self.oauth2.token_endpoint);
         let mut warnings = self.ssl.warnings("ssl", is_https(&self.url));
         warnings.extend(self.oauth2.ssl.warnings("oauth2.ssl", is_oauth2_https));
+        warnings.extend(self.readable_secrets());
         warnings
     }
 }
@@ -86,11 +87,12 @@ impl HttpRequests {
         Self::open(settings, &context.secrets_dir).map_err(unavailable)
     }
 
-    fn open(settings: HttpBackendSettings, secrets_dir: &Path) -> Result<Self, String> {
+    fn open(mut settings: HttpBackendSettings, secrets_dir: &Path) -> Result<Self, String> {
+        settings.read_secrets(secrets_dir)?;
         let HttpBackendSettings {
             ssl, oauth2, remote, ..
         } = &settings;
-        let url = UrlTemplate::parse(&settings.url)?;
+        let url = settings.url_template()?;
         let (connect_timeout, request_timeout) = (*remote.connect_timeout, *settings.request_timeout);
         let idle_timeout = *settings.max_inactive;
         let max_idle = if idle_timeout.is_zero() { 0 } else { remote.pool_size };

@@ -1,7 +1,9 @@
 //! Settings of HTTP servers that decide about clients.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
+use percent_encoding::percent_encode;
 use reqwest::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
@@ -9,7 +11,7 @@ use serde_json::{Map, Value, json};
 
 use super::client::JSON;
 use super::oauth2::OAuth2Settings;
-use super::template::UrlTemplate;
+use super::template::{ENCODED, UrlTemplate};
 use crate::auth::Secret;
 use crate::backends::resilience::{LookupTimeout, RemoteSettings};
 use crate::backends::secrets::SecretSource;
@@ -38,7 +40,7 @@ pub(super) const FORM: &str = "application/x-www-form-urlencoded";
 #[serde(default)]
 #[schemars(
     transform = required(&["method", "url"]),
-    transform = marked(KEEPS_SECRETS, &["headers", "body"]),
+    transform = marked(KEEPS_SECRETS, &["headers", "body", "secrets"]),
     transform = ignored(&["allowed_hosts", "enable_pipelining", "hostname_resolution"]),
 )]
 pub(in crate::backends) struct HttpBackendSettings {
@@ -70,6 +72,13 @@ pub(in crate::backends) struct HttpBackendSettings {
     pub(super) body_templates: Vec<(String, Template)>,
     #[serde(skip)]
     pub(super) body_format: BodyFormat,
+    /// # Secrets
+    /// Write-only values for `${secret.NAME}` in URL, headers and body.
+    #[schemars(extend("x-advanced" = true))]
+    secrets: BTreeMap<String, SecretSource>,
+    /// Their values, once this node has read them.
+    #[serde(skip)]
+    secret_values: BTreeMap<String, Secret>,
     /// # Idle timeout
     /// After which unused connections are closed.
     pub(super) max_inactive: BoundedDuration<0, 3_600_000, 10_000>,
@@ -103,14 +112,14 @@ pub(super) enum BodyFormat {
 
 impl Fields for HttpBackendSettings {
     fn check(&mut self, violations: &mut Vec<Violation>) {
-        match UrlTemplate::parse(&self.url).map(|url| url.health_check(&self.health_check)) {
+        match self.url_template().map(|url| url.health_check(&self.health_check)) {
             Ok(Ok(_)) => {}
             Ok(Err(why)) => violations.push(Violation::new("health_check", why)),
             Err(why) => violations.push(Violation::new("url", why)),
         }
         for (name, value) in &self.body {
             let text = value.as_str().ok_or_else(|| "must be text".to_owned());
-            match text.and_then(Template::parse_strictly) {
+            match text.and_then(|text| self.template(text)) {
                 Ok(template) => self.body_templates.push((name.clone(), template)),
                 Err(why) => violations.push(Violation::new(format!("body.{name}"), why)),
             }
@@ -120,6 +129,63 @@ impl Fields for HttpBackendSettings {
 }
 
 impl HttpBackendSettings {
+    /// Reads the secrets and puts them into the templates. Blocking.
+    pub(super) fn read_secrets(&mut self, secrets_dir: &Path) -> Result<(), String> {
+        for (name, source) in &self.secrets {
+            self.secret_values.insert(name.clone(), source.resolve(secrets_dir)?);
+        }
+        (self.header_templates, self.named_headers, self.body_templates) = Default::default();
+        let mut violations = Vec::new();
+        self.check(&mut violations);
+        // The reason could quote the secret.
+        violations.first().map_or(Ok(()), |violation| {
+            Err(format!("`{}` is not valid with its secrets", violation.field))
+        })
+    }
+
+    pub(super) fn url_template(&self) -> Result<UrlTemplate, String> {
+        UrlTemplate::parse(&self.with_secrets(&self.url, |value| percent_encode(value, ENCODED).to_string()))
+    }
+
+    fn template(&self, text: &str) -> Result<Template, String> {
+        Template::parse_strictly(&self.with_secrets(text, |value| String::from_utf8_lossy(value).replace('$', "${$}")))
+    }
+
+    /// Until a secret is read, another placeholder stands for it. So it is allowed in the same places.
+    fn with_secrets(&self, text: &str, escape: fn(&[u8]) -> String) -> String {
+        self.secrets.keys().fold(text.to_owned(), |text, name| {
+            let value = self
+                .secret_values
+                .get(name)
+                .map_or_else(|| "${zone}".to_owned(), |value| escape(value.expose()));
+            text.replace(&format!("${{secret.{name}}}"), &value)
+        })
+    }
+
+    /// A warning for each constant in the query or the body that is named like a secret.
+    pub(super) fn readable_secrets(&self) -> impl Iterator<Item = String> {
+        let query = self
+            .url
+            .split(['?', '&'])
+            .skip(1)
+            .filter_map(|parameter| parameter.split_once('='));
+        let fields = query.chain(
+            self.body
+                .iter()
+                .filter_map(|(name, value)| Some((name.as_str(), value.as_str()?))),
+        );
+        let is_secret = |name: &str| {
+            ["token", "key", "secret", "password"]
+                .iter()
+                .any(|word| name.to_lowercase().contains(word))
+        };
+        fields
+            .filter(move |(name, value)| is_secret(name) && !value.is_empty() && !value.contains("${"))
+            .map(|(name, _)| {
+                format!("Editors can read the value of `{name}`. Move it to `secrets`, and write `${{secret.NAME}}`.")
+            })
+    }
+
     fn parse_headers(&mut self, violations: &mut Vec<Violation>) {
         let mut sources = check_headers(&mut self.headers, violations);
         for (name, value) in [(ACCEPT, JSON), (CACHE_CONTROL, "no-cache"), (CONTENT_TYPE, JSON)] {
@@ -138,7 +204,7 @@ impl HttpBackendSettings {
                 self.named_headers.push((name, source));
                 continue;
             };
-            match Template::parse_strictly(&String::from_utf8_lossy(text.expose())) {
+            match self.template(&String::from_utf8_lossy(text.expose())) {
                 Ok(template) => self.header_templates.push((name, template)),
                 Err(why) => violations.push(Violation::new(format!("headers.{name}"), why)),
             }

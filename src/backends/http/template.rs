@@ -10,7 +10,7 @@ use crate::auth::Credentials;
 use crate::backends::template::Template;
 
 /// All except unreserved characters (RFC 3986).
-const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+pub(super) const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// A client value that the request cannot contain. No valid user has such a value.
 #[derive(Debug)]

@@ -16,6 +16,7 @@ use super::filter;
 use super::settings::{MongoSettings, MongoType, ReadMode};
 use crate::auth::{AuthenticatorKey, Credentials, ProviderError, Reason, Secret};
 use crate::backends::backend::{BackendSettings, Context, Opened, unavailable};
+use crate::backends::egress;
 use crate::backends::remote::{LookupResult, RemoteProvider};
 use crate::backends::resilience::Lookup;
 use crate::backends::ssl::Ssl;
@@ -147,6 +148,13 @@ impl MongoUsers {
                 ClientOptions::builder().hosts(hosts.collect::<Vec<_>>()).build()
             }
         };
+        // The driver resolves names itself, and finds the other members of a replica set. So only this first check is possible.
+        for server in &options.hosts {
+            if let ServerAddress::Tcp { host, port } = server {
+                let found = tokio::net::lookup_host((host.as_str(), port.unwrap_or_default())).await;
+                found.into_iter().flatten().try_for_each(egress::check_address)?;
+            }
+        }
         let selection_timeout = topology.server_selection_timeout_ms.map(|timeout| *timeout);
         options.app_name = Some("portcullis".to_owned());
         options.connect_timeout = Some(*remote.connect_timeout);

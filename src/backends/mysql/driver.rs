@@ -9,6 +9,7 @@ use super::value::to_json;
 use crate::auth::AuthenticatorKey;
 use crate::backends::address::TCP_KEEPALIVE;
 use crate::backends::backend::{BackendSettings, Context, Opened, unavailable};
+use crate::backends::egress;
 use crate::backends::pool::QueryError;
 use crate::backends::sql::{
     self, PreparedStatement, SqlDriver, SqlRows, SqlSettings, bad_response, read_row, server_message,
@@ -117,7 +118,13 @@ impl SqlDriver for MySqlDriver {
     }
 
     async fn connect(&self) -> Result<MySqlConnection, String> {
-        let mut connection = Conn::new(self.options.clone())
+        let addresses = egress::resolve(self.options.ip_or_hostname(), self.options.tcp_port()).await;
+        let addresses: Vec<_> = addresses
+            .map_err(|error| error.to_string())?
+            .iter()
+            .map(|address| address.ip())
+            .collect();
+        let mut connection = Conn::new(OptsBuilder::from_opts(self.options.clone()).resolved_ips(Some(addresses)))
             .await
             .map_err(|error| deepest_cause(&error))?;
         let timeout = self.settings.query_timeout;

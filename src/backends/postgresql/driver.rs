@@ -16,7 +16,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::settings::PostgreSqlSettings;
 use super::value::to_json;
 use crate::auth::{AuthenticatorKey, ProviderError, Reason};
-use crate::backends::address::TCP_KEEPALIVE;
+use crate::backends::address::{Address, TCP_KEEPALIVE};
 use crate::backends::backend::{BackendSettings, Context, Opened, unavailable};
 use crate::backends::pool::QueryError;
 use crate::backends::sql::{
@@ -30,6 +30,7 @@ const NO_SUCH_VALUE: [&str; 7] = ["22001", "22003", "22007", "22008", "22021", "
 
 struct PostgreSqlDriver {
     settings: SqlSettings,
+    server: Address,
     config: Config,
     tls: Option<MakeRustlsConnect>,
 }
@@ -57,7 +58,6 @@ impl PostgreSqlDriver {
         let PostgreSqlSettings { server, username, sql } = settings;
         let mut config = Config::new();
         config
-            .host(&server.host)
             .port(server.port)
             .dbname(&sql.database)
             .user(username)
@@ -75,6 +75,7 @@ impl PostgreSqlDriver {
         }
         Ok(Self {
             settings: sql,
+            server: server.0,
             config,
             tls,
         })
@@ -91,13 +92,17 @@ impl SqlDriver for PostgreSqlDriver {
 
     async fn connect(&self) -> Result<PostgreSqlConnection, String> {
         let failed = |error: Error| deepest_cause(&error);
+        let mut config = self.config.clone();
+        for address in self.server.resolve().await.map_err(|error| error.to_string())? {
+            config.host(&self.server.host).hostaddr(address.ip());
+        }
         let (client, task) = match self.tls.clone() {
             Some(tls) => {
-                let (client, connection) = self.config.connect(tls).await.map_err(failed)?;
+                let (client, connection) = config.connect(tls).await.map_err(failed)?;
                 (client, tokio::spawn(async { drop(connection.await) }))
             }
             None => {
-                let (client, connection) = self.config.connect(NoTls).await.map_err(failed)?;
+                let (client, connection) = config.connect(NoTls).await.map_err(failed)?;
                 (client, tokio::spawn(async { drop(connection.await) }))
             }
         };

@@ -117,17 +117,17 @@ async fn an_unknown_user_fails_like_a_wrong_password() {
 #[tokio::test]
 async fn an_unknown_user_always_gets_the_same_salt() {
     let cluster = cluster().await;
-    let told = |challenge: Challenge| {
+    let reported = |challenge: Challenge| {
         let message = String::from_utf8(challenge.auth_data).unwrap();
         message.split_once(",s=").unwrap().1.to_owned()
     };
-    let one = told(challenged(&cluster.node(), "n,,n=nobody,r=a").await);
+    let one = reported(challenged(&cluster.node(), "n,,n=nobody,r=a").await);
     *cluster.keys.lock().unwrap() = keys(5);
-    let other = told(challenged(&cluster.node(), "n,,n=nobody,r=b").await);
+    let other = reported(challenged(&cluster.node(), "n,,n=nobody,r=b").await);
     assert_eq!(one, other);
-    let known = told(challenged(&cluster.node(), "n,,n=user,r=b").await);
+    let known = reported(challenged(&cluster.node(), "n,,n=user,r=b").await);
     assert_eq!((known.len(), one.ends_with(",i=4096")), (one.len(), true));
-    assert_ne!(one, told(challenged(&cluster.node(), "n,,n=somebody,r=b").await));
+    assert_ne!(one, reported(challenged(&cluster.node(), "n,,n=somebody,r=b").await));
 }
 
 #[tokio::test]

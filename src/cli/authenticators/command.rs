@@ -10,13 +10,14 @@ use serde_json::Value;
 
 use super::changes::{AuthenticatorId, ChangeTarget, create, test, update};
 use super::tables::{authenticator_list, backend_list, backend_name, node_outcomes, show, status_list};
+use crate::cli::history::{HistoryCommand, HistoryTarget};
 use crate::cli::options::{GLOBAL_CHAIN, GlobalOptions};
 use crate::cli::output::{self, exit_code, note, warn};
 use crate::fields;
 use crate::wire::Client;
 use crate::wire::pb::v1::move_authenticator_request::Position;
 use crate::wire::pb::v1::{
-    DeleteAuthenticatorRequest, EveryNodeResponse, GetAuthenticatorRequest, GetAuthenticatorStatusRequest,
+    ChainPart, DeleteAuthenticatorRequest, EveryNodeResponse, GetAuthenticatorRequest, GetAuthenticatorStatusRequest,
     ListAuthenticatorsRequest, ListAuthenticatorsResponse, ListBackendsRequest, ListBackendsResponse,
     MoveAuthenticatorRequest, PurgeCacheRequest, ReorderAuthenticatorsRequest, ResetMetricsRequest, SetEnabledRequest,
 };
@@ -106,6 +107,8 @@ Examples:
     ResetMetrics(AuthenticatorId),
     /// Clear the cache of an authenticator on each node
     PurgeCache(AuthenticatorId),
+    #[command(flatten)]
+    Versions(HistoryCommand<AuthenticatorId>),
     /// List the supported backends
     Backends,
     /// Print the JSON schema of a backend's settings
@@ -115,10 +118,16 @@ Examples:
     },
 }
 
+impl HistoryTarget for AuthenticatorId {
+    fn chain_part(self) -> Option<(String, String, ChainPart)> {
+        Some((self.chain, self.id, ChainPart::Authenticator))
+    }
+}
+
 pub(in crate::cli) async fn run(command: AuthenticatorCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
     use AuthenticatorCommand::{
         Backends, Create, Delete, Disable, Enable, Get, List, Move, PurgeCache, Reorder, ResetMetrics, Schema, Status,
-        Test, Update,
+        Test, Update, Versions,
     };
     let connect = async || anyhow::Ok(global.connect().await?.authenticators());
     match command {
@@ -129,6 +138,7 @@ pub(in crate::cli) async fn run(command: AuthenticatorCommand, global: &GlobalOp
         }
         Create { file, chain, no_test } => create(&file, chain, no_test, global).await?,
         Update { target, file } => update(target, &file, global).await?,
+        Versions(command) => return command.run(global).await,
         Delete(target) => delete(target, global).await?,
         Enable(target) => set_enabled(target, true, global).await?,
         Disable(target) => set_enabled(target, false, global).await?,

@@ -2,9 +2,10 @@
 
 use super::ApplyResult;
 use crate::auth::{ClusterKey, ClusterSettings, SealingKey, SharedKeys};
-use crate::store::command::{Refusal, Reply, SettingsChange};
-use crate::store::key;
+use crate::store::cipher::WrappedKeys;
+use crate::store::command::{Refusal, Reply, RewrittenRecord, SettingsChange};
 use crate::store::transaction::Transaction;
+use crate::store::{key, value};
 
 /// The newest key encrypts. The older ones decrypt exchanges that began before a rotation.
 const SEALING_KEYS: usize = 3;
@@ -70,4 +71,24 @@ pub(super) fn rotate_keys(
     keys.sealing.truncate(SEALING_KEYS);
     tx.put("sealing", vec![key::SHARED_KEYS], &keys)?;
     Ok(Reply::Done)
+}
+
+pub(super) fn set_key_ring(tx: &mut Transaction<'_>, keys: &WrappedKeys) -> ApplyResult {
+    let stored = tx
+        .get::<WrappedKeys>(&[key::KEY_RING])?
+        .map_or(0, |stored| stored.version);
+    if keys.version.checked_sub(1) != Some(stored) {
+        return Err(Refusal::invalid("keys", "have changed in the meantime: try again").into());
+    }
+    tx.put("keys", vec![key::KEY_RING], keys)?;
+    Ok(Reply::Done)
+}
+
+pub(super) fn rewrite(tx: &mut Transaction<'_>, records: &[RewrittenRecord]) -> Reply {
+    for RewrittenRecord { key, old_hash, new } in records {
+        if tx.read(key, |old| old.is_some_and(|old| value::hash(key, old) == *old_hash)) {
+            tx.set(key.clone(), Some(new.clone()));
+        }
+    }
+    Reply::Done
 }

@@ -93,3 +93,13 @@ pub(super) fn has_other_admin(tx: &Transaction<'_>, key: &[u8]) -> Result<bool, 
         .chain(accounts.map(|(key, account)| (key, account.role)));
     Ok(roles.any(|(other, role)| other != key && role == Role::Admin))
 }
+
+pub(super) fn record_use(tx: &mut Transaction<'_>, ids: &[String]) -> ApplyResult {
+    for key in ids.iter().map(|id| key::operator(id)) {
+        if let Some(mut operator) = tx.get::<OperatorRecord>(&key)? {
+            operator.last_used_at = Some(tx.at);
+            tx.put("id", key, &operator)?;
+        }
+    }
+    Ok(Reply::Done)
+}

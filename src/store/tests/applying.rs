@@ -20,7 +20,7 @@ fn the_state_does_not_depend_on_how_entries_are_grouped_into_runs() {
 fn the_state_after_a_known_log_has_a_known_hash() {
     let (_dir, store) = new_store();
     store.apply(&sample_log()).unwrap();
-    assert_eq!(format!("{:016x}", store.applied().state_hash), "7cd5900e38385816");
+    assert_eq!(format!("{:016x}", store.applied().state_hash), "0ab6ecd235d71e68");
 }
 
 #[test]

@@ -248,5 +248,5 @@ fn an_installed_snapshot_replaces_accounts_and_sessions() {
 fn the_state_after_a_known_log_of_accounts_has_a_known_hash() {
     let (_dir, store) = new_store();
     store.apply(&account_log()).unwrap();
-    assert_eq!(format!("{:016x}", store.applied().state_hash), "e8e85d95f4a80667");
+    assert_eq!(format!("{:016x}", store.applied().state_hash), "c118bc454c7897f8");
 }

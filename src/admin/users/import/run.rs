@@ -13,6 +13,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::batches::{Batch, read_batches};
 use super::options::{ImportFile, ImportOptions};
 use super::rows::ImportedUser;
+use crate::admin::audit::audit_object;
 use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::handle::{Admin, WriteOptions, accepted};
 use crate::admin::users::passwords::choose_algorithm;
@@ -110,6 +111,7 @@ impl Admin {
         bootstrap_file: Option<String>,
         file: ImportFile,
     ) -> Result<ImportMessages, AdminError> {
+        audit_object(&options.owner, "");
         let default = self.algorithm_of(&options.owner)?;
         let algorithm = choose_algorithm(&options.algorithm, &default).map_err(AdminError::Invalid)?;
         let id = match options.request_id.as_str() {
@@ -119,7 +121,10 @@ impl Admin {
         let task = ImportTask {
             admin: self.clone(),
             id,
-            by: by.to_owned(),
+            author: WriteOptions {
+                origin: crate::audit::origin(),
+                ..WriteOptions::by(by)
+            },
             algorithm,
             options,
             bootstrap_file,
@@ -138,7 +143,7 @@ impl Admin {
 struct ImportTask {
     admin: Admin,
     id: String,
-    by: String,
+    author: WriteOptions,
     /// Of plain passwords, and of hashes that do not name theirs.
     algorithm: Algorithm,
     options: ImportOptions,
@@ -254,7 +259,7 @@ impl ImportTask {
         // A batch that was cut short because the upload broke off is another one than the whole batch.
         let options = WriteOptions {
             request_id: store::import_request_id(&self.id, &format!("{first_row}+{row_count}")),
-            ..WriteOptions::by(&self.by)
+            ..self.author.clone()
         };
         let deadline = Instant::now() + QUORUM_TIMEOUT;
         loop {

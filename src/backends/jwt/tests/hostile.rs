@@ -5,7 +5,7 @@ use super::*;
 const HEADER: &str = r#"{"alg":"HS256","typ":"JWT"}"#;
 const LONGEST: usize = 16 * 1024;
 
-/// What is wrong, the token, and all that an operator is told.
+/// What is wrong, the token, and all that an operator sees.
 pub(super) type Row = (String, String, String);
 
 pub(super) const UNKNOWN: &str = "ignore TOKEN_UNKNOWN_KEY";

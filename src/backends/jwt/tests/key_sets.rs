@@ -272,9 +272,9 @@ async fn an_invalid_response_leaves_the_last_keys_and_is_reported() {
         (raw("no HTTP at all", ""), ""),
         (JwksResponse::HangUp, ""),
     ] {
-        let told = format!("{answer:?}");
+        let reported = format!("{answer:?}");
         test.issuer.answer(answer);
-        assert_eq!(test.fetch_again().await, UNKNOWN, "{told}");
+        assert_eq!(test.fetch_again().await, UNKNOWN, "{reported}");
         let health =
             test.health_when(|health| health.status == ProviderStatus::Disconnected && health.error.contains(why));
         let error = health.await.error;
@@ -282,7 +282,7 @@ async fn an_invalid_response_leaves_the_last_keys_and_is_reported() {
             error.len() < 300 && !error.contains("passwd") && !error.contains("html>"),
             "{error}"
         );
-        assert_eq!(test.says_of("RS256").await, "allow", "{told}");
+        assert_eq!(test.says_of("RS256").await, "allow", "{reported}");
     }
     assert_eq!(elsewhere.requests().len(), 0, "no request to the other host");
 }

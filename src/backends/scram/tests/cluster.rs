@@ -122,6 +122,7 @@ impl InMemoryCluster {
             keys: self.clone(),
             upgrades: self.clone(),
             cache_dir: std::path::PathBuf::new(),
+            secret_hosts: Arc::default(),
             secrets_dir: std::path::PathBuf::new(),
             credential_cache: Arc::new(crate::backends::CredentialCache::new(
                 &Settings::default(),

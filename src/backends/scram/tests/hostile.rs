@@ -1,5 +1,5 @@
-//! Messages and states that must let nobody in, each with the exact answer: the operator's reason and why, and what the client is
-//! told (RFC 5802 section 7).
+//! Messages and states that must let nobody in, each with the exact answer: the operator's reason and why, and what the client
+//! receives (RFC 5802 section 7).
 
 mod finals;
 mod firsts;
@@ -72,7 +72,7 @@ async fn prepared(node: &Arc<dyn Provider>) -> (Vec<u8>, Good) {
     (challenge.exchange, good)
 }
 
-fn expect(what: &str, answer: Answer, reason: Reason, told: &str, why: &str) {
-    let expected = (reason, format!("e={told}"), why.to_owned());
+fn expect(what: &str, answer: Answer, reason: Reason, reported: &str, why: &str) {
+    let expected = (reason, format!("e={reported}"), why.to_owned());
     assert_eq!(denial(answer), expected, "{what}");
 }

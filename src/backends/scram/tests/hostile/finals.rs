@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// What is wrong, the message, what the client is told, and why (empty: it is the proof that is wrong).
+/// What is wrong, the message, what the client receives, and why (empty: it is the proof that is wrong).
 type Row = (&'static str, fn(&Good) -> Vec<u8>, &'static str, &'static str);
 
 const NO_PROOF: &str = "the final message does not end with a proof (`p=`)";
@@ -265,13 +265,19 @@ const TABLE: &[Row] = &[
 async fn every_invalid_final_message_gets_its_rfc_5802_error() {
     let cluster = cluster().await;
     let node = cluster.node();
-    for (what, message, told, why) in TABLE {
+    for (what, message, reported, why) in TABLE {
         let (exchange, good) = prepared(&node).await;
-        let reason = match *told {
+        let reason = match *reported {
             "invalid-proof" => Reason::ScramBadProof,
             _ => Reason::ScramBadState,
         };
-        expect(what, ask(&node, &message(&good), &exchange).await, reason, told, why);
+        expect(
+            what,
+            ask(&node, &message(&good), &exchange).await,
+            reason,
+            reported,
+            why,
+        );
         // Whatever was wrong, the exchange is over.
         let again = ask(&node, &good.with_proof(&good.proof), &exchange).await;
         expect(

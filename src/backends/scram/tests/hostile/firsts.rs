@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// A first message, what the client is told, and why.
+/// A first message, what the client receives, and why.
 type Row = (&'static [u8], &'static str, &'static str);
 
 const NO_HEADER: &str = "the first message has no GS2 header";
@@ -103,9 +103,15 @@ const TABLE: &[Row] = &[
 async fn every_invalid_first_message_gets_its_rfc_5802_error() {
     let cluster = cluster().await;
     let node = cluster.node();
-    for (message, told, why) in TABLE {
+    for (message, reported, why) in TABLE {
         let what = String::from_utf8_lossy(message);
-        expect(&what, ask(&node, message, b"").await, Reason::ScramBadState, told, why);
+        expect(
+            &what,
+            ask(&node, message, b"").await,
+            Reason::ScramBadState,
+            reported,
+            why,
+        );
     }
     challenged(&node, "n,a=user,n=user,r=x").await;
     challenged(&node, "y,,n=user,r=x,z=1,y=2").await;
@@ -117,7 +123,7 @@ async fn the_length_of_first_messages_is_limited() {
     let node = cluster.node();
     let long = |name: usize, nonce: usize| format!("n,,n={},r={}", "u".repeat(name), "x".repeat(nonce));
     challenged(&node, &long(1024, 256)).await;
-    for (name, nonce, told, why) in [
+    for (name, nonce, reported, why) in [
         (
             1025,
             1,
@@ -128,6 +134,12 @@ async fn the_length_of_first_messages_is_limited() {
         (1, 4090, "other-error", "the message is longer than 4096 bytes"),
     ] {
         let answer = ask(&node, long(name, nonce).as_bytes(), b"").await;
-        expect(&format!("{name} and {nonce}"), answer, Reason::ScramBadState, told, why);
+        expect(
+            &format!("{name} and {nonce}"),
+            answer,
+            Reason::ScramBadState,
+            reported,
+            why,
+        );
     }
 }

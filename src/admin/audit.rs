@@ -1,0 +1,154 @@
+//! The audit events of all nodes: list, watch, verify.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::error::{AdminError, UnavailableReason};
+use super::handle::{Admin, NodeResult};
+use crate::audit::{self, AuditClass, AuditEvent, AuditFilter, parse_event};
+use crate::auth::AuthenticatorKey;
+use crate::cluster::{NodeRequest, NodeResponse};
+use crate::wire::pb::peer::v1::{AuditCheckpoints, AuditQuery};
+use crate::wire::pb::v1::{AuditEvents, AuditVerification};
+
+const READ_TIMEOUT: Duration = Duration::from_secs(8);
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(60);
+/// The method of events that record the last MAC of another node.
+const CHECKPOINT: &str = "Checkpoint";
+const CHECKPOINT_SECONDS: u64 = 3600;
+
+/// Names the object of the running call in its audit event.
+pub fn audit_object(owner: &AuthenticatorKey, name: &str) {
+    audit::annotate(|event| {
+        (event.chain, event.authenticator, event.name) = (owner.chain.clone(), owner.id.clone(), name.to_owned());
+    });
+}
+
+impl Admin {
+    /// An event with the actor and role of this API key or account.
+    pub fn event_by(&self, by: &str) -> AuditEvent {
+        let key = self.store.operator(by);
+        AuditEvent {
+            actor: key.as_ref().map_or(by, |key| &key.name).to_owned(),
+            key_id: key.map(|key| key.id.clone()).unwrap_or_default(),
+            role: self
+                .role_of(by)
+                .map(|role| format!("{role:?}").to_lowercase())
+                .unwrap_or_default(),
+            ..AuditEvent::default()
+        }
+    }
+
+    /// Refuses a sensitive call if its event would be lost.
+    pub fn require_audit(&self, class: AuditClass) -> Result<(), AdminError> {
+        if class == AuditClass::Sensitive && self.audit.refuses_calls() {
+            let why = "this node cannot write its audit files: check its disk, or use another node";
+            return Err(AdminError::unavailable(UnavailableReason::AuditUnavailable, why));
+        }
+        Ok(())
+    }
+
+    /// The newest events of all nodes.
+    pub async fn audit_events(&self, filter: &AuditFilter) -> AuditEvents {
+        let mut found = self.audit_events_after(filter, &mut BTreeMap::new()).await;
+        found.events.reverse();
+        found.events.truncate(filter.max_events());
+        found
+    }
+
+    /// The events behind the sequence number that `cursor` has for each node, oldest first. Advances the cursor.
+    pub async fn audit_events_after(&self, filter: &AuditFilter, cursor: &mut BTreeMap<u64, u64>) -> AuditEvents {
+        let query = AuditQuery {
+            filter: Some(filter.clone()),
+            after: cursor.clone(),
+        };
+        let read = |response| match response {
+            NodeResponse::AuditLines(lines, end) => Some((lines, end)),
+            _ => None,
+        };
+        let mut found = AuditEvents::default();
+        for NodeResult { node, result } in self
+            .ask_nodes(None, NodeRequest::ReadAudit(Box::new(query)), READ_TIMEOUT, read)
+            .await
+        {
+            match result {
+                Ok((lines, end)) => {
+                    found.events.extend(lines.iter().filter_map(|line| parse_event(line)));
+                    cursor.insert(node, end);
+                }
+                Err(error) => drop(found.silent_nodes.insert(node, error)),
+            }
+        }
+        found
+            .events
+            .sort_by_key(|event| (event.at(), event.node, event.sequence));
+        found
+    }
+
+    /// Lets each node check its files, also against what the others have recorded of them.
+    pub async fn verify_audit(&self) -> Vec<AuditVerification> {
+        let filter = AuditFilter {
+            method: CHECKPOINT.into(),
+            routine: true,
+            limit: u32::MAX,
+            ..AuditFilter::default()
+        };
+        let recorded = self.audit_events_after(&filter, &mut BTreeMap::new()).await;
+        let heads = recorded.events.into_iter().map(|event| event.detail).collect();
+        let read = |response| match response {
+            NodeResponse::AuditVerified(events, problems) => Some((events, problems)),
+            _ => None,
+        };
+        let results = self
+            .ask_nodes(
+                None,
+                NodeRequest::VerifyAudit(AuditCheckpoints { heads }),
+                VERIFY_TIMEOUT,
+                read,
+            )
+            .await;
+        let verification = |NodeResult { node, result }| {
+            let result = recorded.silent_nodes.get(&node).cloned().map_or(result, Err);
+            let (events, problems) = result.unwrap_or_else(|error| (0, vec![format!("not checked: {error}")]));
+            AuditVerification { node, events, problems }
+        };
+        results.into_iter().map(verification).collect()
+    }
+
+    /// Records the last MAC of each other node hourly, and when that node stops. The leader also records new members.
+    pub async fn audit_other_nodes(self) {
+        self.cluster.caught_up().await;
+        let (mut ticks, mut before) = (tokio::time::interval(Duration::from_secs(1)), self.cluster.nodes());
+        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let record = |method: &str, node: u64, detail: &str| {
+            self.audit.record(AuditEvent {
+                method: method.into(),
+                name: node.to_string(),
+                detail: detail.into(),
+                outcome: audit::OK.into(),
+                routine: method == CHECKPOINT,
+                ..self.event_by("system")
+            });
+        };
+        for second in 1.. {
+            ticks.tick().await;
+            let nodes = self.cluster.nodes();
+            for node in nodes.iter().filter(|node| node.id != self.cluster.node_id()) {
+                let earlier = before.iter().find(|earlier| earlier.id == node.id);
+                if earlier.is_none() && self.cluster.is_leader() {
+                    record("Join", node.id, &node.member.peer_address);
+                }
+                let earlier = earlier
+                    .filter(|earlier| earlier.answered)
+                    .and_then(|earlier| earlier.report.as_ref());
+                if let (Some(earlier), Some(report)) = (earlier, &node.report)
+                    && (!node.answered || report.uptime_ms < earlier.uptime_ms || second % CHECKPOINT_SECONDS == 0)
+                    && let Some(status) = &earlier.audit
+                {
+                    record(CHECKPOINT, node.id, &status.head);
+                }
+            }
+            before = nodes;
+        }
+    }
+}

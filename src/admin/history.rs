@@ -1,0 +1,301 @@
+//! Recorded changes, and the versions of authenticators, chains and cluster settings: list, compare, restore.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+
+use super::authenticators::secrets::{hide, schema_of};
+use super::error::AdminError;
+use super::handle::{Admin, WriteOptions};
+use crate::audit::{self, AuditEvent, AuditFilter, Difference};
+use crate::auth::{AuthenticatorRecord, ChainRules, ClusterSettings};
+use crate::fields::is_empty;
+use crate::store::{
+    AuthenticatorChange, ChangeRecord, Command, Role, SettingsChange, Version, VersionContent, VersionedObject,
+};
+use crate::wire::pb::timestamp;
+use crate::wire::pb::v1::{ObjectVersion, RestoreResponse};
+
+/// Values by the path of their field.
+type FieldValues = BTreeMap<String, String>;
+
+impl Admin {
+    /// The newest changes, as `role` may see them. Reads memory only.
+    pub fn changes(&self, role: Role, filter: &AuditFilter) -> Vec<AuditEvent> {
+        let events = self
+            .change_events(role)
+            .filter(|event| filter.matches(event))
+            .take(filter.max_events());
+        events
+            .map(|event| AuditEvent {
+                differences: self.differences_at(event.revision, role),
+                ..event
+            })
+            .collect()
+    }
+
+    /// All recorded changes without their differences, newest first.
+    pub fn change_events(&self, role: Role) -> impl Iterator<Item = AuditEvent> {
+        self.store.changes().map(
+            move |ChangeRecord {
+                      revision,
+                      at,
+                      by,
+                      origin,
+                      request_id,
+                      summary,
+                      users,
+                  }| {
+                let key = self.store.operator(&by);
+                AuditEvent {
+                    time: Some(timestamp(at)),
+                    node: origin.node,
+                    key_id: key.as_ref().map(|key| key.id.clone()).unwrap_or_default(),
+                    actor: key.map_or(by, |key| key.name.clone()),
+                    address: if role == Role::Admin {
+                        origin.address
+                    } else {
+                        String::new()
+                    },
+                    interface: origin.interface,
+                    action: summary.action,
+                    chain: summary.owner.chain,
+                    authenticator: summary.owner.id,
+                    name: summary.name,
+                    detail: summary.detail,
+                    outcome: audit::OK.into(),
+                    request_id,
+                    revision,
+                    count: users,
+                    ..AuditEvent::default()
+                }
+            },
+        )
+    }
+
+    /// The object that got a version with this change, if that version is still kept.
+    pub fn changed_object(&self, revision: u64) -> Option<VersionedObject> {
+        self.store.version(None, revision).map(|version| version.object)
+    }
+
+    /// What a change did to its object, if that has versions.
+    pub fn differences_at(&self, revision: u64, role: Role) -> Vec<Difference> {
+        let version = self.store.version(None, revision);
+        version
+            .and_then(|version| self.differences(&version, version.previous, role))
+            .unwrap_or_default()
+    }
+
+    /// The versions of an object, newest first, with their differences from the revision `compare_to`, or from the version before.
+    pub fn versions(
+        &self,
+        role: Role,
+        object: &VersionedObject,
+        compare_to: Option<u64>,
+    ) -> Result<Vec<ObjectVersion>, AdminError> {
+        let versions = self.store.versions(object);
+        if let (VersionedObject::Authenticator(key), []) = (object, &versions[..]) {
+            self.authenticator_record(key)?;
+        }
+        compare_to.map(|revision| self.content(object, revision)).transpose()?;
+        let describe = |version: &Version| ObjectVersion {
+            revision: version.revision,
+            time: Some(timestamp(version.at)),
+            actor: self.event_by(&version.by).actor,
+            deleted: version.content.is_none(),
+            differences: self
+                .differences(version, compare_to.unwrap_or(version.previous), role)
+                .unwrap_or_default(),
+        };
+        Ok(versions.iter().map(describe).collect())
+    }
+
+    /// An object at a revision; `None` if it did not exist. Revision 0 is the state before the first change.
+    fn content(&self, object: &VersionedObject, revision: u64) -> Result<Option<VersionContent>, AdminError> {
+        Ok(match (revision, object) {
+            (0, VersionedObject::Settings) => Some(VersionContent::Settings(ClusterSettings::default())),
+            (0, VersionedObject::Rules(_)) => Some(VersionContent::Rules(ChainRules::default())),
+            (0, _) => None,
+            _ => {
+                self.store
+                    .version(Some(object), revision)
+                    .ok_or_else(|| AdminError::not_found("version", &revision.to_string()))?
+                    .content
+            }
+        })
+    }
+
+    /// `None` if the version `base` is no longer kept.
+    fn differences(&self, version: &Version, base: u64, role: Role) -> Option<Vec<Difference>> {
+        let values =
+            |content: Option<&VersionContent>| content.map(|content| self.values(content, role)).unwrap_or_default();
+        let (before, after) = (
+            values(self.content(&version.object, base).ok()?.as_ref()),
+            values(version.content.as_ref()),
+        );
+        let fields: BTreeSet<_> = before
+            .keys()
+            .chain(after.keys())
+            .filter(|field| before.get(*field) != after.get(*field))
+            .collect();
+        let difference = |field: &String| Difference {
+            field: field.clone(),
+            before: before.get(field).cloned().unwrap_or_default(),
+            after: after.get(field).cloned().unwrap_or_default(),
+        };
+        Some(fields.into_iter().map(difference).collect())
+    }
+
+    fn values(&self, content: &VersionContent, role: Role) -> FieldValues {
+        let word = |value: &dyn std::fmt::Debug| format!("{value:?}").to_lowercase();
+        let mut values = FieldValues::new();
+        let fields = match content {
+            VersionContent::Authenticator(record) => {
+                values = self.setting_values(record, role);
+                json!({
+                    "enabled": record.enabled,
+                    "precondition": record.precondition,
+                    "on_failure": word(&record.on_failure),
+                    "timeout": word(&record.timeout),
+                })
+            }
+            VersionContent::Order(ids) => json!({"order": ids.join(", ")}),
+            VersionContent::Rules(rules) => json!({
+                "rules": rules.acl.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "),
+                "no_match": if rules.allows_no_match { "allow" } else { "deny" },
+            }),
+            VersionContent::Settings(settings) => json!({
+                "no_authenticator": word(&settings.no_authenticator),
+                "detailed_reasons": settings.detailed_reasons,
+                "max_staleness": word(&settings.max_staleness),
+                "session_idle": word(&settings.session_idle),
+                "session_lifetime": word(&settings.session_lifetime),
+            }),
+        };
+        values.extend(flatten("", &fields));
+        values
+    }
+
+    /// Hidden values get a fingerprint. It depends on the field, so that an editor cannot test guesses in another one.
+    fn setting_values(&self, record: &AuthenticatorRecord, role: Role) -> FieldValues {
+        let read = |text: &str| flatten("settings", &serde_json::from_str(text).unwrap_or_default());
+        let stored = read(&record.settings);
+        let mut shown = read(&hide(
+            &record.settings,
+            schema_of(&record.mechanism, &record.backend),
+            role,
+        ));
+        shown.retain(|field, _| stored.contains_key(field));
+        for (field, text) in &mut shown {
+            if let Some(secret) = stored.get(field).filter(|stored| *stored != text)
+                && let Some(open) = self.store.open_keys()
+            {
+                let input = ["fingerprint", &record.key.chain, &record.key.id, field, secret].join("\0");
+                *text = format!("{text} ({})", open.keys.permanent.derive(input.as_bytes()).id());
+            }
+        }
+        shown
+    }
+
+    /// Writes an old version as a new one.
+    pub async fn restore_version(
+        &self,
+        options: &WriteOptions,
+        object: VersionedObject,
+        revision: u64,
+    ) -> Result<RestoreResponse, AdminError> {
+        self.ensure_linearizable().await?;
+        let (mut options, mut warnings) = (options.clone(), Vec::new());
+        let command = match (self.content(&object, revision)?.filter(|_| revision > 0), object) {
+            (Some(VersionContent::Authenticator(old)), _) => {
+                self.restore_authenticator(old, &mut options, &mut warnings)?
+            }
+            (Some(VersionContent::Order(old)), VersionedObject::Order(chain)) => {
+                // Authenticators that were added since stay at the end.
+                let mut ids: Vec<_> = self
+                    .authenticators(Role::Viewer, &chain)
+                    .into_iter()
+                    .map(|view| view.record.key.id)
+                    .collect();
+                ids.sort_by_key(|id| old.iter().position(|old| old == id).unwrap_or(usize::MAX));
+                Command::ReorderAuthenticators {
+                    chain,
+                    ids,
+                    expected: None,
+                }
+            }
+            (Some(VersionContent::Rules(old)), VersionedObject::Rules(chain)) => Command::UpdateChainRules {
+                chain,
+                acl: Some(old.acl),
+                allows_no_match: Some(old.allows_no_match),
+            },
+            (Some(VersionContent::Settings(old)), _) => Command::UpdateSettings {
+                change: SettingsChange {
+                    no_authenticator: Some(old.no_authenticator),
+                    detailed_reasons: Some(old.detailed_reasons),
+                    max_staleness: Some(old.max_staleness),
+                    session_idle: Some(old.session_idle),
+                    session_lifetime: Some(old.session_lifetime),
+                },
+            },
+            _ => {
+                return Err(AdminError::invalid(
+                    "revision",
+                    "must be that of a version, and not of a deletion",
+                ));
+            }
+        };
+        let revision = self.write(&options, command).await?.revision;
+        warnings.extend(self.open_chains());
+        Ok(RestoreResponse { revision, warnings })
+    }
+
+    /// Secrets and their receiver come back together.
+    fn restore_authenticator(
+        &self,
+        old: AuthenticatorRecord,
+        options: &mut WriteOptions,
+        warnings: &mut Vec<String>,
+    ) -> Result<Command, AdminError> {
+        let present = self.store.authenticator(&old.key);
+        self.check_references(&options.by, present.as_ref(), &old)?;
+        self.check_hash_cost(&old)?;
+        let Some(present) = present else {
+            warnings.push(
+                "The authenticator is now the last of its chain. Users that were deleted with it are not restored."
+                    .to_owned(),
+            );
+            return Ok(Command::CreateAuthenticator(Box::new(old)));
+        };
+        if (&present.mechanism, &present.backend) != (&old.mechanism, &old.backend) {
+            return Err(AdminError::Precondition(
+                "an authenticator of another type has this id now: delete it first".into(),
+            ));
+        }
+        options.if_revision.get_or_insert(present.revision);
+        let change = AuthenticatorChange {
+            settings: Some(old.settings),
+            precondition: Some(old.precondition),
+            on_failure: Some(old.on_failure),
+            timeout: Some(old.timeout),
+            enabled: Some(old.enabled),
+        };
+        Ok(Command::UpdateAuthenticator { key: old.key, change })
+    }
+}
+
+/// Leaves out empty values.
+fn flatten(path: &str, value: &Value) -> FieldValues {
+    match value {
+        _ if is_empty(value) => FieldValues::new(),
+        Value::Object(fields) => fields
+            .iter()
+            .flat_map(|(name, value)| flatten(format!("{path}.{name}").trim_start_matches('.'), value))
+            .collect(),
+        _ => [(
+            path.to_owned(),
+            value.as_str().map_or_else(|| value.to_string(), str::to_owned),
+        )]
+        .into(),
+    }
+}

@@ -1,0 +1,53 @@
+//! Rotates and exports the root key.
+
+use crate::admin::error::AdminError;
+use crate::admin::handle::{Admin, WriteOptions};
+use crate::audit;
+use crate::backends::{HIDDEN, named_secrets};
+use crate::store::Role;
+use crate::wire::pb::v1::{RootKey, RotateRootKeyResponse};
+
+impl Admin {
+    /// After a compromise, the response also lists the secrets that the operator must change.
+    pub async fn rotate_root_key(&self, by: &str, is_compromised: bool) -> Result<RotateRootKeyResponse, AdminError> {
+        self.ensure_linearizable().await?;
+        let options = WriteOptions {
+            origin: audit::origin(),
+            ..WriteOptions::by(by)
+        };
+        let [previous_id, id] = Box::pin(self.cluster.rotate_root_key(&options, is_compromised)).await?;
+        let mut secrets_to_change = Vec::new();
+        if is_compromised {
+            secrets_to_change.extend((previous_id == id).then(|| "the key of `secrets.root_key`".to_owned()));
+            secrets_to_change.push("the secret in `cluster.secret_file`, if the nodes have one".to_owned());
+            secrets_to_change.push("the API keys and passwords of operators who used the node".to_owned());
+            for view in self.authenticators(Role::Viewer, "") {
+                if view.keeps_users {
+                    secrets_to_change.push(format!("the passwords of the users of `{}`", view.name()));
+                } else if view.record.settings.contains(HIDDEN) || !named_secrets(&view.record.settings).is_empty() {
+                    secrets_to_change.push(format!("the secrets of `{}`", view.name()));
+                }
+            }
+        }
+        Ok(RotateRootKeyResponse {
+            previous_id,
+            id,
+            secrets_to_change,
+        })
+    }
+
+    /// Returns the root key if `root.key` contains it. Other sources decide themselves who may read theirs.
+    pub async fn export_root_key(&self) -> Result<RootKey, AdminError> {
+        self.ensure_linearizable().await?;
+        let id = self.store.wrapped_keys().unwrap_or_default().root_id;
+        let key = self
+            .cluster
+            .stored_root_key(&id)
+            .await
+            .map_err(AdminError::Precondition)?;
+        Ok(RootKey {
+            id,
+            key: hex::encode(key.expose()),
+        })
+    }
+}

@@ -1,0 +1,83 @@
+//! The event of a running call. The interface starts it, and the operations of the call add what they learn.
+
+use std::cell::RefCell;
+use std::sync::Arc;
+
+use super::log::AuditLog;
+use super::{AuditEvent, CANCELLED, OK};
+use crate::auth::Instant;
+use crate::store::Origin;
+
+/// How the calls of a method are recorded. Denied calls always are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AuditClass {
+    /// Logins, health checks and views of pages.
+    Unrecorded,
+    /// Lists show it only on request.
+    Read,
+    Change,
+    /// Exports, tests and reads about operators. Raft does not record them, so they can be refused while the files cannot be written.
+    Sensitive,
+}
+
+tokio::task_local! {
+    static CALL: RefCell<RunningCall>;
+}
+
+/// Records the event when it is dropped, so that a caller cannot avoid that by disconnecting.
+struct RunningCall {
+    log: Arc<AuditLog>,
+    class: AuditClass,
+    event: AuditEvent,
+    started: Instant,
+}
+
+impl Drop for RunningCall {
+    fn drop(&mut self) {
+        let mut event = std::mem::take(&mut self.event);
+        if event.outcome.is_empty() {
+            event.outcome = CANCELLED.into();
+        }
+        event.routine = self.class == AuditClass::Read && event.outcome == OK;
+        event.duration = Some(self.log.clock.instant().since(self.started).into());
+        if self.class != AuditClass::Unrecorded || event.outcome == super::DENIED {
+            self.log.record(event);
+        }
+    }
+}
+
+impl AuditLog {
+    /// Runs a call and records its event. The call sets the outcome with [`annotate`].
+    pub async fn record_call<T>(
+        self: &Arc<Self>,
+        class: AuditClass,
+        event: AuditEvent,
+        call: impl Future<Output = T>,
+    ) -> T {
+        let running = RunningCall {
+            log: Arc::clone(self),
+            class,
+            event,
+            started: self.clock.instant(),
+        };
+        CALL.scope(RefCell::new(running), call).await
+    }
+}
+
+/// Changes the event of the running call. Does nothing in background tasks.
+pub fn annotate(change: impl FnOnce(&mut AuditEvent)) {
+    let _in_background = CALL.try_with(|call| change(&mut call.borrow_mut().event));
+}
+
+/// Where the running call comes from.
+pub fn origin() -> Origin {
+    let origin = CALL.try_with(|call| {
+        let RunningCall { log, event, .. } = &*call.borrow();
+        Origin {
+            node: log.node,
+            address: event.address.clone(),
+            interface: event.interface.clone(),
+        }
+    });
+    origin.unwrap_or_default()
+}

@@ -1,0 +1,314 @@
+//! Collects events in memory and writes them in batches, so that no call waits for the disk.
+
+use std::collections::BTreeMap;
+use std::io::{self, Write as _};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tokio::task::spawn_blocking;
+
+use super::files::AuditFiles;
+use super::{AuditEvent, FAILED, OK};
+use crate::auth::{Clock, ClusterKey, Instant};
+use crate::wire::pb::peer::v1::{AuditQuery, AuditStatus};
+use crate::wire::pb::timestamp;
+
+const MAX_WAITING: usize = 10_000;
+const FLUSH_INTERVAL: Duration = Duration::from_millis(200);
+/// Calls without a valid key are summed up for this time, and for this many addresses. Further addresses share one sum.
+const SUM_INTERVAL: Duration = Duration::from_secs(60);
+const MAX_ADDRESSES: usize = 100;
+/// Of texts that a caller chooses.
+const MAX_TEXT_BYTES: usize = 300;
+/// Batches that wait for standard output.
+const MAX_EXPORTS: usize = 16;
+
+/// The section `audit` of the configuration.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Settings {
+    on_failure: OnAuditFailure,
+    export: AuditExport,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum OnAuditFailure {
+    #[default]
+    Refuse,
+    Drop,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum AuditExport {
+    #[default]
+    #[serde(rename = "")]
+    None,
+    Stdout,
+}
+
+/// Returns the key of the MACs; `None` while the node is sealed.
+type AuditKey = Box<dyn Fn() -> Option<ClusterKey> + Send + Sync>;
+
+pub struct AuditLog {
+    pub(super) node: u64,
+    pub(super) clock: Arc<dyn Clock>,
+    on_failure: OnAuditFailure,
+    key: AuditKey,
+    queue: Mutex<EventQueue>,
+    files: Mutex<AuditFiles>,
+    export: Option<mpsc::SyncSender<String>>,
+}
+
+#[derive(Default)]
+struct EventQueue {
+    events: Vec<AuditEvent>,
+    /// Calls without a valid key since the first one of each address, which is recorded at once.
+    sums: BTreeMap<String, (Instant, AuditEvent)>,
+    status: AuditStatus,
+    /// Lost events that the files already mention.
+    recorded_losses: u64,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl AuditLog {
+    pub fn new(settings: &Settings, folder: PathBuf, node: u64, clock: Arc<dyn Clock>, key: AuditKey) -> Arc<Self> {
+        let export = (settings.export == AuditExport::Stdout).then(|| {
+            let (sender, batches) = mpsc::sync_channel::<String>(MAX_EXPORTS);
+            std::thread::spawn(move || {
+                batches
+                    .iter()
+                    .try_for_each(|lines| io::stdout().write_all(lines.as_bytes()))
+            });
+            sender
+        });
+        Arc::new(Self {
+            node,
+            clock,
+            on_failure: settings.on_failure,
+            key,
+            queue: Mutex::default(),
+            files: Mutex::new(AuditFiles::new(folder, node)),
+            export,
+        })
+    }
+
+    /// Queues an event. Never blocks.
+    pub fn record(&self, mut event: AuditEvent) {
+        let AuditEvent {
+            method,
+            chain,
+            authenticator,
+            name,
+            request_id,
+            ..
+        } = &mut event;
+        for text in [method, chain, authenticator, name, request_id]
+            .into_iter()
+            .filter(|text| text.len() > MAX_TEXT_BYTES)
+        {
+            *text = text.split_at(text.floor_char_boundary(MAX_TEXT_BYTES)).0.to_owned();
+        }
+        let mut queue = lock(&self.queue);
+        // Failed sign-ins to an existing account have a name. Their rate is limited.
+        if event.actor.is_empty() && event.name.is_empty() && event.outcome != OK {
+            if queue.sums.len() >= MAX_ADDRESSES && !queue.sums.contains_key(&event.address) {
+                event.address = "other addresses".to_owned();
+            }
+            if let Some((_, sum)) = queue.sums.get_mut(&event.address) {
+                *sum = AuditEvent {
+                    count: sum.count + 1,
+                    ..event
+                };
+                return;
+            }
+            queue
+                .sums
+                .insert(event.address.clone(), (self.clock.instant(), event.clone()));
+        }
+        self.push(&mut queue, event);
+    }
+
+    fn push(&self, queue: &mut EventQueue, mut event: AuditEvent) {
+        if queue.status.waiting < MAX_WAITING as u64 {
+            event.time = Some(timestamp(self.clock.now()));
+            queue.events.push(event);
+            queue.status.waiting += 1;
+        } else {
+            queue.status.lost += 1;
+        }
+    }
+
+    pub fn status(&self) -> AuditStatus {
+        lock(&self.queue).status.clone()
+    }
+
+    /// Whether sensitive calls must be refused, because their events would be lost.
+    pub fn refuses_calls(&self) -> bool {
+        self.on_failure == OnAuditFailure::Refuse && lock(&self.queue).status.waiting >= MAX_WAITING as u64
+    }
+
+    pub async fn keep_writing(self: Arc<Self>) {
+        let mut ticks = tokio::time::interval(FLUSH_INTERVAL);
+        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
+            let log = Arc::clone(&self);
+            // After a panic, the next attempt follows.
+            let _flushed = spawn_blocking(move || log.flush(SUM_INTERVAL)).await;
+        }
+    }
+
+    /// Writes the waiting events, and the sums of at least this age. Blocking.
+    pub fn flush(&self, age: Duration) {
+        let Some(key) = (self.key)() else { return };
+        let mut files = lock(&self.files);
+        let mut events = self.take_events(age);
+        let written = files.append(&key, &mut events);
+        let mut queue = lock(&self.queue);
+        queue.status.head = files.head();
+        match written {
+            Ok(lines) => {
+                queue.status.waiting -= events.len() as u64;
+                queue.status.error.clear();
+                if !lines.is_empty()
+                    && self
+                        .export
+                        .as_ref()
+                        .is_some_and(|export| export.try_send(lines).is_err())
+                {
+                    tracing::warn!(
+                        events = events.len(),
+                        "audit events not exported, because standard output is not read"
+                    );
+                }
+            }
+            Err(error) => {
+                queue.events.splice(..0, events);
+                if std::mem::replace(&mut queue.status.error, error.to_string()).is_empty() {
+                    tracing::error!(%error, "audit events not written");
+                }
+            }
+        }
+    }
+
+    fn take_events(&self, age: Duration) -> Vec<AuditEvent> {
+        let (queue, now) = (&mut *lock(&self.queue), self.clock.instant());
+        let sums: Vec<_> = queue
+            .sums
+            .extract_if(.., |_, (first, _)| now.since(*first) >= age)
+            .collect();
+        for (_, (_, sum)) in sums.into_iter().filter(|(_, (_, sum))| sum.count > 0) {
+            self.push(queue, sum);
+        }
+        let count = queue.status.lost - queue.recorded_losses;
+        if count > 0 && queue.events.len() < MAX_WAITING {
+            queue.recorded_losses += count;
+            self.push(
+                queue,
+                AuditEvent {
+                    actor: "system".into(),
+                    method: "LostEvents".into(),
+                    outcome: FAILED.into(),
+                    count,
+                    ..AuditEvent::default()
+                },
+            );
+        }
+        std::mem::take(&mut queue.events)
+    }
+
+    /// The matching lines, newest first, and the sequence number from which a watch continues. Blocking.
+    pub fn read(&self, query: AuditQuery) -> io::Result<(Vec<String>, u64)> {
+        self.current_files()?
+            .search(&query.filter.unwrap_or_default(), query.after.get(&self.node).copied())
+    }
+
+    /// The number of events, and what is wrong with the files. Blocking.
+    pub fn verify(&self, checkpoints: &[String]) -> io::Result<(u64, Vec<String>)> {
+        self.current_files()?.verify(&self.require_key()?, checkpoints)
+    }
+
+    fn require_key(&self) -> io::Result<ClusterKey> {
+        (self.key)().ok_or_else(|| io::Error::other("the node is sealed"))
+    }
+
+    /// A copy, so that long reads do not delay writes.
+    fn current_files(&self) -> io::Result<AuditFiles> {
+        self.require_key()?;
+        self.flush(SUM_INTERVAL);
+        Ok(lock(&self.files).clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+    use crate::audit::{AuditClass, CANCELLED, DENIED, parse_event};
+    use crate::auth::TestClock;
+
+    fn log_in(folder: PathBuf) -> Arc<AuditLog> {
+        AuditLog::new(
+            &Settings::default(),
+            folder,
+            1,
+            Arc::new(TestClock::at(1)),
+            Box::new(|| Some(ClusterKey::new([1; 32]))),
+        )
+    }
+
+    fn event(actor: &str, address: usize) -> AuditEvent {
+        AuditEvent {
+            actor: actor.into(),
+            address: address.to_string(),
+            outcome: DENIED.into(),
+            ..AuditEvent::default()
+        }
+    }
+
+    fn newest(log: &AuditLog) -> AuditEvent {
+        parse_event(&log.read(AuditQuery::default()).unwrap().0[0]).unwrap()
+    }
+
+    #[test]
+    fn calls_without_a_key_are_summed_up() {
+        let folder = tempfile::tempdir().unwrap();
+        let log = log_in(folder.path().into());
+        (0..2000).for_each(|call| log.record(event("", call / 2)));
+        assert_eq!(log.status().waiting, 101);
+        log.flush(Duration::ZERO);
+        assert_eq!((&*newest(&log).address, newest(&log).count), ("other addresses", 1799));
+    }
+
+    #[test]
+    fn events_wait_while_the_files_cannot_be_written_and_losses_are_recorded() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("audit");
+        std::fs::write(&path, "").unwrap();
+        let log = log_in(path.clone());
+        (0..MAX_WAITING + 5).for_each(|_| log.record(event("ann", 1)));
+        log.flush(SUM_INTERVAL);
+        assert!(log.refuses_calls() && !log.status().error.is_empty());
+        std::fs::remove_file(path).unwrap();
+        log.flush(SUM_INTERVAL);
+        assert!(!log.refuses_calls() && log.status().error.is_empty());
+        assert_eq!((newest(&log).sequence, newest(&log).count), (10_001, 5));
+    }
+
+    #[test]
+    fn a_call_that_is_cancelled_leaves_its_event() {
+        let folder = tempfile::tempdir().unwrap();
+        let log = log_in(folder.path().into());
+        log.record_call(AuditClass::Change, AuditEvent::default(), std::future::pending::<()>())
+            .now_or_never();
+        assert_eq!(newest(&log).outcome, CANCELLED);
+    }
+}

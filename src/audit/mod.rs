@@ -1,0 +1,17 @@
+//! The audit log of this node: one event for each administrative call, in files that show tampering.
+
+mod call;
+mod files;
+mod log;
+
+pub use self::call::{AuditClass, annotate, origin};
+pub use self::files::parse_event;
+pub use self::log::{AuditLog, Settings};
+pub use crate::wire::pb::v1::{AuditEvent, AuditFilter, Difference};
+pub use crate::wire::pb::{millis, timestamp};
+
+/// Outcomes of events.
+pub const OK: &str = "ok";
+pub const DENIED: &str = "denied";
+pub const FAILED: &str = "failed";
+pub const CANCELLED: &str = "cancelled";

@@ -1,0 +1,160 @@
+//! The commands `history`, `diff` and `restore` of authenticators, rules and settings.
+
+use std::process::ExitCode;
+
+use anyhow::Context as _;
+use clap::{Args, Subcommand};
+
+use super::options::{GlobalOptions, IfRevision};
+use super::output::{Column, list, time, warn};
+use crate::wire::pb::v1::{
+    ChainPart, Difference, ListSettingsVersionsRequest, ListVersionsRequest, ListVersionsResponse, ObjectVersion,
+    RestoreRequest, RestoreSettingsRequest,
+};
+
+const VERSIONS: &[Column<ObjectVersion>] = &[
+    ("REVISION", |version| version.revision.to_string()),
+    ("TIME", |version| time(version.time.as_ref())),
+    ("BY", |version| version.actor.clone()),
+    ("CHANGED", |version| {
+        if version.deleted {
+            "deleted".to_owned()
+        } else {
+            changed_fields(&version.differences)
+        }
+    }),
+];
+
+const DIFFERENCES: &[Column<Difference>] = &[
+    ("FIELD", |difference| difference.field.clone()),
+    ("BEFORE", |difference| difference.before.clone()),
+    ("AFTER", |difference| difference.after.clone()),
+];
+
+/// The arguments that name an object with versions.
+pub(super) trait HistoryTarget: Args {
+    /// Its chain, id and type; `None` for the cluster settings.
+    fn chain_part(self) -> Option<(String, String, ChainPart)>;
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum HistoryCommand<T: HistoryTarget> {
+    /// List the last 50 versions
+    History(T),
+    /// Compare two versions
+    Diff {
+        #[command(flatten)]
+        target: T,
+        /// Revision of a version, from `history`
+        #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+        from: u64,
+        /// Revision of another version [default: the newest]
+        to: Option<u64>,
+    },
+    /// Write an old version as a new one
+    Restore {
+        #[command(flatten)]
+        target: T,
+        /// Revision of the version, from `history`
+        revision: u64,
+        #[command(flatten)]
+        condition: IfRevision,
+    },
+}
+
+impl<T: HistoryTarget> HistoryCommand<T> {
+    pub(super) async fn run(self, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
+        match self {
+            Self::History(target) => global.show(&versions(target, 0, global).await?, |found| {
+                list(VERSIONS, &found.versions)
+            })?,
+            Self::Diff { target, from, to } => {
+                let found = versions(target, from, global).await?;
+                let version = found
+                    .versions
+                    .iter()
+                    .find(|version| to.is_none_or(|to| to == version.revision));
+                let version = version.with_context(|| format!("version `{}` does not exist", to.unwrap_or(from)))?;
+                global.show(version, |version| match &version.differences[..] {
+                    [] => "No differences".to_owned(),
+                    differences => list(DIFFERENCES, differences),
+                })?;
+            }
+            Self::Restore {
+                target,
+                revision,
+                condition: IfRevision { if_revision },
+            } => {
+                let (client, request_id) = (global.connect().await?, global.request_id());
+                let response = match target.chain_part() {
+                    Some((chain, id, part)) => {
+                        let request = RestoreRequest {
+                            chain,
+                            id,
+                            part: part.into(),
+                            revision,
+                            if_revision,
+                            request_id,
+                        };
+                        client.authenticators().restore(request).await?
+                    }
+                    None => {
+                        client
+                            .nodes()
+                            .restore_settings(RestoreSettingsRequest {
+                                revision,
+                                if_revision,
+                                request_id,
+                            })
+                            .await?
+                    }
+                };
+                warn(&response.get_ref().warnings);
+                global.show(response.get_ref(), |new| {
+                    format!("Restored revision {revision} as revision {}", new.revision)
+                })?;
+            }
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+async fn versions(
+    target: impl HistoryTarget,
+    compare_to: u64,
+    global: &GlobalOptions,
+) -> anyhow::Result<ListVersionsResponse> {
+    let client = global.connect().await?;
+    let response = match target.chain_part() {
+        Some((chain, id, part)) => {
+            client
+                .authenticators()
+                .list_versions(ListVersionsRequest {
+                    chain,
+                    id,
+                    part: part.into(),
+                    compare_to,
+                })
+                .await?
+        }
+        None => {
+            client
+                .nodes()
+                .list_settings_versions(ListSettingsVersionsRequest { compare_to })
+                .await?
+        }
+    };
+    Ok(response.into_inner())
+}
+
+/// The names of a few fields, or the number of many.
+pub(super) fn changed_fields(differences: &[Difference]) -> String {
+    match differences.len() {
+        count @ 5.. => format!("{count} fields"),
+        _ => differences
+            .iter()
+            .map(|difference| difference.field.as_str())
+            .collect::<Vec<_>>()
+            .join(", "),
+    }
+}

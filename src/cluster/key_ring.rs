@@ -1,0 +1,254 @@
+//! Creates, opens and rotates the key ring, and encrypts old records with the newest data key.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::spawn_blocking;
+
+use super::broadcast::{NodeRequest, NodeResponse};
+use super::error::ClusterError;
+use super::handle::{Cluster, Inner};
+use crate::auth::ClusterKey;
+use crate::store::{ClusterKeys, Command, OpenKeys, Reply, WrappedKeys, WriteOptions};
+
+const DATA_KEY_LIFETIME: Duration = Duration::from_secs(90 * 24 * 3600);
+/// Old keys stay for writes that a lagging node has encrypted, and for restored users.
+const KEPT_DATA_KEYS: usize = 64;
+/// A node may have to run two commands.
+const PREPARE_TIMEOUT: Duration = Duration::from_secs(25);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(super) fn random_key() -> Result<ClusterKey, ClusterError> {
+    let mut bytes = [0; 32];
+    getrandom::fill(&mut bytes)
+        .map_err(|error| ClusterError::Refused(format!("no random bytes for a key: {error}")))?;
+    Ok(ClusterKey::new(bytes))
+}
+
+impl Inner {
+    /// The decrypted key ring, or why this node does not have it.
+    pub(super) fn open_keys(&self) -> Result<Arc<OpenKeys>, ClusterError> {
+        self.store.open_keys().ok_or_else(|| {
+            let state = match self.store.wrapped_keys() {
+                Some(wrapped) => format!("SEALED: it needs the root key {}", wrapped.root_id),
+                None => "the cluster has no keys yet".to_owned(),
+            };
+            ClusterError::NotReady(match &*self.key_error.load() {
+                Some(error) => format!("{state} ({error})"),
+                None => state,
+            })
+        })
+    }
+}
+
+impl Cluster {
+    /// Replaces the data key, and wraps the key ring with the key of `secrets.root_key`; for `auto` that is a new one. Fails unless
+    /// every member has that key. Returns the ids of the old and the new root key.
+    pub async fn rotate_root_key(
+        &self,
+        options: &WriteOptions,
+        is_compromised: bool,
+    ) -> Result<[String; 2], ClusterError> {
+        let open = self.inner.open_keys()?;
+        let root = self
+            .distribute_root_key(random_key()?, self.membership().members.len())
+            .await?;
+        // The leader may have finished an earlier rotation in the meantime.
+        let mut keys = self
+            .inner
+            .open_keys()
+            .map(|open| (open.wrapped.version, open.keys.clone()))?;
+        if is_compromised {
+            keys.1.logins = random_key()?;
+        }
+        self.add_data_key(options, keys, &root).await?;
+        Ok([open.root.id(), root.id()])
+    }
+
+    /// Makes sure that `needed` members have the next root key, so that it cannot be lost with this node. `auto_key` is used for `auto`.
+    async fn distribute_root_key(&self, auto_key: ClusterKey, needed: usize) -> Result<ClusterKey, ClusterError> {
+        let external = self
+            .inner
+            .root_keys
+            .lock()
+            .await
+            .load()
+            .await
+            .map_err(ClusterError::Refused)?;
+        let root = external.clone().unwrap_or(auto_key);
+        let request = NodeRequest::PrepareRootKey(root.id(), external.is_none().then(|| root.clone()));
+        let responses = self.broadcast(request, PREPARE_TIMEOUT).await;
+        let errors: Vec<_> = responses
+            .iter()
+            .filter_map(|(id, response)| Some(format!("node {id}: {}", response.as_ref().err()?)))
+            .collect();
+        if responses.len() - errors.len() < needed {
+            return Err(ClusterError::Refused(format!(
+                "not every node has the root key {}; {}",
+                root.id(),
+                errors.join("; ")
+            )));
+        }
+        Ok(root)
+    }
+
+    /// Succeeds if this node has the root key with this id, also after a restart.
+    pub(super) async fn prepare_root_key(
+        &self,
+        id: &str,
+        auto_key: Option<ClusterKey>,
+    ) -> Result<NodeResponse, String> {
+        let mut roots = self.inner.root_keys.lock().await;
+        match (roots.load().await?, auto_key) {
+            (Some(own), _) if own.id() == id => {}
+            (Some(own), _) => return Err(format!("its `secrets.root_key` is {}", own.id())),
+            (None, None) => return Err("its `secrets.root_key` is `auto`".to_owned()),
+            (None, Some(key)) if roots.stored.contains(&key) => {}
+            (None, Some(key)) => {
+                let keys = [&roots.stored[..], &[key]].concat();
+                roots.save(keys).await?;
+            }
+        }
+        Ok(NodeResponse::Done)
+    }
+
+    /// A key from `root.key`. Keys from other sources never leave the node.
+    pub async fn stored_root_key(&self, id: &str) -> Result<ClusterKey, String> {
+        let key = self
+            .inner
+            .root_keys
+            .lock()
+            .await
+            .stored
+            .iter()
+            .find(|key| key.id() == id)
+            .cloned();
+        key.ok_or_else(|| {
+            "this node does not store the root key: read it from the source in `secrets.root_key`".to_owned()
+        })
+    }
+
+    /// Does the next step that the key ring needs. `cursor` is the last record that was encrypted again.
+    pub(super) async fn maintain_key_ring(&self, cursor: &mut Vec<u8>) -> Result<(), ClusterError> {
+        let open = match (self.inner.store.wrapped_keys(), self.inner.store.open_keys()) {
+            (_, Some(open)) => open,
+            (Some(wrapped), None) => return self.unseal(wrapped.root_id).await.map_err(ClusterError::Refused),
+            (None, None) if self.is_leader() => return self.create_key_ring().await,
+            (None, None) => return Ok(()),
+        };
+        let (wrapped, system) = (&open.wrapped, WriteOptions::system());
+        if self.is_leader() && wrapped.has_old_records {
+            self.reencrypt(&open, cursor).await?;
+        } else if self.is_leader() && wrapped.rotated_at.plus(DATA_KEY_LIFETIME) <= self.inner.clock.now() {
+            self.add_data_key(&system, (wrapped.version, open.keys.clone()), &open.root)
+                .await?;
+        }
+        // Keys before the present one were replaced. Those behind it may be about to be used.
+        let mut roots = self.inner.root_keys.lock().await;
+        if let Some(present @ 1..) = roots.stored.iter().position(|key| *key == open.root) {
+            let kept = roots.stored.iter().skip(present).cloned().collect();
+            roots.save(kept).await.map_err(ClusterError::Refused)?;
+        }
+        Ok(())
+    }
+
+    async fn create_key_ring(&self) -> Result<(), ClusterError> {
+        let earlier = self.inner.root_keys.lock().await.stored.last().cloned();
+        let majority = self.membership().members.len() / 2 + 1;
+        let root = self
+            .distribute_root_key(earlier.map_or_else(random_key, Ok)?, majority)
+            .await?;
+        let keys = ClusterKeys {
+            permanent: random_key()?,
+            logins: random_key()?,
+            data: Vec::new(),
+        };
+        self.add_data_key(&WriteOptions::system(), (0, keys), &root).await
+    }
+
+    async fn unseal(&self, id: String) -> Result<(), String> {
+        let mut roots = self.inner.root_keys.lock().await;
+        let loaded = roots.load().await;
+        if self.inner.store.open_keys().is_some() {
+            return Ok(());
+        }
+        if let Some(own) = loaded? {
+            return Err(format!("its `secrets.root_key` is {}", own.id()));
+        }
+        drop(roots);
+        for (_, response) in self.broadcast(NodeRequest::ReadRootKey(id), FETCH_TIMEOUT).await {
+            if let Ok(NodeResponse::RootKey(key)) = response {
+                let mut roots = self.inner.root_keys.lock().await;
+                let keys = [&[key], &roots.stored[..]].concat();
+                return roots.save(keys).await;
+            }
+        }
+        Err("no other node has sent it; check `secrets.root_key`".to_owned())
+    }
+
+    async fn add_data_key(
+        &self,
+        options: &WriteOptions,
+        (version, mut keys): (u32, ClusterKeys),
+        root: &ClusterKey,
+    ) -> Result<(), ClusterError> {
+        keys.data.insert(0, (version + 1, random_key()?));
+        let wrapped = WrappedKeys {
+            version,
+            rotated_at: self.inner.clock.now(),
+            has_old_records: version > 0,
+            ..WrappedKeys::default()
+        };
+        self.write_key_ring(options, wrapped, &keys, root).await
+    }
+
+    async fn reencrypt(&self, open: &Arc<OpenKeys>, cursor: &mut Vec<u8>) -> Result<(), ClusterError> {
+        let (store, keys, after) = (self.inner.store.clone(), Arc::clone(open), std::mem::take(cursor));
+        let is_whole_pass = after.is_empty();
+        let records = spawn_blocking(move || {
+            store
+                .reencrypted_records(&keys, &after)
+                .map_err(|error| error.to_string())
+        });
+        let records = records
+            .await
+            .unwrap_or_else(|panic| Err(panic.to_string()))
+            .map_err(ClusterError::Refused)?;
+        if let Some(last) = records.last() {
+            cursor.clone_from(&last.key);
+            self.write(&WriteOptions::system(), Command::RewriteRecords(records))
+                .await?;
+        } else if is_whole_pass {
+            let (mut keys, wrapped) = (
+                open.keys.clone(),
+                WrappedKeys {
+                    has_old_records: false,
+                    ..open.wrapped.clone()
+                },
+            );
+            keys.data.truncate(KEPT_DATA_KEYS);
+            self.write_key_ring(&WriteOptions::system(), wrapped, &keys, &open.root)
+                .await?;
+            tracing::info!("all records use the newest data key");
+        }
+        Ok(())
+    }
+
+    /// Writes the version after that of `wrapped`.
+    async fn write_key_ring(
+        &self,
+        options: &WriteOptions,
+        mut wrapped: WrappedKeys,
+        keys: &ClusterKeys,
+        root: &ClusterKey,
+    ) -> Result<(), ClusterError> {
+        wrapped.ciphertext = keys
+            .encrypt(root)
+            .ok_or_else(|| ClusterError::refused("cannot encrypt the key ring"))?;
+        (wrapped.version, wrapped.root_id) = (wrapped.version + 1, root.id());
+        match self.write(options, Command::SetKeyRing(wrapped)).await?.reply {
+            Reply::Refused(why) => Err(ClusterError::Refused(why.to_string())),
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,223 @@
+//! Reads the root key, which encrypts the key ring, from the source that `[secrets]` names.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+use tokio::io::{AsyncRead, AsyncReadExt as _};
+use tokio::task::spawn_blocking;
+use zeroize::Zeroizing;
+
+use crate::auth::ClusterKey;
+use crate::disk::write_private;
+use crate::store::Store;
+
+const AUTO: &str = "auto";
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
+const MAX_BYTES: u64 = 4096;
+
+/// The section `secrets` of the configuration.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct SecretsSettings {
+    pub root_key: String,
+    /// Empty, except during a rotation.
+    pub previous_root_key: String,
+}
+
+impl Default for SecretsSettings {
+    fn default() -> Self {
+        Self {
+            root_key: AUTO.to_owned(),
+            previous_root_key: String::new(),
+        }
+    }
+}
+
+enum KeySource {
+    File(PathBuf),
+    Variable(String),
+    Command(String),
+}
+
+impl KeySource {
+    /// `None` for `auto`. The error does not repeat the text, which could be the key itself.
+    fn parse(setting: &str, text: &str) -> Result<Option<Self>, String> {
+        Ok(Some(match text.split_once(':') {
+            None if text == AUTO => return Ok(None),
+            Some(("file", path)) => Self::File(path.into()),
+            Some(("env", name)) => Self::Variable(name.into()),
+            Some(("command", line)) => Self::Command(line.into()),
+            Some(("credential", name)) => {
+                let missing = || format!("`secrets.{setting}` needs `LoadCredential=` in the systemd unit");
+                Self::File(PathBuf::from(std::env::var_os("CREDENTIALS_DIRECTORY").ok_or_else(missing)?).join(name))
+            }
+            _ => {
+                return Err(format!(
+                    "`secrets.{setting}` must be auto, file:PATH, env:NAME, credential:NAME or command:PATH ARGS"
+                ));
+            }
+        }))
+    }
+
+    async fn read(&self) -> io::Result<ClusterKey> {
+        match self {
+            Self::File(path) => read_key(tokio::fs::File::open(path).await?).await,
+            Self::Variable(name) => {
+                let value = std::env::var_os(name).ok_or_else(|| io::Error::other("the variable is not set"))?;
+                parse_key(value.as_encoded_bytes())
+            }
+            Self::Command(line) => {
+                let mut words = line.split_whitespace();
+                let mut command = tokio::process::Command::new(words.next().unwrap_or_default());
+                command
+                    .args(words)
+                    .stdin(Stdio::null())
+                    .stdout(Stdio::piped())
+                    .stderr(Stdio::null());
+                let mut child = command.kill_on_drop(true).spawn()?;
+                let key = read_key(child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?).await;
+                match child.wait().await? {
+                    status if status.success() => key,
+                    status => Err(io::Error::other(format!("the command failed with {status}"))),
+                }
+            }
+        }
+    }
+}
+
+async fn read_key(source: impl AsyncRead + Unpin) -> io::Result<ClusterKey> {
+    let mut bytes = Zeroizing::new(Vec::new());
+    source.take(MAX_BYTES).read_to_end(&mut bytes).await?;
+    parse_key(&bytes)
+}
+
+/// 64 hexadecimal digits are the key itself. Other random data is hashed.
+fn parse_key(bytes: &[u8]) -> io::Result<ClusterKey> {
+    let bytes = if bytes.is_ascii() { bytes.trim_ascii() } else { bytes };
+    if bytes.len() < 32 {
+        return Err(io::Error::other(
+            "the key has fewer than 32 bytes: create one with `openssl rand -hex 32`",
+        ));
+    }
+    Ok(ClusterKey::new(
+        hex::FromHex::from_hex(bytes).unwrap_or_else(|_| Sha256::digest(bytes).into()),
+    ))
+}
+
+/// The root keys that this node has.
+pub struct RootKeys {
+    store: Store,
+    /// Of `root_key` and `previous_root_key`.
+    sources: [Option<KeySource>; 2],
+    /// The keys that the sources have given, oldest first. A node keeps them when a source changes.
+    external: Vec<ClusterKey>,
+    pub(super) file: PathBuf,
+    /// The keys in the file, oldest first. There are several during a rotation.
+    pub(super) stored: Vec<ClusterKey>,
+}
+
+impl RootKeys {
+    /// Reads `root.key`, but no other source yet. Blocking.
+    pub fn open(settings: &SecretsSettings, data_dir: &Path, store: Store) -> Result<Self, String> {
+        let previous = match settings.previous_root_key.as_str() {
+            "" => None,
+            text => KeySource::parse("previous_root_key", text)?,
+        };
+        let (sources, file) = (
+            [KeySource::parse("root_key", &settings.root_key)?, previous],
+            data_dir.join("root.key"),
+        );
+        let stored: Vec<_> = match std::fs::read_to_string(&file).map(Zeroizing::new) {
+            // The other nodes replace a damaged key.
+            Ok(text) => text
+                .lines()
+                .filter_map(|line| parse_key(line.as_bytes()).ok())
+                .collect(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            Err(error) => return Err(format!("cannot read `{}`: {error}", file.display())),
+        };
+        Ok(Self {
+            store,
+            sources,
+            external: Vec::new(),
+            file,
+            stored,
+        })
+    }
+
+    /// Reads the sources, and gives all keys to the store. Returns the key of `secrets.root_key`; `None` for `auto`.
+    pub async fn load(&mut self) -> Result<Option<ClusterKey>, String> {
+        let mut result = Ok(None);
+        for (source, setting) in self.sources.iter().zip(["root_key", "previous_root_key"]) {
+            let Some(source) = source else { continue };
+            let key = tokio::time::timeout(READ_TIMEOUT, source.read())
+                .await
+                .unwrap_or_else(|elapsed| Err(elapsed.into()));
+            match &key {
+                Ok(key) if !self.external.contains(key) => self.external.push(key.clone()),
+                Ok(_) => {}
+                Err(error) => tracing::warn!(setting, %error, "root key not readable"),
+            }
+            if setting == "root_key" {
+                result = key
+                    .map(Some)
+                    .map_err(|error| format!("cannot read `secrets.root_key`: {error}"));
+            }
+        }
+        self.publish().await.and(result)
+    }
+
+    /// Replaces the keys in `root.key`, durably.
+    pub(super) async fn save(&mut self, keys: Vec<ClusterKey>) -> Result<(), String> {
+        let text: Zeroizing<String> = Zeroizing::new(keys.iter().map(|key| hex::encode(key.expose()) + "\n").collect());
+        let file = self.file.clone();
+        let written = spawn_blocking(move || write_private(&file, text.as_bytes())).await;
+        written
+            .unwrap_or_else(|panic| Err(panic.into()))
+            .map_err(|error| format!("cannot write `root.key`: {error}"))?;
+        self.stored = keys;
+        self.publish().await
+    }
+
+    async fn publish(&self) -> Result<(), String> {
+        let (store, keys) = (self.store.clone(), [&self.external[..], &self.stored].concat());
+        let result = spawn_blocking(move || store.set_root_keys(keys)).await;
+        result
+            .map_err(|panic| panic.to_string())?
+            .map_err(|error| error.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn errors_of_a_source_do_not_show_the_key() {
+        assert!(
+            !KeySource::parse("root_key", "hunter2")
+                .err()
+                .unwrap()
+                .contains("hunter2")
+        );
+        for (source, expected) in [
+            ("command:echo hunter2", "fewer than 32 bytes"),
+            ("command:false hunter2", "exit status: 1"),
+            ("command:yes hunter2", "the command failed"),
+            ("env:hunter2", "not set"),
+        ] {
+            let error = KeySource::parse("", source)
+                .unwrap()
+                .unwrap()
+                .read()
+                .await
+                .unwrap_err()
+                .to_string();
+            assert!(error.contains(expected) && !error.contains("hunter2"), "{error}");
+        }
+    }
+}

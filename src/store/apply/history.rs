@@ -1,0 +1,113 @@
+//! Records a change and the new versions in the transaction of the change, so that no change lacks its record.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::store::command::{Command, Reply};
+use crate::store::error::StoreError;
+use crate::store::history::{ChangeRecord, Version, VersionContent, VersionedObject};
+use crate::store::requests::import_of;
+use crate::store::transaction::Transaction;
+use crate::store::{key, value};
+
+const MAX_CHANGES: u64 = 10_000;
+/// A batch of an import is added to the record of that import, if it is among this many.
+const IMPORT_SEARCH: usize = 100;
+const MAX_OF_ONE_OBJECT: usize = 50;
+const MAX_VERSION_BYTES: usize = 8 << 20;
+const KEPT_AFTER_DELETION: Duration = Duration::from_secs(30 * 24 * 3600);
+
+/// To be called after a command that was not refused.
+pub(super) fn record(tx: &mut Transaction<'_>, command: &Command, reply: &Reply) -> Result<(), StoreError> {
+    let users = match reply {
+        Reply::AuthenticatorDeleted { existed: false, .. } => return Ok(()),
+        Reply::AuthenticatorDeleted { users, .. } | Reply::UsersDeleted { deleted: users, .. } => *users,
+        Reply::Imported(counts) => counts.created + counts.replaced,
+        _ => 0,
+    };
+    record_change(tx, command, users)?;
+    let objects = command.versioned_objects();
+    // Keys rotate daily, so versions also expire in a cluster without changes.
+    if !objects.is_empty() || matches!(command, Command::RotateKeys { .. }) {
+        objects.into_iter().try_for_each(|object| record_version(tx, object))?;
+        drop_old_versions(tx)?;
+    }
+    Ok(())
+}
+
+fn record_change(tx: &mut Transaction<'_>, command: &Command, users: u64) -> Result<(), StoreError> {
+    let Some(summary) = command.summary() else {
+        return Ok(());
+    };
+    let (options, last) = (tx.options, tx.last_number(key::CHANGES));
+    let key = |number| key::numbered(key::CHANGES, &[number]);
+    let is_import = matches!(command, Command::ImportUsers { .. } | Command::BootstrapUsers { .. });
+    if let Some(import) = import_of(&options.request_id).filter(|_| is_import) {
+        for number in (1..=last).rev().take(IMPORT_SEARCH) {
+            if let Some(mut earlier) = tx.get::<ChangeRecord>(&key(number))?
+                && (&earlier.by, &earlier.summary, import_of(&earlier.request_id))
+                    == (&options.by, &summary, Some(import))
+            {
+                earlier.users += users;
+                tx.set(key(number), Some(value::encode(&earlier)?));
+                return Ok(());
+            }
+        }
+    }
+    let change = ChangeRecord {
+        revision: tx.index,
+        at: tx.at,
+        by: options.by.clone(),
+        origin: options.origin.clone(),
+        request_id: options.request_id.clone(),
+        summary,
+        users,
+    };
+    tx.set(key(last + 1), Some(value::encode(&change)?));
+    if last >= MAX_CHANGES {
+        tx.remove(key(last + 1 - MAX_CHANGES));
+    }
+    Ok(())
+}
+
+fn record_version(tx: &mut Transaction<'_>, object: VersionedObject) -> Result<(), StoreError> {
+    let record = object.key();
+    let content = match object {
+        VersionedObject::Authenticator(_) => tx.get(&record)?.map(VersionContent::Authenticator),
+        VersionedObject::Order(_) => tx.get(&record)?.map(VersionContent::Order),
+        VersionedObject::Rules(_) => tx.get(&record)?.map(VersionContent::Rules),
+        VersionedObject::Settings => tx.get(&record)?.map(VersionContent::Settings),
+    };
+    let previous = tx
+        .keys_with(&[key::HISTORY])?
+        .into_iter()
+        .rfind(|key| key::is_version_of(key, &record));
+    let version = Version {
+        object,
+        revision: tx.index,
+        previous: previous.and_then(|key| key::number(&key)).unwrap_or(0),
+        at: tx.at,
+        by: tx.options.by.clone(),
+        content,
+    };
+    tx.set(key::version(tx.index, &record), Some(value::encode(&version)?));
+    Ok(())
+}
+
+fn drop_old_versions(tx: &mut Transaction<'_>) -> Result<(), StoreError> {
+    let (mut left, mut bytes) = (BTreeMap::new(), 0);
+    for (key, version) in tx.list::<Version>(key::HISTORY)?.into_iter().rev() {
+        let has_expired = version.content.is_none() && version.at.plus(KEPT_AFTER_DELETION) <= tx.at;
+        let left = left
+            .entry(version.object)
+            .or_insert(if has_expired { 0 } else { MAX_OF_ONE_OBJECT });
+        if *left > 0 {
+            bytes += tx.read(&key, |value| value.map_or(0, <[u8]>::len));
+        }
+        if *left == 0 || bytes > MAX_VERSION_BYTES {
+            tx.remove(key);
+        }
+        *left = left.saturating_sub(1);
+    }
+    Ok(())
+}

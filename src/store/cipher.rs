@@ -1,0 +1,205 @@
+//! Encrypts secrets with data keys, and the data keys with a root key.
+
+use aws_lc_rs::aead::{AES_256_GCM_SIV, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use aws_lc_rs::hmac::{self, HMAC_SHA256};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use serde::{Deserialize, Serialize};
+use zeroize::Zeroizing;
+
+use crate::auth::{ClusterKey, SharedKeys, Timestamp};
+
+/// Followed by the id of the data key, a colon, and nonce, ciphertext and tag in base64.
+const PREFIX: &str = "sealed:1:";
+const RING_PLACE: &[u8] = b"key ring";
+
+/// The keys of a cluster. Only [`WrappedKeys`] are stored.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ClusterKeys {
+    /// The source of the keys for audit files and dummy salts, which must not change.
+    pub permanent: ClusterKey,
+    /// The source of the keys for SCRAM exchanges and the credential cache.
+    pub logins: ClusterKey,
+    /// Data keys with their ids, newest first. The first one encrypts.
+    pub data: Vec<(u32, ClusterKey)>,
+}
+
+/// The key ring: [`ClusterKeys`], encrypted with the root key.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WrappedKeys {
+    /// Grows by one with each change.
+    pub version: u32,
+    /// See [`ClusterKey::id`].
+    pub root_id: String,
+    /// When the newest data key was created.
+    pub rotated_at: Timestamp,
+    /// Whether records may still use older data keys.
+    pub has_old_records: bool,
+    pub ciphertext: Vec<u8>,
+}
+
+impl ClusterKeys {
+    /// Turns stored random values into keys. So the stored values are no secrets.
+    pub(super) fn derive(&self, mut seeds: SharedKeys) -> SharedKeys {
+        for key in seeds
+            .sealing
+            .iter_mut()
+            .map(|sealing| &mut sealing.key)
+            .chain([&mut seeds.cache])
+        {
+            *key = self.logins.derive(key.expose());
+        }
+        seeds.decoy = self.permanent.derive(seeds.decoy.expose());
+        seeds
+    }
+
+    pub fn encrypt(&self, root: &ClusterKey) -> Option<Vec<u8>> {
+        Cipher::new(root)?.encrypt(RING_PLACE, &Zeroizing::new(postcard::to_stdvec(self).ok()?))
+    }
+}
+
+/// A decrypted key ring.
+pub struct OpenKeys {
+    pub wrapped: WrappedKeys,
+    pub root: ClusterKey,
+    pub keys: ClusterKeys,
+    /// Each data key with the start of its ciphertexts.
+    ciphers: Vec<(String, Cipher)>,
+}
+
+impl OpenKeys {
+    /// `None` if its root key is not among `roots`.
+    pub(super) fn new(wrapped: WrappedKeys, roots: &[ClusterKey]) -> Option<Self> {
+        let root = roots.iter().find(|root| root.id() == wrapped.root_id)?.clone();
+        let mut bytes = Zeroizing::new(wrapped.ciphertext.clone());
+        let keys: ClusterKeys = postcard::from_bytes(Cipher::new(&root)?.decrypt(RING_PLACE, &mut bytes)?).ok()?;
+        let ciphers = keys
+            .data
+            .iter()
+            .map(|(id, key)| Some((format!("{PREFIX}{id}:"), Cipher::new(key)?)));
+        Some(Self {
+            ciphers: ciphers.collect::<Option<_>>()?,
+            wrapped,
+            root,
+            keys,
+        })
+    }
+
+    /// `place` is the key of the record. The result cannot be decrypted in another record.
+    pub(super) fn encrypt(&self, place: &[u8], text: &str) -> Option<String> {
+        let (prefix, cipher) = self.ciphers.first()?;
+        Some(
+            [
+                prefix.as_str(),
+                &URL_SAFE_NO_PAD.encode(cipher.encrypt(place, text.as_bytes())?),
+            ]
+            .concat(),
+        )
+    }
+
+    pub(super) fn decrypt(&self, place: &[u8], text: &str) -> Option<String> {
+        let mut ciphers = self.ciphers.iter();
+        let (encoded, cipher) = ciphers.find_map(|(prefix, cipher)| Some((text.strip_prefix(prefix)?, cipher)))?;
+        let mut bytes = Zeroizing::new(URL_SAFE_NO_PAD.decode(encoded).ok()?);
+        str::from_utf8(cipher.decrypt(place, &mut bytes)?)
+            .ok()
+            .map(str::to_owned)
+    }
+
+    /// `None` if the text already has the newest key, or cannot be decrypted.
+    pub(super) fn reencrypt(&self, place: &[u8], text: &str) -> Option<String> {
+        if text.starts_with(&self.ciphers.first()?.0) {
+            return None;
+        }
+        self.encrypt(place, &Zeroizing::new(self.decrypt(place, text)?))
+    }
+}
+
+/// AES-256-GCM-SIV. The nonce follows from place and value, so that apply can see that an import changes nothing.
+struct Cipher {
+    key: LessSafeKey,
+    nonce_key: hmac::Key,
+}
+
+impl Cipher {
+    fn new(key: &ClusterKey) -> Option<Self> {
+        Some(Self {
+            key: LessSafeKey::new(UnboundKey::new(&AES_256_GCM_SIV, key.derive(b"cipher").expose()).ok()?),
+            nonce_key: hmac::Key::new(HMAC_SHA256, key.derive(b"nonce").expose()),
+        })
+    }
+
+    fn encrypt(&self, place: &[u8], plain: &[u8]) -> Option<Vec<u8>> {
+        let mut mac = hmac::Context::with_key(&self.nonce_key);
+        for part in [&(place.len() as u64).to_be_bytes(), place, plain] {
+            mac.update(part);
+        }
+        let nonce: [u8; NONCE_LEN] = *mac.sign().as_ref().first_chunk()?;
+        let mut bytes = plain.to_vec();
+        let tag = self
+            .key
+            .seal_in_place_separate_tag(Nonce::from(&nonce), Aad::from(place), &mut bytes)
+            .ok()?;
+        Some([&nonce, bytes.as_slice(), tag.as_ref()].concat())
+    }
+
+    fn decrypt<'a>(&self, place: &[u8], bytes: &'a mut [u8]) -> Option<&'a [u8]> {
+        let (nonce, rest) = bytes.split_first_chunk_mut::<NONCE_LEN>()?;
+        Some(
+            self.key
+                .open_in_place(Nonce::from(&*nonce), Aad::from(place), rest)
+                .ok()?,
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn open(ids: &[u8], root: u8) -> Option<OpenKeys> {
+        let key = |byte| ClusterKey::new([byte; 32]);
+        let keys = ClusterKeys {
+            permanent: key(0),
+            logins: key(0),
+            data: ids.iter().map(|id| (u32::from(*id), key(*id))).collect(),
+        };
+        let wrapped = WrappedKeys {
+            root_id: key(9).id(),
+            ciphertext: keys.encrypt(&key(9))?,
+            ..WrappedKeys::default()
+        };
+        OpenKeys::new(wrapped, &[key(root)])
+    }
+
+    #[test]
+    fn a_secret_is_readable_only_unchanged_in_its_record_and_with_the_root_key() {
+        let keys = open(&[1], 9).unwrap();
+        let sealed = keys.encrypt(b"ann", "hash").unwrap();
+        assert_eq!(keys.decrypt(b"ann", &sealed).unwrap(), "hash");
+        assert_eq!(keys.decrypt(b"bob", &sealed), None);
+        assert_eq!(keys.decrypt(b"ann", "hash"), None);
+        (0..sealed.len()).for_each(|end| assert_eq!(keys.decrypt(b"ann", &sealed[..end]), None));
+        assert!(open(&[1], 8).is_none());
+    }
+
+    /// The expected text was computed with Python's `cryptography`.
+    #[test]
+    fn the_stored_format_does_not_change() {
+        assert_eq!(
+            open(&[1], 9).unwrap().encrypt(b"ann", "hash").unwrap(),
+            "sealed:1:1:Wej8hMLOx2Hte5EkNJZyVMv57zGBDcqwq2axP-cneck"
+        );
+    }
+
+    #[test]
+    fn an_old_data_key_cannot_read_what_was_encrypted_again() {
+        let (old, new) = (open(&[1], 9).unwrap(), open(&[2, 1], 9).unwrap());
+        let sealed = new.reencrypt(b"ann", &old.encrypt(b"ann", "hash").unwrap()).unwrap();
+        assert_eq!(new.decrypt(b"ann", &sealed).unwrap(), "hash");
+        assert_eq!(
+            (old.decrypt(b"ann", &sealed), new.reencrypt(b"ann", &sealed)),
+            (None, None)
+        );
+    }
+}

@@ -1,0 +1,197 @@
+//! The secrets in commands and records: password hashes, and the settings of authenticators.
+//!
+//! The node that accepts a write encrypts them, and reads of the store decrypt them. Apply sees only ciphertext and needs no key.
+
+use std::sync::Arc;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::cipher::{OpenKeys, WrappedKeys};
+use super::command::{Command, Reply, RewrittenRecord};
+use super::error::StoreError;
+use super::handle::Store;
+use super::history::{Version, VersionContent};
+use super::operators::AccountRecord;
+use super::{key, user_blocks, value};
+use crate::auth::{AuthenticatorRecord, UserKey, UserRecord};
+
+/// Limits of the records that one command encrypts again.
+const MAX_RECORDS: usize = 250;
+const MAX_BYTES: usize = 256 << 10;
+
+impl Store {
+    /// `None` until the cluster has created its keys.
+    pub fn wrapped_keys(&self) -> Option<WrappedKeys> {
+        self.get(&[key::KEY_RING])
+    }
+
+    /// `None` while this node is sealed: it does not have the root key.
+    pub fn open_keys(&self) -> Option<Arc<OpenKeys>> {
+        self.view().decoded.load().keys.clone()
+    }
+
+    /// Encrypts the secrets of a command. `None` if it has some and this node is sealed.
+    pub fn encrypt(&self, mut command: Command) -> Option<Command> {
+        let keys = self.open_keys();
+        for (place, text) in secrets_in(&mut command) {
+            *text = keys.as_ref()?.encrypt(&place, text)?;
+        }
+        Some(command)
+    }
+
+    /// Decrypts the users and authenticators that a command has returned.
+    pub fn decrypt(&self, reply: &mut Reply) {
+        let decoded = self.view().decoded.load_full();
+        match reply {
+            Reply::User { key, user } => decoded.decrypt(&user_place(key), user.password.expose_mut()),
+            Reply::Authenticator(record) => decoded.decrypt_settings(record),
+            Reply::Chain(records) => records.iter_mut().for_each(|record| decoded.decrypt_settings(record)),
+            _ => {}
+        }
+    }
+
+    /// The next records behind the key `after` that use an old data key, encrypted with the newest one. Blocking.
+    pub fn reencrypted_records(&self, keys: &OpenKeys, after: &[u8]) -> Result<Vec<RewrittenRecord>, StoreError> {
+        let view = Arc::clone(&self.view());
+        let mut owners: Vec<_> = view
+            .decoded
+            .load()
+            .authenticators
+            .iter()
+            .map(|record| key::users_of(&record.key))
+            .collect();
+        owners.sort();
+        let users = owners
+            .iter()
+            .flat_map(|owner| user_blocks::users_from(&view.database, owner, after.max(owner).to_vec()));
+        let mut others = Vec::new();
+        for table in [key::AUTHENTICATORS, key::ACCOUNTS, key::HISTORY] {
+            others.extend(view.keys_with(&[table])?);
+        }
+        let others = others
+            .into_iter()
+            .filter_map(|key| view.read(&key, |bytes| Some(Ok((key.clone(), bytes?.to_vec())))));
+        let (mut records, mut bytes) = (Vec::new(), 0);
+        for record in users.chain(others) {
+            let (key, old) = record?;
+            if key.as_slice() > after
+                && let Some(new) = reencrypt(keys, &key, &old)
+            {
+                bytes += key.len() + new.len();
+                records.push(RewrittenRecord {
+                    old_hash: value::hash(&key, &old),
+                    key,
+                    new,
+                });
+            }
+            if records.len() == MAX_RECORDS || bytes > MAX_BYTES {
+                break;
+            }
+        }
+        Ok(records)
+    }
+}
+
+/// A secret with the key of its record.
+type SecretField<'a> = (Vec<u8>, &'a mut String);
+
+fn user_place(user: &UserKey) -> Vec<u8> {
+    key::user(&user.chain, &user.authenticator, &user.user_id)
+}
+
+fn settings(record: &mut AuthenticatorRecord) -> SecretField<'_> {
+    (
+        key::authenticator(&record.key.chain, &record.key.id),
+        &mut record.settings,
+    )
+}
+
+/// Names every command, so that the compiler asks about new ones.
+fn secrets_in(command: &mut Command) -> Vec<SecretField<'_>> {
+    use Command as C;
+    match command {
+        C::CreateUsers { users } => users
+            .iter_mut()
+            .map(|(key, user)| (user_place(key), user.password.expose_mut()))
+            .collect(),
+        C::UpdateUser { key, change } => change
+            .password
+            .iter_mut()
+            .map(|hash| (user_place(key), hash.expose_mut()))
+            .collect(),
+        C::ImportUsers { owner, rows, .. } | C::BootstrapUsers { owner, rows, .. } => rows
+            .iter_mut()
+            .map(|(name, user)| (key::user(&owner.chain, &owner.id, name), user.password.expose_mut()))
+            .collect(),
+        C::UpgradePasswords { owner, upgrades } => upgrades
+            .iter_mut()
+            .map(|user| (user_place(&owner.user(&user.user_id)), user.password.expose_mut()))
+            .collect(),
+        C::CreateAuthenticator(record) => vec![settings(record)],
+        C::UpdateAuthenticator { key, change } => change
+            .settings
+            .iter_mut()
+            .map(|text| (key::authenticator(&key.chain, &key.id), text))
+            .collect(),
+        C::CreateFirstAccount { account, .. } | C::CreateAccount { account } => {
+            vec![(key::account(&account.name), account.password.expose_mut())]
+        }
+        C::UpdateAccount { name, change } => change
+            .password
+            .iter_mut()
+            .map(|hash| (key::account(name), hash.expose_mut()))
+            .collect(),
+        C::DeleteUser { .. }
+        | C::RestoreUser { .. }
+        | C::DeleteUsers { .. }
+        | C::DeleteAuthenticator { .. }
+        | C::MoveAuthenticator { .. }
+        | C::ReorderAuthenticators { .. }
+        | C::CreateOperator(_)
+        | C::DeleteOperator { .. }
+        | C::InitializeCluster { .. }
+        | C::IssueSetupToken(_)
+        | C::DeleteAccount { .. }
+        | C::OpenSession { .. }
+        | C::RenewSession { .. }
+        | C::ConfirmSession { .. }
+        | C::EndSession { .. }
+        | C::EndOtherSessions { .. }
+        | C::UpdateSettings { .. }
+        | C::RetireNode { .. }
+        | C::RotateKeys { .. }
+        | C::UpdateChainRules { .. }
+        | C::RotateOperator { .. }
+        | C::SetKeyRing(_)
+        | C::RewriteRecords(_)
+        | C::RecordKeyUse(_) => Vec::new(),
+    }
+}
+
+fn reencrypt(keys: &OpenKeys, key: &[u8], bytes: &[u8]) -> Option<Vec<u8>> {
+    match *key.first()? {
+        key::USERS => rewrite(keys, bytes, |user: &mut UserRecord| {
+            Some((key.to_vec(), user.password.expose_mut()))
+        }),
+        key::ACCOUNTS => rewrite(keys, bytes, |account: &mut AccountRecord| {
+            Some((key.to_vec(), account.password.expose_mut()))
+        }),
+        key::AUTHENTICATORS => rewrite(keys, bytes, |record| Some(settings(record))),
+        _ => rewrite(keys, bytes, |version: &mut Version| match &mut version.content {
+            Some(VersionContent::Authenticator(record)) => Some(settings(record)),
+            _ => None,
+        }),
+    }
+}
+
+fn rewrite<T: Serialize + DeserializeOwned>(
+    keys: &OpenKeys,
+    bytes: &[u8],
+    secret: impl FnOnce(&mut T) -> Option<SecretField<'_>>,
+) -> Option<Vec<u8>> {
+    let mut record = value::decode(bytes).ok()?;
+    let (place, text) = secret(&mut record)?;
+    *text = keys.reencrypt(&place, text)?;
+    value::encode(&record).ok()
+}
