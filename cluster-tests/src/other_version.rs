@@ -1,13 +1,12 @@
 //! Writes that only a node of another version makes: sent to the leader in the name of a follower.
 
 use std::collections::HashMap;
-
 use std::path::Path;
 
-use anyhow::{Result, bail, ensure};
-use portcullis::auth::Timestamp;
+use anyhow::{Context, Result, bail, ensure};
+use portcullis::auth::{ClusterKey, Timestamp};
 use portcullis::net::PeerTls;
-use portcullis::store::{Command, Envelope, Outcome, Reply, WriteOptions};
+use portcullis::store::{Command, Envelope, Outcome, Reply, Store, WriteOptions};
 use portcullis::wire::pb::peer::v1::{Caller, leader_request, leader_response};
 use portcullis::wire::{PeerNode, Peers};
 
@@ -27,7 +26,7 @@ pub async fn propose(cluster: &Cluster, command: Command) -> Result<()> {
     let envelope = Envelope {
         at: Timestamp(1),
         options: WriteOptions::by("another version"),
-        command,
+        command: encrypted(cluster, leader, command).await?,
         required_role: None,
     };
     let write = postcard::to_extend(&envelope, vec![FORMAT])?;
@@ -40,6 +39,19 @@ pub async fn propose(cluster: &Cluster, command: Command) -> Result<()> {
     let outcome: Outcome = postcard::from_bytes(outcome.get(1..).unwrap_or_default())?;
     ensure!(!matches!(outcome.reply, Reply::Refused(_)), "{:?}", outcome.reply);
     Ok(())
+}
+
+/// Encrypts the secrets in a command with the keys in a node's data folder.
+async fn encrypted(cluster: &Cluster, id: u64, command: Command) -> Result<Command> {
+    crate::calls::take_snapshot(&cluster.client(id).await?).await?;
+    let (data, copy) = (cluster.node(id)?.data_dir(), tempfile::tempdir()?);
+    let snapshot = portcullis::raft::Handle::newest_snapshot(&data.join("snapshots"));
+    let (store, _) = Store::open(copy.path(), 1, snapshot.as_deref(), &Default::default())?;
+    let root = std::fs::read_to_string(data.join("root.key"))?;
+    store.set_root_keys(vec![ClusterKey::new(hex::FromHex::from_hex(root.trim())?)])?;
+    store
+        .encrypt(command)
+        .context("the root key does not open the key ring")
 }
 
 /// A client that claims to be this node. It has the key in `identity`, or a new one if that folder is empty.

@@ -176,7 +176,19 @@ impl ServerProcess {
 
     /// Sends SIGSTOP to the server and its children: connections stay open without responses.
     pub fn freeze(&self) -> Result<()> {
-        self.signal_all(Signal::STOP)
+        self.signal_all(Signal::STOP)?;
+        // Threads run on until one of them has handled the signal.
+        let server = self.child.as_ref().map(|child| child.id()).unwrap_or_default();
+        let started = std::time::Instant::now();
+        while !family(server).into_iter().all(is_stopped) {
+            anyhow::ensure!(
+                started.elapsed() < crate::wait::TIMEOUT,
+                "{} does not stop",
+                self.launch.name
+            );
+            self.signal_all(Signal::STOP)?;
+        }
+        Ok(())
     }
 
     /// Sends SIGCONT.
@@ -212,6 +224,20 @@ impl Drop for ServerProcess {
         // Errors cannot be reported here.
         let _gone = self.kill();
     }
+}
+
+/// Whether every thread of a process has stopped or ended.
+fn is_stopped(pid: u32) -> bool {
+    let threads = fs::read_dir(format!("/proc/{pid}/task"))
+        .into_iter()
+        .flatten()
+        .flatten();
+    let mut stats = threads.filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok());
+    stats.all(|stat| {
+        stat.rsplit(") ")
+            .next()
+            .is_some_and(|state| !state.starts_with(['R', 'S']))
+    })
 }
 
 /// A process and its descendants, parents first. Process groups do not help: some servers start a session for each child.

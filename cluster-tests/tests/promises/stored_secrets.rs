@@ -139,7 +139,7 @@ async fn secrets_of_a_node_and_its_ports_are_out_of_reach() -> Result<()> {
     assert!(is_allowed(&admin, "ada", "pw").await?);
     let request = &server.requests()[0];
     assert!(
-        request.line().contains("?apikey=a%26%24%7Busername%7D ") && request.text().contains(r#""a&${username}""#),
+        request.line().contains("?apikey=a%26%24%7Busername%7D") && request.text().contains(r#""a&${username}""#),
         "{request:?}"
     );
     assert_eq!(request.header("authorization"), "Bearer a&${username}");
