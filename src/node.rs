@@ -1,7 +1,9 @@
 //! Starts the parts of a node, runs them, and stops them in order.
 
+pub mod control;
 mod listeners;
 mod local_node;
+pub mod restore;
 mod storage;
 
 use std::fmt::Display;
@@ -64,10 +66,8 @@ fn start_error<E: Display>(problem: &str) -> impl FnOnce(E) -> NodeError + '_ {
 
 /// Runs a node until SIGTERM or SIGINT.
 pub fn run(settings: Settings) -> Result<(), NodeError> {
-    // Everything that a node writes is private.
-    rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
     let run = || {
-        protect_memory().map_err(start_error("cannot turn off core dumps"))?;
+        protect_secrets().map_err(start_error("cannot turn off core dumps"))?;
         while let Some(id) = run_until_signal(&settings)? {
             tracing::info!(node = id, "node id is taken; starting again with a free one");
             storage::change_node_id(&settings.node.data_dir, id).map_err(start_error("cannot change the node id"))?;
@@ -77,8 +77,9 @@ pub fn run(settings: Settings) -> Result<(), NodeError> {
     run().inspect_err(|error| tracing::error!("{error}"))
 }
 
-/// The memory of a node contains keys and passwords. Core dumps and other processes of the same user must not get them.
-fn protect_memory() -> rustix::io::Result<()> {
+/// Makes new files private, and keeps the keys and passwords in memory from core dumps and from other processes.
+fn protect_secrets() -> rustix::io::Result<()> {
+    rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
     setrlimit(
         Resource::Core,
         Rlimit {
@@ -101,8 +102,13 @@ fn run_until_signal(settings: &Settings) -> Result<Option<u64>, NodeError> {
     let result = runtime.block_on(async {
         let signals = StopSignals::new([SignalKind::terminate(), SignalKind::interrupt()]);
         let mut signals = signals.map_err(start_error("cannot handle signals"))?;
+        let _survives_sighup = crate::net::ReloadTimer::start();
         let mut node = Node::start(settings, storage).await?;
+        node.background.spawn(control::keep_notifying(node.cluster.clone()));
         let mut new_id = node.run(&mut signals).await?;
+        if new_id.is_none() {
+            control::notify(&[sd_notify::NotifyState::Stopping]);
+        }
         tokio::select! {
             () = node.stop() => tracing::info!("stopped"),
             () = signals.receive() => {
@@ -200,7 +206,9 @@ impl Node {
             api: listeners.api_address.clone(),
             http: listeners.http_address.clone(),
         };
+        let log = Arc::new(login_log(&settings.api)?);
         let services = Arc::new(LocalNode {
+            log: log.clone(),
             audit: audit.clone(),
             reconciler: reconciler.clone(),
             hasher: hasher.clone(),
@@ -234,7 +242,7 @@ impl Node {
             metrics: Arc::default(),
             authorizations: Arc::default(),
             caches: caches.clone(),
-            log: login_log(&settings.api)?,
+            log,
             traces: traces.clone(),
         });
         if !settings.adapters.nats.servers.is_empty() {
@@ -269,6 +277,11 @@ impl Node {
             &listeners.dashboard_url(settings),
         );
         background.spawn(admin.clone().found_cluster());
+        background.spawn(control::serve(
+            settings.node.data_dir.clone(),
+            admin.clone(),
+            cluster.clone(),
+        ));
         background.spawn(audit.clone().keep_writing());
         background.spawn(admin.clone().audit_other_nodes());
         background.spawn(admin.clone().keep_recording_key_use());

@@ -74,6 +74,8 @@ const CRATES: &[(&str, &str)] = &[
     ("tonic_reflection", "api"),
     ("clap", "cli"),
     ("clap_complete", "cli"),
+    ("clap_mangen", "cli"),
+    ("sd_notify", "node"),
     ("comfy_table", "cli"),
     ("indicatif", "cli"),
     ("rpassword", "cli"),

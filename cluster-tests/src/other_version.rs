@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Context, Result, bail, ensure};
 use portcullis::auth::{ClusterKey, Timestamp};
 use portcullis::net::PeerTls;
-use portcullis::store::{Command, Envelope, Outcome, Reply, Store, WriteOptions};
+use portcullis::store::{Command, Outcome, Reply, Store, WriteOptions};
 use portcullis::wire::pb::peer::v1::{Caller, leader_request, leader_response};
 use portcullis::wire::{PeerNode, Peers};
 
@@ -18,17 +18,18 @@ const FORMAT: u8 = 1;
 
 /// Has the leader commit a command that no operator can send in this version.
 pub async fn propose(cluster: &Cluster, command: Command) -> Result<()> {
+    propose_encoded(cluster, encrypted(cluster, cluster.leader().await?, command).await?).await
+}
+
+/// The same for any value with the encoding of a command.
+pub async fn propose_encoded(cluster: &Cluster, command: impl serde::Serialize) -> Result<()> {
     let (leader, follower) = (cluster.leader().await?, cluster.follower().await?);
     let (peers, to) = (
         peers_as(cluster, follower, &cluster.node(follower)?.data_dir().join("identity")).await?,
         peer_node(cluster, leader)?,
     );
-    let envelope = Envelope {
-        at: Timestamp(1),
-        options: WriteOptions::by("another version"),
-        command: encrypted(cluster, leader, command).await?,
-        required_role: None,
-    };
+    // The fields of an `Envelope`.
+    let envelope = (Timestamp(1), WriteOptions::by("another version"), command, None::<()>);
     let write = postcard::to_extend(&envelope, vec![FORMAT])?;
     let response = peers
         .forward(&to, leader_request::Request::Write(write.into()), TIMEOUT)

@@ -27,7 +27,8 @@ pub struct Node {
     pub http: SocketAddr,
     /// Address for brokers and proxies.
     pub adapters: SocketAddr,
-    binary: PathBuf,
+    /// The program for the next start.
+    pub binary: PathBuf,
     folder: PathBuf,
     environment: Vec<(String, PathBuf)>,
     max_files: Option<u32>,

@@ -8,7 +8,7 @@ use super::authenticators::secrets::{hide, schema_of};
 use super::error::AdminError;
 use super::handle::{Admin, WriteOptions};
 use crate::audit::{self, AuditEvent, AuditFilter, Difference};
-use crate::auth::{AuthenticatorRecord, ChainRules, ClusterSettings};
+use crate::auth::{AuthenticatorRecord, ChainRules, ClusterSettings, Timestamp};
 use crate::fields::is_empty;
 use crate::store::{
     AuthenticatorChange, ChangeRecord, Command, Role, SettingsChange, Version, VersionContent, VersionedObject,
@@ -71,6 +71,16 @@ impl Admin {
                 }
             },
         )
+    }
+
+    /// Time, author and object of the changes of settings, newest first.
+    pub fn setting_changes(&self) -> impl Iterator<Item = (Timestamp, String, VersionedObject)> {
+        let versions = self
+            .store
+            .version_revisions()
+            .into_iter()
+            .filter_map(|revision| self.store.version(None, revision));
+        versions.map(|version| (version.at, self.event_by(&version.by).actor, version.object))
     }
 
     /// The object that got a version with this change, if that version is still kept.

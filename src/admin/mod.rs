@@ -49,7 +49,7 @@ pub use self::users::passwords::NewPassword;
 pub use self::users::rehash::{RehashQueue, RehashWorker, rehash_queue};
 pub use self::users::update::UserPatch;
 
-pub use crate::backends::{BackendInfo, HIDDEN, kind, kinds};
+pub use crate::backends::{BackendInfo, HIDDEN, kind, kinds, receivers};
 pub use crate::cluster::{ImportReport, ImportState, NodeStatus};
 pub use crate::fields::Violation;
 pub use crate::store::{AccountRecord, OnConflict, OperatorRecord, Position, Role, SettingsChange, VersionedObject};

@@ -91,6 +91,8 @@ const RULES: &[(&str, Rule, AuditClass)] = &[
     ("Nodes/RemoveNode", AtLeast(Admin), Change),
     ("Nodes/TransferLeadership", AtLeast(Admin), Change),
     ("Nodes/TakeSnapshot", AtLeast(Admin), Change),
+    ("Nodes/Backup", AtLeast(Admin), Sensitive),
+    ("Nodes/Finalise", AtLeast(Admin), Change),
     ("Nodes/GetSettings", AtLeast(Viewer), Read),
     ("Nodes/UpdateSettings", AtLeast(Admin), Change),
     ("Nodes/ListSettingsVersions", AtLeast(Viewer), Read),

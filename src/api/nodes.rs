@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use futures_util::{StreamExt as _, TryStreamExt as _};
 use tonic::Request;
 
 use super::convert::{RpcResult, duration_from, known_timestamp, required, with_caller, write_options};
 use super::mask::UpdateMask;
+use super::user_files::ResponseStream;
 use crate::admin::{Admin, SettingsChange, SettingsView, VersionedObject, Violation};
 use crate::auth::NoAuthenticator;
 use crate::cluster::{NodeReport, NodeStatus};
@@ -85,6 +87,18 @@ impl Nodes for Admin {
         Ok(pb::TakeSnapshotResponse { index, bytes }.into())
     }
 
+    type BackupStream = ResponseStream<pb::BackupResponse>;
+
+    async fn backup(&self, _request: Request<pb::BackupRequest>) -> RpcResult<Self::BackupStream> {
+        Ok(self.backup().await?.err_into().boxed().into())
+    }
+
+    async fn finalise(&self, request: Request<pb::FinaliseRequest>) -> RpcResult<pb::FinaliseResponse> {
+        let (caller, _) = with_caller(request)?;
+        let cluster_version = self.finalise(&write_options(caller, "", 0)).await?;
+        Ok(pb::FinaliseResponse { cluster_version }.into())
+    }
+
     async fn rotate_root_key(
         &self,
         request: Request<pb::RotateRootKeyRequest>,
@@ -155,6 +169,7 @@ fn with_report(node: pb::Node, report: NodeReport, leader_log_index: u64) -> pb:
     pb::Node {
         error: if node.answered { report.not_ready } else { node.error },
         role: report.role,
+        joining: report.joining,
         // An old report does not prove that the node is still ready.
         ready: report.ready && node.answered,
         term: report.term,

@@ -31,6 +31,7 @@ impl Users for Admin {
             prefix: request.prefix,
             contains: request.contains,
             is_superuser: request.is_superuser,
+            blocked: None,
             page_size: request.page_size,
             page_token: request.page_token,
         });

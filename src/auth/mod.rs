@@ -1,5 +1,6 @@
 //! The domain: credentials, chains of authenticators, verdicts and reasons. No I/O, no async runtime.
 
+mod activity;
 mod authenticator;
 mod chain;
 mod clock;
@@ -20,6 +21,7 @@ mod topic;
 mod trace;
 mod user;
 
+pub use self::activity::{Denial, DeniedLogin, LoginActivity, LoginCounts};
 pub use self::authenticator::{
     AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, GLOBAL_CHAIN, OnFailure, default_id,
 };

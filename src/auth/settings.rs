@@ -8,6 +8,7 @@ use super::clock::Timestamp;
 
 /// The decision of a chain without an enabled authenticator.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum NoAuthenticator {
     /// The default, as in EMQX.
     #[default]

@@ -13,17 +13,17 @@ use crate::hash::Algorithm;
 
 static BACKENDS: [BackendType; 11] = [
     BackendType::new::<builtin::BuiltinSettings>("password_based", "built_in_database").with_password(),
-    BackendType::new::<cinfo::ClientInfoSettings>("cinfo", ""),
+    BackendType::new::<postgresql::PostgreSqlSettings>("password_based", "postgresql").with_password(),
+    BackendType::new::<mysql::MySqlSettings>("password_based", "mysql").with_password(),
+    BackendType::new::<mongodb::MongoSettings>("password_based", "mongodb").with_password(),
+    BackendType::new::<redis::RedisSettings>("password_based", "redis").with_password(),
+    BackendType::new::<ldap::LdapSettings>("password_based", "ldap").with_password(),
     // The server may decide without a password.
     BackendType::new::<http::HttpBackendSettings>("password_based", "http"),
     BackendType::new::<jwt::JwtSettings>("jwt", ""),
-    BackendType::new::<ldap::LdapSettings>("password_based", "ldap").with_password(),
-    BackendType::new::<mongodb::MongoSettings>("password_based", "mongodb").with_password(),
-    BackendType::new::<mysql::MySqlSettings>("password_based", "mysql").with_password(),
-    BackendType::new::<postgresql::PostgreSqlSettings>("password_based", "postgresql").with_password(),
-    BackendType::new::<redis::RedisSettings>("password_based", "redis").with_password(),
     BackendType::new::<scram::ScramSettings>("scram", "built_in_database"),
     BackendType::new::<scram::ScramHttpSettings>("scram", "http"),
+    BackendType::new::<cinfo::ClientInfoSettings>("cinfo", ""),
 ];
 
 /// A kind of authenticator, as forms and the API show it.

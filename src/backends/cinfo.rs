@@ -24,6 +24,11 @@ const MAX_EXPRESSIONS: usize = 32;
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 #[schemars(transform = required(&["checks"]))]
+#[schemars(extend(
+    "x-summary" = "Certificate, address, names",
+    "x-basic" = ["checks"],
+    "x-initial" = {"checks": [{"is_match": "str_eq(username, 'blocked')", "result": "deny"}]},
+))]
 pub(super) struct ClientInfoSettings {
     /// # Checks
     /// In their order. If none matches, the next authenticator decides.

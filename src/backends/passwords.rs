@@ -17,7 +17,6 @@ use crate::hash::{self, Algorithm, HashError, Hasher, PasswordCheck, SaltedDiges
 #[serde(default)]
 #[schemars(
     transform = marked(KEEPS_SECRETS, &["password_hash_algorithm", "allow_legacy_hashes"]),
-    transform = marked("x-advanced", &["allow_legacy_hashes"]),
 )]
 pub(super) struct HashSettings {
     /// # Password hash

@@ -26,7 +26,7 @@ use crate::fields::{Fields, KEEPS_SECRETS, Violation, ignored, is_empty, marked}
 )]
 pub(super) struct Ssl {
     /// # Enable TLS
-    /// Addresses that begin with `https://` always use TLS.
+    /// Encrypts the connection to the server.
     pub(super) enable: bool,
     /// # Verify
     /// `verify_none` lets anyone in the network act as the server.

@@ -173,7 +173,7 @@ async fn accepted_key(client: &Client) -> Finding {
 }
 
 fn rejected_key(global: &GlobalOptions, status: &Status) -> Finding {
-    let (found, advice) = if global.api_key.as_deref().unwrap_or_default().is_empty() {
+    let (found, advice) = if global.api_key.as_deref().unwrap_or_default().is_empty() && global.api_key_file.is_none() {
         (
             "none is given",
             "Set PORTCULLIS_API_KEY to the key of a viewer, editor or admin.",

@@ -3,11 +3,13 @@
 mod audit;
 mod authenticators;
 mod authorize;
+mod backup;
 mod dev;
 mod doctor;
 mod error;
 mod history;
 mod input;
+mod local;
 mod login;
 mod nodes;
 mod operators;

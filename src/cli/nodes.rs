@@ -13,8 +13,8 @@ use super::output::{Column, bytes, fields, list, note, span, yes_no};
 use super::setup_token;
 use crate::wire::Client;
 use crate::wire::pb::v1::{
-    CreateJoinTokenRequest, ExportRootKeyRequest, InitClusterRequest, InitClusterResponse, ListNodesRequest,
-    ListNodesResponse, MembershipResponse, Node, NodeRole, PromoteNodeRequest, RemoveNodeRequest,
+    CreateJoinTokenRequest, ExportRootKeyRequest, FinaliseRequest, InitClusterRequest, InitClusterResponse,
+    ListNodesRequest, ListNodesResponse, MembershipResponse, Node, NodeRole, PromoteNodeRequest, RemoveNodeRequest,
     RotateIdentityRequest, RotateRootKeyRequest, TakeSnapshotRequest, TransferLeadershipRequest,
 };
 
@@ -78,17 +78,28 @@ Example:
     },
     /// Write a snapshot on the node at `--endpoint`
     Snapshot,
+    /// Save all data of the cluster in one file, for `portcullis restore`
+    Backup {
+        /// File to write, or `-` for standard output
+        file: PathBuf,
+    },
+    /// End an upgrade: enable the features of the new release; the old one can no longer start
+    #[command(alias = "finalize")]
+    Finalise,
 }
 
 pub(super) async fn run(command: ClusterCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
     use ClusterCommand::{
-        ExportRootKey, Init, JoinToken, Promote, Remove, RotateIdentity, RotateRootKey, Snapshot, Status, Transfer,
+        Backup, ExportRootKey, Finalise, Init, JoinToken, Promote, Remove, RotateIdentity, RotateRootKey, Snapshot,
+        Status, Transfer,
     };
     let client = match command {
-        Init { .. } | RotateIdentity { .. } | Promote { .. } | Snapshot | RotateRootKey => {
+        Init { .. } | RotateIdentity { .. } | Promote { .. } | Snapshot | RotateRootKey | Backup { .. } => {
             global.connect_with_timeout(STATE_TIMEOUT).await?
         }
-        JoinToken { .. } | Status | ExportRootKey | Remove { .. } | Transfer { .. } => global.connect().await?,
+        JoinToken { .. } | Status | ExportRootKey | Finalise | Remove { .. } | Transfer { .. } => {
+            global.connect().await?
+        }
     };
     let mut nodes = client.nodes();
     match command {
@@ -123,6 +134,10 @@ pub(super) async fn run(command: ClusterCommand, global: &GlobalOptions) -> anyh
             let request = PromoteNodeRequest { id };
             global.show(nodes.promote_node(request).await?.get_ref(), membership)?;
         }
+        Backup { file } => super::backup::backup(&client, &file).await?,
+        Finalise => global.show(nodes.finalise(FinaliseRequest {}).await?.get_ref(), |response| {
+            format!("The cluster version is {}", response.cluster_version)
+        })?,
         RotateRootKey => rotate_root_key(global, false).await?,
         ExportRootKey => global.show(
             nodes.export_root_key(ExportRootKeyRequest {}).await?.get_ref(),

@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 
 use super::input;
+use super::local::{self, ConfigFile};
 use super::options::{GlobalOptions, IfRevision, NewPasswordOptions, duration, one_of};
 use super::output::{Column, details, list, time};
 use super::setup_token;
@@ -108,6 +109,10 @@ Example:
     Account(AccountCommand),
     /// Print a new token to create the first dashboard account
     SetupToken,
+    /// Print the first admin key; run it on the machine of the first node
+    FirstKey(ConfigFile),
+    /// Create an admin key when all are lost; run it on the machine of a running node, as its user
+    Recover(ConfigFile),
 }
 
 #[derive(Debug, Subcommand)]
@@ -159,6 +164,8 @@ pub(super) struct AccountChanges {
 pub(super) async fn run(command: OperatorCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
     match command {
         OperatorCommand::Account(command) => run_account(command, global).await?,
+        OperatorCommand::FirstKey(config) => local::first_key(&config)?,
+        OperatorCommand::Recover(config) => local::recover(config).await?,
         OperatorCommand::List => {
             let mut client = global.connect().await?.operators();
             let mut all = ListOperatorsResponse::default();

@@ -23,8 +23,15 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Args)]
 #[command(next_help_heading = "Connection and output")]
 pub(super) struct GlobalOptions {
-    /// gRPC address of a node; repeat the option to name alternatives
-    #[arg(long, global = true, value_name = "URL", default_value = "http://127.0.0.1:7600")]
+    /// gRPC address of a node; separate alternatives with commas
+    #[arg(
+        long,
+        global = true,
+        value_name = "URL",
+        env = "PORTCULLIS_ENDPOINT",
+        value_delimiter = ',',
+        default_value = "http://127.0.0.1:7600"
+    )]
     pub(super) endpoint: Vec<String>,
     /// API key of an operator; prefer the variable, because other users can see command lines
     #[arg(
@@ -35,6 +42,9 @@ pub(super) struct GlobalOptions {
         hide_env_values = true
     )]
     pub(super) api_key: Option<String>,
+    /// File with the API key, if no key is given
+    #[arg(long, global = true, value_name = "FILE", env = "PORTCULLIS_API_KEY_FILE")]
+    pub(super) api_key_file: Option<PathBuf>,
     /// CA certificate of the nodes (PEM) [default: the system's CAs]
     #[arg(long, global = true, value_name = "FILE")]
     ca: Option<PathBuf>,
@@ -74,7 +84,10 @@ impl GlobalOptions {
         };
         Ok(Connection {
             endpoints: self.endpoint.clone(),
-            api_key: self.api_key.clone().filter(|key| !key.is_empty()),
+            api_key: match (self.api_key.clone().filter(|key| !key.is_empty()), &self.api_key_file) {
+                (None, Some(file)) => Some(String::from_utf8_lossy(&read_file(file)?).trim().to_owned()),
+                (key, _) => key,
+            },
             ca_pem: self.ca.as_deref().map(read_file).transpose()?,
             identity_pem,
             timeout: self.timeout.unwrap_or(timeout),

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::{CommandFactory as _, Parser, Subcommand};
@@ -10,11 +11,13 @@ use clap_complete::Shell;
 use super::audit::{self, AuditCommand};
 use super::authenticators::{self, AuthenticatorCommand};
 use super::authorize::{self, AuthorizeOptions};
+use super::backup::{self, RestoreOptions};
 use super::dev::{self, DevOptions};
+use super::local::{self, ConfigFile};
 use super::login::{self, LoginOptions};
 use super::nodes::{self, ClusterCommand};
 use super::operators::{self, OperatorCommand};
-use super::options::GlobalOptions;
+use super::options::{GlobalOptions, duration};
 use super::output::{note, print};
 use super::rules::{self, RulesCommand};
 use super::secrets::{self, SecretsCommand};
@@ -56,9 +59,8 @@ Variables such as PORTCULLIS__NODE__ID take precedence over the file.
 
 Exit codes: 0 stopped by a signal, 1 cannot start, 70 failed while running, 78 invalid configuration")]
     Serve {
-        /// Configuration file
-        #[arg(long, value_name = "FILE")]
-        config: PathBuf,
+        #[command(flatten)]
+        config: ConfigFile,
         /// Peer address of the node that has issued the join token
         #[arg(long, value_name = "HOST:PORT", requires = "join_token_file")]
         join: Option<String>,
@@ -66,6 +68,16 @@ Exit codes: 0 stopped by a signal, 1 cannot start, 70 failed while running, 78 i
         #[arg(long, value_name = "FILE", requires = "join")]
         join_token_file: Option<PathBuf>,
     },
+    /// Ask the node on this machine whether it answers logins; exit with 0 if it does
+    Health {
+        /// Only ask whether it runs
+        #[arg(long)]
+        live: bool,
+        #[command(flatten)]
+        config: ConfigFile,
+    },
+    /// Start a new cluster from a backup, or from the data folder of a surviving node
+    Restore(RestoreOptions),
     /// Create the secrets with which nodes form a cluster
     #[command(subcommand)]
     Secrets(SecretsCommand),
@@ -99,10 +111,20 @@ Exit codes: 0 stopped by a signal, 1 cannot start, 70 failed while running, 78 i
     Audit(AuditCommand),
     /// Show the nodes, the authenticators and what does not work
     #[command(after_help = "Exit codes: 0 all nodes and backends are ready, 1 there is a problem")]
-    Status,
+    Status {
+        /// Wait at most this long until every node is ready, such as 60s; backends then do not change the exit code
+        #[arg(long, value_name = "DURATION", value_parser = duration)]
+        wait: Option<Duration>,
+    },
     /// Find problems and risks of the cluster, and say what to do
     #[command(after_help = "Exit codes: 0 no problems, 1 there is a problem")]
     Doctor,
+    /// Write the man pages
+    Man {
+        /// Folder for the files
+        #[arg(value_name = "DIR")]
+        folder: PathBuf,
+    },
     /// Print a completion script for a shell
     #[command(after_help = "Example:\n  portcullis completion bash >/etc/bash_completion.d/portcullis")]
     Completion {
@@ -150,7 +172,13 @@ fn run(command: RootCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode>
         RootCommand::Rules(command) => block_on(rules::run(command, global)),
         RootCommand::Authorize(options) => block_on(authorize::run(options, global)),
         RootCommand::Audit(command) => block_on(audit::run(command, global)),
-        RootCommand::Status => block_on(status::run(global)),
+        RootCommand::Status { wait } => block_on(status::run(global, wait)),
+        RootCommand::Health { live, config } => block_on(local::health(config, live)),
+        RootCommand::Restore(options) => block_on(backup::restore(options)),
+        RootCommand::Man { folder } => std::fs::create_dir_all(&folder)
+            .and_then(|()| clap_mangen::generate_to(CommandLine::command(), &folder))
+            .map(|()| ExitCode::SUCCESS)
+            .with_context(|| format!("cannot write to `{}`", folder.display())),
         RootCommand::Doctor => block_on(doctor::run(global)),
         RootCommand::Completion { shell } => print(&completion(shell)).map(|()| ExitCode::SUCCESS),
     }

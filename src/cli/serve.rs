@@ -1,10 +1,10 @@
 //! `portcullis serve`
 
 use std::fmt::Display;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
-use crate::config;
+use super::local::ConfigFile;
 use crate::node::{self, NodeError};
 use crate::telemetry;
 
@@ -14,13 +14,13 @@ const INVALID_CONFIGURATION: u8 = 78;
 const NODE_FAILED: u8 = 70;
 
 /// `join` is the address of a member and the file with its token.
-pub(super) fn run(config: &Path, join: Option<(String, PathBuf)>) -> ExitCode {
+pub(super) fn run(config: &ConfigFile, join: Option<(String, PathBuf)>) -> ExitCode {
     // The log does not run yet.
     let invalid = |error: &dyn Display| {
         eprintln!("{error}");
         ExitCode::from(INVALID_CONFIGURATION)
     };
-    let mut settings = match config::load(config) {
+    let mut settings = match config.load() {
         Ok(settings) => settings,
         Err(error) => return invalid(&error),
     };

@@ -1,6 +1,10 @@
 //! `portcullis status`: nodes, authenticators and their backends at a glance, with an exit code for scripts.
 
 use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{anyhow, ensure};
+use tokio::time::{Instant, interval, timeout};
 
 use super::authenticators::list_all;
 use super::nodes::{list_nodes, node_list};
@@ -13,7 +17,13 @@ use crate::wire::pb::v1::{
 };
 
 /// Shows the cluster and names each problem. Succeeds if every node is ready and every backend answers.
-pub(super) async fn run(global: &GlobalOptions) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(global: &GlobalOptions, wait: Option<Duration>) -> anyhow::Result<ExitCode> {
+    if let Some(limit) = wait {
+        let mut why = "the node does not answer".to_owned();
+        timeout(limit, until_ready(global, &mut why))
+            .await
+            .map_err(|_| anyhow!("not ready after {limit:?}: {why}"))?;
+    }
     let client = global.connect().await?;
     let members = list_nodes(&client).await?;
     global.show(&members, node_list)?;
@@ -51,7 +61,34 @@ pub(super) async fn run(global: &GlobalOptions) -> anyhow::Result<ExitCode> {
     {
         note(&format!("{about}: {found}. {advice}"));
     }
-    Ok(exit_code(outages.is_empty() && !members.nodes.is_empty()))
+    Ok(exit_code(
+        wait.is_some() || (outages.is_empty() && !members.nodes.is_empty()),
+    ))
+}
+
+/// Returns when the next node can be stopped safely. `why` gets the last reason to wait.
+async fn until_ready(global: &GlobalOptions, why: &mut String) {
+    let (started, mut ticks) = (Instant::now(), interval(Duration::from_millis(200)));
+    let check = async || {
+        let (client, waited) = (global.connect().await?, started.elapsed());
+        let members = list_nodes(&client).await?;
+        ensure!(members.leader != 0, "the cluster has no leader");
+        for node in members.nodes {
+            ensure!(node.ready, "node {}: {}", node.id, node.error);
+            ensure!(!node.joining, "node {} does not vote yet", node.id);
+            // An earlier report can be from before a restart.
+            ensure!(
+                node.age.and_then(|age| Duration::try_from(age).ok()) <= Some(waited),
+                "node {} has sent no new report",
+                node.id
+            );
+        }
+        Ok(())
+    };
+    while let Err(error) = check().await {
+        *why = super::error::describe(&error);
+        ticks.tick().await;
+    }
 }
 
 /// Whether a node or a backend does not work now. `doctor` also reports what may fail later.

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::handle::Cluster;
 use crate::auth::{
-    AuthenticatorKey, AuthenticatorRecord, AuthenticatorReport, BoxFuture, CachePages, ClusterKey, Health, LoginTest,
-    LoginTestResult,
+    AuthenticatorKey, AuthenticatorRecord, AuthenticatorReport, BoxFuture, CachePages, ClusterKey, Health,
+    LoginActivity, LoginTest, LoginTestResult,
 };
 use crate::raft::{Member, decode, encode};
 use crate::wire::pb::peer::v1::node_request::Request;
@@ -22,6 +22,8 @@ use crate::wire::pb::v1::Hashing;
 pub trait NodeServices: Send + Sync {
     fn authenticators(&self) -> Vec<AuthenticatorReport>;
     fn hashing(&self) -> Hashing;
+
+    fn activity(&self) -> LoginActivity;
 
     fn audit(&self) -> AuditStatus;
 

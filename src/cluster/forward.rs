@@ -8,7 +8,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
 use crate::raft::{decode, encode};
-use crate::store::{Command, Envelope, Outcome, WriteOptions};
+use crate::store::{Command, Envelope, NEWEST_VERSION, Outcome, WriteOptions};
 use crate::wire::pb::peer::v1::leader_request::Request;
 use crate::wire::pb::peer::v1::leader_response::Response;
 use crate::wire::pb::peer::v1::{MembershipChange, ReadIndex};
@@ -179,11 +179,39 @@ impl Inner {
         }
     }
 
+    fn check_all_members_know(&self, command: &Command) -> Result<(), ClusterError> {
+        if command.since() > self.store.cluster_version() {
+            return Err(ClusterError::refused(
+                "this change needs a newer cluster version: upgrade all nodes, then run `portcullis cluster finalise`",
+            ));
+        }
+        let Command::SetClusterVersion(version) = *command else {
+            return Ok(());
+        };
+        for id in self.raft.status().membership.members.into_keys() {
+            let newest = if id == self.node_id {
+                Some(NEWEST_VERSION)
+            } else {
+                self.reports.newest_version(id, self.clock.instant())
+            };
+            if newest < Some(version) {
+                let why = if newest.is_some() {
+                    "runs an older release: upgrade it"
+                } else {
+                    "does not answer: start it, or remove it"
+                };
+                return Err(ClusterError::Refused(format!("node {id} {why}")));
+            }
+        }
+        Ok(())
+    }
+
     /// Commits an encoded [`Envelope`].
     pub(super) async fn propose(&self, envelope: Bytes, timeout: Duration) -> Result<Outcome, ClusterError> {
         // A command that cannot be decoded must not get into the log, because it would stop every node that applies it.
         let Envelope { command, .. } = decode(&envelope)?;
         self.check_disk_space(&command)?;
+        self.check_all_members_know(&command)?;
         Ok(self.raft.propose(envelope, timeout).await?)
     }
 }

@@ -168,6 +168,43 @@ impl Cluster {
         self.inner.initialized()?;
         Ok(self.inner.raft.take_snapshot(SNAPSHOT_TIMEOUT).await?)
     }
+
+    /// Takes a snapshot, and opens its file.
+    pub async fn open_backup(&self) -> Result<(SnapshotTaken, tokio::fs::File), ClusterError> {
+        let taken = self.take_snapshot().await?;
+        let file = self.inner.raft.open_snapshot(taken.index).await;
+        Ok((
+            taken,
+            file.map_err(|error| ClusterError::Refused(format!("{error}: ask another node")))?,
+        ))
+    }
+
+    /// Notes that this node has sent a complete backup.
+    pub async fn record_backup(&self) {
+        if let Err(error) =
+            tokio::fs::write(self.backup_time_file(), (self.inner.clock.now().0 / 1000).to_string()).await
+        {
+            tracing::warn!(%error, "time of the backup not stored");
+        }
+    }
+
+    /// When this node last sent a backup, in seconds since 1970.
+    pub fn last_backup(&self) -> Option<u64> {
+        std::fs::read_to_string(self.backup_time_file()).ok()?.parse().ok()
+    }
+
+    fn backup_time_file(&self) -> PathBuf {
+        self.inner.root_key_file.with_file_name("last-backup")
+    }
+
+    /// Whether a majority has answered the leader within an election timeout, as far as this node knows.
+    pub fn has_quorum(&self) -> bool {
+        self.freshness().staleness.is_some_and(|age| {
+            self.inner
+                .raft
+                .has_quorum(age.saturating_sub(self.inner.settings.freshness_probe()))
+        })
+    }
 }
 
 impl Inner {

@@ -6,7 +6,7 @@ use tokio::time::{Instant, timeout};
 
 use super::error::ClusterError;
 use super::handle::Cluster;
-use crate::store::{Command, Reply, WriteOptions};
+use crate::store::{Command, Reply, SettingsChange, WriteOptions};
 
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -20,21 +20,15 @@ impl Cluster {
         if !inner.raft.journal().has_log() {
             inner.form(Vec::new()).await?;
         }
-        let options = WriteOptions {
-            request_id: uuid::Uuid::new_v4().to_string(),
-            ..WriteOptions::system()
-        };
-        let end = Instant::now() + ELECTION_TIMEOUT;
-        let outcome = loop {
-            match self.write(&options, first.clone()).await {
-                // The cluster elects its first leader, which can be replaced before it is sure of its quorum.
-                Err(ClusterError::NoQuorum { .. }) if Instant::now() < end => {}
-                written => break written?,
-            }
-        };
-        if let Reply::Refused(why) = outcome.reply {
-            return Err(ClusterError::refused(why.to_string()));
+        // Before the first admin, because the nodes answer logins from then on.
+        if inner.settings.no_authenticator != inner.store.settings().no_authenticator {
+            let change = SettingsChange {
+                no_authenticator: Some(inner.settings.no_authenticator),
+                ..SettingsChange::default()
+            };
+            self.write_after_election(Command::UpdateSettings { change }).await?;
         }
+        self.write_after_election(first).await?;
         self.update_readiness();
         // The caller must get its key even if this takes too long.
         let _elapsed = timeout(
@@ -43,6 +37,25 @@ impl Cluster {
         )
         .await
         .is_err();
+        Ok(())
+    }
+
+    async fn write_after_election(&self, command: Command) -> Result<(), ClusterError> {
+        let options = WriteOptions {
+            request_id: uuid::Uuid::new_v4().to_string(),
+            ..WriteOptions::system()
+        };
+        let end = Instant::now() + ELECTION_TIMEOUT;
+        let outcome = loop {
+            match self.write(&options, command.clone()).await {
+                // The cluster elects its first leader, which can be replaced before it is sure of its quorum.
+                Err(ClusterError::NoQuorum { .. }) if Instant::now() < end => {}
+                written => break written?,
+            }
+        };
+        if let Reply::Refused(why) = outcome.reply {
+            return Err(ClusterError::refused(why.to_string()));
+        }
         Ok(())
     }
 }

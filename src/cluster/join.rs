@@ -14,6 +14,7 @@ use super::join_secrets::{JoinSecret, ProofSide};
 use crate::disk::write_private;
 use crate::net::NodeKey;
 use crate::raft::{Member, encode};
+use crate::store::{NEWEST_VERSION, check_version};
 use crate::wire::pb::peer::v1::{self as pb, JoinRequest, JoinResponse};
 
 /// The members that a new node has heard of when it joined. It accepts their keys until it has caught up with the log.
@@ -142,6 +143,8 @@ impl Cluster {
             ..JoinResponse::default()
         };
         if let Some(member) = request.member {
+            check_version(inner.store.cluster_version(), request.newest_version)
+                .map_err(Status::failed_precondition)?;
             let member = Member {
                 keys: vec![key],
                 ..member.into()
@@ -176,6 +179,13 @@ impl Cluster {
             return Ok(JoinOutcome::Done);
         }
         if id == 0 || members.contains_key(&id) || inner.store.is_retired(id) {
+            // After a restore, initial nodes that have not joined yet keep their ids.
+            let highest = inner
+                .settings
+                .initial_nodes
+                .keys()
+                .filter_map(|id| id.parse().ok())
+                .fold(highest, u64::max);
             let free = (highest..u64::MAX).skip(1).find(|id| !inner.store.is_retired(*id));
             return free
                 .map(JoinOutcome::NeedsId)
@@ -266,6 +276,7 @@ impl Inner {
     ) -> Result<JoinResponse, String> {
         let own = self.peers.tls().key();
         let request = |key| JoinRequest {
+            newest_version: NEWEST_VERSION,
             token_id: secret.token_id.clone(),
             proof: secret.proof(ProofSide::Client, [own, key]).into(),
             member,

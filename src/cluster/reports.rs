@@ -9,9 +9,10 @@ use rustix::process::{Resource, getrlimit};
 use tokio::time::MissedTickBehavior;
 
 use super::handle::{Cluster, Inner};
-use crate::auth::{AuthenticatorReport, Instant, Timestamp};
+use crate::auth::{AuthenticatorReport, Instant, LoginActivity, Timestamp};
 use crate::disk::DiskState;
-use crate::raft::{Member, Membership, encode};
+use crate::raft::{Member, Membership, decode, encode};
+use crate::store::NEWEST_VERSION;
 use crate::wire::pb::peer::v1::{NodeReport, ReportRequest};
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
@@ -37,6 +38,16 @@ pub struct NodeStatus {
     pub error: String,
     /// How far its clock is ahead of this node's; negative: behind. Includes the time that the report took.
     pub clock_offset_ms: Option<i64>,
+}
+
+impl NodeStatus {
+    /// Empty if the node has not reported it in a known format.
+    pub fn activity(&self) -> LoginActivity {
+        self.report
+            .as_ref()
+            .and_then(|report| decode(&report.activity).ok())
+            .unwrap_or_default()
+    }
 }
 
 pub(super) struct LastReport {
@@ -101,6 +112,14 @@ impl Reports {
     pub(super) fn was_silent_within(&self, id: u64, now: Instant, time: Duration) -> bool {
         let returned_at = self.lock().get(&id).and_then(|last| last.returned_at);
         returned_at.is_some_and(|returned_at| now.since(returned_at) < time)
+    }
+
+    /// The newest cluster version that a node knows. `None` if it is silent.
+    pub(super) fn newest_version(&self, id: u64, now: Instant) -> Option<u32> {
+        self.lock()
+            .get(&id)
+            .filter(|last| now.since(last.at) <= SILENT_AFTER)
+            .map(|last| last.report.newest_version)
     }
 
     /// The nodes whose disk is almost full.
@@ -216,8 +235,11 @@ impl Inner {
             max_files: getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX),
             http_address: self.addresses.http.clone(),
             imports: self.services.imports(),
+            activity: encode(&self.services.activity()).unwrap_or_default(),
             audit: Some(self.services.audit()),
             stores_root_key: self.root_key_file.exists(),
+            newest_version: NEWEST_VERSION,
+            joining: !self.settings.learner && !status.membership.voters.contains(&self.node_id),
         }
     }
 }

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::auth::NoAuthenticator;
+
 /// The section `cluster` of the configuration.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -19,6 +21,8 @@ pub struct Settings {
     pub join_token_file: PathBuf,
     /// Whether this node stays a learner after it has joined.
     pub learner: bool,
+    /// The first value of the cluster setting with this name.
+    pub no_authenticator: NoAuthenticator,
     /// Longest time for a write, in milliseconds.
     pub write_timeout_ms: u64,
     /// How often a node asks the leader whether it is up to date, in milliseconds.
@@ -35,6 +39,7 @@ impl Default for Settings {
             join: String::new(),
             join_token_file: PathBuf::new(),
             learner: false,
+            no_authenticator: NoAuthenticator::default(),
             write_timeout_ms: 5000,
             freshness_probe_ms: 500,
             exchange_key_s: 86_400,

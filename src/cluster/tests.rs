@@ -28,6 +28,10 @@ const PATIENCE: Duration = Duration::from_secs(30);
 pub(crate) struct NoServices;
 
 impl NodeServices for NoServices {
+    fn activity(&self) -> crate::auth::LoginActivity {
+        Default::default()
+    }
+
     fn audit(&self) -> crate::wire::pb::peer::v1::AuditStatus {
         Default::default()
     }

@@ -136,6 +136,12 @@ fn check_addresses(settings: &Settings, problems: &mut Problems) {
             format!("must be set to the address of this machine, because others cannot connect to `{advertised}`");
         problems.require(!is_wildcard(advertised), &key, problem);
     }
+    let advertise = &settings.http.advertise;
+    problems.require(
+        advertise.is_empty() || is_reachable(advertise),
+        "http.advertise",
+        invalid_address(advertise),
+    );
     let is_same = api.listen == peer.listen && !peer.listen.ends_with(":0");
     problems.require(!is_same, "peer.listen", "must differ from `api.listen`");
     for (id, address) in &peer.routes {

@@ -17,10 +17,16 @@ use crate::fields::unknown;
 #[error("{0}")]
 pub struct LoadError(pub String);
 
-/// Reads a file. Environment variables take precedence over it.
-pub fn load(file: &Path) -> Result<Settings, LoadError> {
-    let name = file.display().to_string();
-    let text = fs::read_to_string(file).map_err(|error| LoadError(format!("cannot read `{name}`: {error}")))?;
+const DEFAULT_FILE: &str = "/etc/portcullis/portcullis.toml";
+
+/// Reads a file, or else the default file if it exists. Environment variables take precedence over it.
+pub fn load(file: Option<&Path>) -> Result<Settings, LoadError> {
+    let path = file.unwrap_or(Path::new(DEFAULT_FILE));
+    let name = path.display().to_string();
+    let text = match fs::read_to_string(path) {
+        Err(error) if file.is_none() && error.kind() == std::io::ErrorKind::NotFound => String::new(),
+        text => text.map_err(|error| LoadError(format!("cannot read `{name}`: {error}")))?,
+    };
     let variables =
         std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
     parse(&name, &text, variables)
@@ -49,10 +55,17 @@ pub(super) fn parse(
         }
     }
     source.require_none(unknown_keys(&table, &defaults, ""))?;
-    let settings = serde_path_to_error::deserialize(table).map_err(|error| {
+    let mut settings = serde_path_to_error::deserialize(table).map_err(|error| {
         let key = join_path(error.path());
         source.error(&[(key, format!("cannot be read: {}", error.inner().message().trim()))])
     })?;
+    let Settings { api, peer, http, .. } = &mut settings;
+    for text in [&mut api.advertise, &mut peer.advertise, &mut http.advertise]
+        .into_iter()
+        .chain(&mut http.hosts)
+    {
+        *text = text.replace("{hostname}", &rustix::system::uname().nodename().to_string_lossy());
+    }
     source.require_none(invalid_values(&settings))?;
     Ok(settings)
 }
@@ -264,7 +277,7 @@ mod tests {
 
     #[test]
     fn a_missing_file_is_reported_with_its_name() {
-        let error = load(Path::new("/missing/node.toml")).unwrap_err().to_string();
+        let error = load(Some(Path::new("/missing/node.toml"))).unwrap_err().to_string();
         assert!(error.contains("`/missing/node.toml`"), "{error}");
     }
 }

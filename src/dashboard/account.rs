@@ -28,7 +28,7 @@ fn account_page(session: &Session, errors: &FormErrors) -> Response {
     let why_disabled = session.health.why_read_only();
     let body = html! {
         (errors.summary())
-        section.card.stack {
+        section.stack {
             h2 { "Appearance" }
             form.form method="post" action="/account/theme" {
                 (radio_buttons(Field::new("theme", "Theme").value(session.context.theme.as_str()), &[
@@ -38,7 +38,7 @@ fn account_page(session: &Session, errors: &FormErrors) -> Response {
                 div { (Button::new("Save")) }
             }
         }
-        section.card.stack {
+        section.stack {
             h2 { "Password" }
             form.form method="post" action="/account/password" {
                 input type="text" name="username" value=(account.name) autocomplete="username" hidden aria-hidden="true" tabindex="-1";

@@ -1,6 +1,6 @@
 //! Shared state of all pages.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio_util::sync::CancellationToken;
 
@@ -19,11 +19,22 @@ pub struct AppState {
     pub(super) shutdown: CancellationToken,
     pub(super) settings: Settings,
     pub(super) assets: Assets,
-    pub(super) history: History,
+    history: Mutex<History>,
     pub(super) hub: Hub,
 }
 
 impl AppState {
+    pub(super) fn history(&self) -> MutexGuard<'_, History> {
+        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn cluster_name<'a>(&'a self, cluster_id: &'a str) -> &'a str {
+        match self.settings.cluster_name.as_str() {
+            "" => cluster_id.get(..8).unwrap_or("Portcullis"),
+            name => name,
+        }
+    }
+
     /// Compresses the stylesheet and the scripts.
     pub fn new(admin: Admin, clock: Arc<dyn Clock>, shutdown: CancellationToken, settings: Settings) -> Self {
         Self {
@@ -31,7 +42,7 @@ impl AppState {
             clock,
             shutdown,
             assets: Assets::embedded(),
-            history: History::default(),
+            history: Mutex::default(),
             hub: Hub::new(settings.max_live_pages),
             settings,
         }

@@ -25,13 +25,13 @@ pub(super) async fn confirm(session: Session, key: AuthenticatorKey) -> Result<R
 fn confirmation_page(session: &Session, authenticator: &AuthenticatorDetails, errors: &FormErrors) -> Response {
     let (key, name) = (authenticator.key(), authenticator.name());
     let users = session.admin().count_users(key);
-    let help = format!("Enter `{}` to confirm.", key.id);
+    let help = format!("Enter `{name}` to confirm.");
     let body = html! {
         (errors.summary())
         (banner(Tone::Error, &html! {
-            strong { "This cannot be undone. " }
+
             "The settings of " (name) " and its counters are deleted on all nodes."
-            @if users > 0 { " " strong { (count_of(users, "user")) } " will be deleted too." }
+            @if users > 0 { " " strong { (count_of(users, "user")) } " will be deleted too. This cannot be undone." }
             @if let Some(effect) = effect_on_logins(session, authenticator) { " " strong { (effect) } }
         }, None))
         form.form method="post" action=(urls::authenticator(key, "/delete")) {
@@ -78,7 +78,7 @@ pub(super) async fn delete(session: Session, key: AuthenticatorKey, input: FormD
     session.require(Role::Editor)?;
     let authenticator = session.authenticator(&key)?;
     let key = authenticator.key();
-    let confirmed = if input.text("name").trim() == key.id {
+    let confirmed = if [&*key.id, authenticator.name()].contains(&input.text("name").trim()) {
         session.confirm(input.text("password")).await
     } else {
         Err(FormErrors::new("name", "is not the name of this authenticator"))

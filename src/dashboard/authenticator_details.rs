@@ -3,95 +3,101 @@
 use maud::{Markup, html};
 
 use super::app_state::AppState;
-use super::authenticators::{cluster_status, cluster_status_pill, display_name, switch};
-use super::format;
-use super::live::status_topic;
-use super::mechanisms::mechanism_title;
+use super::authenticator_switches::switch;
+pub(super) use super::backend_status::AuthenticatorDetails;
+use super::live::LiveParts;
 use super::page::{DashboardPage, Section};
 use super::request::Session;
-use super::urls;
-use crate::admin::{AdminError, AuthenticatorStatus, AuthenticatorView, Role};
+use super::ui::{Button, link_unless, menu};
+use super::{format, urls};
+use crate::admin::{Admin, AdminError, Role};
 use crate::auth::AuthenticatorKey;
 
-/// A page of an authenticator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Tab {
     Overview,
-    Settings,
     Users,
+    Settings,
+    Changes,
 }
 
-/// An authenticator with its status on all nodes.
-pub(super) struct AuthenticatorDetails {
-    pub(super) view: AuthenticatorView,
-    pub(super) status: AuthenticatorStatus,
+const TABS: [(Tab, &str, &str); 4] = [
+    (Tab::Overview, "", "Overview"),
+    (Tab::Users, "/users", "Users"),
+    (Tab::Settings, "/settings", "Settings"),
+    (Tab::Changes, "/changes", "Changes"),
+];
+
+fn load(admin: &Admin, role: Role, key: &AuthenticatorKey) -> Result<AuthenticatorDetails, AdminError> {
+    Ok(AuthenticatorDetails {
+        view: admin.authenticator(role, key)?,
+        status: admin.authenticator_status(key)?,
+    })
 }
 
 impl Session {
+    /// Without the data that the operator's role must not see.
     pub(super) fn authenticator(&self, key: &AuthenticatorKey) -> Result<AuthenticatorDetails, AdminError> {
-        AuthenticatorDetails::load(&self.context.app, self.role(), key)
+        load(self.admin(), self.role(), key)
     }
 }
 
+pub(super) fn live(app: &AppState, topic: &str) -> LiveParts {
+    let authenticator = AuthenticatorDetails::from_topic(app, topic)?;
+    Ok((
+        vec![authenticator.status_popover(app.clock.now())],
+        authenticator.view.record.revision,
+    ))
+}
+
 impl AuthenticatorDetails {
-    /// Without the data that this role must not see.
-    pub(super) fn load(app: &AppState, role: Role, key: &AuthenticatorKey) -> Result<Self, AdminError> {
-        Ok(Self {
-            view: app.admin.authenticator(role, key)?,
-            status: app.admin.authenticator_status(key)?,
-        })
+    /// Names contain no slashes.
+    pub(super) fn topic(&self) -> String {
+        format!("{}/{}", self.key().chain, self.key().id)
     }
 
-    pub(super) fn key(&self) -> &AuthenticatorKey {
-        &self.view.record.key
-    }
-
-    pub(super) fn name(&self) -> &str {
-        display_name(&self.view)
-    }
-
-    /// Status below the title.
-    pub(super) fn status_line(&self) -> Markup {
-        html! {
-            span id="fares" data-say={ (self.name()) " is " (cluster_status(&self.status)) } { (cluster_status_pill(&self.status)) }
-        }
+    pub(super) fn from_topic(app: &AppState, topic: &str) -> Result<Self, String> {
+        let (chain, id) = topic.split_once('/').unwrap_or_default();
+        let key = AuthenticatorKey {
+            chain: chain.to_owned(),
+            id: id.to_owned(),
+        };
+        load(&app.admin, Role::Viewer, &key).map_err(|_| "This authenticator has been deleted.".to_owned())
     }
 
     /// Creates one of its pages. Their controls depend only on the revision.
     pub(super) fn page<'a>(&self, session: &Session, tab: Tab, title: &'a str, body: &Markup) -> DashboardPage<'a> {
-        let (record, key) = (&self.view.record, self.key());
-        let body = html! { (self.tabs(tab)) (body) };
-        let page = if tab == Tab::Users {
-            // User pages do not show the authenticator's switch and status: they would look like the user's.
-            DashboardPage::new(Section::Users, title, body).lead(html! { (self.view.title) })
-        } else {
-            DashboardPage::new(Section::Authenticators, title, body)
-                .lead(html! {
-                    (self.status_line()) " "
-                    (self.view.title) " · " (mechanism_title(&record.mechanism)) " · changed by "
-                    (session.admin().author_name(&record.updated_by)) " " (format::ago(session.now(), record.updated_at))
-                })
-                .actions(switch(&self.view, session.why_disabled(Role::Editor)))
-        };
-        let parents = [
-            (urls::chain(&key.chain), "Authenticators"),
-            (urls::authenticator(key, ""), self.name()),
-        ];
-        let depth = if tab == Tab::Overview { 1 } else { 2 };
-        page.live(status_topic(key), record.revision)
-            .breadcrumbs(parents.into_iter().take(depth))
-    }
-
-    fn tabs(&self, current: Tab) -> Markup {
-        let tab = |tab: Tab, page: &str, name: &str| {
-            html! { a href=(urls::authenticator(self.key(), page)) aria-current=[(tab == current).then_some("page")] { (name) } }
-        };
-        html! {
-            nav.tabs aria-label="Authenticator" {
-                (tab(Tab::Overview, "", "Overview"))
-                (tab(Tab::Settings, "/settings", "Settings"))
-                @if self.view.keeps_users { (tab(Tab::Users, "/users", "Users")) }
-            }
+        let (record, url) = (&self.view.record, |page| urls::authenticator(self.key(), page));
+        let live = |page: DashboardPage<'a>| page.live(format!("status:{}", self.topic()), record.revision);
+        if tab == Tab::Users {
+            // The authenticator's switch and status would look like those of the user.
+            return live(DashboardPage::new(Section::Users, title, body.clone()))
+                .breadcrumbs([(url(""), self.name()), (url("/users"), "Users")]);
         }
+        let why_disabled = session.why_disabled(Role::Editor);
+        let body = html! {
+            nav.tabs aria-label="Authenticator" {
+                @for (other, page, name) in TABS.into_iter().filter(|(tab, ..)| *tab != Tab::Users || self.view.keeps_users) {
+                    a href=(url(page)) aria-current=[(other == tab).then_some("page")] { (name) }
+                }
+            }
+            (body)
+        };
+        let items = html! {
+            form method="post" action=(url("/reset")) { (Button::new("Reset counters").disabled(why_disabled)) }
+            form method="post" action=(url("/purge")) { (Button::new("Clear cache").disabled(why_disabled)) }
+            (link_unless(&url("/delete"), "Delete…", why_disabled))
+        };
+        live(DashboardPage::new(Section::Authenticators, title, body))
+            .around_title(self.icon(), html! {})
+            .breadcrumbs([(urls::chain(&record.key.chain), "Authenticators")])
+            .lead(html! {
+                (self.status_popover(session.now())) " "
+                span {
+                    (self.summary(session.admin())) " · changed by " (session.admin().event_by(&record.updated_by).actor) " "
+                    (format::ago(session.now(), record.updated_at))
+                }
+            })
+            .actions(html! { @if record.enabled { "On" } @else { "Off" } (switch(self, why_disabled)) (menu(self.name(), &items)) })
     }
 }

@@ -1,173 +1,125 @@
-//! The overview page of an authenticator: metrics, and status on each node.
+//! The overview page of an authenticator: its logins over time, by node and by reason.
 
+use axum::extract::Query;
 use axum::response::Response;
 use maud::{Markup, html};
 
 use super::app_state::AppState;
 use super::authenticator_details::{AuthenticatorDetails, Tab};
-use super::authenticators::{problems, responding_nodes};
-use super::chart::rate_chart;
+use super::backend_status::on_node;
+use super::chart::{self, ChartQuery};
 use super::flash::Flash;
-use super::format;
-use super::live;
+use super::history::counts;
+use super::live::LiveParts;
 use super::page_error::PageError;
 use super::request::Session;
-use super::ui::{Button, Tile, Tone, banner, node_name, pill, provider_pill, tiles, with_code};
-use super::urls;
-use crate::admin::{AuthenticatorStatus, NodeAuthenticatorStatus, NodeResult, Role};
-use crate::auth::{AuthenticatorKey, MetricsSnapshot, Timestamp};
+use super::ui::{Tone, banner, node_name, pill, table, with_code};
+use super::{format, urls, words};
+use crate::admin::{NodeResult, Role};
+use crate::auth::{AuthenticatorKey, MetricsSnapshot};
 
 /// `GET /authenticators/{id}`.
-pub(super) async fn page(session: Session, key: AuthenticatorKey) -> Result<Response, PageError> {
-    let authenticator = session.authenticator(&key)?;
-    let AuthenticatorDetails { view, status } = &authenticator;
-    let key = authenticator.key();
-    let why_disabled = session.why_disabled(Role::Editor);
+pub(super) async fn page(
+    session: Session,
+    key: AuthenticatorKey,
+    Query(query): Query<ChartQuery>,
+) -> Result<Response, PageError> {
+    let (app, step) = (&session.context.app, session.authenticator(&key)?);
+    let rows = html! { @for row in node_rows(app, &step) { (row) } };
     let body = html! {
-        @for warning in &view.warnings { (banner(Tone::Warn, &with_code(warning), None)) }
-        (main_metrics(status))
-        // Above everything whose height can change.
-        form.actions method="post" action=(urls::authenticator(key, "/reset")) {
-            (Button::new("Reset counters").disabled(why_disabled))
-            button formaction=(urls::authenticator(key, "/purge")) disabled[why_disabled.is_some()] title=[why_disabled] { "Clear cache" }
-            span.small.muted { "On all nodes. A restart resets the counters of a node." }
+        section.logins { (figures(app, &step)) (query.controls(&urls::authenticator(&key, ""))) (query.render(app, &key)) }
+        div.columns.wide {
+            div id="by-node" { (table("By node", &["Nodes", ">Allowed/s", ">Denied/s", ">Not found/s", ">Errors/s", ">p99"], &rows)) }
+            section {
+                div.section-head { h2 { "Why logins were denied" } span.small.muted { "Last " (query.range().1) } }
+                (reasons(app, &key, &query))
+            }
         }
-        (problems([(view, status)]))
-        section.card.stack { h2 { "Logins per second, last hour" } (chart(&session.context.app, key)) }
-        section.stack { h2 { "By node" } (metrics_by_node(status, session.now())) }
-        (reasons(&status.total))
+        @for warning in &step.view.warnings { (banner(Tone::Warn, &with_code(&words::capitalized(&words::with_labels(warning))), None)) }
     };
-    let page = authenticator.page(&session, Tab::Overview, authenticator.name(), &body);
-    Ok(session.page(page.live(live::overview_topic(key), view.record.revision)))
+    let topic = format!("authenticator:{}/{}", query.topic(), step.topic());
+    Ok(session.page(
+        step.page(&session, Tab::Overview, step.name(), &body)
+            .live(topic, step.view.record.revision),
+    ))
 }
 
-fn chart(app: &AppState, key: &AuthenticatorKey) -> Markup {
-    html! { div id="chart" { (rate_chart(&app.history.rates(key))) } }
+pub(super) fn live(app: &AppState, topic: &str) -> LiveParts {
+    let (query, key) = topic.split_once('/').unwrap_or_default();
+    let (query, step) = (
+        ChartQuery::from_topic(query),
+        AuthenticatorDetails::from_topic(app, key)?,
+    );
+    let mut parts = node_rows(app, &step);
+    parts.extend([
+        step.status_popover(app.clock.now()),
+        figures(app, &step),
+        query.render(app, step.key()),
+        reasons(app, step.key(), &query),
+    ]);
+    Ok((parts, step.view.record.revision))
 }
 
-/// Tiles with the main metrics.
-fn main_metrics(status: &AuthenticatorStatus) -> Markup {
-    let total = &status.total;
-    let nodes = responding_nodes(status).map_or_else(String::new, |nodes| format!(" · {nodes}"));
-    let share = |part: u64| {
-        if total.total == 0 {
-            return String::new();
+fn figures(app: &AppState, step: &AuthenticatorDetails) -> Markup {
+    let latencies = html! {
+        @for (name, time) in [("p50", step.status.total.p50), ("p99", step.status.total.p99)] {
+            div { dt { "Latency " (name) } dd { (format::number(time.as_secs_f64() * 1e3)) small { " ms" } } }
         }
-        format!("{} %", part * 100 / total.total)
     };
-    let tone = if total.failures > 0 { Tone::Warn } else { Tone::Off };
-    tiles(
-        "figures",
-        &[
-            Tile::new("Allowed", format::count(total.success), share(total.success)),
-            Tile::new("Denied", format::count(total.failed), share(total.failed)),
-            Tile::new("Not found", format::count(total.nomatch), share(total.nomatch)),
-            Tile::new("Errors", format::count(total.failures), share(total.failures)).tone(tone),
-            Tile::new(
-                "Rate",
-                format::rate(total.rate),
-                format!("5 min {}{nodes}", format::rate(total.rate_last5m)),
-            ),
-            Tile::new(
-                "Latency p99",
-                format::latency(total.p99),
-                format!(
-                    "p50 {} · max {}",
-                    format::latency(total.p50),
-                    format::latency(total.max)
-                ),
-            ),
-        ],
-    )
+    chart::figures(app.history().of(step.key()).rates(None), &latencies)
 }
 
-/// Metrics by node.
-fn metrics_by_node(status: &AuthenticatorStatus, now: Timestamp) -> Markup {
-    html! {
-        div.card.flush id="by-node" {
-            div.scroll tabindex="0" role="region" aria-label="By node" {
-                table.data {
-                    thead {
-                        tr {
-                            th scope="col" { "Node" } th scope="col" { "Backend" }
-                            @for name in ["Allowed", "Denied", "Not found", "Errors", "Rate", "p99", "Max rate", "Age"] { th.num scope="col" { (name) } }
-                        }
+/// Each row is a live part, because usually only some change.
+fn node_rows(app: &AppState, step: &AuthenticatorDetails) -> Vec<Markup> {
+    let row = |node: Option<u64>, name: Markup, metrics: Option<&MetricsSnapshot>| {
+        let rates = app.history().of(step.key()).rates(node);
+        html! {
+            tr id={ "on-" (node.unwrap_or(0)) } {
+                th scope="row" { (name) }
+                @if let Some(metrics) = metrics {
+                    @for (rate, count) in rates.into_iter().zip(counts(metrics)) {
+                        td.num.muted[rate == 0.0] title={ (format::count(count)) " in all" } { (format::number(rate)) }
                     }
-                    tbody id="nodes" { @for node in &status.nodes { (node_row(node, now)) } }
-                    tfoot { (total_row(status)) }
-                }
+                    td.num { (format::latency(metrics.p99)) }
+                } @else { td.num.muted colspan="5" { "No answer" } }
             }
         }
-    }
+    };
+    let nodes = step.status.nodes.iter().map(|node| {
+        let (tone, _) = on_node(node.health.as_ref().filter(|_| node.answered));
+        row(
+            Some(node.node),
+            pill(tone, &node_name(node.node)),
+            node.answered.then_some(&node.figures),
+        )
+    });
+    nodes
+        .chain([row(None, html! { "Cluster" }, Some(&step.status.total))])
+        .collect()
 }
 
-/// Each row is its own fragment, because usually only one changes.
-fn node_row(node: &NodeAuthenticatorStatus, now: Timestamp) -> Markup {
+fn reasons(app: &AppState, key: &AuthenticatorKey, query: &ChartQuery) -> Markup {
+    let mut reasons = app
+        .history()
+        .of(key)
+        .between(app.clock.now().0.saturating_sub(query.range().2 * 60_000), u64::MAX)
+        .reasons;
+    reasons.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+    let most = reasons.first().map_or(0, |(_, count)| *count);
     html! {
-        tr id={ "on-" (node_name(node.node)) } data-in="nodes" {
-            th scope="row" { (node_name(node.node)) }
-            td {
-                @match (&node.health, node.answered) {
-                    (Some(health), true) => {
-                        (provider_pill(health.status))
-                        @if !health.error.is_empty() { div.small { (health.error) } }
-                        @if let Some(last) = health.last_success { div.small.muted { "last answer " (format::minutes_ago(now, last)) } }
+        ul.rows id="reasons" role="list" data-pause {
+            @for (reason, count) in &reasons {
+                li {
+                    a.name href=(urls::with("/denials", &[("chain", &key.chain), ("step", &key.id), ("reason", reason.name())])) { (words::reason(*reason)) }
+                    span { (format::count(*count)) }
+                    svg.meter aria-hidden="true" {
+                        rect class=(if reason.is_failure() { "errors" } else { "denied" }) width=(format::percent(*count as f64, most as f64)) height="4" rx="2" {}
                     }
-                    _ => { (pill(Tone::Off, "No answer")) div.small.muted { (node.error) } }
                 }
             }
-            (metric_cells(&node.figures, node.answered))
-            td.num { (format::rate(node.figures.rate_max)) }
-            td.num { @match node.age { Some(age) => { (format::age(age)) } None => { "–" } } }
+            @if reasons.is_empty() { li.muted { "No denials" } }
         }
     }
-}
-
-fn total_row(status: &AuthenticatorStatus) -> Markup {
-    html! { tr id="on-all" { th scope="row" { "Cluster" } td {} (metric_cells(&status.total, true)) td.num {} td.num {} } }
-}
-
-/// The rate of a node that does not respond is unknown.
-fn metric_cells(metrics: &MetricsSnapshot, answered: bool) -> Markup {
-    html! {
-        td.num { (format::count(metrics.success)) }
-        td.num { (format::count(metrics.failed)) }
-        td.num { (format::count(metrics.nomatch)) }
-        td.num { (format::count(metrics.failures)) }
-        td.num { @if answered { (format::rate(metrics.rate)) } @else { "–" } }
-        td.num { (format::latency(metrics.p99)) }
-    }
-}
-
-/// Reasons of denied and failed logins.
-fn reasons(total: &MetricsSnapshot) -> Markup {
-    html! {
-        section.stack id="reasons" hidden[total.reasons.is_empty()] {
-            h2 { "Reasons" }
-            div.card.flush {
-                table.data {
-                    thead { tr { th scope="col" { "Reason" } th.num scope="col" { "Logins" } } }
-                    tbody { @for (reason, count) in &total.reasons { tr { td { code { (reason) } } td.num { (format::count(*count)) } } } }
-                }
-            }
-        }
-    }
-}
-
-/// Live updates of the page.
-pub(super) fn fragments(app: &AppState, authenticator: &AuthenticatorDetails) -> Vec<Markup> {
-    let AuthenticatorDetails { view, status } = authenticator;
-    let now = app.clock.now();
-    let mut fragments = vec![
-        problems([(view, status)]),
-        main_metrics(status),
-        reasons(&status.total),
-        chart(app, authenticator.key()),
-        authenticator.status_line(),
-    ];
-    fragments.extend(status.nodes.iter().map(|node| node_row(node, now)));
-    fragments.push(total_row(status));
-    fragments
 }
 
 /// `POST /authenticators/{id}/reset`.

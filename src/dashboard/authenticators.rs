@@ -1,4 +1,4 @@
-//! The page of a chain: its authenticators in order, with status.
+//! The page of a chain: its steps in order, with their status and their share of the logins.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
@@ -6,34 +6,118 @@ use axum::extract::Query;
 use axum::response::Response;
 use maud::{Markup, html};
 
+use super::app_state::AppState;
+use super::authenticator_switches::switch;
+use super::backend_status::{AuthenticatorDetails, BackendState};
 use super::chain_order::order_form;
-use super::flash::Flash;
-use super::form::FormData;
 use super::format;
-use super::mechanisms::mechanism_title;
+use super::history::whole_chain;
+use super::live::LiveParts;
 use super::page::{DashboardPage, Section};
-use super::page_error::PageError;
 use super::request::Session;
-use super::ui::{
-    Button, Tone, banner, empty_state, hidden, link, link_unless, node_count, node_name, node_names, pill,
-    primary_link, provider_pill, with_code,
-};
+use super::ui::{empty_state, icon, icon_link, link, link_unless, menu, picker, primary_link};
 use super::urls::{self, ChainQuery};
-use crate::admin::{
-    AuthenticatorStatus, AuthenticatorView, CommonStatus, EffectiveChain, NodeAuthenticatorStatus, Role,
-};
-use crate::auth::{AuthenticatorKey, GLOBAL_CHAIN, NoAuthenticator, OnFailure, ProviderStatus, Timestamp, default_id};
+use crate::admin::{Admin, EffectiveChain, Role};
+use crate::auth::{NoAuthenticator, OnFailure};
 
-pub(super) type AuthenticatorRow = (AuthenticatorView, AuthenticatorStatus);
+const SHARE_MS: u64 = 5 * 60_000;
 
-/// The operator's name for an authenticator, otherwise its product: `PostgreSQL`.
-pub(super) fn display_name(view: &AuthenticatorView) -> &str {
-    let record = &view.record;
-    if record.key.id == default_id(&record.mechanism, &record.backend) {
-        view.title
-    } else {
-        &record.key.id
+/// The parts of the page that change.
+struct ChainParts {
+    rate: Markup,
+    /// Note, status and share of each step.
+    steps: Vec<[Markup; 3]>,
+    /// The share of logins that no step decides.
+    rest: Markup,
+}
+
+impl ChainParts {
+    fn new(app: &AppState, chain: &str, steps: &[AuthenticatorDetails]) -> Self {
+        let (now, whole) = (app.clock.now(), whole_chain(chain));
+        let counts = |key| {
+            app.history()
+                .of(key)
+                .between(now.0.saturating_sub(SHARE_MS), u64::MAX)
+                .counts
+                .map(|count| count as f64)
+        };
+        let all @ [_, _, not_found, mut errors_left] = counts(&whole);
+        let (total, mut start, mut blocker, mut parts) = (all.iter().sum(), 0.0, None, Vec::new());
+        for step in steps {
+            let (record, [allowed, denied, _, errors]) = (&step.view.record, counts(step.key()));
+            let denies = record.on_failure == OnFailure::Deny;
+            // Clients with another method pass the step that is down.
+            let blocked_by = blocker.filter(|_| record.enabled && step.status.total.rate == 0.0);
+            let note = html! {
+                span.small.muted.cut.blocked[blocked_by.is_some()] id=(step.part_id("note")) {
+                    @if let Some(name) = blocked_by { "Not reached: " (name) " is down" } @else { (step.summary(&app.admin)) }
+                }
+            };
+            parts.push([
+                note,
+                step.status_popover(now),
+                share(&step.part_id("share"), start, [allowed, denied, errors], total),
+            ]);
+            let ending_errors = if denies { errors } else { 0.0 };
+            (start, errors_left) = (start + allowed + denied + ending_errors, errors_left - ending_errors);
+            blocker = blocker.or(
+                (denies && record.precondition.is_empty() && step.state() == BackendState::Down).then(|| step.name()),
+            );
+        }
+        let rate = format::number(app.history().of(&whole).rates(None).iter().sum());
+        Self {
+            rate: html! { strong id="rate" { (rate) " logins/s" } },
+            steps: parts,
+            rest: share("rest", start, [0.0, not_found, errors_left], total),
+        }
     }
+}
+
+/// A bar that begins at `start`, and its numbers: allowed, denied, errors.
+fn share(id: &str, start: f64, counts @ [allowed, denied, _]: [f64; 3], total: f64) -> Markup {
+    let parts = ["allowed", "denied", "errors"]
+        .into_iter()
+        .zip(counts)
+        .filter(|_| counts.iter().any(|count| *count > 0.0));
+    html! {
+        div.share id=(id) {
+            svg aria-hidden="true" {
+                @for ((class, count), before) in parts.clone().zip([0.0, allowed, allowed + denied]) {
+                    @if count > 0.0 { rect class=(class) x=(format::percent(start + before, total)) width=(format::percent(count, total)) height="100%" rx="2" {} }
+                }
+            }
+            @for (class, count) in parts {
+                span class=(if count > 0.0 { class } else { "muted" }) { (format::percent(count, total)) span.unseen { " " (class) } }
+            }
+        }
+    }
+}
+
+pub(super) fn live(app: &AppState, chain: &str) -> LiveParts {
+    let steps = AuthenticatorDetails::of_chain(&app.admin, chain);
+    let ChainParts {
+        rate,
+        steps: parts,
+        rest,
+    } = ChainParts::new(app, chain, &steps);
+    Ok((
+        parts.into_iter().flatten().chain([rate, rest]).collect(),
+        state_hash(&app.admin, &steps),
+    ))
+}
+
+/// Hash of the data that the controls depend on. It is equal on all nodes and after a restart.
+pub(super) fn state_hash(admin: &Admin, steps: &[AuthenticatorDetails]) -> u64 {
+    let mut hash = DefaultHasher::new();
+    admin.chains().hash(&mut hash);
+    steps.iter().for_each(|step| step.view.record.revision.hash(&mut hash));
+    hash.finish()
+}
+
+/// The menu beside a title, if there are several chains.
+pub(super) fn chain_picker(admin: &Admin, chain: &str, url: fn(&str) -> String) -> Markup {
+    let choices: Vec<_> = admin.chains().into_iter().map(|name| (url(&name), name)).collect();
+    html! { @if choices.iter().any(|(_, name)| name != chain) { (picker(&format!("Chain {chain}"), &choices)) } }
 }
 
 /// `GET /authenticators`.
@@ -43,423 +127,78 @@ pub(super) async fn list(session: Session, Query(query): Query<ChainQuery>) -> R
 
 /// The page with a message.
 pub(super) fn list_page(session: &Session, chain: &str, notice: Markup) -> Response {
-    let admin = session.admin();
-    let (chains, mut rows) = (admin.chains(), admin.chain_status(chain));
-    let state_hash = state_hash(&chains, &rows);
-    // A banner shows these already. In a row, they would move the switches.
-    let is_new = |warning: &String| !session.health.open_chains.contains(warning);
-    rows.iter_mut().for_each(|(view, _)| view.warnings.retain(is_new));
-    let (why_disabled, now) = (session.why_disabled(Role::Editor), session.now());
-    let effective_chain = admin.effective_chain(chain);
-    let add = |label| primary_link(&urls::wizard(chain, ""), label, why_disabled);
+    let (admin, why_disabled) = (session.admin(), session.why_disabled(Role::Editor));
+    let steps = AuthenticatorDetails::of_chain(admin, chain);
+    let parts = ChainParts::new(&session.context.app, chain, &steps);
+    let (end, until_then) = match admin.effective_chain(chain) {
+        EffectiveChain::Own | EffectiveChain::Global => ("No match → denied", "the chain global decides"),
+        EffectiveChain::Empty(NoAuthenticator::Allow) => ("No authenticator → allowed", "every client is allowed"),
+        EffectiveChain::Empty(NoAuthenticator::Deny) => ("No authenticator → denied", "every client is denied"),
+    };
     let body = html! {
-        (chain_tabs(&chains, chain))
-        @if rows.is_empty() {
-            div.card {
-                (empty_state(
-                    "No authenticator yet",
-                    &format!("An authenticator checks the credentials of clients. {}", without_authenticators(effective_chain)),
-                    &add("Add the first authenticator"),
-                ))
-            }
+        @if steps.is_empty() {
+            @let add = link_unless(&urls::new_authenticator(chain, ""), "Add the first authenticator", why_disabled);
+            (empty_state("No authenticator yet", &format!("Until you add one, {until_then}."), &add))
         } @else {
-            (order_form(chain, rows.iter().map(|(view, _)| &*view.record.key.id)))
-            div.card.flush {
-                ol.chain role="list" id="chain" data-order="/authenticators/order" {
-                    @for (index, row) in rows.iter().enumerate() { (render_row(row, index, rows.len(), why_disabled, now)) }
+            div.chain {
+                (order_form(chain, steps.iter().map(|step| &*step.key().id)))
+                div.step.heads.small {
+                    (parts.rate) span.health { "Status" }
+                    div.share { span { "Share of logins, last 5 min" } span.key.allowed { "Allowed" } span.key.denied { "Denied" } span.key.errors { "Errors" } }
+                    span.controls { "On" }
                 }
-                div.chain-end {
-                    span { "└ " (end_of_chain(effective_chain)) }
-                    a href="/settings" { "Chains without authenticators" }
+                ol role="list" id="chain" data-order="/authenticators/order" {
+                    @for (index, (step, parts)) in steps.iter().zip(&parts.steps).enumerate() { (row(step, parts, index, steps.len(), why_disabled)) }
                 }
+                div.step.end { span.place aria-hidden="true" { "✕" } strong.about { (end) } (parts.rest) }
             }
         }
-        // Below the list, because it appears and disappears with the switches.
-        (problems(rows.iter().map(|(view, status)| (view, status))))
     };
-    let title = if chain == GLOBAL_CHAIN {
-        "Authenticators".to_owned()
-    } else {
-        format!("Authenticators of {chain}")
+    let actions = html! {
+        @if admin.chain_rules(chain).is_ok() { (link(&urls::permissions(chain), "Permissions")) }
+        (icon_link(&urls::with_chain("/try", chain), "login", "Try a login", None))
+        (primary_link(&urls::new_authenticator(chain, ""), "Add authenticator", why_disabled))
     };
     session.page(
-        DashboardPage::new(Section::Authenticators, &title, body)
-            .lead(html! { "Checked from top to bottom. The first to allow or deny decides." })
-            .actions(html! {
-                @if chains.iter().any(|name| name == chain) { (link(&urls::permissions(chain), "Permissions")) }
-                (link("/try", "Try a login"))
-                (add("Add authenticator"))
-            })
+        DashboardPage::new(Section::Authenticators, "Authenticators", body)
+            .around_title(html! {}, chain_picker(admin, chain, urls::chain))
+            .lead(html! { "Each login goes down the list until a step allows or denies it." })
+            .actions(actions)
             .notice(notice)
-            .live(format!("chain:{chain}"), state_hash),
+            .live(format!("chain:{chain}"), state_hash(admin, &steps)),
     )
 }
 
-/// Result of a login that no authenticator decides.
-fn end_of_chain(chain: EffectiveChain) -> &'static str {
-    match chain {
-        EffectiveChain::Own | EffectiveChain::Global => "No match → denied",
-        EffectiveChain::Empty(NoAuthenticator::Allow) => "No authenticator → allowed",
-        EffectiveChain::Empty(NoAuthenticator::Deny) => "No authenticator → denied",
-    }
-}
-
-fn without_authenticators(chain: EffectiveChain) -> &'static str {
-    match chain {
-        EffectiveChain::Own | EffectiveChain::Global => "Until you add one, the chain global decides.",
-        EffectiveChain::Empty(NoAuthenticator::Allow) => "Until you add one, every client is allowed.",
-        EffectiveChain::Empty(NoAuthenticator::Deny) => "Until you add one, every client is denied.",
-    }
-}
-
-/// Hash of the data that the controls depend on. It is equal on all nodes and after a restart.
-pub(super) fn state_hash(chains: &[String], rows: &[AuthenticatorRow]) -> u64 {
-    let mut hash = DefaultHasher::new();
-    chains.hash(&mut hash);
-    for (view, _) in rows {
-        (&view.record.key.id, view.record.revision).hash(&mut hash);
-    }
-    hash.finish()
-}
-
-fn chain_tabs(chains: &[String], current: &str) -> Markup {
-    if chains.len() < 2 {
-        return html! {};
-    }
-    html! {
-        nav.tabs aria-label="Chains" {
-            @for name in chains {
-                a href=(urls::chain(name)) aria-current=[(name == current).then_some("page")] { (name) }
-            }
-        }
-    }
-}
-
-/// A banner for each unreachable backend.
-pub(super) fn problems<'a>(
-    authenticators: impl IntoIterator<Item = (&'a AuthenticatorView, &'a AuthenticatorStatus)>,
-) -> Markup {
-    let problems: Vec<_> = authenticators.into_iter().filter_map(problem).collect();
-    html! {
-        div.stack id="troubles" hidden[problems.is_empty()] {
-            @for problem in problems { (banner(Tone::Warn, &html! { (problem) }, None)) }
-        }
-    }
-}
-
-fn problem((view, status): (&AuthenticatorView, &AuthenticatorStatus)) -> Option<String> {
-    let failed = |node: &&NodeAuthenticatorStatus| has_status(node, ProviderStatus::Disconnected);
-    let failed: Vec<_> = status.nodes.iter().filter(failed).collect();
-    let first = failed.first().filter(|_| view.record.enabled)?;
-    let nodes: Vec<_> = failed.iter().map(|node| node.node).collect();
-    let effect = match view.record.on_failure {
-        OnFailure::Next => "logins continue with the next authenticator",
-        OnFailure::Deny => "logins that reach it are denied",
-    };
-    let error = first.health.as_ref().map_or("", |health| &*health.error);
-    let (name, nodes) = (display_name(view), node_names(&nodes));
-    Some(format!("{name} does not answer on {nodes}: {effect}. {error}"))
-}
-
-fn has_status(node: &NodeAuthenticatorStatus, status: ProviderStatus) -> bool {
-    node.answered && node.health.as_ref().is_some_and(|health| health.status == status)
-}
-
-fn render_row(
-    (view, status): &AuthenticatorRow,
+fn row(
+    step: &AuthenticatorDetails,
+    [note, status, share]: &[Markup; 3],
     index: usize,
     count: usize,
     why_disabled: Option<&str>,
-    now: Timestamp,
 ) -> Markup {
-    let record = &view.record;
-    let (key, id) = (&record.key, &*record.key.id);
+    let (id, name, url) = (&step.key().id, step.name(), |page| {
+        urls::authenticator(step.key(), page)
+    });
+    let not_up = why_disabled.or((index == 0).then_some("It is already the first."));
+    let not_down = why_disabled.or((index + 1 == count).then_some("It is already the last."));
+    let items = html! {
+        a href=(url("/settings")) { "Settings" }
+        @if step.view.keeps_users { a href=(url("/users")) { "Users" } }
+        @for (label, to, why) in [("up", "up", not_up), ("down", "down", not_down), ("to top", "top", not_up), ("to bottom", "bottom", not_down)] {
+            button form="order" name="move" value={ (to) " " (id) } disabled[why.is_some()] title=[why] { "Move " (label) }
+        }
+        (link_unless(&url("/delete"), "Delete…", why_disabled))
+    };
     html! {
-        li data-id=(id) {
-            button.plain.icon.grip.reserved type="button" hidden aria-pressed="false" aria-describedby="order-help"
-                aria-label={ "Move " (id) } disabled[why_disabled.is_some()] title=[why_disabled] { "⠿" }
+        li.step.idle[!step.view.record.enabled] data-id=(id) {
+            button.plain.grip.reserved type="button" hidden aria-pressed="false" aria-describedby="order-help" aria-label={ "Move " (name) }
+                disabled[why_disabled.is_some()] title=[why_disabled] { (icon("grip")) }
             span.place { (index + 1) }
-            div.tight {
-                a.name href=(urls::authenticator(key, "")) { (view.title) }
-                span.small.muted { (mechanism_title(&record.mechanism)) @if display_name(view) == id { " · " (id) } }
-                @for warning in &view.warnings { span.small { span aria-hidden="true" { "▲ " } (with_code(warning)) } }
-            }
-            div.health { (status_by_node(key, status, now)) }
-            div.rate.num { (rate(key, status)) }
-            div.controls { (controls(view, index, count, why_disabled)) }
+            (step.icon())
+            div.about { a.name.cut href=(url("")) { (name) } (note) }
+            div.health { (status) }
+            (share)
+            div.controls { (switch(step, why_disabled)) (menu(name, &items)) }
         }
-    }
-}
-
-/// Common status, with the status of each node in a popover.
-pub(super) fn status_by_node(key: &AuthenticatorKey, status: &AuthenticatorStatus, now: Timestamp) -> Markup {
-    html! {
-        details.nodes id={ "st-" (hex::encode(&key.id)) } data-say={ (key.id) " is " (cluster_status(status)) } {
-            summary { (cluster_status_pill(status)) }
-            ul role="list" {
-                @for node in &status.nodes { li { (node_status(node, now)) } }
-            }
-        }
-    }
-}
-
-fn node_status(node: &NodeAuthenticatorStatus, now: Timestamp) -> Markup {
-    html! {
-        strong { (node_name(node.node)) }
-        @match (&node.health, node.answered) {
-            (Some(health), true) => {
-                (provider_pill(health.status))
-                @if !node.figures.p50.is_zero() { span.muted.small { (format::latency(node.figures.p50)) } }
-                @if !health.error.is_empty() { span.small { (health.error) } }
-                span.muted.small { (format::since(now, health.since)) }
-            }
-            _ => {
-                (pill(Tone::Off, "No answer"))
-                span.muted.small { (node.error) }
-            }
-        }
-    }
-}
-
-/// Status pill for all nodes. It also names nodes that do not respond, because their status is unknown.
-pub(super) fn cluster_status_pill(status: &AuthenticatorStatus) -> Markup {
-    let silent = status.silent();
-    let no_answer = || pill(Tone::Warn, &format!("No answer from {}", node_names(&silent)));
-    match status.status {
-        CommonStatus::Unknown | CommonStatus::Same(ProviderStatus::Disabled) => responding_pill(status),
-        _ if silent.is_empty() => responding_pill(status),
-        CommonStatus::Same(ProviderStatus::Connected) => no_answer(),
-        _ => html! { (responding_pill(status)) " " (no_answer()) },
-    }
-}
-
-/// Status of the nodes that respond.
-fn responding_pill(status: &AuthenticatorStatus) -> Markup {
-    match status.status {
-        CommonStatus::Same(same) => provider_pill(same),
-        CommonStatus::Unknown => pill(Tone::Off, "No answer"),
-        CommonStatus::Inconsistent => {
-            let is_connected = |node: &&NodeAuthenticatorStatus| has_status(node, ProviderStatus::Connected);
-            let connected = status.nodes.iter().filter(is_connected).count();
-            let connected = node_count(connected, status.nodes.len());
-            pill(Tone::Warn, &format!("Inconsistent, {connected}"))
-        }
-    }
-}
-
-/// For screen readers.
-pub(super) fn cluster_status(status: &AuthenticatorStatus) -> String {
-    let text = match status.status {
-        CommonStatus::Same(ProviderStatus::Connected) => "connected",
-        CommonStatus::Same(ProviderStatus::Connecting) => "connecting",
-        CommonStatus::Same(ProviderStatus::Disconnected) => "disconnected",
-        CommonStatus::Same(ProviderStatus::Disabled) => "disabled",
-        CommonStatus::Inconsistent => "inconsistent",
-        CommonStatus::Unknown => return "unknown".to_owned(),
-    };
-    match status.silent().as_slice() {
-        [] => text.to_owned(),
-        silent => format!("{text}, without an answer from {}", node_names(silent)),
-    }
-}
-
-/// `2 of 3 nodes`, if some nodes do not respond.
-pub(super) fn responding_nodes(status: &AuthenticatorStatus) -> Option<String> {
-    let (all, silent) = (status.nodes.len(), status.silent().len());
-    (silent > 0).then(|| node_count(all - silent, all))
-}
-
-/// Logins per second on all nodes.
-pub(super) fn rate(key: &AuthenticatorKey, status: &AuthenticatorStatus) -> Markup {
-    html! {
-        span id={ "rt-" (hex::encode(&key.id)) } {
-            (format::rate(status.total.rate))
-            @if let Some(nodes) = responding_nodes(status) { " " span.small.muted { (nodes) } }
-        }
-    }
-}
-
-fn controls(view: &AuthenticatorView, index: usize, count: usize, why_disabled: Option<&str>) -> Markup {
-    let (key, id) = (&view.record.key, &*view.record.key.id);
-    let why_not_up = why_disabled.or((index == 0).then_some("It is already the first."));
-    let why_not_down = why_disabled.or((index + 1 == count).then_some("It is already the last."));
-    let icon = |label, direction: &str, why_disabled: Option<&str>| {
-        let name = format!("Move {id} {direction}");
-        html! {
-            button.icon form="order" name="move" value={ (direction) " " (id) } aria-label=(name) disabled[why_disabled.is_some()]
-                title=(why_disabled.unwrap_or(&name)) { (label) }
-        }
-    };
-    let menu_item = |label, target: &str, why_disabled: Option<&str>| {
-        html! {
-            button form="order" name="move" value={ (target) " " (id) } disabled[why_disabled.is_some()] title=[why_disabled] { (label) }
-        }
-    };
-    html! {
-        (switch(view, why_disabled))
-        (icon("↑", "up", why_not_up))
-        (icon("↓", "down", why_not_down))
-        a.button href=(urls::authenticator(key, "/settings")) aria-label={ "Settings of " (id) } { "Settings" }
-        details.menu {
-            summary aria-label={ "More about " (id) } { "⋯" }
-            div {
-                (menu_item("Move to top", "top", why_not_up))
-                (menu_item("Move to bottom", "bottom", why_not_down))
-                @if view.keeps_users { a href=(urls::authenticator(key, "/users")) { "Users" } }
-                (link_unless(&urls::authenticator(key, "/delete"), "Delete…", why_disabled))
-            }
-        }
-    }
-}
-
-pub(super) fn switch(view: &AuthenticatorView, why_disabled: Option<&str>) -> Markup {
-    let record = &view.record;
-    html! {
-        form method="post" action=(urls::authenticator(&record.key, "/enabled")) {
-            (hidden("enabled", if record.enabled { "false" } else { "true" }))
-            button.switch role="switch" aria-checked=(record.enabled) aria-label={ (record.key.id) " enabled" }
-                disabled[why_disabled.is_some()] title=[why_disabled] { @if record.enabled { "On" } @else { "Off" } }
-        }
-    }
-}
-
-/// `POST /authenticators/{id}/enabled`: changes no other setting, even from an old page.
-pub(super) async fn set_enabled(
-    session: Session,
-    key: AuthenticatorKey,
-    input: FormData,
-) -> Result<Response, PageError> {
-    session.require(Role::Editor)?;
-    let authenticator = session.authenticator(&key)?;
-    let name = authenticator.name();
-    let (enabled, text, undo) = match input.text("enabled") {
-        "true" => (true, format!("{name} is enabled."), "false"),
-        "false" => (false, format!("{name} is disabled."), "true"),
-        _ => return Err(PageError::invalid_request("The field `enabled` must be true or false.")),
-    };
-    if !enabled
-        && !input.has("sure")
-        && let Some(result) = result_without(&session, &key)
-    {
-        return Ok(confirm_disabling(&session, &key, name, result));
-    }
-    let (admin, options) = (session.admin(), session.write_options());
-    admin.set_authenticator_enabled(&options, &key, enabled).await?;
-    // Returns to the page with the switch, so that a second click undoes the first.
-    let own_pages = ["", "/settings"].map(|page| urls::authenticator(&key, page));
-    let page = own_pages.into_iter().find(|page| *page == session.context.page_url);
-    Ok(Flash::new(text)
-        .with_undo(urls::authenticator(&key, "/enabled"), &[("enabled", undo)])
-        .redirect(&page.unwrap_or_else(|| urls::chain(&key.chain))))
-}
-
-/// Result of every login after disabling this authenticator. `None` if other authenticators remain, or none is enabled now.
-fn result_without(session: &Session, key: &AuthenticatorKey) -> Option<NoAuthenticator> {
-    let admin = session.admin();
-    match (
-        admin.effective_chain(&key.chain),
-        admin.effective_chain_if_disabled(key),
-    ) {
-        (EffectiveChain::Empty(_), _) => None,
-        (_, EffectiveChain::Empty(result)) => Some(result),
-        _ => None,
-    }
-}
-
-fn confirm_disabling(session: &Session, key: &AuthenticatorKey, name: &str, result: NoAuthenticator) -> Response {
-    let (result, setting, button) = match result {
-        NoAuthenticator::Allow => ("allowed", "allow", "Disable and allow every login"),
-        NoAuthenticator::Deny => ("denied", "deny", "Disable and deny every login"),
-    };
-    let body = html! {
-        (banner(Tone::Error, &html! {
-            strong { "Every client will be " (result) ". " }
-            (name) " is the last enabled authenticator, and the cluster setting for chains without one is to " (setting) "."
-        }, None))
-        form.actions method="post" action=(urls::authenticator(key, "/enabled")) {
-            (hidden("enabled", "false"))
-            (hidden("sure", "true"))
-            (Button::danger(button))
-            (link(&urls::chain(&key.chain), "Cancel"))
-        }
-    };
-    let title = format!("Disable {name}?");
-    session.page(
-        DashboardPage::new(Section::Authenticators, &title, body).breadcrumbs([("/authenticators", "Authenticators")]),
-    )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{
-        AuthenticatorKey, AuthenticatorStatus, CommonStatus, NodeAuthenticatorStatus, ProviderStatus, Timestamp,
-        cluster_status_pill, rate, status_by_node,
-    };
-    use crate::auth::{BackendUsage, Health, MetricsSnapshot};
-
-    /// Status of three nodes, some of which do not respond.
-    fn status(common: CommonStatus, silent: &[u64]) -> AuthenticatorStatus {
-        let node = |node| NodeAuthenticatorStatus {
-            node,
-            answered: !silent.contains(&node),
-            health: Some(Health::connected(Timestamp(1))),
-            figures: MetricsSnapshot::default(),
-            usage: BackendUsage::default(),
-            age: None,
-            error: "last report 9 s ago".into(),
-        };
-        AuthenticatorStatus {
-            status: common,
-            nodes: (1..=3).map(node).collect(),
-            total: MetricsSnapshot::default(),
-        }
-    }
-
-    fn pills(common: CommonStatus, silent: &[u64]) -> String {
-        cluster_status_pill(&status(common, silent)).into_string()
-    }
-
-    #[test]
-    fn nodes_that_do_not_respond_are_named() {
-        use ProviderStatus::{Connected, Disabled, Disconnected};
-        let connected = CommonStatus::Same(Connected);
-        assert!(pills(connected, &[]).contains("●</span>Connected"));
-        let one = pills(connected, &[3]);
-        assert!(
-            one.contains("▲</span>No answer from n3") && !one.contains("Connected"),
-            "{one}"
-        );
-        assert!(pills(connected, &[2, 3]).contains("No answer from n2, n3"));
-        let both = pills(CommonStatus::Same(Disconnected), &[3]);
-        assert!(
-            both.contains("✕</span>Disconnected") && both.contains("No answer from n3"),
-            "{both}"
-        );
-        let mixed = pills(CommonStatus::Inconsistent, &[3]);
-        assert!(
-            mixed.contains("Inconsistent, 2 of 3 nodes") && mixed.contains("No answer from n3"),
-            "{mixed}"
-        );
-        assert!(
-            !pills(CommonStatus::Same(Disabled), &[3]).contains("n3"),
-            "disabled everywhere"
-        );
-    }
-
-    #[test]
-    fn rates_show_how_many_nodes_respond() {
-        let key = AuthenticatorKey {
-            chain: "global".into(),
-            id: "db".into(),
-        };
-        let connected = CommonStatus::Same(ProviderStatus::Connected);
-        let silent = status(connected, &[3]);
-        assert!(rate(&key, &silent).into_string().contains("2 of 3 nodes"));
-        let listed = status_by_node(&key, &silent, Timestamp(2)).into_string();
-        assert!(
-            listed.contains("db is connected, without an answer from n3") && listed.contains("last report 9 s ago"),
-            "{listed}"
-        );
-        assert!(!rate(&key, &status(connected, &[])).into_string().contains("nodes"));
     }
 }

@@ -6,12 +6,13 @@ use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
 
 use super::authenticators::{list_page, state_hash};
+use super::backend_status::AuthenticatorDetails;
 use super::flash::Flash;
 use super::form::FormData;
 use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{Button, Tone, banner, hidden};
-use super::urls;
+use super::{urls, words};
 use crate::admin::{AdminError, Role};
 
 /// Response header with the new state hash for the page's script.
@@ -46,7 +47,7 @@ pub(super) async fn reorder(session: Session, headers: HeaderMap, input: FormDat
     let reordered = admin.reorder_authenticators(&options, chain, Some(shown), order.clone());
     match reordered.await {
         Ok(_) if headers.get(ACCEPT).is_some_and(|accept| accept == "application/json") => {
-            let state_hash = state_hash(&admin.chains(), &admin.chain_status(chain)).to_string();
+            let state_hash = state_hash(admin, &AuthenticatorDetails::of_chain(admin, chain)).to_string();
             Ok((StatusCode::NO_CONTENT, [(STATE_HASH, state_hash)]).into_response())
         }
         Ok(_) => Ok(redirect_with_undo(&input, &order)),
@@ -59,7 +60,7 @@ fn redirect_with_undo(input: &FormData, order: &[String]) -> Response {
     let text = match input.text("move").split_once(SEPARATOR) {
         Some((_, id)) => {
             let index = order.iter().position(|other| other == id).unwrap_or_default();
-            format!("{id} is now {} of {}.", index + 1, order.len())
+            format!("{} is now step {}.", words::authenticator(id), index + 1)
         }
         None => "Order changed.".to_owned(),
     };

@@ -5,15 +5,16 @@ use axum::response::Response;
 use maud::{Markup, html};
 use serde::Deserialize;
 
+use super::authenticator_details::Tab;
 use super::flash::Flash;
 use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{Button, Field, Tone, banner, empty_state, link, node_name, pill, select, table, text};
-use super::{format, urls};
+use super::{format, urls, words};
 use crate::admin::{self, Role, VersionedObject};
-use crate::audit::{self, AuditEvent, AuditFilter};
-use crate::auth::{GLOBAL_CHAIN, Timestamp, default_id};
+use crate::audit::{self, AuditEvent, AuditFilter, Difference};
+use crate::auth::{AuthenticatorKey, GLOBAL_CHAIN, Timestamp};
 
 const PAGE_SIZE: u32 = 50;
 
@@ -72,17 +73,9 @@ impl ChangeQuery {
     }
 }
 
-/// The product name for a default id, which also works after a deletion.
-pub(super) fn authenticator_name(id: &str) -> &str {
-    admin::kinds()
-        .iter()
-        .find(|kind| default_id(kind.mechanism, kind.backend) == id)
-        .map_or(id, |kind| kind.title)
-}
-
 /// What follows the actor in a sentence: `imported 1,200 users`.
 pub(super) fn describe(event: &AuditEvent) -> String {
-    let authenticator = authenticator_name(&event.authenticator);
+    let authenticator = words::authenticator(&event.authenticator);
     let text = match event.action.split_once(' ') {
         Some((verb, "authenticator")) => format!("{verb} {authenticator}"),
         Some((verb, "users")) if event.count > 0 => format!("{verb} {}", format::count_of(event.count, "user")),
@@ -93,6 +86,43 @@ pub(super) fn describe(event: &AuditEvent) -> String {
         "" | GLOBAL_CHAIN => text.trim_end().to_owned(),
         chain => format!("{} (chain {chain})", text.trim_end()),
     }
+}
+
+/// A few words about what has changed.
+pub(super) fn details(admin: &admin::Admin, event: &AuditEvent) -> String {
+    match event.action.split_once(' ') {
+        _ if !event.detail.is_empty() => words::capitalized(&event.detail),
+        Some((_, "user" | "users")) => words::authenticator(&event.authenticator).to_owned(),
+        Some(("changed", _)) => field_names(&admin.differences_at(event.revision, Role::Viewer)),
+        _ => String::new(),
+    }
+}
+
+fn field_names(differences: &[Difference]) -> String {
+    match differences.len() {
+        count @ 4.. => format!("{count} settings"),
+        _ => differences
+            .iter()
+            .map(|difference| words::field(&difference.field))
+            .collect::<Vec<_>>()
+            .join(" · "),
+    }
+}
+
+pub(super) fn difference_table(differences: &[Difference]) -> Markup {
+    let rows = html! {
+        @for Difference { field, before, after } in differences {
+            tr { th scope="row" { (words::field(field)) } td.muted { code { (before) } } td { code { (after) } } }
+        }
+    };
+    html! { @if !differences.is_empty() { (table("Differences", &["Setting", "Before", "After"], &rows)) } }
+}
+
+/// `GET /authenticators/{id}/changes`.
+pub(super) async fn of_authenticator(session: Session, key: AuthenticatorKey) -> Result<Response, PageError> {
+    let authenticator = session.authenticator(&key)?;
+    let body = versions(&session, &VersionedObject::Authenticator(key), None)?;
+    Ok(session.page(authenticator.page(&session, Tab::Changes, authenticator.name(), &body)))
 }
 
 fn nothing_found() -> Markup {
@@ -110,7 +140,7 @@ pub(super) async fn list(session: Session, Query(query): Query<ChangeQuery>) -> 
                 td.muted { (format::ago(session.now(), event.at())) }
                 td { (event.actor) }
                 th scope="row" { a href={ "/changes/" (event.revision) } { (describe(&event)) } }
-                td.muted { (event.detail) }
+                td.muted { (details(admin, &event)) }
             }
         }
     };
@@ -193,37 +223,37 @@ pub(super) async fn show(session: Session, Path(revision): Path<u64>) -> Result<
         @if let Some(event) = &event {
             dl.pairs {
                 @for (name, value) in [
-                    ("Time", &*format::date_time(event.at())), ("Authenticator", authenticator_name(&event.authenticator)),
+                    ("Time", &*format::date_time(event.at())), ("Authenticator", words::authenticator(&event.authenticator)),
                     ("Details", &event.detail), ("API key", &event.key_id), ("Address", &event.address), ("Interface", &event.interface),
                 ] {
                     @if !value.is_empty() { dt { (name) } dd { (value) } }
                 }
             }
         }
-        @if let Some(object) = &object { (versions(&session, object, revision)?) }
+        @if let Some(object) = &object { (versions(&session, object, Some(revision))?) }
     };
     Ok(session.page(DashboardPage::new(Section::Changes, &title, body).breadcrumbs([("/changes", "Changes")])))
 }
 
 /// The differences of one version, and links to the others.
-fn versions(session: &Session, object: &VersionedObject, shown: u64) -> Result<Markup, PageError> {
+fn versions(session: &Session, object: &VersionedObject, shown: Option<u64>) -> Result<Markup, PageError> {
     let versions = session.admin().versions(session.role(), object, None)?;
-    let differences = html! {
-        @for difference in versions.iter().filter(|version| version.revision == shown).flat_map(|version| &version.differences) {
-            tr { th scope="row" { (difference.field) } td.muted { code { (difference.before) } } td { code { (difference.after) } } }
-        }
-    };
+    let differences = versions
+        .iter()
+        .find(|version| Some(version.revision) == shown)
+        .map(|version| &version.differences[..]);
     let rows = html! {
         @for (index, version) in versions.iter().enumerate() {
             tr {
                 th scope="row" {
-                    a href={ "/changes/" (version.revision) } aria-current=[(version.revision == shown).then_some("page")] { "Revision " (version.revision) }
+                    a href={ "/changes/" (version.revision) } aria-current=[(Some(version.revision) == shown).then_some("page")] { "Revision " (version.revision) }
                 }
                 td.muted { (format::ago(session.now(), version.time.map(audit::millis).unwrap_or_default())) }
                 td { (version.actor) }
+                td.muted { @if !version.deleted { (field_names(&version.differences)) } }
                 td {
                     @if version.deleted { "Deleted" } @else if index == 0 { "Current" } @else {
-                        form method="post" action={ "/changes/" (shown) "/restore/" (version.revision) } {
+                        form method="post" action={ "/changes/" (shown.unwrap_or(version.revision)) "/restore/" (version.revision) } {
                             (Button::new("Restore this version").disabled(session.why_disabled(required_role(object))))
                         }
                     }
@@ -232,11 +262,11 @@ fn versions(session: &Session, object: &VersionedObject, shown: u64) -> Result<M
         }
     };
     Ok(html! {
-        @if !differences.0.is_empty() { (table("Differences", &["Setting", "Before", "After"], &differences)) }
+        (difference_table(differences.unwrap_or_default()))
         section.stack {
             h2 { "Versions" }
             @if versions.first().is_some_and(|version| version.deleted) { p.muted { "A restore does not bring back deleted users." } }
-            (table("Versions", &["Version", "When", "Operator", "Actions"], &rows))
+            (table("Versions", &["Version", "When", "Operator", "Changed", "Actions"], &rows))
         }
     })
 }

@@ -1,115 +1,207 @@
-//! A chart of rates over time as SVG, with a table for screen readers.
+//! Logins by result: the present rates, and 60 stacked columns or a table.
 
 use maud::{Markup, html};
+use serde::Deserialize;
 
-use super::format;
-use super::history::Point;
+use super::app_state::AppState;
+use super::history::{BUCKET_MS, LoginRates};
+use super::text_direction::is_direction_control;
+use super::ui::table;
+use super::{format, urls, words};
+use crate::admin::VersionedObject;
+use crate::auth::{AuthenticatorKey, Timestamp};
 
-const WIDTH: f64 = 720.0;
-const HEIGHT: f64 = 160.0;
-/// Margins for the axis labels.
-const LEFT: f64 = 48.0;
-const BELOW: f64 = 20.0;
-const ABOVE: f64 = 8.0;
-/// Rows of the table; points in between are averaged.
-const ROWS: usize = 12;
+const COLUMNS: u64 = 60;
+const HEIGHT: f64 = 208.0;
+const MAX_MARKS: usize = 20;
+/// Name and class of each of the [`LoginRates`].
+pub(super) const RESULTS: [(&str, &str); 4] = [
+    ("Allowed", "allowed"),
+    ("Denied", "denied"),
+    ("Not found", "unknown"),
+    ("Errors", "errors"),
+];
+/// Value in the URL, name, and minutes.
+const RANGES: [(&str, &str, u64); 3] = [("", "15 min", 15), ("1h", "1 h", 60), ("24h", "24 h", 24 * 60)];
 
-pub(super) fn rate_chart(points: &[Point]) -> Markup {
-    if points.len() < 2 {
-        return html! { p.muted { "No data yet. The chart starts half a minute after the node." } };
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct ChartQuery {
+    range: String,
+    view: String,
+}
+
+impl ChartQuery {
+    /// One word for the topic of live updates.
+    pub(super) fn topic(&self) -> String {
+        format!("{},{}", self.range().0, if self.view.is_empty() { "" } else { "table" })
     }
-    let max = points.iter().map(|point| point.total).fold(1.0, f64::max);
-    let line = |value: fn(&Point) -> f64| {
-        let coordinates = points
-            .iter()
-            .enumerate()
-            .map(|(index, point)| coordinates(index, points.len(), value(point), max));
-        coordinates.collect::<Vec<_>>().join(" ")
-    };
-    let all = line(|point| point.total);
-    let denied_or_failed = line(|point| point.denied_or_failed);
-    let (base, right) = (HEIGHT - BELOW, WIDTH);
-    html! {
-        svg.chart viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } role="img" aria-label="Logins per second; the table below has the same data" {
-            line.axis x1=(LEFT) y1=(base) x2=(right) y2=(base) {}
-            line.axis x1=(LEFT) y1=(ABOVE) x2=(right) y2=(ABOVE) {}
-            text x="0" y=(ABOVE + 4.0) { (format::rate(max)) }
-            text x="0" y=(base) { "0/s" }
-            polygon.area points={ (LEFT) "," (base) " " (all) " " (right) "," (base) } {}
-            polyline.line points=(all) {}
-            polyline.bad points=(denied_or_failed) {}
-            text x=(LEFT) y=(HEIGHT - 4.0) { (start(points)) }
-            text x=(right) y=(HEIGHT - 4.0) text-anchor="end" { "now" }
+
+    pub(super) fn from_topic(topic: &str) -> Self {
+        let (range, view) = topic.split_once(',').unwrap_or_default();
+        Self {
+            range: range.to_owned(),
+            view: view.to_owned(),
         }
-        p.small.muted { "Solid: all logins. Dashed: denied or failed." }
-        details {
-            summary { "Show as a table" }
-            div.scroll tabindex="0" role="region" aria-label="Logins per second" {
-                table.data {
-                    thead { tr { th scope="col" { "Until" } th.num scope="col" { "All" } th.num scope="col" { "Denied or failed" } } }
-                    tbody { @for row in rows(points) { tr { td { (format::date_time(row.at)) } td.num { (format::rate(row.total)) } td.num { (format::rate(row.denied_or_failed)) } } } }
+    }
+
+    pub(super) fn range(&self) -> (&'static str, &'static str, u64) {
+        RANGES
+            .into_iter()
+            .find(|(value, ..)| *value == self.range)
+            .unwrap_or(RANGES[0])
+    }
+
+    /// The links that choose range and view.
+    pub(super) fn controls(&self, page: &str) -> Markup {
+        let url = |range, view| urls::with(page, &[("range", range), ("view", view)]);
+        let (other_view, name) = if self.view.is_empty() {
+            ("table", "Table")
+        } else {
+            ("", "Chart")
+        };
+        html! {
+            div.actions.ranges {
+                a.button.plain href=(url(&self.range, other_view)) { (name) }
+                nav.segments aria-label="Time range" {
+                    @for (value, name, _) in RANGES {
+                        a href=(url(value, &self.view)) aria-current=[(value == self.range().0).then_some("true")] { (name) }
+                    }
+                }
+            }
+        }
+    }
+
+    /// It has only complete intervals, so it changes every 15 seconds.
+    pub(super) fn render(&self, app: &AppState, key: &AuthenticatorKey) -> Markup {
+        let (width, end) = (
+            self.range().2 * 60_000 / COLUMNS,
+            app.clock.now().0 / BUCKET_MS * BUCKET_MS,
+        );
+        let start = end.next_multiple_of(width).saturating_sub(width * COLUMNS);
+        let column = |from: u64| {
+            let to = end.clamp(from, from + width);
+            (
+                format::time(Timestamp(from), "%T"),
+                app.history().of(key).between(from, to).per_second(to - from),
+            )
+        };
+        let columns: Vec<_> = (0..COLUMNS).map(|index| column(start + index * width)).collect();
+        let rows = html! {
+            @for (time, rates) in columns.iter().rev().filter(|_| !self.view.is_empty()) {
+                tr { th scope="row" { (time) } @for rate in rates { td.num { (format::number(*rate)) } } }
+            }
+        };
+        html! {
+            div id="chart" {
+                @if self.view.is_empty() {
+                    (plot(&columns, (start, width * COLUMNS), &marks(app, key, start)))
+                } @else {
+                    (table("Logins per second", &["Time (UTC)", ">Allowed/s", ">Denied/s", ">Not found/s", ">Errors/s"], &rows))
                 }
             }
         }
     }
 }
 
-#[expect(clippy::cast_precision_loss, reason = "a chart has a few hundred points")]
-fn coordinates(index: usize, count: usize, value: f64, max: f64) -> String {
-    let x = LEFT + (WIDTH - LEFT) * index as f64 / (count.saturating_sub(1).max(1)) as f64;
-    let y = (HEIGHT - BELOW) - (HEIGHT - BELOW - ABOVE) * (value / max);
-    format!("{x:.1},{y:.1}")
+/// The present rates, which are also the legend.
+pub(super) fn figures(rates: LoginRates, more: &Markup) -> Markup {
+    html! {
+        dl.figures id="figures" {
+            @for ((name, class), rate) in RESULTS.into_iter().zip(rates) {
+                div { dt.key.(class) { (name) } dd { (format::number(rate)) small { "/s" } } }
+            }
+            (more)
+        }
+    }
 }
 
-fn start(points: &[Point]) -> String {
-    let (Some(first), Some(last)) = (points.first(), points.last()) else {
-        return String::new();
+/// Changes of the settings since `start`, newest first.
+fn marks(app: &AppState, key: &AuthenticatorKey, start: u64) -> Vec<(u64, String)> {
+    let changes = app
+        .admin
+        .setting_changes()
+        .take(MAX_MARKS)
+        .take_while(|(at, ..)| at.0 >= start);
+    let mark = |(at, by, object): (Timestamp, String, VersionedObject)| {
+        let name = match &object {
+            VersionedObject::Authenticator(other) if key.id.is_empty() || other == key => {
+                words::authenticator(&other.id)
+            }
+            VersionedObject::Order(chain) if key.id.is_empty() || *chain == key.chain => "the order",
+            VersionedObject::Settings if key.id.is_empty() => "the settings",
+            _ => return None,
+        };
+        Some((at.0, format!("{by} changed {name}")))
     };
-    let span = std::time::Duration::from_millis(last.at.0.saturating_sub(first.at.0));
-    format!("{} ago", format::rounded(span))
+    changes.filter_map(mark).collect()
 }
 
-#[expect(clippy::cast_precision_loss, reason = "a chart has a few hundred points")]
-fn rows(points: &[Point]) -> Vec<Point> {
-    let size = points.len().div_ceil(ROWS).max(1);
-    let mean = |part: &[Point], value: fn(&Point) -> f64| part.iter().map(value).sum::<f64>() / part.len() as f64;
-    let row = |part: &[Point]| {
-        part.last().map(|last| Point {
-            at: last.at,
-            total: mean(part, |point| point.total),
-            denied_or_failed: mean(part, |point| point.denied_or_failed),
-        })
-    };
-    points.chunks(size).filter_map(row).collect()
+/// The distance between lines of the axis, and their number: at most four round steps that reach `max`.
+fn axis(max: f64) -> (f64, u8) {
+    let unit = 10_f64.powf((max / 4.0).log10().floor());
+    let step = [1.0, 2.0, 5.0]
+        .map(|factor| factor * unit)
+        .into_iter()
+        .find(|step| step * 4.0 >= max)
+        .unwrap_or(unit * 10.0);
+    (step, (max / step).ceil() as u8)
+}
+
+fn plot(columns: &[(String, LoginRates)], (start, span): (u64, u64), marks: &[(u64, String)]) -> Markup {
+    let highest = columns.iter().map(|(_, rates)| rates.iter().sum()).fold(0.0, f64::max);
+    let (step, lines) = axis(highest.max(1.0));
+    let mut paths: [String; 5] = Default::default();
+    for (index, (_, rates)) in columns.iter().enumerate() {
+        // Rare results stay visible.
+        let [allowed, denied, unknown, errors] = rates.map(|rate| (rate / step / f64::from(lines) * HEIGHT).ceil());
+        let mut y = HEIGHT;
+        for (path, height) in paths
+            .iter_mut()
+            .zip([allowed - 1.0, allowed.min(1.0), unknown, denied, errors])
+            .filter(|(_, height)| *height > 0.0)
+        {
+            path.push_str(&format!("M{index} {y}v-{height}"));
+            y -= height;
+        }
+    }
+    let values: Vec<_> = columns
+        .iter()
+        .map(|(time, rates)| format!("{time} {}", rates.map(format::number).join(" ")))
+        .collect();
+    html! {
+        svg.plot role="img" aria-label="Logins per second; the table has the same data" data-values=(values.join(";")) {
+            @for line in 0..=lines {
+                @let y = (HEIGHT - HEIGHT * f64::from(line) / f64::from(lines)).round();
+                line x2="100%" y1=(y) y2=(y) {}
+                text x="-8" y=(y + 4.0) text-anchor="end" { (format::number(step * f64::from(line))) }
+            }
+            svg viewBox={ "-.5 0 " (COLUMNS) " " (HEIGHT) } preserveAspectRatio="none" {
+                @for (class, path) in ["allowed", "edge", "unknown", "denied", "errors"].iter().zip(&paths) { path class=(class) d=(path) {} }
+            }
+            @for tick in 0..=5 {
+                text x={ (tick * 20) "%" } y=(HEIGHT + 20.0) text-anchor=(if tick == 5 { "end" } else { "middle" }) {
+                    (format::time(Timestamp(start + span * tick / 5), if tick == 0 { "%R UTC" } else { "%R" }))
+                }
+            }
+            @if highest == 0.0 { text x="50%" y="40%" text-anchor="middle" { "No logins recorded" } }
+            @for (index, (at, text)) in marks.iter().enumerate() {
+                @let percent = ((at - start) as f64 * 100.0 / span as f64).min(100.0);
+                @let (x, (dx, anchor)) = (format!("{percent:.1}%"), if percent < 50.0 { (6, "start") } else { (-6, "end") });
+                line.change x1=(x) x2=(x) y1="-12" y2=(HEIGHT) { title { (text) } }
+                @if index == 0 {
+                    // SVG text cannot isolate characters that change its direction.
+                    text.change x=(x) dx=(dx) y="-4" text-anchor=(anchor) { (text.chars().filter(|c| !is_direction_control(*c)).take(40).collect::<String>()) }
+                }
+            }
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Point, ROWS, rate_chart, rows};
-    use crate::auth::Timestamp;
-
-    fn points(count: u64) -> Vec<Point> {
-        let point = |at: u64| Point {
-            at: Timestamp(at * 10_000),
-            total: 4.0,
-            denied_or_failed: 1.0,
-        };
-        (0..count).map(point).collect()
-    }
-
     #[test]
-    fn a_chart_has_a_table_with_the_same_data() {
-        let shown = rate_chart(&points(360)).into_string();
-        assert!(
-            shown.contains("<polyline class=\"line\"") && shown.contains("4.0/s"),
-            "{shown}"
-        );
-        assert!(!shown.contains("style="), "styles in the page are not allowed");
-        assert!(rows(&points(360)).len() <= ROWS);
-    }
-
-    #[test]
-    fn a_chart_needs_two_points() {
-        assert!(rate_chart(&points(1)).into_string().contains("No data yet"));
+    fn the_axis_has_round_steps() {
+        assert_eq!([1.0, 37.0, 1310.0].map(super::axis), [(0.5, 2), (10.0, 4), (500.0, 3)]);
     }
 }

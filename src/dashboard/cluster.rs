@@ -8,21 +8,25 @@ use axum::response::Response;
 use maud::{Markup, html};
 
 use super::app_state::AppState;
-use super::authenticators::AuthenticatorRow;
+
 use super::flash::Flash;
 use super::form::FormData;
-use super::format;
+use super::live::LiveParts;
 use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{
-    Button, FormErrors, Tile, Tone, banner, hidden, link, link_unless, node_name, pill, provider_pill, tiles,
+    Button, FormErrors, Tone, banner, hidden, link, link_unless, menu, node_name, pill, provider_pill, table, with_code,
 };
 use super::urls;
+use super::{format, words};
 use crate::admin::{
-    AdminError, CLOCK_WARNING, ClusterHealth, NodeAuthenticatorStatus, NodeList, NodeStatus, Role, Severity,
-    check_backends, check_node,
+    AdminError, AuthenticatorStatus, AuthenticatorView, CLOCK_WARNING, ClusterHealth, NodeAuthenticatorStatus,
+    NodeList, NodeStatus, Role, Severity, check_backends, check_node,
 };
+use crate::auth::GLOBAL_CHAIN;
+
+type AuthenticatorRow = (AuthenticatorView, AuthenticatorStatus);
 
 /// `GET /cluster`.
 pub(super) async fn page(session: Session) -> Response {
@@ -31,18 +35,18 @@ pub(super) async fn page(session: Session) -> Response {
     let why_disabled = session.why_disabled(Role::Admin);
     let max_staleness = admin.settings().settings.max_staleness;
     let body = html! {
-        (summary(&session.health, &list))
-        // Above the tables, which grow while the page is open.
-        (actions(&list, why_disabled))
+
         section.stack { h2 { "Nodes" } (nodes(&list, max_staleness)) }
         section.stack { h2 { "Backends by node" } (backends_by_node(&rows)) }
+        (security(&session))
         p.small.muted {
-            "For monitoring: " a href="/healthz" { "/healthz" } " · " a href="/readyz" { "/readyz" } " · " a href="/metrics" { "/metrics" }
+            "Cluster " code { (list.cluster_id) } ". For monitoring: " a href="/healthz" { "/healthz" } " · " a href="/readyz" { "/readyz" } " · " a href="/metrics" { "/metrics" }
         }
     };
     session.page(
         DashboardPage::new(Section::Cluster, "Cluster", body)
-            .lead(html! { "Cluster " code { (list.cluster_id) } })
+            .lead(summary(&session.health))
+            .actions(actions(&list, why_disabled))
             .live("cluster", state_hash(&list, &rows)),
     )
 }
@@ -60,64 +64,57 @@ fn state_hash(list: &NodeList, rows: &[AuthenticatorRow]) -> u64 {
 }
 
 /// Live updates of the page, and the hash of its state.
-pub(super) fn fragments(app: &AppState) -> (Vec<Markup>, u64) {
+pub(super) fn live(app: &AppState, _: &str) -> LiveParts {
     let admin = &app.admin;
     let (list, rows) = (admin.list_nodes(), admin.chain_status(""));
     let max_staleness = admin.settings().settings.max_staleness;
-    let mut fragments = vec![summary(&admin.cluster_health(), &list)];
+    let mut fragments = vec![summary(&admin.cluster_health())];
     fragments.extend(list.nodes.iter().map(|node| node_row(node, &list, max_staleness)));
     fragments.push(backend_problems(&rows));
     fragments.extend(rows.iter().map(backend_row));
-    (fragments, state_hash(&list, &rows))
+    Ok((fragments, state_hash(&list, &rows)))
 }
 
-fn summary(health: &ClusterHealth, list: &NodeList) -> Markup {
-    let (note, tone) = match (health.has_quorum(), health.leader) {
-        (false, _) => ("no quorum, no changes", Tone::Error),
-        (true, 0) => ("electing a leader", Tone::Ok),
-        (true, _) => ("changes are possible", Tone::Ok),
-    };
-    let responding = format!("{} of {}", health.quorum.answering, health.quorum.voters);
-    let can_lose = health.quorum.can_lose();
-    let lose_tone = if can_lose == 0 { Tone::Warn } else { Tone::Ok };
-    let lose = format::count_of(can_lose as u64, "node");
-    let leader = list.nodes.iter().find(|node| node.id == list.leader);
-    let term = leader.and_then(|node| Some(node.report.as_ref()?.term));
-    let term = term.map_or_else(String::new, |term| format!("term {}", format::count(term)));
-    let leader = match list.leader {
-        0 => Tile::new("Leader", "none", "").tone(Tone::Warn),
-        id => Tile::new("Leader", node_name(id), term),
-    };
-    let staleness = health.staleness.map_or_else(|| "unknown".to_owned(), format::latency);
-    let staleness_note = format!("maximum age of data on {}", node_name(health.node));
-    tiles(
-        "summary",
-        &[
-            Tile::new("Quorum", responding, note).tone(tone),
-            Tile::new("Can lose", lose, "before changes stop").tone(lose_tone),
-            leader,
-            Tile::new("Staleness", staleness, staleness_note),
-        ],
-    )
-}
-
-fn nodes(list: &NodeList, max_staleness: Duration) -> Markup {
+fn summary(health: &ClusterHealth) -> Markup {
     html! {
-        div.card.flush id="nodes" {
-            div.scroll tabindex="0" role="region" aria-label="Nodes" {
-                table.data {
-                    thead {
-                        tr {
-                            @for name in ["Node", "Role", "Health"] { th scope="col" { (name) } }
-                            @for name in ["Applied", "Behind", "Users", "Disk", "Free", "Clock", "Uptime", "Last report"] { th.num scope="col" { (name) } }
-                            th scope="col" { "Version" }
-                        }
-                    }
-                    tbody { @for node in &list.nodes { (node_row(node, list, max_staleness)) } }
+        p id="summary" { (health.quorum_line()) @if let Some(age) = health.staleness { " · data at most " (format::latency(age)) " old" } }
+    }
+}
+
+fn security(session: &Session) -> Markup {
+    let findings = session.admin().diagnose().into_iter();
+    html! {
+        section {
+            div.section-head { h2 { "Security" } }
+            ul.rows role="list" {
+                @for finding in findings.filter(|finding| ["security", "keys", "settings"].contains(&&*finding.check)) {
+                    li { span {
+                        (pill(if finding.advice.is_empty() { Tone::Ok } else { Tone::Warn }, &format!("{}:", words::authenticator(&finding.about))))
+                        " " (with_code(&words::with_labels(&finding.found)))
+                        @if finding.check != "settings" { div.small.muted { (with_code(&finding.advice)) } }
+                    } }
                 }
             }
         }
     }
+}
+
+fn nodes(list: &NodeList, max_staleness: Duration) -> Markup {
+    let columns = [
+        "Node",
+        "Role",
+        "Health",
+        ">Applied",
+        ">Behind",
+        ">Users",
+        ">Disk",
+        ">Free",
+        ">Clock",
+        ">Uptime",
+        ">Last report",
+        "Version",
+    ];
+    html! { div id="nodes" { (table("Nodes", &columns, &html! { @for node in &list.nodes { (node_row(node, list, max_staleness)) } })) } }
 }
 
 /// Each row is its own live fragment, because usually only some change.
@@ -141,9 +138,9 @@ fn node_row(node: &NodeStatus, list: &NodeList, max_staleness: Duration) -> Mark
             th scope="row" { (node_name(node.id)) div.small.muted { (node.member.api_address) } }
             td { (role(node, list.leader)) }
             td { (health(node, list.leader_log_index, max_staleness)) }
-            @for number in numbers { td.num { (number.as_deref().unwrap_or("–")) } }
-            td.num { @match node.age { Some(age) => { (format::age(age)) } None => { "–" } } }
-            td { (report.map_or("–", |report| &report.version)) }
+            @for number in numbers { td.num { (number.as_deref().unwrap_or("")) } }
+            td.num { @match node.age { Some(age) => { (format::age(age)) } None => { "" } } }
+            td { (report.map_or("", |report| &report.version)) }
         }
     }
 }
@@ -165,25 +162,25 @@ fn health(node: &NodeStatus, leader_log_index: u64, max_staleness: Duration) -> 
         @else if !is_ready { (pill(Tone::Warn, "Not ready")) }
         @else if problems.is_empty() { (pill(Tone::Ok, "Healthy")) }
         @else { (pill(Tone::Warn, "Check")) }
-        @for problem in &problems { div.small.muted { (problem.found) } }
+        @for problem in &problems { div.small.muted { (with_code(&problem.found)) } }
     }
 }
 
 fn backends_by_node(rows: &[AuthenticatorRow]) -> Markup {
-    let nodes = rows.first().map_or(&[][..], |(_, status)| &status.nodes);
+    let nodes: Vec<_> = rows
+        .iter()
+        .take(1)
+        .flat_map(|(_, status)| &status.nodes)
+        .map(|node| node_name(node.node))
+        .collect();
+    let columns: Vec<_> = ["Authenticator"]
+        .into_iter()
+        .chain(nodes.iter().map(String::as_str))
+        .collect();
     html! {
         div.stack id="matrix" {
+            @if !rows.is_empty() { (table("Backends by node", &columns, &html! { @for row in rows { (backend_row(row)) } })) }
             (backend_problems(rows))
-            @if !rows.is_empty() {
-                div.card.flush {
-                    div.scroll tabindex="0" role="region" aria-label="Backends by node" {
-                        table.data.matrix {
-                            thead { tr { th scope="col" { "Authenticator" } @for node in nodes { th scope="col" { (node_name(node.node)) } } } }
-                            tbody { @for row in rows { (backend_row(row)) } }
-                        }
-                    }
-                }
-            }
         }
     }
 }
@@ -192,7 +189,7 @@ fn backend_row((view, status): &AuthenticatorRow) -> Markup {
     let key = &view.record.key;
     html! {
         tr id={ "at-" (hex::encode(&key.chain)) "-" (hex::encode(&key.id)) } {
-            th scope="row" { a href=(urls::authenticator(key, "")) { (view.name()) } }
+            th scope="row" { a href=(urls::authenticator(key, "")) { (words::authenticator(&key.id)) @if key.chain != GLOBAL_CHAIN { " · " (key.chain) } } }
             @for node in &status.nodes { td { (backend_cell(node)) } }
         }
     }
@@ -202,7 +199,7 @@ fn backend_cell(node: &NodeAuthenticatorStatus) -> Markup {
     match (&node.health, node.answered) {
         (Some(health), true) => html! {
             (provider_pill(health.status))
-            @if !node.figures.p50.is_zero() { " " span.small.muted { (format::latency(node.figures.p50)) } }
+            @if health.error.is_empty() && !node.figures.p50.is_zero() { " " span.small.muted { (format::latency(node.figures.p50)) } }
         },
         _ => pill(Tone::Off, "No answer"),
     }
@@ -210,7 +207,14 @@ fn backend_cell(node: &NodeAuthenticatorStatus) -> Markup {
 
 /// Advice for each problem, once if several nodes have the same.
 fn backend_problems(rows: &[AuthenticatorRow]) -> Markup {
-    let mut problems: Vec<_> = check_backends(rows).into_iter().map(|finding| finding.advice).collect();
+    let mut problems: Vec<_> = check_backends(rows)
+        .into_iter()
+        .map(|finding| {
+            rows.iter()
+                .map(|(view, _)| &view.record.key.id)
+                .fold(finding.advice, |text, id| text.replace(id, words::authenticator(id)))
+        })
+        .collect();
     problems.sort();
     problems.dedup();
     problems.retain(|problem| !problem.is_empty());
@@ -225,31 +229,51 @@ fn backend_problems(rows: &[AuthenticatorRow]) -> Markup {
 
 /// Irreversible operations have a confirmation page.
 fn actions(list: &NodeList, why_disabled: Option<&str>) -> Markup {
-    let is_alone = list.nodes.len() < 2;
-    let why_alone = why_disabled.or(is_alone.then_some("There is no other node."));
-    let page = |id: u64, what: &str| format!("/cluster/nodes/{id}/{what}");
-    html! {
-        section.card.stack {
-            h2 { "Change the cluster" }
-            div.actions {
-                @for node in &list.nodes {
-                    @let name = node_name(node.id);
-                    @if node.id == list.leader {
-                        (link_unless(&page(node.id, "hand-over"), &format!("Hand over leadership of {name}…"), why_alone))
-                    }
-                    @if !node.voter {
-                        form method="post" action="/cluster/promote" {
-                            (hidden("id", &node.id.to_string()))
-                            (Button::new(&format!("Let {name} vote")).disabled(why_disabled))
-                        }
-                    }
-                    (link_unless(&page(node.id, "remove"), &format!("Remove {name}…"), why_alone))
+    let why_alone = why_disabled.or((list.nodes.len() < 2).then_some("There is no other node."));
+    let items = html! {
+        form method="post" action="/cluster/snapshot" { (Button::new("Take a snapshot here").disabled(why_disabled)) }
+        @for node in &list.nodes {
+            @let (name, url) = (node_name(node.id), format!("/cluster/nodes/{}", node.id));
+            @if node.id == list.leader { (link_unless(&format!("{url}/hand-over"), &format!("Hand over leadership of {name}…"), why_alone)) }
+            @if !node.voter {
+                form method="post" action="/cluster/promote" {
+                    (hidden("id", &node.id.to_string())) (Button::new(&format!("Let {name} vote")).disabled(why_disabled))
                 }
-                form method="post" action="/cluster/snapshot" { (Button::new("Take a snapshot here").disabled(why_disabled)) }
             }
-            p.small.muted { "To add a node, run " code { "portcullis cluster join-token" } "." }
+            (link_unless(&format!("{url}/remove"), &format!("Remove {name}…"), why_alone))
         }
-    }
+    };
+    html! { form method="post" action="/cluster/join" { (Button::new("Add node").disabled(why_disabled)) } (menu("the cluster", &items)) }
+}
+
+/// `POST /cluster/join`. A member gets all secrets, so this needs the password. Only the response shows the token.
+pub(super) async fn add_node(session: Session, input: FormData) -> Result<Response, PageError> {
+    session.require(Role::Admin)?;
+    let confirmed = if input.has("sure") {
+        session.confirm(input.text("password")).await
+    } else {
+        Err(FormErrors::default())
+    };
+    let body = match confirmed {
+        Ok(()) => {
+            let created = session
+                .admin()
+                .create_join_token(&session.operator.account.name, None)?;
+            html! {
+                p { "On the new node, put this token into the file " code { "token" } ". It works once, within 10 minutes." }
+                code { (created.token) }
+                p { "Then start the node:" }
+                code { "portcullis serve --config node.toml --join " (created.peer_address) " --join-token-file token" }
+            }
+        }
+        Err(errors) => html! {
+            form.form method="post" action="/cluster/join" {
+                (errors.summary()) p { "The new node gets a copy of all users and secrets." } (session.password_confirmation(&errors))
+                div.foot { (Button::primary("Create join token").value("sure", "true")) (link("/cluster", "Cancel")) }
+            }
+        },
+    };
+    Ok(session.page(DashboardPage::new(Section::Cluster, "Add node", body).breadcrumbs([("/cluster", "Cluster")])))
 }
 
 /// `GET /cluster/nodes/{id}/hand-over`.

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 
+use super::app_state::AppState;
 use super::format;
-use super::ui::{Tone, banner, link, node_name, with_code};
+use super::ui::{Tone, banner, link, node_name, pill, with_code};
 use super::urls;
 use crate::admin::ClusterHealth;
 
@@ -13,6 +14,16 @@ use crate::admin::ClusterHealth;
 const MAX_STALENESS: Duration = Duration::from_secs(5);
 
 impl ClusterHealth {
+    /// `Quorum 3 of 3 can lose 1 node`.
+    pub(super) fn quorum_line(&self) -> Markup {
+        let (tone, note) = match self.quorum.can_lose() {
+            _ if !self.has_quorum() => (Tone::Error, "no changes possible".to_owned()),
+            0 => (Tone::Warn, "can lose no node".to_owned()),
+            spare => (Tone::Ok, format!("can lose {}", format::count_of(spare as u64, "node"))),
+        };
+        html! { (pill(tone, &format!("Quorum {} of {}", self.quorum.answering, self.quorum.voters))) " " span.muted { (note) } }
+    }
+
     /// Why nothing can be changed on this node.
     pub(super) fn why_read_only(&self) -> Option<&'static str> {
         if self.cluster_id.is_empty() {
@@ -35,11 +46,11 @@ pub(super) fn banners(health: &ClusterHealth) -> Markup {
         div.stack id="health" hidden[is_hidden] {
             (cluster)
             @for warning in &health.open_chains {
-                (banner(Tone::Error, &with_code(warning), Some(link("/authenticators", "Authenticators"))))
+                (banner(Tone::Error, &html! { (with_code(warning.split(", and ").next().unwrap_or_default())) "." }, Some(link("/authenticators", "Authenticators"))))
             }
             @for chain in &health.closed_chains {
                 (banner(Tone::Warn, &html! {
-                    "Chain " code { (chain) } " denies every client: it has no enabled authenticator, and the cluster setting for such chains is to deny."
+                    "Chain " code { (chain) } " denies every client: it has no enabled authenticator."
                 }, Some(link(&urls::chain(chain), "Authenticators"))))
             }
         }
@@ -88,6 +99,12 @@ fn staleness(health: &ClusterHealth) -> Markup {
             }
         }
     }
+}
+
+/// The mark in the menu.
+pub(super) fn backends_down(app: &AppState) -> Markup {
+    let count = app.history().backends_down;
+    html! { span.small id="down" { @if count > 0 { (pill(Tone::Error, &count.to_string())) span.unseen { " down" } } } }
 }
 
 #[cfg(test)]

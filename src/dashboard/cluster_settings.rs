@@ -71,7 +71,7 @@ fn settings_page(session: &Session, form: &FormData, errors: &FormErrors) -> Res
         form.form method="post" action="/settings" data-guard {
             (hidden("revision", &settings.revision.to_string()))
             (radio_buttons(
-                field("no_authenticator", "Chains without authenticators", "Result of every login if a chain has no enabled authenticator."),
+                field("no_authenticator", "Empty chains", "Result of every login if a chain has no enabled authenticator."),
                 &[("allow", "Allow"), ("deny", "Deny")],
             ))
             (checkbox(
@@ -81,12 +81,12 @@ fn settings_page(session: &Session, form: &FormData, errors: &FormErrors) -> Res
             (text(field("max_staleness", "Maximum staleness", "A node with older data rejects logins.")))
             (text(field("session_idle", "Idle timeout", "Signs operators out.")))
             (text(field("session_lifetime", "Session lifetime", "")))
-            div.foot { (Button::primary("Save").disabled(why_disabled)) }
+            div.foot { (Button::primary("Save settings").disabled(why_disabled)) }
         }
         @if settings.revision > 0 {
             p.muted.small {
                 "Changed by " (session.admin().author_name(&settings.updated_by)) " "
-                (format::ago(session.now(), settings.updated_at)) ", revision " (settings.revision) "."
+                (format::ago(session.now(), settings.updated_at)) ". " a href={ "/changes/" (settings.revision) } { "Versions" }
             }
         }
     };

@@ -14,7 +14,6 @@ use serde_json::{Map, Value};
 use zeroize::Zeroizing;
 
 use super::flash;
-use super::form::FormData;
 use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{Button, hidden, link};
@@ -35,11 +34,11 @@ const PURPOSE: &[u8] = b"portcullis draft 1";
 const HEADER_BYTES: usize = 4 + 8;
 
 /// Settings that an operator has entered. They can hold secrets.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Draft {
     pub(super) wanted: AuthenticatorDraft,
-    /// The stored authenticator when the form was opened; `None` for a new one.
-    pub(super) base: Option<Box<AuthenticatorRecord>>,
+    /// The stored revision when the form was opened; `None` for a new authenticator.
+    pub(super) base: Option<u64>,
 }
 
 impl Session {
@@ -136,18 +135,6 @@ pub(super) fn back_to_form(url: &str, sealed: &str, label: &str) -> Markup {
             }
         },
     }
-}
-
-/// The stored authenticator, as a hidden field of the form that changes it. It holds no secrets.
-pub(super) fn serialize_base(base: &AuthenticatorRecord) -> String {
-    serde_json::to_string(base).unwrap_or_default()
-}
-
-/// The authenticator as it was stored when the form was opened. A later change of another operator is then found as a conflict.
-pub(super) fn parse_base(input: &FormData, stored: &AuthenticatorRecord) -> Box<AuthenticatorRecord> {
-    let base = serde_json::from_str(input.text("base")).ok();
-    let base = base.filter(|base: &AuthenticatorRecord| base.key == stored.key);
-    Box::new(base.unwrap_or_else(|| stored.clone()))
 }
 
 /// The settings that a form starts with: those of the draft, otherwise the stored ones.

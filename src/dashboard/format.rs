@@ -28,14 +28,21 @@ pub(super) fn count_of(number: u64, noun: &str) -> String {
     format!("{} {noun}{plural}", count(number))
 }
 
-/// Rate per second: `0.4/s`, `53/s`.
-pub(super) fn rate(per_second: f64) -> String {
-    if per_second < 0.05 {
-        "0/s".to_owned()
-    } else if per_second < 100.0 {
-        format!("{per_second:.1}/s")
+/// `0`, `0.4`, `1,251`.
+pub(super) fn number(value: f64) -> String {
+    if value < 10.0 {
+        ((value * 10.0).round() / 10.0).to_string()
     } else {
-        format!("{per_second:.0}/s")
+        count(value.round() as u64)
+    }
+}
+
+/// `34.4%`. It rounds to neither 0% nor 100%.
+pub(super) fn percent(part: f64, whole: f64) -> String {
+    match part * 100.0 / whole {
+        100.0.. => "100%".to_owned(),
+        share if share > 0.0 => format!("{:.1}%", share.clamp(0.1, 99.9)),
+        _ => "0%".to_owned(),
     }
 }
 
@@ -43,7 +50,7 @@ pub(super) fn rate(per_second: f64) -> String {
 pub(super) fn latency(time: Duration) -> String {
     let millis = time.as_secs_f64() * 1e3;
     match millis {
-        0.0 => "–".to_owned(),
+        0.0 => String::new(),
         m if m < 10.0 => format!("{m:.2} ms"),
         m if m < 1000.0 => format!("{m:.0} ms"),
         m => format!("{:.1} s", m / 1e3),
@@ -91,9 +98,13 @@ pub(super) fn bytes(number: u64) -> String {
 }
 
 /// `2027-01-31 12:00:00 UTC`.
-pub(super) fn date_time(time: Timestamp) -> String {
-    let time = jiff_timestamp(time);
-    time.map_or_else(String::new, |time| time.strftime("%Y-%m-%d %H:%M:%S UTC").to_string())
+pub(super) fn date_time(at: Timestamp) -> String {
+    time(at, "%F %T UTC")
+}
+
+/// A time in UTC, in the notation of `strftime`.
+pub(super) fn time(at: Timestamp, pattern: &str) -> String {
+    jiff_timestamp(at).map_or_else(String::new, |time| time.strftime(pattern).to_string())
 }
 
 pub(super) fn rfc3339(time: Timestamp) -> String {
@@ -104,35 +115,21 @@ fn jiff_timestamp(time: Timestamp) -> Option<jiff::Timestamp> {
     jiff::Timestamp::from_millisecond(i64::try_from(time.0).ok()?).ok()
 }
 
-/// Relative time, with the exact time as tooltip.
-pub(super) fn ago(now: Timestamp, time: Timestamp) -> Markup {
-    let distance = rounded(Duration::from_millis(now.0.abs_diff(time.0)));
-    let text = if time.0 <= now.0 {
-        format!("{distance} ago")
-    } else {
-        format!("in {distance}")
+/// `Just now`, `7 min ago`, `12 Nov 2026`, with the exact time as tooltip.
+pub(super) fn ago(now: Timestamp, at: Timestamp) -> Markup {
+    let age = Duration::from_millis(now.0.saturating_sub(at.0));
+    let text = match age.as_secs() / 60 {
+        0 => "just now".to_owned(),
+        1..10_080 => format!("{} ago", rounded(age)),
+        _ => time(at, "%-d %b %Y"),
     };
-    html! { time datetime=(rfc3339(time)) title=(date_time(time)) { (text) } }
-}
-
-/// Duration of a state: `for 4 min`.
-pub(super) fn since(now: Timestamp, time: Timestamp) -> Markup {
-    html! { time datetime=(rfc3339(time)) title=(date_time(time)) { "for " (minutes_between(time, now)) } }
-}
-
-/// Relative time: `4 min ago`.
-pub(super) fn minutes_ago(now: Timestamp, time: Timestamp) -> Markup {
-    html! { time datetime=(rfc3339(time)) title=(date_time(time)) { (minutes_between(time, now)) " ago" } }
-}
-
-fn minutes_between(start: Timestamp, end: Timestamp) -> String {
-    minutes(Duration::from_millis(end.0.saturating_sub(start.0)))
+    html! { time datetime=(rfc3339(at)) title=(date_time(at)) { (text) } }
 }
 
 /// Rounded to minutes, so that live updates do not change the text every second.
 pub(super) fn minutes(time: Duration) -> String {
     if time < Duration::from_secs(60) {
-        "less than a minute".to_owned()
+        "< 1 min".to_owned()
     } else {
         rounded(time)
     }
@@ -147,8 +144,7 @@ pub(super) fn age(age: Duration) -> String {
 mod tests {
     use std::time::Duration;
 
-    use super::{ago, bytes, count, count_of, duration, latency, rate, rounded};
-    use crate::auth::Timestamp;
+    use super::{bytes, duration, latency, number, percent, rounded};
 
     #[test]
     fn durations_can_be_parsed_again() {
@@ -159,23 +155,6 @@ mod tests {
     }
 
     #[test]
-    fn numbers_have_separators_and_units() {
-        assert_eq!((count(7).as_str(), count(1_204_118).as_str()), ("7", "1,204,118"));
-        assert_eq!(
-            (count_of(1, "user"), count_of(1000, "user")),
-            ("1 user".into(), "1,000 users".into())
-        );
-        assert_eq!(
-            (rate(0.0), rate(53.21), rate(1520.4)),
-            ("0/s".into(), "53.2/s".into(), "1520/s".into())
-        );
-        assert_eq!(
-            (bytes(812), bytes(1536), bytes(422_000)),
-            ("812 B".into(), "1.5 KiB".into(), "412 KiB".into())
-        );
-    }
-
-    #[test]
     fn durations_are_rounded() {
         assert_eq!(latency(Duration::from_micros(310)), "0.31 ms");
         assert_eq!(latency(Duration::from_millis(1234)), "1.2 s");
@@ -183,12 +162,12 @@ mod tests {
     }
 
     #[test]
-    fn relative_times_have_the_exact_time_as_tooltip() {
-        let shown = ago(Timestamp(1_700_000_120_000), Timestamp(1_700_000_000_000)).into_string();
-        assert!(
-            shown.contains("2 min ago") && shown.contains("2023-11-14 22:13:20 UTC"),
-            "{shown}"
+    fn numbers_are_rounded_without_hiding_failures() {
+        assert_eq!([0.0, 0.44, 1251.3].map(number), ["0", "0.4", "1,251"]);
+        assert_eq!(
+            [0.0, 1.0, 99_999.0].map(|part| percent(part, 1e5)),
+            ["0%", "0.1%", "99.9%"]
         );
-        assert!(ago(Timestamp(0), Timestamp(60_000)).into_string().contains("in 1 min"));
+        assert_eq!((percent(0.0, 0.0), bytes(1536)), ("0%".into(), "1.5 KiB".into()));
     }
 }

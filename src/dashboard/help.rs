@@ -5,11 +5,11 @@ use axum::response::Response;
 use maud::{Markup, html};
 
 use super::form::{FieldKind, FormField, form_fields};
-use super::mechanisms::mechanism_title;
 use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
 use super::request::Session;
 use super::ui::with_code;
+use super::words;
 use crate::admin::{self, BackendInfo};
 
 static PLACEHOLDERS: &[(&str, &str)] = &[
@@ -29,6 +29,7 @@ static PLACEHOLDERS: &[(&str, &str)] = &[
 static SHORTCUTS: &[(&str, &str)] = &[
     ("Ctrl K", "Search pages, authenticators and users"),
     ("/", "Go to the search field"),
+    ("g o", "Overview"),
     ("g a", "Authenticators"),
     ("g u", "Users"),
     ("g t", "Try a login"),
@@ -56,7 +57,7 @@ pub(super) async fn page(session: Session) -> Response {
         }
         section.stack {
             h2 { "Authenticator settings" }
-            ul { @for kind in admin::kinds() { li { a href=(url(kind)) { (mechanism_title(kind.mechanism)) ": " (kind.title) } } } }
+            ul { @for kind in admin::kinds() { li { a href=(url(kind)) { (words::mechanism(kind.mechanism)) ": " (kind.title) } } } }
         }
         section.stack { h2 id="keys" { "Keyboard shortcuts" } (definitions(SHORTCUTS)) p.muted.small { "Single-letter shortcuts are off while you type." } }
     };
@@ -72,7 +73,7 @@ pub(super) fn url(kind: &BackendInfo) -> String {
     format!("/help/{}:{}", kind.mechanism, kind.backend)
 }
 
-pub(super) fn description(kind: &BackendInfo) -> &str {
+fn description(kind: &BackendInfo) -> &str {
     let description = kind.schema.get("description");
     description.and_then(|text| text.as_str()).unwrap_or_default()
 }
@@ -83,7 +84,7 @@ pub(super) async fn kind(session: Session, Path(name): Path<String>) -> Result<R
     let kind = admin::kind(mechanism, backend).ok_or_else(PageError::no_such_page)?;
     let body = html! {
         p { (with_code(description(kind))) }
-        dl.card.flush.settings { @for field in form_fields(&kind.schema) { (setting_help(&field)) } }
+        dl.settings { @for field in form_fields(&kind.schema) { (setting_help(&field)) } }
     };
     Ok(session.page(DashboardPage::new(Section::Help, kind.title, body).breadcrumbs([("/help", "Help")])))
 }

@@ -1,230 +1,231 @@
-//! Login rates of the last hour for each authenticator, sampled by this node.
+//! Logins of the last 24 hours and recent denials, collected in memory from the reports of all nodes.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::array;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::MissedTickBehavior;
 
 use super::app_state::AppState;
-use crate::admin::AuthenticatorStatus;
-use crate::auth::{AuthenticatorKey, Timestamp};
+use crate::admin::NodeStatus;
+use crate::auth::{AuthenticatorKey, Denial, LoginCounts, MetricsSnapshot, ProviderStatus, Reason, Timestamp};
 
-const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
-/// One hour.
-const MAX_POINTS: usize = 360;
-const MAX_AUTHENTICATORS: usize = 256;
+pub(super) const BUCKET_MS: u64 = 15_000;
+const KEPT: Duration = Duration::from_secs(24 * 3600);
+/// Samples, one a second, from which the present rates are computed.
+const RATE_SAMPLES: usize = 6;
+/// A busy one takes about 0.7 MB.
+const MAX_SERIES: usize = 128;
+const MAX_DENIALS: usize = 1000;
 
-/// Counters of a node at one time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Sample {
-    at: Timestamp,
-    total: u64,
-    denied_or_failed: u64,
-}
+/// [`LoginCounts`] per second.
+pub(super) type LoginRates = [f64; 4];
 
-/// Logins per second before a time.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct Point {
+/// Counters of a node at one time, or the logins of all nodes in 15 seconds.
+#[derive(Clone, Default)]
+pub(super) struct Sample {
     pub(super) at: Timestamp,
-    pub(super) total: f64,
-    pub(super) denied_or_failed: f64,
+    pub(super) counts: LoginCounts,
+    pub(super) reasons: Vec<(Reason, u64)>,
 }
 
-/// Last counters of each node, and the rates of the last hour.
-#[derive(Default)]
-struct AuthenticatorHistory {
-    nodes: BTreeMap<u64, Sample>,
-    points: VecDeque<Point>,
-}
-
-impl AuthenticatorHistory {
-    /// The first sample of a node only sets the baseline.
-    fn record(&mut self, at: Timestamp, status: &AuthenticatorStatus) {
-        let is_member = |id: &u64| status.nodes.iter().any(|node| node.node == *id);
-        self.nodes.retain(|id, _| is_member(id));
-        let mut point = Point {
-            at,
-            total: 0.0,
-            denied_or_failed: 0.0,
-        };
-        let mut is_first = true;
-        for node in status.nodes.iter().filter(|node| node.answered) {
-            let after = Sample {
-                at,
-                total: node.figures.total,
-                denied_or_failed: node.figures.failed + node.figures.failures,
-            };
-            if let Some(before) = self.nodes.insert(node.node, after) {
-                is_first = false;
-                let (total, denied_or_failed) = rates(before, after);
-                point.total += total;
-                point.denied_or_failed += denied_or_failed;
+impl Sample {
+    /// Adds what `after` has more than `before`.
+    fn add(&mut self, before: &Self, after: &Self) {
+        for ((sum, before), after) in self.counts.iter_mut().zip(before.counts).zip(after.counts) {
+            *sum += after.saturating_sub(before);
+        }
+        for &(reason, count) in &after.reasons {
+            let count = count.saturating_sub(
+                before
+                    .reasons
+                    .iter()
+                    .find(|(other, _)| *other == reason)
+                    .map_or(0, |(_, count)| *count),
+            );
+            match self.reasons.iter_mut().find(|(other, _)| *other == reason) {
+                Some((_, sum)) => *sum += count,
+                None => self.reasons.extend((count > 0).then_some((reason, count))),
             }
         }
-        if is_first {
-            return;
-        }
-        self.points.push_back(point);
-        if self.points.len() > MAX_POINTS {
-            self.points.pop_front();
-        }
+    }
+
+    pub(super) fn per_second(&self, millis: u64) -> LoginRates {
+        self.counts.map(|count| count as f64 * 1000.0 / millis.max(1) as f64)
     }
 }
 
-/// Rates of the last hour for all authenticators.
+pub(super) const fn counts(metrics: &MetricsSnapshot) -> LoginCounts {
+    [metrics.success, metrics.failed, metrics.nomatch, metrics.failures]
+}
+
+/// The logins of an authenticator, a chain or the cluster.
 #[derive(Default)]
-pub(super) struct History(Mutex<BTreeMap<AuthenticatorKey, AuthenticatorHistory>>);
+pub(super) struct Series {
+    /// The latest samples of each answering node.
+    nodes: BTreeMap<u64, VecDeque<Sample>>,
+    /// Oldest first; none for times without logins.
+    buckets: VecDeque<Sample>,
+}
+
+impl Series {
+    /// The first sample of a node, and one after a reset, only set the baseline.
+    fn record(&mut self, now: Timestamp, node: u64, sample: Sample) {
+        let (samples, at) = (
+            self.nodes.entry(node).or_default(),
+            Timestamp(now.0 / BUCKET_MS * BUCKET_MS),
+        );
+        match samples.back() {
+            Some(last) if last.counts > sample.counts || last.at > sample.at => samples.clear(),
+            Some(last) if last.counts != sample.counts => {
+                let mut bucket = self.buckets.pop_back_if(|bucket| bucket.at >= at).unwrap_or(Sample {
+                    at,
+                    ..Sample::default()
+                });
+                bucket.add(last, &sample);
+                self.buckets.push_back(bucket);
+            }
+            _ => {}
+        }
+        samples.push_back(sample);
+        samples.drain(..samples.len().saturating_sub(RATE_SAMPLES));
+    }
+
+    /// The present rates of one node, or of all.
+    pub(super) fn rates(&self, node: Option<u64>) -> LoginRates {
+        let chosen = self.nodes.iter().filter(|(id, _)| node.is_none_or(|node| node == **id));
+        let mut sums = LoginRates::default();
+        for (first, last) in chosen.filter_map(|(_, samples)| samples.front().zip(samples.back())) {
+            let mut added = Sample::default();
+            added.add(first, last);
+            sums.iter_mut()
+                .zip(added.per_second(last.at.0 - first.at.0))
+                .for_each(|(sum, rate)| *sum += rate);
+        }
+        sums
+    }
+
+    /// The logins from `start` until before `end`, in milliseconds since 1970.
+    pub(super) fn between(&self, start: u64, end: u64) -> Sample {
+        let buckets = self
+            .buckets
+            .range(self.buckets.partition_point(|bucket| bucket.at.0 < start)..);
+        let mut sum = Sample {
+            at: Timestamp(start),
+            ..Sample::default()
+        };
+        buckets
+            .take_while(|bucket| bucket.at.0 < end)
+            .for_each(|bucket| sum.add(&Sample::default(), bucket));
+        sum
+    }
+}
+
+#[derive(Default)]
+pub(super) struct History {
+    /// A key without an id is that of a chain, and the empty key that of the cluster.
+    series: BTreeMap<AuthenticatorKey, Series>,
+    empty: Series,
+    /// With their nodes, newest first.
+    pub(super) denials: Vec<(u64, Denial)>,
+    /// Backends that no answering node reaches.
+    pub(super) backends_down: usize,
+}
+
+pub(super) fn whole_chain(chain: &str) -> AuthenticatorKey {
+    AuthenticatorKey {
+        chain: chain.to_owned(),
+        id: String::new(),
+    }
+}
 
 impl History {
-    fn record(&self, at: Timestamp, rows: impl Iterator<Item = (AuthenticatorKey, AuthenticatorStatus)>) {
-        let mut histories = self.lock();
-        let mut recorded = Vec::new();
-        for (key, status) in rows.take(MAX_AUTHENTICATORS) {
-            histories.entry(key.clone()).or_default().record(at, &status);
-            recorded.push(key);
+    pub(super) fn of(&self, key: &AuthenticatorKey) -> &Series {
+        self.series.get(key).unwrap_or(&self.empty)
+    }
+
+    fn record(&mut self, now: Timestamp, nodes: &[NodeStatus]) {
+        let (mut reported, mut is_down) = (BTreeSet::new(), BTreeMap::new());
+        for (node, report) in nodes
+            .iter()
+            .filter(|node| node.answered)
+            .filter_map(|node| Some((node, node.report.as_ref()?)))
+        {
+            let activity = node.activity();
+            let all = array::from_fn(|result| activity.chains.values().filter_map(|counts| counts.get(result)).sum());
+            let mut samples = BTreeMap::from([(whole_chain(""), (all, Vec::new()))]);
+            for step in &node.authenticators {
+                let chain = activity.chains.get(&step.key.chain).copied().unwrap_or_default();
+                samples.insert(whole_chain(&step.key.chain), (chain, Vec::new()));
+                samples.insert(step.key.clone(), (counts(&step.metrics), step.metrics.reasons.clone()));
+                *is_down.entry(&step.key).or_insert(true) &= step.health.status == ProviderStatus::Disconnected;
+            }
+            for (key, (counts, reasons)) in samples.into_iter().take(MAX_SERIES) {
+                let sample = Sample {
+                    at: Timestamp(report.uptime_ms),
+                    counts,
+                    reasons,
+                };
+                self.series.entry(key.clone()).or_default().record(now, node.id, sample);
+                reported.insert((key, node.id));
+            }
+            self.denials
+                .retain(|(id, old)| *id != node.id || activity.denials.iter().all(|new| new.login != old.login));
+            self.denials
+                .extend(activity.denials.into_iter().map(|denial| (node.id, denial)));
         }
-        histories.retain(|key, _| recorded.contains(key));
-    }
-
-    /// Rates of an authenticator, oldest first.
-    pub(super) fn rates(&self, key: &AuthenticatorKey) -> Vec<Point> {
-        let histories = self.lock();
-        let history = histories.get(key);
-        history.map_or_else(Vec::new, |history| history.points.iter().copied().collect())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<AuthenticatorKey, AuthenticatorHistory>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.series.retain(|key, series| {
+            series.nodes.retain(|node, _| reported.contains(&(key.clone(), *node)));
+            while series
+                .buckets
+                .pop_front_if(|bucket| bucket.at.plus(KEPT) < now)
+                .is_some()
+            {}
+            !series.nodes.is_empty()
+        });
+        self.denials.retain(|(_, denial)| now < denial.at.plus(KEPT));
+        self.denials
+            .sort_by_key(|(node, denial)| (std::cmp::Reverse(denial.at), *node));
+        self.denials.truncate(MAX_DENIALS);
+        self.backends_down = is_down.values().filter(|is_down| **is_down).count();
     }
 }
 
-/// Total and failed logins per second between two samples. Zero if counters have decreased after a reset
-/// or a restart.
-fn rates(before: Sample, after: Sample) -> (f64, f64) {
-    if after.total < before.total {
-        return (0.0, 0.0);
-    }
-    let seconds = Duration::from_millis(after.at.0.saturating_sub(before.at.0))
-        .as_secs_f64()
-        .max(0.001);
-    #[expect(clippy::cast_precision_loss, reason = "a node has fewer logins in ten seconds")]
-    let per_second = |after: u64, before: u64| after.saturating_sub(before) as f64 / seconds;
-    (
-        per_second(after.total, before.total),
-        per_second(after.denied_or_failed, before.denied_or_failed),
-    )
-}
-
-/// Takes samples until the node stops.
+/// Reads the reports every second until the node stops.
 pub(super) async fn sample(app: Arc<AppState>) {
-    let mut ticks = tokio::time::interval(SAMPLE_INTERVAL);
+    let mut ticks = tokio::time::interval(Duration::from_secs(1));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        tokio::select! {
-            _ = ticks.tick() => {}
-            () = app.shutdown.cancelled() => return,
-        }
-        let rows = app.admin.chain_status("").into_iter();
-        let statuses = rows.map(|(view, status)| (view.record.key, status));
-        app.history.record(app.clock.now(), statuses);
+    while app.shutdown.run_until_cancelled(ticks.tick()).await.is_some() {
+        let nodes = app.admin.list_nodes().nodes;
+        app.history().record(app.clock.now(), &nodes);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{AuthenticatorKey, AuthenticatorStatus, History, MAX_POINTS, Point, Timestamp};
-    use crate::admin::{CommonStatus, NodeAuthenticatorStatus};
-    use crate::auth::{BackendUsage, MetricsSnapshot};
+    use super::*;
 
-    fn key() -> AuthenticatorKey {
-        AuthenticatorKey {
-            chain: "global".into(),
-            id: "jwt".into(),
+    #[test]
+    fn first_samples_and_resets_are_not_logins() {
+        let mut series = Series::default();
+        for (second, denied) in [(1, 500), (2, 510), (16, 530), (17, 4), (19, 10)] {
+            let at = Timestamp(second * 1000);
+            series.record(
+                at,
+                1,
+                Sample {
+                    at,
+                    counts: [0, denied, 0, 0],
+                    reasons: vec![(Reason::Locked, denied)],
+                },
+            );
         }
-    }
-
-    /// Status of a node with these counters (total, failed). `None`: no response.
-    fn node(node: u64, counters: Option<(u64, u64)>) -> NodeAuthenticatorStatus {
-        let (total, failed) = counters.unwrap_or_default();
-        NodeAuthenticatorStatus {
-            node,
-            answered: counters.is_some(),
-            health: None,
-            figures: MetricsSnapshot {
-                total,
-                failed,
-                ..MetricsSnapshot::default()
-            },
-            usage: BackendUsage::default(),
-            age: None,
-            error: String::new(),
-        }
-    }
-
-    fn record(history: &History, second: u64, nodes: &[Option<(u64, u64)>]) {
-        let status = AuthenticatorStatus {
-            status: CommonStatus::Unknown,
-            nodes: (1..).zip(nodes).map(|(id, counters)| node(id, *counters)).collect(),
-            total: MetricsSnapshot::default(),
-        };
-        history.record(Timestamp(second * 1000), [(key(), status)].into_iter());
-    }
-
-    fn totals(history: &History) -> Vec<f64> {
-        history.rates(&key()).iter().map(|point| point.total).collect()
-    }
-
-    #[test]
-    fn rates_include_all_nodes() {
-        let history = History::default();
-        record(&history, 0, &[Some((100, 10)), Some((0, 0))]);
-        record(&history, 10, &[Some((200, 10)), Some((50, 20))]);
-        let expected = Point {
-            at: Timestamp(10_000),
-            total: 15.0,
-            denied_or_failed: 2.0,
-        };
-        assert_eq!(history.rates(&key()), [expected]);
-    }
-
-    #[test]
-    fn the_first_sample_of_a_node_is_not_a_rate() {
-        let history = History::default();
-        record(&history, 0, &[Some((0, 0)), None]);
-        record(&history, 10, &[Some((20, 0)), Some((1_000_000, 0))]);
-        record(&history, 20, &[Some((40, 0)), Some((1_000_010, 0))]);
-        assert_eq!(totals(&history), [2.0, 3.0]);
-    }
-
-    #[test]
-    fn counters_that_were_reset_are_not_a_rate() {
-        let history = History::default();
-        record(&history, 0, &[Some((500, 0)), Some((100, 0))]);
-        record(&history, 10, &[Some((30, 0)), Some((120, 0))]);
-        record(&history, 20, &[Some((60, 0)), Some((120, 0))]);
-        assert_eq!(totals(&history), [2.0, 3.0]);
-    }
-
-    #[test]
-    fn logins_during_an_outage_are_spread_over_it() {
-        let history = History::default();
-        record(&history, 0, &[Some((0, 0)), Some((0, 0))]);
-        for second in [10, 20, 30] {
-            record(&history, second, &[Some((0, 0)), None]);
-        }
-        record(&history, 40, &[Some((0, 0)), Some((400, 0))]);
-        assert_eq!(totals(&history), [0.0, 0.0, 0.0, 10.0]);
-    }
-
-    #[test]
-    fn the_history_has_one_hour_of_existing_authenticators() {
-        let history = History::default();
-        for second in 0..1000 {
-            record(&history, second, &[Some((second, 0))]);
-        }
-        assert_eq!(history.rates(&key()).len(), MAX_POINTS);
-        history.record(Timestamp(0), std::iter::empty());
-        assert!(history.rates(&key()).is_empty());
+        assert_eq!(series.between(0, BUCKET_MS).counts, [0, 10, 0, 0]);
+        assert_eq!(series.between(BUCKET_MS, u64::MAX).reasons, [(Reason::Locked, 26)]);
+        assert_eq!(
+            (series.rates(None), series.rates(Some(2))),
+            ([0.0, 3.0, 0.0, 0.0], [0.0; 4])
+        );
     }
 }

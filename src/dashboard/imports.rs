@@ -15,6 +15,7 @@ use super::app_state::AppState;
 use super::authenticator_details::{AuthenticatorDetails, Tab};
 use super::flash::{Flash, redirect};
 use super::format::{bytes, count, count_of};
+use super::live::LiveParts;
 use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{Button, Field, FormErrors, Tone, banner, checkbox, link, node_name, radio_buttons, table, with_code};
@@ -51,14 +52,15 @@ fn form_page(session: &Session, authenticator: &AuthenticatorDetails, errors: &F
     let body = html! {
         (errors.summary())
         form.form method="post" action=(urls::authenticator(owner, "/users/import")) enctype="multipart/form-data" {
-            (radio_buttons(Field::new("passwords", "The file contains").value("plain"), &[("plain", "passwords"), ("hash", "hashed passwords")]))
-            p { "Templates: " a href=(template("plain")) { "with passwords" } " · " a href=(template("hash")) { "with hashes" } }
+            (radio_buttons(Field::new("passwords", "The file contains").value("plain"), &[("plain", "Passwords"), ("hash", "Hashed passwords")]))
+            p.indent.small { "Templates: " a href=(template("plain")) { "with passwords" } " · " a href=(template("hash")) { "with hashes" } }
             div.field {
-                label for="f-file" { "File " span.muted { "(CSV, JSON or NDJSON, at most " (bytes(session.context.app.settings.max_upload_bytes)) ")" } }
+                label for="f-file" { "File" }
                 input type="file" id="f-file" name="file" accept=".csv,.json,.ndjson" required aria-invalid=[errors.field("file").map(|_| "true")];
-                @if let Some(error) = errors.field("file") { div.error { "✕ " (error) } }
+                div.help { "CSV, JSON or NDJSON, at most " (bytes(session.context.app.settings.max_upload_bytes)) "." }
+                @if let Some(error) = errors.field("file") { div.error { "✕ File " (error) } }
             }
-            (radio_buttons(Field::new("on_conflict", "If a user exists").value("replace"), &[("replace", "replace it"), ("skip", "leave it as it is")]))
+            (radio_buttons(Field::new("on_conflict", "If a user exists").value("replace"), &[("replace", "Replace it"), ("skip", "Keep it")]))
             (checkbox(Field::new("all_or_nothing", "All or nothing").help("Store nothing if a row is invalid."), true))
             div.foot {
                 (Button::primary("Import users").disabled(why_disabled))
@@ -243,7 +245,7 @@ pub(super) async fn show(
 }
 
 /// Live updates, and the state of the import. When the state changes, the page is reloaded.
-pub(super) fn fragments(app: &AppState, id: &str) -> Result<(Vec<Markup>, u64), String> {
+pub(super) fn live(app: &AppState, id: &str) -> LiveParts {
     let import = app.admin.find_import(id).ok_or_else(|| EXPIRED.to_owned())?;
     Ok((vec![progress(&import)], import.report.state.unsigned_abs().into()))
 }
@@ -301,7 +303,7 @@ fn rejected_rows(owner: &AuthenticatorKey, import: &str, rows: &[u8]) -> Markup 
             h2 { "Rejected and replaced rows" }
             p { a href=(import_url(owner, import, "/rejected.csv")) { "Download all rows" } " (without passwords)" }
             (table("Rejected and replaced rows", &["Line", "User", "Column", "Reason"], &html! {
-                @for row in shown { tr { @for cell in &row { td { (cell) } } } }
+                @for row in shown { tr { @for (column, cell) in row.iter().enumerate() { td { @if column == 3 { (with_code(cell)) } @else { (cell) } } } } }
             }))
         }
     }

@@ -16,14 +16,13 @@ use tokio::time::MissedTickBehavior;
 use tokio_stream::wrappers::WatchStream;
 
 use super::app_state::AppState;
-use super::authenticator_details::AuthenticatorDetails;
-use super::authenticators::{problems, rate, state_hash, status_by_node};
+
 use super::page_error::PageError;
 use super::request::Session;
 use super::text_direction::isolate_controls;
-use super::{authenticator_overview, cluster, cluster_health, imports};
-use crate::admin::Role;
-use crate::auth::AuthenticatorKey;
+use super::{
+    authenticator_details, authenticator_overview, authenticators, cluster, cluster_health, imports, overview,
+};
 
 const RENDER_INTERVAL: Duration = Duration::from_secs(1);
 /// After two missing events, the page's script reports a lost connection.
@@ -31,103 +30,53 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 const MAX_TOPICS: usize = 512;
 const MAX_PAGES_PER_ACCOUNT: usize = 64;
 
-/// What a page shows live.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Topic {
-    ClusterHealth,
-    Chain(String),
-    /// All data of the overview page.
-    AuthenticatorOverview(AuthenticatorKey),
-    /// The status below the title of the other pages.
-    AuthenticatorStatus(AuthenticatorKey),
-    Cluster,
-    Import(String),
+/// The live parts of a page, and a hash of the data that its controls depend on. The error says what no longer exists.
+pub(super) type LiveParts = Result<(Vec<Markup>, u64), String>;
+
+/// Renders from memory, for all roles alike. The text is what follows the name of the page in the topic.
+type LivePage = fn(&AppState, &str) -> LiveParts;
+
+const PAGES: [(&str, LivePage); 7] = [
+    ("health", |_, _| Ok((Vec::new(), 0))),
+    ("overview", overview::live),
+    ("chain", authenticators::live),
+    ("authenticator", authenticator_overview::live),
+    ("status", authenticator_details::live),
+    ("cluster", cluster::live),
+    ("import", imports::live),
+];
+
+/// `PAGE` or `PAGE:ARGUMENT`.
+type Topic = String;
+
+fn find_page(topic: &str) -> Option<(LivePage, &str)> {
+    let (name, argument) = topic.split_once(':').unwrap_or((topic, ""));
+    PAGES
+        .iter()
+        .find(|(known, _)| *known == name)
+        .map(|(_, page)| (*page, argument))
 }
 
-impl Topic {
-    fn parse(text: &str) -> Option<Self> {
-        Some(match text.split_once(':') {
-            None if text == "cluster" => Self::Cluster,
-            None if text.is_empty() || text == "health" => Self::ClusterHealth,
-            Some(("import", id)) => Self::Import(id.to_owned()),
-            Some(("chain", chain)) => Self::Chain(chain.to_owned()),
-            Some(("authenticator", key)) => Self::AuthenticatorOverview(parse_key(key)?),
-            Some(("status", key)) => Self::AuthenticatorStatus(parse_key(key)?),
-            _ => return None,
-        })
-    }
-
-    /// Renders the topic from memory.
-    fn render(&self, app: &AppState) -> Fragments {
-        let health = app.admin.cluster_health();
-        let (fragments, state_hash, deleted) = match self.render_page_data(app) {
-            Ok((fragments, state_hash)) => (fragments, Some(state_hash), None),
-            Err(deleted) => (Vec::new(), None, Some(deleted)),
-        };
-        let banners = [
-            cluster_health::banners(&health),
-            cluster_health::deleted_banner(deleted.as_deref()),
-        ];
-        let all = banners.into_iter().chain(fragments);
-        Fragments {
-            html: all.map(|fragment| isolate_controls(fragment.into_string())).collect(),
-            state_hash,
-            is_writable: health.why_read_only().is_none(),
-        }
-    }
-
-    /// Fragments and state hash. The error says what no longer exists.
-    fn render_page_data(&self, app: &AppState) -> Result<(Vec<Markup>, u64), String> {
-        // All roles receive the same fragments.
-        let load = |key| {
-            let loaded = AuthenticatorDetails::load(app, Role::Viewer, key);
-            loaded.map_err(|_| "This authenticator has been deleted.".to_owned())
-        };
-        Ok(match self {
-            Self::ClusterHealth => (Vec::new(), 0),
-            Self::Chain(chain) => {
-                let (rows, now) = (app.admin.chain_status(chain), app.clock.now());
-                let mut fragments = vec![problems(rows.iter().map(|(view, status)| (view, status)))];
-                for (view, status) in &rows {
-                    fragments.push(status_by_node(&view.record.key, status, now));
-                    fragments.push(rate(&view.record.key, status));
-                }
-                (fragments, state_hash(&app.admin.chains(), &rows))
-            }
-            Self::AuthenticatorStatus(key) => {
-                let authenticator = load(key)?;
-                (vec![authenticator.status_line()], authenticator.view.record.revision)
-            }
-            Self::AuthenticatorOverview(key) => {
-                let authenticator = load(key)?;
-                let fragments = authenticator_overview::fragments(app, &authenticator);
-                (fragments, authenticator.view.record.revision)
-            }
-            Self::Cluster => cluster::fragments(app),
-            Self::Import(id) => imports::fragments(app, id)?,
-        })
-    }
-}
-
-pub(super) fn overview_topic(key: &AuthenticatorKey) -> String {
-    format!("authenticator:{}", format_key(key))
-}
-
-pub(super) fn status_topic(key: &AuthenticatorKey) -> String {
-    format!("status:{}", format_key(key))
-}
-
-/// Chain and id can contain colons, so the length of the chain comes first.
-fn format_key(key: &AuthenticatorKey) -> String {
-    format!("{}:{}:{}", key.chain.len(), key.chain, key.id)
-}
-
-fn parse_key(text: &str) -> Option<AuthenticatorKey> {
-    let (length, rest) = text.split_once(':')?;
-    let (chain, id) = rest.split_at_checked(length.parse().ok()?)?;
-    Some(AuthenticatorKey {
-        chain: chain.to_owned(),
-        id: id.strip_prefix(':')?.to_owned(),
+fn render(topic: &str, app: &AppState) -> Option<Fragments> {
+    let ((page, argument), health) = (find_page(topic)?, app.admin.cluster_health());
+    let (fragments, state_hash, deleted) = match page(app, argument) {
+        Ok((fragments, state_hash)) => (fragments, Some(state_hash), None),
+        Err(deleted) => (Vec::new(), None, Some(deleted)),
+    };
+    let frame = [
+        cluster_health::banners(&health),
+        cluster_health::deleted_banner(deleted.as_deref()),
+        cluster_health::backends_down(app),
+    ];
+    let html = frame
+        .into_iter()
+        .chain(fragments)
+        .map(|fragment| isolate_controls(fragment.into_string()))
+        .collect();
+    Some(Fragments {
+        html,
+        state_hash,
+        is_writable: health.why_read_only().is_none(),
     })
 }
 
@@ -223,7 +172,7 @@ async fn render_continuously(
             () = subscribed.notified() => true,
             () = app.shutdown.cancelled() => return,
         };
-        let rendered = topic.render(&app);
+        let rendered = render(&topic, &app).unwrap_or_default();
         sender.send_if_modified(|latest| {
             let must_send = has_new_subscriber || **latest != rendered;
             if must_send {
@@ -243,7 +192,8 @@ pub(super) struct TopicQuery {
 /// `GET /ui/events?topic=…`: one event stream per open page.
 pub(super) async fn events(session: Session, Query(query): Query<TopicQuery>) -> Result<Response, PageError> {
     let app = Arc::clone(&session.context.app);
-    let topic = Topic::parse(&query.topic).ok_or_else(PageError::no_such_page)?;
+    let topic = query.topic;
+    find_page(&topic).ok_or_else(PageError::no_such_page)?;
     let permits = app.hub.acquire_page(&session.operator.account.name);
     let permits = permits.ok_or_else(|| PageError::too_many("Too many pages with live updates are open."))?;
     let fragments = app.hub.subscribe(&app, &topic);
@@ -300,37 +250,7 @@ fn changes(
 mod tests {
     use futures_util::{StreamExt as _, stream};
 
-    use super::{
-        AuthenticatorKey, Hub, KEEP_ALIVE_INTERVAL, MAX_PAGES_PER_ACCOUNT, Topic, overview_topic, status_topic,
-        with_keep_alive,
-    };
-
-    #[test]
-    fn names_in_topics_can_contain_colons() {
-        let key = AuthenticatorKey {
-            chain: "tcp:default".into(),
-            id: "password_based:mysql".into(),
-        };
-        let overview = Topic::AuthenticatorOverview(key.clone());
-        assert_eq!(Topic::parse(&overview_topic(&key)), Some(overview));
-        assert_eq!(Topic::parse(&status_topic(&key)), Some(Topic::AuthenticatorStatus(key)));
-        assert_eq!(Topic::parse("chain:tcp:x"), Some(Topic::Chain("tcp:x".into())));
-        assert_eq!(Topic::parse("cluster"), Some(Topic::Cluster));
-        assert_eq!(Topic::parse(""), Some(Topic::ClusterHealth));
-    }
-
-    #[test]
-    fn invalid_topics_are_refused() {
-        for text in [
-            "x",
-            "authenticator:a",
-            "authenticator:99:a:b",
-            "authenticator:1:é:b",
-            "y:z",
-        ] {
-            assert_eq!(Topic::parse(text), None, "{text}");
-        }
-    }
+    use super::{Hub, KEEP_ALIVE_INTERVAL, MAX_PAGES_PER_ACCOUNT, with_keep_alive};
 
     #[tokio::test(start_paused = true)]
     async fn a_stream_without_changes_sends_keep_alive_events() {

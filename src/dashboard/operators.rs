@@ -84,14 +84,14 @@ fn accounts(session: &Session, why_disabled: Option<&str>) -> Markup {
 fn new_account(errors: &FormErrors, why_disabled: Option<&str>) -> Markup {
     let is_disabled = why_disabled.is_some();
     html! {
-        details open[errors.field("name").or(errors.field("password")).is_some()] {
+        details.folded open[errors.field("name").or(errors.field("password")).is_some()] {
             summary { "Add an account" }
             form.form method="post" action="/operators/accounts" {
                 (text(Field::new("name", "Name").required().disabled(is_disabled).errors(errors)))
                 (select(Field::new("role", "Role").value("viewer").disabled(is_disabled), account_roles()))
                 (password(Field::new("password", "Password").required().autocomplete("new-password").disabled(is_disabled).errors(errors)
                     .help("At least 12 characters.")))
-                div { (Button::primary("Add account").disabled(why_disabled)) }
+                div { (Button::new("Add account").disabled(why_disabled)) }
             }
         }
     }
@@ -116,10 +116,11 @@ fn keys(session: &Session, why_disabled: Option<&str>) -> Markup {
                     @match key.scope.expires_at {
                         None => "Never",
                         Some(end) if end <= session.now() => (pill(Tone::Error, "Expired")),
-                        Some(end) if end <= session.now().plus(KEY_WARNING) => { (format::date_time(end)) " " (pill(Tone::Warn, "Soon")) }
-                        Some(end) => (format::date_time(end)),
+                        Some(end) if end <= session.now().plus(KEY_WARNING) => { (format::time(end, "%-d %b %Y")) " " (pill(Tone::Warn, "Soon")) }
+                        Some(end) => (format::time(end, "%-d %b %Y")),
                     }
                 }
+                td { @if let Some(at) = key.last_used_at { (format::time(at, "%-d %b %Y")) } }
                 td { (format::ago(session.now(), key.created_at)) " by " (admin.author_name(&key.created_by)) }
                 td { (link_unless(&urls::api_key(&key.id), &format!("Delete {}…", key.name), why_disabled)) }
             }
@@ -127,7 +128,7 @@ fn keys(session: &Session, why_disabled: Option<&str>) -> Markup {
     };
     table(
         "API keys",
-        &["Id", "Name", "Role", "Expires", "Created", "Actions"],
+        &["Id", "Name", "Role", "Expires", "Last used", "Created", "Actions"],
         &rows,
     )
 }
@@ -135,12 +136,12 @@ fn keys(session: &Session, why_disabled: Option<&str>) -> Markup {
 fn new_key_form(errors: &FormErrors, why_disabled: Option<&str>) -> Markup {
     let is_disabled = why_disabled.is_some();
     html! {
-        details open[errors.affects("key_name")] {
+        details.folded open[errors.affects("key_name")] {
             summary { "Add an API key" }
             form.form method="post" action="/operators/keys" {
                 (text(Field::new("key_name", "Purpose").required().disabled(is_disabled).errors(errors)))
                 (select(Field::new("key_role", "Role").value("client").disabled(is_disabled), ROLES))
-                div { (Button::primary("Add key").disabled(why_disabled)) }
+                div { (Button::new("Add key").disabled(why_disabled)) }
             }
         }
     }

@@ -3,19 +3,20 @@
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Markup, html};
 
-use super::assets;
 use super::cluster_health;
 use super::flash::{self, Flash};
 use super::request::{OFF, RequestContext, Session, role_name};
 use super::text_direction::isolate_controls;
-use super::ui::{Button, Tone, banner, hidden, link, node_name};
+use super::ui::{Button, Tone, banner, hidden, icon, link, node_name};
+use super::words::capitalized;
 use crate::admin::Role;
 
 /// An entry of the navigation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Section {
+    Overview,
     Authenticators,
     Users,
     Try,
@@ -28,7 +29,7 @@ pub(super) enum Section {
 }
 
 impl Section {
-    const fn required_role(self) -> Role {
+    pub(super) const fn required_role(self) -> Role {
         match self {
             Self::Operators => Role::Admin,
             _ => Role::Viewer,
@@ -42,6 +43,8 @@ pub(super) struct DashboardPage<'a> {
     title: &'a str,
     /// One sentence under the title.
     lead: Markup,
+    /// An icon before the title, and a menu behind it.
+    around_title: [Markup; 2],
     /// URL and name.
     breadcrumbs: Vec<(String, String)>,
     /// Buttons next to the title.
@@ -63,6 +66,7 @@ impl<'a> DashboardPage<'a> {
             section,
             title,
             lead: html! {},
+            around_title: Default::default(),
             breadcrumbs: Vec::new(),
             actions: html! {},
             notice: html! {},
@@ -84,6 +88,11 @@ impl<'a> DashboardPage<'a> {
     ) -> Self {
         let breadcrumbs = breadcrumbs.into_iter();
         self.breadcrumbs = breadcrumbs.map(|(url, name)| (url.into(), name.into())).collect();
+        self
+    }
+
+    pub(super) fn around_title(mut self, before: Markup, behind: Markup) -> Self {
+        self.around_title = [before, behind];
         self
     }
 
@@ -116,11 +125,10 @@ impl Session {
     pub(super) fn page(&self, page: DashboardPage<'_>) -> Response {
         let body = html! {
             a.skip href="#main" { "Skip to content" }
-            div.shell {
-                (header(self))
-                (navigation(self, page.section))
+            div.shell.viewer[self.role() < Role::Editor] {
+                (sidebar(self, page.section))
                 main id="main" {
-                    (breadcrumbs(&page.breadcrumbs, page.title))
+                    (breadcrumbs(&page.breadcrumbs))
                     div.notices {
                         (flash_banner(self))
                         (page.notice)
@@ -129,7 +137,7 @@ impl Session {
                         (outdated_banner(&self.context.page_url))
                     }
                     div.head {
-                        div.tight { h1 tabindex="-1" { (page.title) } div.lead { (page.lead) } }
+                        div.tight { div.title { (page.around_title[0]) h1 tabindex="-1" { (page.title) } (page.around_title[1]) } div.lead { (page.lead) } }
                         div.actions { (page.actions) }
                     }
                     (page.body)
@@ -138,7 +146,11 @@ impl Session {
             div.unseen id="spoken" role="status" {}
         };
         let error = if page.is_refused { "Error: " } else { "" };
-        let title = format!("{error}{} – {}", page.title, cluster_name(self));
+        let title = format!(
+            "{error}{} – {}",
+            page.title,
+            self.context.app.cluster_name(&self.health.cluster_id)
+        );
         let live = LiveData {
             topic: &page.topic,
             state_hash: page.state_hash,
@@ -157,7 +169,7 @@ impl Session {
 pub(super) fn page_without_navigation(context: &RequestContext, title: &str, body: Markup) -> Response {
     let body = html! {
         main.alone id="main" {
-            p { span.brand { (logo()) "Portcullis" } }
+            (icon("logo"))
             h1 { (title) }
             (body)
         }
@@ -199,90 +211,51 @@ fn document(context: &RequestContext, title: &str, live: Option<LiveData<'_>>, b
     (headers, content_type, isolate_controls(page.into_string())).into_response()
 }
 
-/// Inline, to save a request.
-fn logo() -> Markup {
-    html! { span.mark aria-hidden="true" { (PreEscaped(assets::LOGO)) } }
-}
-
-/// Start of the cluster id, and this node.
-fn cluster_name(session: &Session) -> String {
-    let id = session.health.cluster_id.get(..8).unwrap_or("no cluster");
-    format!("{id} · {}", node_name(session.health.node))
-}
-
-fn header(session: &Session) -> Markup {
-    let account = &session.operator.account;
-    html! {
-        header.bar {
-            a.brand href="/authenticators" { (logo()) "Portcullis" }
-            span.muted { (cluster_name(session)) }
-            span.grow {}
-            span.muted.small.reserved id="live" hidden {}
-            button.plain.reserved id="search" hidden type="button" { "Search " kbd { "Ctrl K" } }
-            details.menu {
-                summary { (account.name) span.muted { " · " (role_name(account.role)) } }
-                div {
-                    a href="/account" { "Your account" }
-                    a href="/help" { "Help" }
-                    form method="post" action="/logout" { (Button::new("Sign out")) }
-                }
-            }
-        }
-    }
-}
-
-/// URL, name, section.
-type NavigationLink = (&'static str, &'static str, Section);
-
-static NAVIGATION: &[(&str, &[NavigationLink])] = &[
-    (
-        "Access",
-        &[
-            ("/authenticators", "Authenticators", Section::Authenticators),
-            ("/users", "Users", Section::Users),
-            ("/try", "Try a login", Section::Try),
-        ],
-    ),
-    (
-        "System",
-        &[
-            ("/cluster", "Cluster", Section::Cluster),
-            ("/changes", "Changes", Section::Changes),
-            ("/operators", "Operators", Section::Operators),
-            ("/settings", "Settings", Section::Settings),
-            ("/help", "Help", Section::Help),
-        ],
-    ),
+/// URL, name, icon, section.
+pub(super) static NAVIGATION: [(&str, &str, &str, Section); 9] = [
+    ("/", "Overview", "overview", Section::Overview),
+    ("/authenticators", "Authenticators", "shield", Section::Authenticators),
+    ("/users", "Users", "user", Section::Users),
+    ("/try", "Try a login", "login", Section::Try),
+    ("/cluster", "Cluster", "cluster", Section::Cluster),
+    ("/changes", "Changes", "changes", Section::Changes),
+    ("/operators", "Operators", "key", Section::Operators),
+    ("/settings", "Settings", "settings", Section::Settings),
+    ("/help", "Help", "help", Section::Help),
 ];
 
-fn navigation(session: &Session, current: Section) -> Markup {
+/// In a narrow window the menu is a popover, which needs no script.
+fn sidebar(session: &Session, current: Section) -> Markup {
+    let (app, account) = (&session.context.app, &session.operator.account);
     html! {
-        nav.main aria-label="Main" {
-            @for (group, links) in NAVIGATION {
-                h2 { (group) }
-                @for (url, name, section) in *links {
+        header.bar {
+            a.brand href="/" { (icon("logo")) strong { "Portcullis" } " " span.small.muted { (app.cluster_name(&session.health.cluster_id)) } }
+            button.reserved id="search" hidden type="button" aria-label="Search Ctrl K" { (icon("search")) span { "Search " } kbd { "Ctrl K" } }
+            button.plain.square popovertarget="menu" aria-label="Menu" { (icon("menu")) }
+            nav.main id="menu" popover aria-label="Main" {
+                @for (url, name, image, section) in NAVIGATION {
                     @match session.missing_role(section.required_role()) {
-                        None => a href=(url) aria-current=[(*section == current).then_some("page")] { (name) },
-                        Some(why) => a.unavailable role="link" aria-disabled="true" title=(why) { (name) },
+                        None => a href=(url) aria-current=[(section == current).then_some("page")] {
+                            (icon(image)) (name) @if section == Section::Authenticators { (cluster_health::backends_down(app)) }
+                        },
+                        Some(why) => a role="link" aria-disabled="true" title=(why) { (icon(image)) (name) },
                     }
                 }
+                details.menu {
+                    summary { (icon("user")) span.cut { (account.name) } " " span.small { (capitalized(role_name(account.role))) } }
+                    div.popover.items {
+                        a href="/account" { "Your account" }
+                        form method="post" action="/logout" { (Button::new("Sign out")) }
+                    }
+                }
+                p.small.muted.cut { (node_name(session.health.node)) " " span id="live" hidden {} }
             }
         }
     }
 }
 
-fn breadcrumbs(parents: &[(String, String)], title: &str) -> Markup {
-    if parents.is_empty() {
-        return html! {};
-    }
-    html! {
-        nav.crumbs aria-label="Breadcrumb" {
-            ol {
-                @for (url, name) in parents { li { a href=(url) { (name) } } }
-                li aria-current="page" { (title) }
-            }
-        }
-    }
+fn breadcrumbs(parents: &[(String, String)]) -> Markup {
+    html! { @if !parents.is_empty() { nav.crumbs aria-label="Breadcrumb" { @for (url, name) in parents { a href=(url) { (name) } } } } }
 }
 
 /// The script shows it if it must not reload the page.
@@ -305,7 +278,7 @@ fn flash_banner(session: &Session) -> Markup {
                 }
             }
             // Without scripts, a link to the same page closes the message.
-            (link(&session.context.page_url, "Close"))
+            a.button.square href=(session.context.page_url) aria-label="Close" { (icon("close")) }
         }
     };
     html! { div data-said { (banner(tone, &html! { (text) }, Some(actions))) } }

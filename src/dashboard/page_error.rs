@@ -13,6 +13,7 @@ use super::app_state::AppState;
 use super::page::page_without_navigation;
 use super::request::RequestContext;
 use super::ui::with_code;
+use super::words::capitalized;
 use crate::admin::AdminError;
 
 /// An error of a page. [`render_errors`] turns it into a page with the browser's theme.
@@ -36,12 +37,12 @@ impl PageError {
 
     pub(super) fn no_such_page() -> Self {
         let message = "There is no page at this address.";
-        let advice = "Look for it from the list of authenticators.";
+        let advice = "Check the address.";
         Self::new(StatusCode::NOT_FOUND, "Not found", message, advice)
     }
 
     pub(super) fn expired(message: impl Into<String>) -> Self {
-        let advice = "Start again from the list of authenticators.";
+        let advice = "Start again from the overview.";
         Self::new(StatusCode::GONE, "Expired", message, advice)
     }
 
@@ -108,14 +109,8 @@ impl From<AdminError> for PageError {
                 return Self::new(S::INTERNAL_SERVER_ERROR, "Internal error", message, "Try another node.");
             }
         };
-        Self::new(status, title, to_sentence(&error.to_string()), advice)
+        Self::new(status, title, capitalized(&format!("{error}.")), advice)
     }
-}
-
-fn to_sentence(text: &str) -> String {
-    let mut letters = text.chars();
-    let first: String = letters.next().into_iter().flat_map(char::to_uppercase).collect();
-    format!("{first}{}.", letters.as_str())
 }
 
 impl IntoResponse for PageError {
@@ -146,7 +141,7 @@ pub(super) async fn render_errors(State(app): State<Arc<AppState>>, request: Req
     let body = html! {
         p { (with_code(&error.message)) }
         p.muted { (error.advice) }
-        p { a.button href="/authenticators" { "Authenticators" } }
+        p { a.button href="/" { "Overview" } }
     };
     (error.status, page_without_navigation(&context, error.title, body)).into_response()
 }
@@ -158,7 +153,7 @@ mod tests {
     use axum::extract::{FromRequestParts as _, Query};
     use axum::http::Request;
 
-    use super::{AdminError, IntoResponse as _, PageError, StatusCode, is_refused_by_axum, to_sentence};
+    use super::{AdminError, IntoResponse as _, PageError, StatusCode, is_refused_by_axum};
 
     #[test]
     fn an_error_page_explains_the_error_in_a_sentence() {
@@ -198,11 +193,5 @@ mod tests {
     fn internal_errors_are_not_shown() {
         let error = PageError::from(AdminError::Internal("/var/lib/secret: no such file".into()));
         assert!(!error.message.contains("secret"), "{}", error.message);
-    }
-
-    #[test]
-    fn a_sentence_begins_with_a_capital() {
-        assert_eq!(to_sentence("élan"), "Élan.");
-        assert_eq!(to_sentence(""), ".");
     }
 }

@@ -5,26 +5,22 @@ use axum::response::{Html, IntoResponse, Response};
 use maud::{Markup, html};
 use serde::Deserialize;
 
+use super::page::NAVIGATION;
 use super::page_error::PageError;
 use super::request::Session;
 use super::text_direction::isolate_controls;
-use super::urls;
+use super::{urls, words};
 use crate::admin::{Role, UserListRequest};
 
 const MAX_USERS: i32 = 5;
 const MAX_RESULTS: usize = 12;
 
-/// URL, name and required role.
-static PAGES: &[(&str, &str, Role)] = &[
-    ("/authenticators", "Authenticators", Role::Viewer),
+/// URL, name and required role of pages that are not in the menu.
+const MORE_PAGES: [(&str, &str, Role); 4] = [
     ("/authenticators/new", "Add authenticator", Role::Editor),
-    ("/users", "Users", Role::Viewer),
-    ("/try", "Try a login", Role::Viewer),
-    ("/cluster", "Cluster", Role::Viewer),
-    ("/operators", "Operators", Role::Admin),
-    ("/settings", "Settings", Role::Viewer),
+    ("/denials", "Recent denials", Role::Viewer),
+    ("/permissions", "Permissions", Role::Viewer),
     ("/account", "Your account", Role::Viewer),
-    ("/help", "Help", Role::Viewer),
 ];
 
 struct SearchResult {
@@ -56,20 +52,28 @@ pub(super) async fn search(session: Session, Query(query): Query<SearchQuery>) -
     let text = query.q.trim();
     let matches = |name: &str| name.to_lowercase().contains(&text.to_lowercase());
     let admin = session.admin();
-    let pages = PAGES.iter().filter(|(_, name, _)| matches(name));
+    let pages = NAVIGATION
+        .map(|(url, name, _, section)| (url, name, section.required_role()))
+        .into_iter()
+        .chain(MORE_PAGES)
+        .filter(|(_, name, _)| matches(name));
     let mut results: Vec<_> = pages
         .map(|(url, name, role)| SearchResult {
-            why_disabled: session.missing_role(*role),
-            ..SearchResult::new((*url).to_owned(), (*name).to_owned(), "page")
+            why_disabled: session.missing_role(role),
+            ..SearchResult::new(url.to_owned(), name.to_owned(), "page")
         })
         .collect();
     let rows = admin.chains().into_iter().flat_map(|chain| admin.chain_status(&chain));
     let mut users = Vec::new();
     for (view, _) in rows {
         let key = view.record.key;
-        if matches(&key.id) {
+        if matches(&key.id) || matches(words::authenticator(&key.id)) {
             let url = urls::authenticator(&key, "");
-            results.push(SearchResult::new(url, key.id.clone(), "authenticator"));
+            results.push(SearchResult::new(
+                url,
+                words::authenticator(&key.id).to_owned(),
+                "authenticator",
+            ));
         }
         if view.keeps_users && !text.is_empty() {
             let request = UserListRequest {

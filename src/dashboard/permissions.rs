@@ -4,6 +4,7 @@ use axum::extract::Query;
 use axum::response::Response;
 use maud::{Markup, html};
 
+use super::authenticators::chain_picker;
 use super::flash::Flash;
 use super::form::FormData;
 use super::page::{DashboardPage, Section};
@@ -12,7 +13,7 @@ use super::request::Session;
 use super::ui::{Button, Field, FormErrors, hidden, link, radio_buttons, textarea};
 use super::urls::{self, ChainQuery};
 use crate::admin::{AdminError, Role};
-use crate::auth::{AclRule, GLOBAL_CHAIN};
+use crate::auth::AclRule;
 
 pub(super) fn rule_lines(rules: &[AclRule]) -> String {
     rules.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
@@ -60,15 +61,13 @@ fn rules_page(session: &Session, chain: &str, revision: u64, form: &FormData, er
             (hidden("revision", &revision.to_string()))
             (rules_field(form, errors, why_disabled.is_some()))
             (radio_buttons(no_match.disabled(why_disabled.is_some()), &[("deny", "Deny"), ("allow", "Allow every other topic")]))
-            div.foot { (Button::primary("Save").disabled(why_disabled)) (link(&urls::chain(chain), "Cancel")) }
+            div.foot { (Button::primary("Save permissions").disabled(why_disabled)) (link(&urls::chain(chain), "Cancel")) }
         }
     };
-    let title = match chain {
-        GLOBAL_CHAIN => "Permissions".to_owned(),
-        _ => format!("Permissions of {chain}"),
-    };
+
     session.page(
-        DashboardPage::new(Section::Authenticators, &title, body)
+        DashboardPage::new(Section::Authenticators, "Permissions", body)
+            .around_title(html! {}, chain_picker(session.admin(), chain, urls::permissions))
             .breadcrumbs([(urls::chain(chain), "Authenticators")])
             .lead(html! { "For all clients of this chain. Their own rules come first." })
             .refused(!errors.is_empty()),

@@ -15,9 +15,10 @@ use super::app_state::AppState;
 use super::flash::redirect;
 use super::page_error::{self, PageError};
 use super::{
-    account, assets, audit, authenticator_deletion, authenticator_overview, authenticator_settings, authenticators,
-    chain_order, changes, cluster, cluster_settings, help, history, imports, live, operators, origin, palette,
-    permissions, read_your_writes, sign_in, try_login, user, users, wizard,
+    account, assets, audit, authenticator_deletion, authenticator_editor as editor, authenticator_overview,
+    authenticator_switches as switches, authenticators, chain_order, changes, cluster, cluster_settings, denials, help,
+    history, imports, live, operators, origin, overview, palette, permissions, read_your_writes, sign_in, try_login,
+    user, users,
 };
 
 type Routes = Router<Arc<AppState>>;
@@ -55,7 +56,8 @@ pub fn routes(app: AppState) -> Router {
 
 fn general_routes() -> Routes {
     Router::new()
-        .route("/", get(sign_in::home))
+        .route("/", get(overview::page))
+        .route("/denials", get(denials::page))
         .route("/login", get(sign_in::form).post(sign_in::sign_in))
         .route("/setup", get(sign_in::setup_form).post(sign_in::set_up))
         .route("/logout", post(sign_in::sign_out))
@@ -65,20 +67,18 @@ fn general_routes() -> Routes {
 }
 
 fn chain_routes() -> Routes {
-    let last_step = get(wizard::form).post(wizard::submit);
+    let new = get(editor::form).post(editor::submit);
     Router::new()
         .route("/authenticators", get(authenticators::list))
         .route("/authenticators/order", post(chain_order::reorder))
-        .route("/authenticators/new", get(wizard::mechanisms))
-        .route("/authenticators/new/{mechanism}", get(wizard::backends))
-        .route("/authenticators/new/{mechanism}/{backend}", last_step)
+        .route("/authenticators/new", get(editor::types))
+        .route("/authenticators/new/{mechanism}/{backend}", new)
         .route("/users", get(users::redirect_to_users))
         .route("/permissions", get(permissions::page).post(permissions::save))
         .route("/try", get(try_login::form).post(try_login::submit))
 }
 
 fn authenticator_routes() -> Routes {
-    use authenticator_settings as settings;
     Router::new()
         .route("/authenticators/{id}", get(authenticator_overview::page))
         .route(
@@ -86,14 +86,13 @@ fn authenticator_routes() -> Routes {
             post(authenticator_overview::reset_counters),
         )
         .route("/authenticators/{id}/purge", post(authenticator_overview::clear_cache))
-        .route("/authenticators/{id}/enabled", post(authenticators::set_enabled))
+        .route("/authenticators/{id}/enabled", post(switches::set_enabled))
         .route(
-            "/authenticators/{id}/settings",
-            get(settings::form).post(settings::submit),
+            "/authenticators/{id}/skip",
+            get(switches::confirm_skipping).post(switches::skip),
         )
-        .route("/authenticators/{id}/settings/review", get(settings::review))
-        .route("/authenticators/{id}/settings/apply", post(settings::apply))
-        .route("/authenticators/{id}/settings/merge", post(settings::merge))
+        .route("/authenticators/{id}/changes", get(changes::of_authenticator))
+        .route("/authenticators/{id}/settings", get(editor::form).post(editor::submit))
         .route(
             "/authenticators/{id}/delete",
             get(authenticator_deletion::confirm).post(authenticator_deletion::delete),
@@ -104,7 +103,10 @@ fn user_routes(app: &AppState) -> Routes {
     let max_bytes = usize::try_from(app.settings.max_upload_bytes).unwrap_or(usize::MAX);
     let upload = post(imports::upload).layer(DefaultBodyLimit::max(max_bytes));
     Router::new()
-        .route("/authenticators/{id}/users", get(users::list))
+        .route(
+            "/authenticators/{id}/users",
+            get(users::list).post(users::change_selected),
+        )
         .route("/authenticators/{id}/users/new", get(user::new).post(user::create))
         .route("/authenticators/{id}/users/restore", post(user::restore))
         .route("/authenticators/{id}/users/{user}", get(user::edit).post(user::update))
@@ -127,6 +129,7 @@ fn system_routes() -> Routes {
     let leadership = get(cluster::confirm_hand_over).post(cluster::hand_over);
     Router::new()
         .route("/cluster", get(cluster::page))
+        .route("/cluster/join", post(cluster::add_node))
         .route("/cluster/promote", post(cluster::promote))
         .route("/cluster/snapshot", post(cluster::take_snapshot))
         .route("/cluster/nodes/{id}/hand-over", leadership)

@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 pub struct Settings {
     /// Whether the pages are served.
     pub enabled: bool,
+    /// Empty: the start of the cluster id.
+    pub cluster_name: String,
     /// The most bytes of a file of users that may be uploaded.
     pub max_upload_bytes: u64,
     /// Pages that may be open at once and be kept up to date.
@@ -18,6 +20,7 @@ impl Default for Settings {
     fn default() -> Self {
         Self {
             enabled: true,
+            cluster_name: String::new(),
             max_upload_bytes: 100 * 1024 * 1024,
             max_live_pages: 1000,
         }

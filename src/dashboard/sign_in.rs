@@ -17,11 +17,11 @@ use super::flash::{self, Flash, redirect};
 use super::form::FormData;
 use super::page::page_without_navigation;
 use super::request::{RequestContext, SESSION_COOKIE, Session};
-use super::ui::{Button, Field, FormErrors, Tone, banner, hidden, password, text, with_code};
+use super::ui::{Button, Field, FormErrors, Tone, banner, hidden, node_name, password, text, with_code};
 use crate::admin::{BrowserInfo, SecretToken, SignInError};
 use crate::auth::Secret;
 
-const HOME: &str = "/authenticators";
+const HOME: &str = "/";
 const PLAIN_HTTP: &str = "You cannot sign in over plain HTTP, because browsers refuse the session cookie. Set `http.tls`, or put a TLS proxy in \
     front of this port.";
 
@@ -37,7 +37,7 @@ pub(super) async fn form(context: RequestContext, Query(query): Query<SignInQuer
     if context.app.admin.setup_is_open() {
         return redirect("/setup");
     }
-    sign_in_page(&context, "", &query.next, &FormErrors::default())
+    sign_in_page(&context, "", &query.next, "")
 }
 
 /// `POST /login`.
@@ -60,25 +60,33 @@ pub(super) async fn sign_in(context: RequestContext, browser: BrowserInfo, input
             format!("Sign-in is unavailable on this node: {error}. Try another node."),
         ),
     };
-    let page = sign_in_page(&context, name, next, &FormErrors::general(error));
+    let page = sign_in_page(&context, name, next, &error);
     (status, page).into_response()
 }
 
-fn sign_in_page(context: &RequestContext, name: &str, next: &str, errors: &FormErrors) -> Response {
+fn sign_in_page(context: &RequestContext, name: &str, next: &str, error: &str) -> Response {
     let health = context.app.admin.cluster_health();
+    let field = |control, label, autofocus| Field {
+        autofocus,
+        ..Field::new(control, label).required()
+    };
     let body = html! {
-        p.muted { "Cluster " (health.cluster_id.get(..8).unwrap_or("not set up")) " · node n" (health.node) }
+        p.lead { "Portcullis · " (node_name(health.node)) }
         @if let Some(flash) = &context.flash { (banner(Tone::Info, &html! { (flash.text) }, None)) }
         @if context.is_plain_http { (banner(Tone::Warn, &with_code(PLAIN_HTTP), None)) }
-        (errors.summary())
         form.form method="post" action="/login" {
             (hidden("next", next))
-            (text(Field::new("username", "Username").value(name).autocomplete("username").required()))
-            (password(Field::new("password", "Password").autocomplete("current-password").required()))
-            div { (Button::primary("Sign in")) }
+            (text(field("username", "Username", name.is_empty()).value(name).autocomplete("username")))
+            (password(field("password", "Password", !name.is_empty()).autocomplete("current-password")))
+            p.error role="alert" { (error) }
+            (Button::primary("Sign in"))
         }
     };
-    page_without_navigation(context, "Sign in", body)
+    page_without_navigation(
+        context,
+        &format!("Sign in to {}", context.app.cluster_name(&health.cluster_id)),
+        body,
+    )
 }
 
 #[derive(Default, Deserialize)]
@@ -146,7 +154,7 @@ fn setup_page(context: &RequestContext, form: &FormData, errors: &FormErrors) ->
             (password(Field::new("password", "Password").autocomplete("new-password").required().errors(errors)
                 .help("At least 12 characters.")))
             (password(Field::new("again", "Repeat password").autocomplete("new-password").required().errors(errors)))
-            div { (Button::primary("Create account")) }
+            (Button::primary("Create account"))
         }
     };
     page_without_navigation(context, "Set up", body)
@@ -194,11 +202,6 @@ impl FromRequestParts<Arc<AppState>> for BrowserInfo {
             agent: agent.unwrap_or_default().to_owned(),
         })
     }
-}
-
-/// `GET /`.
-pub(super) async fn home() -> Response {
-    redirect(HOME)
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 const TEXT_ONLY: [&str; 3] = ["title", "textarea", "option"];
 
 /// Embeddings, overrides, isolates and their terminators.
-const fn is_direction_control(letter: char) -> bool {
+pub(super) const fn is_direction_control(letter: char) -> bool {
     matches!(letter, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 

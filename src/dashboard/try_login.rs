@@ -4,22 +4,19 @@ use axum::extract::Query;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
-use serde::Deserialize;
 
 use super::drafts::{self, Draft, back_to_form};
 use super::form::{FormData, read_named_lines};
-use super::format;
 use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{
-    Button, Field, FormErrors, Tone, banner, hidden, node_name, node_names, password, pill, select, text, textarea,
+    Button, Field, FormErrors, Tone, banner, folded, hidden, node_name, password, pill, select, text, textarea,
 };
-use super::{urls, wizard};
+use super::{login_result, urls, words};
 use crate::admin::{AdminError, NodeLoginTest, Role};
 use crate::auth::{
-    Access, Action, ClientIdentity, ClientNames, ClientRules, GLOBAL_CHAIN, LoginStep, LoginTest, LoginTestResult,
-    PermissionSource, Reason, StepTimes, StepVerdict, default_id,
+    Access, Action, AuthenticatorKey, ClientNames, ClientRules, GLOBAL_CHAIN, LoginTest, PermissionSource, default_id,
 };
 
 const METHODS: &[(&str, &str)] = &[
@@ -39,12 +36,12 @@ const MORE_FIELDS: [&str; 5] = [
 
 const DRAFT_EXPIRED: &str = "The draft has expired and was not tested. The next test uses the stored settings.";
 
-#[derive(Default, Deserialize)]
-pub(super) struct LoginTestQuery {
-    #[serde(default)]
-    username: String,
-    #[serde(default)]
-    draft: String,
+/// The listener of the client, which selects the chain. A chain other than `global` is named like its listener.
+fn listener(form: &FormData) -> &str {
+    [form.text("chain"), form.text("listener")]
+        .into_iter()
+        .find(|name| !["", GLOBAL_CHAIN].contains(name))
+        .unwrap_or_default()
 }
 
 fn read_test(input: &FormData, errors: &mut FormErrors) -> LoginTest {
@@ -52,7 +49,7 @@ fn read_test(input: &FormData, errors: &mut FormErrors) -> LoginTest {
     let password = input.text("password");
     let has_password = !password.is_empty() || input.has("empty_password");
     LoginTest {
-        listener: text("listener"),
+        listener: listener(input).to_owned(),
         username: text("username"),
         client_id: text("client_id"),
         password: has_password.then(|| password.as_bytes().to_vec()),
@@ -79,38 +76,24 @@ fn read_access(input: &FormData) -> Option<Access> {
     })
 }
 
-/// `GET /try`.
-pub(super) async fn form(session: Session, Query(query): Query<LoginTestQuery>) -> Response {
+/// `GET /try`. The query can fill in the form.
+pub(super) async fn form(session: Session, Query(query): Query<FormData>) -> Response {
     open_form(&session, &query)
 }
 
 /// Continues with a login test of a draft.
 pub(super) fn go_to_form(session: &Session, sealed: &str) -> Response {
-    drafts::redirect("/try", sealed).unwrap_or_else(|| {
-        let query = LoginTestQuery {
-            draft: sealed.to_owned(),
-            ..LoginTestQuery::default()
-        };
-        open_form(session, &query)
-    })
+    drafts::redirect("/try", sealed).unwrap_or_else(|| open_form(session, &FormData::new(&[("draft", sealed)])))
 }
 
-fn open_form(session: &Session, query: &LoginTestQuery) -> Response {
-    let draft = session.open_draft(&query.draft);
-    let errors = if draft.is_none() && !query.draft.is_empty() {
+fn open_form(session: &Session, query: &FormData) -> Response {
+    let draft = session.open_draft(query.text("draft"));
+    let errors = if draft.is_none() && query.has("draft") {
         FormErrors::general(DRAFT_EXPIRED)
     } else {
         FormErrors::default()
     };
-    let chain = draft.as_ref().map_or(GLOBAL_CHAIN, |draft| &draft.wanted.chain);
-    let form = FormData::new(&[
-        ("username", &query.username),
-        ("draft", &query.draft),
-        ("node", "all"),
-        ("listener", if chain == GLOBAL_CHAIN { "" } else { chain }),
-    ]);
-    let page = test_page(session, &form, draft.as_ref(), &errors, &[]);
-    (StatusCode::OK, page).into_response()
+    (StatusCode::OK, test_page(session, query, draft.as_ref(), &errors, &[])).into_response()
 }
 
 /// `POST /try`. The login is not logged or counted, and the response does not contain the password.
@@ -128,13 +111,8 @@ pub(super) async fn submit(session: Session, input: FormData) -> Result<Response
     if let Some(Err((field, why))) = read_access(&input).map(|access| access.check()) {
         errors.add(field, why);
     }
-    match &draft {
-        None if !sealed.is_empty() => errors = FormErrors::general(DRAFT_EXPIRED),
-        Some(Draft { wanted, .. }) if wanted.chain != GLOBAL_CHAIN && wanted.chain != test.listener => {
-            let why = format!("must be `{}`, because the draft belongs to its chain", wanted.chain);
-            errors.add("listener", why);
-        }
-        _ => {}
+    if draft.is_none() && !sealed.is_empty() {
+        errors = FormErrors::general(DRAFT_EXPIRED);
     }
     if !errors.is_empty() {
         return Ok(test_page(&session, &input, draft.as_ref(), &errors, &[]));
@@ -165,16 +143,22 @@ fn draft_banner(draft: &Draft, sealed: &str) -> Markup {
         "" => default_id(&wanted.mechanism, &wanted.backend),
         id => id.to_owned(),
     };
-    let form_url = match &draft.base {
-        Some(base) => Some(urls::authenticator(&base.key, "/settings")),
-        None => wizard::draft_url(wanted),
+    let url = match draft.base {
+        Some(_) => urls::authenticator(
+            &AuthenticatorKey {
+                chain: wanted.chain.clone(),
+                id: name.clone(),
+            },
+            "/settings",
+        ),
+        None => urls::new_of_type(&wanted.chain, &wanted.mechanism, &wanted.backend),
     };
     let text = html! {
-        "This test uses the unsaved draft of " strong { (name) } "."
+        "This test uses the unsaved draft of " strong { (words::authenticator(&name)) } "."
         @if draft.base.is_none() { " It is the last authenticator of its chain." }
     };
     let links = html! {
-        @if let Some(url) = form_url { (back_to_form(&url, sealed, "Back to the draft")) " " }
+        (back_to_form(&url, sealed, "Back to the draft"))
         a.button href="/try" { "Without it" }
     };
     banner(Tone::Info, &text, Some(links))
@@ -198,38 +182,53 @@ fn test_page(
     let why_no_password = session
         .missing_role(Role::Editor)
         .map(|_| "Only editors and admins can test passwords.");
-    let has_more = MORE_FIELDS.iter().any(|name| !form.text(name).is_empty());
+    let chains = session.admin().chains();
+    let chain = draft
+        .map(|draft| &draft.wanted.chain)
+        .or(chains.iter().find(|name| *name == listener(form)))
+        .map_or(GLOBAL_CHAIN, String::as_str);
+    let has_more = MORE_FIELDS
+        .iter()
+        .chain(&["way"])
+        .any(|name| !form.text(name).is_empty());
+    let more = html! {
+        (select(field("way", "Method").disabled(why_no_password.is_some()), METHODS))
+        (text(field("listener", "Listener")))
+        (text(field("peer_host", "IP address")))
+        (text(field("cert_common_name", "Certificate common name")))
+        (text(field("cert_subject", "Certificate subject")))
+        (textarea(field("client_attrs", "Attributes").help("One `name: value` per line.")))
+    };
     let body = html! {
-        (errors.summary())
-        (render_results(results))
-        @if let Some(permission) = render_permission(session, form, draft, results) { (permission) }
         @if let Some(draft) = draft { (draft_banner(draft, form.text("draft"))) }
-        form.form method="post" action="/try" {
-            @if draft.is_some() { (hidden("draft", form.text("draft"))) }
-            (text(field("username", "Username")))
-            (text(field("client_id", "Client ID")))
-            (password(field("password", "Password or token").disabled(why_no_password.is_some())
-                .help(why_no_password.unwrap_or("Never stored, logged or shown again."))))
-            (select(field("way", "Method").disabled(why_no_password.is_some()), METHODS))
-            (text(field("topic", "Topic").help("Optional. Checks the permission too, with QoS 0.")))
-            (select(field("access", "Action"), &[("publish", "Publish"), ("subscribe", "Subscribe")]))
-            (node_choice(session, form.text("node")))
-            details open[has_more || !errors.is_empty()] {
-                summary { "More about the client" }
-                div.stack {
-                    (text(field("listener", "Listener").help("Selects the chain. Optional.")))
-                    (text(field("peer_host", "IP address")))
-                    (text(field("cert_common_name", "Certificate common name")))
-                    (text(field("cert_subject", "Certificate subject")))
-                    (textarea(field("client_attrs", "Attributes").help("One `name: value` per line.")))
+        div.try {
+            form.form.stacked method="post" action="/try" data-swap="answer" {
+                (text(field("username", "Username")))
+                (password(field("password", "Password or token").disabled(why_no_password.is_some()).help(why_no_password.unwrap_or_default())))
+                (text(field("client_id", "Client ID").placeholder("Optional")))
+                div.pair {
+                    (text(field("topic", "Topic").placeholder("Optional")))
+                    (select(field("access", "Action"), &[("publish", "Publish"), ("subscribe", "Subscribe")]))
                 }
+                @if draft.is_some() {
+                    (hidden("draft", form.text("draft"))) (hidden("chain", chain))
+                } @else if chains.len() > 1 {
+                    (select(field("chain", "Chain").value(chain), &chains.iter().map(|name| (&**name, &**name)).collect::<Vec<_>>()))
+                }
+                (node_choice(session, form.text("node")))
+                (folded("More", "SCRAM, address, certificate", has_more, &more))
+                div { (Button::primary("Try login").value("action", "test")) }
             }
-            div.foot { (Button::primary("Try")) }
+            div.stack id="answer" {
+                (errors.summary())
+                @if !results.is_empty() { (login_result::render(results, &session.admin().authenticators(Role::Viewer, chain))) }
+                @if let Some(permission) = render_permission(session, form, chain, results) { (permission) }
+            }
         }
     };
     session.page(
         DashboardPage::new(Section::Try, "Try a login", body)
-            .lead(html! { "Shows the result of each authenticator." })
+            .lead(html! { "Shows what each step would answer. Passwords are not stored, and nothing is counted." })
             .refused(!errors.is_empty()),
     )
 }
@@ -249,44 +248,16 @@ fn node_choice(session: &Session, selected: &str) -> Markup {
         .collect();
     let mut choices = vec![("all", "All nodes")];
     choices.extend(nodes.iter().map(|(id, name)| (id.as_str(), name.as_str())));
-    select(Field::new("node", "Node").value(selected), &choices)
-}
-
-/// One result if all nodes agree; otherwise the result of each node.
-fn render_results(results: &[NodeLoginTest]) -> Markup {
-    let Some(first) = results.first() else {
-        return html! {};
-    };
-    let verdicts = |test: &NodeLoginTest| test.result.as_ref().map(verdicts).ok();
-    let nodes_differ = results.iter().any(|test| verdicts(test) != verdicts(first));
-    html! {
-        section.stack aria-label="Result" id="result" tabindex="-1" data-focus {
-            @if nodes_differ {
-                (banner(Tone::Warn, &html! { strong { "The nodes differ. " } "See the cluster page for the cause." }, None))
-                @for test in results { (render_result(test, &node_name(test.node))) }
-            } @else {
-                (render_result(first, &node_names(&results.iter().map(|test| test.node).collect::<Vec<_>>())))
-            }
-        }
-    }
+    select(Field::new("node", "Nodes").value(selected), &choices)
 }
 
 /// The decision about the topic, if the form has one and the login is allowed.
-fn render_permission(
-    session: &Session,
-    form: &FormData,
-    draft: Option<&Draft>,
-    results: &[NodeLoginTest],
-) -> Option<Markup> {
+fn render_permission(session: &Session, form: &FormData, chain: &str, results: &[NodeLoginTest]) -> Option<Markup> {
     let access = read_access(form)?;
     let identity = results
         .iter()
         .find_map(|test| test.result.as_ref().ok()?.outcome.as_ref().ok())?;
-    let rules_of = |chain| session.admin().chain_rules(chain);
-    let chain = match draft {
-        Some(draft) => rules_of(&draft.wanted.chain),
-        None => rules_of(form.text("listener")).or_else(|_| rules_of(GLOBAL_CHAIN)),
-    };
+    let chain = session.admin().chain_rules(chain);
     let names = ClientNames {
         username: form.text("username"),
         client_id: form.text("client_id"),
@@ -300,8 +271,8 @@ fn render_permission(
         PermissionSource::NoMatch => "No rule matches.",
     };
     Some(html! {
-        section.card.stack aria-label="Permission" {
-            p.verdict {
+        section.tight aria-label="Permission" {
+            p {
                 @if permission.denial.is_none() { (pill(Tone::Ok, "Allowed")) } @else { (pill(Tone::Error, "Denied")) }
                 @if access.action == Action::Publish { " Publish to " } @else { " Subscribe to " }
                 code { (access.topic) }
@@ -309,151 +280,4 @@ fn render_permission(
             p { (why) @if let Some(rule) = permission.rule { code { (rule) } } }
         }
     })
-}
-
-/// The parts of a result that should be equal on all nodes.
-fn verdicts(result: &LoginTestResult) -> (Option<Reason>, Vec<(StepVerdict, Option<Reason>)>) {
-    let steps = result.steps.iter().map(|step| (step.verdict, step.reason));
-    (result.outcome.as_ref().err().copied(), steps.collect())
-}
-
-fn render_result(test: &NodeLoginTest, nodes: &str) -> Markup {
-    let result = match &test.result {
-        Ok(result) => result,
-        Err(why) => {
-            return banner(
-                Tone::Warn,
-                &html! { strong { "Not tested on " (nodes) ": " } (why) },
-                None,
-            );
-        }
-    };
-    let authenticator = if result.authenticator.is_empty() {
-        "the end of the chain"
-    } else {
-        &result.authenticator
-    };
-    html! {
-        div.card.stack {
-            div.head {
-                p.verdict {
-                    @match &result.outcome {
-                        Ok(_) => { (pill(Tone::Ok, "Allowed")) " by " (authenticator) }
-                        Err(reason) => { (pill(Tone::Error, "Denied")) " by " (authenticator) " " span.small { code { (reason) } } }
-                    }
-                }
-                p.muted { (format::latency(result.took)) " on " (nodes) }
-            }
-            @if !result.remark.is_empty() { (banner(Tone::Warn, &html! { (result.remark) }, None)) }
-            (step_table(&result.steps))
-            @if let Ok(identity) = &result.outcome { (render_identity(identity)) }
-        }
-    }
-}
-
-fn step_table(steps: &[LoginStep]) -> Markup {
-    html! {
-        div.scroll tabindex="0" role="region" aria-label="Steps" {
-            table.data.trace {
-                thead { tr { th scope="col" { span.unseen { "Step" } } th scope="col" { "Authenticator" } th scope="col" { "Verdict" } th scope="col" { "Reason" } th.num scope="col" { "Time" } } }
-                tbody {
-                    @for (index, step) in steps.iter().enumerate() {
-                        tr {
-                            td { (index + 1) }
-                            th scope="row" { (step.authenticator) }
-                            td { (verdict(step.verdict)) }
-                            td { @if let Some(reason) = step.reason { code { (reason) } " " } (step.detail) (long_phases(step.times)) }
-                            td.num { (format::latency(step.took)) }
-                        }
-                    }
-                }
-            }
-        }
-    }
-}
-
-/// Phases that took at least a millisecond.
-fn long_phases(times: StepTimes) -> Markup {
-    let phases = [
-        ("queue", times.queued),
-        ("backend", times.backend),
-        ("hashing", times.hashing),
-    ];
-    let long = phases.iter().filter(|(_, time)| time.as_millis() > 0);
-    let texts: Vec<_> = long
-        .map(|(name, time)| format!("{name} {}", format::latency(*time)))
-        .collect();
-    html! { @if !texts.is_empty() { " " span.small.muted { (texts.join(", ")) } } }
-}
-
-fn verdict(verdict: StepVerdict) -> Markup {
-    match verdict {
-        StepVerdict::Allowed => pill(Tone::Ok, "Allowed"),
-        StepVerdict::Denied => pill(Tone::Error, "Denied"),
-        StepVerdict::NotFound => pill(Tone::Info, "Not found"),
-        StepVerdict::Skipped => pill(Tone::Off, "Skipped"),
-        StepVerdict::Failed => pill(Tone::Warn, "Error"),
-        StepVerdict::Continues => pill(Tone::Info, "Continues"),
-        StepVerdict::NotReached => pill(Tone::Off, "Not reached"),
-    }
-}
-
-/// The data that a broker receives about the client.
-fn render_identity(identity: &ClientIdentity) -> Markup {
-    html! {
-        dl.pairs {
-            dt { "Superuser" } dd { @if identity.is_superuser { "Yes" } @else { "No" } }
-            @if let Some(end) = identity.expire_at { dt { "Until" } dd { (format::date_time(end)) } }
-            @if !identity.client_id_override.is_empty() { dt { "Client ID" } dd { (identity.client_id_override) } }
-            @for (name, value) in &identity.client_attrs { dt { (name) } dd { (value) } }
-            @for rule in &identity.acl { dt { (rule.permission) " " (rule.action) } dd { code { (rule.topic) } } }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use super::{LoginStep, LoginTestResult, NodeLoginTest, Reason, StepVerdict, render_results};
-
-    fn test(node: u64, reason: Reason) -> NodeLoginTest {
-        let step = LoginStep {
-            authenticator: "db".into(),
-            verdict: StepVerdict::Denied,
-            reason: Some(reason),
-            detail: "<b>".into(),
-            took: Duration::from_millis(3),
-            times: Default::default(),
-        };
-        let result = LoginTestResult {
-            outcome: Err(reason),
-            authenticator: "db".into(),
-            steps: vec![step],
-            took: Duration::from_millis(4),
-            remark: String::new(),
-        };
-        NodeLoginTest {
-            node,
-            result: Ok(result),
-        }
-    }
-
-    #[test]
-    fn equal_results_are_shown_once() {
-        let same = Reason::BadUsernameOrPassword;
-        let shown = render_results(&[test(1, same), test(2, same)]).into_string();
-        assert_eq!(shown.matches("class=\"card").count(), 1, "{shown}");
-        assert!(shown.contains("n1, n2") && shown.contains("&lt;b&gt;"), "{shown}");
-    }
-
-    #[test]
-    fn different_results_are_shown_for_each_node() {
-        let shown =
-            render_results(&[test(1, Reason::BadUsernameOrPassword), test(2, Reason::UserDisabled)]).into_string();
-        assert!(
-            shown.contains("The nodes differ") && shown.matches("class=\"card").count() == 2,
-            "{shown}"
-        );
-    }
 }

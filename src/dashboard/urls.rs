@@ -69,8 +69,18 @@ pub(super) fn permissions(chain: &str) -> String {
 }
 
 /// A page for new authenticators; `step` is empty or starts with a slash.
-pub(super) fn wizard(chain: &str, step: &str) -> String {
+pub(super) fn new_authenticator(chain: &str, step: &str) -> String {
     with_chain(&format!("/authenticators/new{step}"), chain)
+}
+
+/// JWT has no backend, and a path segment cannot be empty.
+pub(super) const NO_BACKEND: &str = "none";
+
+pub(super) fn new_of_type(chain: &str, mechanism: &str, backend: &str) -> String {
+    new_authenticator(
+        chain,
+        &format!("/{mechanism}/{}", if backend.is_empty() { NO_BACKEND } else { backend }),
+    )
 }
 
 /// A page of an authenticator; `page` is empty or starts with a slash.
@@ -103,7 +113,7 @@ pub(super) fn with(url: &str, query: &[(&str, &str)]) -> String {
     url
 }
 
-fn with_chain(url: &str, chain: &str) -> String {
+pub(super) fn with_chain(url: &str, chain: &str) -> String {
     let chain = if chain == GLOBAL_CHAIN { "" } else { chain };
     with(url, &[("chain", chain)])
 }

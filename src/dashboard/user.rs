@@ -12,7 +12,7 @@ use super::format;
 use super::page_error::PageError;
 use super::permissions::{read_rules, rule_lines, rules_field};
 use super::request::Session;
-use super::ui::{Button, Field, FormErrors, checkbox, hidden, link, password, text, textarea};
+use super::ui::{Button, Field, FormErrors, checkbox, hidden, icon_link, link, password, text, textarea};
 use super::urls;
 use crate::admin::{AdminError, NewPassword, Role, User, UserDraft, UserPatch};
 use crate::auth::{AuthenticatorKey, Secret, Timestamp};
@@ -62,7 +62,7 @@ fn common_fields(role: Role, form: &FormData, errors: &FormErrors, is_read_only:
     html! {
         (checkbox(field("is_superuser", "Superuser", "Bypasses all permission checks."), form.has("is_superuser")))
         (checkbox(field("disabled", "Disabled", "The user cannot log in."), form.has("disabled")))
-        (text(field("expires_at", "Expires at", "Optional. Later logins are denied.").placeholder("2027-01-31T12:00:00Z")))
+        (text(field("expires_at", "Expires at", "A time such as `2027-01-31T12:00:00Z`.").placeholder("Never")))
         @if role >= Role::Editor {
             (textarea(field("attributes", "Attributes", "Returned with each login. One `name: value` per line.")))
         }
@@ -107,11 +107,11 @@ fn new_page(session: &Session, authenticator: &AuthenticatorDetails, form: &Form
     let body = html! {
         (errors.summary())
         form.form method="post" action=(urls::authenticator(owner, "/users/new")) data-guard {
-            (text(Field::new("user_id", "Name").value(form.text("user_id")).required().errors(errors).help("As clients send it.")))
+            (text(Field::new("user_id", "Username").value(form.text("user_id")).required().errors(errors).help("As clients send it.")))
             (password(Field::new("password", "Password").autocomplete("new-password").errors(errors)))
-            details open[["password_hash", "salt"].iter().any(|field| errors.affects(field))] {
+            details.folded open[["password_hash", "salt"].iter().any(|field| errors.affects(field))] {
                 summary { "Use a password hash" }
-                div.stack {
+                div.fields {
                     (password(Field::new("password_hash", "Hash").errors(errors).help("In the usual format of its algorithm.")))
                     (text(Field::new("salt", "Salt").errors(errors)))
                 }
@@ -187,29 +187,26 @@ fn edit_page(
     let why_disabled = session.why_disabled(Role::Editor);
     let errors = &errors.at_controls(CONTROLS);
     let body = html! {
-        (errors.summary())
-        dl.pairs {
-            dt { "Hash" } dd { (user.hash) }
-            dt { "Changed" } dd { (format::ago(session.now(), user.updated_at)) " · revision " (user.revision) }
+    (errors.summary())
+
+    form.form method="post" action=(urls::user(owner, name, "")) data-guard {
+        (hidden("revision", &user.revision.to_string()))
+        (common_fields(session.role(), form, errors, why_disabled.is_some()))
+        (password(Field::new("password", "New password").autocomplete("new-password").disabled(why_disabled.is_some()).errors(errors)
+            .help("Leave empty to keep the password.")))
+        div.foot {
+            (Button::primary("Save user").disabled(why_disabled))
+            (link(&urls::authenticator(owner, "/users"), "Cancel"))
         }
-        form.form method="post" action=(urls::user(owner, name, "")) data-guard {
-            (hidden("revision", &user.revision.to_string()))
-            (common_fields(session.role(), form, errors, why_disabled.is_some()))
-            (password(Field::new("password", "New password").autocomplete("new-password").disabled(why_disabled.is_some()).errors(errors)
-                .help("Leave empty to keep the password.")))
-            div.foot {
-                (Button::primary("Save").disabled(why_disabled))
-                (link(&urls::authenticator(owner, "/users"), "Cancel"))
-            }
-        }
-        form.actions method="post" action=(urls::user(owner, name, "/delete")) {
-            (Button::danger("Delete").disabled(why_disabled))
-            a href=(urls::with("/try", &[("username", name)])) { "Try a login" }
-        }
+    }
+    };
+    let actions = html! {
+        (icon_link(&urls::with(&urls::with_chain("/try", &owner.chain), &[("username", name)]), "login", "Try a login", None))
+        form method="post" action=(urls::user(owner, name, "/delete")) { (Button::danger("Delete").disabled(why_disabled)) }
     };
     session.page(
         authenticator
-            .page(session, Tab::Users, name, &body)
+            .page(session, Tab::Users, name, &body).actions(actions).lead(html! { span { "Hashed with " (user.hash) " · changed " (format::ago(session.now(), user.updated_at)) } })
             .refused(!errors.is_empty()),
     )
 }

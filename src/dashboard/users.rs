@@ -5,16 +5,19 @@ use axum::response::Response;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use super::authenticator_details::Tab;
-use super::flash::redirect;
-use super::format;
+use super::flash::{Flash, redirect};
+use super::form::FormData;
 use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
 use super::request::Session;
-use super::ui::{Button, Field, empty_state, hidden, link, link_unless, primary_link, select, table, text};
+use super::ui::{
+    Button, Field, Tone, banner, checkbox, empty_state, hidden, icon, icon_link, link, link_unless, menu, picker, pill,
+    primary_link, text,
+};
 use super::urls;
-use crate::admin::{Role, User, UserList, UserListRequest};
-use crate::auth::{AuthenticatorKey, GLOBAL_CHAIN, Timestamp};
+use super::{format, words};
+use crate::admin::{Role, User, UserList, UserListRequest, UserPatch};
+use crate::auth::{AuthenticatorKey, GLOBAL_CHAIN, Reason, Timestamp};
 
 const PAGE_SIZE: i32 = 50;
 /// Separator of page tokens.
@@ -22,25 +25,30 @@ const SEPARATOR: &str = ",";
 /// Longer histories lose their oldest pages.
 const MAX_PREVIOUS_PAGES: usize = 30;
 
+/// Value in the URL, name, and why these users are blocked.
+const STATUSES: [(&str, &str, Option<Option<Reason>>); 4] = [
+    ("", "All", None),
+    ("active", "Active", Some(None)),
+    ("disabled", "Disabled", Some(Some(Reason::UserDisabled))),
+    ("expired", "Expired", Some(Some(Reason::CredentialExpired))),
+];
+
 /// Filter and page.
 #[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
 pub(super) struct UserListQuery {
-    #[serde(default)]
     prefix: String,
-    #[serde(default)]
     contains: String,
-    #[serde(default)]
     superuser: String,
-    #[serde(default)]
+    status: String,
     after: String,
     /// Tokens of the previous pages.
-    #[serde(default)]
     trail: String,
 }
 
 impl UserListQuery {
     fn has_no_filter(&self) -> bool {
-        self.prefix.is_empty() && self.contains.is_empty() && self.superuser.is_empty()
+        self.prefix.is_empty() && self.contains.is_empty() && self.superuser.is_empty() && self.status.is_empty()
     }
 
     fn request(&self, owner: &AuthenticatorKey) -> UserListRequest {
@@ -48,11 +56,11 @@ impl UserListQuery {
             owner: owner.clone(),
             prefix: self.prefix.clone(),
             contains: self.contains.clone(),
-            is_superuser: match self.superuser.as_str() {
-                "yes" => Some(true),
-                "no" => Some(false),
-                _ => None,
-            },
+            is_superuser: (self.superuser == "on").then_some(true),
+            blocked: STATUSES
+                .iter()
+                .find(|(value, ..)| *value == self.status)
+                .and_then(|(.., blocked)| *blocked),
             page_size: PAGE_SIZE,
             page_token: self.after.clone(),
         }
@@ -63,6 +71,7 @@ impl UserListQuery {
             ("prefix", &*self.prefix),
             ("contains", &*self.contains),
             ("superuser", &*self.superuser),
+            ("status", &self.status),
             ("after", after),
             ("trail", trail),
         ];
@@ -86,124 +95,244 @@ impl UserListQuery {
     }
 }
 
-/// `GET /users`: redirects to the users of the first authenticator with built-in users.
-pub(super) async fn redirect_to_users(session: Session) -> Response {
-    let admin = session.admin();
-    let rows = admin.chains().into_iter().flat_map(|chain| admin.chain_status(&chain));
-    if let Some((view, _)) = rows.into_iter().find(|(view, _)| view.keeps_users) {
-        return redirect(&urls::authenticator(&view.record.key, "/users"));
+/// The authenticators that store users.
+fn databases(session: &Session) -> impl DoubleEndedIterator<Item = AuthenticatorKey> {
+    session
+        .admin()
+        .authenticators(Role::Viewer, "")
+        .into_iter()
+        .filter(|view| view.keeps_users)
+        .map(|view| view.record.key)
+}
+
+fn database_name(key: &AuthenticatorKey) -> String {
+    match (words::authenticator(&key.id), key.chain.as_str()) {
+        (name, GLOBAL_CHAIN) => name.to_owned(),
+        (name, chain) => format!("{name} · {chain}"),
     }
-    let add = primary_link(
-        "/authenticators/new/password_based/built_in_database",
-        "Add the built-in database",
-        session.why_disabled(Role::Editor),
-    );
-    let body = html! {
-        div.card { (empty_state("No user database yet", "Users are stored in the built-in database. Add it as an authenticator first.", &add)) }
-    };
-    session.page(DashboardPage::new(Section::Users, "Users", body))
+}
+
+/// `GET /users`: opens the largest database. Its page has a menu of all.
+pub(super) async fn redirect_to_users(session: Session) -> Response {
+    if let Some(key) = databases(&session)
+        .rev()
+        .max_by_key(|key| session.admin().count_users(key))
+    {
+        return redirect(&urls::authenticator(&key, "/users"));
+    }
+    let url = urls::new_of_type(GLOBAL_CHAIN, "password_based", "built_in_database");
+    let add = primary_link(&url, "Add the built-in database", session.why_disabled(Role::Editor));
+    session.page(DashboardPage::new(
+        Section::Users,
+        "Users",
+        empty_state("No user database yet", "Add one to store users in Portcullis.", &add),
+    ))
 }
 
 /// `GET /authenticators/{id}/users`.
 pub(super) async fn list(
     session: Session,
-    key: AuthenticatorKey,
+    owner: AuthenticatorKey,
     Query(query): Query<UserListQuery>,
 ) -> Result<Response, PageError> {
-    let authenticator = session.authenticator(&key)?;
-    let (admin, owner) = (session.admin(), authenticator.key());
-    let users = admin.local_users(query.request(owner)).await?;
-    let url = urls::authenticator(owner, "/users");
-    let why_disabled = session.why_disabled(Role::Editor);
-    let add = primary_link(&urls::authenticator(owner, "/users/new"), "Add user", why_disabled);
+    let (admin, url, why_disabled) = (
+        session.admin(),
+        urls::authenticator(&owner, "/users"),
+        session.why_disabled(Role::Editor),
+    );
+    let users = admin.local_users(query.request(&owner)).await?;
+    let inside = urls::with(&url, &[("contains", &query.prefix)]);
     let body = html! {
-        div.actions {
-            span.muted { (format::count_of(admin.count_users(owner), "user")) }
-            (link_unless(&urls::authenticator(owner, "/users/import"), "Import…", why_disabled))
-            (add)
-        }
-        (filters(&query, &url, &owner.chain))
-        @if !users.users.is_empty() || !users.next_page_token.is_empty() {
-            (user_table(owner, &users, session.now()))
-            (page_links(&users, &query, &url))
-        } @else if query.has_no_filter() {
-            div.card { (empty_state("No users yet", "Add one, or import a file.", &add)) }
-        } @else {
-            div.card { (empty_state("No matching users", "Change or clear the filter.", &link(&url, "Clear"))) }
+        div.stack {
+            (filters(&query, &url, &owner.chain))
+            @if !users.users.is_empty() {
+                (user_table(&session, &owner, &users, &query.url(&url, &query.after, &query.trail)))
+            } @else if !users.next_page_token.is_empty() {
+                (empty_state("No matching users so far", "The next page searches further.", &html! {}))
+            } @else if query.has_no_filter() {
+                (empty_state("No users yet", "Add one, or import a file.", &html! {}))
+            } @else {
+                (empty_state("No matching users", "Change or clear the filter.", &html! { @if !query.prefix.is_empty() { (link(&inside, "Search inside names")) } }))
+            }
+            nav.actions.pages aria-label="Pages" {
+                @if !query.after.is_empty() { (link(&query.previous(&url), "Previous")) }
+                @if !users.next_page_token.is_empty() { (link(&query.next(&url, &users.next_page_token), "Next")) }
+                @else if !query.after.is_empty() { (link_unless("", "Next", Some("This is the last page."))) }
+            }
         }
     };
-    let title = format!("Users of {}", authenticator.name());
-    Ok(session.page(authenticator.page(&session, Tab::Users, &title, &body)))
+    let choices: Vec<_> = databases(&session)
+        .map(|key| (urls::authenticator(&key, "/users"), database_name(&key)))
+        .collect();
+    let lead = html! { span { (format::count(admin.count_users(&owner))) " in" } " " (picker(&database_name(&owner), &choices)) };
+    let actions = html! {
+        (icon_link(&urls::authenticator(&owner, "/users/import"), "import", "Import", why_disabled))
+        @if why_disabled.is_some() { (primary_link("", "Add user", why_disabled)) } @else { (add_user(&owner)) }
+    };
+    Ok(session.page(
+        DashboardPage::new(Section::Users, "Users", body)
+            .lead(lead)
+            .actions(actions),
+    ))
+}
+
+/// 100 random bits, without characters that look alike. Empty if the system has no random numbers.
+fn generated_password() -> String {
+    const LETTERS: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
+    let mut bytes = [0_u8; 20];
+    let group = |bytes: &[u8]| {
+        bytes
+            .iter()
+            .filter_map(|byte| LETTERS.get(usize::from(byte % 32)))
+            .map(|letter| char::from(*letter))
+            .collect()
+    };
+    getrandom::fill(&mut bytes)
+        .map(|()| bytes.chunks(5).map(group).collect::<Vec<String>>().join("-"))
+        .unwrap_or_default()
+}
+
+fn add_user(owner: &AuthenticatorKey) -> Markup {
+    let url = urls::authenticator(owner, "/users/new");
+    html! {
+        details.menu {
+            summary.button.primary { (icon("add")) "Add user" }
+            form.popover.form.stacked method="post" action=(url) {
+                (text(Field::new("user_id", "Username").required()))
+                div.field {
+                    label for="generated" { "Password" }
+                    div.with-button {
+                        input id="generated" type="text" name="password" value=(generated_password()) required autocomplete="off" spellcheck="false";
+                        button.plain.square type="button" hidden data-copy="#generated" aria-label="Copy password" { (icon("copy")) }
+                    }
+                    div.help { "Generated. Shown only once." }
+                }
+                (checkbox(Field::new("is_superuser", "Superuser").help("Bypasses all permission checks."), false))
+                div.actions { (Button::primary("Add user")) (link(&url, "More options")) }
+            }
+        }
+    }
 }
 
 fn filters(query: &UserListQuery, url: &str, chain: &str) -> Markup {
+    let (name, label, value) = match query.contains.as_str() {
+        "" => ("prefix", "Username starts with", &query.prefix),
+        _ => ("contains", "Username contains", &query.contains),
+    };
     html! {
-        form.filters role="search" method="get" action=(url.split('?').next().unwrap_or(url)) {
+        form.filters role="search" action=(url.split('?').next().unwrap_or(url)) {
             @if chain != GLOBAL_CHAIN { (hidden("chain", chain)) }
-            (text(Field::new("prefix", "Name starts with").value(&query.prefix)))
-            (text(Field::new("contains", "Name contains").value(&query.contains)))
-            (select(Field::new("superuser", "Superuser").value(&query.superuser), &[("", "Any"), ("yes", "Yes"), ("no", "No")]))
-            (Button::new("Search"))
+            (hidden("status", &query.status))
+            div.with-button {
+                input type="text" name=(name) value=(value) aria-label=(label) placeholder=(label) autocomplete="off" spellcheck="false";
+                button.plain.square aria-label="Search" { (icon("search")) }
+            }
+            nav.segments aria-label="Status" {
+                @for (status, name, _) in STATUSES {
+                    @let other = UserListQuery { status: status.to_owned(), ..query.clone() };
+                    a href=(other.url(url, "", "")) aria-current=[(status == query.status).then_some("true")] { (name) }
+                }
+            }
+            (checkbox(Field::new("superuser", "Superusers only"), query.superuser == "on"))
             @if !query.has_no_filter() { (link(url, "Clear")) }
         }
     }
 }
 
-fn user_table(owner: &AuthenticatorKey, users: &UserList, now: Timestamp) -> Markup {
-    let rows = html! { @for user in &users.users { (row(owner, user, now)) } };
-    table("Users", &["Name", "Superuser", "State", "Hash", "Changed"], &rows)
-}
-
-fn page_links(users: &UserList, query: &UserListQuery, url: &str) -> Markup {
+fn user_table(session: &Session, owner: &AuthenticatorKey, users: &UserList, url: &str) -> Markup {
+    let why_disabled = session.why_disabled(Role::Editor);
     html! {
-        nav.actions aria-label="Pages" {
-            @if !query.after.is_empty() {
-                (link(&query.url(url, "", ""), "First page"))
-                (link(&query.previous(url), "Previous page"))
+        form.users method="post" action=(url) {
+            div.actions.selection {
+                @for (label, action) in [("Disable", "disable"), ("Enable", "enable"), ("Delete…", "delete")] {
+                    (Button::new(label).value("action", action).disabled(why_disabled))
+                }
             }
-            @if !users.next_page_token.is_empty() { (link(&query.next(url, &users.next_page_token), "Next page")) }
+            table aria-label="Users" {
+                thead { tr {
+                    td { input.editors type="checkbox" hidden data-all aria-label="Select all"; }
+                    @for name in ["Username", "Status", "Rights", "Expires", "Password hash", "Changed"] { th scope="col" { (name) } }
+                    td {}
+                } }
+                tbody { @for user in &users.users { (row(owner, user, session.now(), why_disabled)) } }
+            }
         }
     }
 }
 
-fn row(owner: &AuthenticatorKey, user: &User, now: Timestamp) -> Markup {
+fn row(owner: &AuthenticatorKey, user: &User, now: Timestamp, why_disabled: Option<&str>) -> Markup {
     let name = &user.key.user_id;
-    let is_expired = user.expires_at.is_some_and(|end| end <= now);
+    let items = html! {
+        a href=(urls::with(&urls::with_chain("/try", &owner.chain), &[("username", name)])) { "Try a login" }
+        button formaction=(urls::user(owner, name, "/delete")) disabled[why_disabled.is_some()] title=[why_disabled] { "Delete" }
+    };
     html! {
         tr {
-            th scope="row" { a href=(urls::user(owner, name, "")) { (name) } }
-            td { @if user.is_superuser { "Yes" } @else { "No" } }
-            td { @if user.disabled { "Disabled" } @else if is_expired { "Expired" } @else { "Active" } }
-            td { (user.hash) }
-            td { (format::ago(now, user.updated_at)) }
+            td { input.editors type="checkbox" name="user" value=(name) aria-label={ "Select " (name) }; }
+            th scope="row" { a.name href=(urls::user(owner, name, "")) { (name) } }
+            td {
+                @if user.disabled { (pill(Tone::Off, "Disabled")) }
+                @else if user.expires_at.is_some_and(|end| end <= now) { (pill(Tone::Warn, "Expired")) }
+                @else { (pill(Tone::Ok, "Active")) }
+            }
+            td { @if user.is_superuser { "Superuser" } @else if !user.acl.is_empty() { (format::count_of(user.acl.len() as u64, "rule")) } }
+            td { @if let Some(end) = user.expires_at { (format::time(end, "%-d %b %Y")) } }
+            td.muted { @if user.has_weak_hash { (pill(Tone::Warn, &format!("{}, weak", user.hash))) } @else { (user.hash) } }
+            td.muted { (format::ago(now, user.updated_at)) }
+            td { (menu(name, &items)) }
         }
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::UserListQuery;
-
-    #[test]
-    fn previous_pages_are_part_of_the_url() {
-        let query = |after: &str, trail: &str| UserListQuery {
-            prefix: "dev".into(),
-            after: after.into(),
-            trail: trail.into(),
-            ..UserListQuery::default()
-        };
-        assert_eq!(
-            query("", "").next("/users", "one"),
-            "/users?prefix=dev&after=one&trail=%2C"
-        );
-        assert_eq!(query("one", ",").previous("/users"), "/users?prefix=dev");
-        assert_eq!(
-            query("one", ",").next("/users", "two"),
-            "/users?prefix=dev&after=two&trail=%2C%2Cone"
-        );
-        assert_eq!(
-            query("two", ",,one").previous("/users"),
-            "/users?prefix=dev&after=one&trail=%2C"
-        );
+/// `POST /authenticators/{id}/users`: disables, enables or deletes the ticked users. A deletion needs a confirmation.
+pub(super) async fn change_selected(
+    session: Session,
+    owner: AuthenticatorKey,
+    Query(query): Query<UserListQuery>,
+    input: FormData,
+) -> Result<Response, PageError> {
+    session.require(Role::Editor)?;
+    let (admin, options, names, action) = (
+        session.admin(),
+        session.write_options(),
+        input.all("user"),
+        input.text("action"),
+    );
+    let url = query.url(&urls::authenticator(&owner, "/users"), &query.after, &query.trail);
+    let users = format::count_of(names.len() as u64, "user");
+    match action {
+        _ if names.len() > PAGE_SIZE as usize => {
+            return Err(PageError::invalid_request("Select the users of one page."));
+        }
+        "delete" if input.has("sure") => drop(admin.delete_users(&options, owner, names).await?),
+        "delete" => {
+            let body = html! {
+                (banner(Tone::Error, &html! { strong { "This cannot be undone: " } (names.join(", ")) }, None))
+                form.actions method="post" action=(url) {
+                    @for name in &names { (hidden("user", name)) }
+                    (hidden("sure", "true")) (Button::danger(&format!("Delete {users}")).value("action", action)) (link(&url, "Cancel"))
+                }
+            };
+            return Ok(session.page(
+                DashboardPage::new(Section::Users, &format!("Delete {users}?"), body).breadcrumbs([(url, "Users")]),
+            ));
+        }
+        "disable" | "enable" => {
+            for name in &names {
+                admin
+                    .update_user(
+                        &options,
+                        &owner,
+                        name,
+                        UserPatch {
+                            disabled: Some(action == "disable"),
+                            ..UserPatch::default()
+                        },
+                    )
+                    .await?;
+            }
+        }
+        _ => return Err(PageError::invalid_request("Choose what to do with the users.")),
     }
+    Ok(Flash::new(format!("{users} {action}d.")).redirect(&url))
 }

@@ -1,6 +1,9 @@
 //! JSON schemas of structs, for forms, the API and the command line.
 //!
 //! The doc comment of a field contains its label (`/// # Pool size`) and its help. Other marks are attributes of the struct.
+//!
+//! Marks for forms: `x-summary` describes the type in a few words. `x-basic` lists the fields that are not folded, in order. `x-initial` has
+//! the values with which a new form starts. `x-when` shows a basic field only while other fields have one of the listed values.
 
 use std::any::TypeId;
 use std::collections::BTreeMap;
@@ -116,7 +119,7 @@ pub fn ignored(names: &'static [&'static str]) -> impl FnMut(&mut Schema) {
     }
 }
 
-/// For `#[schemars(transform = marked("x-advanced", &["pool_size"]))]`: sets a mark at these fields.
+/// For `#[schemars(transform = marked("x-lines", &["query"]))]`: sets a mark at these fields.
 pub fn marked(mark: &'static str, names: &'static [&'static str]) -> impl FnMut(&mut Schema) {
     move |schema| {
         let mut properties = schema.get_mut("properties").and_then(Value::as_object_mut);

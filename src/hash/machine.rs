@@ -5,23 +5,16 @@ use std::path::Path;
 
 /// Bytes that this process may use, if the system says so.
 pub(super) fn memory() -> Option<u64> {
-    memory_below(Path::new("/"))
+    // Not from /proc/meminfo, which systemd can hide.
+    let system = rustix::system::sysinfo();
+    let machine = (system.totalram as u64).saturating_mul(system.mem_unit.into());
+    cgroup_limit(Path::new("/")).into_iter().chain([machine]).min()
 }
 
 /// Reads the system's files below `root`.
-fn memory_below(root: &Path) -> Option<u64> {
-    let read = |path: &str| fs::read_to_string(root.join(path)).ok();
-    let machine = read("proc/meminfo").and_then(|text| total_memory(&text));
-    let groups = read("proc/self/cgroup").unwrap_or_default();
-    let limits = groups.lines().filter_map(|line| group_limit(root, line));
-    machine.into_iter().chain(limits).min()
-}
-
-/// `MemTotal:       24683484 kB`.
-fn total_memory(meminfo: &str) -> Option<u64> {
-    let line = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
-    let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
-    Some(kib.saturating_mul(1024))
+fn cgroup_limit(root: &Path) -> Option<u64> {
+    let groups = fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();
+    groups.lines().filter_map(|line| group_limit(root, line)).min()
 }
 
 /// The lowest limit for one line of `/proc/self/cgroup`, `number:controllers:path`. The limits of parent groups apply too.
@@ -50,7 +43,7 @@ mod tests {
     use std::fs;
     use std::path::Path;
 
-    use super::memory_below;
+    use super::cgroup_limit;
 
     fn write(root: &Path, path: &str, text: &str) {
         let path = root.join(path);
@@ -62,15 +55,14 @@ mod tests {
     fn the_lowest_limit_applies() {
         let system = tempfile::tempdir().unwrap();
         let root = system.path();
-        assert_eq!(memory_below(root), None);
-        write(root, "proc/meminfo", "MemTotal:       1000 kB\nMemFree:   1 kB\n");
-        assert_eq!(memory_below(root), Some(1_024_000));
+        assert_eq!(cgroup_limit(root), None);
+        assert!(super::memory() > Some(64 << 20));
         write(root, "proc/self/cgroup", "4:cpu,memory:/a\n0::/a.slice/b.service\n");
         write(root, "sys/fs/cgroup/a.slice/b.service/memory.max", "max\n");
-        assert_eq!(memory_below(root), Some(1_024_000));
+        assert_eq!(cgroup_limit(root), None);
         write(root, "sys/fs/cgroup/a.slice/memory.max", "5000\n");
-        assert_eq!(memory_below(root), Some(5000));
+        assert_eq!(cgroup_limit(root), Some(5000));
         write(root, "sys/fs/cgroup/memory/memory.limit_in_bytes", "4000\n");
-        assert_eq!(memory_below(root), Some(4000));
+        assert_eq!(cgroup_limit(root), Some(4000));
     }
 }

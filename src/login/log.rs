@@ -1,15 +1,23 @@
 //! The log of logins: denials, at most a configured number each second, and a warning if every login is allowed.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use aws_lc_rs::hmac::{HMAC_SHA256, Key, sign};
 use serde::{Deserialize, Serialize};
 
-use crate::auth::{Access, Credentials, Decision, Instant, LoginOutcome, Permission, Reason, without_token};
+use crate::auth::{
+    Access, AuthenticatorKey, Clock, Credentials, Decision, DeniedLogin, Instant, LoginActivity, LoginOutcome,
+    Permission, Reason, StepVerdict, Timestamp, without_token,
+};
 
 /// Longer topics are cut off in the log.
 const MAX_TOPIC_CHARS: usize = 256;
+/// The same for names in reports to other nodes.
+const MAX_REPORTED_CHARS: usize = 128;
+/// Several reports contain a denial, because one can be lost.
+const REPORTED_FOR: Duration = Duration::from_secs(10);
 
 /// How the log shows the names of users and clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,6 +39,7 @@ pub struct LoginLog {
     current: Mutex<CurrentSecond>,
     /// Whether the last login was allowed because no authenticator is enabled.
     is_open: AtomicBool,
+    activity: Mutex<LoginActivity>,
 }
 
 #[derive(Default)]
@@ -50,6 +59,7 @@ impl LoginLog {
             max_per_second,
             current: Mutex::default(),
             is_open: AtomicBool::default(),
+            activity: Mutex::default(),
         }
     }
 
@@ -63,6 +73,54 @@ impl LoginLog {
             LoginOutcome::Deny(reason) => self.log_denial(credentials, decision, reason, now),
             LoginOutcome::Continue(_) => tracing::debug!(listener, authenticator, "login continues"),
         }
+    }
+
+    /// Counts a login for the dashboard, and keeps it if it was denied.
+    pub(super) fn add_activity(&self, chain: &str, client: &Credentials, decision: &Decision, clock: &dyn Clock) {
+        self.lock_activity()
+            .count(chain, &decision.outcome, !decision.authenticator.is_empty());
+        let LoginOutcome::Deny(reason) = decision.outcome else {
+            return;
+        };
+        let short = |text: &str| text.chars().take(MAX_REPORTED_CHARS).collect::<String>();
+        let (username, client_id) = (
+            short(&self.name(&client.username)),
+            short(&self.name(&client.client_id)),
+        );
+        let step = decision
+            .steps
+            .iter()
+            .rfind(|step| matches!(step.verdict, StepVerdict::Denied | StepVerdict::Failed));
+        let login = DeniedLogin {
+            has_real_names: username == client.username && client_id == client.client_id,
+            username,
+            client_id,
+            listener: short(&client.listener),
+            peer_host: short(&client.peer_host),
+            reason: step.and_then(|step| step.reason).unwrap_or(reason),
+            step: AuthenticatorKey {
+                chain: chain.to_owned(),
+                id: step.map(|step| step.authenticator.clone()).unwrap_or_default(),
+            },
+        };
+        self.lock_activity().add_denial(login, clock.now());
+    }
+
+    /// For the report of this node.
+    pub fn activity(&self, now: Timestamp) -> LoginActivity {
+        let activity = self.lock_activity();
+        let recent = activity
+            .denials
+            .iter()
+            .take_while(|denial| now < denial.at.plus(REPORTED_FOR));
+        LoginActivity {
+            chains: activity.chains.clone(),
+            denials: recent.cloned().collect(),
+        }
+    }
+
+    fn lock_activity(&self) -> MutexGuard<'_, LoginActivity> {
+        self.activity.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Warns once, and again after an authenticator has allowed a login.

@@ -75,7 +75,7 @@ pub struct LoginService {
     pub metrics: Arc<LoginMetrics>,
     pub authorizations: Arc<AuthorizationCounts>,
     pub caches: Arc<LoginCaches>,
-    pub log: LoginLog,
+    pub log: Arc<LoginLog>,
     pub traces: Option<Arc<Traces>>,
 }
 
@@ -211,6 +211,7 @@ impl LoginService {
         let decision = ask_chain(&chain, credentials, settings.no_authenticator, &*self.clock, deadline).await;
         if !credentials.trace.is_recording() {
             self.count_and_log(credentials, &decision, chain_started);
+            self.log.add_activity(&chain.name, credentials, &decision, &*self.clock);
             if request.keeps_rules
                 && let LoginOutcome::Allow(identity) = &decision.outcome
             {

@@ -34,7 +34,7 @@ impl Listeners {
         let api_address = advertised_address(&settings.api.advertise, &settings.api.listen, api.local_addr());
         let peer_address = advertised_address(&settings.peer.advertise, &settings.peer.listen, peer.local_addr());
         let http_address = http.as_ref().map_or_else(String::new, |http| {
-            advertised_address("", &settings.http.listen, http.local_addr())
+            advertised_address(&settings.http.advertise, &settings.http.listen, http.local_addr())
         });
         Ok(Self {
             api,

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use crate::admin::{ImportJobs, RehashQueue};
 use crate::audit::AuditLog;
-use crate::auth::{AuthenticatorReport, BoxFuture, Clock};
+use crate::auth::{AuthenticatorReport, BoxFuture, Clock, LoginActivity};
 use crate::backends::Reconciler;
 use crate::cluster::{Hashing, ImportReport, NodeRequest, NodeResponse, NodeServices};
 use crate::hash::Hasher;
-use crate::login::{LoginCaches, test_login};
+use crate::login::{LoginCaches, LoginLog, test_login};
 use crate::store::Store;
 use crate::wire::pb::peer::v1::AuditStatus;
 
@@ -22,6 +22,7 @@ pub(super) struct LocalNode {
     pub(super) upgrades: Arc<RehashQueue>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) store: Store,
+    pub(super) log: Arc<LoginLog>,
     pub(super) audit: Arc<AuditLog>,
     pub(super) caches: Arc<LoginCaches>,
     pub(super) imports: Arc<ImportJobs>,
@@ -83,6 +84,10 @@ async fn read_files<T: Send + 'static>(
 }
 
 impl NodeServices for LocalNode {
+    fn activity(&self) -> LoginActivity {
+        self.log.activity(self.clock.now())
+    }
+
     fn audit(&self) -> AuditStatus {
         self.audit.status()
     }

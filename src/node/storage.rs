@@ -5,14 +5,17 @@ use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use super::{NodeError, start_error};
+use crate::auth::{Clock as _, SystemClock};
 use crate::config::Settings;
 use crate::disk::{Disk, read_or_create, write_private};
 use crate::journal::Journal;
 use crate::net::PeerTls;
 use crate::raft;
-use crate::store::Store;
+use crate::store::{NEWEST_VERSION, Store, check_version};
 
-const ID_FILE: &str = "identity/node-id";
+pub(super) const ID_FILE: &str = "identity/node-id";
+/// Exists between the commit of a restore and its end. Its folder `new` has the files that are not in place yet.
+pub(super) const RESTORED: &str = "restored";
 
 pub(super) struct Storage {
     pub(super) tls: PeerTls,
@@ -28,6 +31,7 @@ impl Storage {
     /// Opens the journal and the store. If the store is damaged, it is built again from the newest snapshot.
     pub(super) fn open(settings: &Settings) -> Result<Self, NodeError> {
         let data = &settings.node.data_dir;
+        finish_restore(data).map_err(start_error("cannot finish the restore"))?;
         let [journal, state, snapshots, backend_files, identity] =
             ["journal", "state", "snapshots", "kept", "identity"].map(|name| data.join(name));
         for folder in [data, &journal, &state, &snapshots, &backend_files, &identity] {
@@ -43,6 +47,7 @@ impl Storage {
         let snapshot = raft::Handle::newest_snapshot(&snapshots);
         let (store, damage) = Store::open(&state, incarnation, snapshot.as_deref(), &settings.store)
             .map_err(start_error("cannot open the store"))?;
+        check_version(store.cluster_version(), NEWEST_VERSION).map_err(NodeError::Start)?;
         if let Some(reason) = damage {
             let revision = store.applied().index;
             tracing::warn!(
@@ -63,7 +68,7 @@ impl Storage {
 }
 
 /// The id in the data folder. The configuration matters only at the first start.
-fn node_id(settings: &Settings) -> std::io::Result<u64> {
+pub(super) fn node_id(settings: &Settings) -> std::io::Result<u64> {
     let peer = &settings.peer;
     let address = if peer.advertise.is_empty() {
         &peer.listen
@@ -79,6 +84,32 @@ fn node_id(settings: &Settings) -> std::io::Result<u64> {
     id.parse().map_err(std::io::Error::other)
 }
 
+/// Moves restored files into place. Can be repeated after a crash. Returns the folder with the replaced files, if there were any.
+pub(super) fn finish_restore(data: &Path) -> std::io::Result<Option<PathBuf>> {
+    let (old, new) = (data.join(RESTORED), data.join(RESTORED).join("new"));
+    if !old.exists() {
+        return Ok(None);
+    }
+    for name in ["journal", "state", "snapshots", "identity", "audit", "root.key"]
+        .into_iter()
+        .filter(|name| new.join(name).exists())
+    {
+        if data.join(name).exists() {
+            fs::rename(data.join(name), old.join(name))?;
+        }
+        fs::rename(new.join(name), data.join(name))?;
+    }
+    fs::File::open(data)?.sync_all()?;
+    if new.exists() {
+        fs::remove_dir_all(new)?;
+    }
+    if fs::remove_dir(&old).is_ok() {
+        return Ok(None);
+    }
+    let kept = data.join(format!("before-restore-{}", SystemClock.now().0));
+    fs::rename(old, &kept).map(|()| Some(kept))
+}
+
 /// Gives a stopped node another id. It must never have been a member, because its journal is deleted.
 pub(super) fn change_node_id(data: &Path, id: u64) -> std::io::Result<()> {
     ["state", "journal"]
@@ -88,7 +119,7 @@ pub(super) fn change_node_id(data: &Path, id: u64) -> std::io::Result<()> {
 }
 
 /// Creates a folder that only its owner can read, because it contains password hashes.
-fn create_private_folder(folder: &Path) -> std::io::Result<()> {
+pub(super) fn create_private_folder(folder: &Path) -> std::io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
     if let Err(error) = fs::set_permissions(folder, fs::Permissions::from_mode(0o700)) {
         // A mounted volume can belong to another user.

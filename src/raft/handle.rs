@@ -202,6 +202,25 @@ impl Handle {
         Ok(SnapshotTaken { index, bytes })
     }
 
+    /// Opens the file of a snapshot if its checksum is right.
+    pub async fn open_snapshot(&self, index: u64) -> std::io::Result<tokio::fs::File> {
+        let path = self.node.snapshots.path(index);
+        let file = tokio::fs::File::open(&path).await?;
+        tokio::task::spawn_blocking(move || Store::verify_snapshot(&path))
+            .await?
+            .map_err(std::io::Error::other)?;
+        Ok(file)
+    }
+
+    /// `overdue`: how long this node has waited for the next confirmation by a majority. A leader notices a loss sooner.
+    pub fn has_quorum(&self, overdue: Duration) -> bool {
+        overdue <= self.election_timeout()
+            && !has_lost_quorum(
+                &self.metrics(),
+                Duration::from_millis(self.node.settings.election_min_ms),
+            )
+    }
+
     pub fn status(&self) -> Status {
         Status::from(&*self.node.raft.metrics().borrow_watched())
     }

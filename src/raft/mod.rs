@@ -6,6 +6,7 @@ mod log_store;
 mod membership;
 mod network;
 mod receiver;
+pub mod restore;
 mod rollback;
 mod settings;
 mod snapshots;

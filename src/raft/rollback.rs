@@ -79,9 +79,9 @@ impl fmt::Display for LostEntries {
         } else {
             write!(
                 f,
-                "Replace the node: run `portcullis cluster remove {node}`, start it with an empty data folder and a new `node.id`, \
+                "Replace the node: run `portcullis cluster remove {node}`, start it with an empty data folder, \
                  then let it join with `portcullis cluster join-token`. If the cluster has no leader for that, first start a node whose data folder is \
-                 complete. If there is none, set up a new cluster and import the users"
+                 complete. If there is none, run `portcullis restore`"
             )
         }
     }

@@ -224,10 +224,16 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotTask {
 }
 
 /// A command that cannot be decoded stops the node: it is from a newer version, and without it this node would differ from others.
-fn store_entry(entry: RaftEntry) -> io::Result<store::CommittedEntry> {
+pub(super) fn store_entry(entry: RaftEntry) -> io::Result<store::CommittedEntry> {
     let payload = match entry.payload {
         EntryPayload::Blank => Payload::Blank,
-        EntryPayload::Normal(proposal) => Payload::Command(proposal.envelope()?),
+        EntryPayload::Normal(proposal) => {
+            let envelope = proposal.envelope()?;
+            if let store::Command::SetClusterVersion(version) = envelope.command {
+                store::check_version(version, store::NEWEST_VERSION).map_err(io::Error::other)?;
+            }
+            Payload::Command(envelope)
+        }
         EntryPayload::Membership(membership) => {
             Payload::Membership(encode(&StoredMembership::new(Some(entry.log_id), membership))?)
         }

@@ -107,6 +107,10 @@ fn command(tx: &mut Transaction<'_>, command: &Command) -> ApplyResult {
         } => operators::rotate(tx, id, *secret_hash, *previous_until, *expires_at),
         Command::SetKeyRing(keys) => cluster::set_key_ring(tx, keys),
         Command::RewriteRecords(records) => Ok(cluster::rewrite(tx, records)),
+        Command::RecordRestore(_) => Ok(Reply::Done),
+        Command::SetClusterVersion(version) => cluster::raise_version(tx, *version),
+        #[cfg(feature = "next-version")]
+        Command::NextVersionProbe => Ok(Reply::Done),
         Command::RecordKeyUse(ids) => operators::record_use(tx, ids),
         Command::DeleteOperator { id } => operators::delete(tx, id),
         Command::InitializeCluster {

@@ -243,6 +243,12 @@ pub enum Command {
     RewriteRecords(Vec<RewrittenRecord>),
     /// Notes that the API keys with these ids were used.
     RecordKeyUse(Vec<String>),
+    /// Notes that this cluster was restored from the cluster with this id.
+    RecordRestore(String),
+    /// Raises the cluster version. A lower number changes nothing.
+    SetClusterVersion(u32),
+    #[cfg(feature = "next-version")]
+    NextVersionProbe,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

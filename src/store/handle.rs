@@ -113,6 +113,12 @@ impl Store {
         self.writer().begin_snapshot(self.inner.disk.get().cloned())
     }
 
+    /// Writes a snapshot of a store that no node uses. Blocking.
+    pub fn write_snapshot(&self, path: &Path, cluster_id: &str) -> Result<(), StoreError> {
+        let busy = || StoreError::io("write a snapshot")(std::io::ErrorKind::ResourceBusy.into());
+        self.begin_snapshot().ok_or_else(busy)?.write(path, cluster_id)
+    }
+
     /// Checks a whole snapshot file. Blocking.
     pub fn verify_snapshot(path: &Path) -> Result<SnapshotHeader, StoreError> {
         Ok(SnapshotReader::open(path)?.header)
@@ -165,6 +171,14 @@ impl Store {
     pub fn changes(&self) -> impl Iterator<Item = ChangeRecord> {
         let numbers = (1..=self.view().last_number(key::CHANGES)).rev();
         numbers.map_while(|number| self.get(&key::numbered(key::CHANGES, &[number])))
+    }
+
+    /// The revisions that have created versions, newest first.
+    pub fn version_revisions(&self) -> Vec<u64> {
+        let keys = self.view().keys_with(&[key::HISTORY]).unwrap_or_default();
+        let mut revisions: Vec<_> = keys.iter().rev().filter_map(|key| key::number(key)).collect();
+        revisions.dedup();
+        revisions
     }
 
     /// The versions of an object, newest first.

@@ -133,6 +133,10 @@ impl Command {
             Self::UpdateAccount { name, .. } => ("changed account", cluster, name),
             Self::DeleteAccount { name } => ("deleted account", cluster, name),
             Self::UpdateSettings { .. } => ("changed cluster settings", cluster, ""),
+            Self::RecordRestore(id) => ("restored cluster", cluster, id),
+            Self::SetClusterVersion(version) => ("finalised version", cluster, &version.to_string()),
+            #[cfg(feature = "next-version")]
+            Self::NextVersionProbe => ("tested version", cluster, ""),
             Self::RetireNode { id, .. } => ("removed node", cluster, &id.to_string()),
             Self::SetKeyRing(keys) if keys.has_old_records => ("rotated encryption keys", cluster, ""),
             Self::OpenSession { .. }

@@ -34,6 +34,8 @@ pub(super) const KEY_RING: u8 = 15;
 pub(super) const CHANGES: u8 = 16;
 /// Versions, by Raft index and key of the record.
 pub(super) const HISTORY: u8 = 17;
+/// One record; missing in version 1.
+pub(super) const CLUSTER_VERSION: u8 = 18;
 
 pub(super) fn version(revision: u64, record: &[u8]) -> Vec<u8> {
     [&numbered(HISTORY, &[revision]), record].concat()

@@ -21,6 +21,7 @@ mod transaction;
 mod user_blocks;
 mod user_list;
 mod value;
+mod version;
 mod view;
 mod writer;
 
@@ -38,6 +39,7 @@ pub use self::operators::{
 };
 pub use self::pending_snapshot::PendingSnapshot;
 pub use self::requests::import_request_id;
-pub use self::snapshot_file::SnapshotHeader;
+pub use self::snapshot_file::{SNAPSHOT_FORMAT, SnapshotHeader};
 pub use self::user_list::{UserPage, UserQuery};
+pub use self::version::{NEWEST_VERSION, check_version};
 pub use self::view::AppliedState;

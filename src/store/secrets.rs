@@ -165,7 +165,11 @@ fn secrets_in(command: &mut Command) -> Vec<SecretField<'_>> {
         | C::RotateOperator { .. }
         | C::SetKeyRing(_)
         | C::RewriteRecords(_)
+        | C::RecordRestore(_)
+        | C::SetClusterVersion(_)
         | C::RecordKeyUse(_) => Vec::new(),
+        #[cfg(feature = "next-version")]
+        C::NextVersionProbe => Vec::new(),
     }
 }
 

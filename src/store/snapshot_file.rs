@@ -15,6 +15,8 @@ use super::transaction::Changes;
 use super::value;
 use super::view::AppliedState;
 
+/// Backups are snapshots, so later programs must still read this format.
+pub const SNAPSHOT_FORMAT: u8 = MAGIC[7];
 /// The last byte is the version of the format.
 const MAGIC: [u8; 8] = *b"PCLSNAP\x02";
 const DIGEST_BYTES: u64 = 32;
@@ -127,7 +129,7 @@ impl SnapshotReader {
         let mut file = file.take(content);
         file.read_exact(&mut magic).map_err(read_error())?;
         if magic != MAGIC {
-            return Err(damaged("it has another format"));
+            return Err(damaged("it has another format; it may be from a newer release"));
         }
         let mut input = BufReader::new(Decoder::new(file).map_err(read_error())?);
         let header = read_part(&mut input)?.ok_or_else(|| damaged("it has no header"))?;

@@ -6,7 +6,7 @@ use super::error::StoreError;
 use super::user_blocks::users_from;
 use super::view::View;
 use super::{key, value};
-use crate::auth::{AuthenticatorKey, UserKey, UserRecord};
+use crate::auth::{AuthenticatorKey, Reason, Timestamp, UserKey, UserRecord};
 
 /// Users read for one page at most. If a filter matches few of them, the page is short and `more` is set.
 const MAX_READ: usize = 20_000;
@@ -20,6 +20,8 @@ pub struct UserQuery {
     /// Only users whose names contain this.
     pub contains: String,
     pub is_superuser: Option<bool>,
+    /// Only users that are blocked for this reason at this time, or for none.
+    pub blocked: Option<(Option<Reason>, Timestamp)>,
     /// Only users behind this name.
     pub after: String,
     pub limit: usize,
@@ -45,7 +47,7 @@ pub(super) fn list_users(view: &View, query: &UserQuery) -> Result<UserPage, Sto
     let key_of = |name: &str| key::user(&query.owner.chain, &query.owner.id, name);
     let prefix = key_of(&query.prefix);
     let mut page = UserPage::default();
-    if query.with_total && query.contains.is_empty() && query.is_superuser.is_none() {
+    if query.with_total && query.contains.is_empty() && query.is_superuser.is_none() && query.blocked.is_none() {
         page.total = Some(count(view, &owner, &prefix)?);
     }
     let mut from = prefix.clone();
@@ -66,7 +68,9 @@ pub(super) fn list_users(view: &View, query: &UserQuery) -> Result<UserPage, Sto
         name.clone_into(&mut page.next_after);
         if name.contains(&query.contains) {
             let mut record: UserRecord = value::decode(&bytes)?;
-            if query.is_superuser.is_none_or(|wanted| wanted == record.is_superuser) {
+            if query.is_superuser.is_none_or(|wanted| wanted == record.is_superuser)
+                && query.blocked.is_none_or(|(reason, now)| record.blocked(now) == reason)
+            {
                 view.decoded.load().decrypt(&key, record.password.expose_mut());
                 page.users.push((query.owner.user(name), Arc::new(record)));
             }

@@ -1,8 +1,8 @@
 //! Monitoring over HTTP: `/metrics` for Prometheus, `/healthz` and `/readyz`.
 
 use std::fs;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::Router;
@@ -15,9 +15,9 @@ use rustix::time::{ClockId, clock_gettime};
 
 use super::exposition::{Exposition, Labels};
 use super::logging::dropped_lines;
-use crate::auth::{AuthenticatorReport, Clock, LoginMetrics, ProviderStatus};
+use crate::auth::{AuthenticatorReport, Clock, LoginMetrics, ProviderStatus, Reason};
 use crate::backends::Reconciler;
-use crate::cluster::{Cluster, NodeReport, NodeRole};
+use crate::cluster::{Cluster, NodeReport};
 use crate::net::Connections;
 use crate::store::Store;
 
@@ -31,12 +31,14 @@ portcullis_authenticator_reasons_total counter Denials and failures of authentic
 portcullis_authenticator_results_total counter Decisions of authenticators: success, failed, nomatch (unknown client) or failure.
 portcullis_authorizations_total counter Decisions about topics.
 portcullis_backend_logins gauge Logins that the backend is checking (asking) and that wait for it (waiting).
-portcullis_backend_up gauge Whether this node can use the authenticator's backend.
+portcullis_backend_up gauge Whether this node can use the backend of an enabled authenticator.
 portcullis_build_info gauge Version of this node.
 portcullis_cache_entries gauge Approximate number of cached backend results.
 portcullis_cache_lookups_total counter Lookups in the cache of backend results.
 portcullis_certificate_expiry_timestamp_seconds gauge When the certificate of a port expires.
 portcullis_certificate_reload_failing gauge Whether the certificate files of a port have changed and are invalid.
+portcullis_clock_offset_seconds gauge How far the clock of a member is ahead of this node's, in seconds.
+portcullis_cluster_version gauge The version at which the cluster was last finalised.
 portcullis_connections gauge Open connections.
 portcullis_connections_limited_total counter New connections that met a limit: of their address, of the port, or of open files.
 portcullis_decision_duration_seconds histogram Duration of logins.
@@ -46,12 +48,18 @@ portcullis_disk_free_bytes gauge Free space on the disk of the data folder, in b
 portcullis_disk_low gauge Whether new data is refused because the disk is almost full.
 portcullis_hash_jobs gauge Passwords that are being hashed (running) and that wait for a thread (waiting).
 portcullis_hash_jobs_total counter Passwords that were hashed or verified (done) and refused because of overload (refused).
+portcullis_hash_threads gauge Threads that hash passwords.
+portcullis_last_backup_timestamp_seconds gauge When this node last sent a complete backup; 0 if it never has.
 portcullis_log_lines_dropped_total counter Log lines dropped because standard error was not read fast enough.
+portcullis_node_info gauge The id of this node.
 portcullis_raft_applied_index gauge Index of the last log entry applied by this node.
 portcullis_raft_last_log_index gauge Index of the last entry in the log of this node.
-portcullis_raft_leader gauge Whether this node is the leader.
+portcullis_raft_leader gauge Whether this node is the leader and has a quorum.
+portcullis_raft_quorum gauge Whether a majority has answered the leader of this node within the election timeout.
 portcullis_raft_snapshot_index gauge Index of the last log entry in the newest snapshot.
 portcullis_raft_term gauge Raft term.
+portcullis_raft_voter gauge Whether this node votes.
+portcullis_raft_voters gauge Voters of the cluster.
 portcullis_ready gauge Whether this node answers logins.
 portcullis_rehashes_total counter Password hashes replaced by stronger ones (done) and postponed to the next login (dropped).
 portcullis_remembered gauge Verified passwords, and clients with rules from their login, in the memory of this node.
@@ -61,8 +69,10 @@ portcullis_staleness_seconds gauge Maximum age of the data on this node, in seco
 portcullis_uptime_seconds gauge Time since the start of this node, in seconds.
 portcullis_users gauge Users in the built-in databases.
 process_cpu_seconds_total counter User and system CPU time, in seconds.
+process_max_fds gauge Limit of open file descriptors.
 process_open_fds gauge Open file descriptors.
 process_resident_memory_bytes gauge Resident memory, in bytes.
+process_start_time_seconds gauge When the process started, in seconds since 1970.
 process_threads gauge Threads of the process.
 ";
 
@@ -163,6 +173,7 @@ impl Sources {
         }
         let report = self.cluster.report();
         add_node(&mut exposition, &report);
+        self.add_cluster(&mut exposition);
         let audit = report.audit.unwrap_or_default();
         exposition.add("portcullis_audit_events_lost_total", &[], audit.lost);
         exposition.add("portcullis_audit_failing", &[], u8::from(!audit.error.is_empty()));
@@ -171,12 +182,49 @@ impl Sources {
         exposition
     }
 
+    fn add_cluster(&self, exposition: &mut Exposition) {
+        let (id, has_quorum, voters) = (
+            self.cluster.node_id(),
+            self.cluster.has_quorum(),
+            self.cluster.membership().voters,
+        );
+        exposition.add("portcullis_node_info", &[("node", &id.to_string())], 1);
+        for (metric, value) in [
+            ("portcullis_raft_quorum", has_quorum.into()),
+            (
+                "portcullis_raft_leader",
+                (has_quorum && self.cluster.is_leader()).into(),
+            ),
+            ("portcullis_raft_voter", voters.contains(&id).into()),
+            ("portcullis_raft_voters", voters.len() as u64),
+            ("portcullis_cluster_version", self.store.cluster_version().into()),
+            (
+                "portcullis_last_backup_timestamp_seconds",
+                self.cluster.last_backup().unwrap_or(0),
+            ),
+        ] {
+            exposition.add(metric, &[], value);
+        }
+        for node in self.cluster.nodes().iter().filter(|node| node.answered) {
+            exposition.add(
+                "portcullis_clock_offset_seconds",
+                &[("peer", &node.id.to_string())],
+                node.clock_offset_ms.unwrap_or(0) as f64 / 1e3,
+            );
+        }
+    }
+
     fn add_logins(&self, exposition: &mut Exposition) {
         let metrics = self.logins.snapshot(self.clock.instant());
-        let denied = metrics
-            .reasons
-            .iter()
-            .map(|(reason, count)| ("deny", reason.name(), *count));
+        // Also with 0, because `rate()` misses the first increment of a new series.
+        let count = |wanted| {
+            metrics
+                .reasons
+                .iter()
+                .find(|(reason, _)| Reason::eq(reason, wanted))
+                .map_or(0, |(_, count)| *count)
+        };
+        let denied = Reason::ALL.iter().map(|reason| ("deny", reason.name(), count(reason)));
         for (decision, reason, count) in denied.chain([("allow", "", metrics.success)]) {
             let labels = [("decision", decision), ("reason", reason)];
             exposition.add("portcullis_decisions_total", &labels, count);
@@ -252,7 +300,9 @@ fn add_authenticator(exposition: &mut Exposition, report: &AuthenticatorReport) 
         exposition.add("portcullis_authenticator_reasons_total", &labels, count);
     }
     let is_up = health.status == ProviderStatus::Connected;
-    exposition.add("portcullis_backend_up", &[chain, id], u8::from(is_up));
+    if health.status != ProviderStatus::Disabled {
+        exposition.add("portcullis_backend_up", &[chain, id], u8::from(is_up));
+    }
     for (state, count) in [("asking", usage.asking), ("waiting", usage.waiting)] {
         exposition.add("portcullis_backend_logins", &[chain, id, ("state", state)], count);
     }
@@ -269,6 +319,7 @@ fn add_authenticator(exposition: &mut Exposition, report: &AuthenticatorReport) 
 }
 
 fn add_node(exposition: &mut Exposition, report: &NodeReport) {
+    static STARTED: OnceLock<u64> = OnceLock::new();
     let hashing = report.hashing.unwrap_or_default();
     for (metric, label, count) in [
         ("portcullis_hash_jobs", ("state", "running"), hashing.running.into()),
@@ -284,10 +335,15 @@ fn add_node(exposition: &mut Exposition, report: &NodeReport) {
     ] {
         exposition.add(metric, &[label], count);
     }
-    let is_leader = report.role() == NodeRole::Leader;
+
     for (metric, value) in [
         ("portcullis_ready", report.ready.into()),
-        ("portcullis_raft_leader", is_leader.into()),
+        ("portcullis_hash_threads", hashing.threads.into()),
+        ("process_max_fds", report.max_files),
+        (
+            "process_start_time_seconds",
+            *STARTED.get_or_init(|| report.clock_ms.saturating_sub(report.uptime_ms) / 1000),
+        ),
         ("portcullis_raft_term", report.term),
         ("portcullis_raft_last_log_index", report.last_log_index),
         ("portcullis_raft_applied_index", report.applied_index),

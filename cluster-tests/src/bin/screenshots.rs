@@ -1,21 +1,18 @@
-//! Takes the screenshots of the dashboard for the documentation, in both themes.
+//! Takes the screenshots of the dashboard for the documentation: both themes, and three widths.
 
-use std::path::PathBuf;
+use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use cluster_tests::auth_server::{AuthServer, Reply};
-use cluster_tests::browser::{Browser, BrowserTest, Viewport, run_browser_test_on};
-use cluster_tests::calls::{create_authenticator, create_user, credentials};
+use cluster_tests::browser::{BrowserTest, Viewport, run_browser_test};
+use cluster_tests::calls::{create_authenticator, create_built_in, create_user, credentials, update_authenticator};
 use cluster_tests::{Options, wait_at_most};
 use portcullis::wire::pb::v1::Role;
 use serde_json::json;
 
-const WIDTH: u32 = 1360;
-const LOGINS: usize = 60;
-/// The chart needs two samples for its first point.
-const CHART: Duration = Duration::from_secs(60);
+const FOLDER: &str = "target/screenshots";
 const DATABASE: &str = "/authenticators/password_based:built_in_database";
 
 fn main() -> ExitCode {
@@ -34,80 +31,152 @@ fn main() -> ExitCode {
 
 #[tokio::main]
 async fn take() -> Result<()> {
-    let folder = PathBuf::from("target/screenshots");
-    std::fs::create_dir_all(&folder)?;
-    let options = Options::as_shipped(std::env::current_exe()?, 3);
-    let (cluster, browser) = tokio::try_join!(options.start(), Browser::start())?;
-    run_browser_test_on(cluster, browser, async |test| {
-        create_example_data(test).await?;
+    // The argument is the number of minutes of logins before the first picture.
+    let minutes = std::env::args().nth(1).map_or(Ok(1), |text| text.parse())?;
+    std::fs::create_dir_all(FOLDER)?;
+    let options = Options::as_shipped(std::env::current_exe()?, 3).set("dashboard", "cluster_name", "example");
+    run_browser_test(options, async |test| {
+        test.browser.allow_in_console("status of 422");
+        test.web_client(Role::Admin).await?;
+        pictures(test, "sign-in", "/login", "").await?;
         test.sign_in(Role::Admin).await?;
-        for theme in ["light", "dark"] {
-            test.browser.set_viewport(Viewport { theme, width: WIDTH }).await?;
-            for (name, page) in [
-                ("chain", "/authenticators".to_owned()),
-                ("overview", DATABASE.to_owned()),
-                ("settings", "/authenticators/password_based:http/settings".to_owned()),
-                ("wizard", "/authenticators/new/password_based".to_owned()),
-                ("users", format!("{DATABASE}/users")),
-                ("cluster", "/cluster".to_owned()),
-            ] {
-                test.open(1, &page).await?;
-                picture(test, &folder, name, theme).await?;
-            }
-            test.open(1, "/try").await?;
-            test.browser.fill("Username", "device-7").await?;
-            test.browser.fill("Password or token", "not its password").await?;
-            test.browser.click_button("Try").await?;
-            test.browser.wait_for_text("Not reached").await?;
-            picture(test, &folder, "try", theme).await?;
+        pictures(test, "overview-new", "/", "").await?;
+        let _server = create_example_data(test).await?;
+        tokio::select! {
+        result = log_in_forever(test) => result?,
+        result = visit_pages(test, Duration::from_mins(minutes)) => result?,
         }
-        println!("The pictures are in {}", folder.display());
+        test.cluster.node_mut(3)?.kill().await?;
+        test.open(1, "/").await?;
+        test.browser.wait_for_text("Quorum 2 of 3").await?;
+        for (name, page) in [
+            ("overview", "/"),
+            ("authenticators", "/authenticators"),
+            ("cluster", "/cluster"),
+        ] {
+            pictures(test, &format!("{name}-node-down"), page, "").await?;
+        }
+        println!("The pictures are in {FOLDER}");
         Ok(())
     })
     .await
 }
 
-async fn picture(test: &BrowserTest, folder: &std::path::Path, name: &str, theme: &str) -> Result<()> {
-    test.browser
-        .save_screenshot(&folder.join(format!("{name}-{theme}.png")))
+async fn visit_pages(test: &BrowserTest, span: Duration) -> Result<()> {
+    let started = std::time::Instant::now();
+    let wait = async |time| {
+        wait_at_most("logins for the chart", span, async || {
+            Ok((started.elapsed() >= time).then_some(()))
+        })
         .await
+    };
+    wait(span * 3 / 4).await?;
+    pictures(test, "overview-healthy", "/", "").await?;
+    let settings = json!({ "method": "post", "url": "http://127.0.0.1:1", "body": { "username": "${username}", "password": "${password}" } });
+    update_authenticator(
+        &test.admin_client().await?,
+        json!({ "id": "password_based:http", "settings": settings }),
+        &["settings"],
+    )
+    .await?;
+    wait(span).await?;
+    let postgresql = "/authenticators/new/password_based/postgresql";
+    for (name, page, button) in [
+        ("choose-type", "/authenticators/new", ""),
+        ("add-authenticator", postgresql, ""),
+        ("form-errors", postgresql, "Create authenticator"),
+        (
+            "edit-authenticator",
+            "/authenticators/password_based:http/settings",
+            "Test on all nodes",
+        ),
+        ("users", "/users", ""),
+        ("user", &format!("{DATABASE}/users/sensor-07"), ""),
+        ("import", &format!("{DATABASE}/users/import"), ""),
+        ("permissions", "/permissions", ""),
+        ("cluster", "/cluster", ""),
+        ("changes", "/changes", ""),
+        ("events", "/changes/events", ""),
+        ("operators", "/operators", ""),
+        ("settings", "/settings", ""),
+        ("account", "/account", ""),
+        ("help", "/help", ""),
+        ("denials", "/denials", ""),
+        ("try", "/try?username=gateway-03", "Try login"),
+        ("authenticator", DATABASE, ""),
+        ("authenticators", "/authenticators", ""),
+        ("overview", "/", ""),
+    ] {
+        pictures(test, name, page, button).await?;
+    }
+    Ok(())
 }
 
-/// Creates example data: four authenticators, one of them unreachable, users, and a minute of logins.
-async fn create_example_data(test: &BrowserTest) -> Result<()> {
+/// Opens a page, submits it if there is a button, and saves its pictures.
+async fn pictures(test: &BrowserTest, name: &str, page: &str, button: &str) -> Result<()> {
+    test.open(1, page).await?;
+    if name == "try" {
+        test.browser.fill("Password or token", "its password").await?;
+    }
+    if !button.is_empty() {
+        test.browser.submit(button).await?;
+    }
+    for (suffix, theme, width) in [
+        ("-phone", "light", 390),
+        ("-tablet", "light", 900),
+        ("", "light", 1360),
+        ("-dark", "dark", 1360),
+    ] {
+        test.browser.set_viewport(Viewport { theme, width }).await?;
+        test.browser
+            .run_script(
+                "scrollTo(0, 0); document.getAnimations().forEach((one) => one.finish())",
+                vec![],
+            )
+            .await?;
+        test.browser
+            .save_screenshot(&Path::new(FOLDER).join(format!("{name}{suffix}.png")))
+            .await?;
+    }
+    Ok(())
+}
+
+/// Sensors are built-in users. The returned server knows the gateways.
+async fn create_example_data(test: &BrowserTest) -> Result<AuthServer> {
     let client = test.admin_client().await?;
-    let auth_server = AuthServer::start(|_| Reply::json(json!({ "result": "ignore" }))).await?;
-    let token = json!({ "mechanism": "jwt", "settings": {
-        "algorithm": "hmac-based", "secret": "0123456789abcdef0123456789abcdef", "verify_claims": { "sub": "${username}" },
-    } });
-    let http = json!({ "mechanism": "password_based", "backend": "http", "onFailure": "NEXT", "settings": {
-        "method": "post", "url": auth_server.url(), "body": { "username": "${username}", "password": "${password}" },
-    } });
-    let redis = json!({ "mechanism": "password_based", "backend": "redis", "onFailure": "NEXT", "settings": {
-        "server": "127.0.0.1:1", "cmd": "HMGET mqtt_user:${username} password_hash salt is_superuser",
-    } });
-    for declared in [token, http, redis] {
-        create_authenticator(&client, declared).await?;
-    }
-    for number in 0..24 {
-        create_user(&client, &format!("device-{number}"), "its password").await?;
-    }
-    let (mut login, mut turn) = (client.login(), 0_usize);
-    let started = std::time::Instant::now();
-    while started.elapsed() < CHART {
-        for _ in 0..LOGINS {
-            let wrong = turn.is_multiple_of(7);
-            let password = if wrong { "wrong" } else { "its password" };
-            let name = format!("device-{}", turn % 24);
-            login.authenticate(credentials(&name, password)).await?;
-            turn += 1;
-        }
-    }
-    let web_client = test.web_client(Role::Admin).await?;
-    wait_at_most("a chart", CHART, async || {
-        let page = web_client.get(DATABASE).await?;
-        Ok(page.body.contains("<polyline").then_some(()))
+    let server = AuthServer::start(|request| {
+        Reply::json(json!({ "result": if request.text().contains("gateway") { "allow" } else { "ignore" } }))
     })
-    .await
-    .context("no chart is drawn")
+    .await?;
+    let settings = json!({ "method": "post", "url": server.url(), "body": { "username": "${username}", "password": "${password}" } });
+    create_authenticator(
+        &client,
+        json!({ "mechanism": "password_based", "backend": "http", "onFailure": "DENY", "settings": settings }),
+    )
+    .await?;
+    let settings = json!({ "algorithm": "hmac-based", "secret": "0123456789abcdef0123456789abcdef" });
+    create_authenticator(&client, json!({ "mechanism": "jwt", "settings": settings })).await?;
+    create_built_in(&client, json!({ "id": "old-devices", "enabled": false })).await?;
+    for number in 0..60 {
+        create_user(&client, &format!("sensor-{number:02}"), "its password").await?;
+    }
+    Ok(server)
+}
+
+async fn log_in_forever(test: &BrowserTest) -> Result<()> {
+    let clients = futures_util::future::try_join_all([1, 2, 3].map(|node| test.cluster.client(node))).await?;
+    let mut ticks = tokio::time::interval(Duration::from_millis(60));
+    for (turn, client) in clients.iter().cycle().enumerate() {
+        ticks.tick().await;
+        let (kind, password) = match turn % 23 {
+            0 => ("sensor", "wrong"),
+            1 => ("meter", "unknown"),
+            2..8 => ("gateway", "its password"),
+            _ => ("sensor", "its password"),
+        };
+        let mut request = credentials(&format!("{kind}-{:02}", turn % 60), password);
+        request.peer_host = format!("10.4.2.{}", turn % 60 + 10);
+        client.login().authenticate(request).await?;
+    }
+    Ok(())
 }

@@ -40,10 +40,8 @@ const STOP: &str = "
     if (!at || at === document.body) return null;
     const box = at.getBoundingClientRect();
     const style = getComputedStyle(at);
-    const bar = document.querySelector('.bar');
-    const sticky = bar && getComputedStyle(bar).position === 'sticky' && !bar.contains(at) && !at.classList.contains('skip');
-    const top = sticky ? bar.getBoundingClientRect().bottom : 0;
-    const visible = Math.min(box.bottom, innerHeight) - Math.max(box.top, top);
+    
+    const visible = Math.min(box.bottom, innerHeight) - Math.max(box.top, 0);
     at.dataset.stops = Number(at.dataset.stops ?? 0) + 1;
     return {
       name: `<${at.tagName.toLowerCase()}> ${(at.getAttribute('aria-label') ?? at.id ?? '')} ${at.textContent.trim().slice(0, 30)}`,

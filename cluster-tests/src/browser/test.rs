@@ -62,6 +62,7 @@ impl BrowserTest {
     pub async fn sign_in(&self, role: Role) -> Result<WebClient> {
         let web_client = self.web_client(role).await?;
         self.share_session(&self.browser, &web_client).await?;
+        self.cluster.agree().await?;
         Ok(web_client)
     }
 

@@ -16,8 +16,11 @@ use super::chrome_process::ChromeProcess;
 use super::element::PageElement;
 use crate::wait::wait_for_page;
 
-/// On a busy machine, Chromium sometimes skips the transition between two pages and reports that. The new page is complete.
-const SKIPPED_TRANSITION: &str = "Transition was aborted because of invalid state. Page already revealed";
+/// A message closes itself after 8 seconds. A test on a busy machine could miss it.
+const KEEP_MESSAGES: &str = "{
+    const later = setTimeout;
+    window.setTimeout = (callback, delay) => callback.name === 'expire' ? window.expireMessage = callback : later(callback, delay);
+}";
 
 /// Theme and width of the window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +53,13 @@ impl Browser {
 
     async fn start_with(preferences: &[(&str, Value)]) -> Result<Self> {
         let (process, driver) = ChromeProcess::start(preferences).await?;
+        driver
+            .cdp()
+            .send_raw(
+                "Page.addScriptToEvaluateOnNewDocument",
+                json!({ "source": KEEP_MESSAGES }),
+            )
+            .await?;
         Ok(Self {
             driver,
             process,
@@ -214,14 +224,14 @@ impl Browser {
         self.click("button", button).await
     }
 
-    /// Clicks the button with this name and waits for the next page.
+    /// Clicks the button with this name and waits for the next page, or for the answer within this page.
     pub async fn submit(&self, button: &str) -> Result<()> {
-        let load_time = "return performance.timeOrigin";
-        let before = self.run_script(load_time, vec![]).await?;
+        let is_old = "(document.getElementById('answer') ?? document).isOld";
+        self.find("button", button).await?;
+        self.run_script(&format!("{is_old} = true"), vec![]).await?;
         self.click_button(button).await?;
         wait_for_page("the response to the form", async || {
-            let now = self.run_script(load_time, vec![]).await?;
-            Ok((now != before).then_some(()))
+            Ok((self.run_script(&format!("return {is_old}"), vec![]).await? != true).then_some(()))
         })
         .await
     }
@@ -361,7 +371,7 @@ impl Browser {
     pub async fn console_errors(&self) -> Result<Vec<String>> {
         let entries = self.driver.browser_log().await?.into_iter();
         let errors = entries.filter(|entry| ["SEVERE", "WARNING"].contains(&entry.level.as_str()));
-        let allowed = self.allowed_messages.iter().chain([&SKIPPED_TRANSITION]);
+        let allowed = self.allowed_messages.iter();
         let unexpected = errors.filter(|entry| !allowed.clone().any(|text| entry.message.contains(text)));
         Ok(unexpected
             .map(|entry| {

@@ -16,22 +16,23 @@ const NARROW: u32 = 320;
 const WIDE: u32 = 1360;
 
 /// Pages in the first of two tests, which run at the same time.
-const FIRST_HALF: usize = 12;
+const FIRST_HALF: usize = 14;
 /// Pages, each with a button that shows another state of it.
 const PAGES: &[(&str, &str)] = &[
     ("/authenticators", ""),
     ("/authenticators/new", ""),
-    ("/authenticators/new/password_based", ""),
-    ("/authenticators/new/password_based/postgresql", "Create"),
+    ("/", ""),
+    ("/?view=table", ""),
+    ("/authenticators/new/password_based/postgresql", "Create authenticator"),
     ("/authenticators/new/password_based/redis", ""),
-    ("/authenticators/new/password_based/http", "Test"),
+    ("/authenticators/new/password_based/http", "Test on all nodes"),
     ("/authenticators/new/jwt/none", ""),
     ("/authenticators/new/scram/built_in_database", ""),
     ("/authenticators/new/cinfo/none", ""),
     ("/authenticators/password_based:built_in_database", ""),
     (
         "/authenticators/password_based:built_in_database/settings",
-        "Review changes",
+        "Save settings",
     ),
     ("/authenticators/password_based:built_in_database/delete", "Delete"),
     ("/authenticators/password_based:built_in_database/users", ""),
@@ -42,10 +43,15 @@ const PAGES: &[(&str, &str)] = &[
     ("/authenticators/password_based:built_in_database/users/new", "Add user"),
     ("/authenticators/password_based:built_in_database/users/device-1", ""),
     ("/authenticators/password_based:built_in_database/users/import", ""),
-    ("/authenticators/remote/settings", ""),
-    ("/try?username=device-1", "Try"),
+    ("/authenticators/remote/settings", "Save settings"),
+    ("/try?username=device-1", "Try login"),
     ("/permissions", ""),
-    ("/cluster", ""),
+    ("/denials", ""),
+    ("/changes", ""),
+    ("/changes/events", ""),
+    ("/authenticators/remote/skip", ""),
+    ("/authenticators/remote/changes", ""),
+    ("/cluster", "Add node"),
     ("/operators", ""),
     ("/operators/accounts/ada", ""),
     ("/settings", ""),
@@ -60,6 +66,7 @@ async fn create_example_data(test: &BrowserTest) -> Result<()> {
     let client = test.admin_client().await?;
     add_http(&client, "remote", &unreachable_server().await?).await?;
     create_user(&client, "device-1", "secret").await?;
+    cluster_tests::calls::login(&client, "device-1", "wrong").await?;
     Ok(())
 }
 
@@ -96,6 +103,19 @@ async fn check_all_viewports(test: &BrowserTest, has_navigation: bool) -> Result
         let found = structure_errors(&test.browser, has_navigation).await?;
         errors.extend(found.into_iter().map(|error| format!("{width} pixels: {error}")));
     }
+    test.browser
+        .set_viewport(Viewport {
+            theme: "light",
+            width: WIDE,
+        })
+        .await?;
+    test.browser.set_media_features(&[("forced-colors", "active")]).await?;
+    errors.extend(
+        violations(&test.browser)
+            .await?
+            .into_iter()
+            .map(|error| format!("forced colours: {error}")),
+    );
     Ok(errors)
 }
 
@@ -112,6 +132,9 @@ async fn check_pages(pages: &[(&str, &str)]) -> Result<()> {
                 errors.extend(found.into_iter().map(|error| format!("{page} {button:?}: {error}")));
             }
         }
+        test.browser.clear_cookies().await?;
+        test.open(1, "/login").await?;
+        errors.extend(check_all_viewports(test, false).await?);
         ensure!(errors.is_empty(), "{} errors:\n{}", errors.len(), errors.join("\n"));
         Ok(())
     })
@@ -180,7 +203,8 @@ async fn keyboard_focus_is_visible(test: &mut BrowserTest) -> Result<()> {
     let mut hidden = Vec::new();
     for page in [
         "/authenticators",
-        "/authenticators/new/password_based",
+        "/",
+        "/authenticators/new",
         "/authenticators/new/password_based/http",
         "/authenticators/password_based:built_in_database",
         "/authenticators/password_based:built_in_database/users",
@@ -210,7 +234,7 @@ async fn forced_colours_mark_the_current_page(test: &mut BrowserTest) -> Result<
     let current = test.browser.driver().find(By::Css("nav.main [aria-current]")).await?;
     let outline = current.css_value("outline-style").await?;
     ensure!(
-        outline == "solid" && current.text().await? == "Cluster",
+        outline == "solid" && current.prop("textContent").await?.as_deref() == Some("Cluster"),
         "the outline of the current page is {outline}"
     );
     let other = test

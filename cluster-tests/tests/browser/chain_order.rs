@@ -8,6 +8,7 @@ use portcullis::wire::pb::v1::{self, Role};
 use thirtyfour::Key;
 
 use super::fixtures::add_databases;
+use crate::fixtures::{BUILT_IN_NAME, choose_in_menu};
 
 const INITIAL: [&str; 3] = [BUILT_IN, "second", "third"];
 const THIRD_FIRST: [&str; 3] = ["third", BUILT_IN, "second"];
@@ -67,7 +68,7 @@ async fn an_authenticator_is_moved_by_dragging(test: &mut BrowserTest) -> Result
     let browser = &test.browser;
     let grip = browser.find("button", "Move third").await?;
     let top = browser
-        .find("button", &format!("Move {BUILT_IN}"))
+        .find("button", &format!("Move {BUILT_IN_NAME}"))
         .await?
         .element()
         .rect()
@@ -137,34 +138,34 @@ async fn an_authenticator_is_moved_with_the_keyboard(test: &mut BrowserTest) -> 
 async fn an_authenticator_is_moved_with_buttons(test: &mut BrowserTest) -> Result<()> {
     open_initial_chain(test).await?;
     let browser = &test.browser;
-    for (button, reason) in [
-        (format!("Move {BUILT_IN} up"), "It is already the first."),
-        ("Move third down".to_owned(), "It is already the last."),
+    for (name, button, reason) in [
+        ("third", "Move down", "It is already the last."),
+        (BUILT_IN_NAME, "Move up", "It is already the first."),
     ] {
-        let button = browser.find("button", &button).await?;
+        browser
+            .click("DisclosureTriangle", &format!("More about {name}"))
+            .await?;
+        let button = browser.find("button", button).await?;
         ensure!(button.is("disabled") && button.description == reason, "{button:?}");
+        browser.type_keys(Key::Escape + "").await?;
     }
-    browser.click_button("Move second up").await?;
-    browser.wait_for_text("second is now 1 of 3.").await?;
-    wait_for_order(browser, ["second", BUILT_IN, "third"]).await?;
-    browser.click_button("Undo").await?;
-    wait_for_order(browser, INITIAL).await?;
-    browser.click_button(&format!("Move {BUILT_IN} down")).await?;
-    wait_for_order(browser, ["second", BUILT_IN, "third"]).await?;
-    browser.click_button("Undo").await?;
-    wait_for_order(browser, INITIAL).await?;
-
-    browser.click("DisclosureTriangle", "More about third").await?;
-    browser.click_button("Move to top").await?;
+    for (name, button, step) in [("second", "Move up", 1), (BUILT_IN_NAME, "Move down", 2)] {
+        choose_in_menu(browser, name, button).await?;
+        browser.wait_for_text(&format!("{name} is now step {step}.")).await?;
+        wait_for_order(browser, ["second", BUILT_IN, "third"]).await?;
+        browser.submit("Undo").await?;
+        wait_for_order(browser, INITIAL).await?;
+    }
+    choose_in_menu(browser, "third", "Move to top").await?;
     wait_for_order(browser, THIRD_FIRST).await?;
-    browser.click("DisclosureTriangle", "More about third").await?;
-    let top = browser.find("button", "Move to top").await?;
-    ensure!(
-        top.is("disabled") && top.description == "It is already the first.",
-        "{top:?}"
-    );
-    browser.click_button("Move to bottom").await?;
+    choose_in_menu(browser, "third", "Move to bottom").await?;
     wait_for_order(browser, INITIAL).await?;
+    browser.find("button", "Undo").await?;
+    browser.run_script("expireMessage()", vec![]).await?;
+    ensure!(
+        !browser.has("button", "Undo").await?,
+        "the message does not close itself"
+    );
     ensure!(stored_order(test).await? == INITIAL, "the new order was not stored");
     Ok(())
 }

@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use cluster_tests::browser::{Browser, run_browser_test};
-use cluster_tests::calls::BUILT_IN;
 use cluster_tests::proxy::Fault;
 use cluster_tests::{Options, node_binary, wait_at_most, wait_for_page};
 use portcullis::wire::pb::v1::Role;
 
-use super::fixtures::switch_name;
+use super::fixtures::BUILT_IN_NAME;
 use super::live_updates::positions;
 
 /// Banner of a node without a quorum.
@@ -69,7 +68,7 @@ async fn the_cluster_page_shows_lost_nodes_and_the_leader() -> Result<()> {
         wait_for_summary(&test.browser, "can lose 1 node").await?;
 
         test.cluster.node_mut(other)?.kill().await?;
-        wait_for_summary(&test.browser, "can lose ▲ 0 nodes").await?;
+        wait_for_summary(&test.browser, "can lose no node").await?;
         wait_for_row(&test.browser, other, "No answer").await?;
         test.cluster.node_mut(other)?.start()?;
         wait_for_summary(&test.browser, "can lose 1 node").await?;
@@ -104,7 +103,7 @@ async fn a_node_without_a_quorum_shows_pages_and_refuses_changes() -> Result<()>
         let admin = test.sign_in(Role::Admin).await?;
         test.cluster.agree().await?;
         let isolated = test.cluster.follower().await?;
-        let switch = &switch_name(BUILT_IN);
+        let switch = BUILT_IN_NAME;
         test.open(isolated, "/authenticators").await?;
         ensure!(
             !test.browser.find("switch", switch).await?.is("disabled"),

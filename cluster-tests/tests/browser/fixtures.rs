@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use cluster_tests::auth_server::{AuthServer, Reply};
+use cluster_tests::browser::Browser;
 use cluster_tests::calls::{create_authenticator, create_built_in};
 use portcullis::wire::Client;
 use portcullis::wire::pb::v1;
@@ -16,9 +17,20 @@ pub(crate) const DATABASE: &str = "/authenticators/password_based:built_in_datab
 /// Page with the users of the built-in database.
 pub(crate) const USERS: &str = "/authenticators/password_based:built_in_database/users";
 
-/// Accessible name of the switch that enables an authenticator.
-pub(crate) fn switch_name(id: &str) -> String {
-    format!("{id} enabled")
+/// The name that pages show for the built-in database.
+pub(crate) const BUILT_IN_NAME: &str = "Built-in database";
+
+/// Opens the folded part of an authenticator's form.
+pub(crate) async fn open_advanced(browser: &Browser) -> Result<()> {
+    browser.click_by_prefix("DisclosureTriangle", "Advanced").await
+}
+
+/// Clicks a button in the menu of the thing with this name.
+pub(crate) async fn choose_in_menu(browser: &Browser, name: &str, button: &str) -> Result<()> {
+    browser
+        .click("DisclosureTriangle", &format!("More about {name}"))
+        .await?;
+    browser.submit(button).await
 }
 
 /// Script that expands all details of a page, except menus.

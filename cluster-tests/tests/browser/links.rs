@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use anyhow::{Context as _, Result, ensure};
 use cluster_tests::auth_server::AuthServer;
 use cluster_tests::browser::{BrowserTest, run_browser_test};
-use cluster_tests::calls::{BUILT_IN, create_user};
+use cluster_tests::calls::create_user;
 use cluster_tests::{Options, node_binary};
 use portcullis::wire::pb::v1::Role;
 use serde::Deserialize;
 
-use super::fixtures::{DATABASE, add_http, empty_server, switch_name};
+use super::fixtures::{BUILT_IN_NAME, DATABASE, add_http, empty_server};
 
 const READ_PAGE: &str = "
     const isVisible = (element) => element.checkVisibility();
@@ -66,7 +66,7 @@ impl PageContent {
             .trim_matches('/')
             .split('/')
             .count();
-        let is_subpage = depth > 1 && !path.starts_with("/authenticators/new");
+        let is_subpage = depth > 1 && !path.starts_with("/changes/events") && heading != "Users";
         ensure!(
             !is_subpage || !self.breadcrumbs.is_empty(),
             "the page has no breadcrumb"
@@ -165,15 +165,21 @@ async fn viewers_see_disabled_controls_with_a_reason(test: &mut BrowserTest) -> 
     let settings = format!("{DATABASE}/settings");
     for (page, role, control) in [
         ("/authenticators", "link", "Add authenticator"),
-        ("/authenticators", "switch", &*switch_name(BUILT_IN)),
+        ("/authenticators", "switch", BUILT_IN_NAME),
         (DATABASE, "button", "Reset counters"),
-        (&*settings, "button", "Review changes"),
-        (&*user, "button", "Save"),
+        (&*settings, "button", "Save settings"),
+        (&*user, "button", "Save user"),
         (&*user, "button", "Delete"),
         ("/cluster", "button", "Take a snapshot here"),
-        ("/settings", "button", "Save"),
+        ("/settings", "button", "Save settings"),
     ] {
         test.open(1, page).await?;
+        test.browser
+            .run_script(
+                "for (const menu of document.querySelectorAll('.head .menu')) menu.open = true",
+                vec![],
+            )
+            .await?;
         let element = test.browser.find(role, control).await?;
         let needed = if ["/cluster", "/settings"].contains(&page) {
             "admins"

@@ -7,7 +7,8 @@ use cluster_tests::{Options, node_binary, wait_for_page};
 use portcullis::wire::pb::v1::Role;
 use serde_json::json;
 
-use super::fixtures::{add_databases, add_probed_http, empty_server, switch_name};
+use super::fixtures::{add_databases, add_probed_http, empty_server};
+use crate::fixtures::choose_in_menu;
 
 /// Counts event streams; runs before the page's scripts.
 const COUNT_STREAMS: &str = "
@@ -139,7 +140,7 @@ async fn a_form_response_is_never_reloaded_automatically(test: &mut BrowserTest)
     let (before, theirs) = (format!("{BUILT_IN} second third"), format!("third {BUILT_IN} second"));
     let change_order = "document.getElementById('order').elements.was.value = arguments[0]";
     browser.run_script(change_order, vec![theirs.clone().into()]).await?;
-    browser.click_button("Move second up").await?;
+    choose_in_menu(browser, "second", "Move up").await?;
     let conflict = "Another editor changed the chain first.";
     browser.wait_for_text(conflict).await?;
     ensure!(
@@ -216,8 +217,8 @@ async fn focused_rows_are_updated_in_place(test: &mut BrowserTest) -> Result<()>
     test.open(1, "/authenticators").await?;
     let browser = &test.browser;
     let row = "#chain > li[data-id=http] .health summary";
-    for (browser, selector) in [(browser, row), (&other, "#fares")] {
-        wait_for_word(browser, selector, "Connected").await?;
+    for (browser, selector) in [(browser, row), (&other, ".lead summary")] {
+        wait_for_word(browser, selector, "Ready").await?;
     }
     let is_focused_and_open = "
         const at = document.activeElement;
@@ -232,8 +233,8 @@ async fn focused_rows_are_updated_in_place(test: &mut BrowserTest) -> Result<()>
     );
 
     drop(server);
-    for (browser, selector) in [(browser, row), (&other, "#fares")] {
-        wait_for_word(browser, selector, "Disconnected").await?;
+    for (browser, selector) in [(browser, row), (&other, ".lead summary")] {
+        wait_for_word(browser, selector, "Down").await?;
     }
     ensure!(
         browser.run_script(is_focused_and_open, vec![row.into()]).await? == true,
@@ -294,7 +295,7 @@ async fn click_at(browser: &Browser, x: f64, y: f64) -> Result<()> {
 
 /// Clicks on the switch of a row, and then at the same position again.
 async fn click_twice(browser: &Browser, row: usize, id: &str) -> Result<()> {
-    let switch = browser.find("switch", &switch_name(id)).await?;
+    let switch = browser.find("switch", id).await?;
     switch.element().scroll_into_view().await?;
     let before = switch_tops(browser).await?;
     let switches = positions(browser, "#chain .switch").await?;
@@ -334,11 +335,11 @@ async fn a_second_click_on_the_same_spot_uses_the_same_switch(test: &mut Browser
     click_twice(browser, 2, "third").await?;
     browser.enable_javascript(true).await?;
 
-    // A failed backend shows a message, which disappears when it is disabled.
+    // An outage moves nothing.
     test.open(1, "/authenticators").await?;
     let before = switch_tops(browser).await?;
     drop(server);
-    browser.wait_for_text("remote does not answer on n1").await?;
+    browser.wait_for_announcement("remote: Down").await?;
     let after = switch_tops(browser).await?;
     ensure!(after == before, "the switches moved from {before:?} to {after:?}");
     click_twice(browser, 3, "remote").await

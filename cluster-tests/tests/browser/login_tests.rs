@@ -18,6 +18,7 @@ use portcullis::wire::pb::v1::{self, Role};
 use serde_json::{Value, json};
 
 use super::fixtures::{add_http, unreachable_server};
+use crate::fixtures::{BUILT_IN_NAME, EXPAND_ALL};
 
 const JWT: &str = "jwt";
 const BY_PASSWORD: &str = "Password or token";
@@ -33,13 +34,14 @@ async fn add_jwt(client: &Client, settings: Value) -> Result<v1::Authenticator> 
 async fn submit_login(browser: &Browser, name: &str, secret: &str, method: &str) -> Result<()> {
     browser.fill("Username", name).await?;
     browser.fill("Password or token", secret).await?;
+    browser.run_script(EXPAND_ALL, vec![]).await?;
     browser.select_option("Method", method).await?;
-    browser.submit("Try").await
+    browser.submit("Try login").await
 }
 
 async fn test_login(test: &BrowserTest, node: &str, name: &str, secret: &str, method: &str) -> Result<()> {
     test.open(1, "/try").await?;
-    test.browser.select_option("Node", node).await?;
+    test.browser.select_option("Nodes", node).await?;
     submit_login(&test.browser, name, secret, method).await
 }
 
@@ -54,8 +56,8 @@ struct Step {
 
 /// Steps of the result, without decorative icons.
 async fn steps(browser: &Browser) -> Result<Vec<Step>> {
-    let script = "return [...document.querySelectorAll('#result .trace tbody tr')].map((row) =>
-        [...row.children].slice(1).map((cell) => cell.textContent.replace(/^[●◆▲✕○]/, '')))";
+    let script = "return [...document.querySelectorAll('.tab:has(:checked) + .panel .trace > li')].map((row) =>
+        [...row.children].slice(1).map((cell) => cell.textContent.replace(/^[●◆▲✕○] /, '')))";
     let lines: Vec<[String; 4]> = serde_json::from_value(browser.run_script(script, vec![]).await?)?;
     let step = |[authenticator, verdict, reason, time]: [String; 4]| Step {
         authenticator,
@@ -68,7 +70,7 @@ async fn steps(browser: &Browser) -> Result<Vec<Step>> {
 
 /// Checks the decision and each step with the start of its reason.
 async fn check_result(browser: &Browser, decision: &str, expected: &[(&str, &str, &str)]) -> Result<()> {
-    let shown = on_one_line(&browser.text_of("#result .verdict").await?);
+    let shown = on_one_line(&browser.text_of(".tab:has(:checked) + .panel .verdict").await?);
     ensure!(shown == decision, "the decision is `{shown}`, not `{decision}`");
     let steps = steps(browser).await?;
     ensure!(steps.len() == expected.len(), "{steps:?}");
@@ -80,8 +82,8 @@ async fn check_result(browser: &Browser, decision: &str, expected: &[(&str, &str
         let has_time = step.time.starts_with(|first: char| first.is_ascii_digit()) && step.time.ends_with('s');
         // Evaluating a precondition takes time; disabled steps and other methods do not.
         let is_time_valid = match *verdict {
-            "Skipped" => has_time || step.time == "–",
-            "Not reached" => step.time == "–",
+            "Skipped" => has_time || step.time.is_empty(),
+            "Not reached" => step.time.is_empty(),
             _ => has_time,
         };
         ensure!(is_time_valid, "the time of {step:?} is invalid");
@@ -126,43 +128,40 @@ async fn a_login_test_shows_each_result_with_reason_and_time(test: &mut BrowserT
     create_user_of(&client, "", "deciding", "ann", "the right one").await?;
     test.sign_in(Role::Editor).await?;
     let before = [
-        (BUILT_IN, "Not found", "UNKNOWN_USER"),
-        ("off", "Skipped", "DISABLED"),
-        ("other-listener", "Skipped", "PRECONDITION_FALSE"),
-        ("unreachable", "Error", "BACKEND_UNAVAILABLE"),
+        (BUILT_IN_NAME, "Not found", "Unknown user"),
+        ("off", "Skipped", "Switched off"),
+        ("other-listener", "Skipped", "Precondition not met"),
+        ("unreachable", "Error", "Backend is down"),
     ];
     for (name, password, decision, deciding, last) in [
         (
             "ann",
             "the right one",
-            "● Allowed by deciding",
+            "● Allowed By deciding.",
             ("deciding", "Allowed", ""),
             ("last", "Not reached", ""),
         ),
         (
             "ann",
             "a wrong one",
-            "✕ Denied by deciding BAD_USERNAME_OR_PASSWORD",
-            ("deciding", "Denied", "BAD_USERNAME_OR_PASSWORD"),
+            "✕ Denied Wrong password.",
+            ("deciding", "Denied", "Wrong password"),
             ("last", "Not reached", ""),
         ),
         (
             "bob",
             "the right one",
-            "✕ Denied by the end of the chain BACKEND_UNAVAILABLE",
-            ("deciding", "Not found", "UNKNOWN_USER"),
-            ("last", "Not found", "UNKNOWN_USER"),
+            "✕ Denied unreachable is down.",
+            ("deciding", "Not found", "Unknown user"),
+            ("last", "Not found", "Unknown user"),
         ),
     ] {
         test_login(test, "n1 (this one)", name, password, BY_PASSWORD).await?;
         let expected = [&before[..], &[deciding, last]].concat();
         check_result(&test.browser, decision, &expected).await?;
         let duration = on_one_line(&test.browser.text_of("#result .head .muted").await?);
-        ensure!(duration.ends_with("s on n1"), "the duration is shown as {duration}");
-        ensure!(
-            test.browser.focused_name().await? == "Result",
-            "the result is not focused"
-        );
+        ensure!(duration.ends_with('s'), "the duration is shown as {duration}");
+        test.browser.wait_for_announcement(decision).await?;
         ensure!(
             test.browser.find("textbox", "Username").await?.value == name,
             "the user name is lost"
@@ -183,46 +182,50 @@ async fn login_tests_support_scram_and_tokens(test: &mut BrowserTest) -> Result<
     create_scram_with_user(&client, "ann", "the right one").await?;
     add_jwt(&client, fixtures.by_secret()?).await?;
     test.sign_in(Role::Editor).await?;
-    let by_method = (BUILT_IN, "Skipped", "METHOD_MISMATCH");
+    let by_method = (BUILT_IN_NAME, "Skipped", "Other login method");
     for (name, secret, method, decision, expected) in [
         (
             "ann",
             "the right one",
             BY_SCRAM,
-            "● Allowed by scram:built_in_database",
-            [by_method, (SCRAM, "Allowed", ""), (JWT, "Not reached", "")],
+            "● Allowed By SCRAM, built-in database.",
+            [
+                by_method,
+                ("SCRAM, built-in database", "Allowed", ""),
+                ("JWT", "Not reached", ""),
+            ],
         ),
         (
             "ann",
             "a wrong one",
             BY_SCRAM,
-            "✕ Denied by scram:built_in_database SCRAM_BAD_PROOF",
+            "✕ Denied Wrong password.",
             [
                 by_method,
-                (SCRAM, "Denied", "SCRAM_BAD_PROOF"),
-                (JWT, "Not reached", ""),
+                ("SCRAM, built-in database", "Denied", "Wrong password"),
+                ("JWT", "Not reached", ""),
             ],
         ),
         (
             "myuser",
             token,
             BY_PASSWORD,
-            "● Allowed by jwt",
+            "● Allowed By JWT.",
             [
-                (BUILT_IN, "Not found", "UNKNOWN_USER"),
-                (SCRAM, "Skipped", "METHOD_MISMATCH"),
-                (JWT, "Allowed", ""),
+                (BUILT_IN_NAME, "Not found", "Unknown user"),
+                ("SCRAM, built-in database", "Skipped", "Other login method"),
+                ("JWT", "Allowed", ""),
             ],
         ),
         (
             "myuser",
             &forged,
             BY_PASSWORD,
-            "✕ Denied by the end of the chain UNKNOWN_USER",
+            "✕ Denied Unknown user.",
             [
-                (BUILT_IN, "Not found", "UNKNOWN_USER"),
-                (SCRAM, "Skipped", "METHOD_MISMATCH"),
-                (JWT, "Not found", "TOKEN_BAD_SIGNATURE"),
+                (BUILT_IN_NAME, "Not found", "Unknown user"),
+                ("SCRAM, built-in database", "Skipped", "Other login method"),
+                ("JWT", "Not found", "Wrong signature"),
             ],
         ),
     ] {
@@ -245,9 +248,9 @@ fn encodings_of(secret: &str) -> [String; 3] {
     [secret.to_owned(), bytes, STANDARD.encode(secret)]
 }
 
-/// Page, cookies, form fields, requested URLs and storage.
+/// Page, cookies, form fields, requested URLs and storage. The password field keeps its input for the next test.
 const BROWSER_STATE: &str = "
-    const fields = [...document.querySelectorAll('input, textarea')].map((field) => field.value);
+    const fields = [...document.querySelectorAll('input:not([type=password]), textarea')].map((field) => field.value);
     const urls = performance.getEntries().map((entry) => entry.name);
     return JSON.stringify([document.documentElement.outerHTML, location.href, document.referrer, document.cookie, fields, urls,
         { ...sessionStorage }, { ...localStorage }]);";
@@ -269,7 +272,7 @@ async fn login_tests_leave_no_password_and_no_metrics(test: &mut BrowserTest) ->
         test_login(test, "All nodes", "ann", secret, method).await?;
         let result = on_one_line(&test.browser.text_of("#result").await?);
         ensure!(
-            result.contains(verdict) && result.contains("on n1, n2, n3"),
+            result.contains(verdict) && result.contains("All nodes agree."),
             "{method}: {result}"
         );
         let state = test.browser.run_script(BROWSER_STATE, vec![]).await?;
@@ -382,30 +385,25 @@ async fn a_login_test_highlights_differing_nodes(test: &mut BrowserTest) -> Resu
     test_login(test, "All nodes", "ann", "the right one", BY_PASSWORD).await?;
     let same = on_one_line(&browser.text_of("#result").await?);
     ensure!(
-        !same.contains("differ") && same.matches("Allowed by").count() == 1 && same.contains("on n1, n2, n3"),
+        same.matches("Allowed By").count() == 1 && same.contains("All nodes agree."),
         "equal results are not combined: {same}"
     );
 
     test_login(test, "All nodes", "myuser", fixtures.token("HS256")?, BY_PASSWORD).await?;
-    browser.wait_for_text("The nodes differ.").await?;
-    let script = "return [...document.querySelectorAll('#result .card')].map((one) => one.innerText)";
-    let results: Vec<String> = serde_json::from_value(browser.run_script(script, vec![]).await?)?;
-    let results: Vec<_> = results.iter().map(|result| on_one_line(result)).collect();
-    ensure!(results.len() == 3, "{results:?}");
-    for (node, result) in (1..).zip(&results) {
-        let (verdict, step) = if node == 3 {
-            (
-                "✕ Denied by the end of the chain UNKNOWN_USER",
-                "Not found TOKEN_BAD_SIGNATURE",
-            )
-        } else {
-            ("● Allowed by jwt", "jwt ● Allowed")
-        };
-        ensure!(
-            result.starts_with(verdict) && result.contains(step) && result.contains(&format!(" on n{node} ")),
-            "n{node}: {result}"
-        );
-    }
+    browser.wait_for_text("Different on n3.").await?;
+    let unknown = (BUILT_IN_NAME, "Not found", "Unknown user");
+    check_result(browser, "● Allowed By JWT.", &[unknown, ("JWT", "Allowed", "")]).await?;
+    browser
+        .find("radio", "n1")
+        .await?
+        .type_keys(thirtyfour::Key::Left + "")
+        .await?;
+    check_result(
+        browser,
+        "✕ Denied Unknown user.",
+        &[unknown, ("JWT", "Not found", "Wrong signature")],
+    )
+    .await?;
     Ok(())
 }
 
@@ -420,17 +418,17 @@ async fn a_draft_is_tested_without_changing_the_chain(test: &mut BrowserTest) ->
     let browser = &test.browser;
     test.open(1, "/authenticators/http/settings").await?;
     browser.fill("URL", &allowing.url()).await?;
-    browser.click_button("Try this draft").await?;
+    browser.click_button("Try a login").await?;
     browser.wait_for_path("/try").await?;
     browser
         .wait_for_text("This test uses the unsaved draft of http.")
         .await?;
-    let unknown = (BUILT_IN, "Not found", "UNKNOWN_USER");
+    let unknown = (BUILT_IN_NAME, "Not found", "Unknown user");
     submit_login(browser, "ann", "a password", BY_PASSWORD).await?;
-    check_result(browser, "● Allowed by http", &[unknown, ("http", "Allowed", "")]).await?;
+    check_result(browser, "● Allowed By http.", &[unknown, ("http", "Allowed", "")]).await?;
     let result = on_one_line(&browser.text_of("#result").await?);
     ensure!(
-        result.contains("on n1, n2, n3") && result.contains("Superuser Yes"),
+        result.contains("All nodes agree.") && result.contains("Superuser Yes"),
         "{result}"
     );
     browser
@@ -447,8 +445,8 @@ async fn a_draft_is_tested_without_changing_the_chain(test: &mut BrowserTest) ->
     })
     .await?;
     submit_login(browser, "ann", "a password", BY_PASSWORD).await?;
-    let denied = ("http", "Denied", "NOT_AUTHORIZED");
-    check_result(browser, "✕ Denied by http NOT_AUTHORIZED", &[unknown, denied]).await?;
+    let denied = ("http", "Denied", "Not authorized");
+    check_result(browser, "✕ Denied Not authorized.", &[unknown, denied]).await?;
     let current = get_authenticator(&test.admin_client().await?, "http").await?;
     ensure!(current == stored, "the draft was stored: {stored:?} {current:?}");
     ensure!(

@@ -17,10 +17,11 @@ mod harness; // the checks of these tests
 mod links; // every page, for every role
 mod live_updates;
 mod login_tests; // the page *Try a login*
+mod new_authenticators; // creating and deleting them
+mod overview; // the start page during an outage
 mod page_size;
 mod settings; // changing authenticators
 mod sign_in; // setup, sign-in and sessions
 mod status; // status and metrics of authenticators
 mod users; // users and imports
 mod without_javascript;
-mod wizard; // creating and deleting authenticators

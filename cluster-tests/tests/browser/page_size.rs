@@ -30,7 +30,9 @@ const ROWS: usize = 50;
 const PAGES: &[&str] = &[
     "/authenticators",
     "/authenticators/new",
-    "/authenticators/new/password_based",
+    "/",
+    "/denials",
+    "/changes",
     "/authenticators/new/password_based/postgresql",
     "/authenticators/new/jwt/none",
     "/authenticators/password_based:built_in_database",
@@ -143,7 +145,8 @@ async fn the_event_stream_is_small_during_logins(test: &mut BrowserTest) -> Resu
     let measure = async {
         let topics = [
             "chain:global",
-            "authenticator:6:global:password_based:built_in_database",
+            "overview:,",
+            "authenticator:,/global/password_based:built_in_database",
             "cluster",
         ];
         let rates = try_join_all(topics.map(|topic| stream_rate(&web_client, topic))).await?;

@@ -1,6 +1,6 @@
 //! Enabling, changing and deleting authenticators.
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use cluster_tests::browser::{BrowserTest, run_browser_test};
 use cluster_tests::calls::{BUILT_IN, create_user, get_authenticator, is_allowed, update_authenticator};
 use cluster_tests::conformance::merge;
@@ -8,7 +8,8 @@ use cluster_tests::{Options, node_binary};
 use portcullis::wire::pb::v1::{self, Role};
 use serde_json::{Value, json};
 
-use super::fixtures::{DATABASE, HTTP, add_databases, add_http, add_postgresql, empty_server, switch_name};
+use super::fixtures::{BUILT_IN_NAME, DATABASE, HTTP, add_databases, add_http, add_postgresql, empty_server};
+use crate::fixtures::open_advanced;
 
 async fn is_enabled(test: &BrowserTest, id: &str) -> Result<bool> {
     Ok(get_authenticator(&test.admin_client().await?, id).await?.enabled == Some(true))
@@ -46,11 +47,12 @@ async fn a_switch_changes_nothing_else_and_asks_before_every_login_is_allowed() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn settings_are_reviewed_validated_and_merged_before_they_are_stored() -> Result<()> {
+async fn settings_are_tested_and_validated_before_they_are_stored() -> Result<()> {
     run_browser_test(Options::new(node_binary!(), 1), async |test| {
         add_postgresql(&test.admin_client().await?, "db", "127.0.0.1:1").await?;
-        test.part(changes_are_reviewed_without_showing_secrets).await?;
-        test.part(concurrent_edits_are_merged_or_shown_as_a_conflict).await?;
+        test.part(a_change_is_confirmed_and_undone_without_showing_secrets)
+            .await?;
+        test.part(a_concurrent_edit_is_shown_before_it_is_replaced).await?;
         test.part(a_changed_hash_or_user_name_setting_shows_the_affected_users)
             .await?;
         test.part(an_invalid_hash_parameter_is_shown_at_its_field).await
@@ -65,13 +67,13 @@ async fn disabling_the_last_authenticator_needs_a_confirmation(test: &mut Browse
     test.open(1, "/authenticators").await?;
     let browser = &test.browser;
     ensure!(
-        browser.find("switch", &switch_name("second")).await?.is("checked"),
+        browser.find("switch", "second").await?.is("checked"),
         "the authenticator is disabled too early"
     );
-    browser.click("switch", &switch_name("second")).await?;
+    browser.click("switch", "second").await?;
     browser.wait_for_text("second is disabled.").await?;
     ensure!(
-        !browser.find("switch", &switch_name("second")).await?.is("checked"),
+        !browser.find("switch", "second").await?.is("checked"),
         "the switch is still on"
     );
     ensure!(!is_enabled(test, "second").await?, "the authenticator is still enabled");
@@ -82,9 +84,9 @@ async fn disabling_the_last_authenticator_needs_a_confirmation(test: &mut Browse
         "Undo did not enable the authenticator"
     );
 
-    browser.click("switch", &switch_name("second")).await?;
+    browser.click("switch", "second").await?;
     browser.wait_for_text("second is disabled.").await?;
-    browser.click("switch", &switch_name(BUILT_IN)).await?;
+    browser.click("switch", BUILT_IN_NAME).await?;
     browser.find("heading", "Disable Built-in database?").await?;
     browser.wait_for_text("Every client will be allowed.").await?;
     ensure!(
@@ -97,7 +99,7 @@ async fn disabling_the_last_authenticator_needs_a_confirmation(test: &mut Browse
         !browser.text().await?.contains("allows every client"),
         "the page warns too early"
     );
-    browser.click("switch", &switch_name(BUILT_IN)).await?;
+    browser.click("switch", BUILT_IN_NAME).await?;
     browser.click_button("Disable and allow every login").await?;
     browser.wait_for_text("allows every client").await?;
     ensure!(
@@ -115,7 +117,7 @@ async fn a_switch_on_an_old_page_changes_no_other_setting(test: &mut BrowserTest
     test.browser.enable_javascript(false).await?;
     test.open(1, "/authenticators/password_based:http").await?;
     change_over_grpc(test, HTTP, json!({ "request_timeout": "750ms" })).await?;
-    test.browser.click("switch", &switch_name(HTTP)).await?;
+    test.browser.click("switch", "HTTP server").await?;
     test.browser.wait_for_text("HTTP server is disabled.").await?;
     let timeout = &settings_of(test, HTTP).await?["request_timeout"];
     ensure!(
@@ -125,47 +127,29 @@ async fn a_switch_on_an_old_page_changes_no_other_setting(test: &mut BrowserTest
     Ok(())
 }
 
-async fn changes_are_reviewed_without_showing_secrets(test: &mut BrowserTest) -> Result<()> {
+async fn a_change_is_confirmed_and_undone_without_showing_secrets(test: &mut BrowserTest) -> Result<()> {
+    test.browser.allow_in_console("status of 422");
     test.sign_in(Role::Editor).await?;
     let browser = &test.browser;
     test.open(1, "/authenticators/db/settings").await?;
     browser.fill("Database", "accounts").await?;
     browser.fill("Password", "the new secret").await?;
-    browser.select_option("If it is unavailable", "Deny the client").await?;
-    browser.click_button("Review changes").await?;
-    browser.wait_for_path("/authenticators/db/settings/review").await?;
-    let mut changes = Vec::new();
-    for row in browser.all_with_role("row").await? {
-        changes.push(row.text().await?.replace('\n', " "));
-    }
-    for line in [
-        "settings.database users accounts",
-        "settings.password (secret) (another secret)",
-        "on_failure next deny",
-    ] {
-        ensure!(
-            changes.iter().any(|change| change == line),
-            "`{line}` is missing in {changes:?}"
-        );
-    }
-    ensure!(changes.len() == 4, "unexpected changes: {changes:?}");
+    open_advanced(browser).await?;
+    browser.select_option("While down", "Deny the client").await?;
+    browser.submit("Save settings").await?;
+    browser
+        .wait_for_text("The test failed on n1. Until it works, clients that reach it are denied.")
+        .await?;
     ensure!(
         !browser.driver().source().await?.contains("the new secret"),
         "the page contains the secret"
     );
     ensure!(
-        settings_of(test, "db").await?["database"] == json!("users"),
-        "the change was stored before the review"
+        settings_of(test, "db").await?["database"] == "users",
+        "the change was stored without a confirmation"
     );
-    browser.click_link("Back to the settings").await?;
-    ensure!(
-        browser.find("textbox", "Database").await?.value == "accounts",
-        "the draft is lost"
-    );
-    browser.click_button("Review changes").await?;
-    browser.click_button("Apply").await?;
-    browser.wait_for_path("/authenticators/db").await?;
-    browser.wait_for_text("Saved as revision").await?;
+    browser.submit("Save anyway").await?;
+    browser.wait_for_text("db is saved.").await?;
     let changed = get_authenticator(&test.admin_client().await?, "db").await?;
     ensure!(
         settings_of(test, "db").await?["database"] == json!("accounts"),
@@ -175,12 +159,17 @@ async fn changes_are_reviewed_without_showing_secrets(test: &mut BrowserTest) ->
         changed.on_failure() == v1::authenticator::OnFailure::Deny,
         "{changed:?}"
     );
+    browser.submit("Undo").await?;
+    ensure!(
+        settings_of(test, "db").await?["database"] == "users",
+        "Undo did not restore the settings"
+    );
     Ok(())
 }
 
-async fn concurrent_edits_are_merged_or_shown_as_a_conflict(test: &mut BrowserTest) -> Result<()> {
+async fn a_concurrent_edit_is_shown_before_it_is_replaced(test: &mut BrowserTest) -> Result<()> {
     test.sign_in(Role::Editor).await?;
-    test.browser.allow_in_console("status of 412");
+    test.browser.allow_in_console("status of 422");
     let browser = &test.browser;
     test.open(1, "/authenticators/db/settings").await?;
     let theirs = json!({ "username": "theirs", "server": "127.0.0.1:2", "password": "for theirs" });
@@ -188,33 +177,24 @@ async fn concurrent_edits_are_merged_or_shown_as_a_conflict(test: &mut BrowserTe
     browser.fill("Database", "mine").await?;
     browser.fill("Server", "127.0.0.1:3").await?;
     browser.fill("Password", "for mine").await?;
-    browser.click_button("Review changes").await?;
-    browser.click_button("Apply").await?;
-    browser.find("heading", "Both changed db").await?;
+    browser.click_button("Save settings").await?;
     browser
-        .wait_for_text("has changed this authenticator since you opened it")
+        .wait_for_text("This authenticator has changed since you opened it.")
         .await?;
-    let chosen = "return [...document.querySelectorAll('input[type=radio]:checked')].map((radio) => radio.name + ' ' + radio.value).sort()";
-    let chosen = browser.run_script(chosen, vec![]).await?;
-    let expected = json!([
-        "choose.settings.database yours",
-        "choose.settings.password yours",
-        "choose.settings.server theirs",
-        "choose.settings.username theirs"
-    ]);
-    ensure!(chosen == expected, "the default choices are {chosen}");
-    let conflict = browser.text_of("tr.differs th").await?;
-    ensure!(conflict == "settings.server", "the page shows a conflict of {conflict}");
-    let mine = browser
-        .all_with_role("radio")
-        .await?
-        .into_iter()
-        .find(|radio| radio.name == "127.0.0.1:3");
-    mine.context("the own value is missing")?.click().await?;
-    browser.click_button("Review the merged settings").await?;
-    browser.wait_for_path("/authenticators/db/settings/review").await?;
-    browser.click_button("Apply").await?;
-    browser.wait_for_text("Saved as revision").await?;
+    let theirs = browser.text_of("[data-focus] table").await?;
+    ensure!(
+        theirs.contains("127.0.0.1:2") && !theirs.contains("for theirs"),
+        "{theirs}"
+    );
+    ensure!(
+        settings_of(test, "db").await?["username"] == "theirs",
+        "the other change was overwritten"
+    );
+    browser.fill("User", "theirs").await?;
+    browser.fill("Password", "for mine").await?;
+    browser.submit("Save settings").await?;
+    browser.submit("Save anyway").await?;
+    browser.wait_for_text("db is saved.").await?;
     let now = settings_of(test, "db").await?;
     ensure!(
         [&now["database"], &now["server"], &now["username"]] == ["mine", "127.0.0.1:3", "theirs"],
@@ -224,6 +204,7 @@ async fn concurrent_edits_are_merged_or_shown_as_a_conflict(test: &mut BrowserTe
 }
 
 async fn a_changed_hash_or_user_name_setting_shows_the_affected_users(test: &mut BrowserTest) -> Result<()> {
+    test.browser.allow_in_console("status of 422");
     let client = test.admin_client().await?;
     for user in ["one", "two", "three"] {
         create_user(&client, user, "secret").await?;
@@ -231,11 +212,12 @@ async fn a_changed_hash_or_user_name_setting_shows_the_affected_users(test: &mut
     test.sign_in(Role::Editor).await?;
     let browser = &test.browser;
     test.open(1, &format!("{DATABASE}/settings")).await?;
+    open_advanced(browser).await?;
     browser.click("radio", "bcrypt").await?;
     browser.select_option("User ID type", "clientid").await?;
-    browser.click_button("Review changes").await?;
-    browser.wait_for_path(&format!("{DATABASE}/settings/review")).await?;
-    browser.wait_for_text("3 users keep their hash").await?;
+    browser.click_button("Save settings").await?;
+
+    browser.wait_for_text("3 users will keep their hash").await?;
     browser
         .wait_for_text("3 users will be looked up by another identifier")
         .await?;
@@ -247,18 +229,20 @@ async fn an_invalid_hash_parameter_is_shown_at_its_field(test: &mut BrowserTest)
     test.browser.allow_in_console("status of 422");
     let browser = &test.browser;
     test.open(1, &format!("{DATABASE}/settings")).await?;
+    open_advanced(browser).await?;
     browser.fill("Login timeout", "8s").await?;
-    browser.click_button("Review changes").await?;
-    browser.click_button("Apply").await?;
-    browser.wait_for_text("Saved as revision").await?;
+    browser.click_button("Save settings").await?;
+
+    browser.wait_for_text("Built-in database is saved.").await?;
 
     test.open(1, &format!("{DATABASE}/settings")).await?;
+    open_advanced(browser).await?;
     browser.fill("Login timeout", "").await?;
     browser.click("radio", "bcrypt").await?;
     browser.fill("Salt rounds", "99").await?;
-    browser.click_button("Review changes").await?;
+    browser.click_button("Save settings").await?;
     browser.wait_for_text("There is a problem").await?;
-    let link = "password hash algorithm.bcrypt.salt rounds: ";
+    let link = "Password hash";
     browser.click_by_prefix("link", link).await?;
     ensure!(
         browser.focused_name().await?.starts_with("Salt rounds"),
@@ -268,10 +252,9 @@ async fn an_invalid_hash_parameter_is_shown_at_its_field(test: &mut BrowserTest)
     let field = browser.find("textbox", "Salt rounds").await?;
     ensure!(field.is("invalid") && field.description.contains('✕'), "{field:?}");
     browser.fill("Salt rounds", "10").await?;
-    browser.click_button("Review changes").await?;
-    browser.wait_for_text("8s").await?;
-    browser.click_button("Apply").await?;
-    browser.wait_for_text("Saved as revision").await?;
+    browser.click_button("Save settings").await?;
+    browser.click_button("Save anyway").await?;
+    browser.wait_for_text("Built-in database is saved.").await?;
     let timeout = get_authenticator(&test.admin_client().await?, BUILT_IN).await?.timeout;
     let seconds = timeout.map(|timeout| (timeout.seconds, timeout.nanos));
     ensure!(seconds == Some((5, 0)), "the timeout is {timeout:?}");

@@ -8,13 +8,14 @@ use portcullis::wire::pb::v1::Role;
 use thirtyfour::By;
 
 use super::fixtures::EXPAND_ALL;
+use crate::fixtures::open_advanced;
 
 /// Banner of a chain that allows every login.
 const OPEN: &str = "allows every client";
 
-async fn fill_required(browser: &Browser, fields: &[(&str, &str)]) -> Result<()> {
+async fn fill_all(browser: &Browser, fields: &[(&str, &str)]) -> Result<()> {
     for (field, text) in fields {
-        browser.fill(&format!("{field} (required)"), text).await?;
+        browser.fill(field, text).await?;
     }
     Ok(())
 }
@@ -25,7 +26,7 @@ async fn a_new_cluster_gets_its_first_account_and_authenticator_in_the_dashboard
     run_browser_test_on(cluster, Browser::start().await?, async |test| {
         test.part(async |test: &mut BrowserTest| the_setup_token_creates_the_first_account_once(test, &token).await)
             .await?;
-        test.part(the_wizard_creates_the_first_authenticator).await
+        test.part(the_form_creates_the_first_authenticator).await
     })
     .await
 }
@@ -59,8 +60,8 @@ async fn a_session_ends_on_every_node_without_loss_of_form_input() -> Result<()>
 }
 
 async fn sign_in_by_hand(test: &BrowserTest, name: &str, password: &str) -> Result<()> {
-    fill_required(&test.browser, &[("Username", name), ("Password", password)]).await?;
-    test.browser.click_button("Sign in").await
+    fill_all(&test.browser, &[("Username", name), ("Password", password)]).await?;
+    test.browser.submit("Sign in").await
 }
 
 async fn sign_in_returns_to_the_requested_page_and_hides_the_reason_of_a_failure(test: &mut BrowserTest) -> Result<()> {
@@ -71,7 +72,7 @@ async fn sign_in_returns_to_the_requested_page_and_hides_the_reason_of_a_failure
     let mut errors = Vec::new();
     for (name, password) in [("vera", "not the password"), ("unknown", PASSWORD)] {
         sign_in_by_hand(test, name, password).await?;
-        test.browser.wait_for_text("There is a problem").await?;
+        test.browser.wait_for_text("Wrong username").await?;
         errors.push(test.browser.text().await?);
     }
     ensure!(
@@ -82,8 +83,7 @@ async fn sign_in_returns_to_the_requested_page_and_hides_the_reason_of_a_failure
     test.browser.wait_for_path("/cluster").await?;
 
     test.open(1, "/").await?;
-    test.browser.wait_for_path("/authenticators").await?;
-    test.browser.find("heading", "Authenticators").await?;
+    test.browser.find("heading", "Overview").await?;
     Ok(())
 }
 
@@ -92,7 +92,7 @@ async fn sign_in_never_redirects_to_another_site(test: &mut BrowserTest) -> Resu
     let other_site = AuthServer::start(|_| Reply::status("204 No Content")).await?;
     test.open(1, &format!("/login?next={}", other_site.url())).await?;
     sign_in_by_hand(test, "vera", PASSWORD).await?;
-    test.browser.wait_for_path("/authenticators").await?;
+    test.browser.wait_for_path("/").await?;
     let web_client = WebClient::new(test.url(1, "")?)?;
     for next in [
         "//evil.example/",
@@ -103,7 +103,7 @@ async fn sign_in_never_redirects_to_another_site(test: &mut BrowserTest) -> Resu
         let fields = [("username", "vera"), ("password", PASSWORD), ("next", next)];
         let response = web_client.post("/login", &fields).await?;
         ensure!(
-            response.location == "/authenticators",
+            response.location == "/",
             "`next={next}` redirects to {}",
             response.location
         );
@@ -128,7 +128,7 @@ async fn a_session_is_valid_and_ends_on_every_node(test: &mut BrowserTest) -> Re
     let browser = &test.browser;
     let cookie = browser.driver().get_named_cookie("__Host-session").await?;
     test.open(2, "/cluster").await?;
-    browser.click("DisclosureTriangle", "vera · viewer").await?;
+    browser.click("DisclosureTriangle", "vera Viewer").await?;
     browser.click_button("Sign out").await?;
     browser.wait_for_path("/login").await?;
     test.cluster.agree().await?;
@@ -168,11 +168,12 @@ async fn form_input_survives_a_new_sign_in_without_secrets(test: &mut BrowserTes
     browser.run_script(EXPAND_ALL, vec![]).await?;
     browser.select_option("Method", "post").await?;
     let deny = "Deny the client";
-    browser.select_option("If it is unavailable", deny).await?;
+    browser.select_option("While down", deny).await?;
     let encrypted = field("settings.ssl.enable").await?;
     encrypted.scroll_into_view().await?;
     encrypted.click().await?;
     for (name, text) in TEXTS.iter().chain(SECRETS) {
+        field(name).await?.clear().await?;
         field(name).await?.send_keys(*text).await?;
     }
     test.cluster.agree().await?;
@@ -180,7 +181,7 @@ async fn form_input_survives_a_new_sign_in_without_secrets(test: &mut BrowserTes
     ensure!(response.status == 303, "{response:?}");
     test.cluster.agree().await?;
 
-    browser.click_button("Create").await?;
+    browser.click_button("Create authenticator").await?;
     browser.wait_for_path("/login").await?;
     let stored = browser.run_script(SESSION_STORAGE, vec![]).await?.to_string();
     ensure!(
@@ -194,18 +195,19 @@ async fn form_input_survives_a_new_sign_in_without_secrets(test: &mut BrowserTes
         let value = field(name).await?.prop("value").await?.unwrap_or_default();
         ensure!(value == text, "the value of {name} is {value:?}");
     }
+    open_advanced(browser).await?;
     ensure!(
         browser.find("combobox", "Method").await?.value == "post"
-            && browser.find("combobox", "If it is unavailable").await?.value == deny
+            && browser.find("combobox", "While down").await?.value == deny
             && field("settings.ssl.enable").await?.is_selected().await?,
         "the selected options are lost"
     );
     let stored = browser.run_script(SESSION_STORAGE, vec![]).await?;
     ensure!(stored == "{}", "the browser still stores {stored}");
-    browser.click_button("Create").await?;
+    browser.click_button("Create authenticator").await?;
     // Nothing listens there.
     browser.click_button("Create anyway").await?;
-    browser.wait_for_text("http is added. It does not work yet.").await?;
+    browser.wait_for_text("http is added.").await?;
     ensure!(
         browser.path().await? == "/authenticators?chain=tcp:default",
         "the authenticator was added to another chain: {}",
@@ -267,18 +269,15 @@ async fn cross_site_forms_are_refused(test: &mut BrowserTest) -> Result<()> {
 async fn a_form_sent_after_the_session_ended_returns_to_its_page(test: &mut BrowserTest) -> Result<()> {
     let signed_out = WebClient::new(test.url(1, "")?)?;
     let same_origin = ("sec-fetch-site", "same-origin");
-    let page = "http://n1:7602/authenticators/jwt/settings/review?chain=tcp:x&draft=7";
+    let page = "http://n1:7602/authenticators/jwt/settings?chain=tcp:x&draft=7";
     for (headers, next) in [
         (
             &[same_origin, ("referer", page)][..],
-            "%2Fauthenticators%2Fjwt%2Fsettings%2Freview%3Fchain%3Dtcp:x%26draft%3D7",
+            "%2Fauthenticators%2Fjwt%2Fsettings%3Fchain%3Dtcp:x%26draft%3D7",
         ),
-        (
-            &[same_origin],
-            "%2Fauthenticators%2Fjwt%2Fsettings%2Fapply%3Fchain%3Dtcp:x",
-        ),
+        (&[same_origin], "%2Fauthenticators%2Fjwt%2Fsettings%3Fchain%3Dtcp:x"),
     ] {
-        let path = "/authenticators/jwt/settings/apply?chain=tcp:x";
+        let path = "/authenticators/jwt/settings?chain=tcp:x";
         let response = signed_out.post_with_headers(path, &[("draft", "7")], headers).await?;
         ensure!(response.location == format!("/login?next={next}"), "{response:?}");
     }
@@ -288,7 +287,6 @@ async fn a_form_sent_after_the_session_ended_returns_to_its_page(test: &mut Brow
             "/authenticators/jwt/enabled?chain=tcp:x",
             "/authenticators/jwt?chain=tcp:x",
         ),
-        ("/authenticators/jwt/settings/apply", "/authenticators/jwt/settings"),
         ("/authenticators/db/users/ann/delete", "/authenticators/db/users/ann"),
         ("/operators/keys", "/operators"),
         ("/operators/accounts", "/operators"),
@@ -329,13 +327,13 @@ async fn the_setup_token_creates_the_first_account_once(test: &mut BrowserTest, 
         ("Password", PASSWORD),
         ("Repeat password", PASSWORD),
     ];
-    fill_required(browser, &fields).await?;
+    fill_all(browser, &fields).await?;
     browser.click_button("Create account").await?;
     browser.wait_for_text("There is a problem").await?;
     fields[0].1 = token;
-    fill_required(browser, &fields).await?;
+    fill_all(browser, &fields).await?;
     browser.click_button("Create account").await?;
-    browser.wait_for_path("/authenticators").await?;
+    browser.wait_for_path("/").await?;
     browser.wait_for_text(OPEN).await?;
 
     let fields = [
@@ -353,7 +351,7 @@ async fn the_setup_token_creates_the_first_account_once(test: &mut BrowserTest, 
     Ok(())
 }
 
-async fn the_wizard_creates_the_first_authenticator(test: &mut BrowserTest) -> Result<()> {
+async fn the_form_creates_the_first_authenticator(test: &mut BrowserTest) -> Result<()> {
     test.sign_in(Role::Editor).await?;
     test.open(1, "/help").await?;
     let browser = &test.browser;
@@ -362,22 +360,8 @@ async fn the_wizard_creates_the_first_authenticator(test: &mut BrowserTest) -> R
     browser.wait_for_text(OPEN).await?;
     browser.click_link("Add the first authenticator").await?;
     browser.wait_for_path("/authenticators/new").await?;
-    browser.wait_for_text("Step 1 of 3").await?;
-    browser.click_by_prefix("link", "Password").await?;
-    browser.wait_for_path("/authenticators/new/password_based").await?;
-    browser.wait_for_text("Step 2 of 3").await?;
-    browser.reload().await?;
     browser.click_by_prefix("link", "Built-in database").await?;
-    let last = "/authenticators/new/password_based/built_in_database";
-    browser.wait_for_path(last).await?;
-    browser.reload().await?;
-    browser.wait_for_text("Step 3 of 3").await?;
-    browser.driver().back().await?;
-    browser.wait_for_path("/authenticators/new/password_based").await?;
-    browser.find("heading", "Where are the credentials?").await?;
-    browser.driver().forward().await?;
-    browser.wait_for_path(last).await?;
-    browser.click_button("Create").await?;
+    browser.click_button("Create authenticator").await?;
     browser.wait_for_path("/authenticators").await?;
     browser.find("link", "Built-in database").await?;
     browser.wait_for_text("Built-in database is added.").await?;

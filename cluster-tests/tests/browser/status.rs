@@ -36,16 +36,12 @@ async fn an_outage_of_a_backend_and_its_end_are_shown_without_reloading() -> Res
         test.sign_in(Role::Viewer).await?;
         test.open(1, "/authenticators").await?;
         let browser = &test.browser;
-        wait_for_health(browser, "db", &["●", "Connected"]).await?;
-        ensure!(
-            !browser.text().await?.contains("does not answer"),
-            "the banner is shown too early"
-        );
+        wait_for_health(browser, "db", &["●", "Ready"]).await?;
 
         database.kill()?;
-        wait_for_health(browser, "db", &["✕", "Disconnected"]).await?;
-        browser.wait_for_announcement("db is disconnected").await?;
-        browser.wait_for_text("db does not answer on n1, n2, n3").await?;
+        wait_for_health(browser, "db", &["✕", "Down"]).await?;
+        browser.wait_for_announcement("db: Down").await?;
+        browser.find("link", "Authenticators 1 down").await?;
         let nodes = browser
             .driver()
             .find(thirtyfour::By::Css("#chain > li[data-id=db] details.nodes"))
@@ -54,18 +50,15 @@ async fn an_outage_of_a_backend_and_its_end_are_shown_without_reloading() -> Res
         wait_for_page("the list of nodes", async || {
             let listed = browser.text_of("#chain > li[data-id=db] details.nodes ul").await?;
             ensure!(["n1", "n2", "n3"].iter().all(|node| listed.contains(node)), "{listed}");
-            ensure!(listed.matches("Disconnected").count() == 3, "{listed}");
+            ensure!(listed.matches("Connection refused").count() == 3, "{listed}");
             Ok(Some(()))
         })
         .await?;
         // A focused row is not replaced.
         browser.run_script("document.activeElement.blur()", vec![]).await?;
         database.start_again().await?;
-        wait_for_health(browser, "db", &["●", "Connected"]).await?;
-        ensure!(
-            !browser.text().await?.contains("does not answer"),
-            "the banner is still shown"
-        );
+        wait_for_health(browser, "db", &["●", "Ready"]).await?;
+        browser.find("link", "Authenticators").await?;
         Ok(())
     })
     .await
@@ -74,8 +67,8 @@ async fn an_outage_of_a_backend_and_its_end_are_shown_without_reloading() -> Res
 /// Counters of a node's row: allowed, denied, not found.
 async fn counters(test: &BrowserTest, row: &str) -> Result<Vec<String>> {
     let script = "
-        const row = [...document.querySelectorAll('#by-node tr')].find((row) => row.cells[0].textContent === arguments[0]);
-        return [2, 3, 4].map((cell) => row.cells[cell].textContent)";
+        const row = [...document.querySelectorAll('#by-node tr')].find((row) => row.cells[0].textContent.endsWith(arguments[0]));
+        return [1, 2, 3].map((cell) => row.cells[cell].title.split(' ')[0])";
     Ok(serde_json::from_value(
         test.browser.run_script(script, vec![row.into()]).await?,
     )?)
@@ -120,32 +113,16 @@ async fn logins_are_shown_for_each_node_and_in_total(test: &mut BrowserTest) -> 
         .await?;
     }
     let browser = &test.browser;
-    let tiles = browser.text_of("#figures").await?;
+    browser
+        .find("image", "Logins per second; the table has the same data")
+        .await?;
+    browser.click_link("Wrong password").await?;
+    browser.wait_for_path("/denials").await?;
+    let denials = text_on_one_line(browser, "#denials").await?;
     ensure!(
-        ["Allowed\n4", "Denied\n3", "Not found\n2"]
-            .iter()
-            .all(|tile| tiles.contains(tile)),
-        "{tiles}"
+        denials.contains("ann ×3 Wrong password n2") && !denials.contains("unknown"),
+        "{denials}"
     );
-    browser.wait_for_text("BAD_USERNAME_OR_PASSWORD").await?;
-
-    wait_for_page("the chart", async || {
-        browser
-            .find("image", "Logins per second; the table below has the same data")
-            .await
-            .map(Some)
-    })
-    .await?;
-    let show_table = browser.find("DisclosureTriangle", "Show as a table").await?;
-    show_table.click().await?;
-    let table = browser.find("region", "Logins per second").await?;
-    let rows = browser.all_within(&table, "row").await?;
-    let mut texts = Vec::new();
-    for row in &rows {
-        texts.push(row.text().await?);
-    }
-    let points = texts.iter().filter(|row| row.contains("UTC") && row.contains("/s"));
-    ensure!(rows.len() >= 3 && points.count() == rows.len() - 1, "{texts:?}");
     Ok(())
 }
 
@@ -154,28 +131,25 @@ async fn a_stopped_node_is_listed_and_its_rate_expires(test: &mut BrowserTest) -
     let stopped = test.cluster.follower().await?;
     let shown_by = test.cluster.others(stopped)[0];
     test.open(shown_by, "/authenticators").await?;
-    wait_for_health(&test.browser, BUILT_IN, &["●", "Connected"]).await?;
+    wait_for_health(&test.browser, BUILT_IN, &["●", "Ready"]).await?;
     let client = test.cluster.client(stopped).await?;
     for _ in 0..20 {
         login(&client, "unknown", "x").await?;
     }
     test.cluster.node_mut(stopped)?.kill().await?;
-    wait_for_health(&test.browser, BUILT_IN, &["▲", &format!("No answer from n{stopped}")]).await?;
+    wait_for_health(&test.browser, BUILT_IN, &["▲", "2 of 3 nodes"]).await?;
     wait_for_page("the rate of two nodes", async || {
-        let shown = test.browser.text_of("#chain .rate").await?;
-        ensure!(
-            shown.starts_with("0/s") && shown.contains("2 of 3 nodes"),
-            "the rate is {shown}"
-        );
+        let shown = test.browser.text_of("#rate").await?;
+        ensure!(shown == "0 logins/s", "the rate is {shown}");
         Ok(Some(()))
     })
     .await?;
     test.open(shown_by, &format!("/authenticators/{BUILT_IN}")).await?;
-    let tiles = test.browser.text_of("#figures").await?;
-    ensure!(tiles.contains("Rate\n0/s") && tiles.contains("2 of 3 nodes"), "{tiles}");
+    let row = test.browser.text_of(&format!("#on-{stopped}")).await?;
+    ensure!(row.contains("No answer"), "{row}");
     test.cluster.node_mut(stopped)?.start()?;
     test.open(shown_by, "/authenticators").await?;
-    wait_for_health(&test.browser, BUILT_IN, &["●", "Connected"]).await?;
+    wait_for_health(&test.browser, BUILT_IN, &["●", "Ready"]).await?;
     test.cluster.ready().await
 }
 
@@ -192,7 +166,7 @@ async fn a_backend_that_no_node_reaches_is_named(test: &mut BrowserTest) -> Resu
     test.browser
         .wait_for_text("No node reaches the backend of unreachable.")
         .await?;
-    for (row, word) in [(2, "Connected"), (3, "Disconnected")] {
+    for (row, word) in [(2, "Ready"), (3, "Down")] {
         wait_for_page(&format!("{word} on every node"), async || {
             let shown = text_on_one_line(&test.browser, &format!("#matrix tbody tr:nth-child({row})")).await?;
             ensure!(shown.matches(word).count() == 3, "the row is `{shown}`");

@@ -50,7 +50,9 @@ async fn users_are_created_changed_restored_and_searched() -> Result<()> {
     run_browser_test(Options::new(node_binary!(), 1), async |test| {
         test.part(a_user_is_created_and_changed).await?;
         test.part(a_deleted_user_is_restored_with_its_password).await?;
-        test.part(users_are_searched_filtered_and_paged).await
+        test.part(users_are_searched_filtered_and_paged).await?;
+        test.part(ticked_users_are_disabled_and_deleted).await?;
+        test.part(a_new_user_gets_a_generated_password).await
     })
     .await
 }
@@ -76,7 +78,7 @@ async fn a_user_is_created_and_changed(test: &mut BrowserTest) -> Result<()> {
     browser.wait_for_text("No users yet").await?;
     for exists in [false, true] {
         test.open(1, &format!("{USERS}/new")).await?;
-        browser.fill("Name (required)", "ann").await?;
+        browser.fill("Username", "ann").await?;
         browser.fill("Password", "secret").await?;
         browser.click_button("Add user").await?;
         browser
@@ -84,7 +86,7 @@ async fn a_user_is_created_and_changed(test: &mut BrowserTest) -> Result<()> {
             .await?;
     }
     ensure!(
-        browser.find("textbox", "Name (required)").await?.is("invalid"),
+        browser.find("textbox", "Username").await?.is("invalid"),
         "the field is not marked as invalid"
     );
     ensure!(is_allowed(&client, "ann", "secret").await?, "ann cannot log in");
@@ -94,7 +96,7 @@ async fn a_user_is_created_and_changed(test: &mut BrowserTest) -> Result<()> {
     let superuser = browser.find("checkbox", "Superuser").await?;
     ensure!(!superuser.is("checked"), "ann is already a superuser");
     superuser.click().await?;
-    browser.click_button("Save").await?;
+    browser.submit("Save user").await?;
     browser.wait_for_text("ann is saved.").await?;
     ensure!(
         get_user(&client, "ann").await?.is_superuser,
@@ -103,7 +105,7 @@ async fn a_user_is_created_and_changed(test: &mut BrowserTest) -> Result<()> {
     ensure!(is_allowed(&client, "ann", "secret").await?, "the password has changed");
     browser.click_link("ann").await?;
     browser.click("checkbox", "Disabled").await?;
-    browser.click_button("Save").await?;
+    browser.submit("Save user").await?;
     browser.wait_for_text("Disabled").await?;
     ensure!(
         !is_allowed(&client, "ann", "secret").await?,
@@ -137,14 +139,14 @@ async fn users_are_searched_filtered_and_paged(test: &mut BrowserTest) -> Result
     test.sign_in(Role::Viewer).await?;
     let browser = &test.browser;
     test.open(1, USERS).await?;
-    browser.wait_for_text("120 users").await?;
+    browser.wait_for_text("120 in").await?;
     let (mut pages, mut all) = (Vec::<Vec<String>>::new(), BTreeSet::new());
     for step in 0..3 {
         let page = wait_for_names(test, |names| pages.last().is_none_or(|last| last != names)).await?;
         all.extend(page.clone());
         pages.push(page);
         if step < 2 {
-            browser.click_link("Next page").await?;
+            browser.click_link("Next").await?;
         }
     }
     ensure!(
@@ -153,38 +155,74 @@ async fn users_are_searched_filtered_and_paged(test: &mut BrowserTest) -> Result
     );
     ensure!(all.len() == 120, "{} different users are shown", all.len());
     ensure!(
-        !browser.has("link", "Next page").await?,
+        browser.find("link", "Next").await?.is("disabled"),
         "the last page links to a next one"
     );
     for page in [1, 0] {
-        browser.click_link("Previous page").await?;
+        browser.click_link("Previous").await?;
         wait_for_names(test, |names| names == pages[page]).await?;
     }
     ensure!(
-        !browser.has("link", "Previous page").await?,
+        !browser.has("link", "Previous").await?,
         "the first page links to a previous one"
     );
 
-    browser.fill("Name starts with", "device-11").await?;
+    browser.fill("Username starts with", "device-11").await?;
     browser.click_button("Search").await?;
     wait_for_names(test, |names| {
         names.len() == 10 && names.iter().all(|name| name.starts_with("device-11"))
     })
     .await?;
-    browser.select_option("Superuser", "Yes").await?;
-    browser.click_button("Search").await?;
+    browser.click("checkbox", "Superusers only").await?;
     wait_for_names(test, |names| names == ["device-110"]).await?;
     browser.click_link("Clear").await?;
     wait_for_names(test, |names| names == pages[0]).await?;
-    browser.fill("Name contains", "e-09").await?;
+    browser.fill("Username starts with", "e-09").await?;
     browser.click_button("Search").await?;
+    browser.click_link("Search inside names").await?;
     wait_for_names(test, |names| {
         names.len() == 10 && names.iter().all(|name| name.contains("e-09"))
     })
     .await?;
-    browser.fill("Name contains", "missing").await?;
+    browser.fill("Username contains", "missing").await?;
     browser.click_button("Search").await?;
     browser.wait_for_text("No matching users").await?;
+    Ok(())
+}
+
+async fn ticked_users_are_disabled_and_deleted(test: &mut BrowserTest) -> Result<()> {
+    test.sign_in(Role::Editor).await?;
+    let (browser, client, ticked) = (&test.browser, test.admin_client().await?, ["device-001", "device-003"]);
+    test.open(1, USERS).await?;
+    for name in ticked {
+        browser.click("checkbox", &format!("Select {name}")).await?;
+    }
+    browser.submit("Disable").await?;
+    browser.click_link("Disabled").await?;
+    wait_for_names(test, |names| names == ticked).await?;
+    browser.click("checkbox", "Select all").await?;
+    browser.submit("Delete…").await?;
+    ensure!(get_user(&client, ticked[0]).await?.disabled, "the user is not disabled");
+    browser.submit("Delete 2 users").await?;
+    browser.wait_for_text("118 in").await
+}
+
+async fn a_new_user_gets_a_generated_password(test: &mut BrowserTest) -> Result<()> {
+    test.sign_in(Role::Editor).await?;
+    let browser = &test.browser;
+    test.open(1, USERS).await?;
+    browser.click("DisclosureTriangle", "Add user").await?;
+    browser.fill("Username", "new").await?;
+    let password = browser.find("textbox", "Password").await?.value;
+    browser.submit("Add user").await?;
+    ensure!(
+        is_allowed(&test.admin_client().await?, "new", &password).await?,
+        "the user cannot log in"
+    );
+    ensure!(
+        !browser.driver().source().await?.contains(&password),
+        "the password is shown again"
+    );
     Ok(())
 }
 
@@ -200,7 +238,7 @@ async fn upload(test: &BrowserTest, file: &Path, content: &str, button: &str) ->
 async fn import_templates_can_be_uploaded_unchanged(test: &mut BrowserTest) -> Result<()> {
     test.sign_in(Role::Editor).await?;
     let browser = &test.browser;
-    for (link, content) in [("with passwords", "passwords"), ("with hashes", "hashed passwords")] {
+    for (link, content) in [("with passwords", "Passwords"), ("with hashes", "Hashed passwords")] {
         test.open(1, &format!("{USERS}/import")).await?;
         browser.click_link(link).await?;
         let folder = browser.downloads();
@@ -241,11 +279,11 @@ async fn an_upload_is_checked_first_and_errors_are_listed_without_passwords(test
     let file = folder.path().join("users.csv");
     fs::write(&file, file_with_bad_rows())?;
     let browser = &test.browser;
-    upload(test, &file, "passwords", "Check only").await?;
+    upload(test, &file, "Passwords", "Check only").await?;
     browser
         .wait_for_text("4,991 rows can be stored, 9 cannot. Nothing was stored.")
         .await?;
-    upload(test, &file, "passwords", "Import users").await?;
+    upload(test, &file, "Passwords", "Import users").await?;
     browser
         .wait_for_text("Nothing was stored: 9 invalid rows rejected.")
         .await?;
@@ -300,7 +338,7 @@ async fn start_import(test: &BrowserTest, count: usize) -> Result<tempfile::Temp
         .map(|number| format!("slow-{number},secret,false\n"))
         .collect();
     fs::write(&file, format!("user_id,password,is_superuser\n{rows}"))?;
-    upload(test, &file, "passwords", "Import users").await?;
+    upload(test, &file, "Passwords", "Import users").await?;
     Ok(folder)
 }
 

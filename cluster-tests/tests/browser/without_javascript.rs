@@ -8,7 +8,8 @@ use cluster_tests::calls::{BUILT_IN, global_chain, is_allowed};
 use cluster_tests::{Options, node_binary};
 use portcullis::wire::pb::v1::Role;
 
-use super::fixtures::{USERS, switch_name};
+use super::fixtures::USERS;
+use crate::fixtures::{choose_in_menu, open_advanced};
 
 /// A button that only works with JavaScript.
 const SEARCH: &str = "Search Ctrl K";
@@ -21,21 +22,23 @@ async fn the_dashboard_works_without_javascript() -> Result<()> {
         let browser = &test.browser;
         browser.enable_javascript(false).await?;
         test.open(1, "/login").await?;
-        browser.fill("Username (required)", "edgar").await?;
-        browser.fill("Password (required)", PASSWORD).await?;
+        browser.fill("Username", "edgar").await?;
+        browser.fill("Password", PASSWORD).await?;
         browser.click_button("Sign in").await?;
-        browser.wait_for_path("/authenticators").await?;
+        browser.wait_for_path("/").await?;
+        test.open(1, "/authenticators").await?;
         ensure!(!browser.has("button", SEARCH).await?, "JavaScript runs");
 
         browser.click_link("Add authenticator").await?;
-        browser.click_by_prefix("link", "Password").await?;
+
         browser.click_by_prefix("link", "Built-in database").await?;
+        open_advanced(browser).await?;
         browser.fill("Name", "second").await?;
-        browser.click_button("Create").await?;
+        browser.click_button("Create authenticator").await?;
         browser.wait_for_text("second is added.").await?;
 
-        browser.click_button("Move second up").await?;
-        browser.wait_for_text("second is now 1 of 2.").await?;
+        choose_in_menu(browser, "second", "Move up").await?;
+        browser.wait_for_text("second is now step 1.").await?;
         ensure!(
             global_chain(&client).await? == ["second", BUILT_IN],
             "the authenticator was not moved"
@@ -43,15 +46,15 @@ async fn the_dashboard_works_without_javascript() -> Result<()> {
         browser.click_button("Undo").await?;
         browser.wait_for_text("Order changed.").await?;
 
-        browser.click("switch", &switch_name("second")).await?;
+        browser.click("switch", "second").await?;
         browser.wait_for_text("second is disabled.").await?;
         ensure!(
-            !browser.find("switch", &switch_name("second")).await?.is("checked"),
+            !browser.find("switch", "second").await?.is("checked"),
             "the switch is still on"
         );
 
         test.open(1, &format!("{USERS}/new")).await?;
-        browser.fill("Name (required)", "ann").await?;
+        browser.fill("Username", "ann").await?;
         browser.fill("Password", "secret").await?;
         browser.click_button("Add user").await?;
         browser.wait_for_text("ann can log in.").await?;
@@ -64,7 +67,7 @@ async fn the_dashboard_works_without_javascript() -> Result<()> {
             "user_id,password,is_superuser\nbob,secret,false\n,secret,false\n",
         )?;
         test.open(1, USERS).await?;
-        browser.click_link("Import…").await?;
+        browser.click_link("Import").await?;
         browser.choose_file(&file).await?;
         browser.click("checkbox", "All or nothing").await?;
         browser.click_button("Import users").await?;
@@ -77,8 +80,8 @@ async fn the_dashboard_works_without_javascript() -> Result<()> {
         test.open(1, "/try").await?;
         browser.fill("Username", "bob").await?;
         browser.fill("Password or token", "not the secret").await?;
-        browser.click_button("Try").await?;
-        browser.wait_for_text("BAD_USERNAME_OR_PASSWORD").await?;
+        browser.submit("Try login").await?;
+        browser.wait_for_text("Wrong password").await?;
 
         ensure!(!browser.has("button", SEARCH).await?, "JavaScript runs");
         browser.enable_javascript(true).await?;
@@ -86,7 +89,7 @@ async fn the_dashboard_works_without_javascript() -> Result<()> {
         browser.find("button", SEARCH).await?;
         browser.enable_javascript(false).await?;
         test.open(1, "/try").await?;
-        browser.click("DisclosureTriangle", "edgar · editor").await?;
+        browser.click("DisclosureTriangle", "edgar Editor").await?;
         browser.click_button("Sign out").await?;
         browser.wait_for_path("/login").await
     })

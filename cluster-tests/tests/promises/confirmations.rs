@@ -90,7 +90,7 @@ async fn pages_warn_when_every_login_is_allowed(cluster: &Cluster) -> Result<()>
 async fn settings_that_fail_their_test_need_a_confirmation(cluster: &Cluster) -> Result<()> {
     let client = cluster.client(1).await?;
     let editor = web_client(cluster, 1, Role::Editor).await?;
-    let wizard = "/authenticators/new/password_based/redis";
+    let form = "/authenticators/new/password_based/redis";
     // Nothing listens on port 1.
     let fields = [
         ("id", "cache"),
@@ -98,9 +98,9 @@ async fn settings_that_fail_their_test_need_a_confirmation(cluster: &Cluster) ->
         ("settings.cmd", "HMGET user:${username} password_hash"),
         ("on_failure", "deny"),
     ];
-    let warning = "The test failed on n1. </strong>If you continue, clients that reach it are denied until";
+    let warning = "The test failed on n1. Until it works, clients that reach it are denied.";
     let refused_form = editor
-        .post(wizard, &[&fields[..], &[("action", "create")]].concat())
+        .post(form, &[&fields[..], &[("action", "save")]].concat())
         .await?;
     ensure!(
         refused_form.status == 422 && refused_form.body.contains(warning),
@@ -111,22 +111,24 @@ async fn settings_that_fail_their_test_need_a_confirmation(cluster: &Cluster) ->
         "the authenticator was created without a confirmation"
     );
     let draft = refused_form.hidden_field("draft")?;
-    let anyway = [("draft", &*draft), ("action", "create-anyway")];
-    let created = editor.post(wizard, &anyway).await?;
+    let anyway = [("draft", &*draft), ("action", "save-anyway")];
+    let other = editor
+        .post(form, &[&fields[..], &anyway, &[("timeout", "3s")]].concat())
+        .await?;
+    ensure!(
+        other.status == 422,
+        "a confirmation holds for other settings: {other:?}"
+    );
+    let created = editor.post(form, &[&fields[..], &anyway].concat()).await?;
     ensure!(created.status == 303, "{created:?}");
     ensure!(
         global_chain(&client).await? == [BUILT_IN, "cache"],
         "the authenticator is not the last of the chain"
     );
 
-    let changed = [
-        &fields[2..],
-        &[("settings.server", "127.0.0.1:2"), ("action", "review")],
-    ]
-    .concat();
-    let review = editor.post("/authenticators/cache/settings", &changed).await?;
-    ensure!(review.status == 303, "{review:?}");
-    page_contains(&editor, &review.location, &[warning, "127.0.0.1:2"]).await?;
+    let changed = [&fields[2..], &[("settings.server", "127.0.0.1:2"), ("action", "save")]].concat();
+    let refused = editor.post("/authenticators/cache/settings", &changed).await?;
+    ensure!(refused.status == 422 && refused.body.contains(warning), "{refused:?}");
     delete_authenticator(&client, "cache").await?;
     Ok(())
 }
@@ -269,11 +271,11 @@ async fn a_weaker_hash_algorithm_causes_a_warning(cluster: &Cluster) -> Result<(
     );
 
     let editor = web_client(cluster, 1, Role::Editor).await?;
-    let form = [("settings.password_hash_algorithm", "plain"), ("action", "review")];
+    let form = [("settings.password_hash_algorithm", "plain"), ("action", "save")];
     let sent = editor
         .post(&format!("/authenticators/{BUILT_IN}/settings"), &form)
         .await?;
-    page_contains(&editor, &sent.location, &[WARNING, "Apply"]).await?;
+    ensure!(sent.status == 422 && sent.body.contains(WARNING), "{sent:?}");
     Ok(())
 }
 
@@ -287,10 +289,7 @@ async fn forbidden_actions_are_disabled_with_a_reason(cluster: &Cluster) -> Resu
     page_contains(
         &viewer,
         &settings,
-        &[
-            &disabled("Delete…", "editors and admins"),
-            &disabled("Operators", "admins"),
-        ],
+        &[&disabled("Delete…", "editors and admins"), "Only admins can do this."],
     )
     .await?;
     page_lacks(&viewer, "/cluster", "href=\"/operators\"").await?;

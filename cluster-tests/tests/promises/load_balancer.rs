@@ -98,7 +98,7 @@ async fn drafts_with_secrets_work_behind_a_load_balancer(cluster: &Cluster) -> R
     ensure!(tested.status == 200, "{tested:?}");
     let draft = tested.hidden_field("draft")?;
     editor
-        .post(page, &[&form[..], &[("draft", &draft), ("action", "create")]].concat())
+        .post(page, &[&form[..], &[("draft", &draft), ("action", "save")]].concat())
         .await?;
     cluster.agree().await?;
     ensure!(
@@ -107,30 +107,27 @@ async fn drafts_with_secrets_work_behind_a_load_balancer(cluster: &Cluster) -> R
     );
 
     let page = "/authenticators/tokens/settings";
-    let base = editor.get(page).await?.hidden_field("base")?;
-    let change = [
-        &form[..],
-        &[("settings.secret", SECOND), ("base", &base), ("action", "review")],
-    ]
-    .concat();
-    let review = editor.post(page, &change).await?.location;
-    let draft = review.split_once("draft=").context("no draft")?.1.to_owned();
+    let change = [&form[..], &[("settings.secret", SECOND), ("action", "test")]].concat();
+    let draft = editor.next_node()?.post(page, &change).await?.hidden_field("draft")?;
+    let (other_editor, with_draft) = (
+        Balanced::editor(cluster, "edith").await?,
+        format!("{page}?draft={draft}"),
+    );
     for _ in 0..3 {
-        let shown = editor.get(&review).await?;
+        let shown = editor.get(&with_draft).await?;
         ensure!(
-            shown.status == 200 && shown.body.contains("(another secret)") && !shown.body.contains(SECOND),
+            shown.hidden_field("settings.secret.typed").is_ok() && !shown.body.contains(SECOND),
             "{shown:?}"
         );
-    }
-    let other_editor = Balanced::editor(cluster, "edith").await?;
-    for _ in 0..3 {
-        let other = other_editor.get(&review).await?;
+        let other = other_editor.get(&with_draft).await?;
         ensure!(
             other.location == page,
             "the draft is shown to another editor: {other:?}"
         );
     }
-    let applied = editor.post(&format!("{page}/apply"), &[("draft", &draft)]).await?;
+    let applied = editor
+        .post(page, &[&form[..], &[("draft", &draft), ("action", "save")]].concat())
+        .await?;
     ensure!(applied.location == "/authenticators/tokens", "{applied:?}");
     cluster.agree().await?;
     for id in cluster.ids() {

@@ -15,6 +15,7 @@ mod audit;
 mod authenticators;
 mod authorization;
 mod backends;
+mod backup; // and restore
 mod benchmarks;
 mod blocked_log;
 mod bootstrap;

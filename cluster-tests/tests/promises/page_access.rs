@@ -19,6 +19,10 @@ const FOR_ALL: &[&str] = &[
     "/authenticators/password_based:built_in_database/users/ada",
     "/authenticators/password_based:built_in_database/users/import/template.csv?kind=plain",
     "/try",
+    "/",
+    "/?range=24h&view=table",
+    "/denials",
+    "/changes",
     "/cluster",
     "/settings",
     "/account",
@@ -28,7 +32,7 @@ const FOR_ALL: &[&str] = &[
 ];
 const FOR_EDITORS: &[&str] = &[
     "/authenticators/new",
-    "/authenticators/new/password_based",
+    "/authenticators/password_based:built_in_database/skip",
     "/authenticators/new/password_based/redis",
     "/authenticators/new/jwt/none",
     "/authenticators/password_based:built_in_database/delete",
@@ -122,8 +126,10 @@ async fn forbidden_changes_are_refused(web_clients: &[(Role, WebClient)]) -> Res
     let path = |path: &str| format!("{DATABASE}{path}");
     for (path, fields) in [
         (path("/enabled"), &[("enabled", "false"), ("sure", "true")][..]),
-        (path("/settings"), &[("action", "review")]),
+        (path("/settings"), &[("action", "save")]),
         (path("/reset"), &[]),
+        (path("/skip"), &[]),
+        (path("/users"), &[("user", "ada"), ("action", "disable")]),
         (path("/delete"), &[]),
         (path("/users/new"), &[]),
         (path("/users/ada/delete"), &[]),
@@ -145,7 +151,7 @@ async fn forbidden_changes_are_refused(web_clients: &[(Role, WebClient)]) -> Res
             "{path}: {response:?}"
         );
     }
-    for path in ["/settings", "/operators/keys", "/cluster/snapshot"] {
+    for path in ["/settings", "/operators/keys", "/cluster/snapshot", "/cluster/join"] {
         let response = web_clients[1].1.post(path, &[]).await?;
         ensure!(response.status == 403, "{path}: {}", response.status);
     }

@@ -67,7 +67,7 @@ async fn stored_secrets_go_only_to_their_server() -> Result<()> {
     ensure_account(&admin, "edgar", Role::Editor, PASSWORD).await?;
     let web_client = WebClient::new(url.clone())?.sign_in("edgar", PASSWORD).await?;
     let moved = format!("{}/auth", other_server.url());
-    for action in ["test", "try", "review"] {
+    for action in ["test", "try", "save"] {
         let form = [
             ("settings.method", "post"),
             ("settings.url", &*moved),

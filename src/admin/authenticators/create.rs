@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 use super::secrets::redirected_reference;
 use crate::admin::authenticators::chains::chain_or_global;
 use crate::admin::authenticators::list::AuthenticatorView;
-use crate::admin::authenticators::secrets::{check_settings, hide_unchanged, schema_of};
+use crate::admin::authenticators::secrets::check_settings;
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, WriteOptions};
 use crate::audit::{self, AuditClass};
@@ -86,12 +86,6 @@ impl Admin {
     /// Checks whether the draft can be stored.
     pub fn check_authenticator(&self, draft: AuthenticatorDraft) -> Result<(), AdminError> {
         self.record_of_draft(draft).map(drop)
-    }
-
-    /// The settings of a draft as they would be stored, with all defaults; a stored secret stays hidden. Invalid settings are returned
-    /// unchanged.
-    pub fn filled_draft(&self, draft: &AuthenticatorDraft) -> Map<String, Value> {
-        fill_draft(draft, |key| self.store.authenticator(key))
     }
 
     /// Warnings about the draft, for example that it weakens stored passwords. Empty if it cannot be stored.
@@ -197,24 +191,6 @@ fn check_draft(
     })
 }
 
-fn fill_draft(
-    draft: &AuthenticatorDraft,
-    stored: impl FnOnce(&AuthenticatorKey) -> Option<AuthenticatorRecord>,
-) -> Map<String, Value> {
-    let given = Value::Object(draft.settings.clone());
-    let record = check_draft(draft.clone(), stored).ok();
-    let settings = record.and_then(|record| {
-        let schema = schema_of(&record.mechanism, &record.backend)?;
-        let mut settings = serde_json::from_str(&record.settings).ok()?;
-        hide_unchanged(&mut settings, &given, schema);
-        Some(settings)
-    });
-    match settings {
-        Some(Value::Object(settings)) => settings,
-        _ => draft.settings.clone(),
-    }
-}
-
 fn check_name(field: &str, name: &str, violations: &mut Vec<Violation>) {
     if name.len() > MAX_NAME_BYTES {
         violations.push(Violation::new(
@@ -309,26 +285,6 @@ mod tests {
         assert!(is_enabled(None, json!({})));
         assert!(!is_enabled(Some(false), json!({})));
         assert!(!is_enabled(None, json!({"enable": false})));
-    }
-
-    #[test]
-    fn defaults_are_filled_in_while_a_stored_secret_stays_hidden() {
-        // The mask itself is not valid base64.
-        let settings =
-            |secret: &str| json!({"algorithm": "hmac-based", "secret": secret, "secret_base64_encoded": true});
-        let draft = |settings: Value| AuthenticatorDraft {
-            mechanism: "jwt".into(),
-            settings: settings.as_object().cloned().unwrap(),
-            ..AuthenticatorDraft::default()
-        };
-        let good = "aGlkZGVuIGhpZGRlbiBoaWRkZW4gaGlkZGVuIGhpZGRlbg==";
-        let stored = |secret: &str| check_draft(draft(settings(secret)), |_| None).ok();
-        let kept = fill_draft(&draft(settings("******")), |_| stored(good));
-        assert_eq!((&kept["secret"], &kept["from"]), (&json!("******"), &json!("password")));
-        let typed = fill_draft(&draft(settings(good)), |_| stored("YW5vdGhlcg=="));
-        assert_eq!((&typed["secret"], &typed["from"]), (&json!(good), &json!("password")));
-        let faulty = fill_draft(&draft(json!({"algorithm": "none"})), |_| None);
-        assert_eq!(Value::Object(faulty), json!({"algorithm": "none"}));
     }
 
     #[test]

@@ -72,15 +72,6 @@ pub(crate) fn hide(settings: &str, schema: Option<&Value>, role: Role) -> String
     settings.to_string()
 }
 
-/// Hides the secrets that were hidden in `sent`.
-pub(crate) fn hide_unchanged(settings: &mut Value, sent: &Value, schema: &Value) {
-    visit_hidden(schema, "", settings, Some(sent), &mut |hidden| {
-        if hidden.mask == HiddenPart::Whole && hidden.other.is_some_and(|sent| hidden.mask.hides(sent)) {
-            *hidden.value = HIDDEN.into();
-        }
-    });
-}
-
 /// Checks settings and fills in their defaults. Returns them, and whether they contain stored secrets.
 ///
 /// A hidden value stands for the stored one, unless a setting has changed that can decide which server receives it. All settings that

@@ -19,6 +19,20 @@ impl Admin {
         for node in &list.nodes {
             findings.extend(check_node(node, list.leader_log_index, settings.max_staleness));
         }
+        let known = list
+            .nodes
+            .iter()
+            .map(|node| node.report.as_ref().map(|report| report.newest_version));
+        if known.min().flatten() > Some(self.store.cluster_version()) {
+            let advice = "Run `portcullis cluster finalise` when you no longer want to go back.";
+            findings.push(Finding::new(
+                Severity::Warning,
+                "version",
+                CLUSTER,
+                "the upgrade is not finalised",
+                advice,
+            ));
+        }
         if health.open_chains.is_empty() {
             findings.push(Finding::ok("chains", CLUSTER, "no chain lets every client in"));
         }

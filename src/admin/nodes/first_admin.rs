@@ -11,9 +11,11 @@ use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
 use crate::admin::operators::api_keys::NewKey;
 use crate::admin::operators::tokens::random_bytes;
+use crate::audit::{self, AuditClass};
+use crate::auth::KeyScope;
 use crate::disk::read_or_create;
-use crate::store::Command;
-use crate::wire::pb::v1::InitClusterResponse;
+use crate::store::{Command, Role, WriteOptions};
+use crate::wire::pb::v1::{AuditEvent, InitClusterResponse};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -110,6 +112,34 @@ impl Admin {
             }
             ticks.tick().await;
         }
+    }
+
+    /// Creates an admin key without limits, for a caller that has access to the data folder.
+    pub async fn recover_admin(&self) -> Result<String, AdminError> {
+        self.cluster.ready()?;
+        let event = AuditEvent {
+            method: "Operators/Recover".into(),
+            interface: "socket".into(),
+            ..self.event_by("system")
+        };
+        let created = self.audit.record_call(AuditClass::Change, event, async {
+            let created = self
+                .create_operator(
+                    &WriteOptions::system(),
+                    "recovered",
+                    Role::Admin,
+                    KeyScope::default(),
+                    None,
+                )
+                .await;
+            audit::annotate(|event| event.outcome = if created.is_ok() { audit::OK } else { audit::FAILED }.into());
+            created
+        });
+        Ok(created
+            .await?
+            .api_key
+            .map(|key| key.reveal().to_owned())
+            .unwrap_or_default())
     }
 
     async fn create_first_admin(

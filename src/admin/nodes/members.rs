@@ -7,6 +7,7 @@ use crate::admin::handle::{Admin, WriteOptions};
 
 use crate::cluster::{NodeRequest, NodeStatus};
 
+use crate::store::{Command, NEWEST_VERSION};
 use crate::wire::pb::v1::{JoinToken, MembershipResponse};
 
 /// All members with their latest reports.
@@ -112,6 +113,12 @@ impl Admin {
     pub async fn take_snapshot(&self) -> Result<(u64, u64), AdminError> {
         let taken = Box::pin(self.cluster.take_snapshot()).await?;
         Ok((taken.index, taken.bytes))
+    }
+
+    /// Raises the cluster version to the newest one that this program knows, and returns it.
+    pub async fn finalise(&self, options: &WriteOptions) -> Result<u32, AdminError> {
+        self.write(options, Command::SetClusterVersion(NEWEST_VERSION)).await?;
+        Ok(NEWEST_VERSION)
     }
 
     fn membership(&self) -> MembershipResponse {

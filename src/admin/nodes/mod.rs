@@ -1,5 +1,6 @@
 //! Nodes: members, health and the settings of the cluster.
 
+mod backup;
 pub(crate) mod first_admin;
 pub(crate) mod health;
 pub(crate) mod members;

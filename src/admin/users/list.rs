@@ -7,7 +7,7 @@ use tokio::task::spawn_blocking;
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, WriteOptions, already_applied};
 use crate::admin::paging::{name_before, page_size, token_after};
-use crate::auth::{AclRule, AuthenticatorKey, Timestamp, UserDirectory as _, UserKey, UserRecord};
+use crate::auth::{AclRule, AuthenticatorKey, Reason, Timestamp, UserDirectory as _, UserKey, UserRecord};
 use crate::hash;
 use crate::store::{Outcome, Reply, Role, UserQuery};
 
@@ -22,6 +22,7 @@ pub struct User {
     pub acl: Vec<AclRule>,
     /// The name of the hash algorithm.
     pub hash: String,
+    pub has_weak_hash: bool,
     pub revision: u64,
     pub updated_at: Timestamp,
 }
@@ -36,6 +37,7 @@ impl User {
             attributes: record.attributes.clone(),
             acl: record.acl.clone(),
             hash: hash::algorithm_name(record.password.expose()).to_owned(),
+            has_weak_hash: hash::weakness(record.password.expose()).is_some(),
             revision: record.revision,
             updated_at: record.updated_at,
         }
@@ -65,6 +67,8 @@ pub struct UserListRequest {
     pub prefix: String,
     pub contains: String,
     pub is_superuser: Option<bool>,
+    /// Why the users cannot log in; `Some(None)` selects those that can.
+    pub blocked: Option<Option<Reason>>,
     /// 0: the default.
     pub page_size: i32,
     pub page_token: String,
@@ -103,6 +107,7 @@ impl Admin {
             prefix: request.prefix,
             contains: request.contains,
             is_superuser: request.is_superuser,
+            blocked: request.blocked.map(|reason| (reason, self.clock.now())),
             after,
             limit,
             with_total,

@@ -12,6 +12,10 @@ use crate::hash::Algorithm;
 /// Users on every node of this cluster.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
+#[schemars(extend(
+    "x-summary" = "Users stored in Portcullis",
+    "x-basic" = ["user_id_type"],
+))]
 pub(in crate::backends) struct BuiltinSettings {
     /// # User ID type
     pub(super) user_id_type: UserIdType,
@@ -20,7 +24,6 @@ pub(in crate::backends) struct BuiltinSettings {
     pub(super) password_hash_algorithm: Algorithm,
     /// # Legacy hashes
     /// Accepts hashes that are too weak for new passwords.
-    #[schemars(extend("x-advanced" = true))]
     pub(super) allow_legacy_hashes: bool,
     /// # Bootstrap file
     /// Adds users once. A file in the folder `admin.bootstrap_dir` of a node.

@@ -43,6 +43,11 @@ pub(super) const FORM: &str = "application/x-www-form-urlencoded";
     transform = marked(KEEPS_SECRETS, &["headers", "body", "secrets"]),
     transform = ignored(&["allowed_hosts", "enable_pipelining", "hostname_resolution"]),
 )]
+#[schemars(extend(
+    "x-summary" = "Asks your own service",
+    "x-basic" = ["url", "method", "headers", "body"],
+    "x-initial" = {"method": "post", "body": {"username": "${username}", "password": "${password}"}},
+))]
 pub(in crate::backends) struct HttpBackendSettings {
     /// # Method
     /// With `get`, the fields of the body become parameters of the URL.
@@ -74,7 +79,6 @@ pub(in crate::backends) struct HttpBackendSettings {
     pub(super) body_format: BodyFormat,
     /// # Secrets
     /// Write-only values for `${secret.NAME}` in URL, headers and body.
-    #[schemars(extend("x-advanced" = true))]
     secrets: BTreeMap<String, SecretSource>,
     /// Their values, once this node has read them.
     #[serde(skip)]
@@ -86,7 +90,6 @@ pub(in crate::backends) struct HttpBackendSettings {
     #[serde(deserialize_with = "nested")]
     pub(super) oauth2: OAuth2Settings,
     /// # Request timeout
-    #[schemars(extend("x-advanced" = true))]
     pub(in crate::backends) request_timeout: LookupTimeout,
     /// # TLS
     #[serde(deserialize_with = "nested")]

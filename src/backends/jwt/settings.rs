@@ -31,6 +31,17 @@ const MIN_STRONG_SECRET: usize = 32;
     transform = marked(KEEPS_SECRETS, &["from", "on_missing_jwt", "on_bad_signature"]),
     transform = ignored(&["max_fail_count", "pool_size"]),
 )]
+#[schemars(extend(
+    "x-summary" = "Secret, public key or JWKS",
+    "x-basic" = ["from", "use_jwks", "endpoint", "algorithm", "secret", "public_key"],
+    "x-initial" = {"algorithm": "hmac-based"},
+    "x-when" = {
+        "endpoint": {"use_jwks": [true]},
+        "algorithm": {"use_jwks": [false]},
+        "secret": {"use_jwks": [false], "algorithm": ["hmac-based"]},
+        "public_key": {"use_jwks": [false], "algorithm": ["public-key"]},
+    },
+))]
 pub(in crate::backends) struct JwtSettings {
     /// # JWT from
     pub(super) from: TokenField,

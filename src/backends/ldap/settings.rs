@@ -20,13 +20,17 @@ const MAX_ATTRIBUTE_NAME: usize = 256;
 #[serde(default)]
 #[schemars(
     transform = required(&["server", "username", "password", "base_dn"]),
-    transform = marked("x-advanced", &["allow_legacy_hashes", "query_timeout"]),
     transform = marked(KEEPS_SECRETS, &[
         "filter", "method", "allow_legacy_hashes", "publish_attribute", "subscribe_attribute", "all_attribute",
         "acl_rule_attribute", "acl_ttl_attribute",
     ]),
     transform = ignored(&["request_timeout"]),
 )]
+#[schemars(extend(
+    "x-summary" = "Active Directory, OpenLDAP",
+    "x-basic" = ["server", "username", "password", "ssl.enable", "base_dn", "filter", "method.type"],
+    "x-initial" = {"filter": "(uid=${username})"},
+))]
 pub(in crate::backends) struct LdapSettings {
     /// # Server
     /// Default port: 389, or 636 with TLS.

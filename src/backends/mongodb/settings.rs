@@ -24,6 +24,16 @@ use crate::fields::{
     transform = marked(KEEPS_SECRETS, &["r_mode", "collection", "filter", "topology"]),
     transform = ignored(&["use_legacy_protocol", "w_mode"]),
 )]
+#[schemars(extend(
+    "x-summary" = "Finds users with a filter",
+    "x-basic" = ["mongo_type", "server", "servers", "replica_set_name", "database", "username", "password", "ssl.enable", "collection", "filter"],
+    "x-initial" = {"collection": "users", "filter": {"username": "${username}"}},
+    "x-when" = {
+        "server": {"mongo_type": ["single"]},
+        "servers": {"mongo_type": ["rs", "sharded"]},
+        "replica_set_name": {"mongo_type": ["rs"]},
+    },
+))]
 pub(in crate::backends) struct MongoSettings {
     /// # Deployment
     pub(super) mongo_type: MongoType,
@@ -60,7 +70,6 @@ pub(in crate::backends) struct MongoSettings {
     #[serde(deserialize_with = "nested")]
     pub(super) topology: Topology,
     /// # Query timeout
-    #[schemars(extend("x-advanced" = true))]
     pub(super) query_timeout: LookupTimeout,
     /// # TLS
     #[serde(deserialize_with = "nested")]

@@ -12,6 +12,11 @@ use crate::fields::{Fields, Violation, required};
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 #[schemars(transform = required(&["server", "username"]))]
+#[schemars(extend(
+    "x-summary" = "Finds users with a query",
+    "x-basic" = ["server", "database", "username", "password", "ssl.enable", "query"],
+    "x-initial" = {"query": "SELECT password_hash, salt, is_superuser\nFROM mqtt_user\nWHERE username = ${username}\nLIMIT 1"},
+))]
 pub(in crate::backends) struct PostgreSqlSettings {
     /// # Server
     pub(super) server: ServerAddress<5432>,

@@ -16,6 +16,16 @@ use crate::fields::{Fields, KEEPS_SECRETS, Violation, check_dependent, marked, n
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 #[schemars(transform = required(&["cmd"]), transform = marked(KEEPS_SECRETS, &["cmd"]))]
+#[schemars(extend(
+    "x-summary" = "Reads users from hashes",
+    "x-basic" = ["redis_type", "server", "servers", "sentinel", "username", "password", "ssl.enable", "cmd"],
+    "x-initial" = {"cmd": "HMGET mqtt_user:${username} password_hash salt is_superuser"},
+    "x-when" = {
+        "server": {"redis_type": ["single"]},
+        "servers": {"redis_type": ["sentinel", "cluster"]},
+        "sentinel": {"redis_type": ["sentinel"]},
+    },
+))]
 pub(in crate::backends) struct RedisSettings {
     /// # Deployment
     pub(super) redis_type: RedisType,
@@ -46,7 +56,6 @@ pub(in crate::backends) struct RedisSettings {
     #[serde(skip)]
     pub(super) command: RedisCommand,
     /// # Query timeout
-    #[schemars(extend("x-advanced" = true))]
     pub(super) query_timeout: LookupTimeout,
     /// # TLS
     #[serde(deserialize_with = "nested")]

@@ -22,7 +22,6 @@ const ALL: &[&str] = &[
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 #[schemars(
-    transform = marked("x-advanced", ALL),
     transform = marked(KEEPS_SECRETS, ALL),
     transform = ignored(&["auto_reconnect"]),
 )]

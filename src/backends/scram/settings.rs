@@ -12,6 +12,10 @@ use crate::hash::Scram;
 #[derive(Clone, Copy, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 #[schemars(transform = marked(KEEPS_SECRETS, &["algorithm", "iteration_count", "bind_username"]))]
+#[schemars(extend(
+    "x-summary" = "Users stored in Portcullis",
+    "x-basic" = ["algorithm", "iteration_count"],
+))]
 pub(in crate::backends) struct ScramSettings {
     #[serde(flatten)]
     pub(super) scram: Scram,
@@ -24,6 +28,11 @@ pub(in crate::backends) struct ScramSettings {
 /// Returns `stored_key`, `server_key` and `salt` of a user in hexadecimal, or status 404.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
+#[schemars(extend(
+    "x-summary" = "Asks your own service",
+    "x-basic" = ["url", "method", "headers", "body", "algorithm", "iteration_count"],
+    "x-initial" = {"method": "post", "body": {"username": "${username}"}},
+))]
 pub(in crate::backends) struct ScramHttpSettings {
     #[serde(flatten)]
     pub(super) user: ScramSettings,

@@ -16,7 +16,6 @@ use crate::fields::{KEEPS_SECRETS, Violation, marked, nested, required};
 #[schemars(
     transform = required(&["database", "query"]),
     transform = marked("x-lines", &["query"]),
-    transform = marked("x-advanced", &["disable_prepared_statements", "query_timeout"]),
     transform = marked(KEEPS_SECRETS, &["query", "disable_prepared_statements"]),
 )]
 pub(in crate::backends) struct SqlSettings {

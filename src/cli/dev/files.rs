@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::ErrorKind;
-use std::net::TcpListener;
+use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
@@ -30,9 +30,34 @@ pub(super) struct DevNode {
     pub(super) adapters: String,
     #[serde(skip)]
     folder: PathBuf,
+    /// They take precedence over its configuration file.
+    #[serde(skip)]
+    pub(super) variables: Vec<(String, String)>,
 }
 
 impl DevNode {
+    /// Opens all ports except the peer port on this address.
+    pub(super) fn listen_on(&mut self, ip: IpAddr) -> anyhow::Result<()> {
+        for (section, address) in [
+            ("API", &mut self.grpc),
+            ("HTTP", &mut self.http),
+            ("ADAPTERS", &mut self.adapters),
+        ] {
+            let listen = SocketAddr::new(ip, address.parse::<SocketAddr>()?.port()).to_string();
+            if !ip.is_unspecified() {
+                address.clone_from(&listen);
+            }
+            let advertise = (section != "ADAPTERS").then(|| ("ADVERTISE", address.clone()));
+            for (key, value) in [("LISTEN", listen), ("ALLOW_PLAIN_TEXT", "true".to_owned())]
+                .into_iter()
+                .chain(advertise)
+            {
+                self.variables.push((format!("PORTCULLIS__{section}__{key}"), value));
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn endpoint(&self) -> String {
         format!("http://{}", self.grpc)
     }
@@ -66,6 +91,7 @@ impl Layout {
             DevNode {
                 id: u64::from(index) + 1,
                 pid: 0,
+                variables: Vec::new(),
                 grpc: format!("127.0.0.1:{port}"),
                 peer: format!("127.0.0.1:{}", port + 1),
                 http: format!("127.0.0.1:{}", port + 2),
@@ -92,7 +118,7 @@ impl Layout {
 
     /// Fails if the folder has a cluster of other nodes, because the cluster knows its nodes by their addresses.
     pub(super) fn require_same_nodes(&self, stored: &[DevNode]) -> anyhow::Result<()> {
-        let addresses = |nodes: &[DevNode]| nodes.iter().map(|node| node.grpc.clone()).collect::<Vec<_>>();
+        let addresses = |nodes: &[DevNode]| nodes.iter().map(|node| node.peer.clone()).collect::<Vec<_>>();
         if addresses(stored) != addresses(&self.nodes) {
             let base_port = stored.first().and_then(|node| node.grpc.rsplit_once(':'));
             bail!(

@@ -74,6 +74,7 @@ fn start(node: &DevNode, program: &Path) -> anyhow::Result<Child> {
         .arg("serve")
         .arg("--config")
         .arg(node.config_file())
+        .envs(node.variables.clone())
         .env_remove("PORTCULLIS_API_KEY")
         .stdin(Stdio::null())
         .stdout(log.try_clone()?)

@@ -1,5 +1,6 @@
 //! Starts the cluster, runs it until a signal comes, and stops it.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -32,6 +33,9 @@ pub(in crate::cli) struct DevOptions {
     /// gRPC port of the first node; each node uses three ports, and the next node's are 10 higher
     #[arg(long, value_name = "PORT", default_value_t = 7600)]
     base_port: u16,
+    /// IP address for clients and browsers, without TLS; 0.0.0.0 in a container [default: 127.0.0.1]
+    #[arg(long, value_name = "ADDRESS")]
+    listen: Option<IpAddr>,
     /// Stop after the test; exit with 1 if a login has failed
     #[arg(long)]
     once: bool,
@@ -41,6 +45,9 @@ pub(in crate::cli) async fn run(options: DevOptions) -> anyhow::Result<ExitCode>
     // Before the nodes start, so that a signal always stops them in order.
     let mut signals = StopSignals::new([SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()])?;
     let mut layout = Layout::new(&options.data_dir, options.nodes, options.base_port)?;
+    if let Some(ip) = options.listen {
+        layout.nodes.iter_mut().try_for_each(|node| node.listen_on(ip))?;
+    }
     let stored = DevState::read(&layout.folder)?;
     if let Some(state) = &stored {
         layout.require_same_nodes(&state.nodes)?;

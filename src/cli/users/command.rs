@@ -47,7 +47,9 @@ pub(in crate::cli) enum UserCommand {
     Delete(DeleteOptions),
     /// Import users from a CSV, JSON or NDJSON file
     Import(ImportArgs),
-    /// Export users with their password hashes, for `import`; needs the role admin
+    /// Export the users of one database with their password hashes, for `import`
+    ///
+    /// It needs the role admin and a quorum. To save all data, use `portcullis cluster backup`.
     Export(ExportOptions),
     /// Write an example file for `import`
     Template(TemplateOptions),

@@ -11,7 +11,7 @@ const announcer = document.getElementById("spoken");
 export const announce = (text) => { if (announcer && announcer.textContent !== text) announcer.textContent = text; };
 
 const indicator = document.getElementById("live");
-const showStatus = (text) => { if (indicator && indicator.textContent !== text) { indicator.hidden = false; indicator.textContent = text; } };
+const showStatus = (text) => { if (indicator && indicator.textContent !== text) { indicator.hidden = false; indicator.textContent = indicator.title = text; indicator.classList.toggle("lost", !/^[●○]/.test(text)); } };
 
 // Changes only what differs, so that elements keep their focus and scroll position.
 function patch(current, next) {
@@ -27,13 +27,20 @@ function patch(current, next) {
   for (const node of before.slice(after.length)) node.remove();
 }
 
+const paused = new Map();
+setInterval(() => [...paused.values()].forEach(update), 500);
+
 function update(fragment) {
   const current = document.getElementById(fragment.id);
-  if (!current) {
-    // A new table row.
-    if (fragment.dataset.in) document.getElementById(fragment.dataset.in)?.append(fragment);
+  if (!current) return;
+  // A list stands still while the pointer or the focus is in it.
+  if (current.matches("[data-pause]:is(:hover, :focus-within)")) {
+    const count = [...fragment.children].filter((row) => ![...current.children].some((old) => old.isEqualNode(row))).length;
+    if (count > 0) current.dataset.new = `${count} new`;
+    paused.set(fragment.id, fragment);
     return;
   }
+  paused.delete(fragment.id);
   const announcement = fragment.dataset.say;
   if (announcement && current.dataset.say !== announcement) announce(announcement);
   patch(current, fragment);
@@ -107,7 +114,7 @@ export const busy = new Set();
 let hasInput = false;
 addEventListener("input", (event) => { if (event.target.form) hasInput = true; });
 // A reload would submit a form again, lose input, or move the rows of a chain under the pointer.
-const mustNotReload = () => page.answer !== undefined || hasInput || isDeleted() || document.querySelector("form[data-guard], #chain:hover") !== null;
+const mustNotReload = () => page.answer !== undefined || hasInput || isDeleted() || document.querySelector("form[data-guard], #chain:hover, [data-pause]:hover, .backends:hover, .menu[open] > form") !== null;
 
 const outdated = document.getElementById("changed");
 // Reloads an outdated page, or shows a banner if it must not.

@@ -4,6 +4,7 @@ import { announce, busy, reloadIfOutdated, setState } from "./live.mjs";
 const list = document.getElementById("chain");
 const rows = () => [...list.children];
 const ids = () => rows().map((row) => row.dataset.id);
+const nameOf = (row) => row.querySelector(".name").textContent;
 let lifted;
 
 function lift(grip, device) {
@@ -12,7 +13,7 @@ function lift(grip, device) {
   busy.add("order");
   row.classList.add("lifted");
   grip.setAttribute("aria-pressed", "true");
-  announce(`${row.dataset.id} is lifted. Position ${position()} of ${rows().length}.`);
+  announce(`${nameOf(row)} is lifted. Position ${position()} of ${rows().length}.`);
 }
 
 const position = () => rows().indexOf(lifted.row) + 1;
@@ -34,7 +35,7 @@ function release(isCancelled) {
   if (isCancelled) {
     list.append(...before);
     grip.focus();
-    announce(`${row.dataset.id} is back at its position.`);
+    announce(`${nameOf(row)} is back at its position.`);
   }
   lifted = undefined;
 }
@@ -54,8 +55,14 @@ async function drop() {
   if (response?.status === 204) {
     setState(response.headers.get("x-version"));
     form.elements.was.value = order;
-    rows().forEach((one, at) => { one.querySelector(".place").textContent = at + 1; });
-    announce(`${row.dataset.id} is now ${ids().indexOf(row.dataset.id) + 1} of ${rows().length}. Saved.`);
+    rows().forEach((one, at, all) => {
+      one.querySelector(".place").textContent = at + 1;
+      for (const button of one.querySelectorAll("[name=move]")) {
+        button.disabled = at === (/^(up|top) /.test(button.value) ? 0 : all.length - 1);
+        button.removeAttribute("title");
+      }
+    });
+    announce(`${nameOf(row)} is now ${ids().indexOf(row.dataset.id) + 1} of ${rows().length}. Saved.`);
     grip.focus();
     done();
     return;

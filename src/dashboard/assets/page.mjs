@@ -1,5 +1,5 @@
 // For every page: focus after a form, warning before input is lost, keyboard shortcuts, menus.
-import { announce, busy } from "./live.mjs";
+import { announce, busy, parse } from "./live.mjs";
 import "./order.mjs";
 
 const here = location.pathname + location.search;
@@ -13,14 +13,16 @@ else if (flash) {
   let control;
   if (lastSubmit?.here === here) {
     scrollTo(0, lastSubmit.top);
-    control = [...document.querySelectorAll("button.switch, button.icon[form=order]")].find((one) => one.getAttribute("aria-label") === lastSubmit.name);
-    // In a narrow window, messages are at the bottom, unless the control is there.
+    control = [...document.querySelectorAll("button.switch")].find((one) => one.getAttribute("aria-label") === lastSubmit.name);
+    // Messages are at the bottom, unless the control is there.
     flash.parentElement.classList.toggle("above", control?.getBoundingClientRect().top > innerHeight / 2);
   }
   (control && !control.disabled ? control : title)?.focus({ preventScroll: true });
   const message = flash.querySelector(".banner > div").lastChild.textContent;
   // Screen readers announce only changes after the page has loaded.
   addEventListener("load", () => announce(message));
+  const expire = () => (flash.matches(":hover, :focus-within") ? setTimeout(expire, 2000) : flash.remove());
+  if (flash.querySelector(".ok")) setTimeout(expire, 8000);
   flash.querySelector("a").addEventListener("click", (event) => {
     event.preventDefault();
     flash.remove();
@@ -71,7 +73,7 @@ addEventListener("submit", (event) => {
 });
 addEventListener("pageshow", () => {
   busy.delete("sent");
-  for (const form of document.forms) delete form.dataset.sent;
+  for (const form of document.forms) delete form.dataset.sent; for (const button of document.querySelectorAll("[aria-busy]")) button.removeAttribute("aria-busy");
 });
 
 // Closes menus after a click elsewhere.
@@ -80,12 +82,12 @@ addEventListener("click", (event) => {
 });
 addEventListener("keydown", (event) => {
   if (event.key !== "Escape") return;
-  for (const menu of document.querySelectorAll("details.menu[open]")) { menu.open = false; menu.querySelector("summary").focus(); }
+  for (const menu of document.querySelectorAll("details.menu[open]")) { if (menu.contains(document.activeElement)) menu.querySelector("summary").focus(); menu.open = false; }
 });
 
 const isTyping = (event) => event.target.closest("input, textarea, select, [contenteditable]") !== null;
 
-const shortcuts = { a: "/authenticators", u: "/users", t: "/try", c: "/cluster", s: "/settings" };
+const shortcuts = { o: "/", a: "/authenticators", u: "/users", t: "/try", c: "/cluster", s: "/settings" };
 let prefixTime = 0;
 addEventListener("keydown", (event) => {
   if (document.documentElement.dataset.keys === "off") return;
@@ -106,5 +108,97 @@ if (button) {
   button.addEventListener("click", search);
   addEventListener("keydown", (event) => {
     if ((event.ctrlKey || event.metaKey) && event.key.toLowerCase() === "k") { event.preventDefault(); search(); }
+  });
+}
+
+// The status of each node opens on hover and focus. The first click then keeps it open.
+for (const menu of document.querySelectorAll("details.nodes")) {
+  let isPreview = false;
+  const show = () => { if (!menu.open) menu.open = isPreview = true; };
+  const hide = () => { menu.open = isPreview = false; };
+  menu.addEventListener("pointerenter", (event) => { if (event.pointerType === "mouse") show(); });
+  menu.addEventListener("pointerleave", () => { if (isPreview && !menu.matches(":focus-within")) hide(); });
+  menu.addEventListener("focusin", show);
+  menu.addEventListener("focusout", (event) => { if (event.relatedTarget && !menu.contains(event.relatedTarget)) hide(); });
+  menu.firstElementChild.addEventListener("click", (event) => { if (isPreview && menu.open) event.preventDefault(); isPreview = false; });
+}
+addEventListener("toggle", ({ target }) => { if (target.matches(".menu[open]")) target.querySelector("input[type=text]")?.focus(); }, true);
+
+// Controls that need a script.
+function showControls() {
+  for (const control of document.querySelectorAll("[data-reveal], [data-copy], [data-all]")) control.hidden = false;
+}
+showControls();
+addEventListener("click", async ({ target }) => {
+  const [reveal, copy] = [target.closest("[data-reveal]"), target.closest("[data-copy]")];
+  if (reveal) {
+    const field = reveal.previousElementSibling;
+    reveal.setAttribute("aria-pressed", field.type === "password");
+    field.type = field.type === "password" ? "text" : "password";
+  } else if (copy) {
+    const source = document.querySelector(copy.dataset.copy);
+    await navigator.clipboard.writeText(source.value ?? source.innerText);
+    announce("Copied.");
+    copy.classList.add("copied");
+    setTimeout(() => copy.classList.remove("copied"), 1500);
+  }
+});
+
+// Shows a field only while other fields have the values that it needs. Hidden fields are not sent.
+function showNeededFields() {
+  for (const group of document.querySelectorAll("[data-when]")) {
+    const isMet = ([name, values]) => {
+      const other = group.closest("form").elements[`settings.${name}`];
+      return values.includes(other.type === "checkbox" ? other.checked : other.value);
+    };
+    group.hidden = !Object.entries(JSON.parse(group.dataset.when)).every(isMet);
+  }
+}
+showNeededFields();
+addEventListener("formdata", ({ target, formData }) => {
+  for (const field of target.querySelectorAll("[data-when][hidden] [name]")) {
+    if (field.name.endsWith(".remove")) formData.set(field.name, "on"); else formData.delete(field.name);
+  }
+});
+addEventListener("change", ({ target }) => {
+  showNeededFields();
+  if (target.matches("[data-all]")) for (const box of target.form.querySelectorAll("[name=user]")) box.checked = target.checked;
+  if (target.matches("[role=search] [type=checkbox]")) target.form.requestSubmit();
+});
+
+// Replaces only the answer, so that the form keeps its password and its focus.
+document.querySelector("form[data-swap]")?.addEventListener("submit", async (event) => {
+  const { target: form, submitter: button } = event;
+  event.preventDefault();
+  if (button.hasAttribute("aria-busy")) return;
+  button.setAttribute("aria-busy", "true");
+  const request = { method: "POST", body: new URLSearchParams(new FormData(form)) };
+  const text = await fetch(form.getAttribute("action"), request).then((response) => response.text()).catch(() => "");
+  const answer = parse(text).getElementById(form.dataset.swap);
+  if (!answer) return form.submit();
+  document.getElementById(answer.id).replaceWith(answer);
+  showControls();
+  answer.scrollIntoView({ block: "nearest" });
+  announce(answer.querySelector(".tab:has(:checked) + * .verdict, .summary")?.textContent);
+  button.removeAttribute("aria-busy");
+});
+
+// The values of the column under the pointer.
+const chart = document.getElementById("chart");
+if (chart) {
+  const element = (tag, className, ...children) => { const made = Object.assign(document.createElement(tag), { className }); made.append(...children); return made; };
+  const column = element("div", "column");
+  chart.addEventListener("pointerleave", () => column.remove());
+  for (const type of ["pointermove", "pointerdown"]) chart.addEventListener(type, ({ clientX }) => {
+    const plot = chart.querySelector(".plot");
+    if (!plot) return;
+    const [box, columns] = [plot.getBoundingClientRect(), plot.dataset.values.split(";")];
+    const index = Math.max(0, Math.min(Math.floor((clientX - box.left) / box.width * columns.length), columns.length - 1));
+    const [time, ...values] = columns[index].split(" ");
+    const lines = [...document.querySelectorAll("#figures .key")].map((key, at) => element("p", key.className, key.textContent, element("strong", "", values[at])));
+    column.replaceChildren(element("div", `popover small ${index < columns.length / 2 ? "after" : "before"}`, element("p", "muted", `${time} UTC`), ...lines.reverse()));
+    const width = box.width / columns.length;
+    Object.assign(column.style, { left: `${box.left + width * index}px`, top: `${box.top}px`, width: `${width}px`, height: `${box.height}px` });
+    chart.after(column);
   });
 }

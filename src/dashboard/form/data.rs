@@ -9,7 +9,8 @@ use crate::dashboard::page_error::PageError;
 use crate::dashboard::ui::FormErrors;
 
 /// Names and values of all controls. Not `Debug`, because they may be secret.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, serde::Deserialize)]
+#[serde(transparent)]
 pub(crate) struct FormData(Vec<(String, String)>);
 
 impl FormData {
@@ -22,6 +23,15 @@ impl FormData {
     pub(crate) fn text(&self, name: &str) -> &str {
         let found = self.0.iter().find(|(other, _)| other == name);
         found.map_or("", |(_, value)| value.as_str())
+    }
+
+    /// The values of all controls with this name.
+    pub(crate) fn all(&self, name: &str) -> Vec<String> {
+        self.0
+            .iter()
+            .filter(|(other, _)| other == name)
+            .map(|(_, value)| value.clone())
+            .collect()
     }
 
     pub(crate) fn has(&self, name: &str) -> bool {

@@ -12,7 +12,6 @@ pub(crate) struct FormField {
     pub(crate) help: String,
     pub(crate) kind: FieldKind,
     pub(crate) default: Value,
-    pub(crate) is_advanced: bool,
 }
 
 /// What a field holds.
@@ -55,6 +54,16 @@ pub(crate) fn form_fields(schema: &Value) -> Vec<FormField> {
     properties(schema, "settings")
 }
 
+/// Removes a field, also from a group. `path` is relative to the settings: `ssl.enable`.
+pub(crate) fn take_field(fields: &mut Vec<FormField>, path: &str) -> Option<FormField> {
+    let (name, rest) = path.split_once('.').unwrap_or((path, ""));
+    let index = fields.iter().position(|field| field.name == name)?;
+    match &mut fields.get_mut(index)?.kind {
+        FieldKind::Group(inner) if !rest.is_empty() => take_field(inner, rest),
+        _ => Some(fields.remove(index)),
+    }
+}
+
 fn properties(schema: &Value, path: &str) -> Vec<FormField> {
     let properties = schema.get("properties").and_then(Value::as_object);
     let fields = properties.into_iter().flatten();
@@ -73,7 +82,7 @@ fn field(name: &str, parent: &str, schema: &Value) -> Option<FormField> {
         help: text(schema, "description"),
         kind: kind(schema, &path)?,
         default: schema.get("default").cloned().unwrap_or_default(),
-        is_advanced: is_marked(schema, "x-advanced"),
+
         path,
     })
 }

@@ -37,26 +37,22 @@ impl FieldValue<'_> {
     }
 }
 
-/// Renders all fields. Advanced ones are folded.
 pub(crate) fn render_fields(fields: &[FormField], values: &FormValues<'_>) -> Markup {
-    let (advanced, basic): (Vec<_>, Vec<_>) = fields.iter().partition(|field| field.is_advanced);
-    let has_error = |field: &&FormField| values.errors.affects(&field.path);
     let render = |field: &FormField| {
+        let mut names = field.path.split('.').skip(1);
+        let first = names.next().unwrap_or_default();
         let value = FieldValue {
-            current: values.settings.get(&field.name),
-            stored: values.stored.get(&field.name),
+            current: values.settings.get(first),
+            stored: values.stored.get(first),
         };
-        render_field(field, "settings", value, values)
+        render_field(
+            field,
+            field.path.rsplit_once('.').unwrap_or_default().0,
+            names.fold(value, FieldValue::child),
+            values,
+        )
     };
-    html! {
-        @for field in basic { (render(field)) }
-        @if !advanced.is_empty() {
-            details open[advanced.iter().any(has_error)] {
-                summary { "Advanced" }
-                div.stack { @for field in advanced { (render(field)) } }
-            }
-        }
-    }
+    html! { @for field in fields { (render(field)) } }
 }
 
 fn render_field(field: &FormField, parent: &str, value: FieldValue<'_>, values: &FormValues<'_>) -> Markup {
@@ -203,10 +199,10 @@ fn one_of(alternatives: &[Alternative], control: &str, value: &Value, values: &F
                     input type="radio" id={ (id) "-" (index) } name=(control) value=(name) checked[is_chosen]
                         disabled[values.is_read_only] aria-describedby={ (id) "-" (index) "-help" };
                     label for={ (id) "-" (index) } { (name) }
-                    span.small.muted id={ (id) "-" (index) "-help" } { (with_code(help)) }
+                    span.help id={ (id) "-" (index) "-help" } { (with_code(help)) }
                 }
                 @if !fields.is_empty() {
-                    div.parameters.stack {
+                    div.parameters.fields {
                         @for field in fields {
                             @let current = value.get(&field.name).filter(|_| is_chosen);
                             (render_field(field, &format!("{control}.{name}"), FieldValue { current, stored: None }, values))
@@ -329,10 +325,7 @@ mod tests {
         let schema = json!({"properties": {"pool_size": {"type": "integer", "default": 8, "x-advanced": true}}});
         let errors = FormErrors::new("settings.pool_size", "must be a whole number from 1 to 1024");
         let page = page(&schema, &json!({"pool_size": "many"}), &errors);
-        assert!(
-            page.contains("<details open>") && page.contains("value=\"many\""),
-            "{page}"
-        );
+        assert!(page.contains("value=\"many\""), "{page}");
         assert!(page.contains("f-settings-pool-size-error"), "{page}");
     }
 

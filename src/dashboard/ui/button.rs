@@ -2,6 +2,8 @@
 
 use maud::{Markup, Render, html};
 
+use super::icon::icon;
+
 /// A submit button. If it is disabled, it shows the reason.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Button<'a> {
@@ -78,8 +80,32 @@ pub(crate) fn link_unless(url: &str, label: &str, why_disabled: Option<&str>) ->
 /// The main action of a page, or disabled with a reason.
 pub(crate) fn primary_link(url: &str, label: &str, why_disabled: Option<&str>) -> Markup {
     match why_disabled {
-        None => html! { a.button.primary href=(url) { (label) } },
+        None => html! { a.button.primary href=(url) { (icon("add")) (label) } },
         Some(why) => disabled_link(label, why),
+    }
+}
+
+pub(crate) fn icon_link(url: &str, image: &str, label: &str, why_disabled: Option<&str>) -> Markup {
+    why_disabled.map_or_else(
+        || html! { a.button href=(url) { (icon(image)) (label) } },
+        |why| disabled_link(label, why),
+    )
+}
+
+/// More actions for the thing with this name.
+pub(crate) fn menu(name: &str, items: &Markup) -> Markup {
+    html! { details.menu { summary.button.plain.square aria-label={ "More about " (name) } { (icon("more")) } div.popover.items { (items) } } }
+}
+
+/// A name that becomes a menu if there are several choices, each with URL and name.
+pub(crate) fn picker(current: &str, choices: &[(String, String)]) -> Markup {
+    html! {
+        @if choices.len() < 2 { strong { (current) } } @else {
+            details.menu.picker {
+                summary { (current) (icon("down")) }
+                div.popover.items { @for (url, name) in choices { a href=(url) { (name) } } }
+            }
+        }
     }
 }
 

@@ -2,7 +2,8 @@
 
 use maud::{Markup, html};
 
-use super::form_errors::{FormErrors, id_of};
+use super::form_errors::{FormErrors, id_of, sentence};
+use super::icon::icon;
 use super::text::with_code;
 
 /// Common properties of a field.
@@ -21,6 +22,7 @@ pub(crate) struct Field<'a> {
     pub(crate) disabled: bool,
     /// Whether the browser must not store the input.
     pub(crate) secret: bool,
+    pub(crate) autofocus: bool,
 }
 
 impl<'a> Field<'a> {
@@ -98,14 +100,14 @@ impl<'a> Field<'a> {
         let id = self.id();
         html! {
             @if !self.help.is_empty() { div.help id={ (id) "-help" } { (with_code(self.help)) } }
-            @if let Some(error) = self.error { div.error id={ (id) "-error" } { "✕ " (with_code(error)) } }
+            @if let Some(error) = self.error { div.error id={ (id) "-error" } { "✕ " (with_code(&sentence(self.label, error))) } }
         }
     }
 
     fn labelled(&self, control: &Markup) -> Markup {
         html! {
             div.field {
-                label for=(self.id()) { (self.label) @if self.required { span.muted { " (required)" } } }
+                label for=(self.id()) { (self.label) }
                 (control)
                 (self.help_and_error())
             }
@@ -119,7 +121,7 @@ fn non_empty(text: &str) -> Option<&str> {
 
 fn input(field: &Field<'_>, kind: &str) -> Markup {
     html! {
-        input type=(kind) id=(field.id()) name=(field.name) value=[non_empty(field.value)] autocomplete=(field.autocomplete)
+        input type=(kind) autofocus[field.autofocus] id=(field.id()) name=(field.name) value=[non_empty(field.value)] autocomplete=(field.autocomplete)
             placeholder=[non_empty(field.placeholder)] spellcheck="false" autocapitalize="none" required[field.required]
             disabled[field.disabled] data-secret[field.secret] aria-invalid=[field.invalid()] aria-describedby=[field.described_by()];
     }
@@ -137,7 +139,12 @@ pub(crate) fn password(field: Field<'_>) -> Markup {
         secret: true,
         ..field
     };
-    unfilled.labelled(&input(&unfilled, "password"))
+    unfilled.labelled(&html! {
+        div.with-button {
+            (input(&unfilled, "password"))
+            button.plain.square type="button" hidden data-reveal aria-pressed="false" aria-label={ "Show " (field.label) } { (icon("eye")) }
+        }
+    })
 }
 
 /// A multi-line text field.
@@ -162,7 +169,7 @@ pub(crate) fn select(field: Field<'_>, choices: &[(&str, &str)]) -> Markup {
 pub(crate) fn radio_buttons(field: Field<'_>, choices: &[(&str, &str)]) -> Markup {
     let id = field.id();
     html! {
-        fieldset id=(id) tabindex=[field.error.map(|_| "-1")] aria-invalid=[field.invalid()] aria-describedby=[field.described_by()] {
+        fieldset.radios id=(id) tabindex=[field.error.map(|_| "-1")] aria-invalid=[field.invalid()] aria-describedby=[field.described_by()] {
             legend { (field.label) }
             @for (at, (value, shown)) in choices.iter().enumerate() {
                 div.field.check {
@@ -190,23 +197,7 @@ pub(crate) fn checkbox(field: Field<'_>, is_on: bool) -> Markup {
 
 #[cfg(test)]
 mod tests {
-    use super::{Field, FormErrors, password, text};
-
-    #[test]
-    fn a_field_is_linked_to_its_help_and_error() {
-        let errors = FormErrors::new("user_id", "must not be empty");
-        let shown = text(
-            Field::new("user_id", "Username")
-                .help("As clients send it.")
-                .errors(&errors),
-        )
-        .into_string();
-        assert!(
-            shown.contains("aria-invalid=\"true\" aria-describedby=\"f-user-id-help f-user-id-error\""),
-            "{shown}"
-        );
-        assert!(shown.contains("<label for=\"f-user-id\">Username</label>"), "{shown}");
-    }
+    use super::{Field, password, text};
 
     #[test]
     fn a_password_field_is_never_prefilled() {

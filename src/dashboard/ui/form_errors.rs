@@ -4,6 +4,7 @@ use maud::{Markup, html};
 
 use super::text::with_code;
 use crate::admin::AdminError;
+use crate::dashboard::words;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FormErrors {
@@ -71,7 +72,7 @@ impl FormErrors {
             match nearest_control(field, controls) {
                 Some((control, "")) => moved.append(control, why),
                 Some((control, nested)) => moved.append(control, &format!("`{nested}` {why}")),
-                None => moved.general.push(format!("{}: {why}", label(field))),
+                None => moved.general.push(sentence(&words::field(field), why)),
             }
         }
         moved
@@ -98,7 +99,7 @@ impl FormErrors {
                 h2 { "There is a problem" }
                 ul {
                     @for (field, why) in &self.fields {
-                        li { a href={ "#" (id_of(field)) } { (label(field)) ": " (with_code(why)) } }
+                        li { a href={ "#" (id_of(field)) } { (with_code(&sentence(&words::field(field), why))) } }
                     }
                     @for why in &self.general { li { (with_code(why)) } }
                 }
@@ -147,8 +148,14 @@ fn nearest_control<'a, T: AsRef<str>>(field: &'a str, controls: &'a [(T, T)]) ->
     }
 }
 
-fn label(field: &str) -> String {
-    field.strip_prefix("settings.").unwrap_or(field).replace('_', " ")
+/// Most errors continue the label of their field: `Server is required`.
+pub(super) fn sentence(label: &str, why: &str) -> String {
+    let why = words::with_labels(why);
+    if why.starts_with(char::is_uppercase) {
+        why
+    } else {
+        format!("{label} {why}")
+    }
 }
 
 /// Id of a field's control.
@@ -168,7 +175,7 @@ mod tests {
         assert_eq!(errors.field("settings.pool_size"), Some("must be a whole number"));
         let summary = errors.summary().into_string();
         assert!(
-            summary.contains("<a href=\"#f-settings-pool-size\">pool size: must be a whole number</a>"),
+            summary.contains("<a href=\"#f-settings-pool-size\">Pool size must be a whole number</a>"),
             "{summary}"
         );
     }
@@ -192,7 +199,7 @@ mod tests {
             Some("`tenant` is too long; `a.b` is too long")
         );
         let summary = moved.summary().into_string();
-        assert!(summary.contains("<li>also in[0]: is unknown</li>"), "{summary}");
+        assert!(summary.contains("<li>Also in[0] is unknown</li>"), "{summary}");
         assert_eq!(summary.matches("<a href").count(), 2, "{summary}");
     }
 

@@ -3,14 +3,16 @@
 mod button;
 mod field;
 mod form_errors;
+mod icon;
 mod status;
 mod text;
 
-pub(super) use self::button::{Button, hidden, link, link_unless, primary_link};
+pub(super) use self::button::{Button, hidden, icon_link, link, link_unless, menu, picker, primary_link};
 pub(super) use self::field::{Field, checkbox, password, radio_buttons, select, text, textarea};
 pub(super) use self::form_errors::{FormErrors, id_of};
-pub(super) use self::status::{Tile, Tone, banner, pill, provider_pill, tiles};
-pub(super) use self::text::{empty_state, node_count, node_name, node_names, table, with_code};
+pub(super) use self::icon::{backend_icon, icon};
+pub(super) use self::status::{Tone, banner, pill, provider_pill};
+pub(super) use self::text::{empty_state, folded, node_count, node_name, node_names, section_head, table, with_code};
 
 #[cfg(test)]
 mod tests;

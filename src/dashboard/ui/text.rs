@@ -11,24 +11,28 @@ pub(crate) fn with_code(text: &str) -> Markup {
     }
 }
 
-/// A scrollable table. The column title `Actions` is only for screen readers.
+/// A scrollable table. A column that starts with `>` is aligned right. The title `Actions` is only for screen readers.
 pub(crate) fn table(label: &str, columns: &[&str], rows: &Markup) -> Markup {
     html! {
-        div.card.flush {
-            div.scroll tabindex="0" role="region" aria-label=(label) {
-                table.data {
-                    thead {
-                        tr {
-                            @for column in columns {
-                                th scope="col" { @if *column == "Actions" { span.unseen { (column) } } @else { (column) } }
-                            }
-                        }
-                    }
-                    tbody { (rows) }
-                }
+        div.scroll tabindex="0" role="region" aria-label=(label) {
+            table {
+                thead { tr { @for column in columns {
+                    th.num[column.starts_with('>')] scope="col" { span.unseen[*column == "Actions"] { (column.trim_start_matches('>')) } }
+                } } }
+                tbody { (rows) }
             }
         }
     }
+}
+
+/// The title of a section, with a link to more.
+pub(crate) fn section_head(title: &str, url: &str, label: &str) -> Markup {
+    html! { div.section-head { h2 { (title) } a href=(url) { (label) } } }
+}
+
+/// Fields that are rarely needed. `hint` says what is inside.
+pub(crate) fn folded(title: &str, hint: &str, is_open: bool, fields: &Markup) -> Markup {
+    html! { details.folded open[is_open] { summary { (title) " " span.muted { (hint) } } div.fields { (fields) } } }
 }
 
 /// Name of a node.

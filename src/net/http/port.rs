@@ -38,6 +38,8 @@ const OVER_LIMIT_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct HttpSettings {
     /// Address; empty to disable.
     pub listen: String,
+    /// The address for browsers, if it differs from `listen`.
+    pub advertise: String,
     /// TLS.
     pub tls: TlsSettings,
     /// Whether other machines may reach the port without TLS.
@@ -58,6 +60,7 @@ impl Default for HttpSettings {
     fn default() -> Self {
         Self {
             listen: "127.0.0.1:7602".into(),
+            advertise: String::new(),
             tls: TlsSettings::default(),
             allow_plain_text: false,
             hosts: Vec::new(),
@@ -179,7 +182,11 @@ impl PortLimits {
 impl Port {
     /// For browsers and monitoring. `monitoring` stays available when the port is over a limit.
     pub fn http(settings: &HttpSettings, listener: TcpListener, routes: Router, monitoring: Router) -> Self {
-        let hosts = from_fn_with_state(Arc::from(settings.hosts.as_slice()), check_host);
+        let advertised = settings.advertise.rsplit_once(':').map(|(host, _)| host.to_owned());
+        let hosts = from_fn_with_state(
+            Arc::from_iter(settings.hosts.iter().cloned().chain(advertised)),
+            check_host,
+        );
         Self {
             name: "http",
             listener,

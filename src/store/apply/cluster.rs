@@ -92,3 +92,10 @@ pub(super) fn rewrite(tx: &mut Transaction<'_>, records: &[RewrittenRecord]) -> 
     }
     Reply::Done
 }
+
+pub(super) fn raise_version(tx: &mut Transaction<'_>, version: u32) -> ApplyResult {
+    if tx.get(&[key::CLUSTER_VERSION])? < Some(version) {
+        tx.put("version", vec![key::CLUSTER_VERSION], &version)?;
+    }
+    Ok(Reply::Done)
+}

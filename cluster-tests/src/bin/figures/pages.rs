@@ -33,6 +33,9 @@ pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Re
     let node = format!("http://{}", cluster.node(leader)?.http);
     let web_client = WebClient::new(node)?.sign_in("ada", PASSWORD).await?;
     for (name, path) in [
+        ("overview", "/".to_owned()),
+        ("changes", "/changes".to_owned()),
+        ("disabled users", format!("{DATABASE}/users?status=disabled")),
         ("chain", "/authenticators".to_owned()),
         ("authenticator", DATABASE.to_owned()),
         ("settings", format!("{DATABASE}/settings")),
@@ -47,6 +50,12 @@ pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Re
 
 /// Requests one page at a time.
 async fn report(table: &mut Table, span: Duration, web_client: &WebClient, name: &str, path: String) -> Result<()> {
+    table.state(
+        &format!("page `{name}`, compressed"),
+        "KB",
+        web_client.bytes(&path).await?.1.len() as f64 / 1e3,
+        "< 12",
+    );
     let web_client = web_client.clone();
     let rate = rate::measure(1, span, move |_, _| {
         let (web_client, path) = (web_client.clone(), path.clone());

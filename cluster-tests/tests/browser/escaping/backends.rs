@@ -60,13 +60,15 @@ pub(super) async fn live_updates_escape_errors(test: &mut BrowserTest) -> Result
     let browser = &test.browser;
     message.set("we are closed");
     test.open(1, "/authenticators").await?;
-    check_error_messages(browser, &message, NAMES, &["#troubles", "#chain .health"]).await?;
+    check_error_messages(browser, &message, NAMES, &["#chain .health"]).await?;
     let open_row = "
         const row = [...document.querySelectorAll('#chain > li')].find((row) => row.dataset.id === arguments[0]);
         location.assign(row.querySelector('a.name').href);";
     browser.run_script(open_row, vec![MARKS.into()]).await?;
     wait_for_exact_text(browser, "h1", MARKS).await?;
-    check_error_messages(browser, &message, &[MARKS], &["#troubles", "#by-node"]).await?;
+    check_error_messages(browser, &message, &[MARKS], &[".lead .nodes"]).await?;
+    test.open(1, "/").await?;
+    check_error_messages(browser, &message, &[MARKS], &[".backends"]).await?;
     test.open(1, "/cluster").await?;
     for id in IDS {
         let line = format!("No node reaches the backend of {id}.");
@@ -116,9 +118,9 @@ pub(super) async fn login_tests_escape_responses(test: &mut BrowserTest) -> Resu
         test.open(1, "/try").await?;
         browser.fill("Username", "ann").await?;
         browser.fill("Password or token", "secret").await?;
-        browser.click_button("Try").await?;
-        wait_for_text_in(browser, "#result .verdict", &format!("by {}", IDS[0])).await?;
-        wait_for_text_in(browser, "#result .trace td", name).await?;
+        browser.submit("Try login").await?;
+        wait_for_text_in(browser, "#result .verdict", &format!("By {}", IDS[0])).await?;
+        wait_for_text_in(browser, "#result .why", name).await?;
         let shown = texts(browser, "#result dl.pairs dd").await?;
         let count = shown.iter().filter(|text| text == name).count();
         ensure!(count == 3, "{name:?} is shown {count} times: {shown:?}");

@@ -27,7 +27,7 @@ const MARKS: &str = "\u{2069}\u{202e}sdrawkcab";
 
 /// Finds unexpected elements, executed scripts and reversed text.
 const FIND_INJECTIONS: &str = "
-    const isOwn = (element) => element.closest('#chart, .brand') !== null || (element.getAttribute('src') ?? '').startsWith('/assets/');
+    const isOwn = (element) => element.closest('#chart, svg.icon, .share, .meter') !== null || (element.getAttribute('src') ?? '').startsWith('/assets/');
     const injected = [...document.querySelectorAll('img, script, svg, iframe, b')].filter((element) => !isOwn(element));
     const reversed = [];
     const walker = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
@@ -89,12 +89,14 @@ async fn wait_for_exact_text(browser: &Browser, selector: &str, text: &str) -> R
     check_escaping(browser).await
 }
 
-/// Waits until an element contains this text, then checks the page.
+/// Waits until an element contains this text, then checks the page. Messages show text in backticks as code.
 async fn wait_for_text_in(browser: &Browser, selector: &str, text: &str) -> Result<()> {
     wait_for_page(&format!("{selector} to contain {text:?}"), async || {
         let found = texts(browser, selector).await?;
         ensure!(
-            found.iter().any(|found| found.contains(text)),
+            found
+                .iter()
+                .any(|found| found.replace('`', "").contains(&text.replace('`', ""))),
             "the texts are {found:?}"
         );
         Ok(Some(()))

@@ -30,8 +30,8 @@ pub(super) async fn user_pages_escape_names(test: &mut BrowserTest) -> Result<()
     for name in NAMES {
         click(browser, "tbody th a", name).await?;
         wait_for_exact_text(browser, "h1", name).await?;
-        wait_for_exact_text(browser, "nav.crumbs [aria-current]", name).await?;
-        browser.click_button("Save").await?;
+
+        browser.click_button("Save user").await?;
         wait_for_message(browser, &format!("{name} is saved.")).await?;
         click(browser, "tbody th a", name).await?;
         wait_for_exact_text(browser, "h1", name).await?;
@@ -45,22 +45,29 @@ pub(super) async fn user_pages_escape_names(test: &mut BrowserTest) -> Result<()
         click(browser, "main a", "Try a login").await?;
         browser.wait_for_path("/try").await?;
         check_field(browser, "Username", name).await?;
-        browser.click_button("Try").await?;
+        browser.submit("Try login").await?;
         browser.wait_for_text("Denied").await?;
         check_field(browser, "Username", name).await?;
 
         test.open(1, &format!("{USERS}/new")).await?;
-        insert(browser, "Name (required)", name).await?;
+        insert(browser, "Username", name).await?;
         browser.fill("Password", "secret").await?;
         browser.click_button("Add user").await?;
         browser.wait_for_text("already exists").await?;
-        check_field(browser, "Name (required)", name).await?;
+        check_field(browser, "Username", name).await?;
         let other = format!("{name}!");
-        insert(browser, "Name (required)", &other).await?;
+        insert(browser, "Username", &other).await?;
         browser.fill("Password", "secret").await?;
         browser.click_button("Add user").await?;
         wait_for_message(browser, &format!("{other} can log in.")).await?;
     }
+    for name in NAMES {
+        cluster_tests::calls::login(&client, name, "wrong").await?;
+    }
+    test.open(1, "/").await?;
+    wait_for_exact_text(browser, "#denials strong", NAMES[1]).await?;
+    test.open(1, "/changes").await?;
+    check_escaping(browser).await?;
     Ok(())
 }
 
@@ -86,7 +93,7 @@ pub(super) async fn authenticator_pages_escape_names(test: &mut BrowserTest) -> 
     let browser = &test.browser;
     for id in IDS {
         test.open(1, "/authenticators").await?;
-        wait_for_text_in(browser, "#chain span.small", &format!(" · {id}")).await?;
+        wait_for_text_in(browser, "#chain .name", id).await?;
         click_in_row(browser, id, ".switch").await?;
         wait_for_message(browser, &format!("{id} is disabled.")).await?;
         browser.click_button("Undo").await?;
@@ -96,27 +103,22 @@ pub(super) async fn authenticator_pages_escape_names(test: &mut BrowserTest) -> 
 
         click_in_row(browser, id, "a.name").await?;
         wait_for_exact_text(browser, "h1", id).await?;
-        for (tab, title) in [("Settings", "Settings of "), ("Users", "Users of ")] {
+        for (tab, selector) in [("Settings", ".head:has(~ .editor) h1"), ("Users", ".picker summary")] {
             click(browser, "nav.tabs a", tab).await?;
-            wait_for_exact_text(browser, "h1", &format!("{title}{id}")).await?;
+            wait_for_exact_text(browser, selector, id).await?;
         }
-        click(browser, "main a", "Import…").await?;
+        click(browser, "main a", "Import").await?;
         wait_for_exact_text(browser, "h1", &format!("Import users into {id}")).await?;
         browser.click_link("Cancel").await?;
-        click(browser, ".actions a", "Add user").await?;
+        click(browser, ".actions a", "More options").await?;
         wait_for_exact_text(browser, "h1", &format!("Add a user to {id}")).await?;
-    }
-    test.open(1, "/authenticators/new/password_based/built_in_database")
-        .await?;
-    for id in IDS {
-        wait_for_exact_text(browser, "select[name=position] option", &format!("After {id}")).await?;
     }
     test.open(1, "/try").await?;
     browser.fill("Username", "ann").await?;
     browser.fill("Password or token", "secret").await?;
-    browser.click_button("Try").await?;
+    browser.submit("Try login").await?;
     for id in IDS {
-        wait_for_exact_text(browser, "#result .trace tbody th", id).await?;
+        wait_for_exact_text(browser, "#result .trace .name", id).await?;
     }
     Ok(())
 }
@@ -139,10 +141,10 @@ pub(super) async fn confirmations_escape_names(test: &mut BrowserTest) -> Result
             ("another", PASSWORD, "is not the name of this authenticator"),
             (*id, PASSWORD, "with 0 users."),
         ] {
-            insert(browser, "Type its name (required)", name).await?;
+            insert(browser, "Type its name", name).await?;
             // The password is not requested again within a few minutes.
-            if browser.has("textbox", "Your password (required)").await? {
-                browser.fill("Your password (required)", password).await?;
+            if browser.has("textbox", "Your password").await? {
+                browser.fill("Your password", password).await?;
             }
             browser.click_button("Delete").await?;
             browser.wait_for_text(response).await?;

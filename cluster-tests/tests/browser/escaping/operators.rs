@@ -29,8 +29,8 @@ pub(super) async fn operator_names_and_user_agents_are_escaped(test: &mut Browse
         browser
             .run_script("document.querySelector('details:has([name=name])').open = true", vec![])
             .await?;
-        insert(browser, "Name (required)", name).await?;
-        browser.fill("Password (required)", PASSWORD).await?;
+        insert(browser, "Name", name).await?;
+        browser.fill("Password", PASSWORD).await?;
         browser.click_button("Add account").await?;
         browser.wait_for_text("There is a problem").await?;
         check_escaping(browser).await?;
@@ -58,11 +58,10 @@ pub(super) async fn sign_in_errors_are_escaped(test: &mut BrowserTest) -> Result
         test.open(1, "/login?next=/%22%3E%3Cimg%20src=x%20onerror=localStorage.ran=1%3E")
             .await?;
         check_escaping(browser).await?;
-        insert(browser, "Username (required)", name).await?;
-        browser.fill("Password (required)", "not a password").await?;
-        browser.click_button("Sign in").await?;
-        browser.wait_for_text("There is a problem").await?;
-        check_field(browser, "Username (required)", name).await?;
+        insert(browser, "Username", name).await?;
+        browser.fill("Password", "not a password").await?;
+        browser.submit("Sign in").await?;
+        check_field(browser, "Username", name).await?;
     }
     Ok(())
 }

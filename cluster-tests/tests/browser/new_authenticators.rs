@@ -9,10 +9,11 @@ use cluster_tests::calls::{BUILT_IN, create_user, get_authenticator, global_chai
 use cluster_tests::{Options, node_binary, wait_for};
 use portcullis::wire::pb::v1::Role;
 
-use super::fixtures::{DATABASE, HTTP, add_databases, empty_server};
+use super::fixtures::{DATABASE, add_databases, empty_server};
+use crate::fixtures::open_advanced;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_wizard_reports_errors_and_keeps_all_input() -> Result<()> {
+async fn the_form_reports_errors_and_keeps_all_input() -> Result<()> {
     run_browser_test(Options::new(node_binary!(), 1), async |test| {
         test.part(a_second_authenticator_of_a_type_needs_a_name).await?;
         test.part(form_errors_are_listed_and_keep_all_input).await?;
@@ -22,7 +23,7 @@ async fn the_wizard_reports_errors_and_keeps_all_input() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn secrets_entered_in_the_wizard_are_never_shown_again() -> Result<()> {
+async fn secrets_entered_in_the_form_are_never_shown_again() -> Result<()> {
     run_browser_test(Options::new(node_binary!(), 1), async |test| {
         test.part(a_jwt_secret_is_never_shown_again).await?;
         test.part(a_secret_header_is_hidden_and_a_draft_can_be_tested).await
@@ -45,23 +46,18 @@ async fn a_second_authenticator_of_a_type_needs_a_name(test: &mut BrowserTest) -
     test.sign_in(Role::Editor).await?;
     test.browser.allow_in_console("status of 422");
     let browser = &test.browser;
-    test.open(1, "/authenticators/new/password_based").await?;
-    let note = "Already added. Another one needs its own name.";
-    let marked = browser
-        .all_with_role("link")
-        .await?
-        .into_iter()
-        .filter(|link| link.name.contains(note));
-    let marked: Vec<_> = marked.collect();
+    test.open(1, "/authenticators/new/password_based/built_in_database")
+        .await?;
+    open_advanced(browser).await?;
     ensure!(
-        marked.len() == 1 && marked[0].name.starts_with("Built-in database"),
-        "{marked:?}"
+        browser.find("textbox", "Name").await?.value == "built_in_database-2",
+        "no free name is proposed"
     );
-    marked[0].click().await?;
-    browser.click_button("Create").await?;
+    browser.fill("Name", "").await?;
+    browser.click_button("Create authenticator").await?;
     browser.wait_for_text("There is a problem").await?;
     browser.fill("Name", "second").await?;
-    browser.click_button("Create").await?;
+    browser.click_button("Create authenticator").await?;
     browser.wait_for_path("/authenticators").await?;
     browser.wait_for_text("second is added.").await?;
     Ok(())
@@ -72,12 +68,12 @@ async fn a_jwt_secret_is_never_shown_again(test: &mut BrowserTest) -> Result<()>
     let web_client = test.sign_in(Role::Editor).await?;
     let browser = &test.browser;
     test.open(1, "/authenticators/new").await?;
-    browser.click_by_prefix("link", "Token (JWT)").await?;
+    browser.click_by_prefix("link", "JWT").await?;
     browser.wait_for_path("/authenticators/new/jwt/none").await?;
-    browser.wait_for_text("Step 2 of 2").await?;
+
     browser.select_option("Algorithm", "hmac-based").await?;
     browser.fill("Secret", SECRET).await?;
-    browser.click_button("Create").await?;
+    browser.click_button("Create authenticator").await?;
     browser.wait_for_path("/authenticators").await?;
     browser.wait_for_text("JWT is added.").await?;
     for page in ["/authenticators/jwt/settings", "/authenticators/jwt", "/authenticators"] {
@@ -99,11 +95,13 @@ async fn form_errors_are_listed_and_keep_all_input(test: &mut BrowserTest) -> Re
     test.browser.allow_in_console("status of 422");
     let browser = &test.browser;
     test.open(1, "/authenticators/new/password_based/postgresql").await?;
+    open_advanced(browser).await?;
     browser.fill("Name", "db").await?;
     browser.fill("User", "portcullis").await?;
+    browser.fill("Server", "").await?;
     browser.fill("Password", "not to be shown").await?;
     browser.fill("Login timeout", "soon").await?;
-    browser.click_button("Create").await?;
+    browser.click_button("Create authenticator").await?;
     browser.wait_for_text("There is a problem").await?;
     let title = browser.driver().title().await?;
     ensure!(title.starts_with("Error: Add PostgreSQL"), "the title is {title}");
@@ -126,7 +124,7 @@ async fn form_errors_are_listed_and_keep_all_input(test: &mut BrowserTest) -> Re
     );
     let field = browser.find("textbox", "Login timeout").await?;
     ensure!(field.is("invalid") && field.description.contains('✕'), "{field:?}");
-    browser.click_by_prefix("link", "timeout: ").await?;
+    browser.click_by_prefix("link", "Login timeout ").await?;
     ensure!(
         browser.focused_name().await? == "Login timeout",
         "the link leads to {}",
@@ -134,8 +132,8 @@ async fn form_errors_are_listed_and_keep_all_input(test: &mut BrowserTest) -> Re
     );
 
     browser.fill("Login timeout", "5s").await?;
-    browser.click_button("Create").await?;
-    browser.click_by_prefix("link", "server: ").await?;
+    browser.click_button("Create authenticator").await?;
+    browser.click_by_prefix("link", "Server ").await?;
     ensure!(
         browser.focused_name().await?.starts_with("Server"),
         "the link leads to {}",
@@ -157,8 +155,9 @@ async fn new_settings_are_tested_on_every_node_first(test: &mut BrowserTest) -> 
     test.open(2, "/authenticators/new/password_based/http").await?;
     browser.select_option("Method", "post").await?;
     browser.fill("URL", &server.url()).await?;
+    open_advanced(browser).await?;
     browser.fill("Health check", "/health").await?;
-    browser.click_button("Test").await?;
+    browser.submit("Test on all nodes").await?;
     let result = browser.find("region", "Test").await?;
     let mut nodes = Vec::new();
     for line in browser.all_within(&result, "listitem").await? {
@@ -170,10 +169,10 @@ async fn new_settings_are_tested_on_every_node_first(test: &mut BrowserTest) -> 
     );
     let failed = nodes
         .iter()
-        .filter(|line| line.contains("the health check returned status 503"));
+        .filter(|line| line.contains("The health check returned status 503"));
     ensure!(failed.count() == 1, "{nodes:?}");
     // Logins do not depend on the health check.
-    ensure!(nodes.iter().all(|line| line.contains("Connected")), "{nodes:?}");
+    ensure!(nodes.iter().all(|line| line.starts_with('●')), "{nodes:?}");
     let url = browser.find("textbox", "URL").await?.value;
     ensure!(url == server.url(), "the form lost the URL: {url}");
     let chain = global_chain(&test.admin_client().await?).await?;
@@ -206,7 +205,7 @@ async fn a_new_authenticator_appears_on_every_node(test: &mut BrowserTest) -> Re
         .await?;
     ensure!(response.status == 303, "{response:?}");
     for browser in [&test.browser, &third] {
-        browser.find("link", &format!("Settings of {HTTP}")).await?;
+        browser.find("link", "HTTP server").await?;
     }
     third.close().await
 }
@@ -216,16 +215,17 @@ async fn an_expired_draft_is_reported_before_anything_is_stored(test: &mut Brows
     test.browser.allow_in_console("status of 422");
     let browser = &test.browser;
     test.open(1, "/authenticators/new/password_based/redis").await?;
+    open_advanced(browser).await?;
     browser.fill("Name", "cache").await?;
     browser.fill("Server", "127.0.0.1:1").await?;
     browser.fill("Command", "HMGET user:${username} password_hash").await?;
     browser.fill("Password", "typed once").await?;
-    browser.click_button("Test").await?;
+    browser.submit("Test on all nodes").await?;
     browser.find("region", "Test").await?;
     // As after 30 minutes.
     let expire = "document.querySelector('input[name=draft]').value = 'expired'";
     browser.run_script(expire, vec![]).await?;
-    browser.click_button("Create").await?;
+    browser.click_button("Create authenticator").await?;
     browser
         .wait_for_text("must be entered again, because the draft has expired")
         .await?;
@@ -235,14 +235,14 @@ async fn an_expired_draft_is_reported_before_anything_is_stored(test: &mut Brows
     let is_stored = async || anyhow::Ok(global_chain(&client).await?.iter().any(|id| id == "cache"));
     ensure!(!is_stored().await?, "the authenticator was stored without its password");
     browser.fill("Password", "typed twice").await?;
-    browser.click_button("Create").await?;
-    browser.wait_for_text("Not created yet. The test failed on n1.").await?;
+    browser.click_button("Create authenticator").await?;
+    browser.wait_for_text("The test failed on n1.").await?;
     ensure!(
         !is_stored().await?,
         "the authenticator was stored though its test failed"
     );
-    browser.click_button("Create disabled").await?;
-    browser.wait_for_text("cache is added. It is disabled.").await?;
+    browser.click_button("Create switched off").await?;
+    browser.wait_for_text("cache is added and switched off.").await?;
     let created = get_authenticator(&test.admin_client().await?, "cache").await?;
     let settings = serde_json::to_value(created.settings.unwrap_or_default())?;
     ensure!(settings["password"] == "******", "the password is missing: {settings}");
@@ -256,12 +256,13 @@ async fn a_secret_header_is_hidden_and_a_draft_can_be_tested(test: &mut BrowserT
     test.browser.allow_in_console("status of 422");
     let browser = &test.browser;
     test.open(1, "/authenticators/new/password_based/http").await?;
+    open_advanced(browser).await?;
     browser.fill("Name", "http").await?;
     browser.select_option("Method", "post").await?;
     browser.fill("URL", &server.url()).await?;
     browser.fill("Headers", &format!("authorization: {SECRET}")).await?;
     browser.fill("Login timeout", "soon").await?;
-    browser.click_button("Test").await?;
+    browser.submit("Test on all nodes").await?;
     browser.wait_for_text("There is a problem").await?;
     let check_hidden = async || {
         let source = browser.driver().source().await?;
@@ -272,7 +273,7 @@ async fn a_secret_header_is_hidden_and_a_draft_can_be_tested(test: &mut BrowserT
     };
     check_hidden().await?;
     browser.fill("Login timeout", "5s").await?;
-    browser.click_button("Try this draft").await?;
+    browser.click_button("Try a login").await?;
     browser.wait_for_path("/try").await?;
     browser
         .wait_for_text("This test uses the unsaved draft of http.")
@@ -280,7 +281,7 @@ async fn a_secret_header_is_hidden_and_a_draft_can_be_tested(test: &mut BrowserT
     browser.click_link("Back to the draft").await?;
     browser.wait_for_path("/authenticators/new/password_based/http").await?;
     check_hidden().await?;
-    browser.click_button("Create").await?;
+    browser.click_button("Create authenticator").await?;
     browser.wait_for_text("http is added.").await?;
     test.open(1, "/authenticators/http/settings").await?;
     let value = browser.find("textbox", "Headers").await?.value;
@@ -308,20 +309,20 @@ async fn deleting_an_authenticator_needs_its_name_and_the_password(test: &mut Br
     test.open(2, &format!("{DATABASE}/delete")).await?;
     browser.wait_for_text("This cannot be undone.").await?;
     browser.wait_for_text("2 users").await?;
-    browser.fill("Type its name (required)", "second").await?;
-    browser.fill("Your password (required)", PASSWORD).await?;
+    browser.fill("Type its name", "second").await?;
+    browser.fill("Your password", PASSWORD).await?;
     browser.click_button("Delete").await?;
     browser.wait_for_text("is not the name of this authenticator").await?;
-    browser.fill("Type its name (required)", BUILT_IN).await?;
-    browser.fill("Your password (required)", "another password").await?;
+    browser.fill("Type its name", BUILT_IN).await?;
+    browser.fill("Your password", "another password").await?;
     browser.click_button("Delete").await?;
     browser.wait_for_text("is wrong").await?;
     ensure!(
         get_authenticator(&test.admin_client().await?, BUILT_IN).await.is_ok(),
         "the authenticator was deleted without the password"
     );
-    browser.fill("Type its name (required)", BUILT_IN).await?;
-    browser.fill("Your password (required)", PASSWORD).await?;
+    browser.fill("Type its name", BUILT_IN).await?;
+    browser.fill("Your password", PASSWORD).await?;
     browser.click_button("Delete").await?;
     browser
         .wait_for_text("Built-in database is deleted, with 2 users.")

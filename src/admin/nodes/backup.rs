@@ -1,0 +1,48 @@
+//! Streams a backup from this node.
+
+use bytes::BytesMut;
+use futures_util::{Stream, StreamExt as _, stream};
+use tokio::io::AsyncReadExt as _;
+
+use crate::admin::error::AdminError;
+use crate::admin::handle::Admin;
+use crate::wire::pb::v1::BackupResponse;
+
+const CHUNK_BYTES: usize = 64 << 10;
+
+impl Admin {
+    /// With a quorum, the backup contains every change that was acknowledged before the call.
+    pub async fn backup(&self) -> Result<impl Stream<Item = Result<BackupResponse, AdminError>> + use<>, AdminError> {
+        let stale = self.ensure_linearizable().await.is_err();
+        let (taken, file) = Box::pin(self.cluster.open_backup()).await?;
+        let description = BackupResponse {
+            cluster_id: self.cluster.cluster_id().unwrap_or_default(),
+            revision: taken.index,
+            bytes: taken.bytes,
+            root_key_id: self.store.wrapped_keys().unwrap_or_default().root_id,
+            root_key_is_stored: self.cluster.report().stores_root_key,
+            stale,
+            ..BackupResponse::default()
+        };
+        let chunks = stream::try_unfold((file, self.cluster.clone()), |(mut file, cluster)| async move {
+            let mut data = BytesMut::with_capacity(CHUNK_BYTES);
+            if file
+                .read_buf(&mut data)
+                .await
+                .map_err(|error| AdminError::Internal(error.to_string()))?
+                == 0
+            {
+                cluster.record_backup().await;
+                return Ok(None);
+            }
+            Ok(Some((
+                BackupResponse {
+                    data: data.freeze(),
+                    ..BackupResponse::default()
+                },
+                (file, cluster),
+            )))
+        });
+        Ok(stream::iter([Ok(description)]).chain(chunks))
+    }
+}

@@ -1,0 +1,111 @@
+//! `portcullis cluster backup` and `portcullis restore`
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use anyhow::{Context as _, anyhow, ensure};
+use clap::Args;
+
+use super::input::confirm;
+use super::local::ConfigFile;
+use super::output::{bytes, note, print};
+use super::output_file::OutputFile;
+use crate::node::restore::{PendingRestore, check_backup};
+use crate::wire::Client;
+use crate::wire::pb::v1::BackupRequest;
+
+#[derive(Args)]
+#[command(after_help = "\
+The node must be stopped. It becomes the only member of a new cluster; the others join it with empty data folders.
+
+Examples:
+  portcullis restore backup.snap --root-key file:root.key   into an empty data folder
+  portcullis restore /var/lib/portcullis                    after the majority is lost for good")]
+pub(super) struct RestoreOptions {
+    /// A backup file, `-` for standard input, or the data folder of a stopped node
+    source: PathBuf,
+    /// Only verify the checksum and the format of a backup file
+    #[arg(long)]
+    check: bool,
+    /// Where the root key of the backup is: file:PATH, env:NAME or command:PATH [default: `secrets.root_key`]
+    #[arg(long, value_name = "SOURCE")]
+    root_key: Option<String>,
+    #[command(flatten)]
+    config: ConfigFile,
+}
+
+pub(super) async fn backup(client: &Client, path: &Path) -> anyhow::Result<()> {
+    let mut file = OutputFile::create(path)?;
+    ensure!(
+        !file.is_terminal(),
+        "a backup is binary: name a file, or redirect the output"
+    );
+    let mut stream = client.nodes().backup(BackupRequest {}).await?.into_inner();
+    let (about, mut received) = (stream.message().await?.context("the node has sent nothing")?, 0);
+    while let Some(chunk) = stream.message().await?
+        && file.write(&chunk.data)?
+    {
+        received += chunk.data.len() as u64;
+    }
+    ensure!(
+        received == about.bytes,
+        "the backup ends after {received} of {} bytes",
+        about.bytes
+    );
+    file.finish()?;
+    note(&format!(
+        "Backup of cluster {} at revision {}, {}",
+        about.cluster_id,
+        about.revision,
+        bytes(received)
+    ));
+    let hint = if about.root_key_is_stored {
+        ": keep the output of `portcullis cluster export-root-key` in another place"
+    } else {
+        ""
+    };
+    note(&format!("A restore needs the root key {}{hint}.", about.root_key_id));
+    if about.stale {
+        note("warning: the node has no quorum, so the backup can lack the latest changes");
+    }
+    Ok(())
+}
+
+pub(super) async fn restore(options: RestoreOptions) -> anyhow::Result<ExitCode> {
+    let mut copy = (options.source == Path::new("-"))
+        .then(tempfile::NamedTempFile::new)
+        .transpose()?;
+    if let Some(copy) = &mut copy {
+        std::io::copy(&mut std::io::stdin(), copy).context("cannot copy standard input")?;
+    }
+    let source = copy.as_ref().map_or(&*options.source, |copy| copy.path());
+    let failed = |error| anyhow!("cannot restore `{}`: {error}", options.source.display());
+    if options.check {
+        print(&format!(
+            "The backup is intact: {}",
+            check_backup(source).map_err(failed)?
+        ))?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let mut settings = options.config.load()?;
+    if let Some(source) = &options.root_key {
+        settings.secrets.previous_root_key.clone_from(source);
+    }
+    let pending = PendingRestore::prepare(settings, source).await.map_err(failed)?;
+    print(&format!("Found {}", pending.description))?;
+    ensure!(
+        confirm("Later changes are lost, and the old members cannot return. Restore?")?,
+        "nothing was restored"
+    );
+    let cluster_id = pending.cluster_id.clone();
+    if let Some(old) = pending.commit().map_err(failed)? {
+        print(&format!(
+            "The replaced files are in {}. Delete them when the cluster works.",
+            old.display()
+        ))?;
+    }
+    print(&format!(
+        "Restored as cluster {cluster_id}. Start this node, then the others with empty data folders."
+    ))?;
+    Ok(ExitCode::SUCCESS)
+}

@@ -1,0 +1,73 @@
+//! Commands that run on the machine of a node and need no API key: `health`, `operator first-key` and `operator recover`.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use clap::Args;
+
+use super::input::read_file;
+use super::output::{exit_code, print};
+use crate::config::{self, LoadError, Settings};
+use crate::node::control::{ControlRequest, ask_node};
+
+#[derive(Args, Debug)]
+pub(super) struct ConfigFile {
+    /// Configuration file of the node [default: /etc/portcullis/portcullis.toml, if it exists]
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+}
+
+impl ConfigFile {
+    pub(super) fn load(&self) -> Result<Settings, LoadError> {
+        config::load(self.config.as_deref())
+    }
+
+    async fn ask(&self, request: ControlRequest, seconds: u64) -> anyhow::Result<Result<String, String>> {
+        let folder = self.load()?.node.data_dir;
+        let answer = tokio::time::timeout(Duration::from_secs(seconds), ask_node(&folder, request)).await;
+        answer.unwrap_or_else(|elapsed| Err(elapsed.into())).with_context(|| {
+            format!(
+                "no node answers in `{}`; it must run, and you must be its user or root",
+                folder.display()
+            )
+        })
+    }
+}
+
+pub(super) async fn health(config: ConfigFile, only_live: bool) -> anyhow::Result<ExitCode> {
+    let answer = config
+        .ask(
+            if only_live {
+                ControlRequest::IsLive
+            } else {
+                ControlRequest::IsReady
+            },
+            2,
+        )
+        .await?;
+    let (Ok(line) | Err(line)) = &answer;
+    print(line).map(|()| exit_code(answer.is_ok()))
+}
+
+pub(super) async fn recover(config: ConfigFile) -> anyhow::Result<()> {
+    print(
+        &config
+            .ask(ControlRequest::RecoverAdmin, 15)
+            .await?
+            .map_err(anyhow::Error::msg)?,
+    )
+}
+
+pub(super) fn first_key(config: &ConfigFile) -> anyhow::Result<()> {
+    let Settings { admin, node, .. } = config.load()?;
+    let file = if admin.first_key_file.as_os_str().is_empty() {
+        node.data_dir.join("first-admin.key")
+    } else {
+        admin.first_key_file
+    };
+    let key = read_file(&file)
+        .context("this node does not have the first key; `portcullis operator recover` creates a new one")?;
+    print(String::from_utf8_lossy(&key).trim())
+}

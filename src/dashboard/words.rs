@@ -1,0 +1,137 @@
+//! The words that pages show instead of ids, reason codes, paths of settings and error chains.
+
+use serde_json::Value;
+
+use crate::admin;
+use crate::auth::{Reason, default_id};
+
+/// Name, title, description.
+pub(super) static MECHANISMS: &[(&str, &str, &str)] = &[
+    ("password_based", "Password", "Username or client ID, and a password."),
+    ("jwt", "Token", "Signed by your identity provider."),
+    ("scram", "SCRAM", "The password is never sent."),
+    ("cinfo", "Client information", "No password needed."),
+];
+
+pub(super) fn mechanism(name: &str) -> &str {
+    MECHANISMS
+        .iter()
+        .find(|(known, ..)| *known == name)
+        .map_or(name, |(_, title, _)| title)
+}
+
+/// The operator's name for an authenticator, otherwise its product: `PostgreSQL`.
+pub(super) fn authenticator(id: &str) -> &str {
+    let mut kinds = admin::kinds().iter();
+    kinds
+        .find(|kind| id.ends_with(kind.backend) && default_id(kind.mechanism, kind.backend) == id)
+        .map_or(id, |kind| kind.title)
+}
+
+pub(super) fn capitalized(text: &str) -> String {
+    let mut letters = text.chars();
+    letters
+        .next()
+        .into_iter()
+        .flat_map(char::to_uppercase)
+        .chain(letters)
+        .collect()
+}
+
+pub(super) fn reason(reason: Reason) -> String {
+    match reason {
+        Reason::BadUsernameOrPassword | Reason::ScramBadProof => "Wrong password",
+        Reason::CredentialExpired => "User expired",
+        Reason::Locked | Reason::RateLimited => "Too many attempts",
+        Reason::TokenBadSignature => "Wrong signature",
+        Reason::TokenUnknownKey => "Unknown signing key",
+        Reason::TokenClaimMismatch => "Wrong claim",
+        Reason::TokenMalformed => "Not a token",
+        Reason::ScramBadState => "Invalid SCRAM exchange",
+        Reason::BackendUnavailable => "Backend is down",
+        Reason::BackendTimeout => "Backend timed out",
+        Reason::BackendBadResponse => "Backend sent an error",
+        Reason::Overloaded => "Node overloaded",
+        Reason::Stale => "Data too old",
+        Reason::PreconditionFalse => "Precondition not met",
+        Reason::MethodMismatch => "Other login method",
+        Reason::Disabled => "Switched off",
+        _ => return capitalized(&reason.name().to_lowercase().replace('_', " ")),
+    }
+    .to_owned()
+}
+
+/// A reason that names the backend: `PostgreSQL is down`.
+pub(super) fn reason_at(why: Reason, id: &str) -> String {
+    if id.is_empty() {
+        reason(why)
+    } else {
+        reason(why).replace("Backend", authenticator(id))
+    }
+}
+
+/// The error of a backend.
+pub(super) fn cause(error: &str) -> String {
+    let error = Reason::ALL
+        .iter()
+        .find_map(|reason| error.strip_prefix(reason.name())?.strip_prefix(": "))
+        .unwrap_or(error);
+    let known = [
+        ("Connection refused", "Connection refused"),
+        ("failed to lookup address", "Server name not found. Check the address"),
+    ];
+    capitalized(
+        known
+            .iter()
+            .find(|(part, _)| error.contains(part))
+            .map_or(error, |(_, text)| text)
+            .trim_end_matches('.'),
+    )
+}
+
+/// The label of a setting of any backend, from its path: `ssl.verify`.
+fn backend_setting(path: &str) -> Option<&'static str> {
+    let find = |schema: &'static Value| {
+        path.split('.')
+            .try_fold(schema, |schema, name| schema.get("properties")?.get(name))
+    };
+    admin::kinds()
+        .iter()
+        .find_map(|kind| find(&kind.schema)?.get("title")?.as_str())
+}
+
+/// The label of a field of a form or a version.
+pub(super) fn field(path: &str) -> String {
+    let known = [
+        ("id", "Name"),
+        ("user_id", "Username"),
+        ("timeout", "Login timeout"),
+        ("on_failure", "While down"),
+        ("again", "Repeated password"),
+        ("no_authenticator", "Empty chains"),
+        ("max_staleness", "Maximum staleness"),
+        ("session_idle", "Idle timeout"),
+        ("key_name", "Purpose"),
+    ];
+    let label = known.iter().find(|(name, _)| *name == path).map(|(_, label)| *label);
+    let label = label.or_else(|| backend_setting(path.strip_prefix("settings.")?));
+    let (parent, name) = path.rsplit_once('.').unwrap_or(("settings", path));
+    let name = label.map_or_else(|| name.replace('_', " "), str::to_owned);
+    if parent == "settings" {
+        capitalized(&name)
+    } else {
+        format!("{}, {name}", field(parent))
+    }
+}
+
+/// Replaces the paths of settings in a message with their labels.
+pub(super) fn with_labels(message: &str) -> String {
+    let labels = message
+        .split('`')
+        .skip(1)
+        .step_by(2)
+        .filter_map(|path| Some((path, backend_setting(path)?)));
+    labels.fold(message.to_owned(), |text, (path, label)| {
+        text.replace(&format!("`{path}`"), &format!("“{label}”"))
+    })
+}

@@ -1,0 +1,113 @@
+//! Talks to programs on the same machine: through a socket in the data folder, and to systemd.
+//!
+//! The socket needs no API key and no TLS. A caller that can open it can also read the data folder.
+
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::os::fd::AsRawFd as _;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream};
+use sd_notify::NotifyState;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::time::timeout;
+
+use crate::admin::Admin;
+use crate::cluster::Cluster;
+
+const MAX_CONNECTIONS: usize = 8;
+const MAX_MESSAGE_BYTES: u64 = 4096;
+const TIMEOUT: Duration = Duration::from_secs(15);
+const INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Serialize, Deserialize)]
+pub enum ControlRequest {
+    IsLive,
+    IsReady,
+    RecoverAdmin,
+}
+
+/// The path of a socket has at most 107 bytes. The path through an open folder is always short enough.
+fn socket_in(folder: &File) -> PathBuf {
+    format!("/proc/self/fd/{}/control.sock", folder.as_raw_fd()).into()
+}
+
+/// Sends a request to the node with this data folder. Its answer or its refusal is one line.
+pub async fn ask_node(data_dir: &Path, request: ControlRequest) -> io::Result<Result<String, String>> {
+    let folder = File::open(data_dir)?;
+    let mut stream = UnixStream::connect(socket_in(&folder)).await?;
+    send(&mut stream, &request).await?;
+    receive(&mut stream).await
+}
+
+/// The caller must hold the lock of the data folder.
+pub(super) async fn serve(data_dir: PathBuf, admin: Admin, cluster: Cluster) {
+    let listener = File::open(data_dir).and_then(|folder| {
+        let _missing = fs::remove_file(socket_in(&folder));
+        let listener = UnixListener::bind(socket_in(&folder))?;
+        fs::set_permissions(socket_in(&folder), Permissions::from_mode(0o600)).map(|()| listener)
+    });
+    let listener = match listener {
+        Ok(listener) => listener,
+        Err(error) => return tracing::warn!(%error, "control socket not opened; `portcullis health` will fail"),
+    };
+    stream::poll_fn(|context| listener.poll_accept(context).map(Some))
+        .for_each_concurrent(MAX_CONNECTIONS, |accepted| async {
+            match accepted {
+                Ok((stream, _)) => drop(timeout(TIMEOUT, answer(stream, &admin, &cluster)).await),
+                // Too many files are open. A pause avoids a busy loop.
+                Err(_) => drop(timeout(INTERVAL, std::future::pending::<()>()).await),
+            }
+        })
+        .await;
+}
+
+async fn answer(mut stream: UnixStream, admin: &Admin, cluster: &Cluster) -> io::Result<()> {
+    let response = match receive(&mut stream).await? {
+        ControlRequest::IsLive => Ok("running".to_owned()),
+        ControlRequest::IsReady => readiness(cluster),
+        ControlRequest::RecoverAdmin => Box::pin(admin.recover_admin()).await.map_err(|error| error.to_string()),
+    };
+    send(&mut stream, &response).await
+}
+
+fn readiness(cluster: &Cluster) -> Result<String, String> {
+    cluster
+        .ready()
+        .map(|()| "ready".to_owned())
+        .map_err(|error| error.to_string())
+}
+
+async fn send(stream: &mut UnixStream, message: &impl Serialize) -> io::Result<()> {
+    stream.write_all(&serde_json::to_vec(message)?).await?;
+    stream.shutdown().await
+}
+
+async fn receive<T: DeserializeOwned>(stream: &mut UnixStream) -> io::Result<T> {
+    let mut bytes = Vec::new();
+    stream.take(MAX_MESSAGE_BYTES).read_to_end(&mut bytes).await?;
+    Ok(serde_json::from_slice(&bytes)?)
+}
+
+/// Tells systemd that the ports are open, and then every second that the node runs.
+pub(super) async fn keep_notifying(cluster: Cluster) {
+    notify(&[NotifyState::Ready]);
+    let mut ticks = tokio::time::interval(INTERVAL);
+    loop {
+        ticks.tick().await;
+        let (Ok(status) | Err(status)) = readiness(&cluster);
+        notify(&[NotifyState::Watchdog, NotifyState::Status(&status)]);
+    }
+}
+
+/// Does nothing without systemd.
+pub(super) fn notify(states: &[NotifyState<'_>]) {
+    if let Err(error) = sd_notify::notify(states) {
+        tracing::debug!(%error, "systemd not notified");
+    }
+}

@@ -1,0 +1,35 @@
+//! The cluster version. It says which commands may enter the log, so that programs of two releases can work together.
+
+use super::command::Command;
+use super::handle::Store;
+use super::key;
+
+/// This program works in clusters of version 1 up to this one.
+pub const NEWEST_VERSION: u32 = if cfg!(feature = "next-version") { 2 } else { 1 };
+
+impl Command {
+    /// The first cluster version that knows this command. A command that is added after a release needs a new version here.
+    pub const fn since(&self) -> u32 {
+        match self {
+            #[cfg(feature = "next-version")]
+            Self::NextVersionProbe => 2,
+            _ => 1,
+        }
+    }
+}
+
+impl Store {
+    pub fn cluster_version(&self) -> u32 {
+        self.get(&[key::CLUSTER_VERSION]).unwrap_or(1)
+    }
+}
+
+/// Fails if a program that knows the versions up to `newest` is too old for the cluster.
+pub fn check_version(cluster: u32, newest: u32) -> Result<(), String> {
+    if cluster > newest {
+        return Err(format!(
+            "the cluster was finalised at version {cluster}, but this program knows only version {newest}: install the newer release"
+        ));
+    }
+    Ok(())
+}
