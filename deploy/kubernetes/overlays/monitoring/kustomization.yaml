@@ -1,0 +1,4 @@
+# For the Prometheus Operator. Apply it in addition to ../..
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+resources: [monitor.yaml, rules.yaml]
