@@ -1,0 +1,149 @@
+# Each alert fires in one case, and not in another: promtool test rules alerts_test.yaml
+rule_files: [alerts.yaml]
+tests:
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_raft_quorum{job="portcullis",instance="n1"}', values: 0x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisQuorumLost",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_raft_quorum{job="portcullis",instance="n1"}', values: 1x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisQuorumLost"})', eval_time: 88m, exp_samples: [] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_raft_voters{job="portcullis",instance="n1"}', values: 3x90 }
+      - { series: 'portcullis_raft_voter{job="portcullis",instance="n1"}', values: 1x90 }
+      - { series: 'portcullis_ready{job="portcullis",instance="n1"}', values: 1x90 }
+      - { series: 'portcullis_raft_voter{job="portcullis",instance="n2"}', values: 1x90 }
+      - { series: 'portcullis_ready{job="portcullis",instance="n2"}', values: 1x90 }
+      - { series: 'portcullis_raft_voter{job="portcullis",instance="n3"}', values: 1x90 }
+      - { series: 'portcullis_ready{job="portcullis",instance="n3"}', values: 0x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisQuorumAtRisk",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_raft_voters{job="portcullis",instance="n1"}', values: 3x90 }
+      - { series: 'portcullis_raft_voter{job="portcullis",instance="n1"}', values: 1x90 }
+      - { series: 'portcullis_ready{job="portcullis",instance="n1"}', values: 1x90 }
+      - { series: 'portcullis_raft_voter{job="portcullis",instance="n2"}', values: 1x90 }
+      - { series: 'portcullis_ready{job="portcullis",instance="n2"}', values: 1x90 }
+      - { series: 'portcullis_raft_voter{job="portcullis",instance="n3"}', values: 1x90 }
+      - { series: 'portcullis_ready{job="portcullis",instance="n3"}', values: 1x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisQuorumAtRisk"})', eval_time: 88m, exp_samples: [] }
+  - interval: 1m
+    input_series:
+      - { series: 'up{job="portcullis",instance="n1"}', values: 0x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisNodeDown",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'up{job="portcullis",instance="n1"}', values: 1x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisNodeDown"})', eval_time: 88m, exp_samples: [] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_ready{job="portcullis",instance="n1"}', values: 0x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisNodeNotReady",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_ready{job="portcullis",instance="n1"}', values: 1x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisNodeNotReady"})', eval_time: 88m, exp_samples: [] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_staleness_seconds{job="portcullis",instance="n1"}', values: 90x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisStaleAnswers",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_staleness_seconds{job="portcullis",instance="n1"}', values: 1x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisStaleAnswers"})', eval_time: 88m, exp_samples: [] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_decisions_total{job="portcullis",instance="n1",decision="allow"}', values: 0+6000x90 }
+      - { series: 'portcullis_decisions_total{job="portcullis",instance="n1",decision="deny"}', values: 0+120x80 12600+3000x9 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisDenialSpike",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_decisions_total{job="portcullis",instance="n1",decision="allow"}', values: 0+6000x90 }
+      - { series: 'portcullis_decisions_total{job="portcullis",instance="n1",decision="deny"}', values: 0+3000x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisDenialSpike"})', eval_time: 88m, exp_samples: [] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_backend_up{job="portcullis",instance="n1"}', values: 0x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisBackendDown",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_backend_up{job="portcullis",instance="n1"}', values: 1x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisBackendDown"})', eval_time: 88m, exp_samples: [] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_hash_jobs_total{job="portcullis",instance="n1",result="refused"}', values: 0+5x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisHashingSaturated",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_hash_jobs_total{job="portcullis",instance="n1",result="refused"}', values: 5x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisHashingSaturated"})', eval_time: 88m, exp_samples: [] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_disk_free_bytes{job="portcullis",instance="n1"}', values: 9000000000-20000000x90 }
+      - { series: 'portcullis_uptime_seconds{job="portcullis",instance="n1"}', values: 30000+60x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisDiskFull",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_disk_free_bytes{job="portcullis",instance="n1"}', values: 9000000000-20000000x90 }
+      - { series: 'portcullis_uptime_seconds{job="portcullis",instance="n1"}', values: 0+60x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisDiskFull"})', eval_time: 88m, exp_samples: [] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_certificate_expiry_timestamp_seconds{job="portcullis",instance="n1"}', values: 90000x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisCertificateExpires",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_certificate_expiry_timestamp_seconds{job="portcullis",instance="n1"}', values: 9000000x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisCertificateExpires"})', eval_time: 88m, exp_samples: [] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_api_key_expiry_timestamp_seconds{job="portcullis",instance="n1"}', values: 90000x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisApiKeyExpires",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_api_key_expiry_timestamp_seconds{job="portcullis",instance="n1"}', values: 9000000x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisApiKeyExpires"})', eval_time: 88m, exp_samples: [] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_clock_offset_seconds{job="portcullis",instance="n1"}', values: -2+0x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisClockSkew",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_clock_offset_seconds{job="portcullis",instance="n1"}', values: 0.1x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisClockSkew"})', eval_time: 88m, exp_samples: [] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_last_backup_timestamp_seconds{job="portcullis",instance="n1"}', values: -100000+0x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisBackupMissing",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_last_backup_timestamp_seconds{job="portcullis",instance="n1"}', values: 1x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisBackupMissing"})', eval_time: 88m, exp_samples: [] }
