@@ -1,0 +1,7 @@
+//! Tests of everything in `deploy/`, and of upgrades.
+
+mod containers; // the guide, compose, the Debian package and Kubernetes
+mod monitoring;
+mod upgrade;
+
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");

@@ -1,0 +1,127 @@
+//! The alert rules and the Grafana dashboard, with a real Prometheus.
+
+use std::fs;
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+use cluster_tests::calls::{create_operator, login};
+use cluster_tests::ports::PortBlock;
+use cluster_tests::servers::{Launch, ServerProcess, find};
+use cluster_tests::{Cluster, node_binary, wait_for};
+use portcullis::wire::pb::v1::Role;
+use serde_json::{Value, json};
+
+use crate::ROOT;
+
+/// Only ports with TLS have it.
+const MISSING: &str = "portcullis_certificate_expiry_timestamp_seconds";
+
+fn file(name: &str) -> String {
+    format!("{ROOT}/deploy/monitoring/{name}")
+}
+
+/// The texts at `field` of the items of an array.
+fn texts<'a>(json: &'a Value, array: &str, field: &str) -> Vec<&'a str> {
+    json.pointer(array)
+        .and_then(Value::as_array)
+        .into_iter()
+        .flatten()
+        .filter_map(|item| item.pointer(field)?.as_str())
+        .collect()
+}
+
+#[test]
+fn each_alert_fires_in_one_case_and_not_in_another() -> Result<()> {
+    let cases = fs::read_to_string(file("alerts_test.yaml"))?;
+    for (_, alert) in fs::read_to_string(file("alerts.yaml"))?
+        .lines()
+        .filter_map(|line| line.split_once("alert: "))
+    {
+        ensure!(cases.matches(alert).count() >= 2, "{alert} needs two cases");
+    }
+    ensure!(
+        Command::new(find("promtool", "prometheus")?)
+            .args(["test", "rules", &file("alerts_test.yaml")])
+            .status()?
+            .success()
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_query_of_alerts_and_dashboard_returns_data() -> Result<()> {
+    let (cluster, folder, mut ports) = (
+        Cluster::start(node_binary!(), 3).await?,
+        tempfile::tempdir()?,
+        PortBlock::reserve()?,
+    );
+    let (client, address) = (cluster.client(1).await?, ports.take()?);
+    create_operator(&client, "expires", Role::Client).await?;
+    let targets = [cluster.node(1)?.http, cluster.node(2)?.http, cluster.node(3)?.http];
+    let config = json!({
+        "global": { "scrape_interval": "1s", "evaluation_interval": "1s" },
+        "rule_files": [file("alerts.yaml")],
+        "scrape_configs": [{ "job_name": "portcullis", "static_configs": [{ "targets": targets }] }],
+    });
+    fs::write(folder.path().join("config.yaml"), config.to_string())?;
+    let ask = async |path: &str, query: &str| -> Result<Value> {
+        let url = reqwest::Url::parse_with_params(&format!("http://{address}/api/v1/{path}"), [("query", query)])?;
+        Ok(serde_json::from_slice(
+            &reqwest::get(url).await?.error_for_status()?.bytes().await?,
+        )?)
+    };
+    let launch = Launch {
+        name: "Prometheus",
+        program: find("prometheus", "prometheus")?,
+        arguments: vec![
+            "--config.file=config.yaml".into(),
+            "--storage.tsdb.path=data".into(),
+            format!("--web.listen-address={address}"),
+        ],
+        folder: folder.path().into(),
+        user: "root",
+    };
+    let _prometheus = ServerProcess::start(launch, async || ask("rules", "").await.map(drop)).await?;
+
+    let (dashboard, rules) = (fs::read_to_string(file("dashboard.json"))?, ask("rules", "").await?);
+    let dashboard = serde_json::from_str(
+        &dashboard
+            .replace("$job", "portcullis")
+            .replace("$instance", ".*")
+            .replace("$__rate_interval", "1m"),
+    )?;
+    let (panels, alerts) = (
+        texts(&dashboard, "/panels", "/targets/0/expr"),
+        texts(&rules, "/data/groups/0/rules", "/query"),
+    );
+    ensure!(panels.len() > 15 && alerts.len() > 10, "{panels:?} {alerts:?}");
+    // The query of an alert is empty while all is well, but its selectors are not.
+    let selectors = alerts
+        .iter()
+        .flat_map(|query| query.split([' ', '(', ')', '[']))
+        .filter(|word| word.contains("portcullis") && *word != MISSING);
+    for query in panels.into_iter().chain(selectors) {
+        wait_for(query, async || {
+            login(&client, "unknown", "pw").await?;
+            Ok(texts(&ask("query", query).await?, "/data/result", "/value/1")
+                .iter()
+                .any(|value| *value != "NaN")
+                .then_some(()))
+        })
+        .await?;
+    }
+    wait_for("no alert except for the missing backup", async || {
+        for query in &alerts {
+            ask("query", query).await.context(query.to_string())?;
+        }
+        // The disk is that of the test machine.
+        let active = ask("query", "ALERTS{alertname!='PortcullisDiskFull'}").await?;
+        ensure!(
+            texts(&active, "/data/result", "/metric/alertname") == ["PortcullisBackupMissing"],
+            "{active}"
+        );
+        Ok(Some(()))
+    })
+    .await?;
+    cluster.passed()
+}

@@ -1,0 +1,48 @@
+# Installs the Debian package under a real systemd. GUIDE has the commands of the guide.
+"$ROOT/deploy/package" deb tarball
+sha256sum --check SHA256SUMS
+prints man1/portcullis-cluster-backup.1.gz tar -tf portcullis-*.tar.gz
+lintian --fail-on error,warning portcullis_*.deb
+systemd-analyze security --offline=true --threshold=15 "$ROOT/deploy/systemd/portcullis.service" | tail -1
+
+docker import "$ROOT/target/debian-systemd.tar" "$NAME"
+docker run -d --pull never --name "$NAME" --network none --cgroupns=private -e container=docker \
+  --cap-add SYS_ADMIN --security-opt seccomp=unconfined --security-opt apparmor=unconfined --tmpfs /run --tmpfs /run/lock \
+  "$NAME" sh -c 'umount -R /sys/fs/cgroup; exec /sbin/init'
+inside() { docker exec "$NAME" bash -euo pipefail -c "$1"; }
+service() { inside "systemctl show --value -p $1 portcullis"; }
+eventually prints 'running|degraded' inside 'systemctl is-system-running'
+docker cp portcullis_*.deb "$NAME:/"
+# Containers cannot create user namespaces everywhere.
+inside 'mkdir /etc/systemd/system/portcullis.service.d; printf "[Service]\nPrivateUsers=no\n" >$_/test.conf'
+
+echo "== The commands of the guide"
+inside "$GUIDE" || inside 'journalctl -u portcullis -n 20; false'
+prints '^root:portcullis 640$' inside 'stat -c "%U:%G %a" /etc/portcullis/portcullis.toml'
+prints ^enabled service UnitFileState
+eventually prints '^ready$' service StatusText
+inside 'portcullis operator recover >key'
+admin() { inside "PORTCULLIS_API_KEY_FILE=key portcullis $1"; }
+prints DENY admin 'login --username ada --password-stdin <<<any'
+
+echo "== A reload keeps the process, and an upgrade restarts it"
+pid=$(service MainPID)
+inside 'systemctl reload portcullis; portcullis health'
+[ "$(service MainPID)" = "$pid" ]
+inside 'dpkg -i portcullis_*.deb'
+[ "$(service MainPID)" != "$pid" ]
+admin 'status --wait 60s'
+
+echo "== A restore needs the user of the service"
+inside 'systemctl stop portcullis'
+prints 'as the user of the node' inside 'portcullis restore /var/lib/portcullis'
+inside 'runuser -u portcullis portcullis restore /var/lib/portcullis; systemctl start portcullis'
+admin 'status --wait 60s'
+
+echo "== An invalid configuration stops the service, but not an upgrade"
+inside 'echo "wrong = 1" >>/etc/portcullis/portcullis.toml; dpkg -i portcullis_*.deb'
+prints ^failed service ActiveState
+eventually prints 'portcullis.toml:6: `cluster.wrong`' inside 'journalctl -u portcullis'
+
+echo "== A purge keeps the data"
+inside 'dpkg --purge portcullis; [ ! -e /etc/portcullis ] && [ -d /var/lib/portcullis/journal ]'

@@ -1,0 +1,94 @@
+//! A rolling upgrade and a rollback with two builds.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use cluster_tests::calls::{all_log_in, create_user, is_allowed};
+use cluster_tests::load::Load;
+use cluster_tests::other_version::propose_encoded;
+use cluster_tests::{Cluster, Options, TIMEOUT, node_binary, wait_for};
+use portcullis::store::Command;
+use portcullis::wire::pb::v1::FinaliseRequest;
+
+use crate::ROOT;
+
+/// Restarts a node with another program. Every login at the other nodes must succeed meanwhile. Returns their number.
+async fn replace(cluster: &mut Cluster, id: u64, binary: &str) -> Result<u64> {
+    let others =
+        futures_util::future::try_join_all(cluster.others(id).into_iter().map(|other| cluster.client(other))).await?;
+    let (mixed, mut logins) = (Duration::from_secs(std::env::var("MIXED_SECONDS")?.parse()?), 0);
+    let restart = async {
+        let node = cluster.node_mut(id)?;
+        node.terminate()?;
+        ensure!(node.exited(TIMEOUT).await?.success());
+        node.binary = binary.into();
+        node.start()?;
+        cluster.node_ready(id).await?;
+        let (client, ready) = (cluster.client(id).await?, Instant::now());
+        while ready.elapsed() < mixed {
+            ensure!(is_allowed(&client, "ada", "pw").await?);
+        }
+        Ok(())
+    };
+    let log_in = async {
+        for client in others.iter().cycle() {
+            ensure!(is_allowed(client, "ada", "pw").await?);
+            logins += 1;
+        }
+        Ok(())
+    };
+    tokio::select! { result = restart => result?, result = log_in => result? }
+    Ok(logins)
+}
+
+async fn finalise(cluster: &Cluster) -> Result<u32> {
+    Ok(cluster
+        .client(1)
+        .await?
+        .nodes()
+        .finalise(FinaliseRequest {})
+        .await?
+        .into_inner()
+        .cluster_version)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs a second build: run cluster-tests/upgrade"]
+async fn an_upgrade_and_a_rollback_under_load_lose_nothing() -> Result<()> {
+    let (old, new) = (node_binary!(), &*format!("{ROOT}/target/next-version"));
+    // The variant behind the last one of this build.
+    let new_command = postcard::from_bytes::<u32>(&postcard::to_stdvec(&Command::SetClusterVersion(0))?)? + 1;
+    let mut cluster = Options::new(old, 3).with_small_snapshots().start().await?;
+    create_user(&cluster.client(1).await?, "ada", "pw").await?;
+    cluster.agree().await?;
+    let (load, mut logins) = (Load::start(&cluster, 2, Duration::from_millis(20))?, 0);
+    for binary in [new, old, new] {
+        for id in cluster.ids() {
+            logins += replace(&mut cluster, id, binary).await?;
+            ensure!(
+                propose_encoded(&cluster, new_command).await.is_err(),
+                "the new command was accepted too early"
+            );
+            if binary == new && id < 3 {
+                ensure!(
+                    finalise(&cluster)
+                        .await
+                        .is_err_and(|error| error.to_string().contains("runs an older release"))
+                );
+            }
+        }
+    }
+    ensure!(wait_for("the end of the upgrade", async || finalise(&cluster).await.map(Some)).await? == 2);
+    propose_encoded(&cluster, new_command).await?;
+    let users = load.finish().await?;
+    cluster.agree().await?;
+    all_log_in(&cluster.client(3).await?, &users).await?;
+    println!("{} writes and {logins} logins, none lost or failed", users.len());
+
+    let node = cluster.node_mut(3)?;
+    node.kill().await?;
+    node.binary = old.into();
+    node.start()?;
+    ensure!(!node.exited(TIMEOUT).await?.success() && node.log().contains("finalised at version 2"));
+    cluster.passed()
+}
