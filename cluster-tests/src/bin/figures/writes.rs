@@ -8,7 +8,8 @@ use portcullis::wire::Client;
 use portcullis::wire::pb::v1;
 
 use crate::etcd::{Etcd, Puts};
-use crate::rate::{self, Rate};
+use crate::process_figures::processor_time;
+use crate::rate::{self, Rate, per_second};
 use crate::table::Table;
 
 const IN_FLIGHT: [u64; 3] = [1, 64, 256];
@@ -21,11 +22,15 @@ pub(crate) async fn measure(table: &mut Table, span: Duration) -> Result<()> {
     let etcd = Etcd::start()?;
     let puts = etcd.leader().await?;
     let cluster = Options::as_shipped(std::env::current_exe()?, 3).start().await?;
-    let client = cluster.client(cluster.leader().await?).await?;
+    let leader = cluster.leader().await?;
+    let (client, pid) = (cluster.client(leader).await?, cluster.pid(leader)?);
     for in_flight in IN_FLIGHT {
+        let before = processor_time(pid)?;
         let measured = creates(&client, in_flight, span).await?;
+        let micros = 1e6 / per_second(measured.count, processor_time(pid)? - before);
         let reference = etcd_puts(&puts, in_flight, span).await?;
         report(table, in_flight, &measured, &reference);
+        table.state("  processor time of the leader", "µs", micros, "");
     }
     cluster.agree().await?;
     cluster.passed()
