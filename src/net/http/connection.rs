@@ -248,13 +248,22 @@ impl ConnectionServer {
             extensions.insert(ConnectionTrust(Arc::clone(&client.activity)));
         }
         let call_timeout = grpc_timeout(request.headers()).unwrap_or(Duration::MAX);
+        // gRPC reports errors with status 200, which a proxy takes for "allow". Its visitors can send any header.
+        let timeout_status = if self.limits.has_http_1 {
+            StatusCode::GATEWAY_TIMEOUT
+        } else {
+            StatusCode::OK
+        };
         // Routers are always ready. Each call needs its own clone.
         let response = self.routes.clone().call(request);
         async move {
             let mut response = match timeout(call_timeout, response).await {
                 Ok(response) => response?,
                 // The client may have disconnected without notice.
-                Err(_) => Status::deadline_exceeded("the call's deadline has passed").into_http(),
+                Err(_) => {
+                    let error = Status::deadline_exceeded("the call's deadline has passed");
+                    (timeout_status, error.into_http::<Body>()).into_response()
+                }
             };
             if deadline.is_missed() {
                 response = (StatusCode::REQUEST_TIMEOUT, "The request took too long to arrive.\n").into_response();

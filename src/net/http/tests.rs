@@ -287,12 +287,15 @@ async fn a_client_without_the_preface_of_http_2_is_closed() {
 }
 
 #[tokio::test]
-async fn a_grpc_call_ends_at_its_deadline() {
+async fn a_call_ends_at_its_grpc_deadline_with_a_status_that_no_proxy_takes_for_success() {
     let never = Router::new().route("/never", get(async || std::future::pending::<()>().await));
     let server = TestServer::start(HttpSettings::default(), never).await;
     let request = "GET /never HTTP/1.1\r\nHost: localhost\r\ngrpc-timeout: 50m\r\nConnection: close\r\n\r\n";
     let response = send(&server, request).await;
-    assert!(response.contains("grpc-status: 4"), "{response}");
+    assert!(
+        response.starts_with("HTTP/1.1 504") && response.contains("grpc-status: 4"),
+        "{response}"
+    );
 }
 
 #[tokio::test]

@@ -46,6 +46,13 @@ pub(super) async fn check_proxy(proxy: SocketAddr, undecided: u16) -> Result<()>
             "{name}"
         );
     }
+    // Proxies pass this header on, and gRPC reports a missed deadline with status 200.
+    for (name, password) in LOGINS.into_iter().skip(1) {
+        let hurried = visit(proxy)
+            .header("grpc-timeout", "1n")
+            .basic_auth(name, Some(password));
+        assert_ne!(hurried.send().await?.status(), 200, "{name}");
+    }
     let token = hs256_token(&json!({"sub": "joe "}));
     for (request, user) in [
         (visit(proxy).basic_auth(ADA.0, Some(ADA.1)), "ada"),
