@@ -213,9 +213,11 @@ fn permissions(rules: &ClientRules, action: Action, names: ClientNames<'_>) -> V
             denied.push((filter.into(), false));
         } else if !denied.iter().any(|(earlier, _)| covers(earlier, &filter)) {
             // A denial is needed only against what later rules allow.
-            denied
-                .iter_mut()
-                .for_each(|(earlier, is_needed)| *is_needed |= overlaps(earlier, &filter));
+            for (earlier, is_needed) in &mut denied {
+                // In NATS, a wildcard at the start also matches subjects that begin with `$`.
+                *is_needed |=
+                    overlaps(earlier, &filter) || (earlier.starts_with('$') && filter.starts_with(['+', '#']));
+            }
             allowed.push(filter.into());
         }
     }
@@ -300,5 +302,6 @@ mod tests {
     fn a_wildcard_does_not_open_the_subjects_of_nats_itself() {
         let denied = converted("allow all #; allow all $KV/#; allow all $JS/API/INFO", "c1")["deny"].to_string();
         assert!(denied.contains("$JS.>") && !denied.contains("$KV"), "{denied}");
+        assert_eq!(converted("deny all $app/x; allow all #", "c1")["deny"][0], "$app.x");
     }
 }

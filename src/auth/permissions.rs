@@ -24,7 +24,7 @@ pub struct ChainRules {
 /// Everything that decides about the topics of one client.
 #[derive(Clone, Debug, Default)]
 pub struct ClientRules {
-    /// Set for a disabled or expired user. Every access is then denied.
+    /// Set if the user is disabled, expired or deleted, or its rules have expired. Every access is then denied.
     pub blocked: Option<Reason>,
     pub is_superuser: bool,
     /// From its user, token or backend.

@@ -6,8 +6,8 @@ use std::time::Duration;
 use sha2::{Digest as _, Sha256};
 
 use crate::auth::{
-    CacheTag, Chain, ClientIdentity, ClientNames, ClientRules, Grant, Link, SharedCache, Timestamp, UserDirectory as _,
-    UserRecord,
+    CacheTag, Chain, ClientIdentity, ClientNames, ClientRules, Grant, Link, Reason, SharedCache, Timestamp,
+    UserDirectory as _, UserRecord,
 };
 use crate::store::Store;
 
@@ -31,7 +31,11 @@ impl RuleSources<'_> {
         };
         let user = match self.grant(names) {
             None => self.chain.links.iter().find_map(|link| self.user_of(link, names)),
-            Some(Grant::User { authenticator, user_id }) => self.store.user(&self.chain.name, &authenticator, &user_id),
+            Some(Grant::User { authenticator, user_id }) => {
+                let user = self.store.user(&self.chain.name, &authenticator, &user_id);
+                rules.blocked = user.is_none().then_some(Reason::UnknownUser);
+                user
+            }
             Some(Grant::Rules {
                 is_superuser,
                 acl,
@@ -39,6 +43,9 @@ impl RuleSources<'_> {
             }) => {
                 if expires_at.is_none_or(|end| self.now < end) {
                     (rules.is_superuser, rules.own) = (is_superuser, acl);
+                } else if !acl.is_empty() {
+                    // The rules of the chain can allow what these have denied.
+                    rules.blocked = Some(Reason::TokenExpired);
                 }
                 // Even after its token has expired, the client is not the built-in user of the same name.
                 None

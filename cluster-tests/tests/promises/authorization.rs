@@ -255,7 +255,7 @@ async fn rules_from_a_login_apply_on_every_node_until_they_expire() -> Result<()
         assert!(is_allowed(&client, "root", &password).await?);
         assert_eq!(decide(&client, publishing("root", "a")).await?, expected);
     }
-    wait_until(&client, "root", "Deny NoMatch").await?;
+    wait_until(&client, "root", "Deny UserStatus").await?;
 
     // Nor does the user of another database.
     create_built_in(&client, json!({"id": "first", "precondition": "clientid == 'other'"})).await?;
@@ -277,5 +277,7 @@ async fn rules_from_a_login_apply_on_every_node_until_they_expire() -> Result<()
     create_user(&client, "ada", "lovelace").await?;
     assert!(is_allowed(&client, "ada", "lovelace").await?);
     assert_eq!(decide(&client, publishing("ada", "a")).await?, "Deny NoMatch");
+    delete_user(&client, "ada").await?;
+    assert_eq!(decide(&client, publishing("ada", "a")).await?, "Deny UserStatus");
     cluster.passed()
 }
