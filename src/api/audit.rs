@@ -8,7 +8,7 @@ use tokio::time::MissedTickBehavior;
 use tonic::Request;
 
 use super::convert::{RpcResult, timestamp, with_caller};
-use super::error::unauthenticated;
+use super::guard::while_key_works;
 use super::user_files::ResponseStream;
 use crate::admin::Admin;
 use crate::wire::pb::v1 as pb;
@@ -35,15 +35,14 @@ impl Audit for Admin {
         first.events.clear();
         let mut ticks = tokio::time::interval(WATCH_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let later = stream::try_unfold((self.clone(), caller, filter, cursor, ticks), async |mut state| {
-            let (admin, caller, filter, cursor, ticks) = &mut state;
+        let later = stream::try_unfold((self.clone(), filter, cursor, ticks), async |mut state| {
+            let (admin, filter, cursor, ticks) = &mut state;
             ticks.tick().await;
-            if !admin.is_still_valid(caller) {
-                return Err(unauthenticated("the API key was deleted or has expired"));
-            }
             Ok(Some((admin.audit_events_after(filter, cursor).await, state)))
         });
-        Ok(stream::iter([Ok(first)]).chain(later).boxed().into())
+        Ok(while_key_works(self, &caller, stream::iter([Ok(first)]).chain(later))
+            .boxed()
+            .into())
     }
 
     async fn verify(&self, _request: Request<pb::VerifyAuditRequest>) -> RpcResult<pb::VerifyAuditResponse> {

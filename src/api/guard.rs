@@ -3,6 +3,7 @@
 use std::fmt::Display;
 
 use axum::middleware::Next;
+use futures_util::{Stream, StreamExt as _};
 use http::header::{AUTHORIZATION, USER_AGENT};
 use http::{HeaderMap, Request, Response};
 use tonic::{Code, Status};
@@ -191,6 +192,22 @@ impl Guard {
         // Boxed, so that the future of a login stays small.
         Box::pin(self.admin.audit.record_call(class, event, call)).await
     }
+}
+
+/// Fails each message of a stream once the caller's key no longer works. The guard checks the key only when a call begins.
+pub(super) fn while_key_works<T, S: Stream<Item = Result<T, Status>>>(
+    admin: &admin::Admin,
+    caller: &Caller,
+    messages: S,
+) -> impl Stream<Item = Result<T, Status>> + use<T, S> {
+    let (admin, caller) = (admin.clone(), caller.clone());
+    messages.map(move |message| {
+        if admin.is_still_valid(&caller) {
+            message
+        } else {
+            Err(unauthenticated("the API key was deleted or rotated, or has expired"))
+        }
+    })
 }
 
 /// Services get the [`Caller`] as an extension, and must not see the API key.

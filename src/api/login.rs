@@ -9,7 +9,7 @@ use tonic::metadata::MetadataMap;
 use tonic::{Request, Status, Streaming};
 
 use super::convert::{RpcResult, timestamp, with_caller};
-use super::error::unauthenticated;
+use super::guard::while_key_works;
 use super::pipeline::pipeline;
 use super::settings::Settings;
 use crate::admin::{Admin, AdminError, Caller, Role, Violation};
@@ -52,15 +52,7 @@ impl LoginApi {
         // A stream ends with the maximum age of its connection, because the client's certificate may have been revoked.
         let end = request.extensions().get::<ConnectionEnd>().cloned().unwrap_or_default();
         let (caller, requests) = with_caller(request)?;
-        let (admin, key) = (self.admin.clone(), caller.clone());
-        // The guard checked the API key only when the stream began.
-        let requests = requests.map(move |request| {
-            if admin.is_still_valid(&key) {
-                request
-            } else {
-                Err(unauthenticated("the API key was deleted or rotated, or has expired"))
-            }
-        });
+        let requests = while_key_works(&self.admin, &caller, requests);
         Ok((caller, Box::pin(requests.take_until(end.0.cancelled_owned()))))
     }
 }

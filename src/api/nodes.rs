@@ -6,6 +6,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _};
 use tonic::Request;
 
 use super::convert::{RpcResult, duration_from, known_timestamp, required, with_caller, write_options};
+use super::guard::while_key_works;
 use super::mask::UpdateMask;
 use super::user_files::ResponseStream;
 use crate::admin::{Admin, SettingsChange, SettingsView, VersionedObject, Violation};
@@ -89,8 +90,11 @@ impl Nodes for Admin {
 
     type BackupStream = ResponseStream<pb::BackupResponse>;
 
-    async fn backup(&self, _request: Request<pb::BackupRequest>) -> RpcResult<Self::BackupStream> {
-        Ok(self.backup().await?.err_into().boxed().into())
+    async fn backup(&self, request: Request<pb::BackupRequest>) -> RpcResult<Self::BackupStream> {
+        let (caller, _) = with_caller(request)?;
+        Ok(while_key_works(self, &caller, self.backup().await?.err_into())
+            .boxed()
+            .into())
     }
 
     async fn finalise(&self, request: Request<pb::FinaliseRequest>) -> RpcResult<pb::FinaliseResponse> {

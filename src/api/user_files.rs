@@ -11,6 +11,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt as _};
 use tonic::{Status, Streaming};
 
+use super::guard::while_key_works;
 use super::scope::check_scope;
 use crate::admin::{Admin, AdminError, Caller, ImportFormat, ImportOptions, OnConflict, PasswordType, user_database};
 use crate::wire::pb::v1 as pb;
@@ -43,14 +44,17 @@ pub(super) async fn import(
     let chunk = Bytes::new();
     let file = Box::new(UploadReader { chunks, chunk });
     let progress = admin.import_users(permit, &caller.id, options, file).await?;
-    tokio::spawn(receive(upload, sender));
+    tokio::spawn(receive(while_key_works(admin, caller, upload), sender));
     Ok(Box::pin(ReceiverStream::new(progress).map(|progress| Ok(progress?))))
 }
 
 /// Passes the chunks of the file on until it ends or the import stops.
-async fn receive(mut upload: Streaming<pb::ImportUsersRequest>, chunks: mpsc::Sender<io::Result<Bytes>>) {
+async fn receive(
+    mut upload: impl Stream<Item = Result<pb::ImportUsersRequest, Status>> + Unpin,
+    chunks: mpsc::Sender<io::Result<Bytes>>,
+) {
     loop {
-        let chunk = match timeout(UPLOAD_TIMEOUT, upload.message()).await {
+        let chunk = match timeout(UPLOAD_TIMEOUT, upload.try_next()).await {
             Ok(Ok(None)) => return,
             Ok(Ok(Some(message))) => match message.part {
                 Some(Part::Data(data)) => Ok(data),
@@ -110,15 +114,16 @@ fn import_options(header: pb::ImportUsersHeader) -> Result<ImportOptions, AdminE
 /// Starts an export.
 pub(super) async fn export(
     admin: &Admin,
-    by: &str,
+    caller: &Caller,
     request: pb::ExportUsersRequest,
 ) -> Result<ResponseStream<pb::ExportUsersResponse>, AdminError> {
     let (owner, format) = (
         user_database(&request.chain, &request.authenticator),
         file_format(request.format()),
     );
-    let chunks = admin.export_users(by, owner, request.prefix, format).await?;
-    Ok(Box::pin(ReceiverStream::new(chunks).map(|chunk| Ok(chunk?))))
+    let chunks = admin.export_users(&caller.id, owner, request.prefix, format).await?;
+    let chunks = ReceiverStream::new(chunks).map(|chunk| Ok(chunk?));
+    Ok(Box::pin(while_key_works(admin, caller, chunks)))
 }
 
 /// Creates an example file for an import.

@@ -92,7 +92,7 @@ impl Users for Admin {
 
     async fn export(&self, request: Request<pb::ExportUsersRequest>) -> RpcResult<Self::ExportStream> {
         let (caller, request) = with_caller(request)?;
-        Ok(user_files::export(self, &caller.id, request).await?.into())
+        Ok(user_files::export(self, &caller, request).await?.into())
     }
 
     async fn get_import_template(
