@@ -16,9 +16,6 @@ use crate::auth::Secret;
 use crate::hash::StoredHash;
 use crate::store::{AccountChange, AccountRecord, Command, SessionRecord};
 
-/// Characters of an unknown name in the log.
-const MAX_LOGGED_NAME: usize = 64;
-
 /// Why a password was not accepted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SignInError {
@@ -45,15 +42,13 @@ impl Admin {
             Ok(account) => self.open_session(&account, &browser).await,
             Err(error) => Err(error),
         };
-        let account: String = name.chars().take(MAX_LOGGED_NAME).collect();
-        audit::annotate(|event| {
-            let AuditEvent { actor, role, .. } = self.event_by(name);
-            match &result {
-                Ok(_) => (event.actor, event.role) = (actor, role),
-                // An unknown name could be a password in the wrong field.
-                Err(SignInError::Wrong) if !role.is_empty() => event.name = actor,
-                Err(_) => {}
-            }
+        let AuditEvent { actor, role, .. } = self.event_by(name);
+        // An unknown name could be a password in the wrong field.
+        let account = if role.is_empty() { String::new() } else { actor };
+        audit::annotate(|event| match &result {
+            Ok(_) => (event.actor, event.role) = (account.clone(), role),
+            Err(SignInError::Wrong) => event.name.clone_from(&account),
+            Err(_) => {}
         });
         let address = &browser.address;
         match &result {
