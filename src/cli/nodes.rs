@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::Subcommand;
 
-use super::input::read_file;
+use super::input::{confirm, read_file};
 use super::options::{GlobalOptions, duration};
 use super::output::{Column, bytes, fields, list, note, span, yes_no};
 use super::setup_token;
@@ -62,7 +62,8 @@ Example:
     Remove {
         /// Node ID
         id: u64,
-        /// The node or its disk was stolen: also replace the keys of the cluster, and list the secrets to change
+        /// The node or its disk was stolen: also replace the keys of the cluster, and list the secrets to change.
+        /// Existing backups still need the old root key, so export it first
         #[arg(long)]
         compromised: bool,
     },
@@ -138,7 +139,14 @@ pub(super) async fn run(command: ClusterCommand, global: &GlobalOptions) -> anyh
         Finalise => global.show(nodes.finalise(FinaliseRequest {}).await?.get_ref(), |response| {
             format!("The cluster version is {}", response.cluster_version)
         })?,
-        RotateRootKey => rotate_root_key(global, false).await?,
+        RotateRootKey => {
+            let question = "Existing backups need the present root key, and the nodes delete it. Have you saved it?";
+            anyhow::ensure!(
+                confirm(question)?,
+                "nothing was changed: run `portcullis cluster export-root-key` first"
+            );
+            rotate_root_key(global, false).await?;
+        }
         ExportRootKey => global.show(
             nodes.export_root_key(ExportRootKeyRequest {}).await?.get_ref(),
             |root| root.key.clone(),

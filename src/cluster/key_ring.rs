@@ -53,11 +53,15 @@ impl Cluster {
         let root = self
             .distribute_root_key(random_key()?, self.membership().members.len())
             .await?;
-        // The leader may have finished an earlier rotation in the meantime.
-        let mut keys = self
-            .inner
-            .open_keys()
-            .map(|open| (open.wrapped.version, open.keys.clone()))?;
+        // The leader may have finished encrypting old records in the meantime, which changes the version.
+        let latest = self.inner.open_keys()?;
+        // After another rotation, the nodes drop the key that this one has distributed.
+        if latest.root != open.root {
+            return Err(ClusterError::refused(
+                "another rotation has replaced the root key just now: try again",
+            ));
+        }
+        let mut keys = (latest.wrapped.version, latest.keys.clone());
         if is_compromised {
             keys.1.logins = random_key()?;
         }
@@ -143,7 +147,7 @@ impl Cluster {
             self.add_data_key(&system, (wrapped.version, open.keys.clone()), &open.root)
                 .await?;
         }
-        // Keys before the present one were replaced. Those behind it may be about to be used.
+        // Keys before the present one were replaced. Those after it may be about to be used.
         let mut roots = self.inner.root_keys.lock().await;
         if let Some(present @ 1..) = roots.stored.iter().position(|key| *key == open.root) {
             let kept = roots.stored.iter().skip(present).cloned().collect();
