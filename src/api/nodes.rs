@@ -72,6 +72,9 @@ impl Nodes for Admin {
     async fn remove_node(&self, request: Request<pb::RemoveNodeRequest>) -> RpcResult<pb::MembershipResponse> {
         let (caller, request) = with_caller(request)?;
         let options = write_options(caller, "", 0);
+        if request.compromised {
+            self.revoke_shared_secret(&options).await?;
+        }
         Ok(self.remove_node(&options, request.id).await?.into())
     }
 

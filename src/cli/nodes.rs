@@ -152,7 +152,7 @@ pub(super) async fn run(command: ClusterCommand, global: &GlobalOptions) -> anyh
             |root| root.key.clone(),
         )?,
         Remove { id, compromised } => {
-            let request = RemoveNodeRequest { id };
+            let request = RemoveNodeRequest { id, compromised };
             global.show(nodes.remove_node(request).await?.get_ref(), membership)?;
             if compromised {
                 rotate_root_key(global, true)

@@ -179,7 +179,7 @@ impl Cluster {
         ))
     }
 
-    /// Notes that this node has sent a complete backup.
+    /// Records that this node has sent a complete backup.
     pub async fn record_backup(&self) {
         if let Err(error) =
             tokio::fs::write(self.backup_time_file(), (self.inner.clock.now().0 / 1000).to_string()).await

@@ -170,6 +170,11 @@ impl Cluster {
         Ok(response)
     }
 
+    /// The hash of the secret in `cluster.secret_file`.
+    pub fn shared_secret_hash(&self) -> Option<[u8; 32]> {
+        self.inner.secrets.shared.as_ref().map(JoinSecret::hash)
+    }
+
     async fn admit(&self, id: u64, member: Member, secret: &JoinSecret) -> Result<JoinOutcome, ClusterError> {
         let (inner, members) = (&self.inner, self.membership().members);
         let Some((&highest, _)) = members.last_key_value() else {
@@ -177,6 +182,11 @@ impl Cluster {
         };
         if members.get(&id) == Some(&member) && !inner.store.is_retired(id) {
             return Ok(JoinOutcome::Done);
+        }
+        if inner.store.is_join_secret_revoked(&secret.hash()) {
+            return Err(ClusterError::refused(
+                "a compromised node has known this secret: replace `cluster.secret_file` on all nodes, or use a join token",
+            ));
         }
         if id == 0 || members.contains_key(&id) || inner.store.is_retired(id) {
             // After a restore, initial nodes that have not joined yet keep their ids.

@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use hmac::{Hmac, KeyInit as _, Mac as _};
-use sha2::Sha256;
+use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq as _;
 
 use super::settings::Settings;
@@ -41,6 +41,10 @@ impl JoinSecret {
         let message = [&b"join"[..], &[side as u8], &client.0, &server.0].concat();
         mac.map(|mac| mac.chain_update(message).finalize().into_bytes().to_vec())
             .unwrap_or_default()
+    }
+
+    pub(super) fn hash(&self) -> [u8; 32] {
+        Sha256::digest(self.secret.expose()).into()
     }
 
     pub(super) fn accepts(&self, proof: &[u8], side: ProofSide, keys: [NodeKey; 2]) -> bool {

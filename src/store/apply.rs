@@ -109,6 +109,7 @@ fn command(tx: &mut Transaction<'_>, command: &Command) -> ApplyResult {
         Command::RewriteRecords(records) => Ok(cluster::rewrite(tx, records)),
         Command::RecordRestore(_) => Ok(Reply::Done),
         Command::SetClusterVersion(version) => cluster::raise_version(tx, *version),
+        Command::RevokeJoinSecret(hash) => cluster::revoke_join_secret(tx, hash),
         #[cfg(feature = "next-version")]
         Command::NextVersionProbe => Ok(Reply::Done),
         Command::RecordKeyUse(ids) => operators::record_use(tx, ids),

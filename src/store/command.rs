@@ -241,12 +241,14 @@ pub enum Command {
     SetKeyRing(WrappedKeys),
     /// Encrypts records with a new data key, and keeps their revisions. Skips records that have changed since.
     RewriteRecords(Vec<RewrittenRecord>),
-    /// Notes that the API keys with these ids were used.
+    /// Records that the API keys with these ids were used.
     RecordKeyUse(Vec<String>),
-    /// Notes that this cluster was restored from the cluster with this id.
+    /// Records that this cluster was restored from the cluster with this id.
     RecordRestore(String),
     /// Raises the cluster version. A lower number changes nothing.
     SetClusterVersion(u32),
+    /// No node can join with the shared secret that has this SHA-256 hash.
+    RevokeJoinSecret([u8; 32]),
     #[cfg(feature = "next-version")]
     NextVersionProbe,
 }

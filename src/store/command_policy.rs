@@ -14,6 +14,7 @@ impl Command {
                 | Self::DeleteOperator { .. }
                 | Self::DeleteAccount { .. }
                 | Self::RetireNode { .. }
+                | Self::RevokeJoinSecret(_)
                 | Self::RotateKeys { .. }
                 | Self::SetKeyRing(_)
                 | Self::OpenSession { .. }

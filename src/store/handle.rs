@@ -308,6 +308,11 @@ impl Store {
         self.view().read(&key, |record| record.is_some())
     }
 
+    pub fn is_join_secret_revoked(&self, hash: &[u8; 32]) -> bool {
+        self.view()
+            .read(&key::revoked_join_secret(hash), |record| record.is_some())
+    }
+
     /// Whether the authenticator was already filled from this file.
     pub fn is_bootstrapped(&self, key: &AuthenticatorKey, source: &str) -> bool {
         let sources: Option<Vec<String>> = self.get(&key::bootstraps(key));

@@ -134,6 +134,7 @@ impl Command {
             Self::DeleteAccount { name } => ("deleted account", cluster, name),
             Self::UpdateSettings { .. } => ("changed cluster settings", cluster, ""),
             Self::RecordRestore(id) => ("restored cluster", cluster, id),
+            Self::RevokeJoinSecret(_) => ("revoked shared secret", cluster, ""),
             Self::SetClusterVersion(version) => ("finalised version", cluster, &version.to_string()),
             #[cfg(feature = "next-version")]
             Self::NextVersionProbe => ("tested version", cluster, ""),

@@ -36,6 +36,12 @@ pub(super) const CHANGES: u8 = 16;
 pub(super) const HISTORY: u8 = 17;
 /// One record; missing in version 1.
 pub(super) const CLUSTER_VERSION: u8 = 18;
+/// Shared secrets that a compromised node has known, by hash.
+const REVOKED_JOIN_SECRETS: u8 = 19;
+
+pub(super) fn revoked_join_secret(hash: &[u8; 32]) -> Vec<u8> {
+    [&[REVOKED_JOIN_SECRETS][..], hash].concat()
+}
 
 pub(super) fn version(revision: u64, record: &[u8]) -> Vec<u8> {
     [&numbered(HISTORY, &[revision]), record].concat()

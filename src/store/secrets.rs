@@ -167,6 +167,7 @@ fn secrets_in(command: &mut Command) -> Vec<SecretField<'_>> {
         | C::RewriteRecords(_)
         | C::RecordRestore(_)
         | C::SetClusterVersion(_)
+        | C::RevokeJoinSecret(_)
         | C::RecordKeyUse(_) => Vec::new(),
         #[cfg(feature = "next-version")]
         C::NextVersionProbe => Vec::new(),

@@ -13,7 +13,43 @@ impl Command {
         match self {
             #[cfg(feature = "next-version")]
             Self::NextVersionProbe => 2,
-            _ => 1,
+            Self::CreateUsers { .. }
+            | Self::UpdateUser { .. }
+            | Self::DeleteUser { .. }
+            | Self::RestoreUser { .. }
+            | Self::DeleteUsers { .. }
+            | Self::ImportUsers { .. }
+            | Self::BootstrapUsers { .. }
+            | Self::UpgradePasswords { .. }
+            | Self::CreateAuthenticator { .. }
+            | Self::UpdateAuthenticator { .. }
+            | Self::DeleteAuthenticator { .. }
+            | Self::MoveAuthenticator { .. }
+            | Self::ReorderAuthenticators { .. }
+            | Self::CreateOperator { .. }
+            | Self::DeleteOperator { .. }
+            | Self::InitializeCluster { .. }
+            | Self::IssueSetupToken { .. }
+            | Self::CreateFirstAccount { .. }
+            | Self::CreateAccount { .. }
+            | Self::UpdateAccount { .. }
+            | Self::DeleteAccount { .. }
+            | Self::OpenSession { .. }
+            | Self::RenewSession { .. }
+            | Self::ConfirmSession { .. }
+            | Self::EndSession { .. }
+            | Self::EndOtherSessions { .. }
+            | Self::UpdateSettings { .. }
+            | Self::RetireNode { .. }
+            | Self::RotateKeys { .. }
+            | Self::UpdateChainRules { .. }
+            | Self::RotateOperator { .. }
+            | Self::SetKeyRing { .. }
+            | Self::RewriteRecords { .. }
+            | Self::RecordKeyUse { .. }
+            | Self::RecordRestore { .. }
+            | Self::SetClusterVersion { .. }
+            | Self::RevokeJoinSecret { .. } => 1,
         }
     }
 }

@@ -56,8 +56,8 @@ async fn finalise(cluster: &Cluster) -> Result<u32> {
 #[ignore = "needs a second build: run cluster-tests/upgrade"]
 async fn an_upgrade_and_a_rollback_under_load_lose_nothing() -> Result<()> {
     let (old, new) = (node_binary!(), &*format!("{ROOT}/target/next-version"));
-    // The variant behind the last one of this build.
-    let new_command = postcard::from_bytes::<u32>(&postcard::to_stdvec(&Command::SetClusterVersion(0))?)? + 1;
+    // The variant after the last one of this build.
+    let new_command = postcard::from_bytes::<u32>(&postcard::to_stdvec(&Command::RevokeJoinSecret([0; 32]))?)? + 1;
     let mut cluster = Options::new(old, 3).with_small_snapshots().start().await?;
     create_user(&cluster.client(1).await?, "ada", "pw").await?;
     cluster.agree().await?;

@@ -167,7 +167,12 @@ async fn a_node_that_the_quorum_needs_cannot_be_removed(cluster: &mut Cluster) -
     let refused = admin.post(&page(alive), &[("password", PASSWORD)]).await?;
     ensure!(refused.status == 422 && refused.body.contains(&why), "{refused:?}");
     let mut api = cluster.client(*alive).await?.nodes();
-    let refused = api.remove_node(v1::RemoveNodeRequest { id: *alive }).await;
+    let refused = api
+        .remove_node(v1::RemoveNodeRequest {
+            id: *alive,
+            compromised: false,
+        })
+        .await;
     let refused = refused.expect_err("the quorum would be lost");
     ensure!(
         refused.code() == Code::FailedPrecondition && refused.message().starts_with(&why),

@@ -56,7 +56,10 @@ async fn a_fourth_node_joins_by_snapshot_while_writes_go_on() -> Result<()> {
         Ok(Some(
             admin
                 .nodes()
-                .remove_node(v1::RemoveNodeRequest { id: 4 })
+                .remove_node(v1::RemoveNodeRequest {
+                    id: 4,
+                    compromised: false,
+                })
                 .await?
                 .into_inner(),
         ))

@@ -33,7 +33,10 @@ async fn a_removed_node_is_refused_and_causes_no_elections() -> Result<()> {
     let admin = cluster.client(leader).await?;
     let membership = admin
         .nodes()
-        .remove_node(v1::RemoveNodeRequest { id: removed })
+        .remove_node(v1::RemoveNodeRequest {
+            id: removed,
+            compromised: false,
+        })
         .await?
         .into_inner();
     assert!(!membership.voters.contains(&removed) && membership.voters.len() == 2);
@@ -185,7 +188,10 @@ async fn a_data_folder_restored_from_an_old_copy_is_detected_and_no_write_is_los
     }
     let removed = client
         .nodes()
-        .remove_node(v1::RemoveNodeRequest { id: restored })
+        .remove_node(v1::RemoveNodeRequest {
+            id: restored,
+            compromised: false,
+        })
         .await?;
     assert_eq!(removed.into_inner().voters.len(), 2);
     all_log_in(&client, &users).await?;

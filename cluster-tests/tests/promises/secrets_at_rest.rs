@@ -219,6 +219,14 @@ async fn records_survive_rotations_a_killed_leader_and_a_compromised_node() -> R
     })
     .await?;
 
+    // The stolen node still has the shared secret and its address.
+    cluster.node(3)?.wipe()?;
+    cluster.node_mut(3)?.start()?;
+    cluster
+        .wait_for_log(3, "a compromised node has known this secret")
+        .await?;
+    cluster.node_mut(3)?.kill().await?;
+
     // A node that has lost the key gets it from the others.
     let node = cluster.node_mut(2)?;
     node.kill().await?;

@@ -91,6 +91,14 @@ impl Admin {
         Ok(self.membership())
     }
 
+    /// Keeps a compromised node from joining again with the shared secret of this node.
+    pub async fn revoke_shared_secret(&self, options: &WriteOptions) -> Result<(), AdminError> {
+        if let Some(hash) = self.cluster.shared_secret_hash() {
+            self.write(options, Command::RevokeJoinSecret(hash)).await?;
+        }
+        Ok(())
+    }
+
     /// Moves leadership away from this node. Refused if another node leads by now.
     pub async fn hand_over(&self, from: u64) -> Result<u64, AdminError> {
         match self.cluster.report().leader {

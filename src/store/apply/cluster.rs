@@ -45,6 +45,11 @@ pub(super) fn retire_node(tx: &mut Transaction<'_>, id: u64, incarnation: u64) -
     Ok(Reply::Done)
 }
 
+pub(super) fn revoke_join_secret(tx: &mut Transaction<'_>, hash: &[u8; 32]) -> ApplyResult {
+    tx.put("secret", key::revoked_join_secret(hash), &true)?;
+    Ok(Reply::Done)
+}
+
 pub(super) fn rotate_keys(
     tx: &mut Transaction<'_>,
     newest: u32,
