@@ -217,6 +217,7 @@ impl Node {
             store: store.clone(),
             imports: imports.clone(),
             caches: caches.clone(),
+            weak_settings: settings.weak_settings(),
         });
         let cluster_settings = settings.cluster.clone();
         let secrets = JoinSecrets::read(&settings.cluster, journal.has_log()).map_err(NodeError::Start)?;

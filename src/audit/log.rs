@@ -33,6 +33,13 @@ pub struct Settings {
     export: AuditExport,
 }
 
+impl Settings {
+    /// Whether calls go on when their events are lost.
+    pub fn drops_events(&self) -> bool {
+        self.on_failure != OnAuditFailure::Refuse
+    }
+}
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum OnAuditFailure {

@@ -27,6 +27,11 @@ pub trait NodeServices: Send + Sync {
 
     fn audit(&self) -> AuditStatus;
 
+    /// Keys of the configuration that weaken the protection.
+    fn weak_settings(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Whether the node has copied the caches of the others. It is not ready before.
     fn has_caches(&self) -> bool;
     /// Imports that were started in the dashboard of this node.

@@ -8,6 +8,8 @@ use super::error::ClusterError;
 use super::handle::Cluster;
 use crate::store::{Command, Reply, SettingsChange, WriteOptions};
 
+/// In the data folder of the founder, unless `admin.first_key_file` is set.
+pub const FIRST_ADMIN_KEY_FILE: &str = "first-admin.key";
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Cluster {

@@ -22,6 +22,7 @@ mod settings;
 #[cfg(test)]
 pub(crate) mod tests;
 
+pub use self::init::FIRST_ADMIN_KEY_FILE;
 pub use crate::wire::pb::peer::v1::{CacheCursor, ImportReport, ImportState, NodeReport};
 pub use crate::wire::pb::v1::{Hashing, NodeRole};
 

@@ -9,6 +9,7 @@ use rustix::process::{Resource, getrlimit};
 use tokio::time::MissedTickBehavior;
 
 use super::handle::{Cluster, Inner};
+use super::init::FIRST_ADMIN_KEY_FILE;
 use crate::auth::{AuthenticatorReport, Instant, LoginActivity, Timestamp};
 use crate::disk::DiskState;
 use crate::raft::{Member, Membership, decode, encode};
@@ -238,6 +239,8 @@ impl Inner {
             activity: encode(&self.services.activity()).unwrap_or_default(),
             audit: Some(self.services.audit()),
             stores_root_key: self.root_key_file.exists(),
+            stores_admin_key: self.root_key_file.with_file_name(FIRST_ADMIN_KEY_FILE).exists(),
+            weak_settings: self.services.weak_settings(),
             newest_version: NEWEST_VERSION,
             joining: !self.settings.learner && !status.membership.voters.contains(&self.node_id),
         }

@@ -72,3 +72,19 @@ mod tests {
         }
     }
 }
+
+impl Settings {
+    /// The keys with values that weaken the protection.
+    pub fn weak_settings(&self) -> Vec<String> {
+        let keys = [
+            ("api.allow_plain_text", self.api.allow_plain_text),
+            ("http.allow_plain_text", self.http.allow_plain_text),
+            ("adapters.allow_plain_text", self.adapters.allow_plain_text),
+            ("audit.on_failure", self.audit.drops_events()),
+        ];
+        keys.into_iter()
+            .filter(|(_, is_weak)| *is_weak)
+            .map(|(key, _)| key.to_owned())
+            .collect()
+    }
+}

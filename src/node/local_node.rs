@@ -26,6 +26,7 @@ pub(super) struct LocalNode {
     pub(super) audit: Arc<AuditLog>,
     pub(super) caches: Arc<LoginCaches>,
     pub(super) imports: Arc<ImportJobs>,
+    pub(super) weak_settings: Vec<String>,
 }
 
 impl LocalNode {
@@ -90,6 +91,10 @@ impl NodeServices for LocalNode {
 
     fn audit(&self) -> AuditStatus {
         self.audit.status()
+    }
+
+    fn weak_settings(&self) -> Vec<String> {
+        self.weak_settings.clone()
     }
 
     fn authenticators(&self) -> Vec<AuthenticatorReport> {

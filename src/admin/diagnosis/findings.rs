@@ -5,6 +5,7 @@ use std::time::Duration;
 use crate::admin::diagnosis::backends::check_backends;
 use crate::admin::diagnosis::nodes::{CLUSTER, check_cluster, check_node};
 use crate::admin::handle::Admin;
+use crate::cluster::NodeReport;
 use crate::wire::pb::v1::Finding;
 use crate::wire::pb::v1::finding::Severity;
 
@@ -71,6 +72,12 @@ impl Admin {
                 advice,
             ));
         }
+        findings.extend(
+            list.nodes
+                .iter()
+                .filter_map(|node| node.report.as_ref())
+                .flat_map(weaknesses),
+        );
         let now = self.clock.now();
         for key in self
             .operators()
@@ -108,4 +115,25 @@ impl Admin {
         }
         findings
     }
+}
+
+/// The operator may have chosen these, so they are no warnings.
+fn weaknesses(report: &NodeReport) -> impl Iterator<Item = Finding> {
+    let settings = (!report.weak_settings.is_empty()).then(|| {
+        (
+            format!("weakened by `{}`", report.weak_settings.join("`, `")),
+            "Use the defaults, unless you have accepted the risk.",
+        )
+    });
+    let key = report.stores_admin_key.then(|| {
+        (
+            "the first admin key is in the data folder".to_owned(),
+            "Move `first-admin.key` to a safe place.",
+        )
+    });
+    let node = format!("node {}", report.id);
+    settings
+        .into_iter()
+        .chain(key)
+        .map(move |(found, advice)| Finding::new(Severity::Ok, "security", &node, found, advice))
 }

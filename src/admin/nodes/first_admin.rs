@@ -13,6 +13,7 @@ use crate::admin::operators::api_keys::NewKey;
 use crate::admin::operators::tokens::random_bytes;
 use crate::audit::{self, AuditClass};
 use crate::auth::KeyScope;
+use crate::cluster::FIRST_ADMIN_KEY_FILE;
 use crate::disk::read_or_create;
 use crate::store::{Command, Role, WriteOptions};
 use crate::wire::pb::v1::{AuditEvent, InitClusterResponse};
@@ -91,7 +92,7 @@ impl Admin {
     pub async fn found_cluster(self) {
         self.cluster.caught_up().await;
         let (file, mut ticks) = (
-            self.first_admin.data_dir.join("first-admin.key"),
+            self.first_admin.data_dir.join(FIRST_ADMIN_KEY_FILE),
             tokio::time::interval(RETRY_INTERVAL),
         );
         while self.cluster.is_founder() && !self.store.has_operators() {
