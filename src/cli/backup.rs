@@ -6,11 +6,11 @@ use std::process::ExitCode;
 use anyhow::{Context as _, anyhow, ensure};
 use clap::Args;
 
-use super::input::confirm;
+use super::input::{can_ask, confirm};
 use super::local::ConfigFile;
 use super::output::{bytes, note, print};
 use super::output_file::OutputFile;
-use crate::node::restore::{PendingRestore, check_backup};
+use crate::node::restore::{PendingRestore, check_backup, check_root_key};
 use crate::wire::Client;
 use crate::wire::pb::v1::BackupRequest;
 
@@ -24,12 +24,15 @@ Examples:
 pub(super) struct RestoreOptions {
     /// A backup file, `-` for standard input, or the data folder of a stopped node
     source: PathBuf,
-    /// Only verify the checksum and the format of a backup file
+    /// Only verify a backup file: its checksum and format, and with `--root-key` that the key fits
     #[arg(long)]
     check: bool,
     /// Where the root key of the backup is: file:PATH, env:NAME or command:PATH [default: `secrets.root_key`]
     #[arg(long, value_name = "SOURCE")]
     root_key: Option<String>,
+    /// Do not ask for a confirmation
+    #[arg(long)]
+    yes: bool,
     #[command(flatten)]
     config: ConfigFile,
 }
@@ -41,31 +44,37 @@ pub(super) async fn backup(client: &Client, path: &Path) -> anyhow::Result<()> {
         "a backup is binary: name a file, or redirect the output"
     );
     let mut stream = client.nodes().backup(BackupRequest {}).await?.into_inner();
-    let (about, mut received) = (stream.message().await?.context("the node has sent nothing")?, 0);
+    let (header, mut received) = (
+        stream
+            .message()
+            .await?
+            .context("the node has sent no backup: try again")?,
+        0,
+    );
     while let Some(chunk) = stream.message().await?
         && file.write(&chunk.data)?
     {
         received += chunk.data.len() as u64;
     }
     ensure!(
-        received == about.bytes,
+        received == header.bytes,
         "the backup ends after {received} of {} bytes",
-        about.bytes
+        header.bytes
     );
     file.finish()?;
     note(&format!(
         "Backup of cluster {} at revision {}, {}",
-        about.cluster_id,
-        about.revision,
+        header.cluster_id,
+        header.revision,
         bytes(received)
     ));
-    let hint = if about.root_key_is_stored {
+    let hint = if header.root_key_is_stored {
         ": keep the output of `portcullis cluster export-root-key` in another place"
     } else {
         ""
     };
-    note(&format!("A restore needs the root key {}{hint}.", about.root_key_id));
-    if about.stale {
+    note(&format!("A restore needs the root key {}{hint}.", header.root_key_id));
+    if header.stale {
         note("warning: the node has no quorum, so the backup can lack the latest changes");
     }
     Ok(())
@@ -81,26 +90,30 @@ pub(super) async fn restore(options: RestoreOptions) -> anyhow::Result<ExitCode>
     let source = copy.as_ref().map_or(&*options.source, |copy| copy.path());
     let failed = |error| anyhow!("cannot restore `{}`: {error}", options.source.display());
     if options.check {
-        print(&format!(
-            "The backup is intact: {}",
-            check_backup(source).map_err(failed)?
-        ))?;
+        let description = check_backup(source).map_err(failed)?;
+        if let Some(key_source) = &options.root_key {
+            check_root_key(source, key_source).await.map_err(failed)?;
+        }
+        print(&format!("The backup is intact: {description}"))?;
         return Ok(ExitCode::SUCCESS);
     }
-    let mut settings = options.config.load()?;
-    if let Some(source) = &options.root_key {
-        settings.secrets.previous_root_key.clone_from(source);
-    }
-    let pending = PendingRestore::prepare(settings, source).await.map_err(failed)?;
+    // A mistake would take a member out of a healthy cluster.
+    ensure!(
+        options.yes || !source.is_dir() || can_ask(),
+        "cannot ask for a confirmation without a terminal. Use --yes."
+    );
+    let pending = PendingRestore::prepare(options.config.load()?, source, options.root_key.as_deref())
+        .await
+        .map_err(failed)?;
     print(&format!("Found {}", pending.description))?;
     ensure!(
-        confirm("Later changes are lost, and the old members cannot return. Restore?")?,
+        options.yes || confirm("Later changes are lost, and the old members cannot return. Restore?")?,
         "nothing was restored"
     );
     let cluster_id = pending.cluster_id.clone();
     if let Some(old) = pending.commit().map_err(failed)? {
         print(&format!(
-            "The replaced files are in {}. Delete them when the cluster works.",
+            "The replaced files are in {}. When the cluster works, save the audit files from there and delete the rest.",
             old.display()
         ))?;
     }

@@ -10,9 +10,11 @@ use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 use zeroize::Zeroizing;
 
-use super::storage::{ID_FILE, RESTORED, Storage, create_private_folder, finish_restore, node_id};
-use crate::auth::{Clock as _, SystemClock};
-use crate::cluster::RootKeys;
+use super::storage::{
+    ID_FILE, RESTORED, RESTORING, Storage, create_private_folder, finish_restore, node_id, remove_unfinished_restores,
+};
+use crate::auth::{Clock as _, ClusterKey, SystemClock};
+use crate::cluster::{RootKeys, SecretsSettings};
 use crate::config::Settings;
 use crate::disk::write_private;
 use crate::journal::Journal;
@@ -30,6 +32,14 @@ pub fn check_backup(file: &Path) -> Result<String> {
     ))
 }
 
+/// Fails unless the root key from `key_source` decrypts the backup.
+pub async fn check_root_key(file: &Path, key_source: &str) -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let (store, _) = Store::open(&folder.path().join("state"), 1, Some(file), &Default::default())?;
+    load_root_key(&only_source(key_source), folder.path(), &store).await?;
+    require_root_key(&store).map(drop)
+}
+
 /// A restore that has not changed the node yet. All methods block.
 pub struct PendingRestore {
     /// What the source contains.
@@ -42,25 +52,34 @@ pub struct PendingRestore {
 }
 
 impl PendingRestore {
-    /// `source` is a backup file or a data folder. `settings.secrets` must name its root key, unless that is in the folder.
-    pub async fn prepare(mut settings: Settings, source: &Path) -> Result<Self> {
+    /// `source` is a backup file or a data folder. `key_source` names its root key, if neither `settings` nor the folder has that.
+    pub async fn prepare(mut settings: Settings, source: &Path, key_source: Option<&str>) -> Result<Self> {
         super::protect_secrets()?;
         let data_dir = settings.node.data_dir.clone();
         create_private_folder(&data_dir)?;
         if rustix::process::geteuid().is_root() && fs::metadata(&data_dir)?.uid() != 0 {
-            return Err("run this as the user of the node, which could not read the files of root".into());
+            return Err("run this as the user of the node: `runuser -u portcullis portcullis restore …`".into());
+        }
+        let (cluster, address) = (
+            &settings.cluster,
+            advertised(&settings.peer.advertise, &settings.peer.listen),
+        );
+        // The empty initial nodes would not find this one, and would form a cluster of their own.
+        if !cluster.initial_nodes.is_empty() && cluster.initial_id(&address).is_none() {
+            return Err(format!("add `{address}` to `cluster.initial_nodes` on all nodes first").into());
         }
         finish_restore(&data_dir)?;
         let is_in_place = fs::canonicalize(source)? == fs::canonicalize(&data_dir)?;
         let journal = open_journal(&settings, &data_dir)?;
         if !is_in_place && journal.as_ref().is_some_and(Journal::has_log) {
             return Err(format!(
-                "`{}` contains a member of a cluster: move it away first",
+                "`{}` already has the data of a cluster: move the folder away, or use an empty one",
                 data_dir.display()
             )
             .into());
         }
-        let folder = tempfile::Builder::new().prefix("restoring-").tempdir_in(&data_dir)?;
+        remove_unfinished_restores(&data_dir)?;
+        let folder = tempfile::Builder::new().prefix(RESTORING).tempdir_in(&data_dir)?;
         let (new, copy) = (folder.path().join("new"), folder.path().join("new/copy"));
         ["identity", "snapshots", "audit"]
             .iter()
@@ -87,7 +106,7 @@ impl PendingRestore {
             )
         };
         check_version(store.cluster_version(), NEWEST_VERSION)?;
-        require_root_key(&settings, &store).await?;
+        provide_root_key(&settings, &store, key_source).await?;
         let description = format!(
             "cluster {old_cluster}, revision {}, users: {}",
             store.applied().index,
@@ -150,24 +169,48 @@ fn copy_node(settings: &Settings, source: &Path, journal: &Journal, copy: &Path)
     Ok((store, identity.cluster_id.unwrap_or_default()))
 }
 
-/// Fails unless the data can be decrypted. With `root_key = "auto"`, the node stores the key.
-async fn require_root_key(settings: &Settings, store: &Store) -> Result<()> {
-    let loaded = RootKeys::open(&settings.secrets, &settings.node.data_dir, store.clone())?
-        .load()
-        .await;
-    let Some(keys) = store.open_keys() else {
-        let id = store.wrapped_keys().unwrap_or_default().root_id;
-        return Err(
-            format!("the root key {id} is missing or not readable: name it with `--root-key file:PATH`").into(),
-        );
-    };
-    if loaded == Ok(None) {
+/// Fails unless the node will be able to decrypt the data. With `root_key = "auto"`, the node stores the key.
+async fn provide_root_key(settings: &Settings, store: &Store, key_source: Option<&str>) -> Result<()> {
+    let data = &settings.node.data_dir;
+    // It can fail here and work in the service, as a systemd credential does.
+    let configured = load_root_key(&settings.secrets, data, store).await;
+    if let (None, Some(source)) = (store.open_keys(), key_source) {
+        if let Ok(Some(_)) = configured {
+            return Err("`secrets.root_key` is another key: name the old one in `secrets.previous_root_key`".into());
+        }
+        load_root_key(&only_source(source), data, store).await?;
+    }
+    let key = require_root_key(store)?;
+    if let Ok(None) = configured {
         write_private(
-            &settings.node.data_dir.join("root.key"),
-            Zeroizing::new(hex::encode(keys.root.expose()) + "\n").as_bytes(),
+            &data.join("root.key"),
+            Zeroizing::new(hex::encode(key.expose()) + "\n").as_bytes(),
         )?;
     }
     Ok(())
+}
+
+fn only_source(key_source: &str) -> SecretsSettings {
+    SecretsSettings {
+        previous_root_key: key_source.to_owned(),
+        ..SecretsSettings::default()
+    }
+}
+
+/// Gives the keys of the settings to the store. Returns that of `root_key`; `None` for `auto`.
+async fn load_root_key(secrets: &SecretsSettings, data: &Path, store: &Store) -> Result<Option<ClusterKey>> {
+    Ok(RootKeys::open(secrets, data, store.clone())?.load().await?)
+}
+
+fn require_root_key(store: &Store) -> Result<ClusterKey> {
+    store.open_keys().map(|keys| keys.root.clone()).ok_or_else(|| {
+        let id = store.wrapped_keys().unwrap_or_default().root_id;
+        format!("the root key {id} is missing or not readable: name it with `--root-key file:PATH`").into()
+    })
+}
+
+fn advertised(advertise: &str, listen: &str) -> String {
+    if advertise.is_empty() { listen } else { advertise }.to_owned()
 }
 
 /// Writes the identity, journal, snapshot and state of the new node.
@@ -178,16 +221,9 @@ async fn found_cluster(settings: &Settings, store: Store, old_cluster: String) -
         .ok_or("no node id is free")?;
     write_private(&data.join(ID_FILE), id.to_string().as_bytes())?;
     let node = Storage::open(settings)?;
-    let address = |advertise: &String, listen| {
-        if advertise.is_empty() {
-            String::clone(listen)
-        } else {
-            advertise.clone()
-        }
-    };
     let member = Member {
-        peer_address: address(&settings.peer.advertise, &settings.peer.listen),
-        api_address: address(&settings.api.advertise, &settings.api.listen),
+        peer_address: advertised(&settings.peer.advertise, &settings.peer.listen),
+        api_address: advertised(&settings.api.advertise, &settings.api.listen),
         incarnation: node.journal.identity().incarnation,
         keys: vec![node.tls.key()],
     };

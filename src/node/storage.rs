@@ -14,6 +14,8 @@ use crate::raft;
 use crate::store::{NEWEST_VERSION, Store, check_version};
 
 pub(super) const ID_FILE: &str = "identity/node-id";
+/// The prefix of the folder in which a restore builds its files.
+pub(super) const RESTORING: &str = "restoring-";
 /// Exists between the commit of a restore and its end. Its folder `new` has the files that are not in place yet.
 pub(super) const RESTORED: &str = "restored";
 
@@ -43,6 +45,7 @@ impl Storage {
         let tls = PeerTls::open(&identity, &settings.peer.tls)
             .map_err(start_error("cannot use the certificate for the peer port"))?;
         let journal = Journal::open(&journal, id, &settings.journal).map_err(start_error("cannot open the journal"))?;
+        remove_unfinished_restores(data).map_err(start_error("cannot remove the files of an interrupted restore"))?;
         let incarnation = journal.identity().incarnation;
         let snapshot = raft::Handle::newest_snapshot(&snapshots);
         let (store, damage) = Store::open(&state, incarnation, snapshot.as_deref(), &settings.store)
@@ -82,6 +85,17 @@ pub(super) fn node_id(settings: &Settings) -> std::io::Result<u64> {
         Ok(preferred.unwrap_or(1).to_string())
     })?;
     id.parse().map_err(std::io::Error::other)
+}
+
+/// An interrupted restore leaves copies of the data and of the root key.
+pub(super) fn remove_unfinished_restores(data: &Path) -> std::io::Result<()> {
+    for entry in fs::read_dir(data)? {
+        let entry = entry?;
+        if entry.file_name().to_string_lossy().starts_with(RESTORING) {
+            fs::remove_dir_all(entry.path())?;
+        }
+    }
+    Ok(())
 }
 
 /// Moves restored files into place. Can be repeated after a crash. Returns the folder with the replaced files, if there were any.

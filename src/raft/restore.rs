@@ -57,7 +57,7 @@ pub async fn found_cluster(
             .apply(&[store_entry(RaftEntry { log_id, payload })?])
             .map_err(io::Error::other)?;
     }
-    // Nodes that join get this snapshot, because the log begins behind it.
+    // Nodes that join get this snapshot, because the log starts after it.
     store
         .write_snapshot(&Snapshots::open(snapshots)?.path(revision(Some(&log_id))), &cluster_id)
         .map_err(io::Error::other)?;

@@ -59,8 +59,11 @@ async fn a_backup_under_load_is_restored_beside_the_old_cluster_with_its_own_roo
         restore(&new, 2, &file, &succeed(&old, &["cluster", "export-root-key"]).await?).await,
         "the root key",
     );
+    let check = ["restore", "--check", &file, "--root-key", "env:KEY"];
+    refused(local(&new, 2, &check, ITS_ROOT_KEY).await, "the root key");
+    local(&new, 2, &check, &key).await?;
     restore(&new, 2, &file, &key).await?;
-    refused(restore(&new, 2, &file, &key).await, "contains a member");
+    refused(restore(&new, 2, &file, &key).await, "already has the data");
     new.start_all()?;
     for id in new.ids() {
         wait_for("the node to be ready", async || {
@@ -94,13 +97,9 @@ async fn a_survivor_keeps_every_acknowledged_write_and_refuses_the_old_members()
     }
     let acknowledged = load.finish().await?;
 
-    local(
-        &cluster,
-        1,
-        &["restore", &cluster.node(1)?.data_dir().display().to_string()],
-        "",
-    )
-    .await?;
+    let folder = cluster.node(1)?.data_dir().display().to_string();
+    refused(local(&cluster, 1, &["restore", &folder], "").await, "Use --yes");
+    local(&cluster, 1, &["restore", &folder, "--yes"], "").await?;
     cluster.start_all()?;
     cluster.ready().await?;
     let (new, old) = (cluster.client(1).await?, cluster.client(2).await?);
@@ -126,6 +125,7 @@ async fn a_backup_of_the_first_release_is_restored_and_gets_a_new_admin_key() ->
     let data = cluster.node(1)?.data_dir();
     fs::create_dir_all(data.join("restored/new"))?;
     fs::rename(data.join("root.key"), data.join("restored/new/root.key"))?;
+    fs::create_dir(data.join("restoring-interrupted"))?;
     refused(local(&cluster, 1, &["health", "--live"], "").await, "no node answers");
     cluster.start_all()?;
     let key = wait_for("a new key", async || {
@@ -133,6 +133,7 @@ async fn a_backup_of_the_first_release_is_restored_and_gets_a_new_admin_key() ->
     })
     .await?;
     assert!(is_allowed(&cluster.client_with_key(1, Some(key.clone())).await?, "ada", "lovelace").await?);
+    assert!(!data.join("restoring-interrupted").exists());
     let endpoints = format!("http://127.0.0.1:1,http://{}", cluster.node(1)?.api);
     let events = run(
         &["audit", "list", "--output", "json"],
@@ -161,4 +162,34 @@ fn a_backup_with_any_damaged_byte_is_refused() -> Result<()> {
         );
     }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_is_refused_if_the_node_would_not_work_afterwards() -> Result<()> {
+    let cluster = Options::new(node_binary!(), 1).prepare().await?;
+    let config = cluster.node(1)?.config_file().display().to_string();
+    for (setting, why) in [
+        (
+            ("PORTCULLIS__SECRETS__ROOT_KEY", "env:OTHER"),
+            "`secrets.previous_root_key`",
+        ),
+        (
+            ("PORTCULLIS__PEER__ADVERTISE", "elsewhere:7601"),
+            "add `elsewhere:7601`",
+        ),
+    ] {
+        let variables = [
+            setting,
+            ("KEY", ITS_ROOT_KEY),
+            ("OTHER", "another key, which is not a secret either"),
+        ];
+        let output = run(
+            &["restore", FIRST_FORMAT, "--root-key", "env:KEY", "--config", &config],
+            &variables,
+            "",
+        )
+        .await?;
+        assert!(String::from_utf8_lossy(&output.stderr).contains(why), "{output:?}");
+    }
+    cluster.passed()
 }

@@ -24,7 +24,7 @@ impl Admin {
             stale,
             ..BackupResponse::default()
         };
-        let chunks = stream::try_unfold((file, self.cluster.clone()), |(mut file, cluster)| async move {
+        let chunks = stream::try_unfold((file, self.cluster.clone()), move |(mut file, cluster)| async move {
             let mut data = BytesMut::with_capacity(CHUNK_BYTES);
             if file
                 .read_buf(&mut data)
@@ -32,7 +32,9 @@ impl Admin {
                 .map_err(|error| AdminError::Internal(error.to_string()))?
                 == 0
             {
-                cluster.record_backup().await;
+                if !stale {
+                    cluster.record_backup().await;
+                }
                 return Ok(None);
             }
             Ok(Some((
