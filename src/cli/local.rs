@@ -10,7 +10,7 @@ use clap::Args;
 use super::input::read_file;
 use super::output::{exit_code, print};
 use crate::config::{self, LoadError, Settings};
-use crate::node::control::{ControlRequest, ask_node};
+use crate::node::control::{ControlRequest, send_request};
 
 #[derive(Args, Debug)]
 pub(super) struct ConfigFile {
@@ -26,7 +26,7 @@ impl ConfigFile {
 
     async fn ask(&self, request: ControlRequest, seconds: u64) -> anyhow::Result<Result<String, String>> {
         let folder = self.load()?.node.data_dir;
-        let answer = tokio::time::timeout(Duration::from_secs(seconds), ask_node(&folder, request)).await;
+        let answer = tokio::time::timeout(Duration::from_secs(seconds), send_request(&folder, request)).await;
         answer.unwrap_or_else(|elapsed| Err(elapsed.into())).with_context(|| {
             format!(
                 "no node answers in `{}`; it must run, and you must be its user or root",

@@ -179,7 +179,7 @@ impl Inner {
         }
     }
 
-    fn check_all_members_know(&self, command: &Command) -> Result<(), ClusterError> {
+    fn check_cluster_version(&self, command: &Command) -> Result<(), ClusterError> {
         if command.since() > self.store.cluster_version() {
             return Err(ClusterError::refused(
                 "this change needs a newer cluster version: upgrade all nodes, then run `portcullis cluster finalise`",
@@ -211,7 +211,7 @@ impl Inner {
         // A command that cannot be decoded must not get into the log, because it would stop every node that applies it.
         let Envelope { command, .. } = decode(&envelope)?;
         self.check_disk_space(&command)?;
-        self.check_all_members_know(&command)?;
+        self.check_cluster_version(&command)?;
         Ok(self.raft.propose(envelope, timeout).await?)
     }
 }

@@ -1,4 +1,4 @@
-//! Talks to programs on the same machine: through a socket in the data folder, and to systemd.
+//! The control socket in the data folder, and notifications for systemd.
 //!
 //! The socket needs no API key and no TLS. A caller that can open it can also read the data folder.
 
@@ -37,8 +37,8 @@ fn socket_in(folder: &File) -> PathBuf {
     format!("/proc/self/fd/{}/control.sock", folder.as_raw_fd()).into()
 }
 
-/// Sends a request to the node with this data folder. Its answer or its refusal is one line.
-pub async fn ask_node(data_dir: &Path, request: ControlRequest) -> io::Result<Result<String, String>> {
+/// Sends a request to the node with this data folder. Returns one line: the result or the error.
+pub async fn send_request(data_dir: &Path, request: ControlRequest) -> io::Result<Result<String, String>> {
     let folder = File::open(data_dir)?;
     let mut stream = UnixStream::connect(socket_in(&folder)).await?;
     send(&mut stream, &request).await?;

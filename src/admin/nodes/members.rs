@@ -123,10 +123,14 @@ impl Admin {
         Ok((taken.index, taken.bytes))
     }
 
-    /// Raises the cluster version to the newest one that this program knows, and returns it.
+    /// Raises the cluster version to the newest one that a member knows, and returns it. The leader refuses unless all know it.
     pub async fn finalise(&self, options: &WriteOptions) -> Result<u32, AdminError> {
-        self.write(options, Command::SetClusterVersion(NEWEST_VERSION)).await?;
-        Ok(NEWEST_VERSION)
+        let reports = self.cluster.nodes().into_iter().filter_map(|node| node.report);
+        let newest = reports
+            .map(|report| report.newest_version)
+            .fold(NEWEST_VERSION, u32::max);
+        self.write(options, Command::SetClusterVersion(newest)).await?;
+        Ok(newest)
     }
 
     fn membership(&self) -> MembershipResponse {
