@@ -1,9 +1,9 @@
-# Alert rules for Prometheus. They expect one scrape job per cluster; PortcullisNodeDown expects the name `portcullis`.
+# Alert rules for Prometheus. They expect one scrape job per cluster; QuorumLost and NodeDown expect the name `portcullis`.
 groups:
   - name: portcullis
     rules:
       - alert: PortcullisQuorumLost
-        expr: max by (job) (portcullis_raft_quorum) == 0
+        expr: max by (job) (portcullis_raft_quorum) == 0 or absent(portcullis_raft_quorum{job="portcullis"})
         for: 30s
         labels: { severity: critical }
         annotations:
@@ -40,7 +40,7 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "Five times as many logins are denied as usual. See Recent denials in the dashboard."
+          summary: "The share of denied logins is five times higher than usual. See Recent denials in the dashboard."
       - alert: PortcullisBackendDown
         expr: min by (job, chain, authenticator) (portcullis_backend_up) == 0
         for: 1m

@@ -1,6 +1,10 @@
 # Each alert fires in one case, and not in another: promtool test rules alerts_test.yaml
 rule_files: [alerts.yaml]
 tests:
+  # No node runs.
+  - interval: 1m
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisQuorumLost",alertstate="firing"})', eval_time: 5m, exp_samples: [{ value: 1 }] }
   - interval: 1m
     input_series:
       - { series: 'portcullis_raft_quorum{job="portcullis",instance="n1"}', values: 0x90 }
