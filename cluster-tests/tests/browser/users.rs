@@ -94,6 +94,10 @@ async fn a_user_is_created_and_changed(test: &mut BrowserTest) -> Result<()> {
     test.open(1, USERS).await?;
     browser.click_link("ann").await?;
     let superuser = browser.find("checkbox", "Superuser").await?;
+    ensure!(
+        browser.all_with_role("switch").await?.is_empty(),
+        "the page of a user has the switch of its database"
+    );
     ensure!(!superuser.is("checked"), "ann is already a superuser");
     superuser.click().await?;
     browser.submit("Save user").await?;
