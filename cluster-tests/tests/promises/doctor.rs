@@ -5,7 +5,7 @@ use std::process::Output;
 use anyhow::{Context as _, Result, bail};
 use cluster_tests::calls::{create_authenticator, create_operator, set_algorithm};
 use cluster_tests::ports::PortBlock;
-use cluster_tests::{Cluster, node_binary, wait_for};
+use cluster_tests::{Cluster, Options, node_binary, wait_for};
 use portcullis::wire::pb::v1;
 use serde_json::{Value, json};
 
@@ -56,7 +56,10 @@ fn message_of<'a>(findings: &'a [Value], check: &str, about: &str) -> Result<&'a
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn doctor_finds_failed_nodes_backends_and_risky_settings_but_nothing_in_a_healthy_cluster() -> Result<()> {
-    let mut cluster = Cluster::start(node_binary!(), 3).await?;
+    let mut cluster = Options::new(node_binary!(), 3)
+        .set("audit", "on_failure", "drop")
+        .start()
+        .await?;
     doctor_finds_nothing_in_a_healthy_cluster(&cluster).await?;
     doctor_names_failed_nodes_backends_and_risky_settings_with_advice(&mut cluster).await?;
     cluster.passed()
@@ -70,6 +73,10 @@ async fn doctor_finds_nothing_in_a_healthy_cluster(cluster: &Cluster) -> Result<
     })
     .await?;
     assert_eq!(code, Some(0));
+    assert_eq!(
+        message_of(&findings, "security", "node 2")?,
+        "weakened by `audit.on_failure`"
+    );
     for check in [
         "endpoint", "tls", "key", "address", "quorum", "leader", "version", "state", "node", "lag", "clock", "disk",
         "http", "chains", "backend",

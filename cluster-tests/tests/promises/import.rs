@@ -1,11 +1,14 @@
 //! Import of user files.
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use bytes::Bytes;
-use cluster_tests::calls::{import, is_allowed, sha256_file};
+use cluster_tests::calls::{create_operator, import, is_allowed, sha256_file};
 use cluster_tests::{Cluster, node_binary};
+use futures_util::TryStreamExt as _;
 use portcullis::wire::pb::v1;
 use portcullis::wire::pb::v1::import_users_header::Format;
+use portcullis::wire::pb::v1::import_users_request::Part;
+use tokio_stream::wrappers::ReceiverStream;
 
 const CSV: &[u8] = include_bytes!("../../data/user-credentials.csv");
 const JSON: &[u8] = include_bytes!("../../data/user-credentials.json");
@@ -53,5 +56,28 @@ async fn a_rejected_row_is_reported_with_its_line_and_cancels_an_all_or_nothing_
     let lenient = import(&client, sha256_file(Format::Csv), file).await?;
     assert_eq!((lenient.created, lenient.failed), (2, 1), "{lenient:?}");
     assert_eq!(lenient.bad_rows.first().map(|row| row.line), Some(4), "{lenient:?}");
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_open_import_ends_when_its_key_is_rotated() -> Result<()> {
+    let cluster = Cluster::start(node_binary!(), 1).await?;
+    let admin = cluster.client(1).await?;
+    let stolen = create_operator(&admin, "stolen", v1::Role::Editor).await?;
+    let (parts, upload) = tokio::sync::mpsc::channel(2);
+    let send = async |part| parts.send(v1::ImportUsersRequest { part: Some(part) }).await;
+    send(Part::Header(sha256_file(Format::Csv))).await?;
+    let thief = cluster.client_with_key(1, Some(stolen.api_key)).await?;
+    let progress = thief.users().import(ReceiverStream::new(upload)).await?.into_inner();
+    let rotation = v1::RotateOperatorRequest {
+        id: stolen.operator.context("no operator")?.id,
+        ..v1::RotateOperatorRequest::default()
+    };
+    admin.operators().rotate(rotation).await?;
+    send(Part::Data(CSV.into())).await?;
+    drop(parts);
+    let result = progress.try_collect::<Vec<_>>().await;
+    assert!(format!("{result:?}").contains("deleted or rotated"), "{result:?}");
+    assert!(!is_allowed(&admin, "myuser1", "mypassword1").await?);
     cluster.passed()
 }
