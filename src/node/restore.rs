@@ -58,7 +58,7 @@ impl PendingRestore {
         let data_dir = settings.node.data_dir.clone();
         create_private_folder(&data_dir)?;
         if rustix::process::geteuid().is_root() && fs::metadata(&data_dir)?.uid() != 0 {
-            return Err("run this as the user of the node: `runuser -u portcullis portcullis restore …`".into());
+            return Err("run this as the user of the node: `runuser -u portcullis -- portcullis restore …`".into());
         }
         let (cluster, address) = (
             &settings.cluster,

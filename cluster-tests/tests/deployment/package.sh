@@ -36,7 +36,7 @@ admin 'status --wait 60s'
 echo "== A restore needs the user of the service"
 inside 'systemctl stop portcullis'
 prints 'as the user of the node' inside 'portcullis restore --yes /var/lib/portcullis'
-inside 'runuser -u portcullis portcullis restore --yes /var/lib/portcullis; systemctl start portcullis'
+inside 'runuser -u portcullis -- portcullis restore --yes /var/lib/portcullis; systemctl start portcullis'
 admin 'status --wait 60s'
 
 echo "== An invalid configuration stops the service, but not an upgrade"
