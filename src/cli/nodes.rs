@@ -62,8 +62,9 @@ Example:
     Remove {
         /// Node ID
         id: u64,
-        /// The node or its disk was stolen: also replace the keys of the cluster, and list the secrets to change.
-        /// Existing backups still need the old root key, so export it first
+        /// The node or its disk was stolen: also replace the keys of the cluster, and list the secrets to change
+        ///
+        /// Existing backups still need the old root key, so export it first.
         #[arg(long)]
         compromised: bool,
     },

@@ -210,11 +210,9 @@ mod tests {
             let about = command.get_about().unwrap_or_else(|| panic!("{name}")).to_string();
             assert!(about.len() <= 100 && !about.ends_with('.'), "{name}: {about}");
             for argument in command.get_arguments().filter(|argument| !argument.is_hide_set()) {
-                let help = argument
-                    .get_help()
-                    .unwrap_or_else(|| panic!("{name} {argument}"))
-                    .to_string();
-                assert!(help.len() <= 120 && !help.ends_with('.'), "{name} {argument}: {help}");
+                let id = argument.get_id();
+                let help = argument.get_help().unwrap_or_else(|| panic!("{name} {id}")).to_string();
+                assert!(help.len() <= 120 && !help.ends_with('.'), "{name} {id}: {help}");
             }
             command.get_subcommands().for_each(check);
         }
