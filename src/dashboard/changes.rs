@@ -80,11 +80,26 @@ pub(super) fn describe(event: &AuditEvent) -> String {
         Some((verb, "authenticator")) => format!("{verb} {authenticator}"),
         Some((verb, "users")) if event.count > 0 => format!("{verb} {}", format::count_of(event.count, "user")),
         Some(_) => format!("{} {}", event.action, event.name),
-        None => format!("{} {authenticator} {}", event.method, event.name),
+        None => format!("{} {authenticator} {}", describe_call(event), event.name),
     };
     match event.chain.as_str() {
         "" | GLOBAL_CHAIN => text.trim_end().to_owned(),
         chain => format!("{} (chain {chain})", text.trim_end()),
+    }
+}
+
+/// Words for common requests that change nothing.
+fn describe_call(event: &AuditEvent) -> &str {
+    let method = event.method.as_str();
+    match method {
+        "POST /login" => "signed in",
+        "POST /logout" => "signed out",
+        "POST /try" => "tried a login",
+        "GET /operators" => "viewed the operators",
+        "GET /changes/events" => "viewed all events",
+        _ if method.starts_with("POST /authenticators/new/") => "submitted a new authenticator",
+        _ if method.ends_with("/settings") && !event.authenticator.is_empty() => "submitted the settings of",
+        _ => method,
     }
 }
 

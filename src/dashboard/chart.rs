@@ -188,7 +188,7 @@ fn plot(columns: &[(String, LoginRates)], (start, span): (u64, u64), marks: &[(u
             @for (index, (at, text)) in marks.iter().enumerate() {
                 @let percent = ((at - start) as f64 * 100.0 / span as f64).min(100.0);
                 @let (x, (dx, anchor)) = (format!("{percent:.1}%"), if percent < 50.0 { (6, "start") } else { (-6, "end") });
-                line.change x1=(x) x2=(x) y1="-12" y2=(HEIGHT) { title { (text) } }
+                line.change x1=(x) x2=(x) y1=(if index == 0 { -12 } else { 0 }) y2=(HEIGHT) { title { (text) } }
                 @if index == 0 {
                     // SVG text cannot isolate characters that change its direction.
                     text.change x=(x) dx=(dx) y="-4" text-anchor=(anchor) { (text.chars().filter(|c| !is_direction_control(*c)).take(40).collect::<String>()) }

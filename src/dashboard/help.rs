@@ -9,7 +9,6 @@ use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
 use super::request::Session;
 use super::ui::with_code;
-use super::words;
 use crate::admin::{self, BackendInfo};
 
 static PLACEHOLDERS: &[(&str, &str)] = &[
@@ -57,7 +56,7 @@ pub(super) async fn page(session: Session) -> Response {
         }
         section.stack {
             h2 { "Authenticator settings" }
-            ul { @for kind in admin::kinds() { li { a href=(url(kind)) { (words::mechanism(kind.mechanism)) ": " (kind.title) } } } }
+            ul { @for kind in admin::kinds() { li { a href=(url(kind)) { (kind.title) } } } }
         }
         section.stack { h2 id="keys" { "Keyboard shortcuts" } (definitions(SHORTCUTS)) p.muted.small { "Single-letter shortcuts are off while you type." } }
     };

@@ -7,7 +7,9 @@ use std::time::Duration;
 use anyhow::Result;
 use cluster_tests::auth_server::{AuthServer, Reply};
 use cluster_tests::browser::{BrowserTest, Viewport, run_browser_test};
-use cluster_tests::calls::{create_authenticator, create_built_in, create_user, credentials, update_authenticator};
+use cluster_tests::calls::{
+    create_authenticator, create_built_in, create_user, credentials, set_algorithm, update_authenticator,
+};
 use cluster_tests::{Options, wait_at_most};
 use portcullis::wire::pb::v1::Role;
 use serde_json::json;
@@ -157,6 +159,7 @@ async fn create_example_data(test: &BrowserTest) -> Result<AuthServer> {
     let settings = json!({ "algorithm": "hmac-based", "secret": "0123456789abcdef0123456789abcdef" });
     create_authenticator(&client, json!({ "mechanism": "jwt", "settings": settings })).await?;
     create_built_in(&client, json!({ "id": "old-devices", "enabled": false })).await?;
+    set_algorithm(&client, json!({ "name": "argon2id" })).await?;
     for number in 0..60 {
         create_user(&client, &format!("sensor-{number:02}"), "its password").await?;
     }

@@ -55,7 +55,7 @@ impl Admin {
             let (place, advice) = match is_stored {
                 true => (
                     "stored beside the data",
-                    "To protect stolen disks, set `secrets.root_key` and remove `root.key`.",
+                    "A stolen disk reveals all secrets. See “Protect the root key” in OPERATIONS.md.",
                 ),
                 false => ("stored outside the data folders", ""),
             };
