@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use tempfile::NamedTempFile;
 
-/// A file that is being written. It gets its name when it is complete; if it is dropped before, nothing remains of it.
+/// A file that is being written. It gets its name when it is complete; if it is dropped earlier, it is removed.
 pub(super) struct OutputFile {
     path: PathBuf,
     /// `None` is standard output.

@@ -199,7 +199,7 @@ fn backend_cell(node: &NodeAuthenticatorStatus) -> Markup {
     match (&node.health, node.answered) {
         (Some(health), true) => html! {
             (provider_pill(health.status))
-            @if health.error.is_empty() && !node.figures.p50.is_zero() { " " span.small.muted { (format::latency(node.figures.p50)) } }
+            @if health.error.is_empty() && !node.figures.p50.is_zero() { " " span.small.muted.num { (format::latency(node.figures.p50)) } }
         },
         _ => pill(Tone::Off, "No answer"),
     }

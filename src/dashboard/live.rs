@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use axum::Extension;
 use axum::extract::Query;
 use axum::response::sse::{Event, Sse};
 use axum::response::{IntoResponse, Response};
@@ -16,13 +17,10 @@ use tokio::time::MissedTickBehavior;
 use tokio_stream::wrappers::WatchStream;
 
 use super::app_state::AppState;
-
+use super::cluster_health;
 use super::page_error::PageError;
 use super::request::Session;
 use super::text_direction::isolate_controls;
-use super::{
-    authenticator_details, authenticator_overview, authenticators, cluster, cluster_health, imports, overview,
-};
 
 const RENDER_INTERVAL: Duration = Duration::from_secs(1);
 /// After two missing events, the page's script reports a lost connection.
@@ -36,29 +34,18 @@ pub(super) type LiveParts = Result<(Vec<Markup>, u64), String>;
 /// Renders from memory, for all roles alike. The text is what follows the name of the page in the topic.
 type LivePage = fn(&AppState, &str) -> LiveParts;
 
-const PAGES: [(&str, LivePage); 7] = [
-    ("health", |_, _| Ok((Vec::new(), 0))),
-    ("overview", overview::live),
-    ("chain", authenticators::live),
-    ("authenticator", authenticator_overview::live),
-    ("status", authenticator_details::live),
-    ("cluster", cluster::live),
-    ("import", imports::live),
-];
+/// The pages with live parts, by their name in topics.
+pub(super) type LivePages = &'static [(&'static str, LivePage)];
 
 /// `PAGE` or `PAGE:ARGUMENT`.
 type Topic = String;
 
-fn find_page(topic: &str) -> Option<(LivePage, &str)> {
-    let (name, argument) = topic.split_once(':').unwrap_or((topic, ""));
-    PAGES
-        .iter()
-        .find(|(known, _)| *known == name)
-        .map(|(_, page)| (*page, argument))
+fn split_topic(topic: &str) -> (&str, &str) {
+    topic.split_once(':').unwrap_or((topic, ""))
 }
 
-fn render(topic: &str, app: &AppState) -> Option<Fragments> {
-    let ((page, argument), health) = (find_page(topic)?, app.admin.cluster_health());
+fn render(page: LivePage, topic: &str, app: &AppState) -> Fragments {
+    let ((_, argument), health) = (split_topic(topic), app.admin.cluster_health());
     let (fragments, state_hash, deleted) = match page(app, argument) {
         Ok((fragments, state_hash)) => (fragments, Some(state_hash), None),
         Err(deleted) => (Vec::new(), None, Some(deleted)),
@@ -73,11 +60,11 @@ fn render(topic: &str, app: &AppState) -> Option<Fragments> {
         .chain(fragments)
         .map(|fragment| isolate_controls(fragment.into_string()))
         .collect();
-    Some(Fragments {
+    Fragments {
         html,
         state_hash,
         is_writable: health.why_read_only().is_none(),
-    })
+    }
 }
 
 /// Rendered data of a topic.
@@ -135,7 +122,7 @@ impl Hub {
     }
 
     /// The first subscriber of a topic starts its rendering task. `None` if there are too many topics.
-    fn subscribe(&self, app: &Arc<AppState>, topic: &Topic) -> Option<watch::Receiver<Arc<Fragments>>> {
+    fn subscribe(&self, app: &Arc<AppState>, page: LivePage, topic: &Topic) -> Option<watch::Receiver<Arc<Fragments>>> {
         let mut topics = self.topics.lock().unwrap_or_else(PoisonError::into_inner);
         topics.retain(|_, subscription| subscription.fragments.has_changed().is_ok());
         if let Some(subscription) = topics.get(topic) {
@@ -151,7 +138,13 @@ impl Hub {
             subscribed: Arc::clone(&subscribed),
         };
         let fragments = subscription.subscribe();
-        tokio::spawn(render_continuously(Arc::clone(app), topic.clone(), sender, subscribed));
+        tokio::spawn(render_continuously(
+            Arc::clone(app),
+            page,
+            topic.clone(),
+            sender,
+            subscribed,
+        ));
         topics.insert(topic.clone(), subscription);
         Some(fragments)
     }
@@ -160,6 +153,7 @@ impl Hub {
 /// Renders while there are subscribers. The hub itself holds one receiver.
 async fn render_continuously(
     app: Arc<AppState>,
+    page: LivePage,
     topic: Topic,
     sender: watch::Sender<Arc<Fragments>>,
     subscribed: Arc<Notify>,
@@ -172,7 +166,7 @@ async fn render_continuously(
             () = subscribed.notified() => true,
             () = app.shutdown.cancelled() => return,
         };
-        let rendered = render(&topic, &app).unwrap_or_default();
+        let rendered = render(page, &topic, &app);
         sender.send_if_modified(|latest| {
             let must_send = has_new_subscriber || **latest != rendered;
             if must_send {
@@ -190,13 +184,18 @@ pub(super) struct TopicQuery {
 }
 
 /// `GET /ui/events?topic=…`: one event stream per open page.
-pub(super) async fn events(session: Session, Query(query): Query<TopicQuery>) -> Result<Response, PageError> {
+pub(super) async fn events(
+    session: Session,
+    Extension(pages): Extension<LivePages>,
+    Query(query): Query<TopicQuery>,
+) -> Result<Response, PageError> {
     let app = Arc::clone(&session.context.app);
     let topic = query.topic;
-    find_page(&topic).ok_or_else(PageError::no_such_page)?;
+    let page = pages.iter().find(|(name, _)| *name == split_topic(&topic).0);
+    let (_, page) = page.ok_or_else(PageError::no_such_page)?;
     let permits = app.hub.acquire_page(&session.operator.account.name);
     let permits = permits.ok_or_else(|| PageError::too_many("Too many pages with live updates are open."))?;
-    let fragments = app.hub.subscribe(&app, &topic);
+    let fragments = app.hub.subscribe(&app, *page, &topic);
     let fragments = fragments.ok_or_else(|| PageError::too_many("Too many different pages are open on this node."))?;
     let build = Event::default().event("build").data(app.assets.build());
     let events = stream::iter([Ok(build)])

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::http::{Method, Uri};
 use axum::middleware::{from_fn, from_fn_with_state};
 use axum::response::Response;
 use axum::routing::{get, post};
+use axum::{Extension, Router};
 use tower_http::CompressionLevel;
 use tower_http::compression::CompressionLayer;
 
@@ -15,13 +15,23 @@ use super::app_state::AppState;
 use super::flash::redirect;
 use super::page_error::{self, PageError};
 use super::{
-    account, assets, audit, authenticator_deletion, authenticator_editor as editor, authenticator_overview,
-    authenticator_switches as switches, authenticators, chain_order, changes, cluster, cluster_settings, denials, help,
-    history, imports, live, operators, origin, overview, palette, permissions, read_your_writes, sign_in, try_login,
-    user, users,
+    account, assets, audit, authenticator_deletion, authenticator_details, authenticator_editor as editor,
+    authenticator_overview, authenticator_switches as switches, authenticators, chain_order, changes, cluster,
+    cluster_settings, denials, help, history, imports, live, operators, origin, overview, palette, permissions,
+    read_your_writes, sign_in, try_login, user, users,
 };
 
 type Routes = Router<Arc<AppState>>;
+
+const LIVE_PAGES: live::LivePages = &[
+    ("health", |_, _| Ok((Vec::new(), 0))),
+    ("overview", overview::live),
+    ("chain", authenticators::live),
+    ("authenticator", authenticator_overview::live),
+    ("status", authenticator_details::live),
+    ("cluster", cluster::live),
+    ("import", imports::live),
+];
 
 /// A form can hold a bundle of certificates, and the encrypted draft with the same bundle. Uploads have their own limit.
 const MAX_FORM_BYTES: usize = 1 << 20;
@@ -62,7 +72,7 @@ fn general_routes() -> Routes {
         .route("/setup", get(sign_in::setup_form).post(sign_in::set_up))
         .route("/logout", post(sign_in::sign_out))
         .route("/assets/{build}/{name}", get(assets::get))
-        .route("/ui/events", get(live::events))
+        .route("/ui/events", get(live::events).layer(Extension(LIVE_PAGES)))
         .route("/ui/palette", get(palette::search))
 }
 

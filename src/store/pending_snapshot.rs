@@ -114,7 +114,7 @@ impl PendingSnapshot {
         &self.applied
     }
 
-    /// Writes the file durably. Nothing is left of it after an error. Blocking.
+    /// Writes the file durably. Removes it after an error. Blocking.
     pub fn write(self, path: &Path, cluster_id: &str) -> Result<(), StoreError> {
         let header = SnapshotHeader {
             cluster_id: cluster_id.to_owned(),

@@ -1,4 +1,4 @@
-//! Messages and states that must let nobody in, each with the exact answer: the operator's reason and why, and what the client
+//! Messages and states that must be denied, each with the exact answer: the operator's reason and why, and what the client
 //! receives (RFC 5802 section 7).
 
 mod finals;
