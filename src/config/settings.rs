@@ -50,6 +50,22 @@ impl Default for NodeSettings {
     }
 }
 
+impl Settings {
+    /// The keys with values that weaken the protection.
+    pub fn weak_settings(&self) -> Vec<String> {
+        let keys = [
+            ("api.allow_plain_text", self.api.allow_plain_text),
+            ("http.allow_plain_text", self.http.allow_plain_text),
+            ("adapters.allow_plain_text", self.adapters.allow_plain_text),
+            ("audit.on_failure", self.audit.drops_events()),
+        ];
+        keys.into_iter()
+            .filter(|(_, is_weak)| *is_weak)
+            .map(|(key, _)| key.to_owned())
+            .collect()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use toml::Table;
@@ -70,21 +86,5 @@ mod tests {
             let is_key = pair[1].contains(" = ") && !pair[1].starts_with('#');
             assert!(!is_key || pair[0].starts_with("# "), "`{}` is not explained", pair[1]);
         }
-    }
-}
-
-impl Settings {
-    /// The keys with values that weaken the protection.
-    pub fn weak_settings(&self) -> Vec<String> {
-        let keys = [
-            ("api.allow_plain_text", self.api.allow_plain_text),
-            ("http.allow_plain_text", self.http.allow_plain_text),
-            ("adapters.allow_plain_text", self.adapters.allow_plain_text),
-            ("audit.on_failure", self.audit.drops_events()),
-        ];
-        keys.into_iter()
-            .filter(|(_, is_weak)| *is_weak)
-            .map(|(key, _)| key.to_owned())
-            .collect()
     }
 }
