@@ -22,7 +22,7 @@ pub struct UserQuery {
     pub is_superuser: Option<bool>,
     /// Only users that are blocked for this reason at this time, or for none.
     pub blocked: Option<(Option<Reason>, Timestamp)>,
-    /// Only users behind this name.
+    /// Only users after this name.
     pub after: String,
     pub limit: usize,
     /// Whether to count all users with the prefix. Counting can take as long as reading them.
@@ -33,7 +33,7 @@ pub struct UserQuery {
 #[derive(Clone, Debug, Default)]
 pub struct UserPage {
     pub users: Vec<(UserKey, Arc<UserRecord>)>,
-    /// Whether there may be more users. Even an empty page can have more behind it.
+    /// Whether there may be more users. Even an empty page can have more after it.
     pub more: bool,
     /// The `after` of the next page.
     pub next_after: String,
@@ -52,10 +52,16 @@ pub(super) fn list_users(view: &View, query: &UserQuery) -> Result<UserPage, Sto
     }
     let mut from = prefix.clone();
     if !query.after.is_empty() {
-        // The smallest key behind `after`.
+        // The smallest key greater than `after`.
         from = from.max([&key_of(&query.after)[..], &[0]].concat());
     }
-    for (read, user) in users_from(&view.database, &owner, from).enumerate() {
+    let wants_flagged = query.is_superuser == Some(true) || matches!(query.blocked, Some((Some(_), _)));
+    let users: Box<dyn Iterator<Item = _>> = if wants_flagged {
+        Box::new(view.users.flagged_from(&from).map(Ok))
+    } else {
+        Box::new(users_from(&view.database, &owner, from))
+    };
+    for (read, user) in users.enumerate() {
         let (key, bytes) = user?;
         if !key.starts_with(&prefix) {
             break;

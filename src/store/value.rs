@@ -26,6 +26,11 @@ pub(super) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Store
     }
 }
 
+/// Decodes only the first fields of a record.
+pub(super) fn decode_start<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
+    postcard::from_bytes(bytes.strip_prefix(&[VERSION])?).ok()
+}
+
 /// The first eight bytes of a SHA-256.
 pub(super) fn hash(key: &[u8], value: &[u8]) -> u64 {
     let mut hasher = Sha256::new();

@@ -1,6 +1,7 @@
 //! The state in memory, where logins and requests read it. sled is only read to list users.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
@@ -233,6 +234,14 @@ pub(super) struct UserIndex {
     /// The number of users of each authenticator, by the prefix of their keys.
     counts: RwLock<HashMap<Box<[u8]>, u64>>,
     version: AtomicU64,
+    /// The keys of superusers, disabled users and users with an expiry. Filters need not read all other users to find them.
+    flagged: RwLock<BTreeSet<Box<[u8]>>>,
+}
+
+/// Reads the first fields of a `UserRecord`, because decoding a million whole records would slow the start down.
+fn is_flagged(user: &[u8]) -> bool {
+    value::decode_start::<(&[u8], bool, bool, Option<u64>)>(user)
+        .is_some_and(|(_password, is_superuser, disabled, expires_at)| is_superuser || disabled || expires_at.is_some())
 }
 
 impl UserIndex {
@@ -241,11 +250,19 @@ impl UserIndex {
             shards: std::iter::repeat_with(Shard::default).take(SHARDS).collect(),
             counts: RwLock::default(),
             version: AtomicU64::new(0),
+            flagged: RwLock::default(),
         }
     }
 
     pub(super) fn set(&self, key: &[u8], new: Option<Vec<u8>>) {
         let Some(shard) = self.shard(key) else { return };
+        let mut flagged = self.flagged.write().unwrap_or_else(PoisonError::into_inner);
+        if new.as_deref().is_some_and(is_flagged) {
+            flagged.insert(key.into());
+        } else {
+            flagged.remove(key);
+        }
+        drop(flagged);
         let mut shard = shard.write().unwrap_or_else(PoisonError::into_inner);
         let exists = new.is_some();
         let existed = match new {
@@ -262,6 +279,21 @@ impl UserIndex {
                 counts.remove(owner);
             }
         }
+    }
+
+    /// Key and record of each flagged user from this key on, in order. Holds no lock between two users.
+    pub(super) fn flagged_from(&self, from: &[u8]) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> + use<'_> {
+        let first = move |start: Bound<&[u8]>| {
+            let flagged = self.flagged.read().unwrap_or_else(PoisonError::into_inner);
+            flagged
+                .range::<[u8], _>((start, Bound::Unbounded))
+                .next()
+                .map(|key| key.to_vec())
+        };
+        std::iter::successors(first(Bound::Included(from)), move |key| {
+            first(Bound::Excluded(key.as_slice()))
+        })
+        .filter_map(move |key| self.read(&key, |user| user.map(<[u8]>::to_vec)).map(|user| (key, user)))
     }
 
     /// The number of users of an authenticator, given by the prefix of their keys.

@@ -200,3 +200,53 @@ fn a_list_contains_all_users_that_exist_while_it_is_read() {
         }
     });
 }
+
+#[test]
+fn superusers_disabled_and_expired_users_are_found_after_very_many_others() {
+    use crate::auth::{Reason, Timestamp};
+
+    let (dir, store) = filled();
+    import_all(&store, &(0..21_000).map(|n| format!("m-{n:05}")).collect::<Vec<_>>());
+    let flagged = |name, is_superuser, disabled, expires_at| {
+        create_user_with(
+            name,
+            NewUser {
+                is_superuser,
+                disabled,
+                expires_at,
+                ..new_user("x")
+            },
+        )
+    };
+    apply_all(
+        &store,
+        [
+            flagged("root", true, false, None),
+            flagged("off", false, true, None),
+            flagged("off-deleted", false, true, None),
+            flagged("old", false, false, Some(Timestamp(5))),
+            flagged("valid", false, false, Some(Timestamp(50))),
+            delete_user("off-deleted"),
+        ],
+    );
+    let check = || {
+        for (is_superuser, reason, expected) in [
+            (Some(true), None, "root"),
+            (None, Some(Reason::UserDisabled), "off"),
+            (None, Some(Reason::CredentialExpired), "old"),
+        ] {
+            let blocked = Some((reason, Timestamp(10)));
+            let page = store
+                .users(&UserQuery {
+                    is_superuser,
+                    blocked,
+                    ..query(10)
+                })
+                .unwrap();
+            assert_eq!((names(&page), page.more), (vec![expected], false));
+        }
+    };
+    check();
+    install(&store, &write_snapshot(&store, dir.path())).unwrap();
+    check();
+}
