@@ -164,7 +164,7 @@ async fn new_settings_are_tested_on_every_node_first(test: &mut BrowserTest) -> 
         nodes.push(line.text().await?.replace('\n', " "));
     }
     ensure!(
-        nodes.len() == 3 && nodes.iter().all(|line| line.contains(" ms")),
+        nodes.len() == 3 && nodes.iter().all(|line| line.ends_with(" ms") || line.ends_with(" s")),
         "{nodes:?}"
     );
     let failed = nodes

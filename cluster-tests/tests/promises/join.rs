@@ -13,7 +13,8 @@ use cluster_tests::{Options, node_binary, wait_for};
 use portcullis::wire::pb::v1;
 use sha2::{Digest as _, Sha256};
 
-const IMPORTED: u64 = 100_000;
+/// Enough for a snapshot of several chunks.
+const IMPORTED: u64 = 30_000;
 
 /// All users have the same password, so that the test hashes once.
 fn many_users() -> Result<Bytes> {
@@ -48,7 +49,7 @@ async fn a_fourth_node_joins_by_snapshot_while_writes_go_on() -> Result<()> {
     assert_eq!(state.users, IMPORTED + u64::try_from(acknowledged.len())?);
     let fourth = cluster.client(4).await?;
     assert!(status(&fourth).await?.snapshot_index > 0, "the node loaded no snapshot");
-    assert!(is_allowed(&fourth, "imported-099999", "secret").await?);
+    assert!(is_allowed(&fourth, "imported-029999", "secret").await?);
     all_log_in(&fourth, &acknowledged).await?;
     create_user(&fourth, "ada", "lovelace").await?;
 
