@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use cluster_tests::browser::{BrowserTest, run_browser_test};
 use cluster_tests::calls::{self, create_user, delete_user, get_user, is_allowed, sha256_file, transfer_leadership};
-use cluster_tests::{Options, node_binary, wait_for, wait_for_page};
+use cluster_tests::{Options, node_binary, wait_at_most, wait_for, wait_for_page};
 use portcullis::wire::Client;
 use portcullis::wire::pb::v1::import_users_header::Format;
 use portcullis::wire::pb::v1::{self, Role};
@@ -380,7 +381,11 @@ async fn an_import_in_the_dashboard_survives_a_leader_change() -> Result<()> {
         let before = wait_for_progress(test, 0).await?;
         ensure!(before < 600, "the import was done before the leader was killed");
         test.cluster.node_mut(leader)?.kill().await?;
-        test.browser.wait_for_text("The import is done.").await?;
+        // The hashes are slow on purpose.
+        wait_at_most("the end of the import", Duration::from_mins(3), async || {
+            Ok(test.browser.text().await?.contains("The import is done.").then_some(()))
+        })
+        .await?;
         test.browser.wait_for_text("600 rows · 600 added").await?;
         let users = calls::list_users(&test.admin_client().await?, v1::ListUsersRequest::default()).await?;
         ensure!(users.len() == 600, "there are {} users", users.len());
