@@ -1,4 +1,4 @@
-//! Requests as programs send them, without the programs. EMQX, VerneMQ, Traefik and go-auth have no other test.
+//! Requests as programs send them, without the programs. EMQX, VerneMQ, Traefik, go-auth and Mosquitto 2.1 have no other test.
 
 use anyhow::Result;
 use cluster_tests::token_fixtures::hs256_token;
@@ -27,6 +27,7 @@ async fn each_adapter_allows_denies_and_fails_in_the_form_of_its_program() -> Re
     emqx(&test, &http).await?;
     vernemq(&test, &http).await?;
     go_auth(&test, &http).await?;
+    mosquitto(&test, &http).await?;
     traefik(&test, &http).await?;
     rabbitmq(&test, &http).await?;
     malformed_requests_are_denied_and_the_log_names_the_field(&test, &http).await?;
@@ -166,6 +167,30 @@ async fn go_auth(test: &AdapterTest, http: &Client) -> Result<()> {
         ),
     ] {
         assert_eq!(ask(path, body.into()).await?, expected, "{body}");
+    }
+    Ok(())
+}
+
+/// The plugin sends the same requests from Mosquitto 2.0 and 2.1.
+async fn mosquitto(test: &AdapterTest, http: &Client) -> Result<()> {
+    let (allow, deny) = (ok(&json!({"result": "allow"})), ok(&json!({"result": "deny"})));
+    let post = |path, body: Value| send(http.post(test.url(path)).bearer_auth(&test.key).body(body.to_string()));
+    let allowed_login = ok(&json!({"result": "allow", "auth_data": "", "username": null}));
+    for ((name, password), expected) in LOGINS.into_iter().zip([&allowed_login, &deny, &deny, UNDECIDED]) {
+        let login = json!({"username": name, "client_id": "c1", "password": password, "timeout_ms": 5000});
+        assert_eq!(post("/mosquitto/login", login).await?, expected, "{name}");
+    }
+    for action in ["publish", "subscribe", "receive"] {
+        for (topic, expected) in [("devices/ada/a", &allow), ("devices/bob/a", &deny)] {
+            let access = json!({
+                "username": "ada", "client_id": "c1", "action": action, "topic": topic, "qos": 1, "retain": false,
+            });
+            assert_eq!(
+                &post("/mosquitto/authorize", access).await?,
+                expected,
+                "{action} {topic}"
+            );
+        }
     }
     Ok(())
 }
