@@ -107,6 +107,15 @@ pub(super) fn owner(key: &[u8]) -> Option<&[u8]> {
     key.get(..=end)
 }
 
+/// The part of a key that all records of a block share; `None` if the table has no blocks (see [`super::blocks`]).
+pub(super) fn block_prefix(key: &[u8]) -> Option<&[u8]> {
+    match *key.first()? {
+        // Each write adds a record to these tables and deletes the oldest one.
+        REQUESTS | CHANGES => key.get(..1),
+        _ => owner(key),
+    }
+}
+
 /// The part of a key behind `prefix`, as text.
 pub(super) fn name_after<'k>(key: &'k [u8], prefix: &[u8]) -> Option<&'k str> {
     std::str::from_utf8(key.strip_prefix(prefix)?).ok()

@@ -1,6 +1,7 @@
 //! The applied state: users, authenticators, operators, settings. In memory, and kept on disk by sled, which only this module uses.
 
 mod apply;
+mod blocks;
 mod cipher;
 mod command;
 mod command_policy;
@@ -18,7 +19,6 @@ mod snapshot_file;
 #[cfg(test)]
 mod tests;
 mod transaction;
-mod user_blocks;
 mod user_list;
 mod value;
 mod version;

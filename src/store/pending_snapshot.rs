@@ -7,12 +7,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use sled::IVec;
 
+use super::blocks::{KeyValue, records_in};
 use super::database::Database;
 use super::error::StoreError;
 use super::key;
 use super::snapshot_file::{SnapshotHeader, SnapshotWriter};
 use super::transaction::Changes;
-use super::user_blocks::{KeyValue, users_in};
 use super::view::AppliedState;
 use crate::disk::Disk;
 
@@ -73,10 +73,8 @@ impl OldValues {
         values.extend(old);
         let mut records = Vec::new();
         for (key, value) in values {
-            match value {
-                Some(block) if key.first() == Some(&key::USERS) => records.extend(users_in(&key, &block)?),
-                Some(value) => records.push((key, value.to_vec())),
-                None => {}
+            if let Some(value) = value {
+                records.extend(records_in(&key, &value)?);
             }
         }
         Ok(Some(records))

@@ -13,7 +13,7 @@ use super::error::StoreError;
 use super::handle::Store;
 use super::history::{Version, VersionContent};
 use super::operators::AccountRecord;
-use super::{key, user_blocks, value};
+use super::{blocks, key, value};
 use crate::auth::{AuthenticatorRecord, UserKey, UserRecord};
 
 /// Limits of the records that one command encrypts again.
@@ -64,7 +64,7 @@ impl Store {
         owners.sort();
         let users = owners
             .iter()
-            .flat_map(|owner| user_blocks::users_from(&view.database, owner, after.max(owner).to_vec()));
+            .flat_map(|owner| blocks::users_from(&view.database, owner, after.max(owner).to_vec()));
         let mut others = Vec::new();
         for table in [key::AUTHENTICATORS, key::ACCOUNTS, key::HISTORY] {
             others.extend(view.keys_with(&[table])?);

@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use super::blocks::users_from;
 use super::error::StoreError;
-use super::user_blocks::users_from;
 use super::view::View;
 use super::{key, value};
 use crate::auth::{AuthenticatorKey, Reason, Timestamp, UserKey, UserRecord};

@@ -122,7 +122,7 @@ impl View {
     /// The keys of all records with this prefix, in order.
     pub(super) fn keys_with(&self, prefix: &[u8]) -> Result<Vec<Vec<u8>>, StoreError> {
         if prefix.first() == Some(&key::USERS) {
-            let users = super::user_blocks::users_from(&self.database, prefix, prefix.to_vec());
+            let users = super::blocks::users_from(&self.database, prefix, prefix.to_vec());
             return users.map(|user| Ok(user?.0)).collect();
         }
         let records = self.records();

@@ -14,7 +14,7 @@ use super::requests::RequestIndex;
 use super::snapshot_file::SnapshotReader;
 use super::transaction::Changes;
 use super::view::{AppliedState, UserIndex, View};
-use super::{apply, key, user_blocks, value};
+use super::{apply, blocks, key, value};
 use crate::disk::Disk;
 
 pub(super) struct Writer {
@@ -88,7 +88,7 @@ impl Writer {
                 if records.is_empty() {
                     break;
                 }
-                database.write(database.read(|db| user_blocks::to_blocks(db, &records))?)?;
+                database.write(database.read(|db| blocks::to_blocks(db, &records))?)?;
             }
         }
         let meta = write_meta(dir.incarnation, &applied)?;
@@ -112,17 +112,16 @@ impl Writer {
         database.read(|db| {
             for item in db.iter() {
                 let (key, value) = item?;
-                match key.first() {
-                    Some(&key::META) => meta = Some(read_meta(&value)?),
-                    Some(&key::USERS) => {
-                        for (key, user) in user_blocks::users_in(&key, &value)? {
-                            found.rehash(&key, None, Some(&user));
-                            users.set(&key, Some(user));
-                        }
-                    }
-                    _ => {
-                        found.rehash(&key, None, Some(&value));
-                        records.insert(key.to_vec(), value.to_vec());
+                if key.first() == Some(&key::META) {
+                    meta = Some(read_meta(&value)?);
+                    continue;
+                }
+                for (key, record) in blocks::records_in(&key, &value)? {
+                    found.rehash(&key, None, Some(&record));
+                    if key.first() == Some(&key::USERS) {
+                        users.set(&key, Some(record));
+                    } else {
+                        records.insert(key, record);
                     }
                 }
             }
@@ -177,12 +176,12 @@ impl Writer {
 
     fn write(&self, changes: &Changes, applied: &AppliedState) -> Result<(), StoreError> {
         let database = &self.view.database;
-        let mut blocks = database.read(|db| user_blocks::to_blocks(db, changes))?;
+        let mut writes = database.read(|db| blocks::to_blocks(db, changes))?;
         if let Some(old_values) = self.old_values.upgrade() {
-            old_values.save(database, &blocks)?;
+            old_values.save(database, &writes)?;
         }
-        blocks.insert(vec![key::META], Some(write_meta(self.incarnation, applied)?));
-        database.write(blocks)
+        writes.insert(vec![key::META], Some(write_meta(self.incarnation, applied)?));
+        database.write(writes)
     }
 
     /// Begins a snapshot of the present state. `None` while another one is being written.

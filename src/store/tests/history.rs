@@ -33,6 +33,45 @@ fn only_applied_changes_are_recorded_and_an_import_is_one() {
     );
 }
 
+/// Both tables are stored in blocks, which are split at one end and emptied at the other.
+#[test]
+fn the_newest_changes_and_requests_survive_a_snapshot_and_a_restart() {
+    let (dir, store) = new_store();
+    apply(&store, create_authenticator(BUILT_IN));
+    let create = |index: u64| request(index, &index.to_string(), create_user(&index.to_string()));
+    let create_all = |indexes: std::ops::Range<u64>| {
+        for run in indexes.map(create).collect::<Vec<_>>().chunks(97) {
+            store.apply(run).unwrap();
+        }
+    };
+    let state = |store: &Store| (store.applied(), store.changes().collect::<Vec<_>>());
+    create_all(2..10_200);
+    let (at_snapshot, snapshot) = (state(&store), store.begin_snapshot().unwrap());
+    create_all(10_200..10_400);
+    let file = dir.path().join("snapshot");
+    snapshot.write(&file, "cluster").unwrap();
+    let (_other, other) = new_store();
+    install(&other, &file).unwrap();
+    assert!(state(&other) == at_snapshot);
+
+    let at_stop = state(&store);
+    store.close().unwrap();
+    let (store, damage) = open(dir.path(), None);
+    assert_eq!(damage, None);
+    assert!(state(&store) == at_stop);
+    let retries = [
+        request(10_400, "400", create_user("400")),
+        request(10_401, "399", create_user("399")),
+    ];
+    let revisions: Vec<_> = store
+        .apply(&retries)
+        .unwrap()
+        .iter()
+        .map(|outcome| outcome.revision)
+        .collect();
+    assert_eq!(revisions, [400, 10_401]);
+}
+
 #[test]
 fn changes_and_versions_are_bounded() {
     let (_dir, store) = new_store();

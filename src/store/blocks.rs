@@ -1,11 +1,13 @@
-//! How users are stored in sled: several neighbours share one value, a block, because sled's cost grows with the number of values.
+//! How the large tables are stored in sled: several neighbours share one value, a block, because sled's cost grows with the number
+//! of values.
 //!
-//! A block holds the users from its own key up to the key of the next block. The first block of an authenticator has the
-//! authenticator's prefix as its key, so every user has a block.
+//! A block holds the records from its own key up to the key of the next block. They all have the same [`key::block_prefix`], which is
+//! also the key of their first block.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
+use serde_bytes::Bytes;
 use sled::{Db, IVec};
 
 use super::database::Database;
@@ -24,71 +26,74 @@ const USERS_AT_A_TIME: usize = 500;
 /// A key with its value.
 pub(super) type KeyValue = (Vec<u8>, Vec<u8>);
 
-/// The changes of the blocks that contain the changed users. Other records are not in blocks.
+/// The changes of the blocks that contain the changed records. Other records are not in blocks.
 pub(super) fn to_blocks(db: &Db, changes: &Changes) -> Result<Changes, StoreError> {
     let mut writes = Changes::new();
     let mut changes = changes.iter().peekable();
     while let Some(&(key, new)) = changes.peek() {
-        let Some(owner) = key::owner(key) else {
+        let Some(prefix) = key::block_prefix(key) else {
             writes.insert(key.clone(), new.clone());
             changes.next();
             continue;
         };
-        let (begin, block) = match block_at(db, owner, key)? {
+        let (begin, block) = match block_at(db, prefix, key)? {
             Some((begin, block)) => (begin, Some(block)),
-            None => (owner.into(), None),
+            None => (prefix.into(), None),
         };
         let behind = (Bound::Excluded(begin.as_ref()), Bound::Unbounded);
         let end = db.range::<&[u8], _>(behind).keys().next().transpose()?;
         let stored = block.as_deref().map(names_and_values).transpose()?;
-        let mut users: BTreeMap<_, _> = stored.unwrap_or_default().into_iter().collect();
-        let is_inside = |key: &[u8]| key.starts_with(owner) && end.as_ref().is_none_or(|end| key < end.as_ref());
+        let mut records: BTreeMap<_, _> = stored.unwrap_or_default().into_iter().collect();
+        let is_inside = |key: &[u8]| key.starts_with(prefix) && end.as_ref().is_none_or(|end| key < end.as_ref());
         while let Some((key, new)) = changes.next_if(|(key, _)| is_inside(key)) {
-            let name = key.get(owner.len()..).unwrap_or_default();
+            let name = key.get(prefix.len()..).unwrap_or_default();
             match new {
-                Some(value) => users.insert(name, value),
-                None => users.remove(name),
+                Some(value) => records.insert(name, value),
+                None => records.remove(name),
             };
         }
-        write_block(owner, &begin, &users, &mut writes)?;
+        write_block(prefix, &begin, &records, &mut writes)?;
     }
     Ok(writes)
 }
 
 fn write_block(
-    owner: &[u8],
+    prefix: &[u8],
     begin: &[u8],
-    users: &BTreeMap<&[u8], &[u8]>,
+    records: &BTreeMap<&[u8], &[u8]>,
     writes: &mut Changes,
 ) -> Result<(), StoreError> {
-    let size: usize = users.iter().map(|(name, value)| name.len() + value.len()).sum();
+    let size: usize = records.iter().map(|(name, value)| name.len() + value.len()).sum();
     let limit = if size > MAX_BLOCK {
         size / size.div_ceil(PIECE)
     } else {
         usize::MAX
     };
     let (mut begin, mut piece, mut length) = (begin.to_vec(), Vec::new(), 0);
-    for (&name, &value) in users {
+    for (&name, &value) in records {
         if length >= limit {
-            let next = [owner, name].concat();
+            let next = [prefix, name].concat();
             writes.insert(std::mem::replace(&mut begin, next), Some(value::encode(&piece)?));
             piece.clear();
             length = 0;
         }
         length += name.len() + value.len();
-        piece.push((name, value));
+        // Without `Bytes`, serde would copy each byte on its own.
+        piece.push((Bytes::new(name), Bytes::new(value)));
     }
     let last = (!piece.is_empty()).then(|| value::encode(&piece)).transpose()?;
     writes.insert(begin, last);
     Ok(())
 }
 
-/// The users of a block under their own keys, in order.
-pub(super) fn users_in(key: &[u8], block: &[u8]) -> Result<Vec<KeyValue>, StoreError> {
-    let owner = key::owner(key).ok_or_else(|| StoreError::damaged("user", "its key names no authenticator"))?;
-    let users = names_and_values(block)?.into_iter();
-    Ok(users
-        .map(|(name, value)| ([owner, name].concat(), value.to_vec()))
+/// The records in a value of sled, under their own keys and in order. A value that is no block is one record.
+pub(super) fn records_in(key: &[u8], stored: &[u8]) -> Result<Vec<KeyValue>, StoreError> {
+    let Some(prefix) = key::block_prefix(key) else {
+        return Ok(vec![(key.to_vec(), stored.to_vec())]);
+    };
+    let records = names_and_values(stored)?.into_iter();
+    Ok(records
+        .map(|(name, value)| ([prefix, name].concat(), value.to_vec()))
         .collect())
 }
 
@@ -127,20 +132,20 @@ fn read_users(database: &Database, owner: &[u8], from: &[u8]) -> Result<Vec<KeyV
             if !key.starts_with(owner) || users.len() >= USERS_AT_A_TIME {
                 break;
             }
-            let inside = users_in(&key, &block)?.into_iter();
+            let inside = records_in(&key, &block)?.into_iter();
             users.extend(inside.filter(|(key, _)| key.as_slice() >= from));
         }
         Ok(users)
     })
 }
 
-/// The last block of an authenticator that begins at or before a key.
-fn block_at(db: &Db, owner: &[u8], key: &[u8]) -> Result<Option<(IVec, IVec)>, StoreError> {
+/// The last block with this prefix that begins at or before a key.
+fn block_at(db: &Db, prefix: &[u8], key: &[u8]) -> Result<Option<(IVec, IVec)>, StoreError> {
     let last = db.range(..=key).next_back().transpose()?;
-    Ok(last.filter(|(begin, _)| begin.starts_with(owner)))
+    Ok(last.filter(|(begin, _)| begin.starts_with(prefix)))
 }
 
-/// The part of a user's key behind the authenticator's prefix, and the value.
+/// The part of a record's key behind the block's prefix, and the value.
 type NameAndValue<'a> = (&'a [u8], &'a [u8]);
 
 fn names_and_values(block: &[u8]) -> Result<Vec<NameAndValue<'_>>, StoreError> {
