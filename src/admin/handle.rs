@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
+use arc_swap::ArcSwapOption;
 use tokio::sync::Semaphore;
 
 use super::audit::audit_object;
@@ -13,9 +14,9 @@ use crate::admin::operators::rate_limit::RateLimit;
 use crate::admin::users::export::MAX_EXPORTS;
 use crate::admin::users::import::ImportJobs;
 use crate::audit::{self, AuditLog};
-use crate::auth::{Clock, KeyRing as _, KeyScope, SharedKeys};
+use crate::auth::{AuthenticatorRecord, Clock, KeyRing as _, KeyScope, SharedKeys};
 use crate::cluster::{Cluster, NodeRequest, NodeResponse, ReadRequirement};
-use crate::hash::Hasher;
+use crate::hash::{Algorithm, Hasher};
 pub use crate::store::WriteOptions;
 use crate::store::{Command, Outcome, Reply, Role, SecretHash, Store};
 
@@ -65,6 +66,8 @@ pub struct Admin {
     pub audit: Arc<AuditLog>,
     /// Ids of API keys that were used for the first time today.
     pub(crate) used_keys: Arc<RwLock<BTreeSet<String>>>,
+    /// The database that was used last, with its algorithm. So a series of writes parses the settings once.
+    pub(crate) last_algorithm: Arc<ArcSwapOption<(AuthenticatorRecord, Algorithm)>>,
     dashboard_url: Arc<str>,
 }
 
@@ -91,6 +94,7 @@ impl Admin {
             renewals: Arc::default(),
             audit,
             used_keys: Arc::default(),
+            last_algorithm: Arc::default(),
             first_admin: Arc::new(first_admin),
             dashboard_url: dashboard_url.into(),
         }

@@ -155,8 +155,15 @@ impl Admin {
     /// The same. `field` is where the request names the authenticator.
     pub(crate) fn password_algorithm(&self, key: &AuthenticatorKey, field: &str) -> Result<Algorithm, AdminError> {
         let record = self.authenticator_record(key)?;
-        let algorithm = backends::password_algorithm(&record);
-        algorithm.ok_or_else(|| AdminError::invalid(field, format!("`{}` has no built-in database", key.id)))
+        if let Some((known, algorithm)) = self.last_algorithm.load().as_deref()
+            && *known == record
+        {
+            return Ok(algorithm.clone());
+        }
+        let algorithm = backends::password_algorithm(&record)
+            .ok_or_else(|| AdminError::invalid(field, format!("`{}` has no built-in database", key.id)))?;
+        self.last_algorithm.store(Some((record, algorithm.clone()).into()));
+        Ok(algorithm)
     }
 
     /// Hashes a plain password on the hashing threads.
