@@ -106,13 +106,12 @@ impl Inner {
         search_end: Instant,
     ) -> Result<Response, ClusterError> {
         let timeout = deadline.saturating_duration_since(Instant::now());
-        let status = self.raft.status();
-        let Some(id) = hint.or(status.leader) else {
+        let Some(id) = hint.or_else(|| self.raft.leader()) else {
             return Err(ClusterError::no_quorum("no leader is known", false));
         };
         let mut result = if id == self.node_id {
             self.lead(request, timeout).await
-        } else if let Some(member) = status.membership.members.get(&id) {
+        } else if let Some(member) = self.raft.status().membership.members.get(&id) {
             let leader = member.peer_node(id);
             tokio::select! {
                 biased;

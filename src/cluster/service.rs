@@ -64,7 +64,7 @@ impl Peer for Cluster {
         ) = with_key(request)?;
         self.inner.check_caller(key, caller.as_ref())?;
         let request = request.ok_or_else(unknown_request)?;
-        let leader = self.inner.raft.status().leader;
+        let leader = self.inner.raft.leader();
         let result = if leader == Some(self.inner.node_id) {
             let timeout = Duration::from_millis(timeout_ms).min(MAX_FORWARD_TIMEOUT);
             self.inner.lead(request, timeout).await

@@ -158,9 +158,8 @@ impl Handle {
         if let Some(lost) = self.lost_entries().filter(|_| self.status().role == NodeRole::Leader) {
             return Err(ProposeError::Refused(lost.to_string()));
         }
-        let raft = self.node.raft.clone();
-        let write = async move { raft.client_write(Proposal(envelope)).await };
-        Ok(self.with_quorum(timeout, write).await?.data)
+        let write = self.node.raft.client_write(Proposal(envelope));
+        Ok(self.wait_with_quorum(timeout, write).await?.data)
     }
 
     /// The entry that a node must have applied before a linearizable read. A majority confirms that this node still leads.
@@ -225,6 +224,11 @@ impl Handle {
         Status::from(&*self.node.raft.metrics().borrow_watched())
     }
 
+    /// The leader in [`Handle::status`], without a copy of the membership.
+    pub fn leader(&self) -> Option<u64> {
+        self.node.raft.metrics().borrow_watched().current_leader
+    }
+
     /// A counter that changes whenever [`Handle::status`] does.
     pub fn watch(&self) -> watch::Receiver<u64> {
         self.node.status_changes.clone()
@@ -259,14 +263,12 @@ impl Handle {
 
     /// Returns the reason when consensus fails for good. The process must end then.
     pub async fn failed(&self) -> String {
-        let mut metrics = self.node.raft.metrics();
-        let why = loop {
-            if let Err(fatal) = &metrics.borrow_watched().running_state {
-                break fatal.to_string();
-            }
-            if metrics.changed().await.is_err() {
-                break "consensus has ended".to_owned();
-            }
+        // This channel closes when consensus ends. Unlike the full metrics, it does not wake this thread for each write.
+        let mut changes = self.node.raft.server_metrics();
+        while changes.changed().await.is_ok() {}
+        let why = match self.metrics().running_state {
+            Err(fatal) => fatal.to_string(),
+            Ok(()) => "consensus has ended".to_owned(),
         };
         if self.node.is_stopping.load(Ordering::Acquire) {
             return std::future::pending().await;
@@ -316,8 +318,7 @@ impl Handle {
         self.run(limited).await?.unwrap_or(Err(ProposeError::NoQuorum))
     }
 
-    /// Waits for consensus to process a request. Fails early if no majority has answered this leader for the shortest election timeout, so
-    /// that a write without a quorum fails within a second.
+    /// Like [`Self::wait_with_quorum`], on the threads of consensus. The request goes on if its caller is cancelled.
     pub(super) async fn with_quorum<T, E>(
         &self,
         timeout: Duration,
@@ -327,25 +328,33 @@ impl Handle {
         T: Send + 'static,
         E: Into<ProposeError> + Send + 'static,
     {
+        self.run(self.wait_with_quorum(timeout, request)).await?
+    }
+
+    /// Waits for consensus to process a request. Fails early if no majority has answered this leader for the shortest election timeout, so
+    /// that a write without a quorum fails within a second.
+    fn wait_with_quorum<T, E: Into<ProposeError>, F: Future<Output = Result<T, RaftError<TypeConfig, E>>>>(
+        &self,
+        timeout: Duration,
+        request: F,
+    ) -> impl Future<Output = Result<T, ProposeError>> + use<T, E, F> {
         let metrics = self.node.raft.metrics();
         let limit = Duration::from_millis(self.node.settings.election_min_ms);
-        let quorum_lost = until_lost(move || has_lost_quorum(&metrics.borrow_watched(), limit));
-        self.with_timeout(timeout, async move {
+        async move {
             tokio::select! {
                 // If the quorum is lost already, the request is not sent.
                 biased;
-                () = quorum_lost => Err(ProposeError::NoQuorum),
-                response = request => response.map_err(ProposeError::from),
+                () = until_lost(|| has_lost_quorum(&metrics.borrow_watched(), limit)) => Err(ProposeError::NoQuorum),
+                response = tokio::time::timeout(timeout, request) => Ok(response.map_err(|_| ProposeError::NoQuorum)??),
             }
-        })
-        .await
+        }
     }
 }
 
 /// Returns if the first check finds the quorum lost, and later if two checks in a row do. After a pause of this process one check is not
 /// enough: the followers have answered nothing meanwhile, but they answer the next heartbeat.
 async fn until_lost(is_lost: impl Fn() -> bool) {
-    let mut ticks = tokio::time::interval(CHECK_INTERVAL);
+    let mut ticks = tokio::time::interval_at(tokio::time::Instant::now() + CHECK_INTERVAL, CHECK_INTERVAL);
     // After a pause, the second check must not follow the first at once.
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut was_lost = true;

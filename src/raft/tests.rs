@@ -129,6 +129,19 @@ async fn a_node_does_not_vote_right_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn consensus_reports_why_it_has_failed() {
+    let cluster = TestCluster::start(&[1]).await;
+    let leader = cluster.leader().await;
+    let mut failed = std::pin::pin!(leader.failed());
+    cluster.write(7..8).await;
+    assert!(futures_util::poll!(&mut failed).is_pending());
+    cluster.store(1).close().unwrap();
+    assert!(leader.propose(envelope(8), TIMEOUT).await.is_err());
+    let why = tokio::time::timeout(TIMEOUT, failed).await.unwrap();
+    assert!(why.contains("closed"), "{why}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_command_above_the_size_limit_is_refused() {
     let cluster = TestCluster::start(&[1]).await;
     let leader = cluster.leader().await;
