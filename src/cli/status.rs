@@ -10,22 +10,62 @@ use super::authenticators::list_all;
 use super::nodes::{list_nodes, node_list};
 use super::options::GlobalOptions;
 use super::output::{OutputFormat, exit_code, note, print, table, warn};
+use crate::wire::Client;
 use crate::wire::pb::v1::finding::Severity;
 use crate::wire::pb::v1::{
     Authenticator, AuthenticatorStatus, DiagnoseRequest, Finding, GetAuthenticatorStatusRequest, GetSettingsRequest,
     ListNodesResponse,
 };
 
+/// What a node knows only while it has a quorum.
+struct Details {
+    authenticators: Vec<(Authenticator, AuthenticatorStatus)>,
+    warnings: Vec<String>,
+}
+
+impl Details {
+    async fn read(client: &Client) -> anyhow::Result<Self> {
+        let mut authenticators = Vec::new();
+        for authenticator in list_all(client, "").await?.authenticators {
+            let request = GetAuthenticatorStatusRequest {
+                chain: authenticator.chain.clone(),
+                id: authenticator.id.clone(),
+            };
+            let status = client.authenticators().get_status(request).await?.into_inner();
+            authenticators.push((authenticator, status));
+        }
+        let settings = client.nodes().get_settings(GetSettingsRequest {}).await?;
+        Ok(Self {
+            authenticators,
+            warnings: settings.into_inner().warnings,
+        })
+    }
+
+    fn table(&self, members: &ListNodesResponse) -> String {
+        let nodes = members.nodes.iter().map(|node| format!("NODE {}", node.id));
+        let headings = ["CHAIN", "AUTHENTICATOR"].map(str::to_owned).into_iter().chain(nodes);
+        let rows = self.authenticators.iter().map(|(authenticator, status)| {
+            let on_nodes = members.nodes.iter().map(|node| status_on(node.id, status));
+            let names = [authenticator.chain.clone(), authenticator.id.clone()];
+            names.into_iter().chain(on_nodes).collect::<Vec<_>>()
+        });
+        table(headings, rows)
+    }
+}
+
 /// Shows the cluster and names each problem. Succeeds if every node is ready and every backend answers.
 pub(super) async fn run(global: &GlobalOptions, wait: Option<Duration>) -> anyhow::Result<ExitCode> {
-    if let Some(limit) = wait {
-        let mut why = "the node does not answer".to_owned();
-        timeout(limit, until_ready(global, &mut why))
-            .await
-            .map_err(|_| anyhow!("not ready after {limit:?}: {why}"))?;
-    }
-    let client = global.connect().await?;
-    let members = list_nodes(&client).await?;
+    let (client, members, details) = match wait {
+        Some(limit) => {
+            let (client, members, details) = wait_until_ready(global, limit).await?;
+            (client, members, Some(details))
+        }
+        None => {
+            let client = global.connect().await?;
+            let members = list_nodes(&client).await?;
+            (client, members, None)
+        }
+    };
     global.show(&members, node_list)?;
     let diagnosis = client.nodes().diagnose(DiagnoseRequest {}).await?;
     let findings = diagnosis.into_inner().findings.into_iter();
@@ -33,27 +73,18 @@ pub(super) async fn run(global: &GlobalOptions, wait: Option<Duration>) -> anyho
     let root_key = findings.clone().find(|finding| finding.about == "root key");
     let outages: Vec<_> = findings.filter(|finding| is_outage(finding, &members)).collect();
     if global.output == OutputFormat::Table {
-        let mut rows = Vec::new();
-        for Authenticator { chain, id, .. } in list_all(&client, "").await?.authenticators {
-            let request = GetAuthenticatorStatusRequest {
-                chain: chain.clone(),
-                id: id.clone(),
-            };
-            let status = client.authenticators().get_status(request).await?.into_inner();
-            let on_nodes = members.nodes.iter().map(|node| status_on(node.id, &status));
-            rows.push([chain, id].into_iter().chain(on_nodes).collect::<Vec<_>>());
-        }
-        let nodes = members.nodes.iter().map(|node| format!("NODE {}", node.id));
-        let headings = ["CHAIN", "AUTHENTICATOR"].map(str::to_owned).into_iter().chain(nodes);
-        print(&format!("\n{}", table(headings, rows)))?;
+        let details = match details {
+            Some(details) => details,
+            None => Details::read(&client).await?,
+        };
+        print(&format!("\n{}", details.table(&members)))?;
         if let Some(Finding { found, .. }) = root_key {
             print(&format!("\nroot key: {found}"))?;
         }
         if outages.is_empty() {
             print("\nevery node is ready, and every backend answers")?;
         }
-        let settings = client.nodes().get_settings(GetSettingsRequest {}).await?;
-        warn(&settings.into_inner().warnings);
+        warn(&details.warnings);
     }
     for Finding {
         about, found, advice, ..
@@ -66,29 +97,49 @@ pub(super) async fn run(global: &GlobalOptions, wait: Option<Duration>) -> anyho
     ))
 }
 
-/// Returns when the next node can be stopped safely. `why` gets the last reason to wait.
-async fn until_ready(global: &GlobalOptions, why: &mut String) {
+/// Returns when the next node can be stopped safely. Repeats every request that needs a quorum, because a quorum can be lost for a moment.
+async fn wait_until_ready(
+    global: &GlobalOptions,
+    limit: Duration,
+) -> anyhow::Result<(Client, ListNodesResponse, Details)> {
     let (started, mut ticks) = (Instant::now(), interval(Duration::from_millis(200)));
     let check = async || {
-        let (client, waited) = (global.connect().await?, started.elapsed());
-        let members = list_nodes(&client).await?;
-        ensure!(members.leader != 0, "the cluster has no leader");
-        for node in members.nodes {
-            ensure!(node.ready, "node {}: {}", node.id, node.error);
-            ensure!(!node.joining, "node {} does not vote yet", node.id);
-            // An earlier report can be from before a restart.
-            ensure!(
-                node.age.and_then(|age| Duration::try_from(age).ok()) <= Some(waited),
-                "node {} has sent no new report",
-                node.id
-            );
-        }
-        Ok(())
+        let client = global.connect().await?;
+        ready_members(&client, started).await?;
+        let details = Details::read(&client).await?;
+        // A new node lists the other members before it lists itself. It answers with the details only after that.
+        let members = ready_members(&client, started).await?;
+        anyhow::Ok((client, members, details))
     };
-    while let Err(error) = check().await {
-        *why = super::error::describe(&error);
-        ticks.tick().await;
+    let mut why = "the node does not answer".to_owned();
+    let ready = timeout(limit, async {
+        loop {
+            ticks.tick().await;
+            match check().await {
+                Ok(ready) => return ready,
+                Err(error) => why = super::error::describe(&error),
+            }
+        }
+    });
+    ready.await.map_err(|_| anyhow!("not ready after {limit:?}: {why}"))
+}
+
+/// Fails unless there is a leader, and every member has reported since `started` that it is ready.
+async fn ready_members(client: &Client, started: Instant) -> anyhow::Result<ListNodesResponse> {
+    let waited = started.elapsed();
+    let members = list_nodes(client).await?;
+    ensure!(members.leader != 0, "the cluster has no leader");
+    for node in &members.nodes {
+        ensure!(node.ready, "node {}: {}", node.id, node.error);
+        ensure!(!node.joining, "node {} does not vote yet", node.id);
+        // An earlier report can be from before a restart.
+        ensure!(
+            node.age.and_then(|age| Duration::try_from(age).ok()) <= Some(waited),
+            "node {} has sent no new report",
+            node.id
+        );
     }
+    Ok(members)
 }
 
 /// Whether a node or a backend does not work now. `doctor` also reports what may fail later.

@@ -9,9 +9,11 @@ use cluster_tests::calls::{
     all_log_in, create_user, import, is_allowed, join_token, sha256_file, status, take_snapshot, wait_for_voters,
 };
 use cluster_tests::load::Load;
-use cluster_tests::{Options, node_binary, wait_for};
+use cluster_tests::{Options, TIMEOUT, node_binary, wait_at_most, wait_for};
 use portcullis::wire::pb::v1;
 use sha2::{Digest as _, Sha256};
+
+use crate::cli::{ask, json};
 
 /// Enough for a snapshot of several chunks.
 const IMPORTED: u64 = 30_000;
@@ -42,6 +44,13 @@ async fn a_fourth_node_joins_by_snapshot_while_writes_go_on() -> Result<()> {
 
     let load = Load::start(&cluster, 2, Duration::from_millis(20))?;
     cluster.start_empty_node(4, &join_token(&admin).await?).await?;
+    // The snapshot has the admin key, but not the new member.
+    let listed = wait_at_most("`status --wait` at the new node", 4 * TIMEOUT, async || {
+        let output = ask(&cluster, 4, &["status", "--wait", "20s", "--output", "json"], "").await?;
+        json(&output).map(Some)
+    })
+    .await?;
+    assert_eq!(listed["nodes"][3]["voter"], true, "{listed}");
     wait_for_voters(&admin, &[1, 2, 3, 4]).await?;
     let acknowledged = load.finish().await?;
 
