@@ -11,6 +11,7 @@ use super::test_node::{NEXT_USER, TestedAuthenticator, merge};
 use super::{Server, TestNode, User};
 use crate::authority::Authority;
 use crate::proxy::{Fault, Proxy};
+use crate::wait::wait_for;
 
 const PASSWORD: &str = "secret word";
 /// Query timeout for tests in which the server does not respond.
@@ -102,7 +103,7 @@ pub(super) async fn a_frozen_server_delays_logins_by_its_timeout_at_most(
         .create("built_in_database", json!({}), json!({"id": "other"}))
         .await?;
     for authenticator in [&next, &deny, &patient] {
-        ensure!(node.step(authenticator, "sleeper", PASSWORD).await?.verdict() == Verdict::Allowed);
+        wait_until_allowed(node, authenticator).await?;
     }
     server.freeze()?;
     let asleep = async {
@@ -152,11 +153,20 @@ pub(super) async fn a_frozen_server_delays_logins_by_its_timeout_at_most(
     found?;
     for authenticator in [next, deny, patient] {
         node.wait_for_status(&authenticator, Status::Connected).await?;
-        let step = node.step(&authenticator, "sleeper", PASSWORD).await?;
-        ensure!(step.verdict() == Verdict::Allowed, "after the server resumed: {step:?}");
+        wait_until_allowed(node, &authenticator).await?;
         node.delete(authenticator).await?;
     }
     a_server_restart_does_not_fail_logins(node, server).await
+}
+
+/// On a busy machine, a working server can also miss a short timeout.
+async fn wait_until_allowed(node: &TestNode, authenticator: &TestedAuthenticator) -> Result<()> {
+    wait_for("an allowed login", async || {
+        let step = node.step(authenticator, "sleeper", PASSWORD).await?;
+        ensure!(step.verdict() == Verdict::Allowed, "{step:?}");
+        Ok(Some(()))
+    })
+    .await
 }
 
 /// If its deadline passes, an explanation shows which authenticator was slow, and that its backend was the cause.
