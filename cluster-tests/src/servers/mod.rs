@@ -1,14 +1,13 @@
-//! Databases and directories for backend tests: Debian packages, started on free ports in
-//! temporary folders.
+//! Databases and directories for backend tests, started on free ports in temporary folders.
 
-mod certificates; // certificate files
-pub mod mariadb; // MariaDB
-pub mod mongo; // MongoDB
-pub mod openldap; // OpenLDAP
-pub mod pgbouncer; // pgbouncer
-pub mod postgresql; // PostgreSQL
+mod certificates;
+pub mod mariadb;
+pub mod mongo;
+pub mod openldap;
+pub mod pgbouncer;
+pub mod postgresql;
 pub mod redis;
-pub mod server_process; // a server process // Redis
+pub mod server_process;
 
 pub use self::mariadb::MariaDb;
 pub use self::mongo::Mongo;
@@ -16,4 +15,4 @@ pub use self::openldap::OpenLdap;
 pub use self::pgbouncer::PgBouncer;
 pub use self::postgresql::PostgreSql;
 pub use self::redis::{Redis, RedisCluster, Sentinel};
-pub use self::server_process::{Launch, ServerProcess, find};
+pub use self::server_process::{Launch, ServerProcess, find, find_conda};

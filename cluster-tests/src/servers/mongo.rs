@@ -1,160 +1,174 @@
-//! A MongoDB-compatible server (SecantusDB) with a collection of users. It has one node, so fail-over is not
-//! tested.
+//! MongoDB with a collection of users: one server, or a replica set.
 
 use std::fs;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::os::unix::fs::PermissionsExt as _;
+use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use mongodb::bson::{self, Bson, Document, doc};
-use mongodb::options::{Credential, ServerAddress, Tls, TlsOptions};
+use mongodb::options::{ClientOptions, Credential, Tls, TlsOptions, WriteConcern};
 use mongodb::{Client, Collection};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::sync::OnceCell;
 
-use super::{Launch, ServerProcess};
+use super::{Launch, ServerProcess, find_conda};
 use crate::authority::Authority;
 use crate::conformance::{Server, User};
 use crate::ports::PortBlock;
+use crate::wait::wait_for;
 
 /// Database user of the authenticator.
 pub const USER: &str = "portcullis";
 /// Contains characters that must be escaped in URLs and prepared with SASLprep.
 pub const PASSWORD: &str = "p@ss wörd/%";
+/// Name of the replica set.
+pub const REPLICA_SET: &str = "logins";
 const ROOT: &str = "root";
 const DATABASE: &str = "mqtt";
 const COLLECTION: &str = "users";
-/// Installed by `cluster-tests/run`.
-const PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/tests-python/bin/secantusd-py");
 
 /// A running server.
 #[derive(Debug)]
 pub struct Mongo {
     program: ServerProcess,
     address: SocketAddr,
-    folder: TempDir,
-    accounts: OnceCell<Collection<Document>>,
-    is_encrypted: bool,
+    /// For connections without credentials.
+    options: ClientOptions,
     /// Authority of its certificate, with TLS.
     pub authority: Authority,
+    _folder: TempDir,
     _ports: PortBlock,
 }
 
 impl Mongo {
     /// Starts without TLS.
     pub async fn start() -> Result<Self> {
-        Self::with(false).await
+        let server = Self::launch(&[]).await?;
+        server.create_users().await?;
+        Ok(server)
     }
 
     /// Starts with TLS only.
     pub async fn start_encrypted() -> Result<Self> {
-        Self::with(true).await
+        let tls = [
+            "--tlsMode=requireTLS",
+            "--tlsCertificateKeyFile=server.pem",
+            "--tlsCAFile=authority.pem",
+            "--tlsAllowConnectionsWithoutCertificates",
+        ];
+        let server = Self::launch(&tls).await?;
+        server.create_users().await?;
+        Ok(server)
     }
 
-    async fn with(is_encrypted: bool) -> Result<Self> {
+    /// Starts a replica set of three servers. The first one is the primary.
+    pub async fn start_replica_set() -> Result<[Self; 3]> {
+        let arguments = ["--replSet", REPLICA_SET, "--keyFile=replica-set.key"];
+        let launch = || Self::launch(&arguments);
+        let servers = <[Self; 3]>::from(tokio::try_join!(launch(), launch(), launch())?);
+        let members = servers.iter().zip(0..).map(|(server, id)| {
+            doc! {"_id": id, "host": server.address.to_string(), "priority": if id == 0 { 2 } else { 1 }}
+        });
+        let config = doc! {
+            "_id": REPLICA_SET,
+            "members": members.collect::<Vec<_>>(),
+            "settings": {"electionTimeoutMillis": 2000, "heartbeatIntervalMillis": 500},
+        };
+        let [primary, ..] = &servers;
+        run(&primary.options, doc! {"replSetInitiate": config}).await?;
+        wait_for("the first server to be the primary", async || {
+            let hello = run(&primary.options, doc! {"hello": 1}).await?;
+            Ok(hello.get_bool("isWritablePrimary")?.then_some(()))
+        })
+        .await?;
+        primary.create_users().await?;
+        Ok(servers)
+    }
+
+    async fn launch(more: &[&str]) -> Result<Self> {
         let mut ports = PortBlock::reserve()?;
         let address = ports.take()?;
         let folder = tempfile::Builder::new().prefix("portcullis-mongo-").tempdir()?;
         let root = folder.path();
         let authority = Authority::new("MongoDB's authority")?;
-        let (certificate, key) = authority.local_server()?.write(root, "server")?;
-        fs::write(root.join("authority.pem"), &authority.certificate)?;
-        ensure!(
-            Path::new(PROGRAM).is_file(),
-            "`{PROGRAM}` is missing: `cluster-tests/run` installs it, with what the Debian package `python3-venv` brings"
-        );
-        let launch = |more: &[String]| {
-            let mut arguments: Vec<String> = [
-                "--host",
-                "127.0.0.1",
-                "--storage-path",
-                "data",
-                "--standalone",
-                "--sync-on-commit",
-            ]
-            .map(str::to_owned)
-            .to_vec();
-            arguments.push(format!("--port={}", address.port()));
-            arguments.extend_from_slice(more);
-            Launch {
-                name: "SecantusDB",
-                program: PROGRAM.into(),
-                arguments,
-                folder: root.into(),
-                user: "root",
-            }
-        };
-        // Users can only be created while authentication is off.
-        let mut open = ServerProcess::start(launch(&[]), async || {
-            let client = connect(address, None, false)?;
-            for (name, password, role) in [(ROOT, ROOT, "root"), (USER, PASSWORD, "readWriteAnyDatabase")] {
-                let user = doc! {"createUser": name, "pwd": password, "roles": [role]};
-                match client.database("admin").run_command(user).await {
-                    Err(error) if error.to_string().contains("already exists") => {}
-                    other => drop(other?),
-                }
-            }
-            client.shutdown().await;
-            Ok(())
-        })
-        .await?;
-        open.kill()?;
-        let mut more = vec!["--auth".to_owned()];
-        if is_encrypted {
-            more.push(format!("--tls-cert-file={}", certificate.display()));
-            more.push(format!("--tls-key-file={}", key.display()));
+        let server = authority.local_server()?;
+        for (name, text) in [
+            ("authority.pem", authority.certificate.clone()),
+            ("server.pem", [server.certificate, server.key].concat()),
+            ("replica-set.key", "KnownToAllMembers".to_owned()),
+        ] {
+            fs::write(root.join(name), text)?;
+            fs::set_permissions(root.join(name), fs::Permissions::from_mode(0o600))?;
         }
-        let ca = root.to_owned();
-        let ping = async || ping(address, &ca, is_encrypted).await;
+        let port = format!("--port={}", address.port());
+        let arguments = [
+            "--auth",
+            "--dbpath=.",
+            "--bind_ip=127.0.0.1",
+            &port,
+            "--nounixsocket",
+            "--wiredTigerCacheSizeGB=0.25",
+        ];
+        let launch = Launch {
+            name: "MongoDB",
+            program: find_conda("mongod", "mongodb")?,
+            arguments: arguments.iter().chain(more).map(ToString::to_string).collect(),
+            folder: root.into(),
+            user: "root",
+        };
+        let mut options = ClientOptions::default();
+        options.hosts = vec![address.into()];
+        options.direct_connection = Some(true);
+        options.server_selection_timeout = Some(Duration::from_secs(10));
+        // A user is on the disk before the test kills the server.
+        options.write_concern = Some(WriteConcern::majority());
+        if more.contains(&"--tlsMode=requireTLS") {
+            let tls = TlsOptions::builder().ca_file_path(root.join("authority.pem"));
+            options.tls = Some(Tls::Enabled(tls.build()));
+        }
         Ok(Self {
-            program: ServerProcess::start(launch(&more), ping).await?,
+            program: ServerProcess::start(launch, async || ping(address).await).await?,
             address,
-            folder,
-            accounts: OnceCell::new(),
-            is_encrypted,
+            options,
             authority,
+            _folder: folder,
             _ports: ports,
         })
     }
 
-    /// The user collection, with administrator access.
-    pub async fn accounts(&self) -> Result<&Collection<Document>> {
-        let connected = self.accounts.get_or_try_init(async || {
-            let client = connect(self.address, Some(self.folder.path()), self.is_encrypted)?;
-            anyhow::Ok(client.database(DATABASE).collection(COLLECTION))
-        });
-        connected.await
+    /// MongoDB accepts the first user from localhost without credentials.
+    async fn create_users(&self) -> Result<()> {
+        run(&self.options, doc! {"createUser": ROOT, "pwd": ROOT, "roles": ["root"]}).await?;
+        let reader = doc! {"createUser": USER, "pwd": PASSWORD, "roles": [{"role": "read", "db": DATABASE}]};
+        run(&self.as_root(), reader).await.map(drop)
     }
-}
 
-async fn ping(address: SocketAddr, folder: &Path, is_encrypted: bool) -> Result<()> {
-    let client = connect(address, Some(folder), is_encrypted)?;
-    client.database("admin").run_command(doc! {"ping": 1}).await?;
-    client.shutdown().await;
-    Ok(())
-}
-
-/// Connects as administrator, if authentication is on.
-fn connect(address: SocketAddr, folder: Option<&Path>, is_encrypted: bool) -> Result<Client> {
-    let mut options = mongodb::options::ClientOptions::default();
-    options.hosts = vec![ServerAddress::Tcp {
-        host: address.ip().to_string(),
-        port: Some(address.port()),
-    }];
-    options.direct_connection = Some(true);
-    options.server_selection_timeout = Some(std::time::Duration::from_secs(2));
-    if let Some(folder) = folder {
+    fn as_root(&self) -> ClientOptions {
         let credential = Credential::builder()
             .username(ROOT.to_owned())
             .password(ROOT.to_owned());
+        let mut options = self.options.clone();
         options.credential = Some(credential.build());
-        if is_encrypted {
-            let tls = TlsOptions::builder().ca_file_path(folder.join("authority.pem")).build();
-            options.tls = Some(Tls::Enabled(tls));
-        }
+        options
     }
-    Ok(Client::with_options(options)?)
+
+    /// The user collection, with administrator access.
+    pub fn accounts(&self) -> Result<Collection<Document>> {
+        let client = Client::with_options(self.as_root())?;
+        Ok(client.database(DATABASE).collection(COLLECTION))
+    }
+}
+
+/// MongoDB listens only when it can answer.
+async fn ping(address: SocketAddr) -> Result<()> {
+    Ok(tokio::net::TcpStream::connect(address).await.map(drop)?)
+}
+
+/// Runs an administrative command.
+async fn run(options: &ClientOptions, command: Document) -> Result<Document> {
+    let client = Client::with_options(options.clone())?;
+    Ok(client.database("admin").run_command(command).await?)
 }
 
 impl Server for Mongo {
@@ -194,8 +208,7 @@ impl Server for Mongo {
         for (name, value) in [("client_attrs", &user.client_attrs), ("acl", &user.acl)] {
             document.insert(name, value.as_ref().map_or(Bson::Null, as_bson));
         }
-        let accounts = self.accounts().await?;
-        accounts.insert_one(document).await?;
+        self.accounts()?.insert_one(document).await?;
         Ok(())
     }
 
@@ -204,11 +217,8 @@ impl Server for Mongo {
     }
 
     async fn start_again(&mut self) -> Result<()> {
-        let (address, folder) = (self.address, self.folder.path().to_owned());
-        let is_encrypted = self.is_encrypted;
-        self.program
-            .start_again(async || ping(address, &folder, is_encrypted).await)
-            .await
+        let address = self.address;
+        self.program.start_again(async || ping(address).await).await
     }
 
     fn freeze(&self) -> Result<()> {

@@ -31,6 +31,17 @@ pub fn find(program: &str, package: &str) -> Result<PathBuf> {
         .with_context(|| format!("`{program}` is missing: install the Debian package `{package}`"))
 }
 
+/// Finds a program that Debian does not have. `cluster-tests/run` installs its package from conda-forge.
+pub fn find_conda(program: &str, package: &str) -> Result<PathBuf> {
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/tests-conda");
+    let path = Path::new(folder).join(package).join("bin").join(program);
+    ensure!(
+        path.is_file(),
+        "`{program}` is missing: install micromamba, so that `cluster-tests/run` can install `{package}` from conda-forge"
+    );
+    Ok(path)
+}
+
 /// Command line, folder and user of a server.
 #[derive(Clone, Debug)]
 pub struct Launch {

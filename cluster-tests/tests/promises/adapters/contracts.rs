@@ -1,4 +1,4 @@
-//! Requests as programs send them, without the programs. EMQX, VerneMQ, Traefik, go-auth and Mosquitto 2.1 have no other test.
+//! Requests as programs send them, without the programs. EMQX, VerneMQ, go-auth and Mosquitto 2.1 have no other test.
 
 use anyhow::Result;
 use cluster_tests::token_fixtures::hs256_token;

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use anyhow::{Context as _, Result, ensure};
 use cluster_tests::ports::PortBlock;
-use cluster_tests::servers::{ServerProcess, find};
+use cluster_tests::servers::{ServerProcess, find, find_conda};
 use cluster_tests::{Options, TIMEOUT, node_binary, wait_for};
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
@@ -183,6 +183,31 @@ async fn caddy_checks_its_visitors() -> Result<()> {
         &format!("{{\nadmin off\n}}\nhttp://{proxy} {{\nbind 127.0.0.1\n{lines}}}\n"),
     )?;
     let _caddy = test.serve(find("caddy", "caddy")?, &["run"], proxy).await?;
+    check_proxy(proxy, 503).await?;
+    check_without_nodes(&mut test, proxy).await?;
+    test.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn traefik_checks_its_visitors() -> Result<()> {
+    let mut test = AdapterTest::start().await?;
+    let (proxy, (_application, port)) = (test.ports.take()?, application().await?);
+    let routes = [
+        "  routers: { app: { rule: 'PathPrefix(`/`)', service: app, middlewares: [portcullis] } }\n".to_owned(),
+        format!("  services: {{ app: {{ loadBalancer: {{ servers: [url: 'http://127.0.0.1:{port}'] }} }} }}\n"),
+    ];
+    test.write("routes.yaml", &(test.lines("Traefik", 0) + routes.concat().as_str()))?;
+    let arguments = [
+        &format!("--entrypoints.web.address={proxy}"),
+        "--providers.file.filename=routes.yaml",
+        "--global.checknewversion=false",
+    ];
+    let _traefik = test.serve(find_conda("traefik", "traefik")?, &arguments, proxy).await?;
+    wait_for("Traefik to load its routes", async || {
+        let response = reqwest::get(format!("http://{proxy}")).await?;
+        Ok((response.status() != 404).then_some(()))
+    })
+    .await?;
     check_proxy(proxy, 503).await?;
     check_without_nodes(&mut test, proxy).await?;
     test.passed()

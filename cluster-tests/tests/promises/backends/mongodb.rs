@@ -3,8 +3,9 @@
 use anyhow::{Result, ensure};
 use cluster_tests::authority::Authority;
 use cluster_tests::conformance::{self, Expected, Row, Server as _, TestNode, User};
-use cluster_tests::node_binary;
 use cluster_tests::servers::Mongo;
+use cluster_tests::servers::mongo::REPLICA_SET;
+use cluster_tests::{node_binary, wait_for};
 use mongodb::bson::{Bson, DateTime, Decimal128, doc};
 use portcullis::wire::pb::v1::authenticator_status::Status;
 use portcullis::wire::pb::v1::{Reason, Verdict};
@@ -37,7 +38,7 @@ async fn mongodb_documents_with_unusual_field_types_are_read() -> Result<()> {
         doc! {"username": "twin", "password_hash": PASSWORD},
         doc! {"user": {"name": "deep"}, "auth": {"hash": PASSWORD, "admin": true}},
     ];
-    server.accounts().await?.insert_many(accounts).await?;
+    server.accounts()?.insert_many(accounts).await?;
     let bad_response = || Expected::Failed(&[Reason::BackendBadResponse]);
     let denied = || Expected::Denied(Reason::BadUsernameOrPassword);
     let mut rows: Vec<_> = [
@@ -167,5 +168,37 @@ async fn mongodb_tls_is_verified() -> Result<()> {
         ensure!(step.verdict() == expected, "{what}: {error}, {step:?}");
         node.delete(authenticator).await?;
     }
+    node.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn mongodb_replica_set_failover_is_followed() -> Result<()> {
+    let [mut primary, mut second, _third] = Mongo::start_replica_set().await?;
+    let node = TestNode::start(node_binary!()).await?;
+    primary.put(&User::new("ada", PASSWORD)).await?;
+    let create = async |read_mode: &str| {
+        // The node finds the other members through the primary.
+        let overrides = json!({
+            "mongo_type": "rs", "server": null, "servers": primary.address().to_string(),
+            "replica_set_name": REPLICA_SET, "r_mode": read_mode, "query_timeout": "2s",
+        });
+        node.create_for(&primary, plain_passwords(overrides), json!({})).await
+    };
+    let (from_primary, from_any) = (create("master").await?, create("slave_ok").await?);
+    let wait_for_verdict = async |authenticator, expected: Verdict| {
+        wait_for(&format!("the verdict {expected:?}"), async || {
+            let step = node.step(authenticator, "ada", PASSWORD).await?;
+            ensure!(step.verdict() == expected, "{step:?}");
+            Ok(Some(()))
+        })
+        .await
+    };
+    wait_for_verdict(&from_primary, Verdict::Allowed).await?;
+    primary.kill()?;
+    wait_for_verdict(&from_primary, Verdict::Allowed).await?;
+    // One server of three cannot be the primary.
+    second.kill()?;
+    wait_for_verdict(&from_primary, Verdict::Failed).await?;
+    wait_for_verdict(&from_any, Verdict::Allowed).await?;
     node.passed()
 }
