@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind, IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use tempfile::NamedTempFile;
 
 /// A file that is being written. It gets its name when it is complete; if it is dropped earlier, it is removed.
@@ -18,9 +18,13 @@ impl OutputFile {
         let file = if path == Path::new("-") {
             None
         } else {
-            let folder = path
-                .parent()
-                .with_context(|| format!("`{}` is a folder", path.display()))?;
+            // The rename would replace a device or a link, such as `/dev/null` or `/dev/stdout`.
+            ensure!(
+                path.symlink_metadata().ok().is_none_or(|old| old.is_file()),
+                "`{}` is not a regular file. Name a file, or `-` for standard output.",
+                path.display()
+            );
+            let folder = path.parent().with_context(|| cannot_write(path))?;
             // In the same folder, because a file cannot be renamed to another file system.
             Some(NamedTempFile::new_in(folder).with_context(|| cannot_write(path))?)
         };
@@ -96,7 +100,10 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_cannot_be_written_as_a_file() {
-        assert!(OutputFile::create(Path::new("/")).is_err());
+    fn folders_devices_and_links_are_refused() {
+        for path in ["/", "/dev/null", "/dev/stdout"] {
+            let error = OutputFile::create(Path::new(path)).err().unwrap();
+            assert!(error.to_string().contains("not a regular file"), "{path}: {error}");
+        }
     }
 }
