@@ -97,10 +97,12 @@ impl Summary {
 fn open_rejects(path: &Path, is_continued: bool) -> anyhow::Result<csv::Writer<File>> {
     let mode = 0o600;
     let file = OpenOptions::new().create(true).append(true).mode(mode).open(path)?;
-    // It can exist with another mode.
-    file.set_permissions(Permissions::from_mode(mode))?;
-    if !is_continued {
-        file.set_len(0)?;
+    // A file can exist with another mode. A pipe or a device, such as `/dev/null`, must keep its mode.
+    if file.metadata()?.is_file() {
+        file.set_permissions(Permissions::from_mode(mode))?;
+        if !is_continued {
+            file.set_len(0)?;
+        }
     }
     let is_empty = file.metadata()?.len() == 0;
     let mut rejects = csv::Writer::from_writer(file);
@@ -187,6 +189,16 @@ mod tests {
             (2500, 2299, 201, 2500)
         );
         assert_eq!((total.hashes["sha256"], total.bad_rows.len()), (2299, 3));
+    }
+
+    #[test]
+    fn a_pipe_for_rejected_rows_keeps_its_mode() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("pipe");
+        rustix::fs::mkfifoat(rustix::fs::CWD, &path, rustix::fs::Mode::RWXU).unwrap();
+        let reader = OpenOptions::new().read(true).write(true).open(&path).unwrap();
+        open_rejects(&path, false).unwrap();
+        assert_eq!(reader.metadata().unwrap().permissions().mode() & 0o777, 0o700);
     }
 
     #[test]
