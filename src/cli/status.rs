@@ -17,7 +17,7 @@ use crate::wire::pb::v1::{
     ListNodesResponse,
 };
 
-/// What a node knows only while it has a quorum.
+/// The parts of the status that need a quorum.
 struct Details {
     authenticators: Vec<(Authenticator, AuthenticatorStatus)>,
     warnings: Vec<String>,
@@ -107,7 +107,7 @@ async fn wait_until_ready(
         let client = global.connect().await?;
         ready_members(&client, started).await?;
         let details = Details::read(&client).await?;
-        // A new node lists the other members before it lists itself. It answers with the details only after that.
+        // The first list can lack a new node itself. Only a member returns the details, so this list is complete.
         let members = ready_members(&client, started).await?;
         anyhow::Ok((client, members, details))
     };

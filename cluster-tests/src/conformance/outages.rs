@@ -11,7 +11,6 @@ use super::test_node::{NEXT_USER, TestedAuthenticator, merge};
 use super::{Server, TestNode, User};
 use crate::authority::Authority;
 use crate::proxy::{Fault, Proxy};
-use crate::wait::wait_for;
 
 const PASSWORD: &str = "secret word";
 /// Query timeout for tests in which the server does not respond.
@@ -102,8 +101,10 @@ pub(super) async fn a_frozen_server_delays_logins_by_its_timeout_at_most(
     let other = node
         .create("built_in_database", json!({}), json!({"id": "other"}))
         .await?;
+    // On a busy machine, a working server can also miss a short timeout.
     for authenticator in [&next, &deny, &patient] {
-        wait_until_allowed(node, authenticator).await?;
+        node.wait_for_verdict(authenticator, ("sleeper", PASSWORD), Verdict::Allowed)
+            .await?;
     }
     server.freeze()?;
     let asleep = async {
@@ -153,20 +154,11 @@ pub(super) async fn a_frozen_server_delays_logins_by_its_timeout_at_most(
     found?;
     for authenticator in [next, deny, patient] {
         node.wait_for_status(&authenticator, Status::Connected).await?;
-        wait_until_allowed(node, &authenticator).await?;
+        node.wait_for_verdict(&authenticator, ("sleeper", PASSWORD), Verdict::Allowed)
+            .await?;
         node.delete(authenticator).await?;
     }
     a_server_restart_does_not_fail_logins(node, server).await
-}
-
-/// On a busy machine, a working server can also miss a short timeout.
-async fn wait_until_allowed(node: &TestNode, authenticator: &TestedAuthenticator) -> Result<()> {
-    wait_for("an allowed login", async || {
-        let step = node.step(authenticator, "sleeper", PASSWORD).await?;
-        ensure!(step.verdict() == Verdict::Allowed, "{step:?}");
-        Ok(Some(()))
-    })
-    .await
 }
 
 /// If its deadline passes, an explanation shows which authenticator was slow, and that its backend was the cause.

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use portcullis::wire::Client;
 use portcullis::wire::pb::v1;
@@ -147,6 +147,21 @@ impl TestNode {
     pub async fn step(&self, authenticator: &TestedAuthenticator, name: &str, password: &str) -> Result<v1::Step> {
         let explained = self.login(authenticator, name, Some(password.as_bytes())).await?;
         explained.steps.into_iter().next().context("the chain is empty")
+    }
+
+    /// Repeats a login until the authenticator under test gives this verdict.
+    pub async fn wait_for_verdict(
+        &self,
+        authenticator: &TestedAuthenticator,
+        (name, password): (&str, &str),
+        expected: v1::Verdict,
+    ) -> Result<()> {
+        wait_for(&format!("the verdict {expected:?}"), async || {
+            let step = self.step(authenticator, name, password).await?;
+            ensure!(step.verdict() == expected, "{step:?}");
+            Ok(Some(()))
+        })
+        .await
     }
 
     /// Explains a login with a short client deadline.

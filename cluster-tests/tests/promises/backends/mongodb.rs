@@ -3,9 +3,9 @@
 use anyhow::{Result, ensure};
 use cluster_tests::authority::Authority;
 use cluster_tests::conformance::{self, Expected, Row, Server as _, TestNode, User};
+use cluster_tests::node_binary;
 use cluster_tests::servers::Mongo;
 use cluster_tests::servers::mongo::REPLICA_SET;
-use cluster_tests::{node_binary, wait_for};
 use mongodb::bson::{Bson, DateTime, Decimal128, doc};
 use portcullis::wire::pb::v1::authenticator_status::Status;
 use portcullis::wire::pb::v1::{Reason, Verdict};
@@ -185,14 +185,7 @@ async fn mongodb_replica_set_failover_is_followed() -> Result<()> {
         node.create_for(&primary, plain_passwords(overrides), json!({})).await
     };
     let (from_primary, from_any) = (create("master").await?, create("slave_ok").await?);
-    let wait_for_verdict = async |authenticator, expected: Verdict| {
-        wait_for(&format!("the verdict {expected:?}"), async || {
-            let step = node.step(authenticator, "ada", PASSWORD).await?;
-            ensure!(step.verdict() == expected, "{step:?}");
-            Ok(Some(()))
-        })
-        .await
-    };
+    let wait_for_verdict = |authenticator, expected| node.wait_for_verdict(authenticator, ("ada", PASSWORD), expected);
     wait_for_verdict(&from_primary, Verdict::Allowed).await?;
     primary.kill()?;
     wait_for_verdict(&from_primary, Verdict::Allowed).await?;
