@@ -25,4 +25,4 @@ mod setup_token;
 mod status;
 mod users;
 
-pub use self::run::main;
+pub use self::run::{command, main};

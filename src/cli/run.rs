@@ -189,6 +189,11 @@ fn block_on(command: impl Future<Output = anyhow::Result<ExitCode>>) -> anyhow::
     runtime.context("cannot start the runtime")?.block_on(command)
 }
 
+/// All commands with their arguments, including the hidden ones.
+pub fn command() -> clap::Command {
+    CommandLine::command()
+}
+
 fn completion(shell: Shell) -> String {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut CommandLine::command(), "portcullis", &mut script);

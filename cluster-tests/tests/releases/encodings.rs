@@ -1,0 +1,243 @@
+//! The bytes of every command, outcome and record of format 1.
+//!
+//! The samples name their fields, and the stored encoding has only their order. So a moved field or variant changes the bytes.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use anyhow::{Context as _, Result};
+use portcullis::net::NodeKey;
+use portcullis::raft::{Member, decode, encode};
+use portcullis::store::{CommittedEntry, Envelope, Payload, Store};
+use serde_json::{Value, json};
+
+use crate::sample::has_all_lines;
+
+/// The numbers of commands and tables in format 1. Table 0 is not part of a snapshot.
+const COMMANDS: usize = 37;
+const TABLES: usize = 19;
+
+fn bytes(byte: u8) -> Value {
+    json!(vec![byte; 32])
+}
+
+fn seconds(seconds: u64) -> Value {
+    json!({"secs": seconds, "nanos": 5})
+}
+
+fn owner(id: &str) -> Value {
+    json!({"chain": "global", "id": id})
+}
+
+fn user_key(name: &str) -> Value {
+    json!({"chain": "global", "authenticator": "users", "user_id": name})
+}
+
+fn rules() -> Value {
+    json!([{"permission": "deny", "action": "publish", "topic": "a/${username}/#", "qos": [0, 2], "retain": true}])
+}
+
+fn user(hash: &str, is_superuser: bool, disabled: bool) -> Value {
+    json!({
+        "password": hash, "is_superuser": is_superuser, "disabled": disabled, "expires_at": 4_000_000,
+        "attributes": {"site": "nörth"}, "acl": rules(),
+    })
+}
+
+fn authenticator(id: &str, on_failure: &str) -> Value {
+    json!({"CreateAuthenticator": {
+        "key": owner(id), "mechanism": "password_based", "backend": "built_in_database", "enabled": true, "settings": "sealed",
+        "precondition": "true", "on_failure": on_failure, "timeout": seconds(3), "revision": 1, "updated_at": 2, "updated_by": "x",
+    }})
+}
+
+fn api_key(id: &str, role: &str, adapter: Option<&str>, certificate: Option<Value>) -> Value {
+    json!({"CreateOperator": {
+        "id": id, "name": format!("name of {id}"), "role": role, "secret_hash": bytes(1), "previous_secret": [bytes(2), 7],
+        "certificate": certificate, "last_used_at": 8, "revision": 9, "created_at": 10, "created_by": "x",
+        "scope": {"chain": "global", "authenticator": "users", "adapter": adapter, "networks": ["10.0.0.0/8", "fd00::/8"], "expires_at": 9_000_000},
+    }})
+}
+
+fn account(name: &str, role: &str) -> Value {
+    json!({"name": name, "role": role, "password": format!("hash of {name}")})
+}
+
+fn session(byte: u8) -> Value {
+    json!({"hash": bytes(byte), "address": "10.0.0.1", "agent": "browser"})
+}
+
+/// Commands that are accepted, in this order. The first one has the revision 1.
+fn accepted_commands() -> Vec<Value> {
+    let token = |byte| json!({"token_hash": bytes(byte), "expires_at": 8_000_000});
+    let mut commands = vec![
+        json!({"InitializeCluster": {"operator_id": "root", "operator_name": "first", "secret_hash": bytes(3), "setup_token": token(4)}}),
+        json!({"IssueSetupToken": token(5)}),
+        json!({"CreateFirstAccount": {"token_hash": bytes(5), "account": account("Ann", "Admin"), "session": session(6)}}),
+        authenticator("users", "Next"),
+        json!({"CreateUsers": {"users": [[user_key("a"), user("1", true, false)], [user_key("b"), user("2", false, true)]]}}),
+        json!({"DeleteUser": {"key": user_key("b"), "can_restore": true}}),
+        json!({"RestoreUser": {"key": user_key("b"), "deletion": 6}}),
+        json!({"UpgradePasswords": {"owner": owner("users"), "upgrades": [{"user_id": "a", "if_revision": 5, "password": "3"}]}}),
+        json!({"UpdateUser": {"key": user_key("a"), "change": {
+            "password": "4", "is_superuser": false, "disabled": true, "expires_at": 11, "attributes": {"k": "v"}, "acl": rules(),
+        }}}),
+        json!({"ImportUsers": {"owner": owner("users"), "on_conflict": "Replace", "rows": [
+            ["c", user("5", false, false)], ["d", user("6", true, false)], ["e", user("7", false, true)],
+            ["a", user("8", false, false)], ["a", user("9", false, false)], ["a", user("9", false, false)],
+        ]}}),
+        json!({"ImportUsers": {"owner": owner("users"), "on_conflict": "Skip", "rows": [["c", user("10", false, false)]]}}),
+        json!({"BootstrapUsers": {"owner": owner("users"), "source": "f.csv", "rows": [["f", user("11", false, false)]], "is_last": true}}),
+        json!({"DeleteUsers": {"owner": owner("users"), "user_ids": ["c", "x", "y"]}}),
+        json!({"DeleteUser": {"key": user_key("d"), "can_restore": true}}),
+        authenticator("second", "Deny"),
+        authenticator("third", "Next"),
+        json!({"UpdateAuthenticator": {"key": owner("second"), "change": {
+            "settings": "other", "precondition": "false", "on_failure": "Next", "timeout": seconds(4), "enabled": false,
+        }}}),
+        json!({"MoveAuthenticator": {"key": owner("third"), "position": "Front"}}),
+        json!({"MoveAuthenticator": {"key": owner("third"), "position": "Rear"}}),
+        json!({"MoveAuthenticator": {"key": owner("third"), "position": {"Before": "second"}}}),
+        json!({"MoveAuthenticator": {"key": owner("users"), "position": {"After": "third"}}}),
+        json!({"ReorderAuthenticators": {"chain": "global", "ids": ["users", "second", "third"], "expected": ["third", "users", "second"]}}),
+        json!({"DeleteAuthenticator": {"key": owner("third")}}),
+        json!({"UpdateChainRules": {"chain": "global", "acl": rules(), "allows_no_match": true}}),
+        api_key("viewer", "Viewer", None, None),
+        api_key("editor", "Editor", None, None),
+        api_key("device", "Client", None, Some(bytes(7))),
+        json!({"RotateOperator": {"id": "editor", "secret_hash": bytes(8), "previous_until": 12, "expires_at": 9_500_000}}),
+        json!({"RecordKeyUse": ["editor", "root"]}),
+        json!({"DeleteOperator": {"id": "viewer"}}),
+        json!({"CreateAccount": {"account": account("bob", "Viewer")}}),
+        json!({"UpdateAccount": {"name": "bob", "change": {"role": "Editor", "password": "new", "kept_session": bytes(9)}}}),
+        json!({"DeleteAccount": {"name": "bob"}}),
+        json!({"OpenSession": {"account": "Ann", "password_revision": 3, "session": session(10)}}),
+        json!({"OpenSession": {"account": "Ann", "password_revision": 3, "session": session(11)}}),
+        json!({"RenewSession": {"account": "Ann", "hash": bytes(10)}}),
+        json!({"ConfirmSession": {"account": "Ann", "hash": bytes(10)}}),
+        json!({"EndSession": {"account": "Ann", "hash": bytes(6)}}),
+        json!({"EndOtherSessions": {"account": "Ann", "kept": bytes(10)}}),
+        json!({"UpdateSettings": {"change": {"no_authenticator": "allow"}}}),
+        json!({"UpdateSettings": {"change": {
+            "no_authenticator": "deny", "detailed_reasons": true,
+            "max_staleness": seconds(100), "session_idle": seconds(200), "session_lifetime": seconds(300),
+        }}}),
+        json!({"RetireNode": {"id": 4, "incarnation": 77}}),
+        json!({"RotateKeys": {"newest": 0, "sealing": bytes(12), "decoy": bytes(13), "cache": bytes(14)}}),
+        json!({"SetKeyRing": {"version": 1, "root_id": "abcd", "rotated_at": 13, "has_old_records": true, "ciphertext": [1, 2, 3]}}),
+        json!({"RewriteRecords": [{"key": [1, 2], "old_hash": 14, "new": [3, 4, 5]}]}),
+        json!({"RecordRestore": "old cluster"}),
+        json!({"SetClusterVersion": 1}),
+        json!({"RevokeJoinSecret": bytes(15)}),
+    ];
+    let adapters = "Emqx Envoy ForwardAuth FreeRadius GoAuth Mosquitto RabbitMq VerneMq".split(' ');
+    commands.extend(adapters.map(|adapter| api_key(adapter, "Client", Some(adapter), None)));
+    commands
+}
+
+/// Refusals are stored with their requests, so their texts are part of the format.
+fn refused_commands() -> Vec<Value> {
+    let create = |name: &str| json!({"CreateUsers": {"users": [[user_key(name), user("1", false, false)]]}});
+    let reorder = |expected: Value| json!({"ReorderAuthenticators": {"chain": "global", "ids": ["x", "x"], "expected": expected}});
+    vec![
+        create("a"),
+        create(""),
+        create("\0"),
+        json!({"CreateUsers": {"users": [[user_key("g"), user("1", false, false)], [user_key("a"), user("1", false, false)]]}}),
+        json!({"ImportUsers": {"owner": owner("users"), "on_conflict": "Skip", "rows": [["", user("1", false, false)]]}}),
+        json!({"BootstrapUsers": {"owner": owner("users"), "source": "f.csv", "rows": [], "is_last": false}}),
+        json!({"DeleteUser": {"key": user_key("x"), "can_restore": false}}),
+        json!({"RestoreUser": {"key": user_key("x"), "deletion": 1}}),
+        json!({"DeleteUsers": {"owner": owner("x"), "user_ids": []}}),
+        authenticator("users", "Next"),
+        json!({"MoveAuthenticator": {"key": owner("users"), "position": {"After": "users"}}}),
+        reorder(Value::Null),
+        reorder(json!([])),
+        api_key("twin", "Client", None, Some(bytes(7))),
+        json!({"IssueSetupToken": {"token_hash": bytes(1), "expires_at": 8_000_000}}),
+        json!({"CreateAccount": {"account": account("a b", "Viewer")}}),
+        json!({"CreateAccount": {"account": account("system", "Viewer")}}),
+        json!({"CreateAccount": {"account": account("eve", "Client")}}),
+        json!({"OpenSession": {"account": "Ann", "password_revision": 1, "session": session(12)}}),
+        json!({"UpdateSettings": {"change": {"max_staleness": {"secs": 0, "nanos": 0}}}}),
+        json!({"RotateKeys": {"newest": 0, "sealing": bytes(12), "decoy": bytes(13), "cache": bytes(14)}}),
+        json!({"SetKeyRing": {"version": 1, "root_id": "", "rotated_at": 0, "has_old_records": false, "ciphertext": []}}),
+    ]
+}
+
+fn envelope(revision: u64, command: &Value) -> Value {
+    let origin = json!({"node": 2, "address": "10.0.0.2", "interface": "cli"});
+    json!({
+        "at": 1000 * revision,
+        "options": {"by": "root", "request_id": format!("request-{revision}"), "if_revision": null, "origin": origin},
+        "command": command,
+        "required_role": null,
+    })
+}
+
+/// The keys and values in a snapshot file, after its header.
+fn records_in(file: &[u8]) -> Result<Vec<(String, String)>> {
+    let content = zstd::decode_all(&file[8..file.len() - 32])?;
+    let (mut rest, mut parts) = (content.as_slice(), Vec::new());
+    while let Some((length, after)) = rest.split_first_chunk::<4>() {
+        let (part, after) = after.split_at(u32::from_le_bytes(*length) as usize);
+        parts.push(hex::encode(part));
+        rest = after;
+    }
+    let pairs = parts[1..].chunks(2);
+    Ok(pairs.map(|pair| (pair[0].clone(), pair[1].clone())).collect())
+}
+
+#[test]
+fn commands_outcomes_and_records_keep_the_bytes_of_format_1() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let (store, _) = Store::open(&folder.path().join("state"), 1, None, &Default::default())?;
+    let accepted = accepted_commands();
+    let commands = accepted.iter().cloned().chain(refused_commands());
+    let mut envelopes: Vec<_> = (1..)
+        .zip(commands)
+        .map(|(at, command)| envelope(at, &command))
+        .collect();
+    let deletion = json!({"DeleteUser": {"key": user_key("a"), "can_restore": false}});
+    let [mut outdated, mut revoked] = [1, 2].map(|next| envelope(envelopes.len() as u64 + next, &deletion));
+    outdated["options"]["if_revision"] = json!(1);
+    (revoked["options"]["by"], revoked["required_role"]) = (json!("viewer"), json!("Editor"));
+    envelopes.extend([outdated, revoked]);
+
+    let (mut lines, mut kinds, mut records) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+    for (index, sample) in (1..).zip(envelopes) {
+        let kind = sample["command"].as_object().unwrap().keys().next().unwrap().clone();
+        let envelope: Envelope = serde_json::from_value(sample).context(kind.clone())?;
+        let encoded = encode(&envelope)?;
+        assert_eq!(decode::<Envelope>(&encoded)?, envelope);
+        let entry = CommittedEntry {
+            index,
+            position: "position".into(),
+            payload: Payload::Command(envelope),
+        };
+        let outcome = store.apply(&[entry])?.remove(0);
+        let is_refused = matches!(outcome.reply, portcullis::store::Reply::Refused(_));
+        assert_eq!(is_refused, index > accepted.len() as u64, "{kind}: {outcome:?}");
+        lines.push(format!("{index} {kind} command {}", hex::encode(encoded)));
+        lines.push(format!("{index} {kind} outcome {}", hex::encode(encode(&outcome)?)));
+        let snapshot = folder.path().join("snapshot");
+        store.write_snapshot(&snapshot, "cluster")?;
+        for (key, value) in records_in(&fs::read(snapshot)?)? {
+            if records.insert((key.clone(), value.clone())) {
+                lines.push(format!("{index} {kind} record {key} {value}"));
+            }
+        }
+        lines.push(format!("{index} {kind} state {:016x}", store.applied().state_hash));
+        kinds.insert(kind);
+    }
+    let member = Member {
+        peer_address: "peer:7601".into(),
+        api_address: "api:7600".into(),
+        incarnation: 77,
+        keys: vec![NodeKey([16; 32])],
+    };
+    lines.push(format!("member {}", hex::encode(encode(&member)?)));
+    let tables: BTreeSet<_> = records.iter().map(|(key, _)| &key[..2]).collect();
+    assert_eq!((kinds.len(), tables.len()), (COMMANDS, TABLES));
+    has_all_lines("format-1/encodings.txt", &lines)
+}

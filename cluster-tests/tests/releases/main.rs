@@ -1,0 +1,16 @@
+//! What earlier releases have promised: their stored data opens, and their programs keep working.
+//!
+//! `data/releases/README.md` describes the test data.
+
+#![allow(
+    clippy::expect_used,
+    clippy::indexing_slicing,
+    clippy::unwrap_used,
+    reason = "clippy.toml allows this in tests, but Clippy does not see that the functions of this crate belong to tests"
+)]
+
+mod encodings;
+mod format_1;
+mod routes;
+mod sample;
+mod surface;

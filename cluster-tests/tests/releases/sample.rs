@@ -1,0 +1,125 @@
+//! The test data of a release, and a node that uses it.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Output, Stdio};
+
+use anyhow::{Context as _, Result, ensure};
+use cluster_tests::{Cluster, Options, node_binary, wait_for};
+use serde_json::Value;
+use tokio::io::AsyncWriteExt as _;
+use tokio::process::Command;
+
+pub(crate) fn data(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("data/releases").join(name)
+}
+
+/// Unpacks the data folder of a format, such as `format-1`, to `to`.
+pub(crate) fn unpack(format: &str, to: &Path) -> Result<()> {
+    fs::create_dir_all(to)?;
+    let mut tar = std::process::Command::new("tar");
+    tar.args(["--no-same-owner", "-xzf"]);
+    let status = tar.arg(data(format).join("data.tar.gz")).arg("-C").arg(to).status()?;
+    ensure!(status.success(), "tar failed");
+    Ok(())
+}
+
+/// Fails if `today` lacks a line of a committed list. Saves `today`, from which the list of a new release is made.
+pub(crate) fn has_all_lines(list: &str, today: &[String]) -> Result<()> {
+    let saved = Path::new(env!("CARGO_TARGET_TMPDIR")).join(Path::new(list).file_name().unwrap());
+    fs::write(&saved, today.join("\n") + "\n")?;
+    let released = fs::read_to_string(data(list))?;
+    ensure!(!released.is_empty(), "`{list}` is empty");
+    let today: BTreeSet<_> = today.iter().map(String::as_str).collect();
+    let lost: Vec<_> = released.lines().filter(|line| !today.contains(line)).collect();
+    ensure!(
+        lost.is_empty(),
+        "these lines of `{list}` were removed or changed (today's are in `{}`):\n{}",
+        saved.display(),
+        lost.join("\n")
+    );
+    Ok(())
+}
+
+/// One node with the admin key of a sample.
+pub(crate) struct SampleNode {
+    pub cluster: Cluster,
+    pub admin_key: String,
+}
+
+impl SampleNode {
+    /// A stopped node without a data folder.
+    pub(crate) async fn new(format: &str) -> Result<Self> {
+        Ok(Self {
+            cluster: Options::new(node_binary!(), 1).prepare().await?,
+            admin_key: fs::read_to_string(data(format).join("admin-key"))?.trim().to_owned(),
+        })
+    }
+
+    /// A stopped node with the data folder of the sample.
+    pub(crate) async fn with_folder(format: &str) -> Result<Self> {
+        let node = Self::new(format).await?;
+        unpack(format, &node.folder())?;
+        Ok(node)
+    }
+
+    pub(crate) fn folder(&self) -> PathBuf {
+        self.cluster.node(1).unwrap().data_dir()
+    }
+
+    /// Returns when the node answers logins and accepts writes.
+    pub(crate) async fn start(&mut self) -> Result<()> {
+        self.cluster.start_all()?;
+        wait_for("the node to be ready", async || {
+            self.succeed(&["status", "--wait", "5s"], "").await.map(Some)
+        })
+        .await?;
+        Ok(())
+    }
+
+    /// Runs the command line with the address of the node and the admin key.
+    pub(crate) async fn run(&self, arguments: &[&str], input: &str) -> Result<Output> {
+        let mut child = Command::new(node_binary!())
+            .args(arguments)
+            .env("PORTCULLIS_ENDPOINT", format!("http://{}", self.cluster.node(1)?.api))
+            .env("PORTCULLIS_API_KEY", &self.admin_key)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()?;
+        let mut stdin = child.stdin.take().context("no standard input")?;
+        // Most commands end without reading their input.
+        let _closed_early = stdin.write_all(input.as_bytes()).await;
+        drop(stdin);
+        Ok(tokio::time::timeout(4 * cluster_tests::TIMEOUT, child.wait_with_output()).await??)
+    }
+
+    pub(crate) async fn succeed(&self, arguments: &[&str], input: &str) -> Result<String> {
+        let output = self.run(arguments, input).await?;
+        let errors = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "{arguments:?}: {errors}");
+        Ok(String::from_utf8(output.stdout)?)
+    }
+
+    /// The JSON documents that a command prints, whatever its exit code.
+    pub(crate) async fn json(&self, arguments: &[&str], input: &str) -> Result<Vec<Value>> {
+        let output = self.run(&[&["--output", "json"], arguments].concat(), input).await?;
+        ensure!(!output.stdout.is_empty(), "{arguments:?}: {output:?}");
+        let documents = serde_json::Deserializer::from_slice(&output.stdout).into_iter();
+        Ok(documents.collect::<Result<_, _>>()?)
+    }
+
+    pub(crate) async fn is_allowed(&self, name: &str, password: &str) -> Result<bool> {
+        let login = ["login", "--username", name, "--password-stdin"];
+        Ok(self.json(&login, password).await?[0]["decision"] == "ALLOW")
+    }
+
+    /// Runs `portcullis restore` with the configuration of the node. Returns its output.
+    pub(crate) async fn restore(&self, source: &Path, more: &[&str]) -> Result<String> {
+        let (source, config) = (source.to_str().unwrap(), self.cluster.node(1)?.config_file());
+        let arguments = ["restore", source, "--yes", "--config", config.to_str().unwrap()];
+        self.succeed(&[&arguments, more].concat(), "").await
+    }
+}
