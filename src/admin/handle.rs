@@ -14,7 +14,7 @@ use crate::admin::operators::rate_limit::RateLimit;
 use crate::admin::users::export::MAX_EXPORTS;
 use crate::admin::users::import::ImportJobs;
 use crate::audit::{self, AuditLog};
-use crate::auth::{AuthenticatorRecord, Clock, KeyRing as _, KeyScope, SharedKeys};
+use crate::auth::{AuthenticatorRecord, Clock, KeyRing as _, KeyScope, Secret, SharedKeys};
 use crate::cluster::{Cluster, NodeRequest, NodeResponse, ReadRequirement};
 use crate::hash::{Algorithm, Hasher};
 pub use crate::store::WriteOptions;
@@ -121,6 +121,16 @@ impl Admin {
     /// Commits a command. The reply carries the record as it is stored now. Waits until this node has applied it too, so that the
     /// caller's next read on this node sees it; a node that cannot catch up in time answers all the same.
     pub(crate) async fn write(&self, options: &WriteOptions, command: Command) -> Result<Outcome, AdminError> {
+        self.write_with_passwords(options, command, &[]).await
+    }
+
+    /// Like [`Self::write`]. `plain` has the passwords that were hashed for the command, in the order of its hashes.
+    pub(crate) async fn write_with_passwords(
+        &self,
+        options: &WriteOptions,
+        command: Command,
+        plain: &[Option<Secret>],
+    ) -> Result<Outcome, AdminError> {
         let summary = command.summary();
         if let Some(summary) = &summary {
             audit_object(&summary.owner, &summary.name);
@@ -132,6 +142,7 @@ impl Admin {
                     ..options.clone()
                 },
                 command,
+                plain,
             )
             .await;
         audit::annotate(|event| {
@@ -148,10 +159,18 @@ impl Admin {
         result
     }
 
-    async fn commit(&self, options: &WriteOptions, command: Command) -> Result<Outcome, AdminError> {
-        let mut outcome = Box::pin(self.cluster.write(options, command)).await?;
+    async fn commit(
+        &self,
+        options: &WriteOptions,
+        command: Command,
+        plain: &[Option<Secret>],
+    ) -> Result<Outcome, AdminError> {
+        let (mut outcome, first) = Box::pin(self.cluster.write_once(options, command.clone())).await?;
         self.catch_up(outcome.revision, READ_TIMEOUT).await;
         self.store.decrypt(&mut outcome.reply);
+        if let Some(first) = first {
+            Box::pin(self.check_retry(first, &outcome, command, plain)).await?;
+        }
         accepted(outcome)
     }
 

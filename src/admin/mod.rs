@@ -9,6 +9,7 @@ mod history;
 mod nodes;
 mod operators;
 mod paging;
+mod retries;
 mod rules;
 mod settings;
 #[cfg(test)]

@@ -60,7 +60,7 @@ pub(super) struct GlobalOptions {
     /// Timeout of a request, such as 5s or 250ms [default: 10s, longer for slow requests]
     #[arg(long, global = true, value_name = "DURATION", value_parser = duration)]
     timeout: Option<Duration>,
-    /// ID of a change; a change that is repeated with the same ID is applied once [default: random]
+    /// ID of a change; a retry with it is applied once, and another change is refused [default: random]
     #[arg(long, global = true, value_name = "ID")]
     request_id: Option<String>,
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::error::ClusterError;
@@ -20,11 +21,29 @@ const SEARCH_TIMEOUT: Duration = Duration::from_millis(900);
 const MEMBERSHIP_SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
+/// What the leader knows of an earlier request with the same id.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum FirstAttempt {
+    /// Its secrets are encrypted.
+    Known(Box<Command>),
+    Purged,
+}
+
 impl Cluster {
     /// Encrypts the secrets of a command, commits it, and returns the outcome of the leader.
     pub async fn write(&self, options: &WriteOptions, command: Command) -> Result<Outcome, ClusterError> {
-        let mut options = options.clone();
-        if options.request_id.is_empty() {
+        Ok(self.write_once(options, command).await?.0)
+    }
+
+    /// Like [`Self::write`]. If an earlier request had the caller's request id, the outcome is its outcome, and the caller must compare
+    /// both. A leader of release 0.1.0 never reports one.
+    pub async fn write_once(
+        &self,
+        options: &WriteOptions,
+        command: Command,
+    ) -> Result<(Outcome, Option<FirstAttempt>), ClusterError> {
+        let (mut options, has_id) = (options.clone(), !options.request_id.is_empty());
+        if !has_id {
             // With an id, a write can be sent again after a broken connection.
             options.request_id = uuid::Uuid::new_v4().to_string();
         }
@@ -36,7 +55,10 @@ impl Cluster {
         let envelope = encode(&self.inner.envelope(options, command))?;
         let timeout = self.inner.settings.write_timeout();
         match self.inner.forward_to_leader(Request::Write(envelope), timeout).await? {
-            Response::Written(outcome) => Ok(decode(&outcome)?),
+            Response::Written(written) => {
+                let (outcome, first) = decode(&written).or_else(|_| decode(&written).map(|outcome| (outcome, None)))?;
+                Ok((outcome, first.filter(|_| has_id)))
+            }
             _ => Err(unknown_response()),
         }
     }
@@ -166,8 +188,13 @@ impl Inner {
     pub(super) async fn lead(&self, request: Request, timeout: Duration) -> Result<Response, ClusterError> {
         match request {
             Request::Write(envelope) => {
-                let outcome = self.propose(envelope, timeout).await?;
-                Ok(Response::Written(encode(&outcome)?))
+                let (revision, outcome) = self.commit(envelope.clone(), timeout).await?;
+                let first = match outcome.revision {
+                    earlier if earlier < revision => self.first_attempt(earlier, &envelope).await?,
+                    _ => None,
+                };
+                // A node of release 0.1.0 reads the outcome, and ignores what follows.
+                Ok(Response::Written(encode(&(outcome, first))?))
             }
             Request::Membership(MembershipChange { change: Some(change) }) => {
                 let leader = self.change_membership(change, timeout).await?;
@@ -207,11 +234,24 @@ impl Inner {
 
     /// Commits an encoded [`Envelope`].
     pub(super) async fn propose(&self, envelope: Bytes, timeout: Duration) -> Result<Outcome, ClusterError> {
+        Ok(self.commit(envelope, timeout).await?.1)
+    }
+
+    /// `None` if it is this very envelope, which was sent again after a broken connection.
+    async fn first_attempt(&self, revision: u64, envelope: &Bytes) -> Result<Option<FirstAttempt>, ClusterError> {
+        Ok(match self.raft.envelope_at(revision).await {
+            Some(first) if first == envelope => None,
+            Some(first) => Some(FirstAttempt::Known(Box::new(decode::<Envelope>(&first)?.command))),
+            None => Some(FirstAttempt::Purged),
+        })
+    }
+
+    async fn commit(&self, envelope: Bytes, timeout: Duration) -> Result<(u64, Outcome), ClusterError> {
         // A command that cannot be decoded must not get into the log, because it would stop every node that applies it.
         let Envelope { command, .. } = decode(&envelope)?;
         self.check_disk_space(&command)?;
         self.check_cluster_version(&command)?;
-        Ok(self.raft.propose(envelope, timeout).await?)
+        Ok(self.raft.commit(envelope, timeout).await?)
     }
 }
 

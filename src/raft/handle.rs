@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use openraft::ReadPolicy;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::RaftError;
+use openraft::{EntryPayload, ReadPolicy};
 use tokio::runtime::{self, Runtime};
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
@@ -22,7 +22,7 @@ use super::settings::Settings;
 use super::snapshots::{Snapshots, newest_intact};
 use super::state_machine::StateMachine;
 use super::status::{Status, has_lost_quorum};
-use super::types::{Metrics, Proposal, Raft, TypeConfig, revision};
+use super::types::{Metrics, Proposal, Raft, RaftEntry, TypeConfig, decode, revision};
 use super::watchdog::{self, Watchdog};
 use crate::disk::Disk;
 use crate::journal::Journal;
@@ -143,13 +143,18 @@ impl Handle {
         }
     }
 
-    /// The newest snapshot in a folder that is not damaged, for `Store::open`. Blocking.
+    /// The newest snapshot in a folder that is not damaged, for `Store::open`. Changes nothing. Blocking.
     pub fn newest_snapshot(folder: &Path) -> Option<PathBuf> {
-        newest_intact(folder).map(|(path, _)| path)
+        newest_intact(folder, |_| ()).map(|(path, _)| path)
     }
 
     /// Commits an encoded [`Envelope`](crate::store::Envelope) and applies it on this node, which must be the leader.
     pub async fn propose(&self, envelope: Bytes, timeout: Duration) -> Result<Outcome, ProposeError> {
+        Ok(self.commit(envelope, timeout).await?.1)
+    }
+
+    /// Like [`Self::propose`]. Also returns the revision of the entry. The outcome of a repeated request has an earlier one.
+    pub async fn commit(&self, envelope: Bytes, timeout: Duration) -> Result<(u64, Outcome), ProposeError> {
         let (bytes, limit) = (envelope.len(), self.node.settings.max_proposal_bytes);
         if bytes > limit {
             return Err(ProposeError::TooLarge { bytes, limit });
@@ -159,7 +164,19 @@ impl Handle {
             return Err(ProposeError::Refused(lost.to_string()));
         }
         let write = self.node.raft.client_write(Proposal(envelope));
-        Ok(self.wait_with_quorum(timeout, write).await?.data)
+        let written = self.wait_with_quorum(timeout, write).await?;
+        Ok((revision(Some(&written.log_id)), written.data))
+    }
+
+    /// The encoded envelope that was committed at a revision. `None` if the log no longer has it.
+    pub async fn envelope_at(&self, revision: u64) -> Option<Bytes> {
+        let (journal, index) = (self.node.journal.clone(), revision.checked_sub(1)?);
+        let entries = tokio::task::spawn_blocking(move || journal.read(index..revision, 0));
+        let (_, bytes) = entries.await.ok()?.ok()?.pop()?;
+        match decode::<RaftEntry>(&bytes).ok()?.payload {
+            EntryPayload::Normal(Proposal(envelope)) => Some(envelope),
+            EntryPayload::Blank | EntryPayload::Membership(_) => None,
+        }
     }
 
     /// The entry that a node must have applied before a linearizable read. A majority confirms that this node still leads.

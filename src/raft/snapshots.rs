@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::types::{SnapshotMeta, TypeConfig, decode_optional};
-use crate::store::{AppliedState, LoadedSnapshot, SnapshotHeader, Store};
+use crate::store::{AppliedState, LoadedSnapshot, SnapshotHeader, Store, StoreError};
 
 const KEPT_SNAPSHOTS: usize = 2;
 const EXTENSION: &str = "snap";
@@ -82,26 +82,33 @@ impl Snapshots {
     }
 
     pub(super) fn newest(&self) -> io::Result<Option<Snapshot>> {
-        let newest = newest_intact(&self.dir);
+        let newest = newest_intact(&self.dir, rename_damaged);
         let newest = newest.map(|(path, header)| snapshot(&header.applied, path));
         newest.transpose()
     }
 }
 
-/// The newest snapshot that is not damaged. Damaged ones are renamed, so that they are checked only once.
-pub(super) fn newest_intact(dir: &Path) -> Option<(PathBuf, SnapshotHeader)> {
+/// The newest snapshot that can be read. Calls `on_damage` for newer ones whose content is wrong.
+pub(super) fn newest_intact(dir: &Path, on_damage: impl Fn(&Path)) -> Option<(PathBuf, SnapshotHeader)> {
     for (_, path) in list(dir) {
         match Store::verify_snapshot(&path) {
             Ok(header) => return Some((path, header)),
             Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "ignoring a damaged snapshot");
-                if let Err(error) = fs::rename(&path, path.with_extension("damaged")) {
-                    tracing::warn!(path = %path.display(), %error, "cannot rename a damaged snapshot");
+                tracing::warn!(path = %path.display(), %error, "ignoring a snapshot");
+                if matches!(error, StoreError::Damaged { .. }) {
+                    on_damage(&path);
                 }
             }
         }
     }
     None
+}
+
+/// So that it is checked only once.
+fn rename_damaged(path: &Path) {
+    if let Err(error) = fs::rename(path, path.with_extension("damaged")) {
+        tracing::warn!(path = %path.display(), %error, "cannot rename a damaged snapshot");
+    }
 }
 
 /// What openraft needs to know of a snapshot.

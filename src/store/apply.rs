@@ -16,7 +16,7 @@ use super::command::{Command, CommittedEntry, Outcome, Payload, Refusal, Reply, 
 use super::error::StoreError;
 use super::key;
 use super::operators::{NewAccount, OperatorRecord, Role};
-use super::requests::RequestIndex;
+use super::requests::{RequestIndex, is_other_change};
 use super::transaction::{ApplyError, Changes, Transaction};
 use super::view::View;
 use crate::auth::{AuthenticatorKey, AuthenticatorRecord};
@@ -45,6 +45,10 @@ pub(super) fn entry(
     }
     let mut tx = Transaction::new(view, changes, revision, envelope);
     let mut outcome = match requests.recall(&tx)? {
+        Some(first) if is_other_change(&tx, &first, &envelope.command)? => Outcome {
+            revision,
+            reply: Reply::Refused(Refusal::reused_request_id(first.revision)),
+        },
         Some(outcome) => outcome,
         None => {
             let checked = operators::check_author(&tx, envelope.required_role);

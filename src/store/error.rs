@@ -9,6 +9,11 @@ pub enum StoreError {
     Io { action: String, source: io::Error },
     #[error("store: `{what}` is damaged: {why}")]
     Damaged { what: String, why: String },
+    #[error("store: {0} has a format that this release does not know: install the release that wrote it")]
+    UnknownFormat(String),
+    /// The state and the journal do not fit together, and the state may be the last copy of the data.
+    #[error("store: {0}")]
+    Mismatch(String),
 }
 
 impl StoreError {
@@ -35,6 +40,7 @@ impl StoreError {
         use io::ErrorKind as Kind;
         match self {
             Self::Damaged { .. } => true,
+            Self::UnknownFormat(_) | Self::Mismatch(_) => false,
             Self::Io { source, .. } => matches!(
                 source.kind(),
                 Kind::UnexpectedEof | Kind::InvalidData | Kind::InvalidInput | Kind::NotFound | Kind::Other

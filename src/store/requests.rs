@@ -1,14 +1,16 @@
-//! Remembers requests by their ids: a retry gets the first outcome and changes nothing.
+//! Remembers requests by their ids: a retry gets the first outcome and changes nothing. Another change with that id is refused.
 
 use std::collections::{HashMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
-use super::command::Outcome;
+use super::command::{Command, NewUser, Outcome, Refusal, Reply};
 use super::error::StoreError;
+use super::history::ChangeRecord;
 use super::transaction::Transaction;
 use super::view::View;
 use super::{key, value};
+use crate::auth::{AuthenticatorKey, UserRecord};
 
 /// The number of remembered requests. It cannot be configured, because all nodes must answer a retry alike.
 pub(super) const MAX_REMEMBERED: usize = 10_000;
@@ -90,5 +92,59 @@ impl RequestIndex {
     fn add(&mut self, index: u64, name: RequestName) {
         self.indexes.insert(name.clone(), index);
         self.oldest_first.push_back((index, name));
+    }
+}
+
+/// Whether a command differs from the first one with its request id, as far as the state shows: in its kind, its objects or its fields.
+pub(super) fn is_other_change(tx: &Transaction<'_>, first: &Outcome, command: &Command) -> Result<bool, StoreError> {
+    let exists = |owner: &AuthenticatorKey, name: &str| tx.exists(&key::user(&owner.chain, &owner.id, name));
+    Ok(match (&first.reply, command) {
+        // A refusal drops nothing. Each attempt to create an API key has a new id, and all nodes repeat a bootstrap.
+        (Reply::Refused(_), _) | (_, Command::CreateOperator(_) | Command::BootstrapUsers { .. }) => false,
+        // The batches of an import share one record.
+        (Reply::Imported(counts), Command::ImportUsers { owner, rows, .. }) => {
+            counts.total() != rows.len() as u64 || !rows.iter().all(|(name, _)| exists(owner, name))
+        }
+        (Reply::AuthenticatorDeleted { existed: false, .. }, Command::DeleteAuthenticator { key }) => {
+            tx.exists(&key::authenticator(&key.chain, &key.id))
+        }
+        _ => change_at(tx, first.revision)?.map(|change| change.summary) != command.summary(),
+    })
+}
+
+/// A binary search. Only the newest changes are kept.
+fn change_at(tx: &Transaction<'_>, revision: u64) -> Result<Option<ChangeRecord>, StoreError> {
+    let mut numbers = 1..tx.last_number(key::CHANGES) + 1;
+    while !numbers.is_empty() {
+        let middle = numbers.start.midpoint(numbers.end);
+        match tx.get::<ChangeRecord>(&key::numbered(key::CHANGES, &[middle]))? {
+            Some(change) if change.revision == revision => return Ok(Some(change)),
+            Some(change) if change.revision > revision => numbers.end = middle,
+            _ => numbers.start = middle + 1,
+        }
+    }
+    Ok(None)
+}
+
+impl Refusal {
+    /// For a change with the request id of another one, which was applied at `revision`. It is never stored.
+    pub fn reused_request_id(revision: u64) -> Self {
+        let why =
+            format!("was already used for another change, at revision {revision}. Nothing was changed: use a new id");
+        Self::invalid("request_id", why)
+    }
+}
+
+/// The values with which a user was created, if it has not changed since.
+impl From<UserRecord> for NewUser {
+    fn from(user: UserRecord) -> Self {
+        Self {
+            password: user.password,
+            is_superuser: user.is_superuser,
+            disabled: user.disabled,
+            expires_at: user.expires_at,
+            attributes: user.attributes,
+            acl: user.acl,
+        }
     }
 }

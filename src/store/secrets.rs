@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use zeroize::Zeroizing;
 
 use super::cipher::{OpenKeys, WrappedKeys};
 use super::command::{Command, Reply, RewrittenRecord};
@@ -38,6 +39,15 @@ impl Store {
             *text = keys.as_ref()?.encrypt(&place, text)?;
         }
         Some(command)
+    }
+
+    /// Reverses [`Self::encrypt`].
+    pub fn decrypted(&self, mut command: Command) -> Command {
+        let decoded = self.view().decoded.load_full();
+        for (place, text) in secrets_in(&mut command) {
+            decoded.decrypt(&place, text);
+        }
+        command
     }
 
     /// Decrypts the users and authenticators that a command has returned.
@@ -76,7 +86,7 @@ impl Store {
         for record in users.chain(others) {
             let (key, old) = record?;
             if key.as_slice() > after
-                && let Some(new) = reencrypt(keys, &key, &old)
+                && let Some(new) = replace_secret(&key, &old, |place, text| keys.reencrypt(place, text))
             {
                 bytes += key.len() + new.len();
                 records.push(RewrittenRecord {
@@ -90,6 +100,14 @@ impl Store {
             }
         }
         Ok(records)
+    }
+}
+
+impl Command {
+    /// Empties its password hashes and settings, and returns them in their order.
+    pub fn take_secrets(&mut self) -> Vec<Zeroizing<String>> {
+        let secrets = secrets_in(self).into_iter();
+        secrets.map(|(_, text)| std::mem::take(text).into()).collect()
     }
 }
 
@@ -174,16 +192,21 @@ fn secrets_in(command: &mut Command) -> Vec<SecretField<'_>> {
     }
 }
 
-fn reencrypt(keys: &OpenKeys, key: &[u8], bytes: &[u8]) -> Option<Vec<u8>> {
+/// The record with another secret. `new` gets the place of the secret and its text. `None` if it returns that, or there is no secret.
+pub(super) fn replace_secret(
+    key: &[u8],
+    bytes: &[u8],
+    new: impl FnOnce(&[u8], &str) -> Option<String>,
+) -> Option<Vec<u8>> {
     match *key.first()? {
-        key::USERS => rewrite(keys, bytes, |user: &mut UserRecord| {
+        key::USERS => rewrite(new, bytes, |user: &mut UserRecord| {
             Some((key.to_vec(), user.password.expose_mut()))
         }),
-        key::ACCOUNTS => rewrite(keys, bytes, |account: &mut AccountRecord| {
+        key::ACCOUNTS => rewrite(new, bytes, |account: &mut AccountRecord| {
             Some((key.to_vec(), account.password.expose_mut()))
         }),
-        key::AUTHENTICATORS => rewrite(keys, bytes, |record| Some(settings(record))),
-        _ => rewrite(keys, bytes, |version: &mut Version| match &mut version.content {
+        key::AUTHENTICATORS => rewrite(new, bytes, |record| Some(settings(record))),
+        _ => rewrite(new, bytes, |version: &mut Version| match &mut version.content {
             Some(VersionContent::Authenticator(record)) => Some(settings(record)),
             _ => None,
         }),
@@ -191,12 +214,12 @@ fn reencrypt(keys: &OpenKeys, key: &[u8], bytes: &[u8]) -> Option<Vec<u8>> {
 }
 
 fn rewrite<T: Serialize + DeserializeOwned>(
-    keys: &OpenKeys,
+    new: impl FnOnce(&[u8], &str) -> Option<String>,
     bytes: &[u8],
     secret: impl FnOnce(&mut T) -> Option<SecretField<'_>>,
 ) -> Option<Vec<u8>> {
     let mut record = value::decode(bytes).ok()?;
     let (place, text) = secret(&mut record)?;
-    *text = keys.reencrypt(&place, text)?;
+    *text = new(&place, text)?;
     value::encode(&record).ok()
 }

@@ -24,6 +24,7 @@ mod history;
 mod model;
 mod paging;
 mod refusals;
+mod reused_ids;
 mod sessions;
 mod snapshots;
 mod upgrades;

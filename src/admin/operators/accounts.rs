@@ -47,7 +47,8 @@ impl Admin {
             role,
             password: self.hash_account_password(&password).await?,
         };
-        let outcome = self.write(options, Command::CreateAccount { account }).await?;
+        let command = Command::CreateAccount { account };
+        let outcome = self.write_with_passwords(options, command, &[Some(password)]).await?;
         tracing::info!(account = name, ?role, by = options.by, "account created");
         account_from_outcome(options, outcome)
     }
@@ -81,8 +82,8 @@ impl Admin {
             name: name.to_owned(),
             change,
         };
-        let outcome = self.write(options, command).await?;
         let new_password = password.is_some();
+        let outcome = self.write_with_passwords(options, command, &[password]).await?;
         tracing::info!(account = name, ?role, new_password, by = options.by, "account changed");
         account_from_outcome(options, outcome)
     }

@@ -42,6 +42,7 @@ impl Admin {
         violations.extend(check_rules(&draft.acl));
         let checked = check_in_databases(&draft, &databases, &mut violations);
         AdminError::unless_empty(violations)?;
+        let plain: Vec<_> = checked.iter().map(|(_, password)| password.plain()).collect();
         let mut users = Vec::new();
         for (key, password) in checked {
             let user = NewUser {
@@ -54,7 +55,8 @@ impl Admin {
             };
             users.push((key, user));
         }
-        User::from_outcome(options, self.write(options, Command::CreateUsers { users }).await?)
+        let command = Command::CreateUsers { users };
+        User::from_outcome(options, self.write_with_passwords(options, command, &plain).await?)
     }
 
     /// The databases in which the user is created, with the algorithms of their passwords.

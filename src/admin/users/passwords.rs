@@ -33,6 +33,15 @@ pub(crate) enum CheckedPassword {
     Record(PasswordRecord),
 }
 
+impl CheckedPassword {
+    pub(crate) fn plain(&self) -> Option<Secret> {
+        match self {
+            Self::Plain(password, _) => Some(password.clone()),
+            Self::Record(_) => None,
+        }
+    }
+}
+
 impl NewPassword {
     /// Whether it is a hash that names its algorithm, so that the settings of the authenticator do not matter.
     pub(crate) fn names_algorithm(&self) -> bool {

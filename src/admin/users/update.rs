@@ -67,11 +67,12 @@ impl Admin {
             }
         };
         AdminError::unless_empty(violations)?;
+        let plain = [password.as_ref().and_then(|password| password.plain())];
         if let Some(password) = password {
             change.password = Some(self.hash_password(password).await?);
         }
         let command = Command::UpdateUser { key, change };
-        User::from_outcome(options, self.write(options, command).await?)
+        User::from_outcome(options, self.write_with_passwords(options, command, &plain).await?)
     }
 
     /// Deletes a user. Returns the revision. With `can_restore`, the same operator can undo it for half an hour.

@@ -274,7 +274,7 @@ impl TestCluster {
 
     /// Sends `content` as the newest snapshot of `from`.
     pub(super) async fn send_snapshot(&self, from: u64, to: u64, content: Vec<u8>) -> Result<Bytes, String> {
-        let (_, header) = snapshots::newest_intact(&self.folder(from).join("snapshots")).unwrap();
+        let (_, header) = snapshots::newest_intact(&self.folder(from).join("snapshots"), |_| ()).unwrap();
         let meta = snapshots::meta(&header.applied).unwrap();
         let vote = Vote {
             leader_id: *meta.last_log_id.unwrap().committed_leader_id(),

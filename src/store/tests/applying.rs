@@ -188,11 +188,7 @@ fn a_retried_request_is_applied_once() {
     let file = write_snapshot(&store, dir.path());
     let (_other, other) = new_store();
     install(&other, &file).unwrap();
-    assert_eq!(
-        other.apply(&[request(5, "r", delete_user("ann"))]).unwrap()[0].revision,
-        2
-    );
-    assert!(read(&other, "ann").is_some());
+    assert_eq!(other.apply(&[request(5, "r", create_user("ann"))]).unwrap(), first[..1]);
 }
 
 #[test]

@@ -17,7 +17,7 @@ use crate::admin::audit::audit_object;
 use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::handle::{Admin, WriteOptions, accepted};
 use crate::admin::users::passwords::choose_algorithm;
-use crate::auth::{PasswordRecord, UserDirectory as _, UserRecord};
+use crate::auth::{PasswordRecord, Secret, UserDirectory as _, UserRecord};
 use crate::hash::{Algorithm, HashError};
 use crate::store::{self, Command, ImportCounts, NewUser, OnConflict, Outcome, Reply};
 use crate::wire::pb::v1::ImportUsersProgress;
@@ -139,6 +139,9 @@ impl Admin {
     }
 }
 
+/// A row to write, and its password if the file has it in plain text.
+type HashedUser = ((String, NewUser), Option<Secret>);
+
 /// An import that is running.
 struct ImportTask {
     admin: Admin,
@@ -196,7 +199,7 @@ impl ImportTask {
     }
 
     /// Hashes the passwords of a batch. A dry run counts what would happen instead.
-    async fn prepare(&self, mut batch: Batch) -> Result<(Batch, Vec<(String, NewUser)>), AdminError> {
+    async fn prepare(&self, mut batch: Batch) -> Result<(Batch, Vec<HashedUser>), AdminError> {
         let users = std::mem::take(&mut batch.users);
         if self.options.dry_run {
             let owner = &self.options.owner;
@@ -214,9 +217,9 @@ impl ImportTask {
         clippy::disallowed_methods,
         reason = "backoff: nothing reports when the hashing queue has room"
     )]
-    async fn hash(&self, user: ImportedUser) -> Result<(String, NewUser), AdminError> {
+    async fn hash(&self, user: ImportedUser) -> Result<HashedUser, AdminError> {
         let mut record = user.record;
-        if let Some(password) = user.plain_password {
+        if let Some(password) = &user.plain_password {
             let deadline = Instant::now() + HASH_TIMEOUT;
             record.password = loop {
                 match self.admin.hasher.hash(&self.algorithm, password.expose()).await {
@@ -225,7 +228,7 @@ impl ImportTask {
                 }
             };
         }
-        Ok((user.user_id, record))
+        Ok(((user.user_id, record), user.plain_password))
     }
 
     /// Commits a batch, and waits for a new leader if there is none. The request id makes sure that it is applied once.
@@ -237,11 +240,12 @@ impl ImportTask {
         &self,
         first_row: u64,
         row_count: u64,
-        users: Vec<(String, NewUser)>,
+        users: Vec<HashedUser>,
     ) -> Result<Option<Outcome>, AdminError> {
         if users.is_empty() {
             return Ok(None);
         }
+        let (users, plain): (Vec<_>, Vec<_>) = users.into_iter().unzip();
         let owner = self.options.owner.clone();
         let command = match self.bootstrap_file.clone() {
             Some(source) => Command::BootstrapUsers {
@@ -263,7 +267,7 @@ impl ImportTask {
         };
         let deadline = Instant::now() + QUORUM_TIMEOUT;
         loop {
-            let result = Box::pin(self.admin.cluster.write(&options, command.clone())).await;
+            let result = Box::pin(self.admin.cluster.write_once(&options, command.clone())).await;
             match result.map_err(AdminError::from) {
                 Err(
                     AdminError::Deadline(_)
@@ -272,7 +276,13 @@ impl ImportTask {
                         ..
                     },
                 ) if Instant::now() < deadline => tokio::time::sleep(QUORUM_RETRY).await,
-                result => return accepted(result?).map(Some),
+                result => {
+                    let (outcome, first) = result?;
+                    if let Some(first) = first {
+                        Box::pin(self.admin.check_retry(first, &outcome, command, &plain)).await?;
+                    }
+                    return accepted(outcome).map(Some);
+                }
             }
         }
     }

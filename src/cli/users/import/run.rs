@@ -61,8 +61,17 @@ pub(in crate::cli) struct ImportArgs {
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "60s")]
     retry_for: Duration,
     /// Leave out the first rows, because an earlier import has finished them
-    #[arg(long, value_name = "ROWS", default_value_t = 0, hide_default_value = true)]
+    #[arg(
+        long,
+        alias = "resume-after-row",
+        value_name = "ROWS",
+        default_value_t = 0,
+        hide_default_value = true
+    )]
     skip_rows: u64,
+    /// The former name of `--request-id`
+    #[arg(long, hide = true, value_name = "ID")]
+    import_id: Option<String>,
     #[command(flatten)]
     database: DatabaseOptions,
 }
@@ -110,7 +119,7 @@ pub(in crate::cli) async fn run(options: ImportArgs, global: &GlobalOptions) -> 
             dry_run: options.dry_run,
             all_or_nothing: options.all_or_nothing,
             algorithm: options.algorithm,
-            request_id: global.request_id(),
+            request_id: options.import_id.unwrap_or_else(|| global.request_id()),
             skip_rows: options.skip_rows,
         },
     };
