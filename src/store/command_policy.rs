@@ -4,11 +4,18 @@ use super::command::{Command, WriteOptions};
 use super::operators::Role;
 
 impl Command {
-    /// Whether it is accepted when disks are almost full: deletions, and what operators need to sign in and delete.
+    /// Whether it is accepted when disks are almost full: deletions, changes that can take rights away, and what operators need to
+    /// sign in for them.
     pub const fn is_allowed_on_low_disk(&self) -> bool {
         matches!(
             self,
-            Self::DeleteUser { .. }
+            Self::UpdateUser { .. }
+                | Self::UpdateAuthenticator { .. }
+                | Self::UpdateChainRules { .. }
+                | Self::UpdateSettings { .. }
+                | Self::UpdateAccount { .. }
+                | Self::RotateOperator { .. }
+                | Self::DeleteUser { .. }
                 | Self::DeleteUsers { .. }
                 | Self::DeleteAuthenticator { .. }
                 | Self::DeleteOperator { .. }

@@ -1,12 +1,17 @@
 //! A full disk.
 
 use anyhow::{Result, bail};
-use cluster_tests::calls::{create_built_in, create_user, delete_user, is_allowed, reason_of, status, take_snapshot};
+use cluster_tests::calls::{
+    create_built_in, create_operator, create_user, delete_user, is_allowed, reason_of, status, take_snapshot,
+};
 use cluster_tests::small_disk::{SmallDisk, ran_with_own_mounts};
 use cluster_tests::{Options, node_binary, wait_for};
 use portcullis::wire::Client;
+use portcullis::wire::pb::v1::Role;
 use serde_json::json;
 use tonic::Code;
+
+use crate::cli::succeed;
 
 const MIB: u64 = 1 << 20;
 
@@ -41,10 +46,15 @@ async fn a_node_with_a_full_disk_answers_logins_and_starts() -> Result<()> {
     for name in ["ada", "joan"] {
         create_user(&client, name, "secret").await?;
     }
+    let broker = create_operator(&client, "broker", Role::Client).await?;
+    let broker = broker.operator.unwrap_or_default();
 
     disk.fill(8 * MIB)?;
     refuses_new_users(&client).await?;
     assert!(is_allowed(&client, "ada", "secret").await?);
+    succeed(&cluster, &["user", "update", "joan", "--disabled", "true"]).await?;
+    assert!(!is_allowed(&client, "joan", "secret").await?);
+    succeed(&cluster, &["operator", "rotate", &broker.id]).await?;
     delete_user(&client, "joan").await?;
     assert!(take_snapshot(&client).await.is_err());
     let node = status(&client).await?;
