@@ -1,9 +1,10 @@
-//! A rolling upgrade and a rollback with two builds.
+//! A rolling upgrade and a rollback with two builds: the last release and this one, and this one and the next.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use cluster_tests::calls::{all_log_in, create_user, is_allowed};
+use cluster_tests::calls::{all_log_in, create_user, is_allowed, new_user};
 use cluster_tests::load::Load;
 use cluster_tests::other_version::propose_encoded;
 use cluster_tests::{Cluster, Options, TIMEOUT, node_binary, wait_for};
@@ -50,6 +51,52 @@ async fn finalise(cluster: &Cluster) -> Result<u32> {
         .await?
         .into_inner()
         .cluster_version)
+}
+
+/// Each node takes a write, and each other node its retry. The two can run different releases.
+async fn write_and_retry(cluster: &Cluster, step: &str) -> Result<Vec<String>> {
+    let mut names = Vec::new();
+    for first in cluster.ids() {
+        let (name, mut revisions) = (format!("{step}-{first}"), BTreeSet::new());
+        for id in [first].into_iter().chain(cluster.others(first)) {
+            let user = wait_for("a write", async || {
+                let mut users = cluster.try_client(id).await?.users();
+                Ok(Some(users.create(new_user(&name, &name, &name)).await?))
+            });
+            revisions.insert(user.await?.into_inner().revision);
+        }
+        ensure!(revisions.len() == 1, "`{name}` was written at {revisions:?}");
+        names.push(name);
+    }
+    Ok(names)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the build of the last release: run cluster-tests/upgrade"]
+async fn an_upgrade_from_the_last_release_and_back_under_load_loses_nothing() -> Result<()> {
+    let (old, new) = (&*std::env::var("RELEASED_PROGRAM")?, node_binary!());
+    let mut cluster = Options::new(old, 3).with_small_snapshots().start().await?;
+    create_user(&cluster.client(1).await?, "ada", "pw").await?;
+    cluster.agree().await?;
+    let (load, mut users, mut logins) = (Load::start(&cluster, 2, Duration::from_millis(20))?, Vec::new(), 0);
+    for (round, binary) in [new, old, new].into_iter().enumerate() {
+        for id in cluster.ids() {
+            logins += replace(&mut cluster, id, binary).await?;
+            users.extend(write_and_retry(&cluster, &format!("step-{round}-{id}")).await?);
+        }
+    }
+    let acknowledged = load.finish().await?;
+    ensure!(
+        acknowledged.len() >= 50,
+        "only {} writes were acknowledged",
+        acknowledged.len()
+    );
+    users.extend(acknowledged);
+    cluster.agree().await?;
+    wait_for("the end of the upgrade", async || finalise(&cluster).await.map(Some)).await?;
+    all_log_in(&cluster.client(3).await?, &users).await?;
+    println!("{} writes and {logins} logins, none lost or failed", users.len());
+    cluster.passed()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
