@@ -1,6 +1,7 @@
 //! Starts the parts of a node, runs them, and stops them in order.
 
 pub mod control;
+mod format;
 mod listeners;
 mod local_node;
 pub mod restore;

@@ -106,6 +106,9 @@ pub(super) async fn restore(options: RestoreOptions) -> anyhow::Result<ExitCode>
         .await
         .map_err(failed)?;
     print(&format!("Found {}", pending.description))?;
+    if let Some(warning) = &pending.warning {
+        note(&format!("warning: {warning}"));
+    }
     ensure!(
         options.yes || confirm("Later changes are lost, and the old members cannot return. Restore?")?,
         "nothing was restored"

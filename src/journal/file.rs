@@ -5,7 +5,10 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use redb::{Database, DatabaseError, Durability, ReadableDatabase, ReadableTable, StorageError, TableDefinition};
+use redb::backends::InMemoryBackend;
+use redb::{
+    Database, DatabaseError, Durability, ReadableDatabase, ReadableTable, StorageBackend, StorageError, TableDefinition,
+};
 use serde::{Deserialize, Serialize};
 
 use super::error::{JournalError, disk_error, redb_error};
@@ -16,6 +19,7 @@ const ENTRIES: TableDefinition<'static, u64, &'static [u8]> = TableDefinition::n
 const VALUES: TableDefinition<'static, &'static str, &'static [u8]> = TableDefinition::new("values");
 
 const FILE_NAME: &str = "journal.redb";
+const LOCK_NAME: &str = "LOCK";
 const CACHE_BYTES: usize = 32 << 20;
 
 /// A change of the file.
@@ -34,7 +38,7 @@ pub(super) struct JournalFile {
     database: Database,
     path: PathBuf,
     /// redb locks its file too, but not while it is being created.
-    _lock: File,
+    _lock: Option<File>,
 }
 
 impl JournalFile {
@@ -49,12 +53,33 @@ impl JournalFile {
         Ok(Self {
             database: open_database(&path)?,
             path,
+            _lock: Some(lock),
+        })
+    }
+
+    pub(super) fn exists(dir: &Path) -> bool {
+        dir.join(FILE_NAME).exists()
+    }
+
+    /// Opens a copy in memory, because redb writes to every file that it opens or repairs.
+    pub(super) fn open_copy(dir: &Path) -> Result<Self, JournalError> {
+        let lock = File::open(dir.join(LOCK_NAME)).ok();
+        let lock = lock.map(|file| try_lock(file, dir)).transpose()?;
+        let (path, memory) = (dir.join(FILE_NAME), InMemoryBackend::new());
+        let copy = |bytes: Vec<u8>| {
+            memory.set_len(bytes.len() as u64)?;
+            StorageBackend::write(&memory, 0, &bytes)
+        };
+        std::fs::read(&path).and_then(copy).map_err(disk_error("read"))?;
+        Ok(Self {
+            database: builder().create_with_backend(memory).map_err(open_error(&path))?,
+            path,
             _lock: lock,
         })
     }
 
-    /// Reads the values and checks all entries.
-    pub(super) fn load(&self, node_id: u64, max_recent_bytes: usize) -> Result<LogView, JournalError> {
+    /// Reads the values and checks all entries. Without `node_id`, it can belong to any node.
+    pub(super) fn load(&self, node_id: Option<u64>, max_recent_bytes: usize) -> Result<LogView, JournalError> {
         let transaction = self.database.begin_read().map_err(redb_error("read"))?;
         let values = transaction.open_table(VALUES).map_err(redb_error("read"))?;
         let value = |name: &str| -> Result<Option<Bytes>, JournalError> {
@@ -65,7 +90,7 @@ impl JournalFile {
         };
         let identity = value("identity")?.ok_or_else(|| JournalError::Damaged("it has no identity".to_owned()))?;
         let identity: NodeIdentity = decode(&identity)?;
-        if identity.node_id != node_id {
+        if let Some(node_id) = node_id.filter(|id| *id != identity.node_id) {
             let why = format!("it belongs to node {}, not to node {node_id}", identity.node_id);
             return Err(JournalError::Refused(why));
         }
@@ -192,12 +217,18 @@ fn create(dir: &Path, path: &Path, node_id: u64) -> Result<(), JournalError> {
 }
 
 fn open_database(path: &Path) -> Result<Database, JournalError> {
+    builder().create(path).map_err(open_error(path))
+}
+
+fn builder() -> redb::Builder {
+    let mut builder = redb::Builder::new();
+    builder.set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true);
+    builder
+}
+
+fn open_error(path: &Path) -> impl FnOnce(DatabaseError) -> JournalError {
     use std::io::ErrorKind::{InvalidData, UnexpectedEof};
-    let opened = redb::Builder::new()
-        .set_cache_size(CACHE_BYTES)
-        .set_check_integrity_on_open(true)
-        .create(path);
-    opened.map_err(|error| match error {
+    move |error| match error {
         DatabaseError::DatabaseAlreadyOpen => JournalError::Locked(path.display().to_string()),
         DatabaseError::UpgradeRequired(version) => {
             JournalError::Refused(format!("its file format {version} is not supported"))
@@ -206,13 +237,17 @@ fn open_database(path: &Path) -> Result<Database, JournalError> {
             JournalError::Damaged(why.to_string())
         }
         other => redb_error("open")(other),
-    })
+    }
 }
 
 fn lock(dir: &Path) -> Result<File, JournalError> {
     let mut options = File::options();
     let options = options.create(true).truncate(false).write(true);
-    let file = options.open(dir.join("LOCK")).map_err(disk_error("open its lock"))?;
+    let file = options.open(dir.join(LOCK_NAME)).map_err(disk_error("open its lock"))?;
+    try_lock(file, dir)
+}
+
+fn try_lock(file: File, dir: &Path) -> Result<File, JournalError> {
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(std::fs::TryLockError::WouldBlock) => Err(JournalError::Locked(dir.display().to_string())),

@@ -1,6 +1,7 @@
 //! The handle on the journal: reads it, and queues changes for the writer thread.
 
 use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
@@ -89,8 +90,27 @@ pub(super) struct SharedJournal {
 impl Journal {
     /// Opens or creates the journal. Other processes cannot open it until it is closed. Blocking.
     pub fn open(dir: &Path, node_id: u64, settings: &Settings) -> Result<Self, JournalError> {
-        let file = JournalFile::open(dir, node_id)?;
-        let view = file.load(node_id, settings.tail_bytes)?;
+        Self::start(|| JournalFile::open(dir, node_id), Some(node_id), settings)
+    }
+
+    /// Opens a copy in memory, and changes nothing in the folder. Its node cannot start until the copy is closed. Blocking.
+    pub fn open_copy(dir: &Path) -> Result<Self, JournalError> {
+        Self::start(|| JournalFile::open_copy(dir), None, &Settings::default())
+    }
+
+    pub fn exists(dir: &Path) -> bool {
+        JournalFile::exists(dir)
+    }
+
+    fn start(
+        open: impl FnOnce() -> Result<JournalFile, JournalError>,
+        node_id: Option<u64>,
+        settings: &Settings,
+    ) -> Result<Self, JournalError> {
+        let load = || open().and_then(|file| Ok((file.load(node_id, settings.tail_bytes)?, file)));
+        // redb panics on some kinds of damage, such as a file that is cut short.
+        let loaded = catch_unwind(AssertUnwindSafe(load));
+        let (view, file) = loaded.map_err(|_| JournalError::Damaged("redb panicked while reading it".to_owned()))??;
         let shared = Arc::new(SharedJournal {
             view: Mutex::new(view),
             file: RwLock::new(Some(file)),
@@ -121,6 +141,11 @@ impl Journal {
     pub fn has_log(&self) -> bool {
         let view = self.shared.view();
         view.last.is_some() || view.purged.is_some()
+    }
+
+    /// The index of the oldest entry that was not purged.
+    pub fn first_index(&self) -> u64 {
+        self.shared.view().first
     }
 
     /// Joins a cluster, durably. Refused if the node belongs to another one. Blocking.

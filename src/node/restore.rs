@@ -3,6 +3,9 @@
 //! The new files are built beside the old ones, and one rename commits them. The node gets a new key and the cluster a new id, so
 //! it refuses the members of the old cluster.
 
+mod format_0;
+mod source;
+
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -10,6 +13,8 @@ use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 use zeroize::Zeroizing;
 
+use self::source::FolderJournal;
+use super::format;
 use super::storage::{
     ID_FILE, RESTORED, RESTORING, Storage, create_private_folder, finish_restore, node_id, remove_unfinished_restores,
 };
@@ -17,7 +22,6 @@ use crate::auth::{Clock as _, ClusterKey, SystemClock};
 use crate::cluster::{RootKeys, SecretsSettings};
 use crate::config::Settings;
 use crate::disk::write_private;
-use crate::journal::Journal;
 use crate::raft::{self, Member};
 use crate::store::{Command, Envelope, NEWEST_VERSION, SNAPSHOT_FORMAT, Store, WriteOptions, check_version};
 
@@ -44,11 +48,13 @@ pub async fn check_root_key(file: &Path, key_source: &str) -> Result<()> {
 pub struct PendingRestore {
     /// What the source contains.
     pub description: String,
+    /// What the source lacks.
+    pub warning: Option<String>,
     pub cluster_id: String,
     data_dir: PathBuf,
     folder: TempDir,
     /// Its lock keeps the node from starting.
-    _journal: Option<Journal>,
+    _journal: FolderJournal,
 }
 
 impl PendingRestore {
@@ -56,6 +62,7 @@ impl PendingRestore {
     pub async fn prepare(mut settings: Settings, source: &Path, key_source: Option<&str>) -> Result<Self> {
         super::protect_secrets()?;
         let data_dir = settings.node.data_dir.clone();
+        format::check_marker(&data_dir)?;
         create_private_folder(&data_dir)?;
         if rustix::process::geteuid().is_root() && fs::metadata(&data_dir)?.uid() != 0 {
             return Err("run this as the user of the node: `runuser -u portcullis -- portcullis restore …`".into());
@@ -70,8 +77,8 @@ impl PendingRestore {
         }
         finish_restore(&data_dir)?;
         let is_in_place = fs::canonicalize(source)? == fs::canonicalize(&data_dir)?;
-        let journal = open_journal(&settings, &data_dir)?;
-        if !is_in_place && journal.as_ref().is_some_and(Journal::has_log) {
+        let journal = FolderJournal::open(&settings, &data_dir)?;
+        if !is_in_place && journal.has_log() {
             return Err(format!(
                 "`{}` already has the data of a cluster: move the folder away, or use an empty one",
                 data_dir.display()
@@ -86,25 +93,29 @@ impl PendingRestore {
             .try_for_each(|name| create_private_folder(&new.join(name)))?;
         settings.node.data_dir.clone_from(&new);
 
+        let mut warning = None;
         let (store, old_cluster) = if source.is_dir() {
             let log = if is_in_place {
                 journal.clone()
             } else {
-                open_journal(&settings, source)?
+                FolderJournal::open(&settings, source)?
             };
-            copy_node(
-                &settings,
-                source,
-                &log.filter(Journal::has_log)
-                    .ok_or("this is not the data folder of a member")?,
-                &copy,
-            )?
+            warning = log.warning();
+            match &log {
+                FolderJournal::FormatZero(log) => {
+                    format_0::copy_node(&settings, source, log, &copy, key_source).await?
+                }
+                _ => source::copy_node(&settings, source, &log, &copy)?,
+            }
         } else {
             (
                 Store::open(&copy, 1, Some(source), &settings.store)?.0,
                 Store::verify_snapshot(source)?.cluster_id,
             )
         };
+        if store.applied().index == 0 {
+            return Err("it has no data of a cluster: it is not the data folder of a member".into());
+        }
         check_version(store.cluster_version(), NEWEST_VERSION)?;
         provide_root_key(&settings, &store, key_source).await?;
         let description = format!(
@@ -115,6 +126,7 @@ impl PendingRestore {
         let cluster_id = found_cluster(&settings, store, old_cluster).await?;
         Ok(Self {
             description,
+            warning,
             cluster_id,
             data_dir,
             folder,
@@ -133,42 +145,6 @@ impl PendingRestore {
     }
 }
 
-/// `None` if no node has used this data folder. Fails if its node runs.
-fn open_journal(settings: &Settings, data: &Path) -> Result<Option<Journal>> {
-    if !data.join("journal").exists() {
-        return Ok(None);
-    }
-    let id = fs::read_to_string(data.join(ID_FILE))?.trim().parse()?;
-    Ok(Some(
-        Journal::open(&data.join("journal"), id, &settings.journal)
-            .map_err(|error| format!("{error}; the node must be stopped"))?,
-    ))
-}
-
-/// Copies the state and the root key of a node, and applies the rest of its log to the copy. Also returns its cluster id.
-fn copy_node(settings: &Settings, source: &Path, journal: &Journal, copy: &Path) -> Result<(Store, String)> {
-    let (identity, snapshot, file) = (
-        journal.identity(),
-        raft::Handle::newest_snapshot(&source.join("snapshots")),
-        copy.with_extension("snap"),
-    );
-    let (old, _) = Store::open(
-        &source.join("state"),
-        identity.incarnation,
-        snapshot.as_deref(),
-        &settings.store,
-    )?;
-    old.write_snapshot(&file, "")?;
-    old.close()?;
-    drop(old);
-    let (store, _) = Store::open(copy, 1, Some(&file), &settings.store)?;
-    raft::restore::apply_log(journal, &store)?;
-    if let Ok(keys) = fs::read(source.join("root.key")).map(Zeroizing::new) {
-        write_private(&settings.node.data_dir.join("root.key"), &keys)?;
-    }
-    Ok((store, identity.cluster_id.unwrap_or_default()))
-}
-
 /// Fails unless the node will be able to decrypt the data. With `root_key = "auto"`, the node stores the key.
 async fn provide_root_key(settings: &Settings, store: &Store, key_source: Option<&str>) -> Result<()> {
     let data = &settings.node.data_dir;
@@ -182,12 +158,14 @@ async fn provide_root_key(settings: &Settings, store: &Store, key_source: Option
     }
     let key = require_root_key(store)?;
     if let Ok(None) = configured {
-        write_private(
-            &data.join("root.key"),
-            Zeroizing::new(hex::encode(key.expose()) + "\n").as_bytes(),
-        )?;
+        store_root_key(data, &key)?;
     }
     Ok(())
+}
+
+fn store_root_key(data: &Path, key: &ClusterKey) -> std::io::Result<()> {
+    let text = Zeroizing::new(hex::encode(key.expose()) + "\n");
+    write_private(&data.join("root.key"), text.as_bytes())
 }
 
 fn only_source(key_source: &str) -> SecretsSettings {

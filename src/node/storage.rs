@@ -4,14 +4,15 @@ use std::fs;
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
+use super::format::{self, FORMAT_FILE, FolderFormat};
 use super::{NodeError, start_error};
 use crate::auth::{Clock as _, SystemClock};
 use crate::config::Settings;
 use crate::disk::{Disk, read_or_create, write_private};
-use crate::journal::Journal;
+use crate::journal::{Journal, JournalError};
 use crate::net::PeerTls;
 use crate::raft;
-use crate::store::{NEWEST_VERSION, Store, check_version};
+use crate::store::{JournalFacts, NEWEST_VERSION, Store, StoreError, check_version};
 
 pub(super) const ID_FILE: &str = "identity/node-id";
 /// The prefix of the folder in which a restore builds its files.
@@ -33,7 +34,9 @@ impl Storage {
     /// Opens the journal and the store. If the store is damaged, it is built again from the newest snapshot.
     pub(super) fn open(settings: &Settings) -> Result<Self, NodeError> {
         let data = &settings.node.data_dir;
+        format::check_marker(data).map_err(NodeError::Start)?;
         finish_restore(data).map_err(start_error("cannot finish the restore"))?;
+        check_folder(data).map_err(NodeError::Start)?;
         let [journal, state, snapshots, backend_files, identity] =
             ["journal", "state", "snapshots", "kept", "identity"].map(|name| data.join(name));
         for folder in [data, &journal, &state, &snapshots, &backend_files, &identity] {
@@ -44,20 +47,36 @@ impl Storage {
         let id = node_id(settings).map_err(start_error(&format!("cannot use `{ID_FILE}` in the data folder")))?;
         let tls = PeerTls::open(&identity, &settings.peer.tls)
             .map_err(start_error("cannot use the certificate for the peer port"))?;
-        let journal = Journal::open(&journal, id, &settings.journal).map_err(start_error("cannot open the journal"))?;
+        let journal = Journal::open(&journal, id, &settings.journal).map_err(|error| match error {
+            JournalError::Damaged(_) => NodeError::Start(with_way_out(&error, data)),
+            _ => start_error("cannot open the journal")(error),
+        })?;
         remove_unfinished_restores(data).map_err(start_error("cannot remove the files of an interrupted restore"))?;
-        let incarnation = journal.identity().incarnation;
+        let facts = JournalFacts {
+            incarnation: Some(journal.identity().incarnation),
+            first_index: journal.first_index(),
+        };
         let snapshot = raft::Handle::newest_snapshot(&snapshots);
-        let (store, damage) = Store::open(&state, incarnation, snapshot.as_deref(), &settings.store)
-            .map_err(start_error("cannot open the store"))?;
+        let opened = Store::open_beside(&state, facts, snapshot.as_deref(), &settings.store);
+        let (store, damage) = opened.map_err(|error| match error {
+            StoreError::Mismatch(why) => NodeError::Start(with_way_out(&why, data)),
+            _ => start_error("cannot open the store")(error),
+        })?;
         check_version(store.cluster_version(), NEWEST_VERSION).map_err(NodeError::Start)?;
         if let Some(reason) = damage {
             let revision = store.applied().index;
-            tracing::warn!(
-                reason,
-                revision,
-                "store rebuilt from a snapshot; the journal has the later changes"
-            );
+            let from = if snapshot.is_some() {
+                "snapshot and journal"
+            } else {
+                "journal"
+            };
+            tracing::warn!(reason, revision, from, "store rebuilt");
+        }
+        // A full disk must not prevent the start. Without the file, the folder is recognised by its content.
+        if !data.join(FORMAT_FILE).exists()
+            && let Err(error) = format::write_marker(data)
+        {
+            tracing::warn!(file = FORMAT_FILE, %error, "file not written");
         }
         Ok(Self {
             tls,
@@ -68,6 +87,32 @@ impl Storage {
             backend_files,
         })
     }
+}
+
+/// Fails if starting would harm the data in the folder. Changes nothing.
+fn check_folder(data: &Path) -> Result<(), String> {
+    if format::recognise(data)? == FolderFormat::Zero {
+        return Err(format!(
+            "the data folder has format 0, from a build before release 0.1.0. Nothing was changed. Stop all nodes, and run \
+             `portcullis restore {}` on the last leader. Then start the others with empty data folders",
+            data.display()
+        ));
+    }
+    // The journal is created first, so it was lost. With a new one, this node could vote twice.
+    let has_state = Store::exists(&data.join("state")) || !format::snapshots(data)?.is_empty();
+    if has_state && !Journal::exists(&data.join("journal")) {
+        return Err(with_way_out(&"the data folder has a state, but no journal", data));
+    }
+    Ok(())
+}
+
+/// The message for a folder with which this node cannot be a member any more.
+fn with_way_out(problem: &dyn std::fmt::Display, data: &Path) -> String {
+    format!(
+        "{problem}. Nothing was deleted. If the other nodes have a quorum, replace this one: start it with an empty data folder. \
+         Otherwise `portcullis restore {}` makes a new cluster from the data that is left",
+        data.display()
+    )
 }
 
 /// The id in the data folder. The configuration matters only at the first start.
@@ -104,9 +149,17 @@ pub(super) fn finish_restore(data: &Path) -> std::io::Result<Option<PathBuf>> {
     if !old.exists() {
         return Ok(None);
     }
-    for name in ["journal", "state", "snapshots", "identity", "audit", "root.key"]
-        .into_iter()
-        .filter(|name| new.join(name).exists())
+    for name in [
+        "journal",
+        "state",
+        "snapshots",
+        "identity",
+        "audit",
+        "root.key",
+        FORMAT_FILE,
+    ]
+    .into_iter()
+    .filter(|name| new.join(name).exists())
     {
         if data.join(name).exists() {
             fs::rename(data.join(name), old.join(name))?;

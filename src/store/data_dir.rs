@@ -12,30 +12,26 @@ use super::error::StoreError;
 const CURRENT: &str = "current";
 /// Exists only after a clean shutdown.
 const CLEAN: &str = "clean";
+const LOCK: &str = "lock";
 const DATABASE: &str = "tables-";
+/// The prefix of a database that was replaced because it is damaged. Only operators delete it.
+const SET_ASIDE: &str = "damaged-";
 
 /// The folder. Other processes cannot open it until it is unlocked.
 pub(super) struct DataDir {
     path: PathBuf,
-    /// Of the node that the databases belong to.
-    pub incarnation: u64,
+    /// Of the node that the databases belong to. `None`: of any node.
+    pub incarnation: Option<u64>,
     pub cache_bytes: u64,
     lock: Mutex<Option<File>>,
 }
 
 impl DataDir {
     /// Creates the folder if it does not exist, and locks it.
-    pub(super) fn open(path: &Path, incarnation: u64, cache_bytes: u64) -> Result<Self, StoreError> {
+    pub(super) fn open(path: &Path, incarnation: Option<u64>, cache_bytes: u64) -> Result<Self, StoreError> {
         fs::create_dir_all(path).map_err(StoreError::io(format!("create `{}`", path.display())))?;
-        let lock = path.join("lock");
-        let file = File::create(&lock).map_err(StoreError::io(format!("create `{}`", lock.display())))?;
-        file.try_lock().map_err(|error| {
-            let source = match error {
-                TryLockError::WouldBlock => io::Error::new(io::ErrorKind::ResourceBusy, "another process uses it"),
-                TryLockError::Error(error) => error,
-            };
-            StoreError::io(format!("lock `{}`", lock.display()))(source)
-        })?;
+        let file = File::create(path.join(LOCK)).map_err(StoreError::io(format!("lock `{}`", path.display())))?;
+        lock(&file, path)?;
         Ok(Self {
             path: path.to_owned(),
             incarnation,
@@ -69,7 +65,7 @@ impl DataDir {
     /// Makes a database the current one, durably.
     pub(super) fn set_current(&self, folder: &Path) -> Result<(), StoreError> {
         // The marker belongs to the database before.
-        self.take_clean_marker()?;
+        self.delete_clean_marker()?;
         let name = folder.file_name().unwrap_or_default().as_encoded_bytes();
         write_file(&self.path.join(CURRENT), name)
     }
@@ -84,22 +80,39 @@ impl DataDir {
         Ok(())
     }
 
+    /// Renames all databases except the current one, so that they are never used or deleted.
+    pub(super) fn set_others_aside(&self) -> Result<(), StoreError> {
+        let current = self.current();
+        for (number, folder) in self.databases()? {
+            if Some(&folder) != current.as_ref() {
+                let mut names = (number..).map(|number| self.path.join(format!("{SET_ASIDE}{number}")));
+                let kept = names.find(|name| !name.exists()).unwrap_or_default();
+                fs::rename(&folder, &kept).map_err(StoreError::io(format!("rename `{}`", folder.display())))?;
+                tracing::warn!(folder = %kept.display(), "damaged database kept; delete it when the node works");
+            }
+        }
+        sync_folder(&self.path)
+    }
+
     /// Saves what the current database holds at a clean shutdown.
     pub(super) fn save_clean_marker(&self, content: &[u8]) -> Result<(), StoreError> {
         write_file(&self.path.join(CLEAN), content)
     }
 
-    /// Reads and deletes the marker of the last clean shutdown.
-    pub(super) fn take_clean_marker(&self) -> Result<Option<Vec<u8>>, StoreError> {
-        let path = self.path.join(CLEAN);
-        let marker = match fs::read(&path) {
-            Ok(marker) => marker,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(StoreError::io("read the shutdown marker")(error)),
-        };
-        fs::remove_file(&path).map_err(StoreError::io("delete the shutdown marker"))?;
-        sync_folder(&self.path)?;
-        Ok(Some(marker))
+    pub(super) fn clean_marker(&self) -> Result<Option<Vec<u8>>, StoreError> {
+        match fs::read(self.path.join(CLEAN)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            read => read.map(Some).map_err(StoreError::io("read the shutdown marker")),
+        }
+    }
+
+    /// Must be called before the database changes.
+    pub(super) fn delete_clean_marker(&self) -> Result<(), StoreError> {
+        match fs::remove_file(self.path.join(CLEAN)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            Err(error) => Err(StoreError::io("delete the shutdown marker")(error)),
+            Ok(()) => sync_folder(&self.path),
+        }
     }
 
     fn databases(&self) -> Result<Vec<(u64, PathBuf)>, StoreError> {
@@ -113,6 +126,47 @@ impl DataDir {
         }
         Ok(found)
     }
+}
+
+/// Whether a store was ever opened in this folder.
+pub(super) fn has_database(path: &Path) -> bool {
+    let mut items = fs::read_dir(path).into_iter().flatten().flatten();
+    items.any(|item| item.file_name().to_string_lossy().starts_with(DATABASE))
+}
+
+/// Copies the folder of a closed store, without the databases that were set aside. The source can be missing.
+pub(super) fn copy(source: &Path, to: &Path) -> Result<(), StoreError> {
+    let held = File::open(source.join(LOCK)).ok();
+    held.iter().try_for_each(|file| lock(file, source))?;
+    if !source.exists() {
+        return Ok(());
+    }
+    copy_folder(source, to).map_err(StoreError::io(format!("copy `{}`", source.display())))
+}
+
+fn copy_folder(source: &Path, to: &Path) -> io::Result<()> {
+    fs::create_dir_all(to)?;
+    for item in fs::read_dir(source)? {
+        let item = item?;
+        let (from, to) = (item.path(), to.join(item.file_name()));
+        if !from.is_dir() {
+            // `fs::copy` would keep a read-only file read-only.
+            io::copy(&mut File::open(from)?, &mut File::create(to)?)?;
+        } else if !item.file_name().to_string_lossy().starts_with(SET_ASIDE) {
+            copy_folder(&from, &to)?;
+        }
+    }
+    Ok(())
+}
+
+fn lock(file: &File, folder: &Path) -> Result<(), StoreError> {
+    file.try_lock().map_err(|error| {
+        let source = match error {
+            TryLockError::WouldBlock => io::Error::new(io::ErrorKind::ResourceBusy, "another process uses it"),
+            TryLockError::Error(error) => error,
+        };
+        StoreError::io(format!("lock `{}`", folder.join(LOCK).display()))(source)
+    })
 }
 
 /// Makes renames and deletions in a folder durable.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use super::command::{CommittedEntry, Outcome};
-use super::data_dir::DataDir;
+use super::data_dir::{self, DataDir};
 use super::error::StoreError;
 use super::history::{ChangeRecord, Version, VersionContent, VersionedObject};
 use super::key;
@@ -37,6 +37,15 @@ impl Default for Settings {
     fn default() -> Self {
         Self { cache_bytes: 64 << 20 }
     }
+}
+
+/// What a state must fit to.
+#[derive(Clone, Copy, Debug)]
+pub struct JournalFacts {
+    /// `None` without a journal: the state of any node is accepted.
+    pub incarnation: Option<u64>,
+    /// The number of entries that were purged.
+    pub first_index: u64,
 }
 
 /// The applied state of this node. Cheap to clone. Everything is read from memory unless noted otherwise.
@@ -71,15 +80,46 @@ impl Drop for Inner {
 
 impl Store {
     /// Opens or creates the folder. A damaged database, or one that is older than `snapshot`, is replaced by the snapshot's state;
-    /// the reason is returned. Blocking.
+    /// the reason is returned. The damaged one is kept beside it. Blocking.
     pub fn open(
         dir: &Path,
         incarnation: u64,
         snapshot: Option<&Path>,
         settings: &Settings,
     ) -> Result<(Self, Option<String>), StoreError> {
-        let dir = DataDir::open(dir, incarnation, settings.cache_bytes)?;
-        let (writer, damage) = Writer::open(&dir, snapshot)?;
+        let journal = JournalFacts {
+            incarnation: Some(incarnation),
+            first_index: 0,
+        };
+        Self::open_beside(dir, journal, snapshot, settings)
+    }
+
+    /// Copies the folder of a stopped node to `copy`, and opens that. The source does not change. Blocking.
+    pub fn open_copy(
+        source: &Path,
+        copy: &Path,
+        journal: JournalFacts,
+        snapshot: Option<&Path>,
+        settings: &Settings,
+    ) -> Result<Self, StoreError> {
+        data_dir::copy(source, copy)?;
+        Ok(Self::open_beside(copy, journal, snapshot, settings)?.0)
+    }
+
+    /// Whether a store was ever opened in this folder. Blocking.
+    pub fn exists(dir: &Path) -> bool {
+        data_dir::has_database(dir)
+    }
+
+    /// Like [`Self::open`]. The database is replaced only if the snapshot and the journal together have all its entries.
+    pub fn open_beside(
+        dir: &Path,
+        journal: JournalFacts,
+        snapshot: Option<&Path>,
+        settings: &Settings,
+    ) -> Result<(Self, Option<String>), StoreError> {
+        let dir = DataDir::open(dir, journal.incarnation, settings.cache_bytes)?;
+        let (writer, damage) = Writer::open(&dir, snapshot, journal.first_index)?;
         let inner = Inner {
             applied: watch::Sender::new(writer.view.applied.load().index),
             authenticators: watch::Sender::new(0),

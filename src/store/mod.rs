@@ -8,6 +8,7 @@ mod command_policy;
 mod data_dir;
 mod database;
 mod error;
+pub mod format_0;
 mod handle;
 mod history;
 mod key;
@@ -31,7 +32,7 @@ pub use self::command::{
     PasswordUpgrade, Payload, Position, Refusal, Reply, SettingsChange, UserChange, WriteOptions,
 };
 pub use self::error::StoreError;
-pub use self::handle::{LoadedSnapshot, Settings, Store};
+pub use self::handle::{JournalFacts, LoadedSnapshot, Settings, Store};
 pub use self::history::{ChangeRecord, ChangeSummary, Version, VersionContent, VersionedObject};
 pub use self::operators::{
     AccountChange, AccountRecord, NewAccount, NewSession, OperatorRecord, Role, SecretHash, SessionRecord,
@@ -39,7 +40,7 @@ pub use self::operators::{
 };
 pub use self::pending_snapshot::PendingSnapshot;
 pub use self::requests::import_request_id;
-pub use self::snapshot_file::{SNAPSHOT_FORMAT, SnapshotHeader};
+pub use self::snapshot_file::{SNAPSHOT_FORMAT, SnapshotHeader, snapshot_format};
 pub use self::user_list::{UserPage, UserQuery};
 pub use self::version::{NEWEST_VERSION, check_version};
 pub use self::view::AppliedState;

@@ -103,6 +103,16 @@ impl SnapshotWriter {
     }
 }
 
+/// The format that a file names, without checking the rest. `None` if it does not begin like a snapshot.
+pub fn snapshot_format(path: &Path) -> Result<Option<u8>, StoreError> {
+    let mut start = Vec::new();
+    File::open(path)
+        .and_then(|file| file.take(MAGIC.len() as u64).read_to_end(&mut start))
+        .map_err(StoreError::io(format!("open `{}`", path.display())))?;
+    let [name @ .., _] = &MAGIC;
+    Ok(start.strip_prefix(name).and_then(<[u8]>::first).copied())
+}
+
 /// Reads a snapshot whose digest is right.
 pub(super) struct SnapshotReader {
     pub header: SnapshotHeader,
@@ -112,6 +122,12 @@ pub(super) struct SnapshotReader {
 impl SnapshotReader {
     /// Checks the whole file before anything is read from it.
     pub(super) fn open(path: &Path) -> Result<Self, StoreError> {
+        // Before the checksum, because another format can have another one.
+        match snapshot_format(path)? {
+            Some(SNAPSHOT_FORMAT) => {}
+            Some(other) => return Err(StoreError::UnknownFormat(format!("the snapshot (format {other})"))),
+            None => return Err(damaged("it does not begin like a snapshot or a backup")),
+        }
         let mut file = File::open(path).map_err(StoreError::io(format!("open `{}`", path.display())))?;
         let bytes = file.metadata().map_err(read_error())?.len();
         let content = bytes
@@ -128,12 +144,9 @@ impl SnapshotReader {
         }
         let mut file = file.take(content);
         file.read_exact(&mut magic).map_err(read_error())?;
-        if magic != MAGIC {
-            return Err(damaged("it has another format; it may be from a newer release"));
-        }
         let mut input = BufReader::new(Decoder::new(file).map_err(read_error())?);
         let header = read_part(&mut input)?.ok_or_else(|| damaged("it has no header"))?;
-        let header = value::decode(&header)?;
+        let header = value::decode(&header).map_err(value::not_understood("the snapshot"))?;
         Ok(Self { header, input })
     }
 

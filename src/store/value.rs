@@ -16,13 +16,23 @@ pub(super) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, StoreError> {
 }
 
 pub(super) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, StoreError> {
-    let Some((&VERSION, body)) = bytes.split_first() else {
-        return Err(damaged::<T>("its version is unknown"));
+    let body = match bytes.split_first() {
+        Some((&VERSION, body)) => body,
+        Some(_) => return Err(StoreError::UnknownFormat("a record".to_owned())),
+        None => return Err(damaged::<T>("it is empty")),
     };
     match postcard::take_from_bytes(body) {
         Ok((value, [])) => Ok(value),
         Ok(_) => Err(damaged::<T>("it is too long")),
         Err(error) => Err(damaged::<T>(&error.to_string())),
+    }
+}
+
+/// For bytes whose checksum is right. If they cannot be decoded, they are not damaged: another release has written them.
+pub(super) fn not_understood(what: &str) -> impl FnOnce(StoreError) -> StoreError {
+    move |error| match error {
+        StoreError::Damaged { .. } => StoreError::UnknownFormat(what.to_owned()),
+        error => error,
     }
 }
 

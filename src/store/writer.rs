@@ -29,43 +29,64 @@ pub(super) struct Writer {
 
 impl Writer {
     /// Opens the current database. If it is damaged or ends before the snapshot, builds a new one and also returns the reason.
-    pub(super) fn open(dir: &DataDir, snapshot: Option<&Path>) -> Result<(Self, Option<String>), StoreError> {
+    ///
+    /// `first_index`: the entries that the journal no longer has. Without a snapshot of them, nothing is built.
+    pub(super) fn open(
+        dir: &DataDir,
+        snapshot: Option<&Path>,
+        first_index: u64,
+    ) -> Result<(Self, Option<String>), StoreError> {
         let is_new = dir.is_new()? && snapshot.is_none();
         let snapshot = snapshot.map(SnapshotReader::open).transpose()?;
-        let mut damage = None;
-        if !is_new {
-            let index = snapshot.as_ref().map_or(0, |snapshot| snapshot.header.applied.index);
-            match Self::open_current(dir, index) {
-                Ok(writer) => {
+        let in_snapshot = snapshot.as_ref().map_or(0, |snapshot| snapshot.header.applied.index);
+        let current = (!is_new).then(|| Self::open_current(dir));
+        let (reason, is_damaged) = match current {
+            None => (None, false),
+            Some(Ok(writer)) => {
+                // The log before the snapshot may be gone, so an older state is useless.
+                let index = writer.view.applied.load().index;
+                if index >= in_snapshot {
+                    dir.delete_clean_marker()?;
                     dir.delete_others()?;
                     return Ok((writer, None));
                 }
-                Err(error) if error.is_damage() => damage = Some(error.to_string()),
-                Err(error) => return Err(error),
+                let reason = format!("the database ends at entry {index}, the snapshot at {in_snapshot}");
+                (Some(reason), false)
             }
-            tracing::warn!(damage, from_snapshot = snapshot.is_some(), "rebuilding the store");
+            Some(Err(error)) if error.is_damage() => (Some(error.to_string()), true),
+            Some(Err(error)) => return Err(error),
+        };
+        if in_snapshot < first_index {
+            return Err(StoreError::Mismatch(format!(
+                "the journal begins after entry {first_index}, and no intact snapshot has the entries before ({})",
+                reason.as_deref().unwrap_or("the database is missing")
+            )));
         }
         let writer = Self::build(dir, snapshot, None)?;
         writer.make_current(dir)?;
-        dir.delete_others()?;
-        Ok((writer, damage))
+        if is_damaged {
+            dir.set_others_aside()?;
+        } else {
+            dir.delete_others()?;
+        }
+        Ok((writer, reason))
     }
 
-    /// `snapshot_index`: the log before it may be gone, so an older state is useless.
-    fn open_current(dir: &DataDir, snapshot_index: u64) -> Result<Self, StoreError> {
-        let damaged = |why: String| StoreError::damaged("database", why);
-        let marker = dir.take_clean_marker()?;
-        let folder = dir.current().ok_or_else(|| damaged("it is missing".into()))?;
+    fn open_current(dir: &DataDir) -> Result<Self, StoreError> {
+        let damaged = |why| StoreError::damaged("database", why);
+        let marker = dir.clean_marker()?;
+        // Opening makes sled write. The marker can show before that whether this is the right state.
+        match marker.as_deref().map(read_meta) {
+            Some(Ok((owner, applied))) if applied.index > 0 => check_owner(dir.incarnation, owner, &applied)?,
+            Some(Err(error)) if !error.is_damage() => return Err(error),
+            _ => {}
+        }
+        let folder = dir.current().ok_or_else(|| damaged("it is missing"))?;
         let database = Database::open(folder, dir.cache_bytes)?;
         let loaded = catch_unwind(AssertUnwindSafe(|| Self::load(database, dir.incarnation)));
-        let writer = loaded.map_err(|_| damaged("sled panicked while reading it".into()))??;
+        let writer = loaded.map_err(|_| damaged("sled panicked while reading it"))??;
         if marker.is_some_and(|marker| writer.meta().ok() != Some(marker)) {
-            return Err(damaged("it has lost what was written before the last shutdown".into()));
-        }
-        let index = writer.view.applied.load().index;
-        if index < snapshot_index {
-            let why = format!("it ends at entry {index}, the snapshot at {snapshot_index}");
-            return Err(damaged(why));
+            return Err(damaged("it has lost what was written before the last shutdown"));
         }
         Ok(writer)
     }
@@ -91,7 +112,7 @@ impl Writer {
                 database.write(database.read(|db| blocks::to_blocks(db, &records))?)?;
             }
         }
-        let meta = write_meta(dir.incarnation, &applied)?;
+        let meta = write_meta(dir.incarnation.unwrap_or_default(), &applied)?;
         database.write(Changes::from([(vec![key::META], Some(meta))]))?;
         database.sync()?;
         data_dir::sync_folder(database.folder())?;
@@ -105,8 +126,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Reads the whole database. An error means that it is damaged, or belongs to another incarnation of this node.
-    fn load(database: Database, incarnation: u64) -> Result<Self, StoreError> {
+    /// Reads the whole database. Fails if it is damaged, has an unknown format, or belongs to another incarnation of this node.
+    fn load(database: Database, incarnation: Option<u64>) -> Result<Self, StoreError> {
         let (users, mut records, mut found) = (UserIndex::new(), BTreeMap::new(), AppliedState::default());
         let mut meta = None;
         database.read(|db| {
@@ -129,17 +150,15 @@ impl Writer {
         })?;
         let damaged = |why| StoreError::damaged("database", why);
         let (owner, applied) = meta.ok_or_else(|| damaged("the applied index is missing"))?;
-        if owner != incarnation {
-            return Err(damaged("it belongs to another incarnation of this node"));
-        }
+        check_owner(incarnation, owner, &applied)?;
         if applied.state_hash != found.state_hash {
             return Err(damaged("the checksum of its records is wrong"));
         }
-        let view = View::new(database, users, records, applied)?;
+        let view = View::new(database, users, records, applied).map_err(value::not_understood("a record"))?;
         Ok(Self {
-            requests: RequestIndex::load(&view)?,
+            requests: RequestIndex::load(&view).map_err(value::not_understood("a record"))?,
             view: Arc::new(view),
-            incarnation,
+            incarnation: owner,
             old_values: Weak::new(),
             has_failed: false,
         })
@@ -201,6 +220,18 @@ impl Writer {
     }
 }
 
+fn check_owner(incarnation: Option<u64>, owner: u64, applied: &AppliedState) -> Result<(), StoreError> {
+    match (incarnation, applied.index) {
+        (None, _) => Ok(()),
+        (Some(incarnation), _) if incarnation == owner => Ok(()),
+        // It holds nothing that could be lost.
+        (_, 0) => Err(StoreError::damaged("database", "it belongs to another journal")),
+        (_, index) => Err(StoreError::Mismatch(format!(
+            "the state, which ends at revision {index}, belongs to another journal"
+        ))),
+    }
+}
+
 /// The record that no other checksum covers has its own.
 fn write_meta(incarnation: u64, applied: &AppliedState) -> Result<Vec<u8>, StoreError> {
     let mut bytes = value::encode(&(incarnation, applied))?;
@@ -211,7 +242,9 @@ fn write_meta(incarnation: u64, applied: &AppliedState) -> Result<Vec<u8>, Store
 
 fn read_meta(bytes: &[u8]) -> Result<(u64, AppliedState), StoreError> {
     match bytes.split_last_chunk::<4>() {
-        Some((body, checksum)) if crc32fast::hash(body) == u32::from_le_bytes(*checksum) => value::decode(body),
+        Some((body, checksum)) if crc32fast::hash(body) == u32::from_le_bytes(*checksum) => {
+            value::decode(body).map_err(value::not_understood("the database"))
+        }
         _ => Err(StoreError::damaged("applied index", "its checksum is wrong")),
     }
 }

@@ -67,7 +67,7 @@ async fn a_truncated_journal_is_not_used() -> Result<()> {
     let status = cluster.node_mut(follower)?.exited(TIMEOUT).await?;
     assert!(!status.success());
     create_user(&cluster.client(cluster.leader().await?).await?, "ada", "lovelace").await?;
-    // The message can be a panic of the storage engine. What matters is that the node stops.
+    assert!(cluster.node(follower)?.log().contains("portcullis restore"));
     assert!(is_allowed(&cluster.client(cluster.leader().await?).await?, "ada", "lovelace").await?);
     cluster.passed()
 }

@@ -10,7 +10,9 @@
 )]
 
 mod encodings;
+mod format_0;
 mod format_1;
 mod routes;
 mod sample;
 mod surface;
+mod unusable_folders;

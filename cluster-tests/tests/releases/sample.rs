@@ -1,6 +1,6 @@
 //! The test data of a release, and a node that uses it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
@@ -122,4 +122,42 @@ impl SampleNode {
         let arguments = ["restore", source, "--yes", "--config", config.to_str().unwrap()];
         self.succeed(&[&arguments, more].concat(), "").await
     }
+
+    /// Starts the node, which must end with an error that contains all these texts.
+    pub(crate) async fn is_refused(&mut self, texts: &[&str]) -> Result<()> {
+        let node = self.cluster.node_mut(1)?;
+        let earlier = node.log().len();
+        node.start()?;
+        ensure!(node.exited(cluster_tests::TIMEOUT).await?.code() == Some(1));
+        let log = node.log().split_off(earlier);
+        ensure!(
+            texts.iter().all(|text| log.contains(text)),
+            "{texts:?} are not in: {log}"
+        );
+        Ok(())
+    }
+
+    /// The same, and no file of the data folder may change.
+    pub(crate) async fn is_refused_unchanged(&mut self, texts: &[&str]) -> Result<()> {
+        let before = files_in(&self.folder())?;
+        self.is_refused(texts).await?;
+        ensure!(files_in(&self.folder())? == before, "the data folder has changed");
+        Ok(())
+    }
+}
+
+/// All files and folders below a folder, with the content of the files.
+pub(crate) fn files_in(folder: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
+    let mut files = BTreeMap::new();
+    for item in fs::read_dir(folder)? {
+        let path = item?.path();
+        if path.is_dir() {
+            files.extend(files_in(&path)?);
+        }
+        // The reserved disk space is large and empty.
+        let has_content = path.is_file() && !path.ends_with("reserve");
+        let content = if has_content { fs::read(&path)? } else { Vec::new() };
+        files.insert(path, content);
+    }
+    Ok(files)
 }

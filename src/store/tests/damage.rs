@@ -40,14 +40,57 @@ fn a_store_without_its_pointer_is_rebuilt() {
 }
 
 #[test]
-fn another_incarnation_of_the_node_starts_empty() {
-    let (_dir, folder, _, _) = closed();
-    let (store, damage) = Store::open(&folder, 8, None, &Settings::default()).unwrap();
-    assert!(damage.is_some());
-    assert_eq!(store.user_count(), 0);
-    store.close().unwrap();
-    let (_, damage) = Store::open(&folder, 8, None, &Settings::default()).unwrap();
-    assert_eq!(damage, None);
+fn the_state_of_another_incarnation_is_refused_and_kept() {
+    let (_dir, folder, file, hash) = closed();
+    for has_crashed in [false, true] {
+        if has_crashed {
+            drop(open(&folder, None));
+        }
+        let opened = Store::open(&folder, 8, Some(&file), &Settings::default());
+        assert!(matches!(opened, Err(StoreError::Mismatch(_))));
+    }
+    let (store, damage) = open(&folder, None);
+    assert_eq!((store.applied().state_hash, damage), (hash, None));
+}
+
+#[test]
+fn a_database_of_another_release_is_refused_and_kept() {
+    let (_dir, folder, file, _) = closed();
+    fs::remove_file(folder.join("clean")).unwrap();
+    // Another version of the record, and the same version with other fields. The checksums are right.
+    for body in [[2, 0], [1, 0]] {
+        let meta = [&body[..], &crc32fast::hash(&body).to_le_bytes()].concat();
+        let database = database::Database::open(database_of(&folder), 1 << 20).unwrap();
+        database.write([(vec![key::META], Some(meta))].into()).unwrap();
+        database.sync().unwrap();
+        drop(database);
+        let opened = Store::open(&folder, 7, Some(&file), &Settings::default());
+        assert!(matches!(opened, Err(StoreError::UnknownFormat(_))), "{body:?}");
+        assert!(database_of(&folder).ends_with("tables-1"));
+    }
+}
+
+#[test]
+fn a_damaged_database_is_set_aside_and_only_if_the_rebuild_has_every_entry() {
+    let (_dir, folder, file, hash) = closed();
+    let (tables, in_snapshot) = (
+        database_of(&folder),
+        Store::verify_snapshot(&file).unwrap().applied.index,
+    );
+    fs::write(tables.join("conf"), "damaged").unwrap();
+    let open_beside = |first_index| {
+        let journal = JournalFacts {
+            incarnation: Some(7),
+            first_index,
+        };
+        Store::open_beside(&folder, journal, Some(&file), &Settings::default())
+    };
+    fs::remove_file(folder.join("current")).unwrap();
+    assert!(matches!(open_beside(in_snapshot + 1), Err(StoreError::Mismatch(_))));
+    assert!(tables.exists());
+    assert_eq!(open_beside(in_snapshot).unwrap().0.applied().state_hash, hash);
+    drop(open(&folder, None));
+    assert_eq!(fs::read(folder.join("damaged-1/conf")).unwrap(), b"damaged");
 }
 
 #[test]

@@ -132,7 +132,13 @@ fn a_damaged_snapshot_is_refused() {
 
     let refused = |bytes: &[u8]| {
         fs::write(&file, bytes).unwrap();
-        matches!(Store::verify_snapshot(&file), Err(StoreError::Damaged { .. }))
+        // The eighth byte names the format.
+        let has_other_format = bytes.get(7).is_some_and(|format| *format != SNAPSHOT_FORMAT);
+        match Store::verify_snapshot(&file) {
+            Err(StoreError::Damaged { .. }) => !has_other_format,
+            Err(StoreError::UnknownFormat(_)) => has_other_format,
+            _ => false,
+        }
     };
     for length in 0..whole.len() {
         assert!(refused(&whole[..length]), "cut to {length}");

@@ -1,0 +1,109 @@
+//! The format of a data folder: its file `FORMAT`, or its content if it has none. Recognising a folder changes nothing in it.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use crate::disk::write_private;
+use crate::journal::{Journal, JournalError};
+use crate::store::{SNAPSHOT_FORMAT, format_0, snapshot_format};
+
+pub(super) const FORMAT_FILE: &str = "FORMAT";
+/// The format that this release reads and writes.
+const FORMAT: u32 = 1;
+/// The start of the log shows its format.
+const EXAMINED_BYTES: usize = 64 << 10;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FolderFormat {
+    /// Only `restore` reads it.
+    Zero,
+    /// Also a folder without data.
+    Current,
+}
+
+/// Whether the folder has the file `FORMAT`. Fails if it names another format than that of this release.
+pub(super) fn check_marker(data: &Path) -> Result<bool, String> {
+    let path = data.join(FORMAT_FILE);
+    let text = match fs::read(&path) {
+        Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
+        Err(error) => return Err(format!("cannot read `{}`: {error}", path.display())),
+    };
+    let data = data.display();
+    match text.trim_start_matches('\u{feff}').trim().parse::<u32>() {
+        Ok(FORMAT) => Ok(true),
+        Ok(newer) if newer > FORMAT => Err(format!(
+            "the data folder `{data}` has format {newer}, from a newer release. This release knows format {FORMAT}, and has changed \
+             nothing. Install the newer release"
+        )),
+        _ => Err(format!(
+            "the data folder `{data}` has an unknown format: its file `{FORMAT_FILE}` does not contain `{FORMAT}`. Nothing was \
+             changed. Install the release that wrote the folder"
+        )),
+    }
+}
+
+pub(super) fn write_marker(data: &Path) -> std::io::Result<()> {
+    write_private(&data.join(FORMAT_FILE), format!("{FORMAT}\n").as_bytes())
+}
+
+/// Fails if this release cannot read the folder, not even for a restore.
+pub(super) fn recognise(data: &Path) -> Result<FolderFormat, String> {
+    let is_marked = check_marker(data)?;
+    let snapshots = snapshots(data)?;
+    let has = |wanted| snapshots.iter().any(|(_, version)| *version == wanted);
+    let (format, version) = if is_marked || has(SNAPSHOT_FORMAT) {
+        (FolderFormat::Current, SNAPSHOT_FORMAT)
+    } else if has(format_0::SNAPSHOT_VERSION) || has_journal_of_format_0(data)? {
+        (FolderFormat::Zero, format_0::SNAPSHOT_VERSION)
+    } else {
+        (FolderFormat::Current, SNAPSHOT_FORMAT)
+    };
+    let is_used = |path: &Path| path.extension().is_some_and(|extension| extension == "snap");
+    match snapshots
+        .iter()
+        .find(|(path, found)| *found != version && is_used(path))
+    {
+        Some((path, found)) => Err(format!(
+            "`{}` has the unknown snapshot format {found}, perhaps from a newer release. Nothing was changed. Install the release \
+             that wrote it, or move the file away",
+            path.display()
+        )),
+        None => Ok(format),
+    }
+}
+
+/// The snapshots with their formats. Includes those that were renamed as damaged, because release 0.1.0 did that to format 0.
+pub(super) fn snapshots(data: &Path) -> Result<Vec<(PathBuf, u8)>, String> {
+    let mut found = Vec::new();
+    for file in fs::read_dir(data.join("snapshots")).into_iter().flatten().flatten() {
+        let path = file.path();
+        if path.extension().is_some_and(|end| end == "snap" || end == "damaged") {
+            let version = snapshot_format(&path).map_err(|error| error.to_string())?;
+            found.extend(version.map(|version| (path, version)));
+        }
+    }
+    Ok(found)
+}
+
+/// The journals of both formats have the same markers, and differ only in their entries.
+fn has_journal_of_format_0(data: &Path) -> Result<bool, String> {
+    let has_audit_files = fs::read_dir(data.join("audit")).is_ok_and(|mut files| files.next().is_some());
+    if has_audit_files || !Journal::exists(&data.join("journal")) {
+        return Ok(false);
+    }
+    let first_entries = Journal::open_copy(&data.join("journal")).and_then(|journal| {
+        let entries = journal.read(journal.first_index()..u64::MAX, EXAMINED_BYTES);
+        // Dropping it would release the lock only a moment later.
+        journal.close();
+        entries
+    });
+    let is_old = match first_entries {
+        Ok(entries) => entries.iter().find_map(|(_, bytes)| format_0::is_log_entry(bytes)),
+        Err(error @ JournalError::Locked(_)) => return Err(format!("{error}; the node must be stopped")),
+        // Opening the journal itself reports the error.
+        Err(_) => None,
+    };
+    Ok(is_old.unwrap_or_else(|| !data.join("identity").exists()))
+}

@@ -1,0 +1,72 @@
+//! Reads a data folder of format 0 for a restore, and gives its data the keys that it never had.
+
+use std::path::Path;
+
+use super::{Result, create_private_folder, load_root_key, store_root_key};
+use crate::auth::{Clock as _, ClusterKey, SystemClock};
+use crate::cluster::SecretsSettings;
+use crate::config::Settings;
+use crate::journal::Journal;
+use crate::node::format;
+use crate::store::format_0::{PlainState, SNAPSHOT_VERSION};
+use crate::store::{ClusterKeys, Store};
+
+const READ_BYTES: usize = 1 << 20;
+
+/// Builds the state in `copy`. Also returns the id of the old cluster.
+pub(super) async fn copy_node(
+    settings: &Settings,
+    source: &Path,
+    journal: &Journal,
+    copy: &Path,
+    key_source: Option<&str>,
+) -> Result<(Store, String)> {
+    let snapshots = format::snapshots(source)?.into_iter();
+    let snapshots = snapshots.filter_map(|(path, version)| (version == SNAPSHOT_VERSION).then_some(path));
+    create_private_folder(copy)?;
+    let plain = PlainState::open(&snapshots.collect::<Vec<_>>(), copy, &settings.store)?;
+    if plain.store.applied().index < journal.first_index() {
+        return Err("no intact snapshot reaches the start of the journal: use the folder of another node".into());
+    }
+    while let entries = journal.read(plain.store.applied().index..u64::MAX, READ_BYTES)?
+        && !entries.is_empty()
+    {
+        plain.apply(&entries)?;
+    }
+    let root = root_key(settings, &plain.store, key_source).await?;
+    let keys = ClusterKeys {
+        permanent: random_key()?,
+        logins: random_key()?,
+        data: vec![(1, random_key()?)],
+    };
+    let store = plain.encrypt(&root, &keys, SystemClock.now())?;
+    Ok((store, journal.identity().cluster_id.unwrap_or_default()))
+}
+
+/// The key that `secrets.root_key` names, or a new one for `auto`.
+async fn root_key(settings: &Settings, store: &Store, key_source: Option<&str>) -> Result<ClusterKey> {
+    let data = &settings.node.data_dir;
+    let configured = match (load_root_key(&settings.secrets, data, store).await, key_source) {
+        // It can fail here and work in the service, as a systemd credential does.
+        (Err(_), Some(source)) => {
+            let secrets = SecretsSettings {
+                root_key: source.to_owned(),
+                ..SecretsSettings::default()
+            };
+            load_root_key(&secrets, data, store).await?
+        }
+        (configured, _) => configured?,
+    };
+    if let Some(key) = configured {
+        return Ok(key);
+    }
+    let key = random_key()?;
+    store_root_key(data, &key)?;
+    Ok(key)
+}
+
+fn random_key() -> Result<ClusterKey> {
+    let mut bytes = [0; 32];
+    getrandom::fill(&mut bytes).map_err(|error| format!("cannot get random bytes: {error}"))?;
+    Ok(ClusterKey::new(bytes))
+}

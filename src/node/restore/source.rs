@@ -1,0 +1,94 @@
+//! Reads what a data folder holds for a restore. Its state and its snapshots stay as they are.
+
+use std::fs;
+use std::path::Path;
+
+use zeroize::Zeroizing;
+
+use super::Result;
+use crate::config::Settings;
+use crate::disk::write_private;
+use crate::journal::{Journal, JournalError};
+use crate::node::format::{self, FolderFormat};
+use crate::node::storage::ID_FILE;
+use crate::raft;
+use crate::store::{JournalFacts, Store};
+
+/// The journal of a data folder. While it is open, its node cannot start.
+#[derive(Clone)]
+pub(super) enum FolderJournal {
+    Current(Journal),
+    /// A copy in memory.
+    FormatZero(Journal),
+    Missing,
+    Damaged(String),
+}
+
+impl FolderJournal {
+    /// Fails if the node runs, or if this release cannot read the folder.
+    pub(super) fn open(settings: &Settings, data: &Path) -> Result<Self> {
+        let (format, folder) = (format::recognise(data)?, data.join("journal"));
+        let opened = match format {
+            FolderFormat::Zero => Journal::open_copy(&folder).map(Self::FormatZero),
+            FolderFormat::Current if !Journal::exists(&folder) => Ok(Self::Missing),
+            FolderFormat::Current => {
+                let id = fs::read_to_string(data.join(ID_FILE));
+                let id = id.map_err(|error| format!("cannot read `{ID_FILE}`: {error}"))?;
+                Journal::open(&folder, id.trim().parse()?, &settings.journal).map(Self::Current)
+            }
+        };
+        match opened {
+            Err(JournalError::Damaged(why)) if format == FolderFormat::Current => Ok(Self::Damaged(why)),
+            Err(error @ JournalError::Locked(_)) => Err(format!("{error}; the node must be stopped").into()),
+            opened => Ok(opened?),
+        }
+    }
+
+    /// Whether the node is or was a member of a cluster, as far as its journal shows.
+    pub(super) fn has_log(&self) -> bool {
+        matches!(self, Self::Current(journal) | Self::FormatZero(journal) if journal.has_log())
+    }
+
+    /// What operators must know before they restore a state without its log.
+    pub(super) fn warning(&self) -> Option<String> {
+        let cause = match self {
+            Self::Damaged(why) => format!("is damaged ({why})"),
+            _ if self.has_log() => return None,
+            _ => "is missing or empty".to_owned(),
+        };
+        Some(format!(
+            "the journal {cause}. If the node has crashed, its last changes can be missing."
+        ))
+    }
+}
+
+/// Copies the state and the root key of a node, and applies the rest of its log to the copy. Also returns its cluster id.
+pub(super) fn copy_node(
+    settings: &Settings,
+    source: &Path,
+    journal: &FolderJournal,
+    copy: &Path,
+) -> Result<(Store, String)> {
+    let journal = match journal {
+        FolderJournal::Current(journal) if journal.has_log() => Some(journal),
+        _ => None,
+    };
+    let facts = JournalFacts {
+        incarnation: journal.map(|journal| journal.identity().incarnation),
+        first_index: journal.map_or(0, Journal::first_index),
+    };
+    let snapshot = raft::Handle::newest_snapshot(&source.join("snapshots"));
+    let store = Store::open_copy(&source.join("state"), copy, facts, snapshot.as_deref(), &settings.store)?;
+    let cluster_id = match (journal, snapshot) {
+        (Some(journal), _) => {
+            raft::restore::apply_log(journal, &store)?;
+            journal.identity().cluster_id
+        }
+        (None, Some(snapshot)) => Some(Store::verify_snapshot(&snapshot)?.cluster_id),
+        (None, None) => None,
+    };
+    if let Ok(keys) = fs::read(source.join("root.key")).map(Zeroizing::new) {
+        write_private(&settings.node.data_dir.join("root.key"), &keys)?;
+    }
+    Ok((store, cluster_id.unwrap_or_else(|| "unknown".to_owned())))
+}

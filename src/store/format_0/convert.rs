@@ -1,0 +1,119 @@
+//! Builds a state of today from a snapshot and a log of format 0.
+
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+
+use super::{log, snapshot};
+use crate::auth::{ClusterKey, Timestamp};
+use crate::store::cipher::{ClusterKeys, OpenKeys, WrappedKeys};
+use crate::store::error::StoreError;
+use crate::store::handle::{Settings, Store};
+use crate::store::secrets::replace_secret;
+use crate::store::snapshot_file::{SnapshotHeader, SnapshotReader, SnapshotWriter};
+use crate::store::transaction::Changes;
+use crate::store::view::AppliedState;
+use crate::store::{key, value};
+
+/// Tables that only the replay of the log has needed or filled.
+const DROPPED_TABLES: [u8; 4] = [key::REQUESTS, key::SESSIONS, key::CHANGES, key::HISTORY];
+
+/// The state before its secrets are encrypted. Ciphertext is longer, so apply could refuse a command that it has accepted in format 0.
+/// All methods block.
+pub struct PlainState {
+    pub store: Store,
+    folder: PathBuf,
+    settings: Settings,
+}
+
+impl PlainState {
+    /// Starts from the newest of these snapshots that is intact, or else with nothing. The caller deletes `folder` afterwards.
+    pub fn open(snapshots: &[PathBuf], folder: &Path, settings: &Settings) -> Result<Self, StoreError> {
+        let mut newest = (snapshot::OldHeader::default(), Changes::new());
+        for path in snapshots {
+            match snapshot::read(path) {
+                Ok(found) if found.0.index > newest.0.index => newest = found,
+                Ok(_) | Err(StoreError::Damaged { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        let (header, records) = newest;
+        Ok(Self {
+            store: new_store(&folder.join("plain"), header.index, header.position, &records, settings)?,
+            folder: folder.to_owned(),
+            settings: settings.clone(),
+        })
+    }
+
+    /// Applies the next entries of the journal.
+    pub fn apply(&self, entries: &[(u64, Bytes)]) -> Result<(), StoreError> {
+        let entries = entries.iter().map(|(_, bytes)| log::convert(bytes));
+        self.store.apply(&entries.collect::<Result<Vec<_>, _>>()?).map(drop)
+    }
+
+    /// Returns the same state with a key ring, and with encrypted secrets.
+    pub fn encrypt(self, root: &ClusterKey, keys: &ClusterKeys, now: Timestamp) -> Result<Store, StoreError> {
+        let failed = || StoreError::io("encrypt a record")(std::io::ErrorKind::InvalidData.into());
+        let wrapped = WrappedKeys {
+            version: 1,
+            root_id: root.id(),
+            rotated_at: now,
+            has_old_records: false,
+            ciphertext: keys.encrypt(root).ok_or_else(failed)?,
+        };
+        let mut records = Changes::from([(vec![key::KEY_RING], Some(value::encode(&wrapped)?))]);
+        let keys = OpenKeys::new(wrapped, std::slice::from_ref(root)).ok_or_else(failed)?;
+        let file = self.folder.join("replayed.snap");
+        self.store.write_snapshot(&file, "")?;
+        let mut plain = SnapshotReader::open(&file)?;
+        while let batch = plain.next_batch()?
+            && !batch.is_empty()
+        {
+            for (key, bytes) in batch.into_iter().filter_map(|(key, bytes)| Some((key, bytes?))) {
+                let bytes = match key.first() {
+                    Some(table) if DROPPED_TABLES.contains(table) => continue,
+                    Some(&(key::USERS | key::AUTHENTICATORS | key::ACCOUNTS)) => {
+                        replace_secret(&key, &bytes, |place, text| keys.encrypt(place, text)).ok_or_else(failed)?
+                    }
+                    _ => bytes,
+                };
+                records.insert(key, Some(bytes));
+            }
+        }
+        let AppliedState { index, position, .. } = self.store.applied();
+        new_store(
+            &self.folder.join("encrypted"),
+            index,
+            position,
+            &records,
+            &self.settings,
+        )
+    }
+}
+
+fn new_store(
+    folder: &Path,
+    index: u64,
+    position: Bytes,
+    records: &Changes,
+    settings: &Settings,
+) -> Result<Store, StoreError> {
+    let mut header = SnapshotHeader {
+        cluster_id: String::new(),
+        applied: AppliedState {
+            index,
+            position,
+            ..AppliedState::default()
+        },
+    };
+    for (key, bytes) in records {
+        header.applied.rehash(key, None, bytes.as_deref());
+    }
+    let file = folder.with_extension("snap");
+    let mut writer = SnapshotWriter::create(&file, &header)?;
+    for (key, bytes) in records {
+        writer.add(key, bytes.as_deref().unwrap_or_default())?;
+    }
+    writer.finish()?;
+    Ok(Store::open(folder, 1, Some(&file), settings)?.0)
+}
