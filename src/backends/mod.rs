@@ -20,6 +20,7 @@ mod mask;
 mod mongodb;
 mod mysql;
 mod passwords;
+mod placeholders;
 mod pool;
 mod postgresql;
 mod reconcile;
