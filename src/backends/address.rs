@@ -6,16 +6,21 @@ use std::net::{Ipv6Addr, SocketAddr};
 use std::ops::Deref;
 use std::time::Duration;
 
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 
 use crate::fields::Texts;
 
 /// How long a connection is idle before it sends keep-alive packets. Firewalls and load balancers silently drop connections without any, and
 /// the next login on such a connection would time out.
 pub(super) const TCP_KEEPALIVE: Duration = Duration::from_secs(30);
+/// How long one address of a host may take before the next one is tried beside it (RFC 8305, section 5).
+const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
 /// Host and port of a server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -33,10 +38,30 @@ impl Address {
 
     /// Opens a connection that can stay idle in a pool.
     pub(super) async fn connect(&self) -> io::Result<TcpStream> {
-        let stream = TcpStream::connect(&*self.resolve().await?).await?;
+        let stream = first_reachable(self.resolve().await?, TcpStream::connect).await?;
         stream.set_nodelay(true)?;
         SockRef::from(&stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(TCP_KEEPALIVE))?;
         Ok(stream)
+    }
+}
+
+/// Tries the addresses in order, and does not wait for those that drop packets. Returns the first success, or the last error.
+pub(super) async fn first_reachable<T, F: Future<Output = io::Result<T>>>(
+    addresses: Vec<SocketAddr>,
+    connect: impl Fn(SocketAddr) -> F,
+) -> io::Result<T> {
+    let (mut addresses, mut attempts) = (addresses.into_iter(), FuturesUnordered::new());
+    let mut error = io::Error::from(io::ErrorKind::AddrNotAvailable);
+    loop {
+        if let Some(address) = addresses.next() {
+            attempts.push(connect(address));
+        }
+        match timeout(ATTEMPT_DELAY, attempts.next()).await {
+            Ok(Some(Ok(connected))) => return Ok(connected),
+            Ok(Some(Err(failed))) => error = failed,
+            Ok(None) => return Err(error),
+            Err(_elapsed) => {}
+        }
     }
 }
 
@@ -149,11 +174,30 @@ fn parse(text: &str, default_port: u16) -> Result<Address, String> {
 
 #[cfg(test)]
 mod tests {
+    use std::io;
+    use std::net::SocketAddr;
+    use std::time::Duration;
+
     use serde_json::{Value, from_value, json, to_value};
     use socket2::SockRef;
     use tokio::net::TcpListener;
 
-    use super::{Address, ServerAddress, ServerAddresses};
+    use super::{Address, ServerAddress, ServerAddresses, first_reachable};
+
+    #[tokio::test(start_paused = true)]
+    async fn an_address_that_drops_packets_does_not_hide_the_next_one() {
+        // No socket is opened: the port says what the attempt does.
+        let connect = async |address: SocketAddr| match address.port() {
+            1 => std::future::pending().await,
+            2 => Err(io::Error::other("refused")),
+            port => Ok(port),
+        };
+        let at = |ports: &[u16]| ports.iter().map(|port| ([127, 0, 0, 1], *port).into()).collect();
+        let connected = tokio::time::timeout(Duration::from_secs(1), first_reachable(at(&[1, 2, 1, 3]), connect));
+        assert_eq!(connected.await.unwrap().unwrap(), 3);
+        let error = first_reachable(at(&[2, 2]), connect).await.unwrap_err();
+        assert_eq!(error.to_string(), "refused");
+    }
 
     #[tokio::test]
     async fn idle_connections_are_kept_alive() {

@@ -4,9 +4,13 @@ use std::future::Future;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
+use super::resilience::{LookupTimeout, RemoteSettings};
 use crate::auth::{ProviderError, Reason};
+
+/// How long a connection is used at most. A server that was replaced, in DNS or behind a balancer, can keep answering with old data.
+pub(super) const MAX_CONNECTION_AGE: Duration = Duration::from_secs(30);
 
 /// Opens connections and runs queries on them.
 pub(super) trait Connector: Send + Sync + 'static {
@@ -47,45 +51,58 @@ impl From<QueryError> for ProviderError {
 
 pub(super) struct ConnectionPool<C: Connector> {
     pub(super) connector: C,
-    idle: Mutex<Vec<C::Connection>>,
+    idle: Mutex<Vec<PooledConnection<C>>>,
     max_idle: usize,
     connect_timeout: Duration,
+    /// A query that is dropped sooner says nothing about the server: its caller has given up.
+    stall_time: Duration,
 }
 
-/// Closes all idle connections when a query is dropped before its end: if the server or the network hangs, they are broken too.
-struct CloseOnDrop<'a, C: Connector>(Option<&'a ConnectionPool<C>>);
+struct PooledConnection<C: Connector> {
+    connection: C::Connection,
+    expires_at: Instant,
+}
 
-impl<C: Connector> Drop for CloseOnDrop<'_, C> {
+/// Closes all idle connections when a query is dropped after a long wait: if the server or the network hangs, they are broken too.
+struct CloseOnStall<'a, C: Connector> {
+    pool: Option<&'a ConnectionPool<C>>,
+    started: Instant,
+}
+
+impl<C: Connector> Drop for CloseOnStall<'_, C> {
     fn drop(&mut self) {
-        if let Some(pool) = self.0 {
+        if let Some(pool) = self.pool.filter(|pool| self.started.elapsed() >= pool.stall_time) {
             pool.close_idle();
         }
     }
 }
 
 impl<C: Connector> ConnectionPool<C> {
-    pub(super) fn new(connector: C, max_idle: usize, connect_timeout: Duration) -> Self {
+    pub(super) fn new(connector: C, settings: &RemoteSettings, query_timeout: LookupTimeout) -> Self {
         Self {
             connector,
             idle: Mutex::default(),
-            max_idle,
-            connect_timeout,
+            max_idle: settings.pool_size,
+            connect_timeout: *settings.connect_timeout,
+            // A lookup does not get the whole timeout if it has waited in the queue, or tests an unavailable backend.
+            stall_time: *query_timeout / 3,
         }
     }
 
     /// Runs a query on an idle connection or a new one. If the idle one is lost, because the server has restarted or closed it, the query
     /// runs again on a new one.
     pub(super) async fn run(&self, query: &C::Query) -> Result<C::Output, ProviderError> {
-        let mut guard = CloseOnDrop(Some(self));
+        let mut guard = CloseOnStall {
+            pool: Some(self),
+            started: Instant::now(),
+        };
         let output = self.run_with_retry(query).await;
-        guard.0 = None;
+        guard.pool = None;
         output
     }
 
     async fn run_with_retry(&self, query: &C::Query) -> Result<C::Output, ProviderError> {
-        // The one that was used last, so that surplus connections stay idle until the server closes them.
-        let idle = self.idle().pop();
-        if let Some(connection) = idle {
+        if let Some(connection) = self.take_idle() {
             match self.run_on(connection, query).await {
                 // The other idle connections are probably lost too.
                 Err(QueryError::ConnectionLost(_)) => self.close_idle(),
@@ -96,9 +113,25 @@ impl<C: Connector> ConnectionPool<C> {
         self.run_on(connection, query).await.map_err(ProviderError::from)
     }
 
-    async fn connect(&self) -> Result<C::Connection, ProviderError> {
+    /// Takes the connection that was used last, so that surplus connections expire. Closes those that have.
+    fn take_idle(&self) -> Option<PooledConnection<C>> {
+        let now = Instant::now();
+        let mut idle = self.idle();
+        let expired: Vec<_> = idle.extract_if(.., |pooled| pooled.expires_at <= now).collect();
+        let last = idle.pop();
+        drop(idle);
+        drop(expired);
+        last
+    }
+
+    async fn connect(&self) -> Result<PooledConnection<C>, ProviderError> {
+        // Connections that were opened together do not expire together.
+        let share = 1.0 - f64::from(getrandom::u32().unwrap_or(0)) / f64::from(u32::MAX) / 4.0;
         match timeout(self.connect_timeout, self.connector.connect()).await {
-            Ok(Ok(connection)) => Ok(connection),
+            Ok(Ok(connection)) => Ok(PooledConnection {
+                connection,
+                expires_at: Instant::now() + MAX_CONNECTION_AGE.mul_f64(share),
+            }),
             Ok(Err(why)) => Err(ProviderError::new(Reason::BackendUnavailable, why)),
             Err(_) => {
                 let why = format!("no connection within {:?}", self.connect_timeout);
@@ -107,15 +140,15 @@ impl<C: Connector> ConnectionPool<C> {
         }
     }
 
-    async fn run_on(&self, mut connection: C::Connection, query: &C::Query) -> Result<C::Output, QueryError> {
-        let output = self.connector.run(&mut connection, query).await;
-        if !matches!(output, Err(QueryError::ConnectionLost(_))) && C::is_usable(&connection) {
-            self.put_back(connection);
+    async fn run_on(&self, mut pooled: PooledConnection<C>, query: &C::Query) -> Result<C::Output, QueryError> {
+        let output = self.connector.run(&mut pooled.connection, query).await;
+        if !matches!(output, Err(QueryError::ConnectionLost(_))) && C::is_usable(&pooled.connection) {
+            self.put_back(pooled);
         }
         output
     }
 
-    fn put_back(&self, connection: C::Connection) {
+    fn put_back(&self, connection: PooledConnection<C>) {
         let mut idle = self.idle();
         if idle.len() < self.max_idle {
             idle.push(connection);
@@ -128,7 +161,7 @@ impl<C: Connector> ConnectionPool<C> {
         drop(closed);
     }
 
-    fn idle(&self) -> MutexGuard<'_, Vec<C::Connection>> {
+    fn idle(&self) -> MutexGuard<'_, Vec<PooledConnection<C>>> {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -138,7 +171,7 @@ mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
     use std::time::Duration;
 
-    use super::{ConnectionPool, Connector, QueryError};
+    use super::{ConnectionPool, Connector, LookupTimeout, MAX_CONNECTION_AGE, QueryError, RemoteSettings};
     use crate::auth::{ProviderError, Reason};
 
     /// Numbers its connections. Those up to `lost` are lost.
@@ -200,7 +233,7 @@ mod tests {
     }
 
     fn pool(connector: TestConnector) -> ConnectionPool<TestConnector> {
-        ConnectionPool::new(connector, 2, Duration::from_secs(1))
+        ConnectionPool::new(connector, &RemoteSettings::default(), LookupTimeout::default())
     }
 
     #[tokio::test]
@@ -226,15 +259,26 @@ mod tests {
         assert_eq!((error.reason, &*error.detail), (Reason::BackendUnavailable, "lost"));
     }
 
-    #[tokio::test]
-    async fn a_dropped_query_closes_its_connection_and_the_idle_ones() {
+    #[tokio::test(start_paused = true)]
+    async fn a_dropped_query_closes_its_connection_and_after_a_timeout_the_idle_ones() {
+        for (waited, next) in [(Duration::from_millis(300), 1), (*LookupTimeout::default(), 3)] {
+            let pool = pool(TestConnector::default());
+            for connection in [pool.connect().await, pool.connect().await] {
+                pool.put_back(connection.unwrap());
+            }
+            let dropped = tokio::time::timeout(waited, pool.run(&TestQuery::Hang)).await;
+            assert!(dropped.is_err());
+            assert_eq!(pool.run(&TestQuery::Number).await.unwrap(), next, "{waited:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_that_is_always_in_use_is_replaced_at_its_maximum_age() {
         let pool = pool(TestConnector::default());
-        let (one, two) = tokio::join!(pool.connect(), pool.connect());
-        pool.put_back(one.unwrap());
-        pool.put_back(two.unwrap());
-        let dropped = tokio::time::timeout(Duration::ZERO, pool.run(&TestQuery::Hang)).await;
-        assert!(dropped.is_err());
-        assert_eq!(pool.run(&TestQuery::Number).await.unwrap(), 3);
+        for number in [1, 1, 1, 2] {
+            assert_eq!(pool.run(&TestQuery::Number).await.unwrap(), number);
+            tokio::time::advance(MAX_CONNECTION_AGE / 3).await;
+        }
     }
 
     #[tokio::test]
