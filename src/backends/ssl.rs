@@ -1,6 +1,11 @@
 //! TLS between a node and a backend: EMQX's `ssl` object.
 
+mod certificate;
+mod errors;
 mod material;
+#[cfg(test)]
+mod tests;
+mod verifier;
 
 use std::path::Path;
 
@@ -8,7 +13,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-pub(super) use self::material::Material;
+pub(super) use self::errors::in_words;
+pub(super) use self::material::{Material, TlsClient};
 use super::secrets::SecretSource;
 use crate::auth::Secret;
 use crate::fields::{Fields, KEEPS_SECRETS, Violation, ignored, is_empty, marked};
@@ -29,7 +35,7 @@ pub(super) struct Ssl {
     /// Encrypts the connection to the server.
     pub(super) enable: bool,
     /// # Verify
-    /// `verify_none` lets anyone in the network act as the server.
+    /// `verify_ca` does not check the host name. `verify_none` lets anyone in the network act as the server.
     pub(super) verify: Verify,
     /// # CA certificates
     /// PEM text, `file:NAME` or `env:NAME`. Default: the system's.
@@ -43,7 +49,7 @@ pub(super) struct Ssl {
     /// PEM text, `file:NAME` or `env:NAME`.
     keyfile: SecretSource,
     /// # Server name
-    /// Expected in the certificate instead of the host.
+    /// Sent to the server, and expected in its certificate instead of the host.
     pub(super) server_name_indication: String,
     /// # Versions
     /// Has no effect: TLS 1.2 and 1.3 are offered.
@@ -56,9 +62,11 @@ pub(super) struct Ssl {
 /// Whether the server's certificate is verified.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[expect(clippy::enum_variant_names, reason = "the names are those in the settings")]
 pub(super) enum Verify {
     #[default]
     VerifyPeer,
+    VerifyCa,
     VerifyNone,
 }
 
@@ -86,6 +94,10 @@ impl Fields for Ssl {
         }
         if self.certfile.is_empty() != self.keyfile.is_empty() {
             violations.push(Violation::new("certfile", "and `keyfile` belong together"));
+        }
+        if self.verify == Verify::VerifyCa && self.cacertfile.is_empty() {
+            let why = "is required with `verify_ca`: anyone can get a certificate from the system's CAs";
+            violations.push(Violation::new("cacertfile", why));
         }
         if violations.is_empty()
             && self.has_only_values()
@@ -115,12 +127,17 @@ impl Ssl {
                 .map_err(|_| "a certificate or key is not PEM text".to_owned()),
         };
         Ok(Material {
-            trusts_anyone: self.trusts_anyone(),
+            verify: self.verify,
             server_name: self.server_name_indication.clone(),
             authorities: read(&self.cacertfile)?,
             certificate: read(&self.certfile)?,
             key: read(&self.keyfile)?,
         })
+    }
+
+    /// Reads files: must not be called on async threads.
+    pub(super) fn client(&self, secrets_dir: &Path) -> Result<TlsClient, String> {
+        TlsClient::new(&self.material(secrets_dir)?)
     }
 
     /// Whether certificates or keys are given, and none is named.

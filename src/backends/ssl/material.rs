@@ -1,24 +1,29 @@
 //! TLS clients with certificates and keys.
 
+use std::io;
 use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use reqwest::{Certificate, ClientBuilder, Identity};
-use rustls::client::WebPkiServerVerifier;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, aws_lc_rs, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{ClientConfig, RootCertStore};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
+use super::verifier::{BackendVerifier, public_key};
+use super::{Verify, certificate};
 
 /// Certificates and key, as this node has read them. All texts are PEM.
 #[derive(Clone)]
 pub(in crate::backends) struct Material {
-    /// Whether the server's certificate is not verified.
-    pub(in crate::backends) trusts_anyone: bool,
+    pub(super) verify: Verify,
     /// Expected in the server's certificate; empty: the host of the address.
-    pub(in crate::backends) server_name: String,
+    pub(super) server_name: String,
     /// Trusted CA certificates; empty: the system's.
     pub(super) authorities: String,
     /// Certificate of the client; empty: none.
@@ -27,36 +32,66 @@ pub(in crate::backends) struct Material {
 }
 
 impl Material {
-    /// For drivers that use rustls. May read the system's CA certificates: must not be called on async threads.
+    /// For drivers that use rustls. They must connect with [`Self::valid_server_name`], if there is one. May read the system's CA
+    /// certificates: must not be called on async threads.
     pub(in crate::backends) fn client_config(&self) -> Result<ClientConfig, String> {
         let provider = Arc::new(aws_lc_rs::default_provider());
-        let verifier = if self.trusts_anyone {
-            None
-        } else {
-            let roots = Arc::new(self.roots()?);
-            let verifier = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider)).build();
-            Some(verifier.map_err(|error| error.to_string())?)
-        };
-        let is_name_expected = !self.trusts_anyone && !self.server_name.is_empty();
-        let server_name = is_name_expected.then(|| ServerName::try_from(self.server_name.clone()));
-        let verifier = Arc::new(BackendVerifier {
-            verifier,
-            server_name: server_name.transpose().map_err(|error| error.to_string())?,
-            provider: Arc::clone(&provider),
-        });
-        let config = ClientConfig::builder_with_provider(provider)
+        let config = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?
             .dangerous()
-            .with_custom_certificate_verifier(verifier);
+            .with_custom_certificate_verifier(Arc::new(self.verifier(&provider)?));
         if self.certificate.is_empty() {
             return Ok(config.with_no_client_auth());
         }
+        let identity = SingleCertAndKey::from(self.identity(&provider)?);
+        Ok(config.with_client_cert_resolver(Arc::new(identity)))
+    }
+
+    /// The name to send instead of the host.
+    pub(in crate::backends) fn valid_server_name(&self) -> Option<&str> {
+        Some(self.server_name.as_str()).filter(|name| ServerName::try_from(*name).is_ok())
+    }
+
+    pub(super) fn verifier(&self, provider: &CryptoProvider) -> Result<BackendVerifier, String> {
+        let mut verifier = BackendVerifier {
+            verify: self.verify,
+            roots: RootCertStore::empty(),
+            own_roots: Vec::new(),
+            is_name_given: !self.server_name.is_empty(),
+            algorithms: provider.signature_verification_algorithms,
+        };
+        if self.verify == Verify::VerifyNone {
+            return Ok(verifier);
+        }
+        if verifier.is_name_given && self.valid_server_name().is_none() {
+            return Err("`server_name_indication` is not a host name".to_owned());
+        }
+        if self.verify == Verify::VerifyCa && self.authorities.is_empty() {
+            return Err("`cacertfile` is empty, but `verify_ca` needs it".to_owned());
+        }
+        verifier.roots = self.roots()?;
+        if verifier.roots.is_empty() {
+            return Err("there is no CA certificate: put one into `cacertfile`".to_owned());
+        }
+        let own = certificates(&self.authorities)?;
+        let own: Result<_, _> = own.iter().map(|der| certificate::parse(der)).collect();
+        verifier.own_roots = own.unwrap_or_default();
+        Ok(verifier)
+    }
+
+    /// Compares the keys itself, because rustls would refuse a certificate of version 1.
+    fn identity(&self, provider: &CryptoProvider) -> Result<CertifiedKey, String> {
         let chain = certificates(&self.certificate)?;
         let key = PrivateKeyDer::from_pem_slice(self.key.as_bytes()).map_err(|error| error.to_string())?;
-        config
-            .with_client_auth_cert(chain, key)
-            .map_err(|error| error.to_string())
+        let key = provider.key_provider.load_private_key(key);
+        let key = key.map_err(|error| error.to_string())?;
+        let certified = public_key(chain.first().ok_or("`certfile` has no certificate")?);
+        let certified = certified.map_err(|_| "`certfile` is not an X.509 certificate")?;
+        if key.public_key().is_some_and(|own| own != certified) {
+            return Err("`keyfile` is not the key of `certfile`".to_owned());
+        }
+        Ok(CertifiedKey::new(chain, key))
     }
 
     /// Trusted CA certificates, for drivers that accept only PEM. Must not be called on async threads.
@@ -78,7 +113,7 @@ impl Material {
     }
 
     /// Trusted CA certificates. Must not be called on async threads.
-    pub(in crate::backends) fn trusted(&self) -> Result<Vec<CertificateDer<'static>>, String> {
+    fn trusted(&self) -> Result<Vec<CertificateDer<'static>>, String> {
         if !self.authorities.is_empty() {
             return certificates(&self.authorities);
         }
@@ -90,7 +125,15 @@ impl Material {
 
     /// Sets up an HTTP client.
     pub(in crate::backends) fn apply(&self, client: ClientBuilder) -> reqwest::Result<ClientBuilder> {
-        let mut client = client.tls_danger_accept_invalid_certs(self.trusts_anyone);
+        let trusts_anyone = self.verify == Verify::VerifyNone;
+        // If the certificates cannot be used, reqwest says why.
+        if (trusts_anyone || !self.authorities.is_empty())
+            && let Ok(mut config) = self.client_config()
+        {
+            config.alpn_protocols = vec![b"h2".into(), b"http/1.1".into()];
+            return Ok(client.tls_backend_preconfigured(config));
+        }
+        let mut client = client.tls_danger_accept_invalid_certs(trusts_anyone);
         if !self.authorities.is_empty() {
             client = client.tls_certs_only(Certificate::from_pem_bundle(self.authorities.as_bytes())?);
         }
@@ -108,72 +151,46 @@ fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
         .map_err(|error| error.to_string())
 }
 
-/// Verifies server certificates with two options that rustls does not have.
-#[derive(Debug)]
-struct BackendVerifier {
-    /// Without it, every certificate is accepted.
-    verifier: Option<Arc<WebPkiServerVerifier>>,
-    /// Expected in the certificate instead of the host.
-    server_name: Option<ServerName<'static>>,
-    provider: Arc<CryptoProvider>,
+/// Starts TLS on the connections of one backend.
+#[derive(Clone)]
+pub(in crate::backends) struct TlsClient {
+    connector: TlsConnector,
+    server_name: Option<String>,
 }
 
-impl ServerCertVerifier for BackendVerifier {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        host: &ServerName<'_>,
-        ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        let Some(verifier) = &self.verifier else {
-            return Ok(ServerCertVerified::assertion());
-        };
-        let name = self.server_name.as_ref().unwrap_or(host);
-        verifier.verify_server_cert(end_entity, intermediates, name, ocsp_response, now)
+impl TlsClient {
+    pub(super) fn new(material: &Material) -> Result<Self, String> {
+        Ok(Self {
+            connector: Arc::new(material.client_config()?).into(),
+            server_name: material.valid_server_name().map(str::to_owned),
+        })
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls12_signature(message, certificate, signature, algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls13_signature(message, certificate, signature, algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
+    pub(in crate::backends) async fn connect<S>(&self, host: &str, stream: S) -> io::Result<TlsStream<S>>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        let name = self.server_name.as_deref().unwrap_or(host).to_owned();
+        let name = ServerName::try_from(name).map_err(io::Error::other)?;
+        self.connector.connect(name, stream).await
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Material;
+    use super::{Material, Verify};
 
     #[test]
     fn an_expected_name_matters_only_if_certificates_are_verified() {
         let mut material = Material {
-            trusts_anyone: true,
+            verify: Verify::VerifyNone,
             server_name: "*.example.com".to_owned(),
             authorities: String::new(),
             certificate: String::new(),
             key: String::new(),
         };
         assert!(material.client_config().is_ok());
-        material.trusts_anyone = false;
+        material.verify = Verify::VerifyPeer;
         assert!(material.client_config().is_err());
     }
 }

@@ -1,0 +1,97 @@
+//! Which certificates of OpenSSL are accepted. Handshakes with real servers are tested in `cluster-tests`.
+
+#[expect(unreachable_pub, reason = "the tests with real servers use the same certificates")]
+#[path = "../../../cluster-tests/src/servers/openssl.rs"]
+mod openssl;
+
+use std::time::Duration;
+
+use rustls::client::danger::ServerCertVerifier as _;
+use rustls::crypto::aws_lc_rs::default_provider;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+
+use self::openssl::OpenSslFiles;
+use super::Verify::{self, VerifyCa, VerifyNone, VerifyPeer};
+use super::{Material, in_words};
+
+const DAY: u64 = 86_400;
+
+#[test]
+fn certificates_of_the_database_manuals_are_accepted_and_forged_ones_are_not() {
+    let files = OpenSslFiles::create().unwrap();
+    let material = |verify: Verify, trusted: &str, name: &str| Material {
+        verify,
+        server_name: name.to_owned(),
+        authorities: files.read(trusted).unwrap(),
+        certificate: String::new(),
+        key: String::new(),
+    };
+    let error_of = |material: &Material, shown: &str, days: u64| {
+        let pem = files.read(shown).unwrap();
+        let chain: Vec<_> = CertificateDer::pem_slice_iter(pem.as_bytes()).flatten().collect();
+        let name = ServerName::try_from(material.valid_server_name().unwrap_or("localhost")).unwrap();
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(UnixTime::now().as_secs() + days * DAY));
+        let verifier = material.verifier(&default_provider()).unwrap();
+        let verified = verifier.verify_server_cert(&chain[0], &chain[1..], &name, &[], now);
+        verified.err().map(|error| in_words(error.to_string()))
+    };
+    let (unknown, misnamed) = (Some("no trusted CA"), Some("does not have its host name"));
+    for (verify, trusted, name, shown, expected) in [
+        (VerifyPeer, "self-signed.crt", "", "self-signed.crt", None),
+        (VerifyPeer, "self-signed.crt", "db.example", "self-signed.crt", misnamed),
+        (
+            VerifyPeer,
+            "root.crt",
+            "",
+            "self-signed.crt",
+            Some("certificate of a CA"),
+        ),
+        (VerifyPeer, "root.crt", "", "server.crt", None),
+        (VerifyPeer, "root.crt", "db.example", "server.crt", misnamed),
+        (VerifyPeer, "root.crt", "", "client.crt", misnamed),
+        (VerifyCa, "root.crt", "", "client.crt", None),
+        (VerifyCa, "impostor.crt", "", "server.crt", unknown),
+        (VerifyNone, "impostor.crt", "", "server.crt", None),
+        (
+            VerifyPeer,
+            "root.crt",
+            "",
+            "below-intermediate.crt intermediate.crt",
+            None,
+        ),
+        (VerifyPeer, "root.crt", "", "below-intermediate.crt", unknown),
+        (
+            VerifyPeer,
+            "impostor.crt",
+            "",
+            "below-intermediate.crt intermediate.crt root.crt",
+            unknown,
+        ),
+        (VerifyPeer, "root.crt", "", "below-client.crt client.crt", Some("")),
+        (VerifyPeer, "root.crt", "", "below-limited.crt limited.crt", Some("")),
+        (VerifyPeer, "root.crt", "one.db.example", "version-3.crt", None),
+        (VerifyPeer, "root.crt", "a.b.db.example", "version-3.crt", misnamed),
+        (VerifyPeer, "mysql-ca.crt", "", "mysql.crt", None),
+        (VerifyPeer, "root.crt", "", "mysql.crt", unknown),
+    ] {
+        let material = material(verify, trusted, name);
+        let error = error_of(&material, shown, 1);
+        let is_expected = match (&error, expected) {
+            (Some(error), Some(words)) => error.contains(words),
+            (error, words) => error.is_none() && words.is_none(),
+        };
+        assert!(is_expected, "{shown} with {verify:?}, {trusted}, {name:?}: {error:?}");
+        if error.is_none() && verify != VerifyNone {
+            assert!(error_of(&material, shown, 31).unwrap().contains("Renew it"), "{shown}");
+        }
+    }
+    for (key, is_its_key) in [("other.key", true), ("leaf.key", false)] {
+        let client = Material {
+            certificate: files.read("client.crt").unwrap(),
+            key: files.read(key).unwrap(),
+            ..material(VerifyPeer, "root.crt", "")
+        };
+        assert_eq!(client.client_config().is_ok(), is_its_key);
+    }
+}
