@@ -5,21 +5,37 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value};
 
 use super::acl;
-use crate::auth::{ClientIdentity, ProviderError, Reason, Secret, Timestamp};
+use crate::auth::{ClientIdentity, ProviderError, Reason, Rejection, Secret, Timestamp};
 use crate::hash::{Algorithm, StoredHash, names_algorithm};
 
+/// The fields of an account. Backends leave out all others, whatever their type.
+pub(super) const FIELDS: [&str; 8] = [
+    "password_hash",
+    "password",
+    "salt",
+    "is_superuser",
+    "clientid_override",
+    "client_attrs",
+    "expire_at",
+    "acl",
+];
+/// Longest binary value, in bytes.
+const MAX_BINARY: usize = 4096;
 /// Longest name of a client attribute, in bytes.
 const MAX_ATTRIBUTE_NAME: usize = 64;
 /// Fields that may hold the password hash, in the order in which they are looked for.
-const PASSWORD_FIELDS: [&str; 2] = ["password_hash", "password"];
+pub(super) const PASSWORD_FIELDS: [&str; 2] = ["password_hash", "password"];
 /// The year 5138. Larger expiry times are milliseconds by mistake.
 const MAX_EXPIRY_SECONDS: u64 = 100_000_000_000;
+/// The end of the year 9999 in any zone, which databases use for "never". As milliseconds, it would be 1978.
+const LAST_DATE_SECONDS: u64 = 253_402_400_000;
 
 /// A user account of another system.
 pub(super) struct Account {
     /// Each of them is accepted. Without any, the user cannot log in.
     pub(super) passwords: Vec<StoredPassword>,
-    pub(super) is_disabled: bool,
+    /// Why the client cannot log in even with the right password.
+    pub(super) refusal: Option<Rejection>,
     pub(super) identity: ClientIdentity,
 }
 
@@ -46,8 +62,8 @@ impl StoredPassword {
     /// Reads the hash and the salt of an account. `algorithm` is used if the hash does not name its own.
     fn import(hash: &str, fields: &Map<String, Value>, algorithm: &Algorithm) -> Result<Self, ProviderError> {
         let salt = match fields.get("salt") {
-            None | Some(Value::Null) => String::new(),
-            Some(salt) => text_or_number(salt).ok_or_else(|| bad_response("`salt` is not text"))?,
+            None | Some(Value::Null) => Vec::new(),
+            Some(salt) => salt_bytes(salt).ok_or_else(|| bad_response("`salt` is neither text nor binary"))?,
         };
         let encoded = algorithm
             .import(hash, &salt)
@@ -79,16 +95,21 @@ impl Account {
             None if password.is_null() => Vec::new(),
             None => return Err(bad_response(format!("`{name}` is not text"))),
         };
+        let seconds = fields.get("expire_at").and_then(whole_seconds).map(Value::from);
         Ok(Self {
             passwords,
-            is_disabled: false,
-            identity: identity(fields)?,
+            refusal: None,
+            identity: identity_until(fields, seconds.as_ref().or(fields.get("expire_at")))?,
         })
     }
 }
 
 /// Reads what a client gets with its login.
 pub(super) fn identity(fields: &Map<String, Value>) -> Result<ClientIdentity, ProviderError> {
+    identity_until(fields, fields.get("expire_at"))
+}
+
+fn identity_until(fields: &Map<String, Value>, expire_at: Option<&Value>) -> Result<ClientIdentity, ProviderError> {
     let acl = match fields.get("acl").map(parse_text).transpose()? {
         None | Some(Value::Null) => Vec::new(),
         Some(rules) => acl::rules(&rules).map_err(|why| bad_response(format!("`acl` {why}")))?,
@@ -106,7 +127,7 @@ pub(super) fn identity(fields: &Map<String, Value>) -> Result<ClientIdentity, Pr
     Ok(ClientIdentity {
         is_superuser: fields.get("is_superuser").is_some_and(is_true),
         client_attrs,
-        expire_at: fields.get("expire_at").map(expiry).transpose()?.flatten(),
+        expire_at: expire_at.map(expiry).transpose()?.flatten(),
         client_id_override,
         acl,
         ..ClientIdentity::default()
@@ -136,6 +157,39 @@ fn expiry(value: &Value) -> Result<Option<Timestamp>, ProviderError> {
         Some(seconds) if seconds < MAX_EXPIRY_SECONDS => Ok(Some(Timestamp(seconds * 1000))),
         Some(_) => Err(bad_response("`expire_at` must be in seconds, not milliseconds")),
         None => Err(bad_response("`expire_at` is not a whole number of seconds since 1970")),
+    }
+}
+
+/// Reads the times that databases have: seconds with or without a fraction, and texts such as `2030-01-01T00:00:00Z`.
+fn whole_seconds(value: &Value) -> Option<u64> {
+    let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let seconds = match text.parse::<jiff::Timestamp>() {
+        Ok(time) => time.as_second().try_into().unwrap_or(0),
+        Err(_) => match text.split_once('.') {
+            Some((whole, fraction)) if fraction.bytes().all(|digit| digit.is_ascii_digit()) => whole.parse().ok()?,
+            _ => text.parse().ok()?,
+        },
+    };
+    (seconds <= LAST_DATE_SECONDS).then(|| seconds.min(MAX_EXPIRY_SECONDS - 1))
+}
+
+/// The value of a time that a database stores as a date. Times before 1970 and after 9999 keep their meaning.
+pub(super) fn unix_time(seconds: i64) -> Value {
+    Value::from(u64::try_from(seconds).unwrap_or(0).min(LAST_DATE_SECONDS))
+}
+
+/// The value of a binary field: text if it is UTF-8, or else a list of bytes, which only a salt may be.
+pub(super) fn binary(bytes: &[u8]) -> Option<Value> {
+    match std::str::from_utf8(bytes) {
+        Ok(text) => Some(Value::from(text)),
+        Err(_) => (bytes.len() <= MAX_BINARY).then(|| Value::from(bytes)),
+    }
+}
+
+fn salt_bytes(salt: &Value) -> Option<Vec<u8>> {
+    match salt {
+        Value::Array(bytes) => bytes.iter().map(|byte| u8::try_from(byte.as_u64()?).ok()).collect(),
+        other => text_or_number(other).map(String::into_bytes),
     }
 }
 
@@ -230,6 +284,20 @@ mod tests {
     }
 
     #[test]
+    fn times_may_have_a_fraction_an_offset_or_the_year_9999() {
+        for (time, seconds) in [
+            (json!(1_900_000_000.75), 1_900_000_000),
+            (json!("1900000000.123456"), 1_900_000_000),
+            (json!("2100-01-01T08:00:00+08:00"), 4_102_444_800),
+            (json!("1960-01-01T00:00:00Z"), 0),
+            (json!(253_402_300_799_u64), 99_999_999_999),
+        ] {
+            let account = read(&json!({"password": "x", "expire_at": time})).unwrap();
+            assert_eq!(account.identity.expire_at, Some(Timestamp(seconds * 1000)), "{time}");
+        }
+    }
+
+    #[test]
     fn an_account_without_a_password_has_no_hashes() {
         for password in [json!(null), json!("")] {
             assert!(read(&json!({"password_hash": password})).unwrap().passwords.is_empty());
@@ -244,7 +312,8 @@ mod tests {
             json!({"password_hash": true}),
             json!({"password_hash": ["x"]}),
             json!({"password_hash": "x", "salt": {}}),
-            json!({"password_hash": "x", "expire_at": 1.5}),
+            json!({"password_hash": "x", "salt": [256]}),
+            json!({"password_hash": "x", "expire_at": "2030-01-01 00:00:00"}),
             json!({"password_hash": "x", "expire_at": -1}),
             json!({"password_hash": "x", "expire_at": "soon"}),
             json!({"password_hash": "x", "expire_at": 1_900_000_000_000_u64}),

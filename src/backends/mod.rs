@@ -30,6 +30,7 @@ mod resilience;
 mod scram;
 mod secrets;
 mod settings;
+mod spelling;
 mod sql;
 mod ssl;
 mod template;

@@ -95,7 +95,8 @@ impl Algorithm {
     ///
     /// A hash that names its own algorithm (`$2b$…`, `{SSHA}…`) is accepted with any algorithm. It contains its salt; EMQX adds an
     /// extra one to bcrypt strings. With `plain`, a string that is no valid hash is a password, unless it begins like SCRAM keys.
-    pub fn import(&self, password_hash: &str, salt: &str) -> Result<String, Violation> {
+    pub fn import(&self, password_hash: &str, salt: impl AsRef<[u8]>) -> Result<String, Violation> {
+        let salt = salt.as_ref();
         let invalid = |why: &str| Violation::new("password_hash", why);
         let is_plain = matches!(self, Self::Digest(digest) if digest.digest == Digest::Plain);
         let has_scram_keys = password_hash.starts_with("SCRAM-SHA-");
@@ -203,11 +204,11 @@ fn decode_hex(password_hash: &str, length: usize) -> Result<Vec<u8>, Violation> 
     hash.ok_or_else(|| Violation::new("password_hash", format!("must be {} hexadecimal digits", 2 * length)))
 }
 
-fn check_salt(salt: &str) -> Result<&[u8], Violation> {
+fn check_salt(salt: &[u8]) -> Result<&[u8], Violation> {
     if salt.len() > MAX_SALT {
         return Err(Violation::new("salt", format!("must have at most {MAX_SALT} bytes")));
     }
-    Ok(salt.as_bytes())
+    Ok(salt)
 }
 
 /// A salt for the families whose salts are text in EMQX: hexadecimal digits, which are hashed as they are written.

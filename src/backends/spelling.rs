@@ -1,0 +1,130 @@
+//! Refuses clients that spell their name differently than the backend stores it.
+//!
+//! Many backends find `ada` for `ADA`, `àda` or `ada `. Brokers and rules use the name as the client sent it, so one password would
+//! give the topics of all these names.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::template::Placeholder;
+use crate::auth::{Credentials, Reason, Rejection};
+
+/// The values of a client that rules put into topics.
+pub(super) const NAMES: [Placeholder; 2] = [Placeholder::Username, Placeholder::ClientId];
+
+/// How the name of a client may differ from the stored one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum NameMatching {
+    #[default]
+    Exact,
+    IgnoreCase,
+    Any,
+}
+
+/// A stored name that has matched a value of the client.
+pub(super) struct StoredName {
+    pub(super) placeholder: Placeholder,
+    pub(super) text: String,
+}
+
+impl StoredName {
+    /// For a text that may have matched, or may be unrelated, as a user name is if the client was found by its e-mail address.
+    pub(super) fn if_similar(placeholder: &Placeholder, text: &str, credentials: &Credentials) -> Option<Self> {
+        is_similar(&name_of(placeholder, credentials), text).then(|| Self {
+            placeholder: placeholder.clone(),
+            text: text.to_owned(),
+        })
+    }
+}
+
+impl NameMatching {
+    /// Refuses a client if a value of it has matched stored names, and is spelled like none of them.
+    pub(super) fn refusal(self, stored: &[StoredName], credentials: &Credentials) -> Option<Rejection> {
+        let is_misspelled = |placeholder: &&Placeholder| {
+            let given = name_of(placeholder, credentials);
+            let mut names = stored
+                .iter()
+                .filter(|name| name.placeholder == **placeholder)
+                .peekable();
+            names.peek().is_some() && !names.any(|name| self.accepts(&given, &name.text))
+        };
+        let name = NAMES.iter().find(is_misspelled)?.name();
+        let why = format!(
+            "the password is right, but the client's `{name}` is spelled differently than the stored one: correct the client, \
+             or set `name_matching` to `ignore_case` or `any`"
+        );
+        Some(Rejection::new(Reason::BadUsernameOrPassword, why))
+    }
+
+    fn accepts(self, given: &str, stored: &str) -> bool {
+        match self {
+            Self::Exact => given == stored,
+            Self::IgnoreCase => given.to_lowercase() == stored.to_lowercase(),
+            Self::Any => true,
+        }
+    }
+}
+
+fn name_of(placeholder: &Placeholder, credentials: &Credentials) -> String {
+    String::from_utf8_lossy(&placeholder.value(credentials).unwrap_or_default()).into_owned()
+}
+
+/// Whether a collation or a matching rule could take the texts for equal. Any character beyond ASCII may be ignored, or equal others.
+fn is_similar(given: &str, stored: &str) -> bool {
+    let significant = |text: &str| text.replace([' ', '-'], "").to_ascii_lowercase();
+    let (given, stored) = (significant(given), significant(stored));
+    if !given.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return true;
+    }
+    let mut rest = given.bytes();
+    let mut plain = stored.bytes().filter(u8::is_ascii_graphic);
+    given.len() <= stored.len() && plain.all(|byte| rest.any(|other| other == byte))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Credentials, NameMatching, Placeholder, StoredName, is_similar};
+
+    #[test]
+    fn a_client_needs_one_stored_name_that_is_spelled_like_its_own() {
+        for (matching, given, stored, is_accepted) in [
+            (NameMatching::Exact, "ada", &["ada"][..], true),
+            (NameMatching::Exact, "ada", &["ADA", "ada"], true),
+            (NameMatching::Exact, "ada", &[], true),
+            (NameMatching::Exact, "ADA", &["ada"], false),
+            (NameMatching::IgnoreCase, "ÀDA", &["àda"], true),
+            (NameMatching::IgnoreCase, "àda", &["ada"], false),
+            (NameMatching::IgnoreCase, "ada ", &["ada"], false),
+            (NameMatching::Any, "042", &["42"], true),
+        ] {
+            let client = Credentials {
+                username: given.to_owned(),
+                ..Credentials::default()
+            };
+            let name = |text: &&str| StoredName {
+                placeholder: Placeholder::Username,
+                text: (*text).to_owned(),
+            };
+            let refusal = matching.refusal(&stored.iter().map(name).collect::<Vec<_>>(), &client);
+            assert_eq!(refusal.is_none(), is_accepted, "{matching:?} {given:?} {stored:?}");
+        }
+    }
+
+    #[test]
+    fn other_spellings_are_similar_and_other_names_are_not() {
+        for (given, stored) in [
+            ("ADA ", "ada"),
+            ("àda", "ada"),
+            ("a\u{1}da", "ada"),
+            ("jose", "josé"),
+            ("strasse", "Straße"),
+            ("ada  king", "Ada King"),
+        ] {
+            assert!(is_similar(given, stored), "{given} {stored}");
+        }
+        for (given, stored) in [("ada@example.com", "ada"), ("ada", "tenant:ada"), ("jo@x.io", "josé")] {
+            assert!(!is_similar(given, stored), "{given} {stored}");
+        }
+    }
+}
