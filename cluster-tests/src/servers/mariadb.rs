@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{Launch, ServerProcess, find};
-use crate::authority::Authority;
+use crate::authority::{Authority, CertifiedKey};
 use crate::conformance::{Server, User, merge};
 use crate::ports::PortBlock;
 
@@ -38,7 +38,7 @@ pub struct MariaDb {
     pub authority: Authority,
     /// Overrides for the authenticator settings.
     pub overrides: Value,
-    _folder: TempDir,
+    folder: TempDir,
     _ports: PortBlock,
 }
 
@@ -96,7 +96,7 @@ impl MariaDb {
             address,
             authority,
             overrides: json!({}),
-            _folder: folder,
+            folder,
             _ports: ports,
         };
         server.execute(SETUP).await?;
@@ -110,6 +110,13 @@ impl MariaDb {
             connection.query_drop(*statement).await?;
         }
         Ok(())
+    }
+
+    /// Replaces its certificate and the authority of its clients.
+    pub async fn replace_certificates(&self, own: &CertifiedKey, authority: &str) -> Result<()> {
+        own.write(self.folder.path(), "server")?;
+        std::fs::write(self.folder.path().join("authority.pem"), authority)?;
+        self.execute(&["FLUSH SSL"]).await
     }
 
     /// Runs a query that returns one number.

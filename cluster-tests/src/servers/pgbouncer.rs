@@ -1,4 +1,4 @@
-//! pgbouncer in transaction mode, in front of PostgreSQL.
+//! pgbouncer in front of PostgreSQL.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -22,7 +22,8 @@ pub struct PgBouncer {
 }
 
 impl PgBouncer {
-    /// Starts it with a pool of `connections` to the server.
+    /// Starts it with a pool of `connections` to the server, which it uses in turn. The database `postgres` is in
+    /// transaction mode, and the same one as `statements` in statement mode.
     pub async fn before(server: &PostgreSql, connections: u32) -> Result<Self> {
         let mut ports = PortBlock::reserve()?;
         let address = ports.take()?;
@@ -32,9 +33,10 @@ impl PgBouncer {
         fs::write(root.join("users.txt"), users)?;
         let settings = format!(
             "[databases]\n* = host=127.0.0.1 port={server}\n\
+             statements = host=127.0.0.1 port={server} dbname=postgres pool_mode=statement\n\
              [pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\n\
              auth_type = scram-sha-256\nauth_file = {root}/users.txt\npool_mode = transaction\n\
-             default_pool_size = {connections}\n",
+             default_pool_size = {connections}\nserver_round_robin = 1\n",
             server = server.address().port(),
             port = address.port(),
             root = root.display(),

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use tokio_postgres::{Client, Config, NoTls};
 
 use super::{Launch, ServerProcess, find};
-use crate::authority::Authority;
+use crate::authority::{Authority, CertifiedKey};
 use crate::conformance::{Server, User, merge};
 use crate::ports::PortBlock;
 
@@ -108,6 +108,14 @@ impl PostgreSql {
     /// Runs statements as administrator.
     pub async fn execute(&self, statements: &str) -> Result<()> {
         Ok(connect(self.address).await?.batch_execute(statements).await?)
+    }
+
+    /// Replaces its certificate and the authority of its clients. New connections use them soon.
+    pub async fn replace_certificates(&self, own: &CertifiedKey, authority: &str) -> Result<()> {
+        let data = self.folder.path().join("data");
+        own.write(&data, "server")?;
+        fs::write(data.join("authority.pem"), authority)?;
+        self.execute("SELECT pg_reload_conf()").await
     }
 
     /// Runs a query that returns one number.

@@ -1,20 +1,26 @@
 //! Connections and queries of MySQL and MariaDB.
 
+use std::io;
+use std::net::SocketAddr;
+
 use futures_util::FutureExt as _;
+use jiff::civil::{DateTime, date};
 use mysql_async::prelude::{Protocol, Queryable as _};
-use mysql_async::{ClientIdentity, Conn, Error, Opts, OptsBuilder, QueryResult, Row, ServerError, SslOpts, Statement};
+use mysql_async::{Column, Conn, Error, Opts, OptsBuilder, QueryResult, Row, ServerError, Statement};
+use serde_json::{Map, Value};
 
 use super::settings::MySqlSettings;
-use super::value::to_json;
-use crate::auth::AuthenticatorKey;
-use crate::backends::address::TCP_KEEPALIVE;
+use super::tls;
+use super::value::{is_readable, to_json};
+use crate::auth::{AuthenticatorKey, ProviderError};
+use crate::backends::address::{Address, TCP_KEEPALIVE, first_reachable};
 use crate::backends::backend::{BackendSettings, Context, Opened, unavailable};
-use crate::backends::egress;
 use crate::backends::pool::QueryError;
 use crate::backends::sql::{
-    self, PreparedStatement, SqlDriver, SqlRows, SqlSettings, bad_response, read_row, server_message,
+    self, PreparedStatement, Purpose, SqlColumn, SqlDriver, SqlRows, SqlSettings, bad_response, read_row,
+    server_message, time_literal,
 };
-use crate::backends::ssl::Material;
+use crate::backends::ssl::TlsClient;
 use crate::net::deepest_cause;
 
 /// Maximum packet size in bytes.
@@ -24,7 +30,9 @@ const IDLE_TIMEOUT: usize = 28_800;
 
 struct MySqlDriver {
     settings: SqlSettings,
+    server: Address,
     options: Opts,
+    tls: Option<TlsClient>,
 }
 
 /// `None` only while dropping.
@@ -49,8 +57,12 @@ impl MySqlConnection {
 
 impl BackendSettings for MySqlSettings {
     fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened {
+        let ssl = &self.sql.ssl;
+        let tls = ssl.enable.then(|| ssl.client(&context.secrets_dir));
         let driver = MySqlDriver {
+            tls: tls.transpose().map_err(unavailable)?,
             options: options(&self, context).map_err(unavailable)?,
+            server: self.server.0,
             settings: self.sql,
         };
         sql::open(key, driver, context)
@@ -66,17 +78,14 @@ fn options(settings: &MySqlSettings, context: &Context) -> Result<Opts, String> 
     let MySqlSettings { server, username, sql } = settings;
     let password = sql.password.resolve(&context.secrets_dir)?;
     let password = std::str::from_utf8(password.expose()).map_err(|_| "the password is not UTF-8")?;
-    let tls = sql
-        .ssl
-        .enable
-        .then(|| tls_options(sql.ssl.material(&context.secrets_dir)?));
     let options = OptsBuilder::default()
         .ip_or_hostname(&server.host)
         .tcp_port(server.port)
         .db_name(Some(&sql.database))
         .user(Some(username))
         .pass(Some(password).filter(|password| !password.is_empty()))
-        .ssl_opts(tls.transpose()?)
+        // Accounts in PAM or LDAP need the password itself. Only a verified server gets it.
+        .enable_cleartext_plugin(sql.ssl.enable && !sql.ssl.trusts_anyone())
         .tcp_keepalive(Some(TCP_KEEPALIVE))
         .tcp_nodelay(true)
         // Never switch to a Unix socket that the server reports.
@@ -89,26 +98,6 @@ fn options(settings: &MySqlSettings, context: &Context) -> Result<Opts, String> 
     Ok(options.into())
 }
 
-/// The driver accepts no rustls configuration. Without CA certificates it would use its own list.
-fn tls_options(material: Material) -> Result<SslOpts, String> {
-    let mut options = if material.trusts_anyone {
-        SslOpts::default().with_danger_accept_invalid_certs(true)
-    } else {
-        let roots = material.trusted()?.into_iter().map(|root| root.to_vec().into());
-        SslOpts::default()
-            .with_disable_built_in_roots(true)
-            .with_root_certs(roots.collect())
-    };
-    if !material.server_name.is_empty() {
-        options = options.with_danger_tls_hostname_override(Some(material.server_name));
-    }
-    if !material.certificate.is_empty() {
-        let (certificate, key) = (material.certificate.into_bytes(), material.key.into_bytes());
-        options = options.with_client_identity(Some(ClientIdentity::new(certificate.into(), key.into())));
-    }
-    Ok(options)
-}
-
 impl SqlDriver for MySqlDriver {
     type Connection = MySqlConnection;
     type Statement = Statement;
@@ -118,19 +107,13 @@ impl SqlDriver for MySqlDriver {
     }
 
     async fn connect(&self) -> Result<MySqlConnection, String> {
-        let addresses = egress::resolve(self.options.ip_or_hostname(), self.options.tcp_port()).await;
-        let addresses: Vec<_> = addresses
-            .map_err(|error| error.to_string())?
-            .iter()
-            .map(|address| address.ip())
-            .collect();
-        let mut connection = Conn::new(OptsBuilder::from_opts(self.options.clone()).resolved_ips(Some(addresses)))
-            .await
-            .map_err(|error| deepest_cause(&error))?;
+        let mut connection = match &self.tls {
+            Some(client) => tls::connect(&self.server, client, self.options.clone()).await?,
+            None => self.connect_without_tls().await?,
+        };
         let timeout = self.settings.query_timeout;
-        // UTC, and a time limit for abandoned statements. MariaDB and MySQL have different settings for it; other servers have none.
+        // A time limit for abandoned statements. MariaDB and MySQL have different settings for it; other servers have none.
         for setting in [
-            "SET time_zone = '+00:00'".to_owned(),
             format!("SET SESSION max_statement_time = {}", timeout.as_secs_f64()),
             format!("SET SESSION max_execution_time = {}", timeout.as_millis()),
         ] {
@@ -154,10 +137,9 @@ impl SqlDriver for MySqlDriver {
         }
         let prepared = connection.prep(self.settings.statement.text()).await;
         let statement = prepared.map_err(|error| query_error(error, &[]))?;
-        let columns = statement.columns();
         Ok(PreparedStatement {
             parameters: statement.num_params().into(),
-            columns: columns.iter().map(|column| column.name_str().into_owned()).collect(),
+            columns: describe(&statement.columns()),
             statement,
         })
     }
@@ -167,24 +149,55 @@ impl SqlDriver for MySqlDriver {
         connection: &mut MySqlConnection,
         statement: Option<&Statement>,
         values: &[String],
+        purpose: Purpose,
     ) -> Result<Option<SqlRows>, QueryError> {
         let connection = connection.get()?;
         let rows = match statement {
-            None => {
-                let result = connection.query_iter(self.query_with(values)).await;
-                read_rows(result, values).await
-            }
-            Some(statement) => match connection.exec_iter(statement, values.to_vec()).await {
-                // The statement is unknown, or its table has changed.
-                Err(Error::Server(error)) if matches!(error.code, 1243 | 1615) => return Ok(None),
-                result => read_rows(result, values).await,
-            },
+            None => read_rows(connection.query_iter(self.query_with(values)).await, purpose).await,
+            Some(statement) => read_rows(connection.exec_iter(statement, values.to_vec()).await, purpose).await,
         };
-        rows.map(Some)
+        match rows {
+            Ok(rows) => Ok(Some(rows)),
+            // The statement is unknown, or its table has changed.
+            Err(Error::Server(error)) if statement.is_some() && matches!(error.code, 1243 | 1615) => Ok(None),
+            Err(Error::Server(error)) if purpose.expects(&error.state, values) => Ok(Some(SqlRows::default())),
+            Err(error) => Err(query_error(error, values)),
+        }
+    }
+
+    async fn unix_seconds(&self, connection: &mut MySqlConnection, time: DateTime) -> Result<i64, QueryError> {
+        let query = format!(
+            "SELECT CAST(UNIX_TIMESTAMP({}) AS SIGNED), TIMESTAMPDIFF(SECOND, UTC_TIMESTAMP(), NOW())",
+            time_literal(time)
+        );
+        let row: Result<Option<Row>, _> = connection.get()?.query_first(query).await;
+        let row = row.map_err(|error| query_error(error, &[]))?;
+        let number = |index: usize| row.as_ref()?.get_opt::<i64, _>(index)?.ok();
+        // Many servers convert no time after 2038. For those, today's offset is used.
+        let as_utc = time.duration_since(date(1970, 1, 1).at(0, 0, 0, 0)).as_secs();
+        let seconds = number(0).filter(|seconds| *seconds > 0);
+        let seconds = seconds.or_else(|| as_utc.checked_sub(number(1)?));
+        seconds.ok_or_else(|| bad_response("the server cannot convert `expire_at` to seconds since 1970"))
     }
 }
 
 impl MySqlDriver {
+    async fn connect_without_tls(&self) -> Result<Conn, String> {
+        let attempt = |address: SocketAddr| {
+            let options = OptsBuilder::from_opts(self.options.clone()).resolved_ips(Some(vec![address.ip()]));
+            Conn::new(options).map(|result| match result {
+                Err(error @ Error::Io(_)) => Err(io::Error::other(deepest_cause(&error))),
+                // The server has answered, so no other address is tried.
+                answer => Ok(answer),
+            })
+        };
+        let addresses = self.server.resolve().await.map_err(|error| error.to_string())?;
+        let answer = first_reachable(addresses, attempt)
+            .await
+            .map_err(|error| error.to_string())?;
+        answer.map_err(|error| deepest_cause(&error))
+    }
+
     /// The query with values as hexadecimal text literals.
     fn query_with(&self, values: &[String]) -> String {
         self.settings.statement.with_parameters(|number| {
@@ -199,12 +212,14 @@ impl MySqlDriver {
 
 async fn read_rows<P: Protocol>(
     result: Result<QueryResult<'_, '_, P>, Error>,
-    values: &[String],
-) -> Result<SqlRows, QueryError> {
-    let failed = |error| query_error(error, values);
-    let (mut result, mut rows) = (result.map_err(failed)?, SqlRows::default());
-    while let Some(row) = result.next().await.map_err(failed)? {
-        if !rows.add(|| read_row(columns(row))) {
+    purpose: Purpose,
+) -> Result<SqlRows, Error> {
+    let (mut result, mut rows) = (result?, SqlRows::default());
+    if purpose == Purpose::Probe {
+        rows.columns = describe(result.columns_ref());
+    }
+    while let Some(row) = result.next().await? {
+        if !rows.add(|| read(row)) {
             break;
         }
     }
@@ -213,13 +228,20 @@ async fn read_rows<P: Protocol>(
     Ok(rows)
 }
 
-fn columns(row: Row) -> impl Iterator<Item = (String, Result<serde_json::Value, String>)> {
+fn read(row: Row) -> Result<Map<String, Value>, ProviderError> {
     let columns = row.columns();
-    let values = row.unwrap().into_iter().enumerate();
-    values.filter_map(move |(number, value)| {
-        let column = columns.get(number)?;
-        Some((column.name_str().into_owned(), to_json(column.column_type(), value)))
-    })
+    read_row(columns.iter().zip(row.unwrap()).map(|(column, value)| {
+        let name = std::str::from_utf8(column.name_ref()).unwrap_or_default();
+        (name, move || to_json(column.column_type(), value))
+    }))
+}
+
+fn describe(columns: &[Column]) -> Vec<SqlColumn> {
+    let describe = |column: &Column| SqlColumn {
+        name: column.name_str().into_owned(),
+        unreadable_type: (!is_readable(column.column_type())).then(|| format!("{:?}", column.column_type())),
+    };
+    columns.iter().map(describe).collect()
 }
 
 fn query_error(error: Error, values: &[String]) -> QueryError {
@@ -228,8 +250,8 @@ fn query_error(error: Error, values: &[String]) -> QueryError {
     };
     let why = server_message(&state, &message, values);
     match code {
-        // The server is shutting down or has closed the connection.
-        1053 | 1927 | 1317 | 4031 => QueryError::ConnectionLost(why),
+        // The server has lost its Galera cluster, is shutting down, or has closed the connection. A balancer may have another.
+        1047 | 1053 | 1927 | 1317 | 4031 => QueryError::ConnectionLost(why),
         // A time limit reported by the server counts as a response.
         _ => bad_response(why),
     }

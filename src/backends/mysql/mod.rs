@@ -2,6 +2,7 @@
 
 mod driver;
 mod settings;
+mod tls;
 mod value;
 
 pub(super) use self::settings::MySqlSettings;

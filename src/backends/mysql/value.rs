@@ -1,13 +1,13 @@
 //! Converts MySQL values to JSON.
 
 use jiff::civil::DateTime;
-use jiff::tz::TimeZone;
 use mysql_async::Value as RawValue;
 use mysql_async::consts::ColumnType;
 use serde_json::Value;
 
+use crate::backends::account::binary;
 use crate::backends::json;
-use crate::backends::sql::{decimal, integer, unix_time};
+use crate::backends::sql::{decimal, integer};
 
 /// Converts a value. The error continues the sentence "the column …".
 pub(super) fn to_json(kind: ColumnType, value: RawValue) -> Result<Value, String> {
@@ -18,7 +18,7 @@ pub(super) fn to_json(kind: ColumnType, value: RawValue) -> Result<Value, String
         RawValue::Float(number) => json::number(number.into()),
         RawValue::Double(number) => json::number(number),
         RawValue::Bytes(bytes) => read(kind, &bytes),
-        date @ RawValue::Date(..) => timestamp(date.as_sql(true).trim_matches('\'')),
+        date @ RawValue::Date(..) => local_time(date.as_sql(true).trim_matches('\'')),
         RawValue::Time(..) => None,
     };
     value.ok_or_else(|| format!("of type {kind:?} has a value that cannot be read"))
@@ -31,7 +31,12 @@ fn read(kind: ColumnType, bytes: &[u8]) -> Option<Value> {
         });
         return bits.map(Value::from);
     }
-    let text = std::str::from_utf8(bytes).ok()?;
+    if !is_readable(kind) {
+        return None;
+    }
+    let Ok(text) = std::str::from_utf8(bytes) else {
+        return binary(bytes);
+    };
     match kind {
         ColumnType::MYSQL_TYPE_TINY
         | ColumnType::MYSQL_TYPE_SHORT
@@ -46,16 +51,21 @@ fn read(kind: ColumnType, bytes: &[u8]) -> Option<Value> {
         | ColumnType::MYSQL_TYPE_DATETIME
         | ColumnType::MYSQL_TYPE_DATETIME2
         | ColumnType::MYSQL_TYPE_DATE
-        | ColumnType::MYSQL_TYPE_NEWDATE => timestamp(text),
-        ColumnType::MYSQL_TYPE_TIME | ColumnType::MYSQL_TYPE_TIME2 | ColumnType::MYSQL_TYPE_GEOMETRY => None,
+        | ColumnType::MYSQL_TYPE_NEWDATE => local_time(text),
         _ => Some(Value::from(text)),
     }
 }
 
-/// The session uses UTC.
-fn timestamp(text: &str) -> Option<Value> {
-    let time = TimeZone::UTC.to_timestamp(text.parse::<DateTime>().ok()?).ok()?;
-    Some(unix_time(time.as_second()))
+pub(super) fn is_readable(kind: ColumnType) -> bool {
+    !matches!(
+        kind,
+        ColumnType::MYSQL_TYPE_TIME | ColumnType::MYSQL_TYPE_TIME2 | ColumnType::MYSQL_TYPE_GEOMETRY
+    )
+}
+
+/// The server sends all times in the zone of the session. `0000-00-00` is refused, because it can mean "never" or "long ago".
+fn local_time(text: &str) -> Option<Value> {
+    text.parse::<DateTime>().ok().map(|time| Value::from(time.to_string()))
 }
 
 #[cfg(test)]
@@ -96,19 +106,19 @@ mod tests {
         assert_eq!(text(MYSQL_TYPE_DOUBLE, b"0.5").unwrap(), json!(0.5));
         assert_eq!(
             to_json(MYSQL_TYPE_DATETIME, RawValue::Date(2000, 1, 1, 0, 0, 1, 5)).unwrap(),
-            json!(946_684_801)
+            json!("2000-01-01T00:00:01.000005")
         );
         assert_eq!(
             text(MYSQL_TYPE_TIMESTAMP, b"2000-01-01 00:00:00").unwrap(),
-            json!(946_684_800)
+            json!("2000-01-01T00:00:00")
         );
-        assert_eq!(text(MYSQL_TYPE_DATETIME, b"1960-01-01 00:00:00.5").unwrap(), json!(0));
+        assert_eq!(text(MYSQL_TYPE_BLOB, b"\xff\0").unwrap(), json!([255, 0]));
     }
 
     #[test]
     fn errors_name_the_type_of_an_unreadable_value() {
         for (kind, value) in [
-            (MYSQL_TYPE_BLOB, RawValue::Bytes(b"\xff".to_vec())),
+            (MYSQL_TYPE_BLOB, RawValue::Bytes(vec![255; 5000])),
             (MYSQL_TYPE_TINY, RawValue::Bytes(b"x".to_vec())),
             (MYSQL_TYPE_DATETIME, RawValue::Date(0, 0, 0, 0, 0, 0, 0)),
             (MYSQL_TYPE_TIMESTAMP, RawValue::Bytes(b"0000-00-00 00:00:00".to_vec())),

@@ -1,4 +1,4 @@
-//! Connections and queries of PostgreSQL.
+//! Queries of PostgreSQL.
 
 use std::error::Error as StdError;
 use std::fmt;
@@ -6,21 +6,21 @@ use std::pin::pin;
 
 use bytes::BytesMut;
 use futures_util::StreamExt as _;
-use tokio_postgres::config::SslMode;
+use jiff::civil::DateTime;
+use serde_json::{Map, Value};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{Format, IsNull, ToSql, Type};
-use tokio_postgres::{Client, Config, Error, NoTls, Row, Statement};
-use tokio_postgres_rustls::MakeRustlsConnect;
-use tokio_util::task::AbortOnDropHandle;
+use tokio_postgres::{Error, Row, RowStream, Statement};
 
+use super::connection::{PostgreSqlConnection, PostgreSqlServer, columns_of};
 use super::settings::PostgreSqlSettings;
 use super::value::to_json;
 use crate::auth::{AuthenticatorKey, ProviderError, Reason};
-use crate::backends::address::{Address, TCP_KEEPALIVE};
 use crate::backends::backend::{BackendSettings, Context, Opened, unavailable};
 use crate::backends::pool::QueryError;
 use crate::backends::sql::{
-    self, PreparedStatement, SqlDriver, SqlRows, SqlSettings, bad_response, read_row, server_message,
+    self, PreparedStatement, Purpose, SqlDriver, SqlRows, SqlSettings, bad_response, is_name_column, read_row,
+    server_message, time_literal,
 };
 use crate::net::deepest_cause;
 
@@ -30,55 +30,20 @@ const NO_SUCH_VALUE: [&str; 7] = ["22001", "22003", "22007", "22008", "22021", "
 
 struct PostgreSqlDriver {
     settings: SqlSettings,
-    server: Address,
-    config: Config,
-    tls: Option<MakeRustlsConnect>,
-}
-
-struct PostgreSqlConnection {
-    client: Client,
-    /// Aborting it closes the socket.
-    _task: AbortOnDropHandle<()>,
+    server: PostgreSqlServer,
 }
 
 impl BackendSettings for PostgreSqlSettings {
     fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened {
-        let driver = PostgreSqlDriver::new(*self, context).map_err(unavailable)?;
+        let driver = PostgreSqlDriver {
+            server: PostgreSqlServer::new(&self, context).map_err(unavailable)?,
+            settings: self.sql,
+        };
         sql::open(key, driver, context)
     }
 
     fn warnings(&self) -> Vec<String> {
         self.sql.warnings()
-    }
-}
-
-impl PostgreSqlDriver {
-    /// Reads files, so it must not run on an async thread.
-    fn new(settings: PostgreSqlSettings, context: &Context) -> Result<Self, String> {
-        let PostgreSqlSettings { server, username, sql } = settings;
-        let mut config = Config::new();
-        config
-            .port(server.port)
-            .dbname(&sql.database)
-            .user(username)
-            .application_name("portcullis")
-            .keepalives_idle(TCP_KEEPALIVE);
-        if !sql.password.is_empty() {
-            config.password(sql.password.resolve(&context.secrets_dir)?.expose());
-        }
-        let mut tls = None;
-        config.ssl_mode(SslMode::Disable);
-        if sql.ssl.enable {
-            config.ssl_mode(SslMode::Require);
-            let material = sql.ssl.material(&context.secrets_dir)?;
-            tls = Some(MakeRustlsConnect::new(material.client_config()?));
-        }
-        Ok(Self {
-            settings: sql,
-            server: server.0,
-            config,
-            tls,
-        })
     }
 }
 
@@ -91,35 +56,11 @@ impl SqlDriver for PostgreSqlDriver {
     }
 
     async fn connect(&self) -> Result<PostgreSqlConnection, String> {
-        let failed = |error: Error| deepest_cause(&error);
-        let mut config = self.config.clone();
-        for address in self.server.resolve().await.map_err(|error| error.to_string())? {
-            config.host(&self.server.host).hostaddr(address.ip());
-        }
-        let (client, task) = match self.tls.clone() {
-            Some(tls) => {
-                let (client, connection) = config.connect(tls).await.map_err(failed)?;
-                (client, tokio::spawn(async { drop(connection.await) }))
-            }
-            None => {
-                let (client, connection) = config.connect(NoTls).await.map_err(failed)?;
-                (client, tokio::spawn(async { drop(connection.await) }))
-            }
-        };
-        let connection = PostgreSqlConnection {
-            client,
-            _task: AbortOnDropHandle::new(task),
-        };
-        if !self.settings.disable_prepared_statements {
-            // Ends abandoned statements. Not behind PgBouncer, where it would affect other clients.
-            let timeout = format!("SET statement_timeout = {}", self.settings.query_timeout.as_millis());
-            match connection.client.batch_execute(&timeout).await {
-                Err(error) if error.as_db_error().is_none() => return Err(failed(error)),
-                // The server does not support it.
-                Ok(()) | Err(_) => {}
-            }
-        }
-        Ok(connection)
+        self.server.connect(&self.settings).await
+    }
+
+    fn prepares(&self, connection: &PostgreSqlConnection) -> bool {
+        connection.prepares
     }
 
     async fn prepare(
@@ -131,11 +72,7 @@ impl SqlDriver for PostgreSqlDriver {
         let statement = prepared.map_err(|error| query_error(&error, &[]))?;
         Ok(PreparedStatement {
             parameters: statement.params().len(),
-            columns: statement
-                .columns()
-                .iter()
-                .map(|column| column.name().to_owned())
-                .collect(),
+            columns: columns_of(&statement),
             statement,
         })
     }
@@ -145,52 +82,96 @@ impl SqlDriver for PostgreSqlDriver {
         connection: &mut PostgreSqlConnection,
         statement: Option<&Statement>,
         values: &[String],
+        purpose: Purpose,
     ) -> Result<Option<SqlRows>, QueryError> {
         // PostgreSQL text cannot contain NUL.
         if values.iter().any(|value| value.contains('\0')) {
             return Ok(Some(SqlRows::default()));
         }
-        let client = &connection.client;
-        let parameters = values.iter().map(|value| TextParameter(value));
-        let started = match statement {
-            Some(statement) => client.query_raw(statement, parameters).await,
-            None => {
-                let parameters = parameters.map(|parameter| (parameter, Type::UNKNOWN));
-                client.query_typed_raw(self.settings.statement.text(), parameters).await
-            }
-        };
-        let stream = match started {
-            Ok(stream) => stream,
+        connection.set_running(true);
+        let selected = self.read_rows(connection, statement, values, purpose).await;
+        connection.set_running(selected.as_ref().is_ok_and(|rows| rows.has_more));
+        let mut rows = match selected {
+            Ok(rows) => rows,
+            Err(error) if purpose.expects(code_of(&error), values) => SqlRows::default(),
             Err(error) if statement.is_some() && is_statement_lost(&error) => return Ok(None),
-            Err(error) => {
-                let code = error.code().map_or("", SqlState::code);
-                // Without parameters, the error is not caused by a client.
-                if !values.is_empty() && NO_SUCH_VALUE.contains(&code) {
-                    return Ok(Some(SqlRows::default()));
-                }
-                return Err(query_error(&error, values));
-            }
+            Err(error) => return Err(query_error(&error, values)),
         };
-        let (mut stream, mut rows) = (pin!(stream), SqlRows::default());
-        while let Some(row) = stream.next().await {
-            let row = row.map_err(|error| query_error(&error, values))?;
-            if !rows.add(|| read_row(columns(&row))) {
-                break;
-            }
+        if purpose == Purpose::Probe {
+            rows.columns.clone_from(&connection.columns);
         }
         Ok(Some(rows))
     }
+
+    async fn unix_seconds(&self, connection: &mut PostgreSqlConnection, time: DateTime) -> Result<i64, QueryError> {
+        let query = format!("SELECT extract(epoch FROM {}::timestamptz)::bigint", time_literal(time));
+        let row = connection.client.query_typed_one(&query, &[]).await;
+        row.and_then(|row| row.try_get(0))
+            .map_err(|error| query_error(&error, &[]))
+    }
 }
 
-fn columns(row: &Row) -> impl Iterator<Item = (&str, Result<serde_json::Value, String>)> {
-    row.columns().iter().enumerate().map(|(number, column)| {
-        let value = row.try_get(number).map_err(|error| error.to_string());
-        (column.name(), value.and_then(|value| to_json(column.type_(), value)))
-    })
+impl PostgreSqlDriver {
+    async fn read_rows(
+        &self,
+        connection: &PostgreSqlConnection,
+        statement: Option<&Statement>,
+        values: &[String],
+        purpose: Purpose,
+    ) -> Result<SqlRows, Error> {
+        // Without parameters, the error is not caused by a client.
+        let fits_no_user = |error: &Error| !values.is_empty() && NO_SUCH_VALUE.contains(&code_of(error));
+        let parameters = values.iter().map(|value| TextParameter(Some(value))).collect();
+        let stream = match self.start(connection, statement, parameters).await {
+            // An empty text is no number or UUID. The query must still run, so that the server checks privileges.
+            Err(error) if fits_no_user(&error) && purpose == Purpose::Probe => {
+                let nulls = values.iter().map(|_| TextParameter(None)).collect();
+                self.start(connection, statement, nulls).await?
+            }
+            Err(error) if fits_no_user(&error) => return Ok(SqlRows::default()),
+            started => started?,
+        };
+        let (mut stream, mut rows) = (pin!(stream), SqlRows::default());
+        while let Some(row) = stream.next().await.transpose()? {
+            if !rows.add(|| read(&row)) {
+                break;
+            }
+        }
+        Ok(rows)
+    }
+
+    async fn start(
+        &self,
+        connection: &PostgreSqlConnection,
+        statement: Option<&Statement>,
+        parameters: Vec<TextParameter<'_>>,
+    ) -> Result<RowStream, Error> {
+        let Some(statement) = statement else {
+            let typed: Vec<_> = parameters.into_iter().map(|value| (value, Type::UNKNOWN)).collect();
+            let request = connection.client.query_typed_raw(self.settings.statement.text(), typed);
+            return connection.with_time_limit(request).await;
+        };
+        connection.client.query_raw(statement, parameters).await
+    }
 }
 
-/// A parameter of any type, which the server parses like a quoted literal.
-struct TextParameter<'a>(&'a str);
+fn read(row: &Row) -> Result<Map<String, Value>, ProviderError> {
+    read_row(row.columns().iter().enumerate().map(|(number, column)| {
+        let convert = move || match *column.type_() {
+            // A time has no stored spelling.
+            Type::DATE | Type::TIMESTAMP | Type::TIMESTAMPTZ if is_name_column(column.name()) => Ok(Value::Null),
+            _ => to_json(column.type_(), row.try_get(number).map_err(|error| error.to_string())?),
+        };
+        (column.name(), convert)
+    }))
+}
+
+fn code_of(error: &Error) -> &str {
+    error.code().map_or("", SqlState::code)
+}
+
+/// A parameter of any type, which the server parses like a quoted literal, or NULL.
+struct TextParameter<'a>(Option<&'a String>);
 
 /// Hidden, because the driver logs parameters.
 impl fmt::Debug for TextParameter<'_> {
@@ -201,7 +182,10 @@ impl fmt::Debug for TextParameter<'_> {
 
 impl ToSql for TextParameter<'_> {
     fn to_sql(&self, _type: &Type, out: &mut BytesMut) -> Result<IsNull, Box<dyn StdError + Sync + Send>> {
-        out.extend_from_slice(self.0.as_bytes());
+        let Some(text) = self.0 else {
+            return Ok(IsNull::Yes);
+        };
+        out.extend_from_slice(text.as_bytes());
         Ok(IsNull::No)
     }
 
@@ -234,6 +218,8 @@ fn query_error(error: &Error, values: &[String]) -> QueryError {
     match code {
         // The server is stopping or starting.
         "57P01" | "57P02" | "57P03" => QueryError::ConnectionLost(why),
+        // Behind a pooler, the driver has not found its statement that looks up a new type.
+        "26000" | "42P05" => QueryError::ConnectionLost(why),
         // A connection pooler has lost its server.
         _ if code.starts_with("08") => QueryError::Failed(ProviderError::new(Reason::BackendUnavailable, why)),
         // A time limit reported by the server counts as a response.

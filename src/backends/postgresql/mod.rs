@@ -1,5 +1,6 @@
 //! Users in PostgreSQL.
 
+mod connection;
 mod driver;
 mod settings;
 mod value;

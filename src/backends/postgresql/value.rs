@@ -2,15 +2,19 @@
 
 use std::error::Error;
 
+use jiff::SignedDuration;
+use jiff::civil::date;
 use serde_json::Value;
 use tokio_postgres::types::{FromSql, Kind, Type};
 
+use crate::backends::account::{binary, unix_time};
 use crate::backends::json;
-use crate::backends::sql::{decimal, unix_time};
+use crate::backends::sql::decimal;
 
 /// Seconds between 1970 and PostgreSQL's epoch (2000).
 const EPOCH: i64 = 946_684_800;
 const MICROS: i64 = 1_000_000;
+const DAY: i64 = 86_400;
 /// Maximum number of groups of four digits before or after the decimal point.
 const MAX_DIGIT_GROUPS: u16 = 100;
 
@@ -48,21 +52,45 @@ fn read(kind: &Type, raw: &[u8]) -> Option<Value> {
         Type::FLOAT4 => json::number(f32::from_be_bytes(raw.try_into().ok()?).into())?,
         Type::FLOAT8 => json::number(f64::from_be_bytes(raw.try_into().ok()?))?,
         Type::NUMERIC => numeric(raw)?,
-        Type::TIMESTAMP | Type::TIMESTAMPTZ => match i64::from_be_bytes(raw.try_into().ok()?) {
+        Type::TIMESTAMPTZ => match i64::from_be_bytes(raw.try_into().ok()?) {
             // `infinity`
             i64::MAX => Value::Null,
             micros => unix_time(micros.div_euclid(MICROS) + EPOCH),
         },
+        Type::TIMESTAMP => local_time(i64::from_be_bytes(raw.try_into().ok()?).div_euclid(MICROS)),
+        Type::DATE => local_time(i64::from(i32::from_be_bytes(raw.try_into().ok()?)) * DAY),
         Type::JSON => serde_json::from_slice(raw).ok()?,
         // After the format version.
         Type::JSONB => serde_json::from_slice(raw.strip_prefix(&[1])?).ok()?,
         Type::UUID => Value::from(uuid::Uuid::from_slice(raw).ok()?.to_string()),
-        Type::TEXT | Type::VARCHAR | Type::NAME | Type::UNKNOWN | Type::BYTEA | Type::CHAR => text(raw)?,
+        Type::TEXT | Type::VARCHAR | Type::NAME | Type::UNKNOWN | Type::CHAR => text(raw)?,
+        Type::BYTEA => binary(raw)?,
         // `char(n)` is padded with spaces.
         Type::BPCHAR => text(raw.trim_ascii_end())?,
         _ if kind.name() == "citext" || matches!(kind.kind(), Kind::Enum(_)) => text(raw)?,
         _ => return None,
     })
+}
+
+/// Whether [`to_json`] can read values of this type.
+pub(super) fn is_readable(kind: &Type) -> bool {
+    // Each type that can be read has one of these values.
+    let samples: [&[u8]; 6] = [&[0; 2], &[0; 4], &[0; 8], &[0; 16], b"0", b"\x010"];
+    samples
+        .into_iter()
+        .any(|raw| to_json(kind, Some(RawValue(raw))).is_ok())
+}
+
+/// A time without a zone as text, from seconds since 2000. `infinity` and years after 9999 mean "never".
+fn local_time(seconds: i64) -> Value {
+    match date(2000, 1, 1)
+        .at(0, 0, 0, 0)
+        .checked_add(SignedDuration::from_secs(seconds))
+    {
+        Ok(time) => Value::from(time.to_string()),
+        Err(_) if seconds > 0 => Value::Null,
+        Err(_) => unix_time(0),
+    }
 }
 
 fn text(raw: &[u8]) -> Option<Value> {
@@ -106,7 +134,7 @@ mod tests {
     use serde_json::{Value, json};
     use tokio_postgres::types::Type;
 
-    use super::{RawValue, numeric, to_json};
+    use super::{RawValue, is_readable, numeric, to_json};
 
     fn read(kind: &Type, raw: &[u8]) -> Result<Value, String> {
         to_json(kind, Some(RawValue(raw)))
@@ -131,7 +159,7 @@ mod tests {
         );
         assert_eq!(
             read(&Type::TIMESTAMP, &(-1_i64).to_be_bytes()).unwrap(),
-            json!(946_684_799)
+            json!("1999-12-31T23:59:59")
         );
         assert_eq!(read(&Type::TIMESTAMP, &i64::MAX.to_be_bytes()).unwrap(), Value::Null);
         assert_eq!(read(&Type::TIMESTAMP, &i64::MIN.to_be_bytes()).unwrap(), json!(0));
@@ -144,7 +172,7 @@ mod tests {
     #[test]
     fn errors_name_the_type_of_an_unreadable_value() {
         for (kind, raw) in [
-            (Type::BYTEA, &b"\xff"[..]),
+            (Type::TEXT, &b"\xff"[..]),
             (Type::INT4, &b"1"[..]),
             (Type::BOOL, &b""[..]),
             (Type::JSONB, &b"\x02{}"[..]),
@@ -156,6 +184,28 @@ mod tests {
             let why = read(&kind, raw).unwrap_err();
             assert!(why.contains(kind.name()), "{why}");
         }
+    }
+
+    #[test]
+    fn types_are_known_to_be_readable_without_a_value() {
+        let numbers = [
+            Type::BOOL,
+            Type::INT2,
+            Type::INT4,
+            Type::INT8,
+            Type::FLOAT4,
+            Type::NUMERIC,
+        ];
+        let others = [
+            Type::DATE,
+            Type::TIMESTAMP,
+            Type::JSON,
+            Type::JSONB,
+            Type::UUID,
+            Type::BYTEA,
+        ];
+        assert!(numbers.iter().chain(&others).all(is_readable));
+        assert!(![Type::INET, Type::INTERVAL, Type::TEXT_ARRAY].iter().any(is_readable));
     }
 
     fn decode(weight: i16, sign: u16, scale: u16, groups: &[u16]) -> Option<Value> {

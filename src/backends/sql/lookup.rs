@@ -2,17 +2,17 @@
 
 use std::future::Future;
 
-use super::row::{SqlRows, bad_response};
+use jiff::civil::DateTime;
+
+use super::row::{SqlColumn, SqlRows, bad_response, check_columns, check_password_column, local_time};
 use super::settings::SqlSettings;
 use crate::auth::{AuthenticatorKey, Credentials, ProviderError};
+use crate::backends::account::unix_time;
 use crate::backends::backend::{Context, Opened};
 use crate::backends::pool::{ConnectionPool, Connector, QueryError};
 use crate::backends::remote::{LookupResult, RemoteProvider};
 use crate::backends::resilience::Lookup;
-use crate::backends::template::Placeholder;
-
-/// One of these columns is required.
-const PASSWORD_COLUMNS: [&str; 2] = ["password_hash", "password"];
+use crate::backends::template::{Placeholder, distinct};
 
 /// The driver of one database, with the settings of one authenticator.
 pub(in crate::backends) trait SqlDriver: Send + Sync + 'static {
@@ -24,6 +24,11 @@ pub(in crate::backends) trait SqlDriver: Send + Sync + 'static {
 
     /// Connects and logs in. Errors must not contain secrets.
     fn connect(&self) -> impl Future<Output = Result<Self::Connection, String>> + Send;
+
+    /// Whether statements are prepared on this connection.
+    fn prepares(&self, _connection: &Self::Connection) -> bool {
+        !self.settings().disable_prepared_statements
+    }
 
     /// Prepares the query, and closes the previous statement.
     fn prepare(
@@ -38,14 +43,38 @@ pub(in crate::backends) trait SqlDriver: Send + Sync + 'static {
         connection: &mut Self::Connection,
         statement: Option<&Self::Statement>,
         values: &[String],
+        purpose: Purpose,
     ) -> impl Future<Output = Result<Option<SqlRows>, QueryError>> + Send;
+
+    /// Asks the server for the seconds since 1970 of a time in the zone of the session. Only the server knows the rules of that zone.
+    fn unix_seconds(
+        &self,
+        connection: &mut Self::Connection,
+        time: DateTime,
+    ) -> impl Future<Output = Result<i64, QueryError>> + Send;
+}
+
+/// Why a query runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::backends) enum Purpose {
+    Login,
+    /// All values are empty.
+    Probe,
+}
+
+impl Purpose {
+    /// Whether an error only says that the empty values of a probe fit no user: it is about data, or a procedure has raised it.
+    pub(in crate::backends) fn expects(self, sql_state: &str, values: &[String]) -> bool {
+        let mut classes = ["02", "21", "22", "23", "45", "P0"].into_iter();
+        self == Self::Probe && !values.is_empty() && classes.any(|class| sql_state.starts_with(class))
+    }
 }
 
 pub(in crate::backends) struct PreparedStatement<S> {
     pub(in crate::backends) statement: S,
     /// Number of parameters that the database sees.
     pub(in crate::backends) parameters: usize,
-    pub(in crate::backends) columns: Vec<String>,
+    pub(in crate::backends) columns: Vec<SqlColumn>,
 }
 
 pub(in crate::backends) fn open<D: SqlDriver>(key: &AuthenticatorKey, driver: D, context: &Context) -> Opened {
@@ -55,7 +84,7 @@ pub(in crate::backends) fn open<D: SqlDriver>(key: &AuthenticatorKey, driver: D,
         query_timeout,
         ..
     } = driver.settings().clone();
-    let pool = ConnectionPool::new(SqlConnector { driver }, remote.pool_size, *remote.connect_timeout);
+    let pool = ConnectionPool::new(SqlConnector { driver }, &remote, query_timeout);
     RemoteProvider::open(key, pool, (&remote, query_timeout), Some(hashes), context)
 }
 
@@ -95,8 +124,13 @@ impl<D: SqlDriver> SqlConnector<D> {
         }
     }
 
-    async fn select(&self, connection: &mut SqlConnection<D>, values: &[String]) -> Result<SqlRows, QueryError> {
-        if connection.prepared.is_none() && !self.driver.settings().disable_prepared_statements {
+    async fn select(
+        &self,
+        connection: &mut SqlConnection<D>,
+        values: &[String],
+        purpose: Purpose,
+    ) -> Result<SqlRows, QueryError> {
+        if connection.prepared.is_none() && self.driver.prepares(&connection.connection) {
             self.prepare(connection).await?;
         }
         for _ in 0..2 {
@@ -104,7 +138,7 @@ impl<D: SqlDriver> SqlConnector<D> {
             let statement = connection.prepared.as_ref().map(|prepared| &prepared.statement);
             let selected = self
                 .driver
-                .select(&mut connection.connection, statement, values)
+                .select(&mut connection.connection, statement, values, purpose)
                 .await?;
             if let Some(rows) = selected {
                 connection.has_unread_rows = rows.has_more;
@@ -116,23 +150,37 @@ impl<D: SqlDriver> SqlConnector<D> {
         Err(QueryError::ConnectionLost(why.to_owned()))
     }
 
-    /// Prepares the statement again, to detect table changes, or runs it with empty values.
+    async fn select_user(&self, connection: &mut SqlConnection<D>, values: &[String]) -> Result<SqlRows, QueryError> {
+        let mut rows = self.select(connection, values, Purpose::Login).await?;
+        if let Some(Ok(row)) = &mut rows.first
+            && let Some(expire_at) = row.get_mut("expire_at")
+            && let Some(time) = local_time(expire_at)
+        {
+            *expire_at = unix_time(match time.year() {
+                ..1970 => 0,
+                _ => self.driver.unix_seconds(&mut connection.connection, time).await?,
+            });
+        }
+        Ok(rows)
+    }
+
+    /// Prepares the statement again, to detect table changes. Then runs it, because servers check privileges only at that point.
     async fn probe(&self, connection: &mut SqlConnection<D>) -> Result<(), QueryError> {
-        let settings = self.driver.settings();
-        let has_password = if settings.disable_prepared_statements {
-            let values = vec![String::new(); settings.statement.placeholders().len()];
-            let row = self.select(connection, &values).await?.first;
-            let row = row.transpose().map_err(QueryError::Failed)?;
-            row.is_none_or(|row| PASSWORD_COLUMNS.iter().any(|name| row.contains_key(*name)))
-        } else {
+        let statement = &self.driver.settings().statement;
+        if self.driver.prepares(&connection.connection) {
             self.prepare(connection).await?;
             self.check_parameters(connection.prepared.as_ref())?;
-            let mut columns = connection.prepared.iter().flat_map(|prepared| &prepared.columns);
-            columns.any(|name| PASSWORD_COLUMNS.contains(&name.as_str()))
-        };
-        match has_password {
-            true => Ok(()),
-            false => Err(bad_response("the query has no column `password_hash` or `password`")),
+        }
+        // The columns of a procedure are known only when it runs.
+        if let Some(prepared) = connection.prepared.as_ref().filter(|_| !statement.is_call()) {
+            check_columns(&prepared.columns)?;
+        }
+        let values = vec![String::new(); statement.placeholders().len()];
+        let rows = self.select(connection, &values, Purpose::Probe).await?;
+        match rows.first {
+            _ if !rows.columns.is_empty() => check_columns(&rows.columns),
+            Some(row) => check_password_column(&row.map_err(QueryError::Failed)?),
+            None => Ok(()),
         }
     }
 }
@@ -152,7 +200,7 @@ impl<D: SqlDriver> Connector for SqlConnector<D> {
 
     async fn run(&self, connection: &mut SqlConnection<D>, request: &SqlRequest) -> Result<SqlRows, QueryError> {
         match request {
-            SqlRequest::User(values) => self.select(connection, values).await,
+            SqlRequest::User(values) => self.select_user(connection, values).await,
             SqlRequest::Probe => self.probe(connection).await.map(|()| SqlRows::default()),
         }
     }
@@ -166,7 +214,7 @@ impl<D: SqlDriver> Lookup for ConnectionPool<SqlConnector<D>> {
     type Output = LookupResult;
 
     fn inputs(&self) -> Vec<Placeholder> {
-        self.connector.driver.settings().statement.placeholders().to_vec()
+        distinct(self.connector.driver.settings().statement.placeholders().iter())
     }
 
     async fn look_up(&self, credentials: &Credentials) -> Result<LookupResult, ProviderError> {
@@ -179,8 +227,16 @@ impl<D: SqlDriver> Lookup for ConnectionPool<SqlConnector<D>> {
             let note = || format!("the query returned {count} rows, only the first is used");
             credentials.trace.note(note);
         }
+        let (mut row, inputs) = (first.transpose()?, settings.statement.placeholders());
+        let names = row
+            .as_mut()
+            .map(|row| settings.name_columns.take(row, inputs, credentials));
         let algorithm = &settings.hashes.password_hash_algorithm;
-        LookupResult::from_fields(first.transpose()?, "row", algorithm, credentials)
+        let mut found = LookupResult::from_fields(row, "row", algorithm, credentials)?;
+        if let (LookupResult::Account(account), Some(names)) = (&mut found, names) {
+            account.refusal = settings.name_matching().refusal(&names, credentials);
+        }
+        Ok(found)
     }
 
     async fn probe(&self) -> Result<(), ProviderError> {
@@ -191,10 +247,10 @@ impl<D: SqlDriver> Lookup for ConnectionPool<SqlConnector<D>> {
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
-    use std::time::Duration;
 
     use super::{
-        ConnectionPool, PreparedStatement, QueryError, SqlConnector, SqlDriver, SqlRequest, SqlRows, SqlSettings,
+        ConnectionPool, DateTime, PreparedStatement, Purpose, QueryError, SqlConnector, SqlDriver, SqlRequest, SqlRows,
+        SqlSettings,
     };
 
     /// Counts open statements, and sees a parameter that the settings do not have.
@@ -223,19 +279,29 @@ mod tests {
             Ok(PreparedStatement {
                 statement: (),
                 parameters: 1,
-                columns: vec!["password_hash".to_owned()],
+                columns: Vec::new(),
             })
         }
 
-        async fn select(&self, (): &mut (), _: Option<&()>, _: &[String]) -> Result<Option<SqlRows>, QueryError> {
+        async fn select(
+            &self,
+            (): &mut (),
+            _: Option<&()>,
+            _: &[String],
+            _: Purpose,
+        ) -> Result<Option<SqlRows>, QueryError> {
             panic!("the statement has other parameters");
+        }
+
+        async fn unix_seconds(&self, (): &mut (), _: DateTime) -> Result<i64, QueryError> {
+            panic!("there is no row");
         }
     }
 
     #[tokio::test]
     async fn a_query_with_unexpected_parameters_leaves_no_statements_open() {
         let driver = TestDriver::default();
-        let pool = ConnectionPool::new(SqlConnector { driver }, 1, Duration::from_secs(60));
+        let pool = ConnectionPool::new(SqlConnector { driver }, &Default::default(), Default::default());
         for _ in 0..3 {
             for request in [SqlRequest::User(Vec::new()), SqlRequest::Probe] {
                 let error = pool.run(&request).await.err().unwrap();

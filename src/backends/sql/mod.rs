@@ -1,11 +1,16 @@
 //! What the SQL databases share: settings, the query, and how users are looked up.
 
 mod lookup;
+mod names;
 mod row;
 mod settings;
 mod statement;
+mod tokens;
 
-pub(super) use self::lookup::{PreparedStatement, SqlDriver, open};
-pub(super) use self::row::{SqlRows, bad_response, decimal, integer, read_row, server_message, unix_time};
+pub(super) use self::lookup::{PreparedStatement, Purpose, SqlDriver, open};
+pub(super) use self::names::is_name_column;
+pub(super) use self::row::{
+    SqlColumn, SqlRows, bad_response, decimal, integer, read_row, server_message, time_literal,
+};
 pub(super) use self::settings::SqlSettings;
-pub(super) use self::statement::Dialect;
+pub(super) use self::tokens::Dialect;

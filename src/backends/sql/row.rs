@@ -1,8 +1,11 @@
 //! Converts rows, numbers and errors of SQL databases.
 
+use jiff::civil::DateTime;
 use serde_json::{Map, Value};
 
+use super::names::is_name_column;
 use crate::auth::{ProviderError, Reason};
+use crate::backends::account::{FIELDS, PASSWORD_FIELDS};
 use crate::backends::pool::QueryError;
 
 /// Further rows are read and discarded up to this number, so that the connection can be used again.
@@ -16,6 +19,16 @@ pub(in crate::backends) struct SqlRows {
     pub(super) count: usize,
     /// Whether the connection has unread rows.
     pub(in crate::backends) has_more: bool,
+    /// Only for probes, and empty if the driver does not know them.
+    pub(in crate::backends) columns: Vec<SqlColumn>,
+}
+
+/// A column of a result.
+#[derive(Clone)]
+pub(in crate::backends) struct SqlColumn {
+    pub(in crate::backends) name: String,
+    /// The name of its type, if no value of that type can be read.
+    pub(in crate::backends) unreadable_type: Option<String>,
 }
 
 impl SqlRows {
@@ -31,20 +44,43 @@ impl SqlRows {
     }
 }
 
-/// Reads a row from the names of its columns and their values, or why these cannot be read.
-pub(in crate::backends) fn read_row<N: Into<String>>(
-    columns: impl Iterator<Item = (N, Result<Value, String>)>,
+/// Reads the columns of an account and its names. A driver converts a value only if it is needed, or says why it cannot.
+pub(in crate::backends) fn read_row<'r>(
+    columns: impl Iterator<Item = (&'r str, impl FnOnce() -> Result<Value, String>)>,
 ) -> Result<Map<String, Value>, ProviderError> {
     let mut row = Map::new();
-    for (name, value) in columns {
-        let name = name.into();
-        let value = value.map_err(|why| provider_error(format!("the column `{name}` {why}")))?;
-        if row.contains_key(&name) {
-            return Err(provider_error(format!("the query has two columns `{name}`")));
+    for (name, convert) in columns {
+        if is_name_column(name) {
+            row.entry(name).or_insert_with(|| convert().unwrap_or_default());
+        } else if FIELDS.contains(&name) {
+            let value = convert().map_err(|why| provider_error(format!("the column `{name}` {why}")))?;
+            if row.insert(name.to_owned(), value).is_some() {
+                return Err(provider_error(format!("the query has two columns `{name}`")));
+            }
         }
-        row.insert(name, value);
     }
     Ok(row)
+}
+
+/// Fails if no row with these columns can be an account.
+pub(super) fn check_columns(columns: &[SqlColumn]) -> Result<(), QueryError> {
+    let row = read_row(columns.iter().map(|column| {
+        let check = || match &column.unreadable_type {
+            Some(kind) => Err(format!(
+                "has the type `{kind}`, which cannot be read: cast it in the query"
+            )),
+            None => Ok(Value::Null),
+        };
+        (column.name.as_str(), check)
+    }));
+    check_password_column(&row.map_err(QueryError::Failed)?)
+}
+
+pub(super) fn check_password_column(row: &Map<String, Value>) -> Result<(), QueryError> {
+    match PASSWORD_FIELDS.iter().any(|name| row.contains_key(*name)) {
+        true => Ok(()),
+        false => Err(bad_response("the query has no column `password_hash` or `password`")),
+    }
 }
 
 /// An error after which the connection can be used again.
@@ -85,9 +121,15 @@ pub(in crate::backends) fn decimal(text: &str) -> Value {
     integer(text).unwrap_or_else(|| Value::from(text))
 }
 
-/// Seconds since 1970; zero for earlier times.
-pub(in crate::backends) fn unix_time(seconds: i64) -> Value {
-    Value::from(seconds.max(0))
+/// Reads a date or a time without a zone. Drivers convert such columns to text.
+pub(super) fn local_time(value: &Value) -> Option<DateTime> {
+    let text = value.as_str().filter(|text| text.contains('-'))?;
+    text.parse().ok().filter(|_| text.parse::<jiff::Timestamp>().is_err())
+}
+
+/// A time in quotes, as all SQL databases read it.
+pub(in crate::backends) fn time_literal(time: DateTime) -> String {
+    time.strftime("'%Y-%m-%d %H:%M:%S'").to_string()
 }
 
 #[cfg(test)]

@@ -3,10 +3,14 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::statement::{Dialect, Statement};
+use super::names::NameColumns;
+use super::statement::Statement;
+use super::tokens::Dialect;
 use crate::backends::passwords::HashSettings;
+use crate::backends::placeholders::{constant_warning, foreign_warning};
 use crate::backends::resilience::{LookupTimeout, RemoteSettings};
 use crate::backends::secrets::SecretSource;
+use crate::backends::spelling::{NAMES, NameMatching};
 use crate::backends::ssl::Ssl;
 use crate::fields::{KEEPS_SECRETS, Violation, marked, nested, required};
 
@@ -16,7 +20,7 @@ use crate::fields::{KEEPS_SECRETS, Violation, marked, nested, required};
 #[schemars(
     transform = required(&["database", "query"]),
     transform = marked("x-lines", &["query"]),
-    transform = marked(KEEPS_SECRETS, &["query", "disable_prepared_statements"]),
+    transform = marked(KEEPS_SECRETS, &["query", "name_matching", "disable_prepared_statements"]),
 )]
 pub(in crate::backends) struct SqlSettings {
     /// # Database
@@ -29,8 +33,14 @@ pub(in crate::backends) struct SqlSettings {
     /// The query, once it is checked.
     #[serde(skip)]
     pub(in crate::backends) statement: Statement,
+    /// The columns that `statement` has in addition to `query`.
+    #[serde(skip)]
+    pub(super) name_columns: NameColumns,
+    /// # Name matching
+    /// How a client's name may differ from the stored one. Default: `exact`.
+    name_matching: Option<NameMatching>,
     /// # No prepared statements
-    /// Needed behind PgBouncer in transaction mode.
+    /// For proxies that do not support them. PgBouncer is detected without it.
     pub(in crate::backends) disable_prepared_statements: bool,
     /// # Query timeout
     pub(in crate::backends) query_timeout: LookupTimeout,
@@ -47,11 +57,81 @@ impl SqlSettings {
     pub(in crate::backends) fn check_query(&mut self, dialect: Dialect, violations: &mut Vec<Violation>) {
         match Statement::parse(&self.query, dialect) {
             Ok(statement) => self.statement = statement,
-            Err(why) => violations.push(Violation::new("query", why)),
+            Err(why) => return violations.push(Violation::new("query", why)),
+        }
+        if self.name_matching != Some(NameMatching::Any)
+            && let Some((query, columns)) = NameColumns::add_to(&self.query, dialect)
+            && let Ok(statement) = Statement::parse(&query, dialect)
+        {
+            (self.statement, self.name_columns) = (statement, columns);
         }
     }
 
+    pub(super) fn name_matching(&self) -> NameMatching {
+        self.name_matching.unwrap_or(match self.name_columns.ignores_case {
+            true => NameMatching::IgnoreCase,
+            false => NameMatching::Exact,
+        })
+    }
+
     pub(in crate::backends) fn warnings(&self) -> Vec<String> {
-        [self.hashes.warnings(), self.ssl.warnings("ssl", self.ssl.enable)].concat()
+        let mut warnings = [self.hashes.warnings(), self.ssl.warnings("ssl", self.ssl.enable)].concat();
+        let foreign = foreign_warning("query", &self.statement.code);
+        warnings.extend(foreign.or_else(|| constant_warning("query", self.statement.placeholders())));
+        warnings.extend(self.spelling_warning().filter(|_| self.name_matching.is_none()));
+        warnings
+    }
+
+    fn spelling_warning(&self) -> Option<String> {
+        let used = NAMES
+            .into_iter()
+            .find(|name| self.statement.placeholders().contains(name))?;
+        let name = used.name();
+        if self.name_columns.ignores_case {
+            return Some(
+                "`query` ignores the case of names, so `ada` can log in as `ADA` and gets the topics of that spelling. Set \
+                 `name_matching` to `exact` to refuse that, or to `ignore_case` to confirm it"
+                    .to_owned(),
+            );
+        }
+        (!self.name_columns.placeholders.contains(&used)).then(|| {
+            format!(
+                "`query` does not show which column it compares with `${{{name}}}`. If the database ignores case, `ada` can log in \
+                 as `ADA` and gets the topics of that spelling. Return the stored name in a column `{name}`, and set \
+                 `name_matching` to `exact` to confirm it"
+            )
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Dialect, NameMatching, SqlSettings};
+
+    fn warnings(query: &str, name_matching: Option<NameMatching>) -> String {
+        let mut settings = SqlSettings {
+            query: query.to_owned(),
+            name_matching,
+            ..SqlSettings::default()
+        };
+        settings.check_query(Dialect::MySql, &mut Vec::new());
+        settings.warnings().join("\n")
+    }
+
+    #[test]
+    fn a_query_that_cannot_tell_clients_apart_gets_a_warning() {
+        for (query, expected) in [
+            ("SELECT * FROM u WHERE n = '%u'", "`%u`"),
+            ("SELECT * FROM u WHERE n = ${username} AND c = '%c'", "`%c`"),
+            ("SELECT * FROM u LIMIT 1 -- ${username}", "no placeholder"),
+            ("CALL find(${username})", "in a column `username`"),
+        ] {
+            let found = warnings(query, None);
+            assert!(found.contains(expected) && found.contains("`${username}`"), "{found}");
+        }
+        let lower = "SELECT * FROM u WHERE LOWER(n) = LOWER(${username})";
+        assert!(warnings(lower, None).contains("ignores the case"));
+        assert_eq!(warnings(lower, Some(NameMatching::IgnoreCase)), "");
+        assert_eq!(warnings("SELECT * FROM u WHERE n = ${username} -- was '%u'", None), "");
     }
 }

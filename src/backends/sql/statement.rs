@@ -1,16 +1,8 @@
 //! Converts query templates to statements with parameters.
 
+use super::tokens::{Dialect, SqlTokenKind};
 use crate::auth::Credentials;
 use crate::backends::template::{Placeholder, Template, TemplatePart};
-
-/// SQL dialect.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::backends) enum Dialect {
-    /// PostgreSQL: `$1`, `E'…'` and dollar quotes.
-    PostgreSql,
-    /// MySQL: `?`, and backslash escapes in quotes.
-    MySql,
-}
 
 /// A statement with its placeholders.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,73 +11,46 @@ pub(in crate::backends) struct Statement {
     pieces: Vec<String>,
     placeholders: Vec<Placeholder>,
     text: String,
-}
-
-/// Whether a position in the text is in quotes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Quoting {
-    Outside,
-    /// Inside these quotes; whether backslash escapes are active.
-    Inside(char, bool),
+    /// The template without its comments.
+    pub(super) code: String,
 }
 
 impl Statement {
     /// Parses a template. A quoted placeholder (`'${username}'`) becomes a parameter without quotes. Quotes that contain
-    /// other text too are refused, because nothing can be bound there.
+    /// other text too are refused, because nothing can be bound there. Comments stay as they are.
     pub(in crate::backends) fn parse(text: &str, dialect: Dialect) -> Result<Self, String> {
-        let template = Template::parse_strictly(text)?;
-        let (mut pieces, mut placeholders) = (vec![String::new()], Vec::new());
-        let mut quoting = Quoting::Outside;
-        // The removed opening quote, whose closing quote must be removed too.
-        let mut open_quote = None;
-        let mut parts = template.parts().iter().peekable();
-        while let Some(part) = parts.next() {
-            match part {
-                TemplatePart::Text(text) => {
-                    let text = match open_quote.take() {
-                        Some(quote) => text
-                            .strip_prefix(quote)
-                            .ok_or_else(|| quote_error(placeholders.last()))?,
-                        None => text,
-                    };
-                    quoting = dialect.after(quoting, text);
-                    if let Some(piece) = pieces.last_mut() {
-                        piece.push_str(text);
+        // Checks the limits.
+        Template::parse(text, |_| true)?;
+        let (mut statement, mut piece) = (Self::default(), String::new());
+        for token in dialect.tokens(text) {
+            let is_comment = token.kind == SqlTokenKind::Comment;
+            statement.code.push_str(if is_comment { " " } else { token.text });
+            if let Some(placeholder) = token.placeholder() {
+                statement.placeholders.push(placeholder);
+                statement.pieces.push(std::mem::take(&mut piece));
+            } else if is_comment {
+                piece.push_str(token.text);
+            } else {
+                for part in Template::parse_strictly(token.text)?.parts() {
+                    match part {
+                        TemplatePart::Text(text) => piece.push_str(text),
+                        TemplatePart::Value(placeholder) => return Err(quote_error(placeholder)),
                     }
-                }
-                TemplatePart::Value(placeholder) => {
-                    if open_quote.is_some() {
-                        return Err(quote_error(placeholders.last()));
-                    }
-                    if let Quoting::Inside(quote, _) = quoting {
-                        let piece = pieces.last_mut().filter(|piece| piece.ends_with(quote) && quote != '`');
-                        let piece = piece.ok_or_else(|| quote_error(Some(placeholder)))?;
-                        piece.pop();
-                        // Inside quotes, a doubled quote is an escaped quote.
-                        if piece.ends_with(quote) || dialect.after(Quoting::Outside, piece) == quoting {
-                            return Err(quote_error(Some(placeholder)));
-                        }
-                        quoting = Quoting::Outside;
-                        open_quote = Some(quote);
-                        if parts.peek().is_none() {
-                            return Err(quote_error(Some(placeholder)));
-                        }
-                    }
-                    placeholders.push(placeholder.clone());
-                    pieces.push(String::new());
                 }
             }
         }
-        let mut statement = Self {
-            pieces,
-            placeholders,
-            text: String::new(),
-        };
+        statement.pieces.push(piece);
         statement.text = statement.with_parameters(|number| match dialect {
             Dialect::PostgreSql => format!("${number}"),
             Dialect::MySql => "?".to_owned(),
         });
         Ok(statement)
+    }
+
+    /// Whether it calls a stored procedure.
+    pub(super) fn is_call(&self) -> bool {
+        let first = self.code.trim_start().get(..4);
+        first.is_some_and(|word| word.eq_ignore_ascii_case("call"))
     }
 
     /// The statement with parameter markers.
@@ -120,43 +85,12 @@ impl Statement {
     }
 }
 
-fn quote_error(placeholder: Option<&Placeholder>) -> String {
-    let name = placeholder.map(Placeholder::name).unwrap_or_default();
+fn quote_error(placeholder: &Placeholder) -> String {
+    let name = placeholder.name();
     format!(
         "has `${{{name}}}` in quotes with other text, where it cannot be a parameter: join them in SQL, such as \
          CONCAT('a', ${{{name}}})"
     )
-}
-
-impl Dialect {
-    /// Whether the end of this text is in quotes. Comments are not parsed.
-    fn after(self, before: Quoting, text: &str) -> Quoting {
-        let mut quoting = before;
-        let mut characters = text.chars();
-        let mut last = ' ';
-        while let Some(character) = characters.next() {
-            match quoting {
-                Quoting::Outside => {
-                    let is_quote = matches!(character, '\'' | '"') || (character == '`' && self == Self::MySql);
-                    if is_quote {
-                        let escapes = match self {
-                            Self::MySql => character != '`',
-                            Self::PostgreSql => character == '\'' && matches!(last, 'e' | 'E'),
-                        };
-                        quoting = Quoting::Inside(character, escapes);
-                    }
-                }
-                Quoting::Inside(_, true) if character == '\\' => {
-                    characters.next();
-                }
-                // A doubled quote closes and reopens.
-                Quoting::Inside(quote, _) if character == quote => quoting = Quoting::Outside,
-                Quoting::Inside(..) => {}
-            }
-            last = character;
-        }
-        quoting
-    }
 }
 
 #[cfg(test)]
@@ -220,6 +154,26 @@ mod tests {
             text("SELECT '\\', ${username}", Dialect::PostgreSql).unwrap(),
             "SELECT '\\', $1"
         );
+    }
+
+    #[test]
+    fn quotes_and_placeholders_in_comments_mean_nothing() {
+        for (dialect, before, parameter) in [
+            (Dialect::PostgreSql, "--the device's row, by ${user}\n", "$1"),
+            (Dialect::PostgreSql, "/* a /* \"b */ it's ${username} */", "$1"),
+            (
+                Dialect::PostgreSql,
+                "$$it's$$ || $a$ $$ -- $a$ || a$b$ #> '--' ||",
+                "$1",
+            ),
+            (Dialect::MySql, "-- the device's row\n# by ${username}'s name\n", "?"),
+            (Dialect::MySql, "/* a /* it's */ 1--1 + '#' +", "?"),
+            (Dialect::MySql, "/*!50000", "?"),
+        ] {
+            let found = text(&format!("SELECT {before} '${{username}}'"), dialect);
+            assert_eq!(found, Ok(format!("SELECT {before} {parameter}")));
+        }
+        assert!(text("SELECT $$${username}$$", Dialect::PostgreSql).is_err());
     }
 
     #[test]

@@ -7,7 +7,10 @@ use cluster_tests::{node_binary, wait_for};
 use portcullis::wire::pb::v1::Reason;
 use serde_json::json;
 
-use super::sql::{allowed, check_connections, check_query_timeout, row, rows};
+use super::sql::{
+    DEVICE_HASH, DEVICE_SALT, allowed, check_connections, check_manual_certificates, check_query_timeout, check_tests,
+    device_row, device_rows, row, rows,
+};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn mariadb_logins_follow_the_conformance_table_and_recover_after_outages() -> Result<()> {
@@ -43,10 +46,6 @@ async fn unusual_mariadb_results_are_read_or_fail() -> Result<()> {
     for is_text in [false, true] {
         server.overrides = json!({ "disable_prepared_statements": is_text });
         let mut rows = rows();
-        if is_text {
-            // A placeholder in a comment.
-            rows.retain(|row| row.name != "a placeholder in a comment");
-        }
         for (columns, expected) in [
             (
                 "password_hash, is_superuser FROM odd",
@@ -80,6 +79,74 @@ async fn unusual_mariadb_results_are_read_or_fail() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn mariadb_tables_of_other_programs_give_the_right_answer() -> Result<()> {
+    let mut server = MariaDb::start().await?;
+    server
+        .execute(&[
+            "SET GLOBAL time_zone = '+08:00'",
+            "SET time_zone = '+08:00', sql_mode = ''",
+            "CREATE TABLE mqtt.devices (username VARCHAR(40), mail VARCHAR(40), number INT, password_hash CHAR(64), \
+             salt VARBINARY(16), id BINARY(16), built DATE, opens TIME, ended DATETIME) COLLATE utf8mb4_general_ci",
+            &format!(
+                "INSERT INTO mqtt.devices VALUES ('ada', 'ada@example.com', 42, '{DEVICE_HASH}', X'{DEVICE_SALT}', X'ff', \
+                 '0000-00-00', '08:00', NOW() - INTERVAL 1 HOUR)"
+            ),
+            "CREATE PROCEDURE mqtt.find(u VARCHAR(40)) BEGIN IF u = '' THEN SIGNAL SQLSTATE '45000'; END IF; \
+             SELECT * FROM devices WHERE username = u; END",
+            "CREATE PROCEDURE mqtt.names(u VARCHAR(40)) SELECT username FROM devices WHERE username = u",
+            "CREATE PROCEDURE mqtt.broken(u VARCHAR(40)) SELECT password_hash FROM nowhere",
+            "GRANT EXECUTE ON mqtt.* TO portcullis@'127.0.0.1'",
+        ])
+        .await?;
+    let node = TestNode::start(node_binary!()).await?;
+    let wrong = || Expected::Denied(Reason::BadUsernameOrPassword);
+    let until = |time: &str| Expected::Allowed(json!({ "expireAt": format!("{time}+00:00") }));
+    let select = |more: &str| format!("SELECT password_hash, salt{more} FROM devices WHERE username = ${{username}}");
+    for is_text in [false, true] {
+        server.overrides = json!({ "disable_prepared_statements": is_text });
+        let mut rows = device_rows();
+        for (text, name, expected) in [
+            (select(""), "àda", wrong()),
+            (select(""), "ada ", wrong()),
+            (select("") + " AND NOW() < ended", "ada", Expected::NotFound),
+            (
+                select(", ended AS expire_at"),
+                "ada",
+                Expected::Denied(Reason::CredentialExpired),
+            ),
+            (
+                select(", DATE '2037-01-02' AS expire_at"),
+                "ada",
+                until("2037-01-01T16:00:00"),
+            ),
+            (
+                select(", TIMESTAMP '2100-01-01 08:00:00' AS expire_at"),
+                "ada",
+                until("2100-01-01T00:00:00"),
+            ),
+            (
+                select(", TIMESTAMP '9999-12-31 23:59:59' AS expire_at"),
+                "ada",
+                allowed(),
+            ),
+            ("CALL find(${username})".to_owned(), "ada", allowed()),
+            ("CALL find(${username})".to_owned(), "ADA", wrong()),
+        ] {
+            rows.push(device_row(&text, None, name, expected));
+        }
+        conformance::run(&node, &server, rows).await?;
+        let cases = [
+            ("CALL find(${username})", ""),
+            ("CALL names(${username})", "no column `password_hash`"),
+            ("CALL broken(${username})", "nowhere"),
+            (&select(", opens AS expire_at"), "`expire_at` has the type"),
+        ];
+        check_tests(&node, &server, &cases).await?;
+    }
+    node.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn mariadb_tls_is_verified() -> Result<()> {
     let server = MariaDb::start().await?;
     server
@@ -102,12 +169,20 @@ async fn mariadb_tls_is_verified() -> Result<()> {
     let cases = [
         (json!({"username": "curved", "password": "on the curve"}), true),
         (json!({"username": "curved", "password": "beside it"}), false),
+        (
+            json!({"username": "curved", "password": "on the curve", "ssl": ssl}),
+            true,
+        ),
         (json!({"username": "certified", "ssl": shown}), true),
         (json!({"username": "certified", "ssl": ssl}), false),
         (json!({"database": "nowhere"}), false),
         (json!({"password": null}), false),
     ];
     check_connections(&node, &server, cases).await?;
+    check_manual_certificates(&node, &server, async |own, clients| {
+        server.replace_certificates(own, clients).await
+    })
+    .await?;
     node.passed()
 }
 

@@ -12,7 +12,10 @@ use portcullis::wire::pb::v1::authenticator_status::Status;
 use portcullis::wire::pb::v1::{Reason, Verdict};
 use serde_json::json;
 
-use super::sql::{BAD, allowed, check_connections, check_query_timeout, query, row, rows};
+use super::sql::{
+    BAD, DEVICE_HASH, DEVICE_SALT, allowed, check_connections, check_manual_certificates, check_query_timeout,
+    check_tests, device_row, device_rows, query, row, rows,
+};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn postgresql_logins_follow_the_conformance_table_and_recover_after_outages() -> Result<()> {
@@ -23,7 +26,7 @@ async fn postgresql_logins_follow_the_conformance_table_and_recover_after_outage
 async fn unusual_postgresql_results_are_read_or_fail() -> Result<()> {
     let server = PostgreSql::start().await?;
     server
-        .execute("CREATE EXTENSION citext; CREATE TYPE mood AS ENUM ('x'); CREATE DOMAIN word AS text")
+        .execute("CREATE EXTENSION citext; CREATE TYPE mood AS ENUM ('x'); CREATE DOMAIN word AS text; ALTER ROLE portcullis SET timezone = 'UTC'")
         .await?;
     let node = TestNode::start(node_binary!()).await?;
     let mut rows = rows();
@@ -93,6 +96,46 @@ async fn unusual_postgresql_results_are_read_or_fail() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn postgresql_tables_of_other_programs_give_the_right_answer() -> Result<()> {
+    let server = PostgreSql::start().await?;
+    let setup = format!(
+        "CREATE EXTENSION citext; ALTER DATABASE postgres SET timezone = 'Europe/Berlin'; SET timezone = 'Europe/Berlin';
+         CREATE TABLE devices (username citext, mail text, number int, password_hash text, salt bytea, built date, ip inet,
+             tags text[], ended timestamp);
+         INSERT INTO devices VALUES ('ada', 'ada@example.com', 42, '{DEVICE_HASH}', '\\x{DEVICE_SALT}', '2024-05-01',
+             '10.0.0.1', '{{a}}', localtimestamp - interval '10 minutes');
+         GRANT SELECT ON devices TO portcullis; CREATE TABLE hidden (LIKE devices)"
+    );
+    server.execute(&setup).await?;
+    let node = TestNode::start(node_binary!()).await?;
+    let until = |time: &str| Expected::Allowed(json!({ "expireAt": format!("{time}+00:00") }));
+    let select = |time: &str| format!("SELECT *, {time} AS expire_at FROM devices WHERE username = ${{username}}");
+    let mut rows = device_rows();
+    for (time, expected) in [
+        ("ended", Expected::Denied(Reason::CredentialExpired)),
+        ("'2100-07-01 12:00'::timestamp", until("2100-07-01T10:00:00")),
+        ("'2100-01-02'::date", until("2100-01-01T23:00:00")),
+        (
+            "extract(epoch FROM '2100-01-01 00:00:00.25+00'::timestamptz)",
+            until("2100-01-01T00:00:00"),
+        ),
+        ("'9999-12-31'::date", allowed()),
+        ("'infinity'::date", allowed()),
+    ] {
+        rows.push(device_row(&select(time), None, "ada", expected));
+    }
+    conformance::run(&node, &server, rows).await?;
+    let cases = [
+        ("SELECT * FROM devices WHERE number = ${username}", ""),
+        ("SELECT * FROM hidden WHERE mail = ${username}", "permission denied"),
+        ("SELECT * FROM hidden WHERE number = ${username}", "permission denied"),
+        (&select("ip"), "`expire_at` has the type `inet`"),
+    ];
+    check_tests(&node, &server, &cases).await?;
+    node.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn postgresql_tls_is_verified() -> Result<()> {
     let server = PostgreSql::start().await?;
     let node = TestNode::start(node_binary!()).await?;
@@ -116,6 +159,14 @@ async fn postgresql_tls_is_verified() -> Result<()> {
         (json!({"password": null}), false),
     ];
     check_connections(&node, &server, cases).await?;
+    // The server signs its handshake in another way than with TLS 1.3.
+    server
+        .execute("ALTER SYSTEM SET ssl_max_protocol_version = 'TLSv1.2'")
+        .await?;
+    check_manual_certificates(&node, &server, async |own, clients| {
+        server.replace_certificates(own, clients).await
+    })
+    .await?;
     node.passed()
 }
 

@@ -1,0 +1,310 @@
+//! Makes a query return the stored name of the client, so that its spelling can be checked (see [`crate::backends::spelling`]).
+//!
+//! Each comparison such as `login = ${username}` in the outer `WHERE` adds a column, which has the value of `login` if the comparison is
+//! true. The query finds the same rows as before.
+
+use serde_json::{Map, Value};
+
+use super::tokens::{Dialect, SqlToken, SqlTokenKind};
+use crate::auth::Credentials;
+use crate::backends::spelling::{NAMES, StoredName};
+use crate::backends::template::Placeholder;
+
+/// The added columns have this name and a number.
+const COLUMN_PREFIX: &str = "portcullis_name_";
+const MAX_COLUMNS: usize = 8;
+/// Functions around one side of a comparison.
+const MAX_FUNCTIONS: usize = 3;
+const CASE_FUNCTIONS: [&str; 4] = ["lower", "upper", "lcase", "ucase"];
+const AFTER_WHERE: [&str; 10] = [
+    "group", "having", "window", "order", "limit", "offset", "fetch", "for", "lock", ";",
+];
+const AGGREGATES: [&str; 12] = [
+    "any_value",
+    "avg",
+    "bit_and",
+    "bit_or",
+    "bool_and",
+    "bool_or",
+    "count",
+    "every",
+    "group_concat",
+    "max",
+    "min",
+    "sum",
+];
+
+/// The columns that are added to a query.
+#[derive(Clone, Debug, Default)]
+pub(super) struct NameColumns {
+    /// What each column was compared with.
+    pub(super) placeholders: Vec<Placeholder>,
+    /// Whether the query itself ignores the case of a name, as with `LOWER(${username})`.
+    pub(super) ignores_case: bool,
+}
+
+/// A token outside of subqueries, and the number of parentheses around it.
+type OuterToken<'q> = (usize, SqlToken<'q>);
+
+/// A comparison of a column with a name of the client.
+struct Comparison<'q> {
+    text: &'q str,
+    column: &'q str,
+    placeholder: Placeholder,
+    ignores_case: bool,
+}
+
+/// One side of a comparison: a column or a placeholder, with functions around it.
+struct Operand<'q> {
+    text: &'q str,
+    /// Without the functions.
+    inner: &'q str,
+    placeholder: Option<Placeholder>,
+    changes_case: bool,
+}
+
+impl NameColumns {
+    /// Returns the template with the added columns. `None` if it has no such comparison, or a form to which no column can be added.
+    pub(super) fn add_to(query: &str, dialect: Dialect) -> Option<(String, Self)> {
+        let tokens = outer_tokens(query, dialect);
+        let (_, first) = tokens.first()?;
+        let has = |words: &[&str]| tokens.iter().any(|(_, token)| token.is(words));
+        if !first.is(&["select", "with"]) || has(&["union", "intersect", "except", "into", "over"]) {
+            return None;
+        }
+        let (_, select) = split_at_word(&tokens, &["select"])?;
+        let (outputs, from) = split_at_word(select, &["from"])?;
+        let (_, conditions) = split_at_word(from, &["where"])?;
+        let (conditions, _) = split_at_word(conditions, &AFTER_WHERE).unwrap_or((conditions, &[]));
+        let is_grouped = split_at_word(from, &["group"]).is_some() || outputs.windows(2).any(is_aggregate);
+
+        let (head, tail) = query.split_at(from.first()?.1.start);
+        let (mut added, mut columns) = (String::new(), Self::default());
+        let comparisons = (0..conditions.len()).filter_map(|at| comparison(query, conditions.get(at..)?));
+        for (number, comparison) in comparisons.take(MAX_COLUMNS).enumerate() {
+            let Comparison { text, column, .. } = comparison;
+            // `CONCAT` gives the text of any type. PostgreSQL has no `MIN` for some types.
+            let value = match (dialect, is_grouped) {
+                (Dialect::MySql, false) => format!("CASE WHEN {text} THEN CONCAT({column}) END"),
+                (Dialect::MySql, true) => format!("MIN(CASE WHEN {text} THEN CONCAT({column}) END)"),
+                (Dialect::PostgreSql, false) => format!("CASE WHEN {text} THEN {column} END"),
+                (Dialect::PostgreSql, true) => format!("MIN(CASE WHEN {text} THEN CAST({column} AS text) END)"),
+            };
+            added.push_str(&format!(", {value} AS {COLUMN_PREFIX}{number} "));
+            columns.placeholders.push(comparison.placeholder);
+            columns.ignores_case |= comparison.ignores_case;
+        }
+        (!added.is_empty()).then(|| ([head, &added, tail].concat(), columns))
+    }
+
+    /// Removes the names from a row. Without added columns, those named `username` and `clientid` count, if they are among `inputs`.
+    pub(super) fn take(
+        &self,
+        row: &mut Map<String, Value>,
+        inputs: &[Placeholder],
+        credentials: &Credentials,
+    ) -> Vec<StoredName> {
+        let mut take = |column: &str| match row.shift_remove(column)? {
+            Value::String(text) => Some(text),
+            Value::Number(number) => Some(number.to_string()),
+            _ => None,
+        };
+        let mut names = Vec::new();
+        for (number, placeholder) in self.placeholders.iter().cloned().enumerate() {
+            names.extend(take(&format!("{COLUMN_PREFIX}{number}")).map(|text| StoredName { placeholder, text }));
+        }
+        for placeholder in &NAMES {
+            let is_needed = inputs.contains(placeholder) && !names.iter().any(|name| name.placeholder == *placeholder);
+            let text = take(&placeholder.name()).filter(|_| is_needed);
+            names.extend(text.and_then(|text| StoredName::if_similar(placeholder, &text, credentials)));
+        }
+        names
+    }
+}
+
+/// Whether a column of a result has a stored name.
+pub(in crate::backends) fn is_name_column(column: &str) -> bool {
+    column.starts_with(COLUMN_PREFIX) || matches!(column, "username" | "clientid")
+}
+
+/// Leaves out spaces, comments, and what is between the parentheses of subqueries.
+fn outer_tokens(query: &str, dialect: Dialect) -> Vec<OuterToken<'_>> {
+    let mut tokens = dialect.tokens(query);
+    tokens.retain(|token| !matches!(token.kind, SqlTokenKind::Space | SqlTokenKind::Comment));
+    let (mut outer, mut depth, mut subquery_depth) = (Vec::new(), 0_usize, None::<usize>);
+    for token in tokens {
+        if token.is(&[")"]) {
+            depth = depth.saturating_sub(1);
+            subquery_depth = subquery_depth.filter(|inner| *inner <= depth);
+        } else if depth > 0 && token.is(&["select", "insert", "update", "delete"]) {
+            subquery_depth = subquery_depth.or(Some(depth));
+        }
+        if subquery_depth.is_none() {
+            outer.push((depth, token));
+        }
+        depth += usize::from(token.is(&["("]));
+    }
+    outer
+}
+
+/// Splits before the first of these keywords outside of parentheses.
+fn split_at_word<'t, 'q>(
+    tokens: &'t [OuterToken<'q>],
+    words: &[&str],
+) -> Option<(&'t [OuterToken<'q>], &'t [OuterToken<'q>])> {
+    // `u.group` is a column, and `IS DISTINCT FROM` an operator.
+    let mut is_keyword = true;
+    let at = tokens.iter().position(|(depth, token)| {
+        let is_found = is_keyword && *depth == 0 && token.is(words);
+        is_keyword = !token.is(&[".", "distinct", "as"]);
+        is_found
+    })?;
+    Some(tokens.split_at(at))
+}
+
+fn is_aggregate(pair: &[OuterToken<'_>]) -> bool {
+    let [(_, name), (_, next)] = pair else {
+        return false;
+    };
+    let name = name.text.to_ascii_lowercase();
+    next.is(&["("]) && (AGGREGATES.contains(&name.as_str()) || name.ends_with("agg"))
+}
+
+/// Reads a whole condition after the first token.
+fn comparison<'q>(query: &'q str, tokens: &[OuterToken<'q>]) -> Option<Comparison<'q>> {
+    let start = after(tokens, &["where", "and", "or", "("])?;
+    let (left, rest) = operand(query, start)?;
+    let is_ilike = after(rest, &["ilike"]).is_some();
+    let (right, rest) = operand(query, after(rest, &["=", "like", "ilike"])?)?;
+    if !rest.is_empty() && after(rest, &["and", "or", ")"]).is_none() {
+        return None;
+    }
+    let (column, value) = match (&left.placeholder, &right.placeholder) {
+        (None, Some(_)) => (left, right),
+        (Some(_), None) => (right, left),
+        _ => return None,
+    };
+    Some(Comparison {
+        text: text_between(query, start, rest)?,
+        column: if value.changes_case { column.inner } else { column.text },
+        placeholder: value.placeholder.filter(|placeholder| NAMES.contains(placeholder))?,
+        ignores_case: value.changes_case || is_ilike,
+    })
+}
+
+/// Returns the operand at the start, and the tokens after it.
+fn operand<'t, 'q>(query: &'q str, tokens: &'t [OuterToken<'q>]) -> Option<(Operand<'q>, &'t [OuterToken<'q>])> {
+    let (mut inner, mut functions, mut changes_case) = (after(tokens, &["binary"]).unwrap_or(tokens), 0, false);
+    while let [(_, name), (_, open), rest @ ..] = inner
+        && open.is(&["("])
+        && (name.is(&CASE_FUNCTIONS) || name.is(&["trim"]))
+        && functions < MAX_FUNCTIONS
+    {
+        changes_case |= name.is(&CASE_FUNCTIONS);
+        (inner, functions) = (rest, functions + 1);
+    }
+    let ((_, first), others) = inner.split_first()?;
+    let placeholder = first.placeholder();
+    let mut rest = if placeholder.is_some() {
+        others
+    } else {
+        after_name(inner)?
+    };
+    while let Some(qualified) = after(rest, &["."]) {
+        rest = after_name(qualified)?;
+    }
+    let inner = text_between(query, inner, rest)?;
+    for _ in 0..functions {
+        rest = after(after_suffix(rest), &[")"])?;
+    }
+    let rest = after_suffix(rest);
+    let operand = Operand {
+        text: text_between(query, tokens, rest)?,
+        inner,
+        placeholder,
+        changes_case,
+    };
+    Some((operand, rest))
+}
+
+/// The tokens after the first, if that is one of these words.
+fn after<'t, 'q>(tokens: &'t [OuterToken<'q>], words: &[&str]) -> Option<&'t [OuterToken<'q>]> {
+    let ((_, first), rest) = tokens.split_first()?;
+    first.is(words).then_some(rest)
+}
+
+fn after_name<'t, 'q>(tokens: &'t [OuterToken<'q>]) -> Option<&'t [OuterToken<'q>]> {
+    let ((_, first), rest) = tokens.split_first()?;
+    (first.kind == SqlTokenKind::Word || first.text.starts_with(['"', '`'])).then_some(rest)
+}
+
+/// Skips `::type` or `COLLATE name`.
+fn after_suffix<'t, 'q>(tokens: &'t [OuterToken<'q>]) -> &'t [OuterToken<'q>] {
+    let name = after(tokens, &["collate"]).or_else(|| after(after(tokens, &[":"])?, &[":"]));
+    name.and_then(after_name).unwrap_or(tokens)
+}
+
+/// The text of the tokens up to `rest`, with which they end.
+fn text_between<'q>(query: &'q str, tokens: &[OuterToken<'q>], rest: &[OuterToken<'q>]) -> Option<&'q str> {
+    let tokens = tokens.get(..tokens.len() - rest.len())?;
+    let ((_, first), (_, last)) = (tokens.first()?, tokens.last()?);
+    query.get(first.start..last.start + last.text.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::proptest;
+
+    use super::{Dialect, NameColumns};
+
+    #[test]
+    fn each_comparison_of_a_name_in_the_outer_query_adds_a_column() {
+        for (query, added) in [
+            (
+                "SELECT * FROM u WHERE login = ${username} LIMIT 1",
+                "* , CASE WHEN login = ${username} THEN login END AS portcullis_name_0 FROM u",
+            ),
+            (
+                "select a is distinct from b from u where (x > 1 or '${clientid}'=u.\"Id\") and zone = ${zone};",
+                "from b , CASE WHEN '${clientid}'=u.\"Id\" THEN u.\"Id\" END AS portcullis_name_0 from u",
+            ),
+            (
+                "WITH w AS (SELECT 1 FROM v WHERE n = ${username}) SELECT (SELECT max(a) FROM b) FROM u WHERE id::text = ${username}",
+                "b) , CASE WHEN id::text = ${username} THEN id::text END AS portcullis_name_0 FROM u",
+            ),
+            (
+                "SELECT json_agg(r) FROM u WHERE lower(mail) = lower(${username})",
+                ", MIN(CASE WHEN lower(mail) = lower(${username}) THEN CAST(mail AS text) END) AS portcullis_name_0 FROM",
+            ),
+        ] {
+            let (extended, columns) = NameColumns::add_to(query, Dialect::PostgreSql).unwrap();
+            assert!(extended.contains(added), "{extended}");
+            assert_eq!(columns.placeholders.len(), 1, "{query}");
+            assert_eq!(columns.ignores_case, query.contains("lower"), "{query}");
+        }
+    }
+
+    #[test]
+    fn other_queries_stay_as_they_are() {
+        for query in [
+            "CALL find(${username})",
+            "SELECT * FROM a WHERE n = ${username} UNION SELECT * FROM b WHERE n = ${username}",
+            "SELECT * FROM (SELECT * FROM u WHERE n = ${username}) AS one",
+            "SELECT * FROM u WHERE NOT EXISTS (SELECT 1 FROM banned WHERE n = ${username})",
+            "SELECT * FROM u WHERE n = CONCAT('a', ${username})",
+            "SELECT * FROM u WHERE n = ${username} + 1 OR 1 + n = ${username} OR n >= ${username}",
+            "SELECT * FROM u WHERE secret = ${password} # AND n = ${username}",
+        ] {
+            assert!(NameColumns::add_to(query, Dialect::MySql).is_none(), "{query}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn any_conditions_are_read_without_a_panic(text in "(lower|é|[()=.:'\"$#/* ]|--| and |\\$\\{username\\}){0,20}") {
+            for dialect in [Dialect::PostgreSql, Dialect::MySql] {
+                let _added = NameColumns::add_to(&format!("SELECT a FROM u WHERE {text}"), dialect);
+            }
+        }
+    }
+}
