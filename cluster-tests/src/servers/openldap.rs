@@ -31,7 +31,7 @@ attributetype ( 1.3.6.1.4.1.99999.1.8 NAME 'mqttAclTtl' EQUALITY caseExactMatch 
 objectclass ( 1.3.6.1.4.1.99999.2.1 NAME 'mqttUser' SUP top AUXILIARY MAY ( isEnabled $ isSuperuser $ clientIdOverride $ mqttPublishTopic $ mqttSubscriptionTopic $ mqttPubSubTopic $ mqttAclRule $ mqttAclTtl $ userPassword ) )
 ";
 
-/// Only the reader can search; everyone can bind. Accounts can be locked.
+/// Only the reader and the entry `cn=blind` can search, and only the reader sees passwords. Everyone can bind. Accounts can be locked.
 const DATABASE: &str = "\
 database mdb
 suffix dc=test
@@ -40,7 +40,7 @@ maxsize 67108864
 overlay ppolicy
 ppolicy_default cn=policy,dc=test
 access to attrs=userPassword by dn.exact=cn=reader,dc=test read by anonymous auth by * none
-access to * by dn.exact=cn=reader,dc=test read by * none
+access to * by dn.exact=cn=reader,dc=test read by dn.exact=cn=blind,dc=test read by * none
 ";
 
 const ROOT_ENTRIES: &str = "\
@@ -56,12 +56,19 @@ objectClass: simpleSecurityObject
 cn: reader
 userPassword: reader's own
 
+dn: cn=blind,dc=test
+objectClass: organizationalRole
+objectClass: simpleSecurityObject
+cn: blind
+userPassword: reader's own
+
 dn: cn=policy,dc=test
 objectClass: device
 objectClass: pwdPolicy
 cn: policy
 pwdAttribute: userPassword
 pwdLockout: TRUE
+pwdLockoutDuration: 600
 
 ";
 

@@ -2,20 +2,16 @@
 //!
 //! The connections of `ldap3` read messages of any length and nesting, so a server could exhaust the memory or the stack of this node.
 
-use std::sync::Arc;
-
 use bytes::BytesMut;
 use ldap3::LdapResult;
-use rustls::ClientConfig;
-use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio_rustls::TlsConnector;
 
 use super::entry::LdapEntry;
 use super::query::LdapQuery;
 use crate::auth::{ProviderError, Reason};
 use crate::backends::address::Address;
 use crate::backends::pool::QueryError;
+use crate::backends::ssl::{TlsClient, in_words};
 use crate::net::deepest_cause;
 
 /// Maximum length of a response, in bytes.
@@ -27,8 +23,10 @@ const MAX_ENTRIES: u8 = 2;
 pub(super) const SUCCESS: u32 = 0;
 const SIZE_LIMIT_EXCEEDED: u32 = 4;
 const REFERRAL: u32 = 10;
-const NO_SUCH_OBJECT: u32 = 32;
+pub(super) const NO_SUCH_OBJECT: u32 = 32;
 pub(super) const INVALID_CREDENTIALS: u32 = 49;
+const BUSY: u32 = 51;
+const UNAVAILABLE: u32 = 52;
 
 // Tags of BER elements.
 const BOOLEAN: u8 = 0x01;
@@ -50,9 +48,29 @@ const EXTENDED_RESPONSE: u8 = 0x78;
 #[derive(Clone)]
 pub(super) struct LdapServer {
     pub(super) address: Address,
-    pub(super) tls: Option<Arc<ClientConfig>>,
+    pub(super) tls: Option<TlsClient>,
     /// Whether TLS starts with a request instead of the connection.
     pub(super) starttls: bool,
+}
+
+/// The response to a search.
+pub(super) struct SearchResult {
+    /// Two at most.
+    pub(super) entries: Vec<LdapEntry>,
+    /// Whether parts of the subtree are on other servers.
+    pub(super) has_references: bool,
+    pub(super) result: LdapResult,
+}
+
+impl SearchResult {
+    /// The only matching entry. Several entries are an error.
+    pub(super) fn single(mut self) -> Result<Option<LdapEntry>, QueryError> {
+        match self.result.rc {
+            SUCCESS | NO_SUCH_OBJECT if self.entries.len() < 2 => Ok(self.entries.pop()),
+            SUCCESS | SIZE_LIMIT_EXCEEDED => Err(ambiguous()),
+            _ => Err(refused(&self.result)),
+        }
+    }
 }
 
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -73,17 +91,14 @@ impl LdapConnection {
         let stream = server.address.connect().await;
         let stream = stream.map_err(|error| deepest_cause(&error))?;
         let mut connection = Self::new(Box::new(stream));
-        let Some(config) = &server.tls else {
+        let Some(tls) = &server.tls else {
             return Ok(connection);
         };
         if server.starttls {
             connection.start_tls().await?;
         }
-        let name = ServerName::try_from(server.address.host.clone()).map_err(|error| error.to_string())?;
-        let stream = TlsConnector::from(Arc::clone(config)).connect(name, connection.stream);
-        let stream = stream
-            .await
-            .map_err(|error| format!("no TLS: {}", deepest_cause(&error)))?;
+        let stream = tls.connect(&server.address.host, connection.stream).await;
+        let stream = stream.map_err(|error| format!("no TLS: {}", in_words(deepest_cause(&error))))?;
         // Without what was received before the handshake, because anyone in the network could have sent it.
         Ok(Self::new(Box::new(stream)))
     }
@@ -123,12 +138,13 @@ impl LdapConnection {
         self.request(BIND_REQUEST, &request, BIND_RESPONSE).await
     }
 
-    /// Searches the subtree of the base for the only matching entry. Several entries are an error. Referrals are not followed.
+    /// Searches for the first entries that match. Referrals are not followed.
     pub(super) async fn search(
         &mut self,
         query: &LdapQuery,
         attributes: &[String],
-    ) -> Result<Option<LdapEntry>, QueryError> {
+    ) -> Result<SearchResult, QueryError> {
+        const BASE_OBJECT: u8 = 0;
         const SUBTREE: u8 = 2;
         const NEVER_DEREFERENCE_ALIASES: u8 = 0;
         let attributes: Vec<_> = attributes
@@ -137,7 +153,7 @@ impl LdapConnection {
             .collect();
         let request = [
             element(OCTET_STRING, query.base.as_bytes()),
-            element(ENUMERATED, &[SUBTREE]),
+            element(ENUMERATED, &[if query.is_base_only { BASE_OBJECT } else { SUBTREE }]),
             element(ENUMERATED, &[NEVER_DEREFERENCE_ALIASES]),
             element(INTEGER, &[MAX_ENTRIES]),
             // No time limit, and values as well as names.
@@ -147,11 +163,10 @@ impl LdapConnection {
             element(SEQUENCE, &attributes.concat()),
         ];
         self.send(SEARCH_REQUEST, &request).await?;
-        let ambiguous = || bad_response("several entries match the client");
-        let mut entries = Vec::new();
+        let (mut entries, mut has_references) = (Vec::new(), false);
         let result = loop {
             match self.receive().await? {
-                (SEARCH_REFERENCE, _) => {}
+                (SEARCH_REFERENCE, _) => has_references = true,
                 // The server ignores the maximum.
                 (SEARCH_ENTRY, _) if entries.len() >= usize::from(MAX_ENTRIES) => return Err(ambiguous()),
                 (SEARCH_ENTRY, content) => entries.push(parse_entry(&content).ok_or_else(unexpected)?),
@@ -159,11 +174,11 @@ impl LdapConnection {
                 _ => return Err(unexpected()),
             }
         };
-        match result.rc {
-            SUCCESS | NO_SUCH_OBJECT if entries.len() < 2 => Ok(entries.pop()),
-            SUCCESS | SIZE_LIMIT_EXCEEDED => Err(ambiguous()),
-            _ => Err(refused(&result)),
-        }
+        Ok(SearchResult {
+            entries,
+            has_references,
+            result,
+        })
     }
 
     /// Sends a request that has a single response.
@@ -220,6 +235,11 @@ impl LdapConnection {
     /// Reads the result of a request.
     fn finish(&mut self, content: &[u8]) -> Result<LdapResult, QueryError> {
         let result = parse_result(content).ok_or_else(unexpected)?;
+        // Behind a balancer, a new connection may reach another server.
+        if matches!(result.rc, BUSY | UNAVAILABLE) {
+            let why = format!("the LDAP server cannot answer now: {}", describe(&result));
+            return Err(QueryError::ConnectionLost(why));
+        }
         self.is_idle = true;
         Ok(result)
     }
@@ -317,12 +337,16 @@ fn bad_response(why: impl Into<String>) -> QueryError {
     QueryError::Failed(ProviderError::new(Reason::BackendBadResponse, why))
 }
 
+fn ambiguous() -> QueryError {
+    bad_response("several entries match the client")
+}
+
 fn unexpected() -> QueryError {
     bad_response("the response is not valid LDAP")
 }
 
 fn connection_lost(error: std::io::Error) -> QueryError {
-    QueryError::ConnectionLost(deepest_cause(&error))
+    QueryError::ConnectionLost(in_words(deepest_cause(&error)))
 }
 
 #[cfg(test)]

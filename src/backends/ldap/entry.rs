@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use super::settings::LdapSettings;
-use crate::auth::{AclRule, ClientIdentity, ProviderError, Timestamp};
+use crate::auth::{AclRule, ClientIdentity, ProviderError, Reason, Rejection, Timestamp};
 use crate::backends::account::{Account, StoredPassword, bad_response, is_true};
 use crate::backends::{acl, json};
 use crate::fields::parse_duration;
@@ -23,8 +23,33 @@ pub(super) struct LdapEntry {
 }
 
 impl LdapEntry {
-    /// The account of a client, for checking its password on this node.
-    pub(super) fn account(&self, settings: &LdapSettings, now: Timestamp) -> Result<Account, ProviderError> {
+    /// The account of a client, for checking its password on this node. `policy` says how long a lockout lasts.
+    pub(super) fn account(
+        &self,
+        settings: &LdapSettings,
+        policy: Option<&Self>,
+        now: Timestamp,
+    ) -> Result<Account, ProviderError> {
+        let lock = self.lock(policy, now).or(self.is_disabled()?.then_some(IS_ENABLED));
+        // With an error, the next authenticator could let a locked user in.
+        if let Some(attribute) = lock {
+            return Ok(Account {
+                passwords: self.passwords(settings).unwrap_or_default(),
+                refusal: Some(Rejection::new(
+                    Reason::UserDisabled,
+                    format!("the entry is locked by `{attribute}`"),
+                )),
+                identity: ClientIdentity::default(),
+            });
+        }
+        Ok(Account {
+            passwords: self.passwords(settings)?,
+            refusal: None,
+            identity: self.identity(settings, now)?,
+        })
+    }
+
+    fn passwords(&self, settings: &LdapSettings) -> Result<Vec<StoredPassword>, ProviderError> {
         let name = settings.method.password_attribute.as_deref().unwrap_or_default();
         let hashes = self.values(name);
         if hashes.len() > MAX_PASSWORDS {
@@ -33,7 +58,7 @@ impl LdapEntry {
         }
         // An entry can have several hashes, for example during a change. Unusable ones are ignored if there is another.
         let (mut passwords, mut error) = (Vec::new(), None);
-        for hash in hashes {
+        for hash in hashes.iter().filter(|hash| !is_locked_hash(hash)) {
             // EMQX also accepts values that were base64-encoded twice.
             let decoded = STANDARD.decode(hash).ok().filter(|decoded| decoded.starts_with(b"{"));
             match StoredPassword::parse(decoded.as_ref().unwrap_or(hash)) {
@@ -43,11 +68,7 @@ impl LdapEntry {
         }
         match error {
             Some(error) if passwords.is_empty() => Err(error),
-            _ => Ok(Account {
-                passwords,
-                is_disabled: self.is_disabled()?,
-                identity: self.identity(settings, now)?,
-            }),
+            _ => Ok(passwords),
         }
     }
 
@@ -96,10 +117,16 @@ impl LdapEntry {
     }
 
     /// Names are case-insensitive.
-    fn values(&self, name: &str) -> &[Vec<u8>] {
+    pub(super) fn values(&self, name: &str) -> &[Vec<u8>] {
         let mut attributes = self.attributes.iter();
         let found = attributes.find(|(other, _)| other.eq_ignore_ascii_case(name));
         found.map_or(&[], |(_, values)| values)
+    }
+
+    /// Empty if the value is not text.
+    pub(super) fn first_text(&self, name: &str) -> Option<&str> {
+        let value = self.values(name).first()?;
+        Some(std::str::from_utf8(value).unwrap_or_default())
     }
 
     fn texts(&self, name: &str) -> Result<Vec<&str>, ProviderError> {
@@ -122,6 +149,14 @@ impl LdapEntry {
         let value = self.single_value(name)?;
         Ok(value.map(|value| is_true(&Value::from(value.to_ascii_lowercase()))))
     }
+}
+
+/// Tools in the tradition of `passwd -l` lock an account with `!` or `*` before its hash, or instead of it.
+fn is_locked_hash(hash: &[u8]) -> bool {
+    let after_scheme = hash
+        .strip_prefix(b"{")
+        .and_then(|rest| rest.splitn(2, |byte| *byte == b'}').nth(1));
+    matches!(after_scheme.unwrap_or(hash), [b'!' | b'*', ..])
 }
 
 fn expiry(lifetime: &str, now: Timestamp) -> Result<Timestamp, ProviderError> {

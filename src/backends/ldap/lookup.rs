@@ -1,22 +1,31 @@
 //! Looks clients up in an LDAP directory, and checks their passwords by hash or bind.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use ldap3::LdapResult;
 use zeroize::Zeroizing;
 
-use super::connection::{INVALID_CREDENTIALS, LdapConnection, LdapServer, SUCCESS, describe, refused};
+use super::connection::{INVALID_CREDENTIALS, LdapConnection, LdapServer, SUCCESS, SearchResult, describe, refused};
 use super::entry::{IS_ENABLED, LdapEntry};
-use super::query::LdapQuery;
+use super::locks::{self, LOCKOUT_DURATION, POLICY};
+use super::query::{LdapQuery, name_parts};
 use super::settings::{LdapMethodType, LdapSettings};
 use crate::auth::{AuthenticatorKey, Clock, Credentials, ProviderError, Reason, Rejection, Secret, Verdict};
 use crate::backends::account::bad_response;
 use crate::backends::address::Address;
 use crate::backends::backend::{BackendSettings, Context, Opened, unavailable};
 use crate::backends::passwords::HashSettings;
+use crate::backends::placeholders::{constant_warning, foreign_warning};
 use crate::backends::pool::{ConnectionPool, Connector, QueryError};
 use crate::backends::remote::{LookupResult, RemoteProvider, note_found};
 use crate::backends::resilience::Lookup;
+use crate::backends::spelling::NAMES;
 use crate::backends::template::{Placeholder, Template, distinct};
+
+/// Results of a bind that concern the account, besides `invalidCredentials`: 389 DS, FreeIPA and eDirectory answer `constraintViolation`
+/// and `unwillingToPerform` for locked accounts; others `inappropriateAuthentication` or `insufficientAccessRights`.
+const ACCOUNT_REFUSED: [u32; 4] = [19, 53, 48, 50];
 
 impl BackendSettings for LdapSettings {
     fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened {
@@ -30,12 +39,31 @@ impl BackendSettings for LdapSettings {
     }
 
     fn warnings(&self) -> Vec<String> {
-        self.ssl.warnings("ssl", self.ssl.enable || self.starttls)
+        let mut warnings = self.ssl.warnings("ssl", self.ssl.enable || self.starttls);
+        let inputs = distinct(self.query.base.placeholders().chain(self.query.filter.placeholders()));
+        let foreign = foreign_warning("base_dn", &self.base_dn).or_else(|| foreign_warning("filter", &self.filter));
+        warnings.extend(foreign.or_else(|| constant_warning("filter", &inputs)));
+        if let Some(used) = NAMES.into_iter().find(|name| inputs.contains(name))
+            && self.name_matching.is_none()
+            && !self
+                .name_attributes
+                .iter()
+                .any(|attribute| attribute.placeholder == used)
+        {
+            warnings.push(format!(
+                "`filter` compares no whole attribute with `${{{}}}`, so a user can log in under several names and gets the topics \
+                 of each. Write it like `(uid=${{username}})`, or set `name_matching` to `any` to confirm it",
+                used.name()
+            ));
+        }
+        warnings
     }
 }
 
 pub(super) struct LdapLookup {
-    settings: LdapSettings,
+    pub(super) settings: LdapSettings,
+    /// Whether a client has been found.
+    pub(super) has_found: AtomicBool,
     searches: ConnectionPool<SearchConnector>,
     binds: ConnectionPool<LdapServer>,
     clock: Arc<dyn Clock>,
@@ -51,16 +79,48 @@ impl LdapLookup {
             password: settings.password.resolve(&context.secrets_dir).map_err(unavailable)?,
             attributes: attributes(&settings),
         };
-        let (max_idle, timeout) = (settings.remote.pool_size, *settings.remote.connect_timeout);
         Ok(Self {
+            searches: ConnectionPool::new(searches, &settings.remote, settings.query_timeout),
+            binds: ConnectionPool::new(server, &settings.remote, settings.query_timeout),
             settings,
-            searches: ConnectionPool::new(searches, max_idle, timeout),
-            binds: ConnectionPool::new(server, max_idle, timeout),
+            has_found: AtomicBool::new(false),
             clock: Arc::clone(&context.clock),
         })
     }
 
-    /// Binds as the client. Only `invalidCredentials` is a denial; all other results are errors.
+    pub(super) async fn search(&self, query: LdapQuery) -> Result<SearchResult, ProviderError> {
+        self.searches.run(&query).await
+    }
+
+    /// The password policy of an entry: its own, or the only one of its domain, because servers do not say which is the default.
+    async fn policy_of(&self, entry: &LdapEntry) -> Option<LdapEntry> {
+        let query = entry.first_text(POLICY).map_or_else(
+            || {
+                let domain = name_parts(&entry.dn).filter(|[name, _]| name.eq_ignore_ascii_case("dc"));
+                let domain: Vec<_> = domain.map(|part| part.join("=")).collect();
+                LdapQuery::new(&domain.join(","), "(objectClass=pwdPolicy)")
+            },
+            LdapQuery::entry,
+        );
+        self.search(query?).await.ok()?.single().ok()?
+    }
+
+    fn spelling_refusal(&self, entry: &LdapEntry, credentials: &Credentials) -> Option<Rejection> {
+        let attributes = self.settings.name_attributes.iter();
+        let names: Vec<_> = attributes
+            .flat_map(|name| name.stored_names(entry, credentials))
+            .collect();
+        if names.is_empty() && !self.settings.name_attributes.is_empty() {
+            let note = "the spelling of the name is not checked, because the entry does not show it";
+            credentials.trace.note(|| note.to_owned());
+        }
+        self.settings
+            .name_matching
+            .unwrap_or_default()
+            .refusal(&names, credentials)
+    }
+
+    /// Binds as the client. A result about the account is a denial; all others are errors.
     async fn bind(&self, entry: LdapEntry, credentials: &Credentials) -> Result<LookupResult, ProviderError> {
         let password = Zeroizing::new(self.settings.method.bind_template.render(credentials));
         if password.is_empty() {
@@ -71,13 +131,26 @@ impl LdapLookup {
             return Err(bad_response("the entry has no DN to bind as"));
         }
         let is_disabled = entry.is_disabled()?;
-        let identity = entry.identity(&self.settings, self.clock.now())?;
-        let is_correct = self.binds.run(&BindRequest { dn: entry.dn, password }).await?;
-        Ok(LookupResult::Decided(match (is_correct, is_disabled) {
-            (false, _) => Verdict::deny(Reason::BadUsernameOrPassword),
-            (true, true) => Verdict::deny(Reason::UserDisabled),
-            (true, false) => Verdict::Allow(Box::new(identity)),
-        }))
+        let dn = entry.dn.clone();
+        let bound = self.binds.run(&BindRequest { dn, password }).await;
+        let verdict = match bound {
+            Ok(result) if result.rc == INVALID_CREDENTIALS => Verdict::deny(Reason::BadUsernameOrPassword),
+            Ok(result) if result.rc != SUCCESS => {
+                let why = format!("the LDAP server refuses the account: {}", describe(&result));
+                Verdict::Deny(Rejection::new(Reason::BadUsernameOrPassword, why))
+            }
+            Ok(_) if is_disabled => Verdict::deny(Reason::UserDisabled),
+            Ok(_) => match self.spelling_refusal(&entry, credentials) {
+                Some(refusal) => Verdict::Deny(refusal),
+                None => Verdict::Allow(Box::new(entry.identity(&self.settings, self.clock.now())?)),
+            },
+            // With an error, the next authenticator could let a disabled user in.
+            Err(_) if is_disabled => {
+                Verdict::Deny(Rejection::new(Reason::BadUsernameOrPassword, "the user is disabled"))
+            }
+            Err(error) => return Err(error),
+        };
+        Ok(LookupResult::Decided(verdict))
     }
 }
 
@@ -94,15 +167,26 @@ impl Lookup for LdapLookup {
         let Some(query) = self.settings.query.render(credentials) else {
             return Ok(LookupResult::impossible(credentials));
         };
-        let Some(entry) = self.searches.run(&query).await? else {
-            credentials.trace.note(|| "no matching entry".to_owned());
+        let found = self.search(query).await?;
+        let note = match found.has_references {
+            true => "no matching entry; the server refers to others, which are not asked",
+            false => "no matching entry",
+        };
+        let Some(entry) = found.single()? else {
+            credentials.trace.note(|| note.to_owned());
             return Ok(LookupResult::Unknown);
         };
+        self.has_found.store(true, Ordering::Relaxed);
         let names = entry.attributes.iter().map(|(name, _)| name.as_str());
         note_found("an entry", names, &credentials.trace);
         match self.settings.method.r#type {
             LdapMethodType::Hash => {
-                let account = entry.account(&self.settings, self.clock.now())?;
+                let policy = match entry.has_lockout() {
+                    true => self.policy_of(&entry).await,
+                    false => None,
+                };
+                let mut account = entry.account(&self.settings, policy.as_ref(), self.clock.now())?;
+                account.refusal = account.refusal.or_else(|| self.spelling_refusal(&entry, credentials));
                 Ok(LookupResult::Account(Box::new(account)))
             }
             LdapMethodType::Bind => self.bind(entry, credentials).await,
@@ -110,10 +194,8 @@ impl Lookup for LdapLookup {
     }
 
     async fn probe(&self) -> Result<(), ProviderError> {
-        match self.settings.query.example() {
-            Some(query) => self.searches.run(&query).await.map(drop),
-            None => Ok(()),
-        }
+        self.check_base().await?;
+        self.check_passwords().await
     }
 }
 
@@ -122,7 +204,7 @@ fn server(settings: &LdapSettings, context: &Context) -> Result<LdapServer, Stri
     let Address { host, port } = settings.server.0.clone();
     let default_port = if ssl.enable { 636 } else { 389 };
     let tls = if ssl.enable || *starttls {
-        Some(Arc::new(ssl.material(&context.secrets_dir)?.client_config()?))
+        Some(ssl.client(&context.secrets_dir)?)
     } else {
         None
     };
@@ -151,7 +233,12 @@ fn attributes(settings: &LdapSettings) -> Vec<String> {
         &settings.acl_ttl_attribute,
     ];
     let names = names.into_iter().filter(|name| !name.is_empty());
-    names.map(str::to_owned).collect()
+    let mut names: Vec<_> = names.map(str::to_owned).collect();
+    names.extend(settings.name_attributes.iter().map(|name| name.attribute.clone()));
+    if method.r#type == LdapMethodType::Hash {
+        names.extend(locks::attributes().chain([LOCKOUT_DURATION]).map(str::to_owned));
+    }
+    names
 }
 
 /// Opens connections that stay bound as the user who searches.
@@ -165,7 +252,7 @@ struct SearchConnector {
 impl Connector for SearchConnector {
     type Connection = LdapConnection;
     type Query = LdapQuery;
-    type Output = Option<LdapEntry>;
+    type Output = SearchResult;
 
     async fn connect(&self) -> Result<LdapConnection, String> {
         if self.password.expose().is_empty() {
@@ -182,7 +269,7 @@ impl Connector for SearchConnector {
         }
     }
 
-    async fn run(&self, connection: &mut LdapConnection, query: &LdapQuery) -> Result<Option<LdapEntry>, QueryError> {
+    async fn run(&self, connection: &mut LdapConnection, query: &LdapQuery) -> Result<SearchResult, QueryError> {
         connection.search(query, &self.attributes).await
     }
 
@@ -200,18 +287,18 @@ pub(super) struct BindRequest {
 impl Connector for LdapServer {
     type Connection = LdapConnection;
     type Query = BindRequest;
-    /// Whether the password is correct.
-    type Output = bool;
+    /// A success, or a refusal of the account.
+    type Output = LdapResult;
 
     async fn connect(&self) -> Result<LdapConnection, String> {
         LdapConnection::open(self).await
     }
 
-    async fn run(&self, connection: &mut LdapConnection, request: &BindRequest) -> Result<bool, QueryError> {
+    async fn run(&self, connection: &mut LdapConnection, request: &BindRequest) -> Result<LdapResult, QueryError> {
         let result = connection.bind(&request.dn, &request.password).await?;
         match result.rc {
-            SUCCESS => Ok(true),
-            INVALID_CREDENTIALS => Ok(false),
+            SUCCESS | INVALID_CREDENTIALS => Ok(result),
+            code if ACCOUNT_REFUSED.contains(&code) => Ok(result),
             _ => Err(refused(&result)),
         }
     }

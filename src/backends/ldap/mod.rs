@@ -2,7 +2,10 @@
 
 mod connection;
 mod entry;
+mod locks;
 mod lookup;
+mod names;
+mod probe;
 mod query;
 mod settings;
 

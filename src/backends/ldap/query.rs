@@ -24,6 +24,10 @@ static DN: LazyLock<Option<Regex>> = LazyLock::new(|| {
     Regex::new(&format!("^{assertion}(?:[,+]{assertion})*$")).ok()
 });
 
+/// One `attribute=value` of a distinguished name.
+static NAME_PART: LazyLock<Option<Regex>> =
+    LazyLock::new(|| Regex::new(r"([A-Za-z0-9.-]+)\s*=((?:\\.|[^\\,+])*)").ok());
+
 /// A query with placeholders.
 #[derive(Clone, Default)]
 pub(super) struct QueryTemplate {
@@ -35,6 +39,27 @@ pub(super) struct LdapQuery {
     pub(super) base: String,
     /// The encoded filter.
     pub(super) filter: Vec<u8>,
+    /// Whether only the base itself is searched, and not its subtree.
+    pub(super) is_base_only: bool,
+}
+
+impl LdapQuery {
+    /// Searches a subtree. `None` if the filter is not valid.
+    pub(super) fn new(base: &str, filter: &str) -> Option<Self> {
+        Some(Self {
+            base: base.to_owned(),
+            filter: encode_filter(filter)?,
+            is_base_only: false,
+        })
+    }
+
+    /// Reads one entry.
+    pub(super) fn entry(dn: &str) -> Option<Self> {
+        Self::new(dn, "(objectClass=*)").map(|query| Self {
+            is_base_only: true,
+            ..query
+        })
+    }
 }
 
 impl QueryTemplate {
@@ -48,18 +73,65 @@ impl QueryTemplate {
             };
             template.render_encoded(credentials, escaped).ok()
         };
-        Some(LdapQuery {
-            base: render(&self.base, |value| dn_escape(value))?,
-            filter: encode_filter(&render(&self.filter, |value| ldap_escape(value))?)?,
-        })
+        let base = render(&self.base, |value| dn_escape(value))?;
+        LdapQuery::new(&base, &render(&self.filter, |value| ldap_escape(value))?)
     }
 
     /// A query without a client.
     pub(super) fn example(&self) -> Option<LdapQuery> {
-        Some(LdapQuery {
-            base: example(&self.base),
-            filter: encode_filter(&example(&self.filter))?,
-        })
+        LdapQuery::new(&example(&self.base), &example(&self.filter))
+    }
+
+    /// The base without the parts up to its last placeholder.
+    pub(super) fn constant_base(&self) -> String {
+        let base = example(&self.base);
+        let Some((_, rest)) = base.rsplit_once(EXAMPLE) else {
+            return base;
+        };
+        let mut is_escaped = false;
+        let comma = rest.find(|character| {
+            let is_comma = character == ',' && !is_escaped;
+            is_escaped = character == '\\' && !is_escaped;
+            is_comma
+        });
+        comma
+            .and_then(|at| rest.get(at + 1..))
+            .unwrap_or_default()
+            .trim()
+            .to_owned()
+    }
+
+    /// The filter for all clients at once.
+    pub(super) fn filter_for_all(&self) -> String {
+        let mut filter = example(&self.filter).replace(EXAMPLE, "*");
+        while filter.contains("**") {
+            filter = filter.replace("**", "*");
+        }
+        filter
+    }
+}
+
+/// The attributes of a distinguished name, with their escaped values.
+pub(super) fn name_parts(dn: &str) -> impl Iterator<Item = [&str; 2]> {
+    let parts = NAME_PART.iter().flat_map(move |part| part.captures_iter(dn));
+    parts.map(|found| found.extract::<2>().1)
+}
+
+/// Reads a value with escapes such as `\2c` and `\,`.
+pub(super) fn unescape(value: &str) -> String {
+    let (mut bytes, mut rest) = (Vec::new(), value.as_bytes());
+    loop {
+        rest = match rest {
+            [] => return String::from_utf8_lossy(&bytes).into_owned(),
+            [b'\\', high, low, after @ ..] if high.is_ascii_hexdigit() && low.is_ascii_hexdigit() => {
+                bytes.extend(hex::decode([*high, *low]).unwrap_or_default());
+                after
+            }
+            [b'\\', byte, after @ ..] | [byte, after @ ..] => {
+                bytes.push(*byte);
+                after
+            }
+        };
     }
 }
 
@@ -102,7 +174,7 @@ fn example(template: &Template) -> String {
 }
 
 /// Rewrites what EMQX accepts and `ldap3` does not: a backslash before special characters, and spaces between the parts.
-fn normalize_filter(text: &str) -> String {
+pub(super) fn normalize_filter(text: &str) -> String {
     let escaped = text
         .replace(r"\\", r"\5c")
         .replace(r"\(", r"\28")

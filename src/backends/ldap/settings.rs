@@ -3,10 +3,12 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::query::{QueryTemplate, parse_base, parse_filter};
+use super::names::NameAttribute;
+use super::query::{QueryTemplate, normalize_filter, parse_base, parse_filter};
 use crate::backends::address::ServerAddress;
 use crate::backends::resilience::{LookupTimeout, RemoteSettings};
 use crate::backends::secrets::SecretSource;
+use crate::backends::spelling::NameMatching;
 use crate::backends::ssl::Ssl;
 use crate::backends::template::Template;
 use crate::fields::{Fields, KEEPS_SECRETS, Violation, check_dependent, ignored, marked, nested, required};
@@ -15,14 +17,14 @@ use crate::fields::{Fields, KEEPS_SECRETS, Violation, check_dependent, ignored, 
 const MAX_ATTRIBUTE_NAME: usize = 256;
 
 /// # LDAP
-/// Users in a directory. Those whose `isEnabled` is false cannot log in.
+/// Users in a directory. Those who are locked, or whose `isEnabled` is false, cannot log in.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 #[schemars(
     transform = required(&["server", "username", "password", "base_dn"]),
     transform = marked(KEEPS_SECRETS, &[
-        "filter", "method", "allow_legacy_hashes", "publish_attribute", "subscribe_attribute", "all_attribute",
-        "acl_rule_attribute", "acl_ttl_attribute",
+        "filter", "name_matching", "method", "allow_legacy_hashes", "publish_attribute", "subscribe_attribute",
+        "all_attribute", "acl_rule_attribute", "acl_ttl_attribute",
     ]),
     transform = ignored(&["request_timeout"]),
 )]
@@ -55,6 +57,12 @@ pub(in crate::backends) struct LdapSettings {
     /// `base_dn` and `filter`, parsed.
     #[serde(skip)]
     pub(super) query: QueryTemplate,
+    /// The attributes that `query` compares with a name of the client.
+    #[serde(skip)]
+    pub(super) name_attributes: Vec<NameAttribute>,
+    /// # Name matching
+    /// How a client's name may differ from the stored one. Default: `exact`.
+    pub(super) name_matching: Option<NameMatching>,
     /// # Method
     #[serde(deserialize_with = "nested")]
     pub(super) method: LdapMethod,
@@ -182,6 +190,7 @@ impl Fields for LdapSettings {
             Ok(filter) => self.query.filter = filter,
             Err(why) => violations.push(Violation::new("filter", why)),
         }
+        self.name_attributes = NameAttribute::all_in(&self.base_dn, &normalize_filter(&self.filter));
         if self.method.r#type == LdapMethodType::Bind {
             // The default is for `hash`.
             self.allow_legacy_hashes.take_if(|is_allowed| *is_allowed);

@@ -12,11 +12,12 @@ use tokio::net::TcpListener;
 
 use super::lookup::LdapLookup;
 use super::settings::LdapSettings;
-use crate::auth::{Credentials, ProviderError, Reason, Secret, TestClock};
+use crate::auth::{Credentials, ProviderError, Reason, Secret, TestClock, Verdict};
 use crate::backends::remote::LookupResult;
 use crate::backends::resilience::{Lookup as _, LookupOutput as _};
 use crate::backends::template::Placeholder;
-use crate::backends::testing::context;
+use crate::backends::testing::{context, record};
+use crate::backends::warnings;
 use crate::fields::{read, to_json};
 
 fn settings(more: &Value) -> Value {
@@ -141,21 +142,30 @@ impl Drop for FakeServer {
 
 impl FakeServer {
     async fn start(responses: Vec<Vec<u8>>) -> Self {
+        Self::with_connections(vec![responses]).await
+    }
+
+    /// Each connection gets the next of these lists of responses.
+    async fn with_connections(connections: Vec<Vec<Vec<u8>>>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let received = Arc::new(Mutex::new(Vec::new()));
         let record = Arc::clone(&received);
         let task = tokio::spawn(async move {
-            while let Ok((mut stream, _)) = listener.accept().await {
-                for response in &responses {
-                    let mut request = vec![0; 4096];
-                    let length = stream.read(&mut request).await.unwrap_or(0);
-                    record.lock().unwrap().extend_from_slice(&request[..length]);
-                    let _closed = stream.write_all(response).await;
-                }
-                let mut rest = Vec::new();
-                let _closed = stream.read_to_end(&mut rest).await;
-                record.lock().unwrap().extend(rest);
+            let mut open = tokio::task::JoinSet::new();
+            for responses in connections.into_iter().cycle() {
+                let ((mut stream, _), record) = (listener.accept().await.unwrap(), Arc::clone(&record));
+                open.spawn(async move {
+                    for response in &responses {
+                        let mut request = vec![0; 4096];
+                        let length = stream.read(&mut request).await.unwrap_or(0);
+                        record.lock().unwrap().extend_from_slice(&request[..length]);
+                        let _closed = stream.write_all(response).await;
+                    }
+                    let mut rest = Vec::new();
+                    let _closed = stream.read_to_end(&mut rest).await;
+                    record.lock().unwrap().extend(rest);
+                });
             }
         });
         Self {
@@ -229,7 +239,7 @@ async fn invalid_responses_fail_the_login() {
             "more entries than requested",
             [entries(&["a", "b", "c"]), done.clone()].concat(),
         ),
-        ("busy", response(2, &result(SEARCH_DONE, 51))),
+        ("an error", response(2, &result(SEARCH_DONE, 1))),
         ("a referral", response(2, &result(SEARCH_DONE, 10))),
         ("an invalid hash", [entries(&["a"]), done.clone()].concat()),
     ] {
@@ -286,19 +296,63 @@ async fn clients_are_not_bound_without_a_name_or_password() {
     }
 }
 
+/// A mock, because 389 DS is not installed. The codes are those in its source.
+#[tokio::test]
+async fn a_bind_that_the_server_refuses_for_the_account_is_a_denial() {
+    for (code, expected) in [
+        (19, None),
+        (53, None),
+        (1, Some(Reason::BackendBadResponse)),
+        (51, Some(Reason::BackendUnavailable)),
+        (52, Some(Reason::BackendUnavailable)),
+    ] {
+        let found = [
+            response(2, &entry("uid=ada,dc=test")),
+            response(2, &result(SEARCH_DONE, 0)),
+        ];
+        let search = vec![response(1, &result(BIND_RESPONSE, 0)), found.concat()];
+        let bind = vec![response(1, &result(BIND_RESPONSE, code))];
+        let server = FakeServer::with_connections(vec![search, bind]).await;
+        match server
+            .look_up(&json!({"method": {"type": "bind"}}), Some("lovelace"))
+            .await
+        {
+            Ok(found) => assert!(
+                expected.is_none() && matches!(found, LookupResult::Decided(Verdict::Deny(_))),
+                "{code}"
+            ),
+            Err(error) => assert_eq!(Some(error.reason), expected, "{code}"),
+        }
+    }
+}
+
+#[test]
+fn a_search_that_cannot_tell_clients_apart_gets_a_warning() {
+    for (base, filter, expected) in [
+        ("dc=test", "(uid={0})", "`{0}`"),
+        ("uid=%u,dc=test", "(cn=${clientid})", "`%u`"),
+        ("dc=test", "", "no placeholder"),
+        ("dc=test", "(uid=${username}*)", "several names"),
+    ] {
+        let settings = settings(&json!({"base_dn": base, "filter": filter}));
+        let found = warnings(&record("password_based", "ldap", &settings)).concat();
+        assert!(found.contains(expected) && found.contains("`${username}`"), "{found}");
+    }
+}
+
 #[tokio::test]
 async fn requests_are_those_of_ldap3() {
     let responses = [result(BIND_RESPONSE, 0), result(SEARCH_DONE, 0)];
     let responses = vec![response(1, &responses[0]), response(2, &responses[1])];
     let server = FakeServer::start(responses.clone()).await;
-    assert!(server.look_up(&json!({}), None).await.is_ok());
+    assert!(server.look_up(&json!({"method": {"type": "bind"}}), None).await.is_ok());
     let reference = FakeServer::start(responses).await;
     let (connection, mut ldap) = LdapConnAsync::new(&format!("ldap://{}", reference.address))
         .await
         .unwrap();
     tokio::spawn(connection.drive());
     ldap.simple_bind("cn=root,dc=test", "secret").await.unwrap();
-    let attributes = ["isEnabled", "userPassword", "isSuperuser", "clientIdOverride"];
+    let attributes = ["isEnabled", "isSuperuser", "clientIdOverride", "uid"];
     let search = ldap.with_search_options(SearchOptions::new().sizelimit(2));
     let search = search.search("uid=ada,dc=test", Scope::Subtree, "(objectClass=mqttUser)", attributes);
     search.await.unwrap();

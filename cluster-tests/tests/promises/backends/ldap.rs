@@ -16,6 +16,8 @@ use portcullis::wire::pb::v1::authenticator_status::Status;
 use portcullis::wire::pb::v1::{Reason, Verdict};
 use serde_json::{Value, json};
 
+use super::test_error;
+
 /// Users. The password is `lovelace` unless the name says otherwise.
 const PEOPLE: &str = include_str!("../../../data/people.ldif");
 const RIGHT: &str = "lovelace";
@@ -92,13 +94,73 @@ async fn wait_until(client: &Client, chain: &str, status: Status, error: &str) -
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ldap_logins_check_hashes_or_bind_and_cannot_change_filters() -> Result<()> {
-    let directory = OpenLdap::start(PEOPLE, None).await?;
+    let directory = OpenLdap::start(&with_locked_people(), None).await?;
     let cluster = Cluster::start(node_binary!(), 1).await?;
     let client = cluster.client(1).await?;
     ldap_hashes_and_permission_attributes_are_used(&client, &directory).await?;
-    only_invalid_credentials_of_an_ldap_bind_is_a_denial(&client, &directory).await?;
+    a_refused_ldap_bind_is_a_denial(&client, &directory).await?;
     user_names_cannot_change_ldap_filters(&client, &directory).await?;
+    ldap_locks_and_spellings_count_with_both_methods(&client, &directory).await?;
+    the_test_of_ldap_settings_finds_a_wrong_base_and_hidden_passwords(&client, &directory).await?;
     cluster.passed()
+}
+
+fn with_locked_people() -> String {
+    let mut people = PEOPLE.trim_end().to_owned();
+    for (name, lock) in [
+        ("was-locked", "pwdAccountLockedTime: 20200101000000Z"),
+        ("ended", "pwdEndTime: 20200101000000Z"),
+        ("early", "pwdStartTime: 21000101000000Z"),
+    ] {
+        people.push_str(&format!(
+            "\n\ndn: uid={name},ou=people,dc=test\nobjectClass: account\nobjectClass: mqttUser\nuid: {name}\n\
+             userPassword: {{MD5}}7NcGMrp0SGFbHh7QH3JAUw==\n{lock}"
+        ));
+    }
+    people + "\n"
+}
+
+/// Uses the chains that the other checks have created.
+async fn ldap_locks_and_spellings_count_with_both_methods(client: &Client, directory: &OpenLdap) -> Result<()> {
+    for chain in ["filter", "filter-bind", "name", "name-bind"] {
+        for name in ["locked", "ended", "early", "SSHA", "ｓsha"] {
+            let (verdict, _) = verdict_of(client, chain, name, RIGHT).await?;
+            assert_eq!(verdict, Verdict::Denied, "{chain}: {name}");
+        }
+        assert_eq!(
+            verdict_of(client, chain, "was-locked", RIGHT).await?,
+            ALLOWED,
+            "{chain}"
+        );
+    }
+    let any_case = settings(directory.address(), json!({"name_matching": "ignore_case"}));
+    create_ldap(client, "any-case", any_case).await?;
+    assert_eq!(verdict_of(client, "any-case", "SSHA", RIGHT).await?, ALLOWED);
+    assert_eq!(verdict_of(client, "any-case", "ｓsha", RIGHT).await?, WRONG);
+    Ok(())
+}
+
+async fn the_test_of_ldap_settings_finds_a_wrong_base_and_hidden_passwords(
+    client: &Client,
+    directory: &OpenLdap,
+) -> Result<()> {
+    for (more, expected) in [
+        (json!({"base_dn": "uid=${username},ou=people,dc=test"}), ""),
+        (json!({"base_dn": "ou=peple,dc=test"}), "no `ou=peple,dc=test`"),
+        (
+            json!({"base_dn": "uid=${username},ou=peple,dc=test"}),
+            "no `ou=peple,dc=test`",
+        ),
+        (json!({"username": "cn=blind,dc=test"}), "no entry shows `userPassword`"),
+        (json!({"username": "cn=blind,dc=test", "method": {"type": "bind"}}), ""),
+    ] {
+        let error = test_error(client, "ldap", settings(directory.address(), json!({})), more.clone()).await?;
+        assert!(
+            error.contains(expected) && error.is_empty() == expected.is_empty(),
+            "{more}: {error}"
+        );
+    }
+    Ok(())
 }
 
 async fn ldap_hashes_and_permission_attributes_are_used(client: &Client, directory: &OpenLdap) -> Result<()> {
@@ -169,7 +231,7 @@ async fn ldap_hashes_and_permission_attributes_are_used(client: &Client, directo
     Ok(())
 }
 
-async fn only_invalid_credentials_of_an_ldap_bind_is_a_denial(client: &Client, directory: &OpenLdap) -> Result<()> {
+async fn a_refused_ldap_bind_is_a_denial(client: &Client, directory: &OpenLdap) -> Result<()> {
     create_ldap(client, "bind", settings(directory.address(), bind())).await?;
     let mut referral = bind();
     referral["base_dn"] = "uid=${username},ou=elsewhere,dc=test".into();
