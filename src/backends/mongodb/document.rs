@@ -6,11 +6,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::auth::{ProviderError, Reason};
+use crate::backends::account::{binary, unix_time};
 use crate::backends::json;
 use crate::fields::{KEEPS_SECRETS, Violation, marked};
 
 /// How deep values may be nested.
 const MAX_DEPTH: usize = 16;
+/// As seconds, this number is after the year 9999. As milliseconds, it is in 1979.
+const MIN_MILLISECONDS: f64 = 3e11;
 
 /// Names of the fields of a document. An empty name means that the documents have no such field.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
@@ -32,7 +35,7 @@ pub(super) struct DocumentFields {
     /// # Attributes field
     client_attrs_field: String,
     /// # Expiry field
-    /// A date, or seconds since 1970.
+    /// A date, or seconds or milliseconds since 1970.
     expire_at_field: String,
     /// # ACL field
     acl_field: String,
@@ -78,11 +81,17 @@ impl DocumentFields {
         }
     }
 
-    /// Selects these fields.
-    pub(super) fn projection(&self) -> Document {
-        let paths = self.paths().into_iter().filter(|(_, path)| !path.is_empty());
-        let mut projection: Document = paths.map(|(_, path)| (path.to_owned(), Bson::Int32(1))).collect();
-        if !projection.contains_key("_id") {
+    /// Selects these fields, and those with names.
+    pub(super) fn projection<'p>(&'p self, names: impl Iterator<Item = &'p str>) -> Document {
+        let paths = self.paths().into_iter().map(|(_, path)| path).chain(names);
+        let paths: Vec<_> = paths.filter(|path| !path.is_empty()).collect();
+        // The server refuses `a.b` beside `a`.
+        let is_inside = |path: &str, outer: &str| path.strip_prefix(outer).is_some_and(|rest| rest.starts_with('.'));
+        let outermost = paths
+            .iter()
+            .filter(|path| !paths.iter().any(|outer| is_inside(path, outer)));
+        let mut projection: Document = outermost.map(|path| ((*path).to_owned(), Bson::Int32(1))).collect();
+        if !projection.keys().any(|path| path == "_id" || is_inside(path, "_id")) {
             projection.insert("_id", 0);
         }
         projection
@@ -96,7 +105,19 @@ impl DocumentFields {
                 Some(value) => {
                     let value = to_json(value, MAX_DEPTH);
                     let value = value.ok_or_else(|| bad_response(format!("the document's `{path}` cannot be read")))?;
-                    user.insert(field.to_owned(), value);
+                    // A field with the default name can be one of the application that owns the collection.
+                    let is_foreign = path == field
+                        && match field {
+                            "acl" => is_foreign_acl(&value),
+                            "expire_at" => value == 0,
+                            _ => false,
+                        };
+                    if !is_foreign {
+                        user.insert(
+                            field.to_owned(),
+                            if field == "expire_at" { in_seconds(value) } else { value },
+                        );
+                    }
                 }
                 None if field == "password_hash" => {
                     return Err(bad_response(format!("the document has no `{path}`")));
@@ -106,6 +127,51 @@ impl DocumentFields {
         }
         Ok(user)
     }
+}
+
+/// Whether a value has content, and nothing in it resembles a rule. Rules with mistakes stay errors.
+fn is_foreign_acl(value: &Value) -> bool {
+    let has_content = match value {
+        Value::String(_) => true,
+        Value::Array(items) => !items.is_empty(),
+        Value::Object(members) => !members.is_empty(),
+        _ => false,
+    };
+    has_content && !resembles_rules(value)
+}
+
+fn resembles_rules(value: &Value) -> bool {
+    let has_word = |text: &str, words: &[&str]| words.iter().any(|word| text.trim().to_lowercase().starts_with(word));
+    match value {
+        Value::String(text) => has_word(text, &["allow", "deny", "[", "{"]) || text.contains('#'),
+        Value::Array(items) => items.iter().any(resembles_rules),
+        Value::Object(members) => members.iter().any(|(name, value)| {
+            let is_known = ["pub", "sub", "all", "publish", "subscribe", "topic", "topics"].contains(&name.as_str());
+            is_known || resembles_rules(value)
+        }),
+        _ => false,
+    }
+}
+
+/// JavaScript programs store times as milliseconds.
+fn in_seconds(time: Value) -> Value {
+    let millis = time.as_f64().filter(|number| *number >= MIN_MILLISECONDS);
+    millis.map_or(time, |millis| unix_time((millis / 1000.0) as i64))
+}
+
+/// The texts in a field, which may be a list or be inside of one.
+pub(super) fn texts<'d>(document: &'d Document, path: &str) -> Vec<&'d str> {
+    let (outer, inner) = path.split_once('.').unwrap_or((path, ""));
+    let values = match document.get(outer) {
+        Some(Bson::Array(items)) => items.as_slice(),
+        other => other.map_or(&[][..], std::slice::from_ref),
+    };
+    let texts = values.iter().flat_map(|value| match value {
+        Bson::String(text) if inner.is_empty() => vec![text.as_str()],
+        Bson::Document(document) if !inner.is_empty() => texts(document, inner),
+        _ => Vec::new(),
+    });
+    texts.collect()
 }
 
 /// Finds a value by path, or by a name that contains dots.
@@ -130,7 +196,8 @@ fn to_json(value: &Bson, levels: usize) -> Option<Value> {
         Bson::String(text) | Bson::Symbol(text) => Value::from(text.as_str()),
         Bson::ObjectId(id) => Value::from(id.to_hex()),
         Bson::Decimal128(number) => Value::from(number.to_string()),
-        Bson::DateTime(time) => Value::from(time.timestamp_millis().div_euclid(1000)),
+        // Never 0, which can mean that there is no expiry.
+        Bson::DateTime(time) => unix_time(time.timestamp_millis().div_euclid(1000).max(1)),
         Bson::Timestamp(time) => Value::from(time.time),
         Bson::Array(items) => Value::Array(items.iter().map(|item| to_json(item, levels)).collect::<Option<_>>()?),
         Bson::Document(document) => {
@@ -139,7 +206,7 @@ fn to_json(value: &Bson, levels: usize) -> Option<Value> {
                 .map(|(name, value)| Some((name.clone(), to_json(value, levels)?)));
             Value::Object(members.collect::<Option<_>>()?)
         }
-        Bson::Binary(binary) => Value::from(std::str::from_utf8(&binary.bytes).ok()?),
+        Bson::Binary(value) => binary(&value.bytes)?,
         _ => return None,
     })
 }
@@ -150,7 +217,7 @@ fn bad_response(why: String) -> ProviderError {
 
 #[cfg(test)]
 mod tests {
-    use mongodb::bson::{Binary, Bson, DateTime, doc, oid::ObjectId, spec::BinarySubtype};
+    use mongodb::bson::{Binary, Bson, DateTime, bson, doc, oid::ObjectId, spec::BinarySubtype};
     use serde_json::{Value, json};
 
     use super::DocumentFields;
@@ -187,7 +254,31 @@ mod tests {
             "acl": [{"permission": "allow", "action": "all", "topic": "t"}],
         });
         assert_eq!(Value::Object(fields.read(&document).unwrap()), expected);
-        assert_eq!(fields.projection().get("_id"), Some(&Bson::Int32(1)));
+        assert_eq!(fields.projection(std::iter::empty()).get("_id"), Some(&Bson::Int32(1)));
+    }
+
+    #[test]
+    fn fields_of_the_application_are_left_out_unless_the_settings_name_them() {
+        let usual = fields(&json!({})).unwrap();
+        let named = fields(&json!({"acl_field": "own.acl", "expire_at_field": "own.end"})).unwrap();
+        for (acl, is_kept) in [
+            (bson!(["read", "write"]), false),
+            (bson!({"owner": {"read": true}}), false),
+            (bson!("admin"), false),
+            (bson!([{"permission": "deny", "topik": "a"}]), true),
+            (bson!({"pub": 5}), true),
+            (bson!("[{"), true),
+            (bson!({}), true),
+        ] {
+            let document = doc! {"password_hash": "x", "acl": &acl, "expire_at": 0, "own": {"acl": &acl, "end": 0}};
+            let user = usual.read(&document).unwrap();
+            assert_eq!(
+                (user.contains_key("acl"), user.get("expire_at")),
+                (is_kept, None),
+                "{acl}"
+            );
+            assert_eq!(named.read(&document).unwrap().len(), 3, "{acl}");
+        }
     }
 
     #[test]
@@ -195,7 +286,7 @@ mod tests {
         let usual = fields(&json!({})).unwrap();
         let error = usual.read(&doc! {"salt": "x"}).unwrap_err();
         assert!(error.detail.contains("no `password_hash`"));
-        assert_eq!(usual.projection().get("_id"), Some(&Bson::Int32(0)));
+        assert_eq!(usual.projection(std::iter::empty()).get("_id"), Some(&Bson::Int32(0)));
         let named = fields(&json!({"password_hash_field": "pw"})).unwrap();
         assert!(named.read(&doc! {"password_hash": "x"}).is_err());
         let not_set = usual.read(&doc! {"password_hash": Bson::Null}).unwrap();
@@ -207,7 +298,7 @@ mod tests {
         let fields = fields(&json!({})).unwrap();
         let bytes = Binary {
             subtype: BinarySubtype::Generic,
-            bytes: vec![255],
+            bytes: vec![255; 5000],
         };
         assert!(fields.read(&doc! {"password_hash": bytes}).is_err());
         assert!(fields.read(&doc! {"password_hash": Bson::MaxKey}).is_err());

@@ -8,7 +8,8 @@ use serde_json::{Map, Number, Value};
 
 use crate::auth::Credentials;
 use crate::backends::json;
-use crate::backends::template::{Placeholder, Template, distinct};
+use crate::backends::spelling::NAMES;
+use crate::backends::template::{Placeholder, Template, TemplatePart, distinct};
 use crate::fields::Violation;
 
 /// Allowed operators. Others run code or read several documents.
@@ -109,6 +110,24 @@ pub(super) fn inputs(filter: &JsonObject) -> Vec<Placeholder> {
         Some(String::new())
     });
     distinct(found.iter())
+}
+
+/// The fields that a filter compares with a name of the client.
+pub(super) fn name_fields(filter: &JsonObject) -> Vec<(String, Placeholder)> {
+    let mut found = Vec::new();
+    for (path, value) in filter {
+        if let ("$and" | "$or", Value::Array(parts)) = (path.as_str(), value) {
+            found.extend(parts.iter().filter_map(Value::as_object).flat_map(name_fields));
+        } else if let Some(text) = value.get("$eq").unwrap_or(value).as_str()
+            && let Ok(template) = Template::parse_strictly(text)
+            && let [TemplatePart::Value(placeholder)] = template.parts()
+            && NAMES.contains(placeholder)
+            && !path.starts_with('$')
+        {
+            found.push((path.clone(), placeholder.clone()));
+        }
+    }
+    found
 }
 
 /// The filter for a client. `None` if a value is not UTF-8, so that no document can have it.

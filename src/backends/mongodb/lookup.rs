@@ -4,22 +4,30 @@ use std::fs::File;
 use std::io::{self, Write as _};
 use std::os::fd::AsRawFd as _;
 use std::path::PathBuf;
+use std::sync::Arc;
 
-use mongodb::bson::Document;
+use arc_swap::ArcSwap;
+use mongodb::bson::{Document, doc};
 use mongodb::error::{CommandError, Error, ErrorKind};
 use mongodb::options::{ClientOptions, ReadPreference, SelectionCriteria, ServerAddress, Tls, TlsOptions};
 use mongodb::{Client, Collection};
 use rustix::fs::{MemfdFlags, memfd_create};
 use tokio::sync::OnceCell;
+use tokio::time::{Instant, timeout};
 
+use super::document::texts;
 use super::filter;
 use super::settings::{MongoSettings, MongoType, ReadMode};
 use crate::auth::{AuthenticatorKey, Credentials, ProviderError, Reason, Secret};
+use crate::backends::account::bad_response;
 use crate::backends::backend::{BackendSettings, Context, Opened, unavailable};
 use crate::backends::egress;
+use crate::backends::placeholders::{constant_warning, foreign_warning};
+use crate::backends::pool::MAX_CONNECTION_AGE;
 use crate::backends::remote::{LookupResult, RemoteProvider};
 use crate::backends::resilience::Lookup;
-use crate::backends::ssl::Ssl;
+use crate::backends::spelling::StoredName;
+use crate::backends::ssl::{Ssl, in_words};
 use crate::backends::template::Placeholder;
 
 /// Errors that affect all logins: the server is not ready or refuses access.
@@ -51,8 +59,16 @@ struct MongoUsers {
     settings: MongoSettings,
     password: Secret,
     tls: Option<TlsFiles>,
+    name_fields: Vec<(String, Placeholder)>,
+    projection: Document,
     /// Set by the first lookup, because the servers can be in DNS.
-    collection: OnceCell<Collection<Document>>,
+    client: OnceCell<ArcSwap<MongoClient>>,
+}
+
+/// A client of the driver, which keeps its connections for as long as they work.
+struct MongoClient {
+    collection: Collection<Document>,
+    renew_at: Instant,
 }
 
 impl BackendSettings for MongoSettings {
@@ -63,7 +79,10 @@ impl BackendSettings for MongoSettings {
     }
 
     fn warnings(&self) -> Vec<String> {
-        [self.hashes.warnings(), self.ssl.warnings("ssl", self.ssl.enable)].concat()
+        let mut warnings = [self.hashes.warnings(), self.ssl.warnings("ssl", self.ssl.enable)].concat();
+        let foreign = foreign_warning("filter", &serde_json::to_string(&self.filter).unwrap_or_default());
+        warnings.extend(foreign.or_else(|| constant_warning("filter", &filter::inputs(&self.filter))));
+        warnings
     }
 }
 
@@ -78,17 +97,43 @@ impl Lookup for MongoUsers {
         let Some(filter) = filter::render(&self.settings.filter, credentials) else {
             return Ok(LookupResult::impossible(credentials));
         };
-        let document = self.find(filter).await?;
-        let user = document
-            .map(|document| self.settings.document.read(&document))
-            .transpose()?;
+        let found = async { self.find(&self.collection().await?, filter).await };
+        let document = found.await.map_err(|error| provider_error(&error))?;
+        let user = document.as_ref().map(|document| self.settings.document.read(document));
         let algorithm = &self.settings.hashes.password_hash_algorithm;
-        LookupResult::from_fields(user, "document", algorithm, credentials)
+        let mut found = LookupResult::from_fields(user.transpose()?, "document", algorithm, credentials)?;
+        // The collation of a collection can ignore case and accents.
+        if let (LookupResult::Account(account), Some(document)) = (&mut found, &document) {
+            let mut names = Vec::new();
+            for (path, placeholder) in &self.name_fields {
+                let texts = texts(document, path).into_iter();
+                names.extend(texts.filter_map(|text| StoredName::if_similar(placeholder, text, credentials)));
+            }
+            account.refusal = self
+                .settings
+                .name_matching
+                .unwrap_or_default()
+                .refusal(&names, credentials);
+        }
+        Ok(found)
     }
 
     async fn probe(&self) -> Result<(), ProviderError> {
-        let filter = filter::render(&self.settings.filter, &Credentials::default());
-        self.find(filter.unwrap_or_default()).await.map(drop)
+        self.renew_client().await;
+        let checked = async {
+            let collection = self.collection().await?;
+            self.find_no_user(&collection).await?;
+            self.exists(&collection).await
+        };
+        if checked.await.map_err(|error| provider_error(&error))? {
+            return Ok(());
+        }
+        let MongoSettings {
+            database, collection, ..
+        } = &self.settings;
+        Err(bad_response(format!(
+            "the database `{database}` has no collection `{collection}`: check both names"
+        )))
     }
 }
 
@@ -97,31 +142,79 @@ impl MongoUsers {
     fn new(settings: MongoSettings, context: &Context) -> Result<Self, String> {
         let ssl = &settings.ssl;
         let tls = ssl.enable.then(|| TlsFiles::new(ssl, context)).transpose()?;
+        let name_fields = filter::name_fields(&settings.filter);
+        let projection = settings
+            .document
+            .projection(name_fields.iter().map(|(path, _)| path.as_str()));
         Ok(Self {
             password: settings.password.resolve(&context.secrets_dir)?,
             settings,
             tls,
-            collection: OnceCell::new(),
+            name_fields,
+            projection,
+            client: OnceCell::new(),
         })
     }
 
     /// If the query is dropped, the driver closes its connection.
-    async fn find(&self, filter: Document) -> Result<Option<Document>, ProviderError> {
-        let found = async {
-            let query = self.collection().await?.find_one(filter);
-            let query = query.projection(self.settings.document.projection());
-            query.max_time(*self.settings.query_timeout).await
-        };
-        found.await.map_err(|error| provider_error(&error))
+    async fn find(&self, collection: &Collection<Document>, filter: Document) -> Result<Option<Document>, Error> {
+        let query = collection.find_one(filter).projection(self.projection.clone());
+        query.max_time(*self.settings.query_timeout).await
     }
 
-    async fn collection(&self) -> Result<&Collection<Document>, Error> {
-        let open = async || {
-            let client = Client::with_options(self.options().await?)?;
-            let database = client.database(&self.settings.database);
-            Ok(database.collection(&self.settings.collection))
+    async fn find_no_user(&self, collection: &Collection<Document>) -> Result<(), Error> {
+        let filter = filter::render(&self.settings.filter, &Credentials::default());
+        self.find(collection, filter.unwrap_or_default()).await.map(drop)
+    }
+
+    /// To a query, a collection that does not exist looks empty. True if the server does not tell.
+    async fn exists(&self, collection: &Collection<Document>) -> Result<bool, Error> {
+        if self.find(collection, Document::new()).await?.is_some() {
+            return Ok(true);
+        }
+        let database = collection.client().database(&self.settings.database);
+        let names = database
+            .list_collection_names()
+            .filter(doc! {"name": collection.name()});
+        Ok(!names
+            .authorized_collections(true)
+            .await
+            .is_ok_and(|names| names.is_empty()))
+    }
+
+    async fn collection(&self) -> Result<Collection<Document>, Error> {
+        let open = async || self.new_client().await.map(ArcSwap::from_pointee);
+        Ok(self.client.get_or_try_init(open).await?.load().collection.clone())
+    }
+
+    async fn new_client(&self) -> Result<MongoClient, Error> {
+        let database = Client::with_options(self.options().await?)?.database(&self.settings.database);
+        Ok(MongoClient {
+            collection: database.collection(&self.settings.collection),
+            renew_at: Instant::now() + MAX_CONNECTION_AGE,
+        })
+    }
+
+    /// Replaces an old client, so that a server that has moved is followed. The old one stays if a new one does not work: it may know
+    /// members of a replica set that the settings do not name.
+    async fn renew_client(&self) {
+        let Some(current) = self
+            .client
+            .get()
+            .filter(|client| client.load().renew_at <= Instant::now())
+        else {
+            return;
         };
-        self.collection.get_or_try_init(open).await
+        let renewed = async {
+            let client = self.new_client().await.ok()?;
+            self.find_no_user(&client.collection).await.ok().map(|()| client)
+        };
+        let limit = (*self.settings.remote.connect_timeout).min(*self.settings.query_timeout);
+        let renewed = timeout(limit, renewed).await.ok().flatten();
+        current.store(Arc::new(renewed.unwrap_or_else(|| MongoClient {
+            collection: current.load().collection.clone(),
+            renew_at: Instant::now() + MAX_CONNECTION_AGE,
+        })));
     }
 
     async fn options(&self) -> Result<ClientOptions, Error> {
@@ -203,7 +296,7 @@ impl TlsFiles {
         let certificate = [&*material.certificate, &material.key].concat();
         let certificate = (!certificate.is_empty()).then(|| memory_file(&certificate));
         Ok(Self {
-            accepts_any_certificate: material.trusts_anyone,
+            accepts_any_certificate: ssl.trusts_anyone(),
             authorities: memory_file(&material.trusted_pem()?).map_err(|error| error.to_string())?,
             certificate: certificate.transpose().map_err(|error| error.to_string())?,
         })
@@ -247,7 +340,7 @@ fn provider_error(error: &Error) -> ProviderError {
         kind @ (ErrorKind::InvalidResponse { .. } | ErrorKind::Bson(_)) => {
             (Reason::BackendBadResponse, kind.to_string())
         }
-        kind => (Reason::BackendUnavailable, kind.to_string()),
+        kind => (Reason::BackendUnavailable, in_words(kind.to_string())),
     };
     ProviderError::new(reason, why)
 }

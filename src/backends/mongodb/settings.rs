@@ -10,7 +10,8 @@ use crate::backends::address::{ServerAddress, ServerAddresses};
 use crate::backends::passwords::HashSettings;
 use crate::backends::resilience::{LookupTimeout, RemoteSettings};
 use crate::backends::secrets::SecretSource;
-use crate::backends::ssl::Ssl;
+use crate::backends::spelling::NameMatching;
+use crate::backends::ssl::{Ssl, Verify};
 use crate::fields::{
     BoundedDuration, Fields, KEEPS_SECRETS, Violation, check_dependent, ignored, marked, nested, required,
 };
@@ -21,7 +22,7 @@ use crate::fields::{
 #[serde(default)]
 #[schemars(
     transform = required(&["database", "collection", "filter"]),
-    transform = marked(KEEPS_SECRETS, &["r_mode", "collection", "filter", "topology"]),
+    transform = marked(KEEPS_SECRETS, &["r_mode", "collection", "filter", "name_matching", "topology"]),
     transform = ignored(&["use_legacy_protocol", "w_mode"]),
 )]
 #[schemars(extend(
@@ -66,6 +67,9 @@ pub(in crate::backends) struct MongoSettings {
     /// # Filter
     /// Finds the document of a client, such as `{"username": "${username}"}`.
     pub(super) filter: Map<String, Value>,
+    /// # Name matching
+    /// How a client's name may differ from the stored one. Default: `exact`.
+    pub(super) name_matching: Option<NameMatching>,
     /// # Topology
     #[serde(deserialize_with = "nested")]
     pub(super) topology: Topology,
@@ -135,6 +139,10 @@ impl Fields for MongoSettings {
         if !self.ssl.server_name_indication.is_empty() {
             let why = "must not be given: the driver expects the host in the certificate";
             violations.push(Violation::new("ssl.server_name_indication", why));
+        }
+        if self.ssl.verify == Verify::VerifyCa {
+            let why = "must not be `verify_ca`: the driver expects the host in the certificate";
+            violations.push(Violation::new("ssl.verify", why));
         }
         let names: [(_, _, &[char]); 2] = [
             ("database", &self.database, &['\0', '.', '$', '/', '\\', ' ', '"']),

@@ -6,12 +6,13 @@ use cluster_tests::conformance::{self, Expected, Row, Server as _, TestNode, Use
 use cluster_tests::node_binary;
 use cluster_tests::servers::Mongo;
 use cluster_tests::servers::mongo::REPLICA_SET;
-use mongodb::bson::{Bson, DateTime, Decimal128, doc};
+use mongodb::bson::spec::BinarySubtype;
+use mongodb::bson::{Binary, Bson, DateTime, Decimal128, doc};
 use portcullis::wire::pb::v1::authenticator_status::Status;
 use portcullis::wire::pb::v1::{Reason, Verdict};
 use serde_json::json;
 
-use super::plain_passwords;
+use super::{plain_passwords, test_error};
 
 const PASSWORD: &str = "secret word";
 
@@ -25,7 +26,34 @@ async fn mongodb_documents_with_unusual_field_types_are_read() -> Result<()> {
     let server = Mongo::start().await?;
     let node = TestNode::start(node_binary!()).await?;
     let ends = |millis: i64| DateTime::from_millis(millis);
+    let ignores_case = doc! {"create": "users", "collation": {"locale": "en", "strength": 1}};
+    server
+        .accounts()?
+        .client()
+        .database("mqtt")
+        .run_command(ignores_case)
+        .await?;
+    for (collection, is_missing) in [("users", false), ("usres", true)] {
+        let error = test_error(
+            &node.client,
+            "mongodb",
+            server.settings(),
+            json!({ "collection": collection }),
+        )
+        .await?;
+        ensure!(
+            error.contains("no collection") == is_missing && error.is_empty() != is_missing,
+            "{collection}: {error}"
+        );
+    }
+    let salt = Binary {
+        subtype: BinarySubtype::Generic,
+        bytes: vec![255, 0],
+    };
     let accounts = [
+        doc! {"username": "own", "password_hash": PASSWORD, "salt": salt, "acl": ["read"], "expire_at": 0},
+        doc! {"username": "millis", "password_hash": PASSWORD, "expire_at": 4_102_444_800_000_i64},
+        doc! {"username": "millis over", "password_hash": PASSWORD, "expire_at": 1.5e12},
         doc! {"username": "digits", "password_hash": 12_345_678_i64},
         doc! {"username": "yes", "password_hash": PASSWORD, "is_superuser": true, "client_attrs": {"n": 7}},
         doc! {"username": "one", "password_hash": PASSWORD, "is_superuser": 1.0, "expire_at": ends(4_102_444_800_999)},
@@ -55,6 +83,14 @@ async fn mongodb_documents_with_unusual_field_types_are_read() -> Result<()> {
         ),
         ("over", PASSWORD, Expected::Denied(Reason::CredentialExpired)),
         ("null", "", denied()),
+        ("own", PASSWORD, Expected::Allowed(json!({}))),
+        ("ÖWN", PASSWORD, denied()),
+        (
+            "millis",
+            PASSWORD,
+            Expected::Allowed(json!({"expireAt": "2100-01-01T00:00:00+00:00"})),
+        ),
+        ("millis over", PASSWORD, Expected::Denied(Reason::CredentialExpired)),
         ("bare", PASSWORD, bad_response()),
         ("list", PASSWORD, bad_response()),
         ("decimal", "3.14", Expected::Allowed(json!({}))),
