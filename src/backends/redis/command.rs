@@ -3,19 +3,8 @@
 use redis::Cmd;
 
 use crate::auth::Credentials;
+use crate::backends::account::FIELDS;
 use crate::backends::template::{Placeholder, Template, distinct};
-
-/// Fields of a user.
-const FIELDS: [&str; 8] = [
-    "password_hash",
-    "password",
-    "salt",
-    "is_superuser",
-    "clientid_override",
-    "client_attrs",
-    "expire_at",
-    "acl",
-];
 
 /// Supported commands.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -26,7 +15,7 @@ pub(super) enum RedisVerb {
     HMGet,
     /// Reads all fields.
     HGetAll,
-    /// Reads a JSON object.
+    /// Reads a JSON object, or a password hash.
     #[default]
     Get,
 }

@@ -4,13 +4,10 @@
 //! async threads. So only its commands and its parser are used, not its connections and its clients for Sentinel and Cluster.
 
 use std::io;
-use std::sync::Arc;
 
 use redis::{Cmd, Value as Reply};
-use rustls::pki_types::ServerName;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either;
 
@@ -20,6 +17,7 @@ use crate::auth::{ProviderError, Reason, Secret};
 use crate::backends::Context;
 use crate::backends::address::Address;
 use crate::backends::pool::{Connector, QueryError};
+use crate::backends::ssl::{TlsClient, in_words};
 
 /// Maximum size of a reply in bytes.
 const MAX_REPLY: usize = 512 << 10;
@@ -33,9 +31,7 @@ pub(super) struct RedisConnector {
     database: u32,
     /// Whether to refuse servers that are not a master.
     needs_master: bool,
-    tls: Option<TlsConnector>,
-    /// Expected in the certificate; empty: the host.
-    server_name: String,
+    tls: Option<TlsClient>,
 }
 
 /// A connection after login.
@@ -49,16 +45,13 @@ impl RedisConnector {
     /// For servers with users. Reads files: must not be called on async threads.
     pub(super) fn new(settings: &RedisSettings, context: &Context) -> Result<Self, String> {
         let ssl = &settings.ssl;
-        let material = ssl.enable.then(|| ssl.material(&context.secrets_dir)).transpose()?;
-        let config = material.map(|material| material.client_config()).transpose()?;
         Ok(Self {
             address: Address::default(),
             username: settings.username.clone(),
             password: settings.password.resolve(&context.secrets_dir)?,
             database: settings.database,
             needs_master: settings.redis_type == RedisType::Sentinel,
-            tls: config.map(|config| TlsConnector::from(Arc::new(config))),
-            server_name: ssl.server_name_indication.clone(),
+            tls: ssl.enable.then(|| ssl.client(&context.secrets_dir)).transpose()?,
         })
     }
 
@@ -85,15 +78,7 @@ impl RedisConnector {
         let stream = self.address.connect().await?;
         let stream = match &self.tls {
             None => Either::Left(stream),
-            Some(tls) => {
-                let name = if self.server_name.is_empty() {
-                    &self.address.host
-                } else {
-                    &self.server_name
-                };
-                let name = ServerName::try_from(name.clone()).map_err(io::Error::other)?;
-                Either::Right(Box::new(tls.connect(name, stream).await?))
-            }
+            Some(tls) => Either::Right(Box::new(tls.connect(&self.address.host, stream).await?)),
         };
         let mut connection = RedisConnection {
             stream,
@@ -117,7 +102,8 @@ impl RedisConnector {
 
     fn login_commands(&self) -> Vec<Cmd> {
         let mut commands = Vec::new();
-        if !self.password.expose().is_empty() {
+        // A user with `nopass` accepts any password.
+        if !self.password.expose().is_empty() || !self.username.is_empty() {
             let mut command = redis::cmd("AUTH");
             if !self.username.is_empty() {
                 command.arg(&self.username);
@@ -173,7 +159,7 @@ impl Connector for RedisConnector {
 
     async fn connect(&self) -> Result<RedisConnection, String> {
         let opened = self.open().await;
-        opened.map_err(|error| format!("{}: {error}", self.address))
+        opened.map_err(|error| format!("{}: {}", self.address, in_words(error.to_string())))
     }
 
     async fn run(&self, connection: &mut RedisConnection, commands: &Vec<Cmd>) -> Result<Reply, QueryError> {
@@ -184,7 +170,7 @@ impl Connector for RedisConnector {
                     let why = format!("the reply has more than {MAX_REPLY} bytes");
                     QueryError::Failed(ProviderError::new(Reason::BackendBadResponse, why))
                 }
-                _ => QueryError::ConnectionLost(format!("{}: {error}", self.address)),
+                _ => QueryError::ConnectionLost(format!("{}: {}", self.address, in_words(error.to_string()))),
             })?;
         }
         Ok(last)

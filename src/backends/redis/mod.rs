@@ -5,5 +5,6 @@ mod connection;
 mod reply;
 mod servers;
 mod settings;
+mod shard;
 
 pub(super) use self::settings::RedisSettings;

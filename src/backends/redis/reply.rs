@@ -5,17 +5,21 @@ use serde_json::{Map, Value};
 
 use super::command::{RedisCommand, RedisVerb, user_field};
 use crate::auth::{ProviderError, Reason};
+use crate::backends::account::binary;
 use crate::backends::json;
+use crate::hash::{Algorithm, Digest, names_algorithm};
 
 impl RedisCommand {
     /// Reads the fields of a user from a reply; `None` if there is no such user.
-    pub(super) fn read(&self, reply: Reply) -> Result<Option<Map<String, Value>>, ProviderError> {
+    pub(super) fn read(
+        &self,
+        reply: Reply,
+        algorithm: &Algorithm,
+    ) -> Result<Option<Map<String, Value>>, ProviderError> {
         match (self.verb, reply) {
             (_, Reply::ServerError(error)) => Err(provider_error(&error)),
             (_, Reply::Nil) => Ok(None),
-            (RedisVerb::Get, Reply::BulkString(bytes)) => json::object(&bytes).map(Some).map_err(|_| {
-                bad_response("the value is not a JSON object, has a name twice, or is nested more than 16 levels deep")
-            }),
+            (RedisVerb::Get, Reply::BulkString(bytes)) => read_value(&bytes, algorithm).map(Some),
             (RedisVerb::HGet, value @ Reply::BulkString(_)) => self.read_requested(vec![value]),
             (RedisVerb::HMGet, Reply::Array(values)) if values.len() == self.fields.len() => {
                 self.read_requested(values)
@@ -37,6 +41,22 @@ impl RedisCommand {
     }
 }
 
+/// Reads a JSON object, or a hash alone.
+fn read_value(bytes: &[u8], algorithm: &Algorithm) -> Result<Map<String, Value>, ProviderError> {
+    let text = std::str::from_utf8(bytes).map_err(|_| bad_response("the value is not UTF-8 text"))?;
+    if text.trim_start().starts_with('{') && !names_algorithm(text) {
+        return json::object(bytes).map_err(|_| {
+            bad_response("the value is not a JSON object, has a name twice, or is nested more than 16 levels deep")
+        });
+    }
+    // Otherwise each counter or flag under a key that a client can name would be a password.
+    if matches!(algorithm, Algorithm::Digest(salted) if salted.digest == Digest::Plain) && !names_algorithm(text) {
+        let why = r#"the value is neither a hash nor a JSON object: store a plain password as {"password": "…"}"#;
+        return Err(bad_response(why));
+    }
+    Ok(Map::from_iter([("password_hash".to_owned(), Value::from(text))]))
+}
+
 /// Reads the known fields among all names and values of a hash.
 fn read_all(flat: Vec<Reply>) -> Result<Option<Map<String, Value>>, ProviderError> {
     if flat.is_empty() {
@@ -56,11 +76,10 @@ fn read_all(flat: Vec<Reply>) -> Result<Option<Map<String, Value>>, ProviderErro
 
 fn text(name: &str, value: Reply) -> Result<Value, ProviderError> {
     let text = match value {
-        Reply::BulkString(bytes) => String::from_utf8(bytes).ok(),
+        Reply::BulkString(bytes) => binary(&bytes).filter(|value| value.is_string() || name == "salt"),
         _ => None,
     };
-    text.map(Value::String)
-        .ok_or_else(|| bad_response(format!("`{name}` is not UTF-8 text")))
+    text.ok_or_else(|| bad_response(format!("`{name}` is not UTF-8 text")))
 }
 
 fn bad_response(why: impl Into<String>) -> ProviderError {
@@ -92,10 +111,17 @@ pub(super) fn message(error: &ServerError) -> String {
 #[cfg(test)]
 mod tests {
     use redis::{Value as Reply, parse_redis_value};
-    use serde_json::json;
+    use serde_json::{Map, Value, json};
 
     use super::super::command::RedisCommand;
     use crate::auth::{ProviderError, Reason};
+    use crate::hash::Algorithm;
+
+    impl RedisCommand {
+        fn read_plain(&self, reply: Reply) -> Result<Option<Map<String, Value>>, ProviderError> {
+            self.read(reply, &Algorithm::parse(&json!("plain")).unwrap())
+        }
+    }
 
     fn bulk(text: &str) -> Reply {
         Reply::BulkString(text.into())
@@ -104,23 +130,50 @@ mod tests {
     #[test]
     fn missing_users_and_fields_are_read_as_such() {
         let some = RedisCommand::parse("HMGET k password_hash salt").unwrap();
-        assert!(some.read(Reply::Array(vec![Reply::Nil, Reply::Nil])).unwrap().is_none());
-        let found = some.read(Reply::Array(vec![bulk("h"), Reply::Nil])).unwrap();
+        assert!(
+            some.read_plain(Reply::Array(vec![Reply::Nil, Reply::Nil]))
+                .unwrap()
+                .is_none()
+        );
+        let found = some.read_plain(Reply::Array(vec![bulk("h"), Reply::Nil])).unwrap();
         assert_eq!(json!(found), json!({"password_hash": "h"}));
         let one = RedisCommand::parse("HGET k password").unwrap();
-        assert!(one.read(Reply::Nil).unwrap().is_none());
-        assert_eq!(json!(one.read(bulk("p")).unwrap()), json!({"password": "p"}));
+        assert!(one.read_plain(Reply::Nil).unwrap().is_none());
+        assert_eq!(json!(one.read_plain(bulk("p")).unwrap()), json!({"password": "p"}));
         let all = RedisCommand::parse("HGETALL k").unwrap();
-        assert!(all.read(Reply::Array(Vec::new())).unwrap().is_none());
+        assert!(all.read_plain(Reply::Array(Vec::new())).unwrap().is_none());
         let flat = vec![bulk("password"), bulk("p"), bulk("age"), bulk("7")];
-        assert_eq!(json!(all.read(Reply::Array(flat)).unwrap()), json!({"password": "p"}));
+        assert_eq!(
+            json!(all.read_plain(Reply::Array(flat)).unwrap()),
+            json!({"password": "p"})
+        );
         let whole = RedisCommand::parse("GET k").unwrap();
-        assert!(whole.read(Reply::Nil).unwrap().is_none());
+        assert!(whole.read_plain(Reply::Nil).unwrap().is_none());
         let object = bulk(r#"{"password_hash": "h", "is_superuser": true}"#);
         assert_eq!(
-            json!(whole.read(object).unwrap()),
+            json!(whole.read_plain(object).unwrap()),
             json!({"password_hash": "h", "is_superuser": true})
         );
+    }
+
+    #[test]
+    fn a_value_may_be_the_hash_alone_and_a_salt_may_be_binary() {
+        let whole = RedisCommand::parse("GET k").unwrap();
+        let sha256 = Algorithm::parse(&json!("sha256")).unwrap();
+        for hash in [
+            "PBKDF2$sha512$1000$c2FsdA==$aGFzaA==",
+            "{SSHA}c2FsdA==",
+            "$2b$10$x",
+            "1234",
+        ] {
+            assert_eq!(
+                json!(whole.read(bulk(hash), &sha256).unwrap()),
+                json!({"password_hash": hash})
+            );
+        }
+        let some = RedisCommand::parse("HMGET k password salt").unwrap();
+        let found = some.read_plain(Reply::Array(vec![bulk("p"), Reply::BulkString(vec![255, 0])]));
+        assert_eq!(json!(found.unwrap()), json!({"password": "p", "salt": [255, 0]}));
     }
 
     #[test]
@@ -129,18 +182,18 @@ mod tests {
         let whole = RedisCommand::parse("GET k").unwrap();
         let all = RedisCommand::parse("HGETALL k").unwrap();
         for reply in [Reply::Okay, Reply::Int(1), bulk("x"), Reply::Array(vec![bulk("h")])] {
-            assert!(some.read(reply.clone()).is_err(), "{reply:?}");
-            assert!(all.read(reply.clone()).is_err(), "{reply:?}");
-            assert!(whole.read(reply).is_err());
+            assert!(some.read_plain(reply.clone()).is_err(), "{reply:?}");
+            assert!(all.read_plain(reply.clone()).is_err(), "{reply:?}");
+            assert!(whole.read_plain(reply).is_err());
         }
-        assert!(whole.read(bulk(r#"{"password": "a", "password": "b"}"#)).is_err());
+        assert!(whole.read_plain(bulk(r#"{"password": "a", "password": "b"}"#)).is_err());
         let not_text = Reply::Array(vec![Reply::BulkString(vec![255]), Reply::Nil]);
-        assert!(some.read(not_text).is_err());
+        assert!(some.read_plain(not_text).is_err());
     }
 
     fn error_of(line: &str) -> ProviderError {
         let reply = parse_redis_value(format!("-{line}\r\n").as_bytes()).unwrap();
-        RedisCommand::parse("GET k").unwrap().read(reply).unwrap_err()
+        RedisCommand::parse("GET k").unwrap().read_plain(reply).unwrap_err()
     }
 
     #[test]

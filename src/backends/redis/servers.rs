@@ -1,20 +1,24 @@
 //! Looks users up in Redis: finds the server of a key, and follows fail-overs and moved cluster slots.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
+use std::future::pending;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use crc16::{State, XMODEM};
-use futures_util::future::select_ok;
+use futures_util::future::{select_ok, try_join_all};
 use redis::{Cmd, ServerError, Value as Reply, from_redis_value, from_redis_value_ref};
+use tokio::time::timeout;
 
 use super::connection::RedisConnector;
 use super::reply::provider_error;
 use super::settings::{RedisSettings, RedisType};
+use super::shard::RedisShard;
 use crate::auth::{AuthenticatorKey, Credentials, ProviderError, Reason};
 use crate::backends::address::Address;
 use crate::backends::backend::{BackendSettings, Context, Opened, unavailable};
+use crate::backends::placeholders::{constant_warning, foreign_warning};
 use crate::backends::pool::ConnectionPool;
 use crate::backends::remote::{LookupResult, RemoteProvider};
 use crate::backends::resilience::Lookup;
@@ -27,8 +31,10 @@ const MAX_ATTEMPTS: usize = 6;
 const MAX_ASKED: usize = 16;
 /// While a server of a cluster is down, each login of its users fails. The others get requests for the slots only this often.
 const MIN_REFRESH_INTERVAL: Duration = Duration::from_millis(250);
-
-type ServerPool = ConnectionPool<RedisConnector>;
+/// While a command has no reply, the other servers are asked this often whether one has taken over.
+const TAKEOVER_INTERVAL: Duration = Duration::from_millis(500);
+/// How long the known master may take to confirm its role. If it is frozen, the sentinels soon name another.
+const ROLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The servers of an authenticator. A single server and the master of a Sentinel group own all slots.
 struct RedisServers {
@@ -47,7 +53,7 @@ struct SlotMap {
     last_refresh: Option<Instant>,
     /// The first range with a slot counts.
     ranges: Vec<SlotRange>,
-    pools: HashMap<Address, Arc<ServerPool>>,
+    pools: HashMap<Address, Arc<RedisShard>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,13 +64,19 @@ struct SlotRange {
 
 impl BackendSettings for RedisSettings {
     fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened {
-        let (remote, hashes, timeout) = (self.remote.clone(), self.hashes.clone(), self.query_timeout);
+        let (mut remote, hashes, timeout) = (self.remote.clone(), self.hashes.clone(), self.query_timeout);
+        if self.redis_type == RedisType::Cluster {
+            // Each server has `pool_size` places of its own.
+            remote.pool_size *= MAX_ASKED;
+        }
         let servers = RedisServers::new(*self, context).map_err(unavailable)?;
         RemoteProvider::open(key, servers, (&remote, timeout), Some(hashes), context)
     }
 
     fn warnings(&self) -> Vec<String> {
-        [self.hashes.warnings(), self.ssl.warnings("ssl", self.ssl.enable)].concat()
+        let mut warnings = [self.hashes.warnings(), self.ssl.warnings("ssl", self.ssl.enable)].concat();
+        warnings.extend(foreign_warning("cmd", &self.cmd).or_else(|| constant_warning("cmd", &self.command.inputs())));
+        warnings
     }
 }
 
@@ -76,8 +88,9 @@ impl Lookup for RedisServers {
     }
 
     async fn look_up(&self, credentials: &Credentials) -> Result<LookupResult, ProviderError> {
-        let user = self.settings.command.read(self.send(credentials).await?)?;
-        LookupResult::from_fields(user, "key", &self.settings.hashes.password_hash_algorithm, credentials)
+        let algorithm = &self.settings.hashes.password_hash_algorithm;
+        let user = self.settings.command.read(self.send(credentials).await?, algorithm)?;
+        LookupResult::from_fields(user, "key", algorithm, credentials)
     }
 
     /// Sends the command for an unknown user. What lies under its key does not matter.
@@ -87,7 +100,10 @@ impl Lookup for RedisServers {
         let refreshed = self.refresh(version).await;
         let mut error = match self.send(&Credentials::default()).await {
             Ok(Reply::ServerError(error)) if error.code() != "WRONGTYPE" => provider_error(&error),
-            Ok(_) => return Ok(()),
+            Ok(_) => match self.reach_all().await {
+                Ok(()) => return Ok(()),
+                Err(error) => error,
+            },
             Err(error) => error,
         };
         if self.is_cluster() && refreshed.is_ok() {
@@ -116,6 +132,21 @@ impl RedisServers {
         self.settings.redis_type == RedisType::Cluster
     }
 
+    /// Checks that each server of a cluster replies, if only with a redirection.
+    async fn reach_all(&self) -> Result<(), ProviderError> {
+        let servers: HashSet<_> = self.slots().ranges.iter().map(|range| range.server.clone()).collect();
+        let command = &self.settings.command;
+        let commands = vec![command.with_key(&command.key(&Credentials::default()))];
+        let shards: Vec<_> = servers
+            .iter()
+            .filter(|_| self.is_cluster())
+            .map(|server| self.pool(server))
+            .collect();
+        try_join_all(shards.iter().map(|shard| shard.run(&commands)))
+            .await
+            .map(drop)
+    }
+
     /// Sends the command for a client to the server of its key.
     async fn send(&self, credentials: &Credentials) -> Result<Reply, ProviderError> {
         let key = self.settings.command.key(credentials);
@@ -124,7 +155,12 @@ impl RedisServers {
         let (mut server, mut version) = self.server_of(slot).await?;
         let mut commands = vec![command.clone()];
         for _ in 0..MAX_ATTEMPTS {
-            let reply = self.pool(&server).run(&commands).await;
+            let pool = self.pool(&server);
+            let reply = tokio::select! {
+                biased;
+                reply = pool.run(&commands) => reply,
+                () = self.wait_for_takeover(slot, &server) => Err(unavailable(format!("{server}: no reply"))),
+            };
             let next = match &reply {
                 Ok(Reply::ServerError(error)) if self.is_cluster() => redirection(error, &server),
                 Err(error) if error.reason != Reason::BackendBadResponse => {
@@ -150,6 +186,21 @@ impl RedisServers {
         }
         let why = format!("slot {slot} of the cluster was redirected {MAX_ATTEMPTS} times");
         Err(unavailable(why))
+    }
+
+    /// Returns when another server has the slot. A frozen server causes no error that would tell.
+    async fn wait_for_takeover(&self, slot: u16, server: &Address) {
+        if self.settings.redis_type == RedisType::Single {
+            return pending().await;
+        }
+        loop {
+            let version = self.slots().version;
+            let _elapsed = timeout(TAKEOVER_INTERVAL, pending::<()>()).await;
+            let _refreshed = self.refresh(version).await;
+            if self.server_of(slot).await.is_ok_and(|(owner, _)| owner != *server) {
+                return;
+            }
+        }
     }
 
     /// The server of a slot, and the version of the slot map.
@@ -211,7 +262,14 @@ impl RedisServers {
                     .map_err(|_| unavailable(format!("the sentinel {server} knows no master named `{group}`")))?;
                 let master = Address { host, port };
                 // The sentinel can be outdated. Connecting fails if the server is not a master.
-                self.ask(&self.connector, &master, Vec::new()).await?;
+                let is_known = self.slots().ranges.iter().any(|range| range.server == master);
+                let limit = if is_known {
+                    ROLE_TIMEOUT
+                } else {
+                    *self.settings.remote.connect_timeout
+                };
+                let confirmed = timeout(limit, self.ask(&self.connector, &master, Vec::new())).await;
+                confirmed.map_err(|_| unavailable(format!("{master}: no reply within {limit:?}")))??;
                 Ok(all_slots(master))
             }
             RedisType::Cluster => {
@@ -231,16 +289,17 @@ impl RedisServers {
         server: &Address,
         commands: Vec<Cmd>,
     ) -> Result<Reply, ProviderError> {
-        let pool = ConnectionPool::new(connector.at(server), 0, *self.settings.remote.connect_timeout);
-        match pool.run(&commands).await? {
+        let limit = self.settings.query_timeout;
+        let pool = ConnectionPool::new(connector.at(server), &self.settings.remote, limit);
+        let reply = timeout(*limit, pool.run(&commands)).await;
+        match reply.map_err(|_| unavailable(format!("{server}: no reply within {:?}", *limit)))?? {
             Reply::ServerError(error) => Err(provider_error(&error)),
             reply => Ok(reply),
         }
     }
 
-    fn pool(&self, server: &Address) -> Arc<ServerPool> {
-        let remote = &self.settings.remote;
-        let new = || ConnectionPool::new(self.connector.at(server), remote.pool_size, *remote.connect_timeout);
+    fn pool(&self, server: &Address) -> Arc<RedisShard> {
+        let new = || RedisShard::new(&self.connector, server, &self.settings);
         let mut slots = self.slots();
         Arc::clone(slots.pools.entry(server.clone()).or_insert_with(|| Arc::new(new())))
     }

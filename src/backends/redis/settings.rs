@@ -50,8 +50,8 @@ pub(in crate::backends) struct RedisSettings {
     #[schemars(range(min = 0, max = 65_535))]
     pub(super) database: u32,
     /// # Command
-    /// Such as `HMGET user:${username} password_hash salt is_superuser`, or `GET` for a JSON object.
-    cmd: String,
+    /// Such as `HMGET user:${username} password_hash salt is_superuser`, or `GET` for a JSON object or a bare hash.
+    pub(super) cmd: String,
     /// `cmd`, once it is checked.
     #[serde(skip)]
     pub(super) command: RedisCommand,

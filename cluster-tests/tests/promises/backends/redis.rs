@@ -9,6 +9,7 @@ use cluster_tests::servers::redis::{
 };
 use cluster_tests::servers::{Redis, RedisCluster, Sentinel};
 use cluster_tests::{TIMEOUT, node_binary, wait_for};
+use futures_util::future::try_join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use portcullis::wire::pb::v1::authenticator_status::Status;
 use portcullis::wire::pb::v1::{Reason, Verdict};
@@ -38,6 +39,12 @@ async fn redis_commands_return_users_or_fail() -> Result<()> {
         .command::<()>(&["SET", "mqtt:null", r#"{"password_hash": null}"#])
         .await?;
     server.command::<()>(&["SET", "mqtt:text", "no json"]).await?;
+    // As mosquitto-go-auth stores the password `tide-pool 7`.
+    let hash = "PBKDF2$sha512$1000$goOEhYaHiImKi4yNjo+QkQ==$ucLt8UNL15j8xwnYH8bfQMtE+j/7H5LhUsaeUbM6h107TjoM3UloS3Rxm6bMf5/P/KW3EUeuTLva7DhjiUN2Iw==";
+    server.command::<()>(&["SET", "mqtt:alone", hash]).await?;
+    server
+        .command::<()>(&["ACL", "SETUSER", "open", "on", "nopass", "~mqtt:*", "+get"])
+        .await?;
     server
         .command::<()>(&["SET", "mqtt:twice", r#"{"password": "a", "password": "b"}"#])
         .await?;
@@ -93,6 +100,8 @@ async fn redis_commands_return_users_or_fail() -> Result<()> {
             Row::new(about, "unknown", PASSWORD, Expected::NotFound).with(plain_passwords(json!({"cmd": command}))),
         );
     }
+    let without_password = json!({"cmd": "GET mqtt:${username}", "username": "open", "password": null});
+    rows.push(Row::new("the hash alone", "alone", "tide-pool 7", allowed()).with(without_password));
     conformance::run(&node, &server, rows).await?;
     node.passed()
 }
@@ -259,13 +268,17 @@ async fn redis_sentinel_failover_is_followed() -> Result<()> {
     let authenticator = node.create("redis", settings(json!({})), json!({})).await?;
     let step = node.step(&authenticator, "ada", PASSWORD).await?;
     ensure!(step.verdict() == Verdict::Allowed, "{step:?}");
+    // Without probes, these two learn of the new master during a login.
+    let without_probes = || node.create("redis", settings(json!({"probe_interval": "1h"})), json!({}));
+    let (meets_frozen, meets_dead) = (without_probes().await?, without_probes().await?);
+    master.freeze()?;
+    node.wait_for_verdict(&authenticator, ("ada", PASSWORD), Verdict::Allowed)
+        .await?;
+    let step = node.step(&meets_frozen, "ada", PASSWORD).await?;
+    ensure!(step.verdict() == Verdict::Allowed, "with a frozen master: {step:?}");
     master.kill()?;
-    wait_for("the replica to be used", async || {
-        let step = node.step(&authenticator, "ada", PASSWORD).await?;
-        ensure!(matches!(step.verdict(), Verdict::Allowed | Verdict::Failed), "{step:?}");
-        Ok((step.verdict() == Verdict::Allowed).then_some(()))
-    })
-    .await?;
+    let step = node.step(&meets_dead, "ada", PASSWORD).await?;
+    ensure!(step.verdict() == Verdict::Allowed, "with a dead master: {step:?}");
     let role: Vec<redis::Value> = replica.command(&["ROLE"]).await?;
     ensure!(format!("{:?}", role.first()).contains("master"), "{role:?}");
     node.passed()
@@ -346,6 +359,28 @@ async fn redis_cluster_slots_are_followed() -> Result<()> {
             .await?;
     }
     ensure!(is_in("user 7").await?, "the login failed after the key was moved");
+
+    // The users of a frozen server take neither the places of the others, nor open the circuit breaker for them.
+    let mut narrow = settings(json!(first));
+    merge(&mut narrow, json!({"pool_size": 2, "max_waiting": 0}));
+    let narrow = node.create("redis", narrow, json!({})).await?;
+    cluster.servers[owner].freeze()?;
+    let steps = try_join_all(names.iter().take(20).map(|name| node.step(&narrow, name, PASSWORD))).await?;
+    let error = node.wait_for_status(&narrow, Status::Disconnected).await?;
+    let healthy = node.step(&narrow, "user 7", PASSWORD).await?;
+    cluster.servers[owner].thaw()?;
+    let frozen = cluster.servers[owner].plain.to_string();
+    ensure!(
+        error.contains(&frozen) && healthy.verdict() == Verdict::Allowed,
+        "{error}, {healthy:?}"
+    );
+    for step in steps {
+        ensure!(
+            step.verdict() == Verdict::Allowed || step.detail.contains(&frozen),
+            "{step:?}"
+        );
+    }
+    node.delete(narrow).await?;
 
     cluster.servers[owner].kill()?;
     let mut failed = 0;

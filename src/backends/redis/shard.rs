@@ -1,0 +1,92 @@
+//! The connections and places of one Redis server, so that a frozen server of a cluster does not delay the users of the others.
+
+use std::future::pending;
+use std::pin::pin;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use redis::{Cmd, Value as Reply};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::connection::RedisConnector;
+use super::settings::{RedisSettings, RedisType};
+use crate::auth::ProviderError;
+use crate::backends::address::Address;
+use crate::backends::backend::unavailable;
+use crate::backends::pool::ConnectionPool;
+use crate::hash;
+
+/// A server that owes a reply for this long is frozen, unless the query timeout is shorter.
+const MAX_SILENCE: Duration = Duration::from_secs(1);
+/// How often a command that waits for a place checks whether the server is frozen.
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+pub(super) struct RedisShard {
+    address: Address,
+    pool: ConnectionPool<RedisConnector>,
+    /// Only in a cluster. Otherwise the limits and the circuit breaker of the authenticator are those of its one server.
+    places: Option<Semaphore>,
+    query_timeout: Duration,
+    /// When the first command since the last reply was sent.
+    silent_since: Mutex<Option<Instant>>,
+}
+
+impl RedisShard {
+    pub(super) fn new(connector: &RedisConnector, address: &Address, settings: &RedisSettings) -> Self {
+        let is_cluster = settings.redis_type == RedisType::Cluster;
+        Self {
+            address: address.clone(),
+            pool: ConnectionPool::new(connector.at(address), &settings.remote, settings.query_timeout),
+            places: is_cluster.then(|| Semaphore::new(settings.remote.pool_size)),
+            query_timeout: *settings.query_timeout,
+            silent_since: Mutex::default(),
+        }
+    }
+
+    /// Sends commands. While the server is frozen, only those that have a place wait for it; they notice when it is back.
+    pub(super) async fn run(&self, commands: &Vec<Cmd>) -> Result<Reply, ProviderError> {
+        let Some(places) = &self.places else {
+            return self.pool.run(commands).await;
+        };
+        let started = Instant::now();
+        let mut place = pin!(places.acquire());
+        let _place = loop {
+            match timeout(CHECK_INTERVAL, &mut place).await {
+                Ok(place) => break place,
+                Err(_elapsed) => self.check_silence()?,
+            }
+        };
+        self.silent_since().get_or_insert_with(Instant::now);
+        // Fails before the lookup times out, because timeouts would open the circuit breaker for the whole cluster.
+        let left = hash::deadline().map_or(self.query_timeout, |end| end.saturating_duration_since(started));
+        let frozen = async {
+            let _elapsed = timeout_at(started + left.min(self.query_timeout) * 3 / 4, pending::<()>()).await;
+            loop {
+                if let Err(error) = self.check_silence() {
+                    return error;
+                }
+                let _elapsed = timeout(CHECK_INTERVAL, pending::<()>()).await;
+            }
+        };
+        tokio::select! {
+            reply = self.pool.run(commands) => {
+                *self.silent_since() = None;
+                reply
+            }
+            error = frozen => Err(error),
+        }
+    }
+
+    fn check_silence(&self) -> Result<(), ProviderError> {
+        let silence = self.silent_since().map_or(Duration::ZERO, |since| since.elapsed());
+        if silence < MAX_SILENCE.min(self.query_timeout / 2) {
+            return Ok(());
+        }
+        Err(unavailable(format!("{}: no reply for {silence:.1?}", self.address)))
+    }
+
+    fn silent_since(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.silent_since.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
