@@ -149,8 +149,8 @@ async fn check(
         if !passwords.verify(&known.stored, known.encoded(), attempt).await? {
             continue;
         }
-        if account.is_disabled {
-            verdict = Verdict::deny(Reason::UserDisabled);
+        if let Some(refusal) = &account.refusal {
+            verdict = Verdict::Deny(refusal.clone());
         } else if let Some(rejection) = passwords.too_weak(&known.stored, known.encoded()) {
             verdict = Verdict::Deny(rejection);
         } else {
