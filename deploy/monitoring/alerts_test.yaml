@@ -82,8 +82,17 @@ tests:
   - interval: 1m
     input_series:
       - { series: 'portcullis_backend_up{job="portcullis",instance="n1"}', values: 0x90 }
+      - { series: 'portcullis_backend_failing{job="portcullis",instance="n1"}', values: 0x90 }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="PortcullisBackendDown",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }
+      - { expr: 'count(ALERTS{alertname="PortcullisBackendFailing"})', eval_time: 88m, exp_samples: [] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_backend_up{job="portcullis",instance="n1"}', values: 0x90 }
+      - { series: 'portcullis_backend_failing{job="portcullis",instance="n1"}', values: 1x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisBackendFailing",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }
+      - { expr: 'count(ALERTS{alertname="PortcullisBackendDown"})', eval_time: 88m, exp_samples: [] }
   - interval: 1m
     input_series:
       - { series: 'portcullis_backend_up{job="portcullis",instance="n1"}', values: 1x90 }

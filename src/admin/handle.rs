@@ -69,6 +69,8 @@ pub struct Admin {
     /// The database that was used last, with its algorithm. So a series of writes parses the settings once.
     pub(crate) last_algorithm: Arc<ArcSwapOption<(AuthenticatorRecord, Algorithm)>>,
     dashboard_url: Arc<str>,
+    /// The longest time for a decision that a broker or proxy asks for. `None` without adapters.
+    pub(crate) adapter_timeout: Option<Duration>,
 }
 
 impl Admin {
@@ -97,7 +99,15 @@ impl Admin {
             last_algorithm: Arc::default(),
             first_admin: Arc::new(first_admin),
             dashboard_url: dashboard_url.into(),
+            adapter_timeout: None,
         }
+    }
+
+    /// Authenticators with a longer timeout get a warning.
+    #[must_use]
+    pub fn with_adapter_timeout(mut self, timeout: Option<Duration>) -> Self {
+        self.adapter_timeout = timeout;
+        self
     }
 
     /// The address of this node's dashboard, such as `http://127.0.0.1:7602`. Empty if it has none. The host can be unspecified (0.0.0.0).

@@ -341,6 +341,7 @@ const fn provider_status(status: ProviderStatus) -> PbStatus {
         ProviderStatus::Connecting => PbStatus::Connecting,
         ProviderStatus::Disconnected => PbStatus::Disconnected,
         ProviderStatus::Disabled => PbStatus::Disabled,
+        ProviderStatus::Failing => PbStatus::Failing,
     }
 }
 

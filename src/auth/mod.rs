@@ -31,7 +31,7 @@ pub use self::login_test::{LoginTest, LoginTestResult};
 pub use self::metrics::{LoginMetrics, LoginResult, MetricsSnapshot};
 pub use self::permissions::{ChainRules, ClientRules, Grant, Permission, PermissionSource};
 pub use self::provider::{
-    BoxFuture, Challenge, ClientIdentity, Credentials, Provider, ProviderError, Rejection, Verdict,
+    BoxFuture, Challenge, ClientIdentity, Credentials, FailureScope, Provider, ProviderError, Rejection, Verdict,
 };
 pub use self::reason::Reason;
 pub use self::rule::{Access, AclRule, Action, ClientNames};

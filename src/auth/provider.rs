@@ -71,6 +71,16 @@ pub trait Provider: Send + Sync {
 
     fn health(&self) -> Health;
 
+    /// Checks what is too intrusive for regular probes. Runs only when an operator tests the settings.
+    fn test(&self) -> BoxFuture<'_, Result<(), ProviderError>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// A number that is equal for all logins of a client, by the values that the backend looks up. `None`: by its names.
+    fn client_key(&self, _credentials: &Credentials) -> Option<u64> {
+        None
+    }
+
     fn usage(&self) -> BackendUsage {
         BackendUsage::default()
     }
@@ -93,6 +103,18 @@ pub struct ProviderError {
     pub detail: String,
     /// Only an optional health check has failed. Logins do not depend on it, so the backend still counts as connected.
     pub is_health_check: bool,
+    pub scope: FailureScope,
+}
+
+/// What a failure says about the health of an authenticator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FailureScope {
+    /// It may concern every client.
+    Backend,
+    /// The backend has found a record that cannot be used.
+    Record,
+    /// Nothing, because any client can cause it.
+    Login,
 }
 
 impl ProviderError {
@@ -101,7 +123,13 @@ impl ProviderError {
             reason,
             detail: detail.into(),
             is_health_check: false,
+            scope: FailureScope::Backend,
         }
+    }
+
+    #[must_use]
+    pub fn about(self, scope: FailureScope) -> Self {
+        Self { scope, ..self }
     }
 
     /// The error of an optional health check.

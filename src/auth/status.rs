@@ -13,13 +13,24 @@ pub enum ProviderStatus {
     Connecting,
     Disconnected,
     Disabled,
+    /// The backend can be reached, but logins fail. Other nodes get it as part of a [`Health`].
+    #[serde(skip)]
+    Failing,
+}
+
+impl ProviderStatus {
+    /// Whether the backend is disconnected or failing.
+    pub const fn is_faulty(self) -> bool {
+        matches!(self, Self::Disconnected | Self::Failing)
+    }
 }
 
 /// The state of an authenticator's backend on this node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "SentHealth", into = "SentHealth")]
 pub struct Health {
     pub status: ProviderStatus,
-    /// Why the backend is not connected, or why its optional health check fails.
+    /// Why the backend is not connected or fails. If it is connected: a problem that leaves logins working, such as a failed health check.
     pub error: String,
     /// When the status last changed.
     pub since: Timestamp,
@@ -42,6 +53,39 @@ impl Health {
 
     pub const fn connected(since: Timestamp) -> Self {
         Self::new(ProviderStatus::Connected, String::new(), since)
+    }
+}
+
+/// Begins the error of a failing backend between nodes.
+const FAILING: &str = "logins are failing: ";
+
+/// [`Health`] between nodes. Version 0.1.0 cannot decode `Failing`, so that is sent as `Disconnected` with a marked error.
+#[derive(Serialize, Deserialize)]
+struct SentHealth(ProviderStatus, String, Timestamp, Option<Timestamp>, Option<Timestamp>);
+
+impl From<Health> for SentHealth {
+    fn from(health: Health) -> Self {
+        let (status, error) = match health.status {
+            ProviderStatus::Failing => (ProviderStatus::Disconnected, format!("{FAILING}{}", health.error)),
+            status => (status, health.error),
+        };
+        Self(status, error, health.since, health.last_success, health.probed_at)
+    }
+}
+
+impl From<SentHealth> for Health {
+    fn from(SentHealth(status, error, since, last_success, probed_at): SentHealth) -> Self {
+        let (status, error) = match (status, error.strip_prefix(FAILING)) {
+            (ProviderStatus::Disconnected, Some(error)) => (ProviderStatus::Failing, error.to_owned()),
+            _ => (status, error),
+        };
+        Self {
+            status,
+            error,
+            since,
+            last_success,
+            probed_at,
+        }
     }
 }
 
@@ -72,4 +116,27 @@ pub struct AuthenticatorReport {
     pub health: Health,
     pub metrics: MetricsSnapshot,
     pub usage: BackendUsage,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Health, ProviderStatus, Timestamp};
+
+    #[test]
+    fn nodes_of_version_0_1_0_read_a_failing_backend_as_disconnected() {
+        for (status, number, sent_error) in [
+            (ProviderStatus::Connected, 0_u32, "why"),
+            (ProviderStatus::Disconnected, 2, "why"),
+            (ProviderStatus::Disabled, 3, "why"),
+            (ProviderStatus::Failing, 2, "logins are failing: why"),
+        ] {
+            let health = Health {
+                last_success: Some(Timestamp(8)),
+                ..Health::new(status, "why".to_owned(), Timestamp(7))
+            };
+            let sent = postcard::to_allocvec(&(number, sent_error, 7_u64, Some(8_u64), None::<u64>)).unwrap();
+            assert_eq!(postcard::to_allocvec(&health).unwrap(), sent);
+            assert_eq!(postcard::from_bytes::<Health>(&sent).unwrap(), health);
+        }
+    }
 }

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::backend::{BackendSettings, BackendType};
 use super::expression::Precondition;
-use super::{builtin, cinfo, http, jwt, ldap, mongodb, mysql, postgresql, redis, scram};
+use super::{builtin, cinfo, http, jwt, ldap, mongodb, mysql, postgresql, redis, scram, timeouts};
 use crate::auth::{AuthenticatorRecord, UserIdType};
 use crate::fields::{Violation, unknown};
 use crate::hash::Algorithm;
@@ -91,7 +91,8 @@ pub(super) fn user_id_type(record: &AuthenticatorRecord) -> Option<UserIdType> {
 
 /// What is allowed but unwise about an authenticator's settings.
 pub fn warnings(record: &AuthenticatorRecord) -> Vec<String> {
-    settings_of(record).map_or_else(|_| Vec::new(), |settings| settings.warnings())
+    let own = settings_of(record).map_or_else(|_| Vec::new(), |settings| settings.warnings());
+    [own, timeouts::warnings(record)].concat()
 }
 
 /// A warning if a change of settings makes new passwords easier to guess.

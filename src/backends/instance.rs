@@ -3,8 +3,9 @@
 //! Opening it reads certificates, secrets and other files, so a blocking thread does that. Logins that reach the authenticator meanwhile
 //! wait, and end undecided if it takes too long. If the authenticator cannot be opened, its logins fail, and `on_failure` applies.
 
-use std::hash::RandomState;
+use std::hash::{BuildHasher as _, RandomState};
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -16,7 +17,9 @@ use super::backend::{Context, unavailable};
 use super::catalog;
 use super::egress::check_secret_hosts;
 use super::expression::Precondition;
+use super::failures::FailedClients;
 use super::secrets::NamedSecrets;
+use super::timeouts::WaitBudget;
 use crate::auth::{
     AuthenticatorKey, AuthenticatorRecord, BackendUsage, BoxFuture, ClientIdentity, Credentials, Health, Provider,
     ProviderError, ProviderStatus, Reason, Timestamp, Verdict,
@@ -37,6 +40,25 @@ pub(super) struct OpenAuthenticator {
     pub(super) precondition: Option<Precondition>,
     /// The longest time for one decision.
     pub(super) timeout: Duration,
+    failed: FailedClients,
+    hasher: RandomState,
+}
+
+/// A login in progress. If it is dropped after the caller's deadline, the backend has failed that client.
+struct PendingLogin<'a> {
+    authenticator: &'a OpenAuthenticator,
+    credentials: &'a Credentials,
+    deadline: Option<Instant>,
+}
+
+impl Drop for PendingLogin<'_> {
+    fn drop(&mut self) {
+        let is_late = self.deadline.is_some_and(|deadline| deadline <= Instant::now());
+        if is_late && self.authenticator.provider.timeout_reason() == Reason::BackendTimeout {
+            let error = ProviderError::new(Reason::DeadlineExceeded, "no decision before the caller's deadline");
+            self.authenticator.record_failure(self.credentials, &error);
+        }
+    }
 }
 
 impl OpenAuthenticator {
@@ -58,10 +80,35 @@ impl OpenAuthenticator {
             provider: settings.open(&record.key, context)?,
             precondition,
             timeout: record.timeout,
+            failed: FailedClients::new(record.key.clone(), Arc::clone(&context.clock)),
+            hasher: RandomState::new(),
         })
     }
 
-    async fn authenticate(&self, credentials: &Credentials) -> Result<Verdict, ProviderError> {
+    async fn authenticate(&self, credentials: &Credentials, followers: u32) -> Result<Verdict, ProviderError> {
+        let mut pending = PendingLogin {
+            authenticator: self,
+            credentials,
+            deadline: hash::deadline(),
+        };
+        let result = self.decide(credentials, followers).await;
+        pending.deadline.take();
+        match &result {
+            Ok(verdict) => self.failed.record_verdict(verdict),
+            Err(error) => self.record_failure(credentials, error),
+        }
+        result
+    }
+
+    fn record_failure(&self, credentials: &Credentials, error: &ProviderError) {
+        let client = self.provider.client_key(credentials).unwrap_or_else(|| {
+            let names = [&credentials.username, &credentials.client_id, &credentials.peer_host];
+            self.hasher.hash_one(names.into_iter().find(|name| !name.is_empty()))
+        });
+        self.failed.record_failure(client, error, &self.provider.health());
+    }
+
+    async fn decide(&self, credentials: &Credentials, followers: u32) -> Result<Verdict, ProviderError> {
         let method = &credentials.auth_method;
         // The chain could not check this before the authenticator was open.
         if !method.is_empty() && !self.provider.supports(method) {
@@ -77,8 +124,10 @@ impl OpenAuthenticator {
             }
         }
         let margin = OVERLOAD_MARGIN.min(self.timeout / 10);
-        let deadline = Instant::now() + self.timeout.saturating_sub(margin);
-        let decision = hash::with_deadline(deadline, self.provider.authenticate(credentials));
+        let now = Instant::now();
+        let budget = WaitBudget::new(now, hash::deadline(), followers);
+        let deadline = now + self.timeout.saturating_sub(margin);
+        let decision = hash::with_deadline(deadline, budget.apply(self.provider.authenticate(credentials)));
         timeout(self.timeout, decision).await.unwrap_or_else(|_| {
             let detail = format!("no decision within {:?}", self.timeout);
             Err(ProviderError::new(self.provider.timeout_reason(), detail))
@@ -94,6 +143,8 @@ pub(super) struct Instance {
     /// The secrets that the settings name, as they were last read.
     secrets: Mutex<NamedSecrets>,
     since: Timestamp,
+    /// How many authenticators are asked if this one fails.
+    followers: AtomicU32,
 }
 
 impl Instance {
@@ -133,7 +184,13 @@ impl Instance {
             opened: SetOnce::new_with(opened),
             secrets: Mutex::new(secrets),
             since,
+            followers: AtomicU32::new(0),
         })
+    }
+
+    /// Makes a hanging backend leave time for this many other authenticators.
+    pub(super) fn set_followers(&self, followers: u32) {
+        self.followers.store(followers, Ordering::Relaxed);
     }
 
     /// Opens the authenticator again if a secret that its settings name has changed, or if it could not be opened before. `None` if this
@@ -198,7 +255,8 @@ fn secrets_of(record: &AuthenticatorRecord, context: &Context, key: &RandomState
 
 impl Provider for Instance {
     fn authenticate<'a>(&'a self, credentials: &'a Credentials) -> BoxFuture<'a, Result<Verdict, ProviderError>> {
-        Box::pin(async move { self.wait_until_open().await?.authenticate(credentials).await })
+        let followers = self.followers.load(Ordering::Relaxed);
+        Box::pin(async move { self.wait_until_open().await?.authenticate(credentials, followers).await })
     }
 
     fn on_allowed(&self, credentials: &Credentials, identity: &ClientIdentity) {
@@ -214,12 +272,16 @@ impl Provider for Instance {
 
     fn health(&self) -> Health {
         let (status, error) = match self.opened.get() {
-            Some(Ok(opened)) => return opened.provider.health(),
+            Some(Ok(opened)) => return opened.failed.health(opened.provider.health()),
             None => (ProviderStatus::Connecting, String::new()),
             Some(Err(error)) if error.reason == Reason::Disabled => (ProviderStatus::Disabled, String::new()),
             Some(Err(error)) => (ProviderStatus::Disconnected, error.to_string()),
         };
         Health::new(status, error, self.since)
+    }
+
+    fn test(&self) -> BoxFuture<'_, Result<(), ProviderError>> {
+        Box::pin(async { self.wait_until_open().await?.provider.test().await })
     }
 
     fn usage(&self) -> BackendUsage {
@@ -238,6 +300,8 @@ mod tests {
     use std::future::pending;
 
     use super::*;
+    use crate::auth::TestClock;
+    use crate::backends::testing::key;
 
     /// Allows every client, or never answers and then reports a reason. Stores how much time queues and hashes had.
     struct TestProvider {
@@ -272,6 +336,8 @@ mod tests {
             provider: provider.clone(),
             precondition: Some(Precondition::compile(precondition).unwrap()),
             timeout: Duration::from_millis(250),
+            failed: FailedClients::new(key(), Arc::new(TestClock::at(0))),
+            hasher: RandomState::new(),
         };
         (Instance::opened(authenticator, Timestamp(0)), provider)
     }
@@ -295,12 +361,37 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn queues_and_hashes_end_before_the_timeout_and_the_callers_deadline() {
         let (instance, provider) = instance(None, "true");
+        // Only the wait for a backend leaves time for them.
+        instance.set_followers(3);
         for (callers, expected) in [(100, 100), (9000, 230)] {
             let deadline = Instant::now() + Duration::from_millis(callers);
             let answer = hash::with_deadline(deadline, instance.authenticate(&Credentials::default())).await;
             assert_eq!(answer, Ok(Verdict::Allow(Box::default())));
             let time_left = *provider.time_left.lock().unwrap();
             assert_eq!(time_left, Some(Duration::from_millis(expected)));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn errors_of_the_precondition_and_missed_deadlines_of_many_clients_show_in_the_status() {
+        for (silent, precondition, expected) in [
+            (None, "client_attrs.tns == ''", "the precondition has no value"),
+            (Some(Reason::BackendTimeout), "true", "no decision before the caller's"),
+        ] {
+            let (instance, _) = instance(silent, precondition);
+            for name in ["ann", "bob", "cid", "dan", "eve"] {
+                assert_eq!(instance.health().status, ProviderStatus::Connected);
+                let credentials = Credentials {
+                    username: name.to_owned(),
+                    ..Credentials::default()
+                };
+                let wait = Duration::from_millis(100);
+                let login = timeout(wait, instance.authenticate(&credentials));
+                let _failed = hash::with_deadline(Instant::now() + wait, login).await;
+            }
+            let health = instance.health();
+            assert_eq!(health.status, ProviderStatus::Failing);
+            assert!(health.error.starts_with(expected), "{health:?}");
         }
     }
 

@@ -11,6 +11,7 @@ mod credential_cache;
 mod draft;
 mod egress;
 mod expression;
+mod failures;
 mod http;
 mod instance;
 mod json;
@@ -35,6 +36,7 @@ mod sql;
 mod ssl;
 mod template;
 mod testing;
+mod timeouts;
 mod timing;
 
 pub use self::acl::{rules as read_rules, rules_to_json};

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout, timeout_at};
 
 use super::backend::{Context, unavailable};
 use super::instance::{Instance, OpenAuthenticator};
 use super::{catalog, jwt};
 use crate::auth::{
     AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, AuthenticatorReport, Chain, Clock, Health, Link,
-    LiveChains, LoginMetrics, Provider, ProviderError, ProviderStatus,
+    LiveChains, LoginMetrics, OnFailure, Provider, ProviderError, ProviderStatus,
 };
 
 const HEALTH_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -212,10 +212,21 @@ impl Reconciler {
 
     /// Opens an unsaved authenticator, and returns the state of its backend.
     pub async fn test_backend(&self, record: &AuthenticatorRecord, limit: Duration) -> Health {
-        match self.open_unsaved(record, limit).await {
-            Ok(instance) => instance.health(),
-            Err(error) => Health::new(ProviderStatus::Disconnected, error.to_string(), self.clock().now()),
+        let deadline = Instant::now() + limit;
+        let instance = match self.open_unsaved(record, limit).await {
+            Ok(instance) => instance,
+            Err(error) => return Health::new(ProviderStatus::Disconnected, error.to_string(), self.clock().now()),
+        };
+        let health = instance.health();
+        if health.status != ProviderStatus::Connected {
+            return health;
         }
+        let error = match timeout_at(deadline, instance.test()).await {
+            Ok(Ok(())) => return health,
+            Ok(Err(error)) => error.detail,
+            Err(_) => format!("the test did not end within {limit:?}"),
+        };
+        Health::new(ProviderStatus::Failing, error, self.clock().now())
     }
 
     /// Opens an unsaved authenticator and waits until the state of its backend is known, at most for `limit`.
@@ -291,7 +302,22 @@ fn can_keep(before: &AuthenticatorRecord, now: &AuthenticatorRecord) -> bool {
         == (now.enabled, &now.settings, &now.precondition, now.timeout)
 }
 
+/// Tells each instance how many authenticators are asked if it fails.
+fn count_followers(running: &[Running]) {
+    let mut enabled = HashMap::<&str, u32>::new();
+    for Running { record, instance, .. } in running.iter().rev() {
+        let later = enabled.entry(record.key.chain.as_str()).or_default();
+        instance.set_followers(if record.on_failure == OnFailure::Next {
+            *later
+        } else {
+            0
+        });
+        *later += u32::from(record.enabled);
+    }
+}
+
 fn chains_of(running: &[Running]) -> HashMap<String, Arc<Chain>> {
+    count_followers(running);
     let mut chains = HashMap::<String, Chain>::new();
     for Running {
         record,

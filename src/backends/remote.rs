@@ -10,8 +10,8 @@ use super::backend::{Context, Opened};
 use super::passwords::{HashSettings, PasswordAttempt, PasswordChecker};
 use super::resilience::{BackendClient, CachedResult, Lookup, LookupOutput, LookupTimeout, RemoteSettings};
 use crate::auth::{
-    AuthenticatorKey, BackendUsage, BoxFuture, Clock, Credentials, Health, LoginTrace, Provider, ProviderError, Reason,
-    Rejection, Verdict,
+    AuthenticatorKey, BackendUsage, BoxFuture, Clock, Credentials, FailureScope, Health, LoginTrace, Provider,
+    ProviderError, Reason, Rejection, Verdict,
 };
 use crate::hash::Algorithm;
 
@@ -46,7 +46,8 @@ impl LookupResult {
         };
         let names = fields.keys().map(String::as_str);
         note_found(format_args!("a {kind}"), names, &credentials.trace);
-        Ok(Self::Account(Box::new(Account::read(&fields, algorithm)?)))
+        let account = Account::read(&fields, algorithm).map_err(|error| error.about(FailureScope::Record))?;
+        Ok(Self::Account(Box::new(account)))
     }
 }
 
@@ -121,7 +122,10 @@ impl<L: Lookup<Output = LookupResult>> RemoteProvider<L> {
                 passwords.dummy_verify(None, attempt).await?;
                 Verdict::ignore(Reason::UnknownUser)
             }
-            (LookupResult::Account(account), Some(passwords)) => check(account, passwords, attempt).await?,
+            (LookupResult::Account(account), Some(passwords)) => {
+                let checked = check(account, passwords, attempt).await;
+                checked.map_err(|error| error.about(FailureScope::Record))?
+            }
         };
         Ok(match verdict {
             Verdict::Allow(identity) if identity.expire_at.is_some_and(|end| end <= self.clock.now()) => {
@@ -169,6 +173,14 @@ impl<L: Lookup<Output = LookupResult>> Provider for RemoteProvider<L> {
 
     fn health(&self) -> Health {
         self.client.health()
+    }
+
+    fn test(&self) -> BoxFuture<'_, Result<(), ProviderError>> {
+        Box::pin(self.client.test())
+    }
+
+    fn client_key(&self, credentials: &Credentials) -> Option<u64> {
+        self.client.client_key(credentials)
     }
 
     fn usage(&self) -> BackendUsage {

@@ -20,7 +20,9 @@ pub(super) struct AuthenticatorDetails {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum BackendState {
     Down,
-    /// It works on this many nodes. The others are silent, or do not reach it.
+    /// It works on no node, although some reach it.
+    Failing,
+    /// It works on this many nodes. The others are silent, do not reach it, or its logins fail there.
     Partial(usize),
     Connecting,
     Ready,
@@ -30,9 +32,11 @@ pub(super) enum BackendState {
 /// Nodes report a change at different times. So only a failure or silence counts against a node.
 fn state(is_enabled: bool, nodes: &[Option<ProviderStatus>]) -> BackendState {
     let count = |status| nodes.iter().filter(|node| **node == status).count();
-    let (down, silent) = (count(Some(ProviderStatus::Disconnected)), count(None));
+    let failing = count(Some(ProviderStatus::Failing));
+    let (down, silent) = (count(Some(ProviderStatus::Disconnected)) + failing, count(None));
     match count(Some(ProviderStatus::Connected)) {
         _ if !is_enabled => BackendState::Off,
+        0 if failing > 0 => BackendState::Failing,
         0 if down > 0 => BackendState::Down,
         0 => BackendState::Connecting,
         _ if down + silent > 0 => BackendState::Partial(nodes.len() - down - silent),
@@ -49,6 +53,7 @@ pub(super) fn on_node(health: Option<&Health>) -> (Tone, String) {
     let (tone, word) = match health.map(|health| health.status) {
         Some(ProviderStatus::Connected) => (Tone::Ok, "Ready"),
         Some(ProviderStatus::Disconnected) => (Tone::Error, "Down"),
+        Some(ProviderStatus::Failing) => (Tone::Error, "Failing"),
         Some(ProviderStatus::Connecting) => (Tone::Off, "Connecting"),
         Some(ProviderStatus::Disabled) => (Tone::Off, "Off"),
         None => (Tone::Off, "No answer"),
@@ -103,6 +108,7 @@ impl AuthenticatorDetails {
     fn status_word(&self) -> (Tone, String) {
         match self.state() {
             BackendState::Down => (Tone::Error, "Down".into()),
+            BackendState::Failing => (Tone::Error, "Failing".into()),
             BackendState::Partial(ready) => (Tone::Warn, node_count(ready, self.status.nodes.len())),
             BackendState::Connecting => (Tone::Off, "Connecting".into()),
             BackendState::Ready => (Tone::Ok, "Ready".into()),
@@ -115,25 +121,24 @@ impl AuthenticatorDetails {
         pill(tone, &word)
     }
 
-    /// The nodes that do not reach the backend.
+    /// The nodes on which the backend does not work.
     pub(super) fn failures(&self) -> impl Iterator<Item = (u64, &Health)> {
         let nodes = self
             .status
             .nodes
             .iter()
             .filter_map(|node| Some((node.node, health(node)?)));
-        nodes.filter(|(_, health)| self.view.record.enabled && health.status == ProviderStatus::Disconnected)
+        nodes.filter(|(_, health)| self.view.record.enabled && health.status.is_faulty())
     }
 
     /// Where, since when and why it fails.
     pub(super) fn problem(&self) -> Option<String> {
         let (_, first) = self.failures().min_by_key(|(_, health)| health.since)?;
+        let nodes = node_names(&self.failures().map(|(node, _)| node).collect::<Vec<_>>());
         let place = match self.state() {
-            BackendState::Down => format!("Since {}", format::time(first.since, "%R UTC")),
-            _ => format!(
-                "Not reached from {}",
-                node_names(&self.failures().map(|(node, _)| node).collect::<Vec<_>>())
-            ),
+            BackendState::Down | BackendState::Failing => format!("Since {}", format::time(first.since, "%R UTC")),
+            _ if first.status == ProviderStatus::Failing => format!("Failing on {nodes}"),
+            _ => format!("Not reached from {nodes}"),
         };
         Some(format!("{place}. {}.", words::cause(&first.error)))
     }
@@ -188,7 +193,7 @@ impl AuthenticatorDetails {
 
 #[cfg(test)]
 mod tests {
-    use super::ProviderStatus::{Connected, Connecting, Disabled, Disconnected};
+    use super::ProviderStatus::{Connected, Connecting, Disabled, Disconnected, Failing};
     use super::{BackendState, state};
 
     #[test]
@@ -203,5 +208,11 @@ mod tests {
             BackendState::Partial(1)
         );
         assert_eq!(state(true, &[Some(Disconnected), None]), BackendState::Down);
+    }
+
+    #[test]
+    fn a_node_on_which_logins_fail_does_not_count_as_ready() {
+        assert_eq!(state(true, &[Some(Failing), Some(Disconnected)]), BackendState::Failing);
+        assert_eq!(state(true, &[Some(Failing), Some(Connected)]), BackendState::Partial(1));
     }
 }

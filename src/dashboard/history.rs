@@ -9,7 +9,7 @@ use tokio::time::MissedTickBehavior;
 
 use super::app_state::AppState;
 use crate::admin::NodeStatus;
-use crate::auth::{AuthenticatorKey, Denial, LoginCounts, MetricsSnapshot, ProviderStatus, Reason, Timestamp};
+use crate::auth::{AuthenticatorKey, Denial, LoginCounts, MetricsSnapshot, Reason, Timestamp};
 
 pub(super) const BUCKET_MS: u64 = 15_000;
 const KEPT: Duration = Duration::from_secs(24 * 3600);
@@ -129,7 +129,7 @@ pub(super) struct History {
     empty: Series,
     /// With their nodes, newest first.
     pub(super) denials: Vec<(u64, Denial)>,
-    /// Backends that no answering node reaches.
+    /// Backends that work on no answering node.
     pub(super) backends_down: usize,
 }
 
@@ -159,7 +159,7 @@ impl History {
                 let chain = activity.chains.get(&step.key.chain).copied().unwrap_or_default();
                 samples.insert(whole_chain(&step.key.chain), (chain, Vec::new()));
                 samples.insert(step.key.clone(), (counts(&step.metrics), step.metrics.reasons.clone()));
-                *is_down.entry(&step.key).or_insert(true) &= step.health.status == ProviderStatus::Disconnected;
+                *is_down.entry(&step.key).or_insert(true) &= step.health.status.is_faulty();
             }
             for (key, (counts, reasons)) in samples.into_iter().take(MAX_SERIES) {
                 let sample = Sample {

@@ -16,7 +16,7 @@ use super::request::Session;
 use super::ui::{Tone, icon_link, link_unless, node_name, pill, section_head};
 use super::{changes, format, urls};
 use crate::admin::{ClusterHealth, NodeStatus, Role};
-use crate::auth::GLOBAL_CHAIN;
+use crate::auth::{GLOBAL_CHAIN, ProviderStatus};
 
 const MAX_BACKENDS: usize = 6;
 const MAX_DENIALS: usize = 8;
@@ -106,9 +106,14 @@ fn worst_problem(health: &ClusterHealth, nodes: &[NodeStatus], backends: &[Authe
         .iter()
         .filter(|backend| backend.state() == BackendState::Down)
         .collect();
-    let partial = backends
-        .iter()
-        .find_map(|backend| Some((backend.name(), backend.failures().next()?.0)));
+    let failing = backends.iter().find(|backend| backend.state() == BackendState::Failing);
+    let partial = backends.iter().find_map(|backend| {
+        let (node, health) = backend.failures().next()?;
+        Some(match health.status {
+            ProviderStatus::Failing => format!("{} is failing on {}.", backend.name(), node_name(node)),
+            _ => format!("{} cannot reach {}.", node_name(node), backend.name()),
+        })
+    });
     let node = nodes.iter().find_map(|node| Some((node.id, node_problem(node)?)));
     let full_disk = nodes
         .iter()
@@ -124,10 +129,11 @@ fn worst_problem(health: &ClusterHealth, nodes: &[NodeStatus], backends: &[Authe
             .map(|_| "A chain allows every client.".to_owned()),
         (down.len() > 1).then(|| format!("{} backends are down.", down.len())),
         down.first().map(|backend| format!("{} is down.", backend.name())),
+        failing.map(|backend| format!("{} is failing.", backend.name())),
     ];
     let warnings = [
         node.map(|(id, problem)| format!("{} {problem}.", node_name(id))),
-        partial.map(|(name, node)| format!("{} cannot reach {name}.", node_name(node))),
+        partial,
         full_disk.map(|node| format!("The disk of {} is almost full.", node_name(node.id))),
         health
             .closed_chains

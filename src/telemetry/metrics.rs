@@ -30,6 +30,7 @@ portcullis_authenticator_duration_seconds histogram Duration of authenticator de
 portcullis_authenticator_reasons_total counter Denials and failures of authenticators by reason.
 portcullis_authenticator_results_total counter Decisions of authenticators: success, failed, nomatch (unknown client) or failure.
 portcullis_authorizations_total counter Decisions about topics.
+portcullis_backend_failing gauge Whether the logins of an enabled authenticator fail although this node reaches its backend.
 portcullis_backend_logins gauge Logins that the backend is checking (asking) and that wait for it (waiting).
 portcullis_backend_up gauge Whether this node can use the backend of an enabled authenticator.
 portcullis_build_info gauge Version of this node.
@@ -302,6 +303,8 @@ fn add_authenticator(exposition: &mut Exposition, report: &AuthenticatorReport) 
     let is_up = health.status == ProviderStatus::Connected;
     if health.status != ProviderStatus::Disabled {
         exposition.add("portcullis_backend_up", &[chain, id], u8::from(is_up));
+        let is_failing = health.status == ProviderStatus::Failing;
+        exposition.add("portcullis_backend_failing", &[chain, id], u8::from(is_failing));
     }
     for (state, count) in [("asking", usage.asking), ("waiting", usage.waiting)] {
         exposition.add("portcullis_backend_logins", &[chain, id, ("state", state)], count);

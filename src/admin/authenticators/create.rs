@@ -93,9 +93,22 @@ impl Admin {
         let Ok(record) = self.record_of_draft(draft) else {
             return Vec::new();
         };
-        let mut warnings = backends::warnings(&record);
+        let mut warnings = self.settings_warnings(&record);
         let before = self.store.authenticator(&record.key);
         warnings.extend(before.and_then(|before| backends::weaker_passwords(&before, &record)));
+        warnings
+    }
+
+    /// What is allowed but unwise about an authenticator. The default timeout gets no warning, because the operator has not chosen it.
+    pub(crate) fn settings_warnings(&self, record: &AuthenticatorRecord) -> Vec<String> {
+        let (mut warnings, timeout) = (backends::warnings(record), record.timeout);
+        let is_cut = |limit: &Duration| timeout > *limit && timeout != DEFAULT_TIMEOUT;
+        warnings.extend(self.adapter_timeout.filter(is_cut).map(|limit| {
+            format!(
+                "the authenticator's `timeout` is {timeout:?}, but logins from brokers and proxies end after {limit:?}: \
+                 raise `adapters.timeout_ms` on each node, or lower it"
+            )
+        }));
         warnings
     }
 

@@ -66,7 +66,7 @@ impl Admin {
     }
 
     pub(crate) fn authenticator_view(&self, record: AuthenticatorRecord, role: Role) -> AuthenticatorView {
-        let mut warnings = backends::warnings(&record);
+        let mut warnings = self.settings_warnings(&record);
         if !record.enabled {
             warnings.extend(self.open_warning(&record.key.chain));
         }

@@ -26,7 +26,10 @@ struct BackendCheck<'a> {
     /// Whether it connects to a server.
     is_external: bool,
     answering: Vec<&'a NodeAuthenticatorStatus>,
+    /// The nodes that cannot use it.
     failing: Vec<u64>,
+    /// The nodes that reach it, but on which its logins fail.
+    failing_logins: Vec<u64>,
     connecting: Vec<u64>,
 }
 
@@ -43,9 +46,13 @@ impl<'a> BackendCheck<'a> {
             enabled: view.record.enabled,
             is_external: view.is_external,
             failing: nodes_with(|status| status == Some(ProviderStatus::Disconnected)),
+            failing_logins: nodes_with(|status| status == Some(ProviderStatus::Failing)),
             // A node that reports it as disabled has not applied yet that it is enabled.
             connecting: nodes_with(|status| {
-                !matches!(status, Some(ProviderStatus::Connected | ProviderStatus::Disconnected))
+                matches!(
+                    status,
+                    None | Some(ProviderStatus::Connecting | ProviderStatus::Disabled)
+                )
             }),
             answering,
         }
@@ -55,10 +62,6 @@ impl<'a> BackendCheck<'a> {
         let name = &self.name;
         if !self.enabled {
             return vec![Finding::ok("backend", name, "disabled")];
-        }
-        if self.failing.is_empty() && self.connecting.is_empty() {
-            let found = format!("connected on {}", node_list(&self.answering_ids()));
-            return vec![Finding::ok("backend", name, found)];
         }
         let connecting = format!(
             "{name} is still connecting on {}. Wait a few seconds.",
@@ -73,11 +76,23 @@ impl<'a> BackendCheck<'a> {
             } else if self.connecting.contains(&node.node) {
                 let found = format!("connecting {error}").trim_end().to_owned();
                 Some(Finding::new(Severity::Warning, "backend", &about, found, &*connecting))
+            } else if self.failing_logins.contains(&node.node) {
+                let (found, nodes) = (format!("failing: {error}"), node_list(&self.failing_logins));
+                let advice = format!("Logins with {name} are failing on {nodes}. Check its settings and its backend.");
+                Some(Finding::new(Severity::Failure, "backend", &about, found, advice))
+            } else if !error.is_empty() {
+                let advice = format!("{name} works, but reports a problem. Check its backend.");
+                Some(Finding::new(Severity::Warning, "backend", &about, error, advice))
             } else {
                 None
             }
         };
-        self.answering.iter().filter_map(finding).collect()
+        let findings: Vec<_> = self.answering.iter().filter_map(finding).collect();
+        if findings.is_empty() {
+            let found = format!("connected on {}", node_list(&self.answering_ids()));
+            return vec![Finding::ok("backend", name, found)];
+        }
+        findings
     }
 
     /// Why it fails on this node: all nodes fail if the backend is down, and all backends fail if the node's network is.
@@ -117,11 +132,13 @@ mod tests {
     use super::*;
     use crate::auth::{AuthenticatorKey, AuthenticatorRecord, Health, Timestamp};
 
-    /// An authenticator on nodes from 1 on: `c`onnected, `o`pening, `f`ailing or `s`ilent.
+    /// An authenticator on nodes from 1 on: `c`onnected, `o`pening, `f`ailing, with failing `l`ogins, with a `w`arning, or `s`ilent.
     fn row(id: &str, is_external: bool, on: &str) -> (AuthenticatorView, AuthenticatorStatus) {
         let node = |(node, letter)| {
             let (status, error) = match letter {
                 'f' => (ProviderStatus::Disconnected, "connection refused"),
+                'l' => (ProviderStatus::Failing, "status 503"),
+                'w' => (ProviderStatus::Connected, "a key is ignored"),
                 'o' => (ProviderStatus::Connecting, ""),
                 _ => (ProviderStatus::Connected, ""),
             };
@@ -182,6 +199,14 @@ mod tests {
             (
                 &["cff"],
                 vec!["The backend of e1 fails only on nodes 2, 3. Check the network and the secrets there.".to_owned()],
+            ),
+            (
+                &["cll"],
+                vec!["Logins with e1 are failing on nodes 2, 3. Check its settings and its backend.".to_owned()],
+            ),
+            (
+                &["www"],
+                vec!["e1 works, but reports a problem. Check its backend.".to_owned()],
             ),
             (
                 &["coo"],

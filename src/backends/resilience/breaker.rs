@@ -163,6 +163,12 @@ impl Breaker {
         has_changed.then(|| state.health.clone())
     }
 
+    /// Whether the breaker is open, or a lookup of this client has timed out and the backend has not responded since.
+    pub(super) fn is_silent_for(&self, client: u64) -> bool {
+        let state = self.state();
+        state.is_open() || state.timed_out_clients.contains(&client)
+    }
+
     pub(super) fn health(&self) -> Health {
         self.state().health.clone()
     }

@@ -5,6 +5,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -16,12 +17,15 @@ use crate::auth::{AuthenticatorKey, BackendUsage, Credentials, Health, Phase, Pr
 use crate::backends::Context;
 use crate::backends::backend::unavailable;
 use crate::backends::template::Placeholder;
+use crate::backends::timeouts::WaitBudget;
 use crate::hash;
 
 /// Interval of probes while the backend is unavailable.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum interval of probes that failed lookups cause.
 const MIN_PROBE_INTERVAL: Duration = Duration::from_millis(250);
+/// A lookup whose login waits less continues without it. Otherwise the breaker could not tell a hanging backend from a short deadline.
+const SHORT_WAIT: Duration = Duration::from_secs(2);
 
 /// Looks clients up in a backend. [`BackendClient`] drops lookups that take too long. The connection of a dropped lookup must be closed, or
 /// its late response would be taken for that of the next lookup.
@@ -41,12 +45,19 @@ pub(in crate::backends) trait Lookup: Send + Sync + 'static {
     /// Checks without a login that the backend can be reached and queried. Errors are those of [`Self::look_up`]: a
     /// `BackendBadResponse` is shown as the status, but lookups continue. The error of an optional health check is only shown.
     fn probe(&self) -> impl Future<Output = Result<(), ProviderError>> + Send + '_;
+
+    /// Looks a made-up client up, unless [`Self::probe`] does. Runs only when an operator tests the settings.
+    fn test(&self) -> impl Future<Output = Result<(), ProviderError>> + Send + '_ {
+        async { Ok(()) }
+    }
 }
 
 /// Client of one backend. Dropping it stops its probes.
 pub(in crate::backends) struct BackendClient<L: Lookup> {
     backend: Arc<SharedBackend<L>>,
     limiter: Limiter,
+    /// For lookups that may outlast their login: half of the pool.
+    detached: Arc<Semaphore>,
     cache: Option<LookupCache<L::Output>>,
     inputs: Vec<Placeholder>,
     /// Whether clients without one of the inputs are skipped.
@@ -62,6 +73,28 @@ struct SharedBackend<L> {
     lookup_timeout: Duration,
     probe_timeout: Duration,
     probe_interval: Duration,
+}
+
+impl<L: Lookup> SharedBackend<L> {
+    /// Runs a lookup until the deadline, and tells the breaker how it ended.
+    async fn ask(
+        &self,
+        (client, credentials): (u64, &Credentials),
+        deadline: Instant,
+        timeout_reason: Reason,
+    ) -> Result<L::Output, ProviderError> {
+        // The breaker may have opened while the login was in the queue.
+        let running = self.breaker.start(client)?;
+        let now = Instant::now();
+        let result = timeout_at(deadline.min(now + running.timeout), self.lookup.look_up(credentials)).await;
+        let result = result.map_err(|_| no_response(timeout_reason, now))?;
+        running.finish(result.as_ref().err());
+        result
+    }
+}
+
+fn no_response(reason: Reason, since: Instant) -> ProviderError {
+    ProviderError::new(reason, format!("no response within {:.1?}", since.elapsed()))
 }
 
 impl<L: Lookup> BackendClient<L> {
@@ -88,6 +121,7 @@ impl<L: Lookup> BackendClient<L> {
         Ok(Self {
             cache: cache.transpose()?,
             limiter: Limiter::new(settings.pool_size, settings.max_waiting),
+            detached: Arc::new(Semaphore::new(settings.pool_size / 2)),
             inputs,
             skip_if_missing: settings.on_missing_value == OnMissingValue::Skip,
             hasher: RandomState::new(),
@@ -133,7 +167,7 @@ impl<L: Lookup> BackendClient<L> {
     }
 
     async fn look_up_uncached(&self, credentials: &Credentials) -> Result<L::Output, ProviderError> {
-        let SharedBackend { lookup, breaker, .. } = &*self.backend;
+        let breaker = &self.backend.breaker;
         breaker.check()?;
         let client = self.client_id(credentials);
         let started = Instant::now();
@@ -142,27 +176,42 @@ impl<L: Lookup> BackendClient<L> {
         let queue_deadline = hash::deadline().map_or(deadline, |end| end.min(deadline));
         let queued = credentials.trace.time(Phase::Queued);
         let permit = timeout_at(queue_deadline, self.limiter.acquire(client)).await;
-        let _permit = permit.map_err(|_| {
+        let permit = permit.map_err(|_| {
             let why = format!("no free connection (`pool_size`) within {:.1?}", started.elapsed());
             ProviderError::new(Reason::Overloaded, why)
         })??;
         drop(queued);
+        let _asking = credentials.trace.time(Phase::Backend);
+        let (now, budget) = (Instant::now(), WaitBudget::current());
+        let share_end = budget.end(|| breaker.is_silent_for(client));
+        let within_share = |end: Instant| share_end.map_or(end, |share_end| share_end.min(end));
         // If the queue took most of the time, this node is overloaded; the backend is not at fault.
-        let now = Instant::now();
-        let (deadline, timeout_reason) = if now - started > queue_deadline.saturating_duration_since(now) {
-            (queue_deadline, Reason::Overloaded)
-        } else {
-            (deadline, Reason::BackendTimeout)
+        if now - started > within_share(queue_deadline).saturating_duration_since(now) {
+            let lookup = self
+                .backend
+                .ask((client, credentials), queue_deadline, Reason::Overloaded);
+            return lookup.await;
+        }
+        let end = within_share(deadline);
+        let login_end = budget.callers_deadline().map_or(end, |callers| callers.min(end));
+        let is_short = login_end < deadline.min(now + SHORT_WAIT);
+        let Some(Ok(place)) = is_short.then(|| Arc::clone(&self.detached).try_acquire_owned()) else {
+            return self
+                .backend
+                .ask((client, credentials), end, Reason::BackendTimeout)
+                .await;
         };
-        // The breaker may have opened in the meantime.
-        let running = breaker.start(client)?;
-        let asking = credentials.trace.time(Phase::Backend);
-        let result = timeout_at(deadline.min(now + running.timeout), lookup.look_up(credentials)).await;
-        let result = result
-            .map_err(|_| ProviderError::new(timeout_reason, format!("no response within {:.1?}", now.elapsed())))?;
-        drop(asking);
-        running.finish(result.as_ref().err());
-        result
+        let (backend, credentials) = (Arc::clone(&self.backend), credentials.clone());
+        let task = tokio::spawn(async move {
+            let _places = (permit, place);
+            backend
+                .ask((client, &credentials), deadline, Reason::BackendTimeout)
+                .await
+        });
+        match timeout_at(end, task).await {
+            Ok(ended) => ended.unwrap_or_else(|_| Err(unavailable("the lookup panicked"))),
+            Err(_) => Err(no_response(Reason::BackendTimeout, now)),
+        }
     }
 
     /// Identifies a client by user name or client ID, or by all inputs except the password.
@@ -180,6 +229,16 @@ impl<L: Lookup> BackendClient<L> {
         let others = self.inputs.iter().filter(|input| **input != Placeholder::Password);
         let others: Vec<_> = others.map(|input| input.value(credentials)).collect();
         self.hasher.hash_one(others)
+    }
+
+    /// Identifies a client. `None` if the lookup uses none of its values.
+    pub(in crate::backends) fn client_key(&self, credentials: &Credentials) -> Option<u64> {
+        let has_identity = self.inputs.iter().any(|input| *input != Placeholder::Password);
+        has_identity.then(|| self.client_id(credentials))
+    }
+
+    pub(in crate::backends) async fn test(&self) -> Result<(), ProviderError> {
+        self.backend.lookup.test().await
     }
 
     pub(in crate::backends) fn health(&self) -> Health {
@@ -245,7 +304,7 @@ mod tests {
     use futures_util::future::join_all;
     use tokio::time::Instant;
 
-    use super::{BackendClient, Lookup, LookupOutput, LookupTimeout, RemoteSettings, hash};
+    use super::{BackendClient, Lookup, LookupOutput, LookupTimeout, RemoteSettings, WaitBudget, hash};
     use crate::auth::{Credentials, ProviderError, Reason, TestClock};
     use crate::backends::template::Placeholder;
     use crate::backends::testing::{context, key};
@@ -310,6 +369,43 @@ mod tests {
         assert_eq!(error.reason, Reason::BackendTimeout, "{error}");
         assert!(started.elapsed() < TIMEOUT * 3 / 4, "{:?}", started.elapsed());
         assert_eq!(error_of(&client, "eve").await.reason, Reason::BackendUnavailable);
+    }
+
+    /// The error of a login with this deadline and one more authenticator. `None` if the deadline passes.
+    async fn reason_within(client: &BackendClient<Silent>, username: &str, wait: Duration) -> Option<Reason> {
+        let budget = WaitBudget::new(Instant::now(), Some(Instant::now() + wait), 1);
+        let error = tokio::time::timeout(wait, budget.apply(error_of(client, username))).await;
+        error.ok().map(|error| error.reason)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_first_login_at_a_hanging_backend_leaves_time_for_the_next_authenticator() {
+        for (callers, expected) in [(4000, 3000), (1000, 750)] {
+            let ((_, client), started) = (silent(8, 8), Instant::now());
+            let reason = reason_within(&client, "ann", Duration::from_millis(callers)).await;
+            assert_eq!(reason, Some(Reason::BackendTimeout));
+            assert_eq!(started.elapsed(), Duration::from_millis(expected));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_short_deadline_passes_a_backend_only_after_it_has_missed_its_own_timeout() {
+        let ((clock, client), short) = (silent(8, 8), Duration::from_millis(250));
+        for _ in 0..10 {
+            assert_eq!(reason_within(&client, "ann", short).await, None);
+        }
+        assert_eq!(client.usage().asking, 4, "half of the pool stays free");
+        clock.advance(TIMEOUT);
+        let _elapsed = tokio::time::timeout(TIMEOUT, pending::<()>()).await;
+        assert_eq!(reason_within(&client, "ann", short).await, Some(Reason::BackendTimeout));
+        assert_eq!(reason_within(&client, "bob", short).await, None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_login_that_spends_its_share_in_the_queue_does_not_pass_the_backend() {
+        let ((_, client), wait) = (silent(1, 1), Duration::from_secs(4));
+        let reasons = join_all(["ann", "bob"].map(|name| reason_within(&client, name, wait))).await;
+        assert_eq!(reasons, [Some(Reason::BackendTimeout), None]);
     }
 
     #[tokio::test(start_paused = true)]

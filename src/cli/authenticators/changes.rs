@@ -132,6 +132,7 @@ async fn confirm_new_warnings(client: &Client, changed: &Authenticator) -> anyho
     let changed = Authenticator {
         mechanism: stored.mechanism,
         backend: stored.backend,
+        timeout: changed.timeout.or(stored.timeout),
         ..changed.clone()
     };
     let mut warnings = request_test(client, changed, true).await?.warnings;

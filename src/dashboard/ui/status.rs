@@ -56,6 +56,7 @@ pub(crate) fn provider_pill(status: ProviderStatus) -> Markup {
         ProviderStatus::Connected => pill(Tone::Ok, "Ready"),
         ProviderStatus::Connecting => pill(Tone::Off, "Connecting"),
         ProviderStatus::Disconnected => pill(Tone::Error, "Down"),
+        ProviderStatus::Failing => pill(Tone::Error, "Failing"),
         ProviderStatus::Disabled => pill(Tone::Off, "Off"),
     }
 }

@@ -1,0 +1,123 @@
+//! How the timeouts of a caller, an authenticator and a lookup nest.
+
+use std::future::Future;
+use std::time::Duration;
+
+use serde::Deserialize as _;
+use serde_json::Value;
+use tokio::time::Instant;
+
+use super::resilience::{LookupTimeout, RemoteSettings};
+use crate::auth::AuthenticatorRecord;
+
+/// A backend gets at least this long. Otherwise a short deadline would get a client past a backend that works.
+const MIN_WAIT: Duration = Duration::from_millis(500);
+/// A backend gets this many times as long as each authenticator after it.
+const WEIGHT: u32 = 3;
+
+tokio::task_local! {
+    static BUDGET: WaitBudget;
+}
+
+/// How long a login may wait for a backend. It does not limit password hashes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct WaitBudget {
+    callers_deadline: Option<Instant>,
+    /// When the authenticator began, and its share of the caller's time. `None` if no other authenticator follows a failure.
+    share: Option<(Instant, Duration)>,
+}
+
+impl WaitBudget {
+    /// `followers` is the number of authenticators that are asked if this one fails.
+    pub(super) fn new(now: Instant, callers_deadline: Option<Instant>, followers: u32) -> Self {
+        let left = callers_deadline.filter(|_| followers > 0).map(|end| end - now);
+        Self {
+            callers_deadline,
+            share: left.map(|left| (now, left * WEIGHT / followers.saturating_add(WEIGHT))),
+        }
+    }
+
+    /// Runs a future for which [`Self::current`] returns this budget.
+    pub(super) fn apply<F: Future>(self, future: F) -> impl Future<Output = F::Output> {
+        BUDGET.scope(self, future)
+    }
+
+    pub(super) fn current() -> Self {
+        BUDGET.try_with(|budget| *budget).unwrap_or_default()
+    }
+
+    /// When the login must go on to the next authenticator. A backend that is known not to respond gets no minimum.
+    pub(super) fn end(self, is_silent: impl FnOnce() -> bool) -> Option<Instant> {
+        let (started, share) = self.share?;
+        let needs_minimum = share < MIN_WAIT && !is_silent();
+        Some(started + if needs_minimum { MIN_WAIT } else { share })
+    }
+
+    pub(super) const fn callers_deadline(self) -> Option<Instant> {
+        self.callers_deadline
+    }
+}
+
+/// Warns about timeouts in the settings that are longer than that of the authenticator. Defaults are left out, because the operator
+/// has not chosen them.
+pub(super) fn warnings(record: &AuthenticatorRecord) -> Vec<String> {
+    let settings: Value = serde_json::from_str(&record.settings).unwrap_or_default();
+    let (lookup, connect) = (*LookupTimeout::default(), *RemoteSettings::default().connect_timeout);
+    let warning = |(name, default): (&str, Duration)| {
+        let (given, limit) = (*LookupTimeout::deserialize(settings.get(name)?).ok()?, record.timeout);
+        (given > limit && given != default).then(|| {
+            format!(
+                "`{name}` is {given:?}, but logins end after the authenticator's `timeout` of {limit:?}: \
+                 raise that, or lower `{name}`"
+            )
+        })
+    };
+    let timeouts = [
+        ("query_timeout", lookup),
+        ("request_timeout", lookup),
+        ("connect_timeout", connect),
+    ];
+    timeouts.into_iter().filter_map(warning).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::backends::testing::record;
+
+    #[test]
+    fn a_backend_gets_most_of_the_callers_time_and_never_less_than_half_a_second() {
+        let now = Instant::now();
+        for (callers, followers, is_silent, expected) in [
+            (4000, 0, false, None),
+            (4000, 1, false, Some(3000)),
+            (4000, 3, false, Some(2000)),
+            (200, 1, false, Some(500)),
+            (200, 1, true, Some(150)),
+        ] {
+            let at = |millis| now + Duration::from_millis(millis);
+            let end = WaitBudget::new(now, Some(at(callers)), followers).end(|| is_silent);
+            assert_eq!(end, expected.map(at), "{callers} ms, {followers} followers");
+        }
+    }
+
+    #[test]
+    fn a_timeout_that_cannot_take_effect_gets_a_warning() {
+        for (seconds, settings, expected) in [
+            (5, json!({"request_timeout": 15}), "`request_timeout` is 15s"),
+            (1, json!({"query_timeout": "1500ms"}), "`query_timeout` is 1.5s"),
+            (5, json!({"connect_timeout": 30}), "`connect_timeout` is 30s"),
+            (15, json!({"request_timeout": 15}), ""),
+            (1, json!({"query_timeout": 5, "connect_timeout": 15}), ""),
+        ] {
+            let record = AuthenticatorRecord {
+                timeout: Duration::from_secs(seconds),
+                ..record("password_based", "http", &settings)
+            };
+            let warning = warnings(&record).concat();
+            assert_eq!(warning.split(',').next(), Some(expected), "{settings}");
+        }
+    }
+}
