@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
+use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use ipnet::IpNet;
@@ -15,14 +16,19 @@ use super::secrets::named_secrets;
 pub(super) static DENIED: ArcSwapOption<DeniedAddresses> = ArcSwapOption::const_empty();
 
 /// The settings of all backends that name a server.
-const SERVER_FIELDS: [&str; 6] = [
+const SERVER_FIELDS: [&str; 8] = [
     "/server",
     "/servers",
     "/url",
     "/endpoint",
     "/health_check",
     "/oauth2/token_endpoint",
+    "/proxy",
+    "/oauth2/proxy",
 ];
+
+/// How long a node tries to resolve the name of a server behind a proxy.
+const PROXIED_LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The allowed servers of each named secret.
 pub(super) type SecretHosts = BTreeMap<String, Vec<String>>;
@@ -60,6 +66,15 @@ pub(super) async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>
         .filter(|address| check_address(*address).map_err(|denied| error = denied).is_ok())
         .collect();
     if allowed.is_empty() { Err(error) } else { Ok(allowed) }
+}
+
+/// Checks a server behind a proxy. All its addresses must be allowed, because the proxy chooses. A name that this node cannot resolve
+/// passes: such networks are the reason for a proxy.
+pub(super) async fn check_proxied(host: &str, port: u16) -> io::Result<()> {
+    match tokio::time::timeout(PROXIED_LOOKUP_TIMEOUT, tokio::net::lookup_host((host, port))).await {
+        Ok(Ok(mut found)) => found.try_for_each(check_address),
+        _ => Ok(()),
+    }
 }
 
 /// The servers in the stored settings of an authenticator, as `host:port`.
@@ -147,6 +162,14 @@ mod tests {
                 false,
             ),
             (json!({"secret": "file:db/key"}), false),
+            (
+                json!({"url": "https://db", "proxy": "http://evil:1", "secrets": {"a": "file:db/key"}}),
+                false,
+            ),
+            (
+                json!({"url": "https://db", "oauth2": {"proxy": "http://evil:1", "client_secret": "file:db/key"}}),
+                false,
+            ),
         ] {
             assert_eq!(
                 check_secret_hosts(&hosts, &settings.to_string()).is_ok(),

@@ -87,6 +87,14 @@ enum UserSource {
     Http(Box<BackendClient<KeyLookup>>),
 }
 
+/// A server is asked about the name that the client proves, not about the user name of the connection.
+fn with_username(credentials: &Credentials, username: &str) -> Credentials {
+    Credentials {
+        username: username.to_owned(),
+        ..credentials.clone()
+    }
+}
+
 /// An open authenticator.
 struct ScramAuthenticator {
     key: AuthenticatorKey,
@@ -132,7 +140,7 @@ impl ScramAuthenticator {
         let result = if credentials.exchange.is_empty() {
             self.challenge(credentials, algorithm).await
         } else {
-            self.check_proof(credentials, algorithm)
+            self.check_proof(credentials, algorithm).await
         };
         result.or_else(ScramError::into_verdict)
     }
@@ -150,11 +158,7 @@ impl ScramAuthenticator {
                 user.map(|(user, revision)| (user, ChallengedUser::BuiltIn { revision }))
             }
             UserSource::Http(client) => {
-                // Looks up the name that the client will prove, not the user name of the connection.
-                let proven = Credentials {
-                    username: username.clone(),
-                    ..credentials.clone()
-                };
+                let proven = with_username(credentials, &username);
                 if let Some(missing) = client.missing_value(&proven) {
                     let why = format!("the client has no `{}`", missing.name());
                     return Ok(Verdict::Ignore(Rejection::new(Reason::MissingCredential, why)));
@@ -191,7 +195,7 @@ impl ScramAuthenticator {
             client_first_bare: client_first.bare,
             server_first: server_first.clone(),
         };
-        let exchange = exchange.seal(&shared_keys);
+        let exchange = exchange.seal_within_limit(&shared_keys);
         Ok(Verdict::Continue(Challenge {
             auth_data: server_first.into_bytes(),
             exchange: exchange.ok_or_else(|| unavailable("the exchange cannot be encrypted"))?,
@@ -199,7 +203,7 @@ impl ScramAuthenticator {
     }
 
     /// The second step. The exchange cannot be used again.
-    fn check_proof(&self, credentials: &Credentials, algorithm: Scram) -> Result<Verdict, ScramError> {
+    async fn check_proof(&self, credentials: &Credentials, algorithm: Scram) -> Result<Verdict, ScramError> {
         let shared_keys = self.shared_keys()?;
         let exchange = Exchange::open(&credentials.exchange, &shared_keys, self.context.clock.now())?;
         if exchange.chain == self.key.chain && exchange.authenticator != self.key.id {
@@ -239,9 +243,20 @@ impl ScramAuthenticator {
         ];
         let signature = keys.prove(signed.map(String::as_str).join(",").as_bytes(), &client_final.proof);
         // No proof fits the keys of an unknown user.
-        let (Some(signature), Some(user)) = (signature, user) else {
+        let (Some(signature), Some(mut user)) = (signature, user) else {
             return Err(ScramError::denied(Reason::ScramBadProof, "invalid-proof", ""));
         };
+        if matches!(exchange.user, ChallengedUser::FetchedKeys { .. }) {
+            let current = match &self.users {
+                UserSource::Http(client) => {
+                    let found = client.look_up(&with_username(credentials, &exchange.username)).await?;
+                    Option::clone(&found.output)
+                }
+                UserSource::BuiltIn => None,
+            };
+            let current = current.filter(|current| current.record == user.record);
+            user = current.ok_or(ScramError::bad_state("the user has changed since the exchange began"))?;
+        }
         self.admit(user, exchange.username, credentials, server_final(&signature))
     }
 
@@ -250,6 +265,14 @@ impl ScramAuthenticator {
         let challenged = match &exchange.user {
             ChallengedUser::Unknown => return Ok(None),
             ChallengedUser::Fetched(user) => return Ok(Some(user.clone())),
+            ChallengedUser::FetchedKeys { record } => {
+                return Ok(Some(ScramUser {
+                    record: record.clone(),
+                    // It cannot be admitted without the rest.
+                    is_disabled: true,
+                    identity: ClientIdentity::default(),
+                }));
+            }
             ChallengedUser::BuiltIn { revision } => *revision,
         };
         match self.built_in_user(&exchange.username) {
@@ -342,6 +365,23 @@ impl Provider for ScramAuthenticator {
                 ..health
             },
         }
+    }
+
+    fn test(&self) -> BoxFuture<'_, Result<(), ProviderError>> {
+        Box::pin(async {
+            match &self.users {
+                UserSource::BuiltIn => Ok(()),
+                UserSource::Http(client) => client.test().await,
+            }
+        })
+    }
+
+    fn client_key(&self, credentials: &Credentials) -> Option<u64> {
+        let UserSource::Http(client) = &self.users else {
+            return None;
+        };
+        let first = ClientFirst::parse(&credentials.auth_data).ok()?;
+        client.client_key(&with_username(credentials, &first.username))
     }
 
     fn usage(&self) -> BackendUsage {

@@ -5,14 +5,17 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use cluster_tests::auth_server::{AuthServer, Reply, Request};
 use cluster_tests::calls::{
-    BUILT_IN, authenticator_status, create_authenticator, create_user, credentials, list_nodes, login, message,
+    BUILT_IN, authenticator_status, create_authenticator, create_user, credentials, delete_authenticator, list_nodes,
+    login, message,
 };
 use cluster_tests::{Cluster, node_binary, wait_for};
 use futures_util::StreamExt as _;
 use portcullis::wire::Client;
 use portcullis::wire::pb::v1;
 use portcullis::wire::pb::v1::authenticator_status::Status;
-use serde_json::json;
+use serde_json::{Value, json};
+
+use super::cli::ask;
 
 const HTTP: &str = "password_based:http";
 /// Longest delay because of a node that does not respond.
@@ -157,7 +160,136 @@ async fn metrics_settings_tests_and_caches_cover_every_node() -> Result<()> {
     metrics_of_all_nodes_are_summed_and_can_be_reset(&cluster).await?;
     a_settings_test_runs_on_every_node_and_stores_nothing(&cluster).await?;
     caches_are_purged_on_every_node(&cluster).await?;
+    failures_of_many_clients_are_shown_on_every_node(&cluster).await?;
     cluster.passed()
+}
+
+fn http_authenticator(id: &str, url: &str) -> Value {
+    json!({
+        "id": id, "mechanism": "password_based", "backend": "http",
+        "settings": {"method": "post", "url": url, "body": {"username": "${username}"}},
+    })
+}
+
+async fn test_on_first_node(client: &Client, authenticator: &Value) -> Result<v1::NodeTest> {
+    let request: v1::TestAuthenticatorRequest = message(json!({ "authenticator": authenticator }))?;
+    let nodes = client.authenticators().test(request).await?.into_inner().nodes;
+    nodes.into_iter().next().context("no node")
+}
+
+async fn failures_of_many_clients_are_shown_on_every_node(cluster: &Cluster) -> Result<()> {
+    let server = AuthServer::start(|_| Reply::status("503 Service Unavailable")).await?;
+    let (observer, client) = (cluster.client(1).await?, cluster.client(2).await?);
+    let authenticator = http_authenticator("balancer", &server.url());
+    let tested = test_on_first_node(&client, &authenticator).await?;
+    ensure!(
+        tested.status() == Status::Failing && tested.error.contains("status 503"),
+        "{tested:?}"
+    );
+    delete_authenticator(&client, HTTP).await?;
+    create_authenticator(&client, authenticator).await?;
+    cluster.agree().await?;
+    let is_connected = |found: &v1::AuthenticatorStatus| found.status() == Status::Connected;
+    wait_for_status(&client, "balancer", "the first probes", is_connected).await?;
+    for _ in 0..10 {
+        login(&client, "one client", "pw").await?;
+    }
+    ensure!(is_connected(&authenticator_status(&client, "balancer").await?));
+
+    for number in 0..10 {
+        login(&client, &format!("client {number}"), "pw").await?;
+    }
+    wait_for_status(&observer, "balancer", "the report of the failures", |found| {
+        node_status(found, 2)
+            .is_ok_and(|node| node.status() == Status::Failing && node.error == "the server returned status 503")
+    })
+    .await?;
+    for command in ["status", "doctor"] {
+        let output = ask(cluster, 1, &["--output", "json", command], "").await?;
+        let text = String::from_utf8([output.stdout, output.stderr].concat())?;
+        ensure!(
+            !output.status.success() && text.contains("failing: the server returned status 503"),
+            "{text}"
+        );
+    }
+    let metrics = reqwest::get(format!("http://{}/metrics", cluster.node(2)?.http)).await?;
+    let metrics = metrics.text().await?;
+    let is_failing = |line: &str| line.starts_with("portcullis_backend_failing{") && line.ends_with(" 1");
+    ensure!(
+        metrics.lines().filter(|line| is_failing(line)).count() == 1,
+        "{metrics}"
+    );
+
+    server.decide(|_| Reply::status("401 Unauthorized"));
+    assert_eq!(
+        login(&client, "client 1", "pw").await?.reason(),
+        v1::Reason::BadUsernameOrPassword
+    );
+    wait_for_status(&observer, "balancer", "the end of the failures", is_connected).await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn timeouts_nest_and_proxies_reach_no_forbidden_address() -> Result<()> {
+    let cluster = Cluster::start(node_binary!(), 1).await?;
+    let client = cluster.client(1).await?;
+    a_hanging_backend_leaves_time_for_the_next_authenticator(&client).await?;
+    a_proxy_gets_no_forbidden_request_and_no_stored_secret(&client, cluster.node(1)?.http.port()).await?;
+    cluster.passed()
+}
+
+async fn a_hanging_backend_leaves_time_for_the_next_authenticator(client: &Client) -> Result<()> {
+    let server = AuthServer::start(|_| Reply::Silence).await?;
+    create_user(client, "ada", "lovelace").await?;
+    let mut authenticator = http_authenticator("hanging", &server.url());
+    (authenticator["timeout"], authenticator["settings"]["request_timeout"]) = ("30s".into(), "40s".into());
+    let warnings = create_authenticator(client, authenticator).await?.warnings;
+    let to_the_front: v1::MoveAuthenticatorRequest = message(json!({"id": "hanging", "front": true}))?;
+    client.authenticators().r#move(to_the_front).await?;
+    let mut request = tonic::Request::new(credentials("ada", "lovelace"));
+    request.set_timeout(Duration::from_secs(6));
+    let response = client.login().authenticate(request).await?.into_inner();
+    assert_eq!(
+        (response.decision(), &*response.authenticator),
+        (v1::Decision::Allow, BUILT_IN)
+    );
+    ensure!(warnings.concat().contains("`request_timeout` is 40s"), "{warnings:?}");
+    ensure!(warnings.concat().contains("`adapters.timeout_ms`"), "{warnings:?}");
+    Ok(())
+}
+
+async fn a_proxy_gets_no_forbidden_request_and_no_stored_secret(client: &Client, own_port: u16) -> Result<()> {
+    let allow = || AuthServer::start(|_| Reply::status("204 No Content"));
+    let (server, proxy) = (allow().await?, allow().await?);
+    let (by_address, by_name) = (
+        format!("http://127.0.0.1:{own_port}"),
+        format!("http://localhost:{own_port}"),
+    );
+    for (url, via) in [
+        (&by_address, &proxy.url()),
+        (&by_name, &proxy.url()),
+        (&server.url(), &by_address),
+    ] {
+        let mut authenticator = http_authenticator("proxied", url);
+        authenticator["settings"]["proxy"] = via.as_str().into();
+        let tested = test_on_first_node(client, &authenticator).await?;
+        ensure!(
+            tested.error.contains("a port of this node"),
+            "{url} via {via}: {tested:?}"
+        );
+    }
+    let mut authenticator = http_authenticator("proxied", &server.url());
+    authenticator["settings"]["headers"] = json!({"x-key": "a secret"});
+    create_authenticator(client, authenticator.clone()).await?;
+    authenticator["settings"]["headers"] = json!({"x-key": "******"});
+    authenticator["settings"]["proxy"] = proxy.url().into();
+    let refused = test_on_first_node(client, &authenticator).await.unwrap_err();
+    ensure!(
+        refused.to_string().contains("because the proxy has changed"),
+        "{refused}"
+    );
+    ensure!(proxy.requests().is_empty(), "{:?}", proxy.requests());
+    Ok(())
 }
 
 async fn a_settings_test_runs_on_every_node_and_stores_nothing(cluster: &Cluster) -> Result<()> {

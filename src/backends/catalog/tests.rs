@@ -145,7 +145,8 @@ fn unverified_tls_is_warned_of_where_it_is_used() {
     let http = |url: &str| {
         let ssl = json!({"verify": "verify_none"});
         let oauth2 = json!({"enable": true, "token_endpoint": url, "client_id": "c", "client_secret": "s", "ssl": ssl});
-        let settings = json!({"method": "post", "url": url, "ssl": ssl, "oauth2": oauth2});
+        let settings =
+            json!({"method": "post", "url": url, "body": {"u": "${username}"}, "ssl": ssl, "oauth2": oauth2});
         warned("password_based", "http", &settings)
     };
     let warnings = http("https://idp.test/");

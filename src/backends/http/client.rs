@@ -17,6 +17,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
+use super::proxy::ProxySettings;
 use crate::auth::{ProviderError, Reason};
 use crate::backends::address::Address;
 use crate::backends::egress;
@@ -24,6 +25,9 @@ use crate::backends::ssl::Ssl;
 use crate::net::deepest_cause;
 
 pub(in crate::backends) const JSON: &str = "application/json";
+/// A cancelled request does not close an HTTP/2 connection. So a ping tests a connection that has requests and is silent for this long.
+const PING_INTERVAL: Duration = Duration::from_secs(1);
+const PING_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A client of one server.
 pub(in crate::backends) struct HttpClient {
@@ -37,7 +41,7 @@ impl HttpClient {
     pub(in crate::backends) fn new(
         mut url: Url,
         mut headers: HeaderMap,
-        ssl: &Ssl,
+        (ssl, proxy): (&Ssl, &ProxySettings),
         secrets_dir: &Path,
         configure: impl FnOnce(ClientBuilder) -> ClientBuilder,
     ) -> Result<Self, String> {
@@ -45,11 +49,17 @@ impl HttpClient {
         let mut builder = Client::builder()
             .no_proxy()
             .referer(false)
+            .http2_keep_alive_interval(PING_INTERVAL)
+            .http2_keep_alive_timeout(PING_TIMEOUT)
             .user_agent(concat!("portcullis/", env!("CARGO_PKG_VERSION")))
             .redirect(Policy::none());
         builder = ssl.material(secrets_dir)?.apply(builder).map_err(no_tls)?;
-        let port = url.port_or_known_default().unwrap_or_default();
-        builder = builder.dns_resolver(Arc::new(HostResolver(Address { host: host(&url), port })));
+        let route = Route::new(&url, ssl, proxy)?;
+        let port = route.server.port;
+        if let Some(address) = &route.proxy {
+            builder = builder.proxy(proxy.open(address.port, secrets_dir)?);
+        }
+        builder = builder.dns_resolver(Arc::new(route));
         let server_name = &ssl.server_name_indication;
         if !server_name.is_empty() {
             // reqwest verifies the host of the URL. So the URL gets the expected name, which resolves to the addresses of the host.
@@ -88,20 +98,46 @@ fn host(url: &Url) -> String {
     url.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned()
 }
 
-/// Resolves every name to the addresses of this host.
-struct HostResolver(Address);
+pub(super) fn address_of(url: &Url) -> Address {
+    Address {
+        host: host(url),
+        port: url.port_or_known_default().unwrap_or_default(),
+    }
+}
 
-impl Resolve for HostResolver {
+/// The way to a server.
+#[derive(Clone)]
+struct Route {
+    server: Address,
+    proxy: Option<Address>,
+}
+
+impl Route {
+    fn new(url: &Url, ssl: &Ssl, proxy: &ProxySettings) -> Result<Self, String> {
+        Ok(Self {
+            server: address_of(url),
+            proxy: proxy.address(ssl).map_err(|why| format!("`proxy` {why}"))?,
+        })
+    }
+
+    /// The addresses to connect to. Fails if the server or the proxy is forbidden.
+    async fn first_hop(&self) -> io::Result<Vec<SocketAddr>> {
+        let Some(proxy) = &self.proxy else {
+            return self.server.resolve().await;
+        };
+        egress::check_proxied(&self.server.host, self.server.port).await?;
+        proxy.resolve().await
+    }
+}
+
+/// Resolves every name to the first hop.
+impl Resolve for Route {
     fn resolve(&self, _name: Name) -> Resolving {
-        let host = self.0.clone();
+        let route = self.clone();
         Box::pin(async move {
             // Port zero keeps the port of the URL.
-            let addresses = host
-                .resolve()
-                .await?
-                .into_iter()
-                .map(|address| SocketAddr::new(address.ip(), 0));
-            Ok(Box::new(addresses) as Addrs)
+            let addresses = route.first_hop().await?.into_iter();
+            Ok(Box::new(addresses.map(|address| SocketAddr::new(address.ip(), 0))) as Addrs)
         })
     }
 }
@@ -158,11 +194,10 @@ pub(in crate::backends) async fn read_body(mut response: Response, max_length: u
     Ok(body)
 }
 
-/// Checks that a server can be reached, without sending a login.
+/// Checks that a server or its proxy can be reached, without sending a login.
 pub(super) struct HealthCheck {
-    host: String,
-    port: u16,
-    /// For https.
+    route: Route,
+    /// For https without a proxy.
     tls: Option<(TlsConnector, ServerName<'static>)>,
     connect_timeout: Duration,
     /// Sends the request of the `health_check` setting.
@@ -173,15 +208,15 @@ impl HealthCheck {
     /// Reads files, so it must not run on an async thread. Does not connect.
     pub(super) fn new(
         server: &Url,
-        ssl: &Ssl,
+        (ssl, proxy): (&Ssl, &ProxySettings),
         secrets_dir: &Path,
         connect_timeout: Duration,
         client: Option<HttpClient>,
     ) -> Result<Self, String> {
-        let host = host(server);
-        let tls = if server.scheme() == "https" {
+        let route = Route::new(server, ssl, proxy)?;
+        let tls = if server.scheme() == "https" && route.proxy.is_none() {
             let name = match ssl.server_name_indication.as_str() {
-                "" => host.clone(),
+                "" => host(server),
                 name => name.to_owned(),
             };
             let config = Arc::new(ssl.material(secrets_dir)?.client_config()?);
@@ -191,8 +226,7 @@ impl HealthCheck {
             None
         };
         Ok(Self {
-            host,
-            port: server.port_or_known_default().unwrap_or_default(),
+            route,
             tls,
             connect_timeout,
             client,
@@ -223,7 +257,7 @@ impl HealthCheck {
 
     async fn connect(&self) -> io::Result<()> {
         // Tries all addresses at once, because one reachable address is enough for logins.
-        let addresses = egress::resolve(&self.host, self.port).await?.into_iter();
+        let addresses = self.route.first_hop().await?.into_iter();
         let attempts: Vec<_> = addresses.map(|address| Box::pin(TcpStream::connect(address))).collect();
 
         let (stream, _others) = select_ok(attempts).await?;

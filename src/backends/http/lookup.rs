@@ -1,25 +1,31 @@
 //! Asks an HTTP server about clients.
 
 use std::path::Path;
+use std::time::Instant;
 
-use reqwest::header::{AUTHORIZATION, HeaderMap};
+use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue, WWW_AUTHENTICATE};
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use serde_json::{Map, Value};
 
 use super::client::{BodyError, HealthCheck, HttpClient, describe, is_json, media_type, read_body};
-use super::oauth2::TokenSource;
+use super::oauth2::TokenEndpoint;
 use super::settings::{BodyFormat, FORM, HttpBackendSettings, HttpMethod, resolve_headers};
 use super::template::{EncodingError, UrlTemplate, render_form, render_header, render_json};
-use crate::auth::{AuthenticatorKey, Credentials, LoginTrace, ProviderError, Reason, Rejection, Verdict};
+use super::tokens::TokenSource;
+use crate::auth::{AuthenticatorKey, Credentials, LoginTrace, ProviderError, Reason, Rejection, Secret, Verdict};
 use crate::backends::account::{bad_response, identity};
 use crate::backends::backend::{BackendSettings, Context, Opened, unavailable};
 use crate::backends::json::{self, JsonError};
 use crate::backends::remote::{LookupResult, RemoteProvider, note_found};
 use crate::backends::resilience::Lookup;
-use crate::backends::template::{Placeholder, Template, distinct};
+use crate::backends::template::Placeholder;
 
 /// Maximum length of a response, in bytes.
 const MAX_RESPONSE: usize = 64 << 10;
+/// How often a request is repeated if its connection breaks. A server can close an idle connection just as a request arrives.
+const RETRIES: usize = 2;
+/// The names of the made-up client in a test of the settings.
+const TEST_CLIENT: &str = "portcullis-test";
 
 impl BackendSettings for HttpBackendSettings {
     fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened {
@@ -34,6 +40,7 @@ impl BackendSettings for HttpBackendSettings {
         let mut warnings = self.ssl.warnings("ssl", is_https(&self.url));
         warnings.extend(self.oauth2.ssl.warnings("oauth2.ssl", is_oauth2_https));
         warnings.extend(self.readable_secrets());
+        warnings.extend(self.placeholder_warnings());
         warnings
     }
 }
@@ -50,7 +57,8 @@ impl Lookup for HttpLookup {
 
     async fn look_up(&self, credentials: &Credentials) -> Result<LookupResult, ProviderError> {
         let response = match self.0.send(credentials).await? {
-            Ok(response) => response,
+            Ok(Some(response)) => response,
+            Ok(None) => return Ok(LookupResult::Unknown),
             Err(EncodingError(why)) => {
                 let denied = Rejection::new(Reason::NotAuthorized, why);
                 return Ok(LookupResult::Decided(Verdict::Deny(denied)));
@@ -71,6 +79,36 @@ impl Lookup for HttpLookup {
     async fn probe(&self) -> Result<(), ProviderError> {
         self.0.probe().await
     }
+
+    async fn test(&self) -> Result<(), ProviderError> {
+        look_up_test_client(self).await
+    }
+}
+
+/// Asks the server about a client that it cannot know. Any decision passes.
+pub(in crate::backends) async fn look_up_test_client(lookup: &impl Lookup) -> Result<(), ProviderError> {
+    let name = || TEST_CLIENT.to_owned();
+    let attributes = lookup.inputs().into_iter().filter_map(|input| match input {
+        Placeholder::ClientAttr(attribute) => Some((attribute, name())),
+        _ => None,
+    });
+    let credentials = Credentials {
+        listener: name(),
+        client_id: name(),
+        username: name(),
+        password: Some(Secret::new(uuid::Uuid::new_v4().to_string())),
+        peer_host: "127.0.0.1".to_owned(),
+        peer_port: 49152,
+        cert_common_name: name(),
+        cert_subject: format!("CN={TEST_CLIENT}"),
+        zone: name(),
+        client_attrs: attributes.collect(),
+        ..Credentials::default()
+    };
+    lookup.look_up(&credentials).await.map(drop).map_err(|error| {
+        let why = format!("looking up the made-up client `{TEST_CLIENT}` failed: {}", error.detail);
+        ProviderError::new(error.reason, why)
+    })
 }
 
 pub(in crate::backends) struct HttpRequests {
@@ -90,14 +128,18 @@ impl HttpRequests {
     fn open(mut settings: HttpBackendSettings, secrets_dir: &Path) -> Result<Self, String> {
         settings.read_secrets(secrets_dir)?;
         let HttpBackendSettings {
-            ssl, oauth2, remote, ..
+            ssl,
+            proxy,
+            oauth2,
+            remote,
+            ..
         } = &settings;
         let url = settings.url_template()?;
         let (connect_timeout, request_timeout) = (*remote.connect_timeout, *settings.request_timeout);
         let idle_timeout = *settings.max_inactive;
         let max_idle = if idle_timeout.is_zero() { 0 } else { remote.pool_size };
         let headers = resolve_headers(&settings.named_headers, secrets_dir)?;
-        let client = HttpClient::new(url.origin.clone(), headers, ssl, secrets_dir, |builder| {
+        let client = HttpClient::new(url.origin.clone(), headers, (ssl, proxy), secrets_dir, |builder| {
             builder
                 .connect_timeout(connect_timeout)
                 .timeout(request_timeout)
@@ -109,16 +151,16 @@ impl HttpRequests {
             text => Some(HttpClient::new(
                 url.health_check(text)?,
                 HeaderMap::new(),
-                ssl,
+                (ssl, proxy),
                 secrets_dir,
                 |builder| builder.timeout(request_timeout).pool_max_idle_per_host(0),
             )?),
         };
-        let tokens = oauth2.enable.then(|| TokenSource::new(oauth2, secrets_dir));
+        let tokens = oauth2.enable.then(|| TokenEndpoint::new(oauth2, proxy, secrets_dir));
         Ok(Self {
             client,
-            tokens: tokens.transpose()?,
-            health_check: HealthCheck::new(&url.origin, ssl, secrets_dir, connect_timeout, health_check)?,
+            tokens: tokens.transpose()?.map(TokenSource::new),
+            health_check: HealthCheck::new(&url.origin, (ssl, proxy), secrets_dir, connect_timeout, health_check)?,
             url,
             settings,
         })
@@ -134,28 +176,74 @@ impl HttpRequests {
 
     /// Placeholders of the request.
     pub(in crate::backends) fn inputs(&self) -> Vec<Placeholder> {
-        let headers = self.settings.header_templates.iter().map(|(_, template)| template);
-        let fields = self.settings.body_templates.iter().map(|(_, template)| template);
-        let templates = [&self.url.path, &self.url.query]
-            .into_iter()
-            .chain(headers)
-            .chain(fields);
-        distinct(templates.flat_map(Template::placeholders))
+        self.settings.inputs(&self.url)
     }
 
-    /// Sends a request about a client. The inner error is caused by its values.
+    /// Sends a request about a client. `None` if the server does not know it. The inner error is caused by its values.
     pub(in crate::backends) async fn send(
         &self,
         credentials: &Credentials,
-    ) -> Result<Result<Response, EncodingError>, ProviderError> {
-        let mut request = match self.build(credentials) {
+    ) -> Result<Result<Option<Response>, EncodingError>, ProviderError> {
+        let request = match self.build(credentials) {
             Ok(request) => request,
             Err(error) => return Ok(Err(error)),
         };
-        if let Some(tokens) = &self.tokens {
-            request = request.header(AUTHORIZATION, tokens.authorization().await?);
+        let response = match &self.tokens {
+            Some(tokens) => self.send_with_token(&request, tokens).await?,
+            None => self.send_with(&request, None).await?,
+        };
+        let status = response.status().as_u16();
+        if matches!(status, 401 | 403 | 404) {
+            credentials
+                .trace
+                .note(|| format!("the server returned status {status}"));
+            // A connection with an unread body would be closed.
+            let _unused = read_body(response, MAX_RESPONSE).await;
+            return Ok(Ok(None));
         }
-        request.send().await.map(Ok).map_err(provider_error)
+        Ok(Ok(Some(response)))
+    }
+
+    /// Status 401 can concern the access token or the client. It concerns the client if a new token gets it too, without a challenge.
+    async fn send_with_token(&self, request: &RequestBuilder, tokens: &TokenSource) -> Result<Response, ProviderError> {
+        let token = tokens.authorization().await?;
+        let mut response = self.send_with(request, Some(&token)).await?;
+        if response.status() == StatusCode::UNAUTHORIZED {
+            let replacement = tokens.replacement(&token).await?;
+            if replacement != token {
+                response = self.send_with(request, Some(&replacement)).await?;
+            }
+        }
+        match (response.status(), bearer_challenge(&response)) {
+            (StatusCode::UNAUTHORIZED, Some(_)) => Err(bad_response(
+                "the server refuses a new access token (status 401): check `oauth2`",
+            )),
+            (StatusCode::FORBIDDEN, Some(challenge)) if challenge.contains("error=") => Err(bad_response(
+                "the server refuses the access token (status 403): check `oauth2.scope`",
+            )),
+            _ => Ok(response),
+        }
+    }
+
+    async fn send_with(
+        &self,
+        request: &RequestBuilder,
+        token: Option<&HeaderValue>,
+    ) -> Result<Response, ProviderError> {
+        let (started, mut retries) = (Instant::now(), 0..RETRIES);
+        loop {
+            let mut request = request
+                .try_clone()
+                .ok_or_else(|| unavailable("the request is not valid"))?;
+            if let Some(token) = token {
+                request = request.header(AUTHORIZATION, token);
+            }
+            let has_time = || started.elapsed() < *self.settings.request_timeout;
+            match request.send().await {
+                Err(error) if !error.is_connect() && has_time() && retries.next().is_some() => {}
+                sent => return sent.map_err(provider_error),
+            }
+        }
     }
 
     fn build(&self, credentials: &Credentials) -> Result<RequestBuilder, EncodingError> {
@@ -185,6 +273,14 @@ impl HttpRequests {
         }
         Ok(request.headers(headers))
     }
+}
+
+/// The challenge with which a server refuses an access token, in lower case (RFC 6750 §3).
+fn bearer_challenge(response: &Response) -> Option<String> {
+    let challenges = response.headers().get_all(WWW_AUTHENTICATE).iter();
+    let mut challenges = challenges.filter_map(|value| Some(value.to_str().ok()?.to_ascii_lowercase()));
+    let is_bearer = |part: &str| part.split_whitespace().next() == Some("bearer");
+    challenges.find(|challenge| challenge.split(',').any(is_bearer))
 }
 
 /// Reads a JSON object or a form. `None` for status 204. The trace gets the names of the fields.

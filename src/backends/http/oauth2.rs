@@ -1,18 +1,21 @@
 //! OAuth 2.0 client credentials for HTTP backends (RFC 6749 §4.4).
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
-use reqwest::header::{ACCEPT, CONTENT_TYPE, HeaderMap, HeaderValue};
+use percent_encoding::percent_encode;
+use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
 use reqwest::{Method, StatusCode};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
-use tokio::sync::Mutex;
+use serde_json::{Map, Value};
 
 use super::client::{HttpClient, JSON, describe, parse_url, read_body};
-use crate::auth::{ProviderError, Secret};
-use crate::backends::backend::unavailable;
+use super::proxy::{ProxySettings, basic_authorization};
+use super::settings::FORM;
+use super::template::ENCODED;
+use crate::auth::Secret;
 use crate::backends::json;
 use crate::backends::secrets::SecretSource;
 use crate::backends::ssl::Ssl;
@@ -20,12 +23,8 @@ use crate::fields::{BoundedDuration, Fields, Violation, nested};
 
 /// Maximum length of a response, in bytes.
 const MAX_RESPONSE: usize = 64 << 10;
-/// Lifetime of tokens without `expires_in`.
-const DEFAULT_LIFETIME: Duration = Duration::from_secs(15);
-/// No token is used for longer, whatever its `expires_in`.
-const MAX_LIFETIME: Duration = Duration::from_secs(86_400);
-/// How long an error is returned without another request.
-const ERROR_LIFETIME: Duration = Duration::from_secs(1);
+/// Maximum length of an error code that is shown, in bytes.
+const MAX_ERROR_CODE: usize = 40;
 
 /// # OAuth 2.0
 /// Sends an access token with each request.
@@ -50,6 +49,8 @@ pub(super) struct OAuth2Settings {
     /// # TLS
     #[serde(deserialize_with = "nested")]
     pub(super) ssl: Ssl,
+    #[serde(flatten)]
+    proxy: ProxySettings,
 }
 
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -75,96 +76,122 @@ impl Fields for OAuth2Settings {
         {
             violations.push(Violation::new("token_endpoint", why));
         }
+        self.proxy.check(&self.ssl, violations);
     }
 }
 
 impl OAuth2Settings {
-    fn form(&self, secret: &Secret) -> String {
-        let mut form = form_urlencoded::Serializer::new(String::new());
-        form.append_pair("grant_type", "client_credentials")
-            .append_pair("client_id", &self.client_id)
-            .append_pair("client_secret", &String::from_utf8_lossy(secret.expose()));
-        if !self.scope.is_empty() {
-            form.append_pair("scope", &self.scope);
-        }
-        form.finish()
+    /// The proxy for the token endpoint: its own, or else that of the authenticator.
+    pub(super) fn proxy_or<'a>(&'a self, shared: &'a ProxySettings) -> &'a ProxySettings {
+        if self.proxy.is_set() { &self.proxy } else { shared }
     }
 }
 
-/// Access tokens of one authenticator. One request fetches a token while the others wait.
-pub(super) struct TokenSource {
+/// The server that issues access tokens.
+pub(super) struct TokenEndpoint {
     client: HttpClient,
     settings: OAuth2Settings,
     secrets_dir: PathBuf,
-    cached: Mutex<Option<CachedToken>>,
+    /// Whether the secret was last accepted with Basic authentication, and not in the body.
+    uses_basic: AtomicBool,
 }
 
-struct CachedToken {
-    /// The value of the header, or why there is none.
-    authorization: Result<HeaderValue, ProviderError>,
-    expires: Instant,
-}
+/// The status and the JSON object of a response, if it has one.
+struct TokenResponse(StatusCode, Option<Map<String, Value>>);
 
-impl TokenSource {
+impl TokenEndpoint {
     /// Reads files, so it must not run on an async thread. Does not connect.
-    pub(super) fn new(settings: &OAuth2Settings, secrets_dir: &Path) -> Result<Self, String> {
-        let endpoint = parse_url(&settings.token_endpoint)?;
-        let client = HttpClient::new(endpoint, HeaderMap::new(), &settings.ssl, secrets_dir, |builder| {
+    pub(super) fn new(settings: &OAuth2Settings, proxy: &ProxySettings, secrets_dir: &Path) -> Result<Self, String> {
+        let (endpoint, route) = (
+            parse_url(&settings.token_endpoint)?,
+            (&settings.ssl, settings.proxy_or(proxy)),
+        );
+        let client = HttpClient::new(endpoint, HeaderMap::new(), route, secrets_dir, |builder| {
             builder.timeout(*settings.timeout).pool_max_idle_per_host(0)
         })?;
         Ok(Self {
             client,
             settings: settings.clone(),
             secrets_dir: secrets_dir.to_owned(),
-            cached: Mutex::new(None),
+            uses_basic: AtomicBool::new(false),
         })
     }
 
-    /// The value of the `authorization` header.
-    pub(super) async fn authorization(&self) -> Result<HeaderValue, ProviderError> {
-        let mut cached = self.cached.lock().await;
-        if let Some(token) = cached.as_ref().filter(|token| Instant::now() < token.expires) {
-            return token.authorization.clone();
+    /// Returns the value of the `authorization` header, and the lifetime of its token if the server names one.
+    pub(super) async fn fetch(&self) -> Result<(HeaderValue, Option<Duration>), String> {
+        let secret = self.settings.client_secret.resolve(&self.secrets_dir)?;
+        let uses_basic = self.uses_basic.load(Ordering::Relaxed);
+        let first = self.request(&secret, uses_basic).await?;
+        if !matches!(first.0.as_u16(), 400 | 401 | 403) {
+            return first.token();
         }
-        let (authorization, lifetime) = match self.fetch().await {
-            Ok((authorization, lifetime)) => (Ok(authorization), lifetime),
-            Err(why) => (
-                Err(unavailable(format!("cannot fetch an access token: {why}"))),
-                ERROR_LIFETIME,
-            ),
-        };
-        *cached = Some(CachedToken {
-            authorization: authorization.clone(),
-            expires: Instant::now() + lifetime,
-        });
-        authorization
+        // Many servers accept only one of the two methods of RFC 6749 §2.3.1.
+        let second = self.request(&secret, !uses_basic).await?;
+        if second.0 == StatusCode::OK {
+            self.uses_basic.store(!uses_basic, Ordering::Relaxed);
+        } else if first.error_code().is_some_and(|code| code != "invalid_client") {
+            return first.token();
+        }
+        second.token()
     }
 
-    /// Fetches a token. It is used for three quarters of its lifetime.
-    async fn fetch(&self) -> Result<(HeaderValue, Duration), String> {
-        let secret = self.settings.client_secret.resolve(&self.secrets_dir)?;
-        let request = self
-            .client
-            .request(Method::POST)
-            .header(ACCEPT, JSON)
-            .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
-            .body(self.settings.form(&secret));
-        let response = request.send().await.map_err(describe)?;
-        if response.status() != StatusCode::OK {
-            return Err(format!("the server returned status {}", response.status().as_u16()));
+    async fn request(&self, secret: &Secret, uses_basic: bool) -> Result<TokenResponse, String> {
+        let OAuth2Settings { client_id, scope, .. } = &self.settings;
+        let mut request = self.client.request(Method::POST).header(ACCEPT, JSON);
+        let secret_text = String::from_utf8_lossy(secret.expose());
+        let mut fields = vec![("grant_type", "client_credentials")];
+        if uses_basic {
+            let [id, secret] =
+                [client_id.as_bytes(), secret.expose()].map(|part| percent_encode(part, ENCODED).to_string());
+            request = request.header(AUTHORIZATION, basic_authorization(id.as_bytes(), secret.as_bytes())?);
+        } else {
+            fields.extend([("client_id", client_id.as_str()), ("client_secret", &*secret_text)]);
         }
-        let body = read_body(response, MAX_RESPONSE)
-            .await
-            .map_err(|error| error.to_string())?;
-        let response = json::object(&body).map_err(|_| "the response is not a JSON object")?;
-        let token = response.get("access_token").and_then(Value::as_str).unwrap_or_default();
+        if !scope.is_empty() {
+            fields.push(("scope", scope.as_str()));
+        }
+        let form = form_urlencoded::Serializer::new(String::new())
+            .extend_pairs(fields)
+            .finish();
+        let response = request.header(CONTENT_TYPE, FORM).body(form).send().await;
+        let response = response.map_err(describe)?;
+        let status = response.status();
+        match read_body(response, MAX_RESPONSE).await {
+            Err(error) if status == StatusCode::OK => Err(error.to_string()),
+            body => Ok(TokenResponse(
+                status,
+                body.ok().and_then(|body| json::object(&body).ok()),
+            )),
+        }
+    }
+}
+
+impl TokenResponse {
+    /// The code of RFC 6749 §5.2. Descriptions are not shown, because they can quote the secret.
+    fn error_code(&self) -> Option<&str> {
+        let code = self.1.as_ref()?.get("error")?.as_str()?;
+        let is_code = code.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
+        (is_code && code.len() <= MAX_ERROR_CODE).then_some(code)
+    }
+
+    fn token(&self) -> Result<(HeaderValue, Option<Duration>), String> {
+        if self.0 != StatusCode::OK {
+            let code = self.error_code().map(|code| format!(" (`{code}`)")).unwrap_or_default();
+            return Err(format!("the server returned status {}{code}", self.0.as_u16()));
+        }
+        let fields = self.1.as_ref().ok_or("the response is not a JSON object")?;
+        let token = fields.get("access_token").and_then(Value::as_str).unwrap_or_default();
         let authorization = HeaderValue::from_str(&format!("Bearer {token}")).ok();
         let mut authorization = authorization
             .filter(|_| !token.is_empty())
             .ok_or("the response has no `access_token`")?;
         authorization.set_sensitive(true);
-        let lifetime = response.get("expires_in").and_then(Value::as_u64);
-        let lifetime = lifetime.map_or(DEFAULT_LIFETIME, Duration::from_secs).min(MAX_LIFETIME);
-        Ok((authorization, lifetime.mul_f64(0.75)))
+        // Some issuers send the number as text.
+        let seconds = fields.get("expires_in");
+        let seconds = seconds.and_then(|seconds| seconds.as_f64().or_else(|| seconds.as_str()?.parse().ok()));
+        Ok((
+            authorization,
+            seconds.map(|seconds| Duration::from_secs(seconds as u64)),
+        ))
     }
 }

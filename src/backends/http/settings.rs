@@ -11,12 +11,14 @@ use serde_json::{Map, Value, json};
 
 use super::client::JSON;
 use super::oauth2::OAuth2Settings;
+use super::proxy::ProxySettings;
 use super::template::{ENCODED, UrlTemplate};
 use crate::auth::Secret;
+use crate::backends::placeholders::{constant_warning, foreign_warning};
 use crate::backends::resilience::{LookupTimeout, RemoteSettings};
 use crate::backends::secrets::SecretSource;
 use crate::backends::ssl::Ssl;
-use crate::backends::template::Template;
+use crate::backends::template::{Placeholder, Template, distinct};
 use crate::fields::{BoundedDuration, Fields, KEEPS_SECRETS, Violation, ignored, marked, nested, required};
 
 /// Headers that follow from the URL and the body.
@@ -35,7 +37,7 @@ const HOP_BY_HOP: [&str; 7] = [
 pub(super) const FORM: &str = "application/x-www-form-urlencoded";
 
 /// # HTTP server
-/// Decides about each client: status 200 with `result` (`allow`, `deny` or `ignore`), or 204 for `allow`.
+/// Decides about each client: status 200 with `result` (`allow`, `deny` or `ignore`), or 204 for `allow`. 401, 403 and 404 mean `ignore`.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 #[schemars(
@@ -95,6 +97,8 @@ pub(in crate::backends) struct HttpBackendSettings {
     #[serde(deserialize_with = "nested")]
     pub(super) ssl: Ssl,
     #[serde(flatten)]
+    pub(super) proxy: ProxySettings,
+    #[serde(flatten)]
     pub(in crate::backends) remote: RemoteSettings,
 }
 
@@ -128,6 +132,12 @@ impl Fields for HttpBackendSettings {
             }
         }
         self.parse_headers(violations);
+        self.proxy.check(&self.ssl, violations);
+        if self.oauth2.enable
+            && let Err(why) = self.oauth2.proxy_or(&self.proxy).address(&self.oauth2.ssl)
+        {
+            violations.push(Violation::new("proxy", why));
+        }
     }
 }
 
@@ -163,6 +173,33 @@ impl HttpBackendSettings {
                 .map_or_else(|| "${zone}".to_owned(), |value| escape(value.expose()));
             text.replace(&format!("${{secret.{name}}}"), &value)
         })
+    }
+
+    /// Placeholders of the request.
+    pub(super) fn inputs(&self, url: &UrlTemplate) -> Vec<Placeholder> {
+        let headers = self.header_templates.iter().map(|(_, template)| template);
+        let fields = self.body_templates.iter().map(|(_, template)| template);
+        let templates = [&url.path, &url.query].into_iter().chain(headers).chain(fields);
+        distinct(templates.flat_map(Template::placeholders))
+    }
+
+    /// Warnings about placeholders of other programs, or else about a request that is the same for all clients.
+    pub(super) fn placeholder_warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::from_iter(foreign_warning("url", &self.url));
+        for (group, fields) in [("headers", &self.headers), ("body", &self.body)] {
+            let warning =
+                |(name, value): (&String, &Value)| foreign_warning(&format!("{group}.{name}"), value.as_str()?);
+            warnings.extend(fields.iter().filter_map(warning));
+        }
+        if warnings.is_empty()
+            && let Ok(url) = self.url_template()
+        {
+            let mut inputs = self.inputs(&url);
+            // It stands for secrets that are not read yet.
+            inputs.retain(|input| self.secrets.is_empty() || *input != Placeholder::Zone);
+            warnings.extend(constant_warning("body", &inputs));
+        }
+        warnings
     }
 
     /// A warning for each constant in the query or the body that is named like a secret.

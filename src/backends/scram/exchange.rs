@@ -19,6 +19,8 @@ const MAX_CLOCK_DIFFERENCE: Duration = Duration::from_secs(5);
 /// Format of the encrypted state.
 const VERSION: u8 = 3;
 const NONCE_BYTES: usize = 12;
+/// The longest state that a login request can return.
+const MAX_SEALED_BYTES: usize = 8 << 10;
 /// Version and key id.
 const HEADER_BYTES: usize = 5;
 /// Maximum number of remembered exchanges (about 32 MiB): more than a node can complete within their lifetime.
@@ -55,6 +57,11 @@ pub(super) enum ChallengedUser {
     },
     /// From an HTTP server, which is not asked again.
     Fetched(ScramUser),
+    /// From an HTTP server, and too large for the state. The server is asked again for the rest after a valid proof. Version 0.1.0
+    /// refuses such an exchange, as it refuses one that is too large.
+    FetchedKeys {
+        record: String,
+    },
 }
 
 /// What a login needs of a user.
@@ -81,6 +88,18 @@ impl ScramUser {
 }
 
 impl Exchange {
+    /// Like [`Self::seal`], but keeps only the keys of a user that does not fit.
+    pub(super) fn seal_within_limit(mut self, keys: &SharedKeys) -> Option<Vec<u8>> {
+        let sealed = self.seal(keys)?;
+        match self.user {
+            ChallengedUser::Fetched(user) if sealed.len() > MAX_SEALED_BYTES => {
+                self.user = ChallengedUser::FetchedKeys { record: user.record };
+                self.seal(keys)
+            }
+            _ => Some(sealed),
+        }
+    }
+
     /// Encrypts with the newest key: version, key id, nonce, ciphertext with tag. `None` without a key.
     pub(super) fn seal(&self, keys: &SharedKeys) -> Option<Vec<u8>> {
         let key = keys.sealing.first()?;

@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 use super::exchange::ScramUser;
 use crate::auth::{Credentials, ProviderError, Reason};
 use crate::backends::account::identity;
-use crate::backends::http::{EncodingError, HttpRequests, read_fields};
+use crate::backends::http::{EncodingError, HttpRequests, look_up_test_client, read_fields};
 use crate::backends::resilience::{Lookup, LookupOutput};
 use crate::backends::template::Placeholder;
 use crate::hash::{Scram, ScramRecord};
@@ -33,14 +33,10 @@ impl Lookup for KeyLookup {
 
     async fn look_up(&self, credentials: &Credentials) -> Result<Option<ScramUser>, ProviderError> {
         let response = match self.requests.send(credentials).await? {
-            Ok(response) => response,
-            // No user can have this name.
-            Err(EncodingError(_)) => return Ok(None),
+            Ok(Some(response)) => response,
+            // After an encoding error, no user can have this name.
+            Ok(None) | Err(EncodingError(_)) => return Ok(None),
         };
-        if response.status() == reqwest::StatusCode::NOT_FOUND {
-            credentials.trace.note(|| "the server returned status 404".to_owned());
-            return Ok(None);
-        }
         match read_fields(response, &credentials.trace).await? {
             Some(fields) => read_user(&fields, self.algorithm),
             None => Ok(None),
@@ -49,6 +45,10 @@ impl Lookup for KeyLookup {
 
     async fn probe(&self) -> Result<(), ProviderError> {
         self.requests.probe().await
+    }
+
+    async fn test(&self) -> Result<(), ProviderError> {
+        look_up_test_client(self).await
     }
 }
 

@@ -1,6 +1,7 @@
 //! Tests with an HTTP server.
 
 mod cache;
+mod connections;
 mod failures;
 mod probes;
 mod requests;

@@ -25,6 +25,7 @@ fn knows_user(request: &Request) -> Reply {
     match request.text().as_str() {
         r#"{"u":"user"}"# => Reply::json(keys_of_user()),
         r#"{"u":"gone"}"# => Reply::status("404 Not Found"),
+        r#"{"u":"barred"}"# => Reply::status("403 Forbidden"),
         _ => Reply::json("{}"),
     }
 }
@@ -68,7 +69,7 @@ async fn a_user_unknown_to_the_server_fails_like_a_wrong_password() {
     let (_server, [one, other]) = both(knows_user).await;
     let wrong = denial(exchange(&one, &other, "user", "pen").await.0);
     assert_eq!((wrong.0, wrong.1.as_str()), (Reason::ScramBadProof, "e=invalid-proof"));
-    for name in ["nobody", "gone"] {
+    for name in ["nobody", "gone", "barred"] {
         assert_eq!(denial(exchange(&one, &other, name, "pencil").await.0), wrong, "{name}");
     }
 }
@@ -125,5 +126,34 @@ async fn another_mechanism_is_ignored_and_an_expired_user_is_denied() {
     assert_eq!(
         denial(exchange(&node, &node, "user", "pencil").await.0).0,
         Reason::CredentialExpired
+    );
+}
+
+#[tokio::test]
+async fn a_user_with_many_rules_is_fetched_again_after_the_proof() {
+    let mut user = keys_of_user();
+    let rule = |at| json!({"permission": "deny", "action": "all", "topic": format!("fleet/north/devices/{at:030}/#")});
+    user["acl"] = (0..400).map(rule).collect();
+    let (server, [one, other]) = both(move |_| Reply::json(&user)).await;
+    let (answer, _) = exchange(&one, &other, "user", "pencil").await;
+    assert_eq!(identity(answer).acl.len(), 400);
+    assert_eq!(
+        denial(exchange(&one, &other, "user", "pen").await.0).0,
+        Reason::ScramBadProof
+    );
+    assert_eq!(server.requests().len(), 3);
+
+    let bare = "n=user,r=nonce";
+    let challenge = challenged(&one, &format!("n,,{bare}")).await;
+    assert!(challenge.exchange.len() <= 8 << 10, "a login request cannot return it");
+    server.decide(|_| {
+        let mut changed = keys_of_user();
+        changed["salt"] = "00112233445566778899aabbccddeeff".into();
+        Reply::json(changed)
+    });
+    let (last, _) = final_message(ScramHash::Sha256, bare, &challenge, "pencil", "n,,");
+    assert_eq!(
+        denial(send(&other, METHOD, &last, &challenge.exchange).await).0,
+        Reason::ScramBadState
     );
 }

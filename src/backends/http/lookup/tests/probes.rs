@@ -70,3 +70,18 @@ async fn a_failed_health_check_is_shown_and_does_not_stop_logins() {
     test.server.decide(|_| Reply::status("404 Not Found"));
     test.wait_for_health(|health| health.error.is_empty()).await;
 }
+
+#[tokio::test]
+async fn a_test_of_the_settings_looks_a_client_up() {
+    let test = start(|_| Reply::status("503 Service Unavailable"), json!({})).await;
+    let error = test.provider.test().await.unwrap_err();
+    assert!(error.detail.ends_with("the server returned status 503"), "{error}");
+    assert!(test.server.requests()[0].text().contains("portcullis-test"));
+    for reply in [
+        Reply::status("401 Unauthorized"),
+        Reply::json(json!({"result": "deny"})),
+    ] {
+        test.server.decide(move |_| reply.clone());
+        assert_eq!(test.provider.test().await, Ok(()));
+    }
+}

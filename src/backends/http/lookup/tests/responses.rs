@@ -52,13 +52,13 @@ const RESPONSES: &[(&str, &str, &str)] = &[
     ("HTTP/1.1 202 Accepted", "", BAD),
     ("HTTP/1.1 301 Moved\r\nLocation: /other", "", BAD),
     ("HTTP/1.1 400 Bad Request", "", BAD),
-    ("HTTP/1.1 401 Unauthorized", "", BAD),
+    ("HTTP/1.1 401 Unauthorized", "", UNKNOWN),
     (
         "HTTP/1.1 403 Forbidden\r\nContent-Type: application/json",
-        r#"{"result":"deny"}"#,
-        BAD,
+        r#"{"result":"allow"}"#,
+        UNKNOWN,
     ),
-    ("HTTP/1.1 404 Not Found", "", BAD),
+    ("HTTP/1.1 404 Not Found", "", UNKNOWN),
     ("HTTP/1.1 429 Too Many Requests", "", BAD),
     ("HTTP/1.1 500 Internal Server Error", "", BAD),
     (

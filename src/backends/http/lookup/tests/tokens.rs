@@ -1,5 +1,7 @@
 //! OAuth 2.0.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use super::*;
 
 fn issue_token(request: &Request) -> Reply {
@@ -69,4 +71,108 @@ async fn the_client_secret_can_be_read_from_a_file_and_change() {
     test.wait_for_health(|health| health.status == ProviderStatus::Connected)
         .await;
     assert_eq!(test.login("ann", "pw").await, "allow");
+}
+
+/// Issues the tokens `t1`, `t2` and so on.
+async fn counting_issuer(expires_in: Value) -> AuthServer {
+    let issued = AtomicUsize::new(0);
+    let issue = move |_: &Request| {
+        let token = format!("t{}", issued.fetch_add(1, Ordering::SeqCst) + 1);
+        Reply::json(json!({"access_token": token, "expires_in": expires_in}))
+    };
+    AuthServer::start(issue).await.unwrap()
+}
+
+fn accept_only(token: &'static str) -> impl Fn(&Request) -> Reply + Send + Sync + 'static {
+    move |request| match request.header("authorization").strip_prefix("Bearer ") == Some(token) {
+        true => Reply::json(json!({"result": "allow"})),
+        false => Reply::status("401 Unauthorized"),
+    }
+}
+
+/// Lets time pass without waiting.
+async fn skip_seconds(seconds: u64) {
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(seconds)).await;
+    tokio::time::resume();
+}
+
+#[tokio::test]
+async fn a_refused_token_is_replaced_within_the_login() {
+    let tokens = counting_issuer(json!(3600)).await;
+    let test = start(accept_only("t1"), oauth2(&tokens, "s")).await;
+    assert_eq!(test.login("ann", "pw").await, "allow");
+    test.server.decide(accept_only("t2"));
+    let logins = futures_util::future::join_all(["ann", "bob", "cid"].map(|name| test.login(name, "pw")));
+    assert_eq!(logins.await, ["allow"; 3]);
+    assert_eq!(tokens.requests().len(), 2);
+}
+
+#[tokio::test]
+async fn a_refusal_of_the_client_differs_from_a_refusal_of_the_token() {
+    let (tokens, started) = (counting_issuer(json!(3600)).await, Instant::now());
+    let test = start(accept_only("t1"), oauth2(&tokens, "s")).await;
+    let (unknown, failed) = ("ignore UNKNOWN_USER", "fail BACKEND_BAD_RESPONSE");
+    for (status, expected) in [
+        ("401 Unauthorized", unknown),
+        ("401 Unauthorized\r\nWWW-Authenticate: Basic realm=\"bearer\"", unknown),
+        ("403 Forbidden", unknown),
+        ("401 Unauthorized\r\nWWW-Authenticate: Bearer", failed),
+        (
+            "401 Unauthorized\r\nWWW-Authenticate: Basic, Bearer error=\"invalid_token\"",
+            failed,
+        ),
+        (
+            "403 Forbidden\r\nWWW-Authenticate: Bearer error=\"insufficient_scope\"",
+            failed,
+        ),
+    ] {
+        test.server.decide(move |_| Reply::status(status));
+        for _ in 0..5 {
+            assert_eq!(test.login("ann", "pw").await, expected, "{status}");
+        }
+    }
+    let fetches = tokens.requests().len() as u64;
+    assert!(fetches <= started.elapsed().as_secs() + 2, "{fetches} fetches");
+}
+
+#[tokio::test]
+async fn a_token_is_renewed_in_the_background_and_used_until_it_expires() {
+    let tokens = counting_issuer(json!("4000")).await;
+    let test = start(accept_only("t1"), oauth2(&tokens, "s")).await;
+    skip_seconds(2000).await;
+    assert_eq!(test.login("ann", "pw").await, "allow");
+    assert_eq!(tokens.requests().len(), 1, "the lifetime can be text");
+    tokens.decide(|_| Reply::status("503 Service Unavailable"));
+    skip_seconds(1100).await;
+    let end = Instant::now() + TIMEOUT;
+    // The second attempt shows that the first one has failed.
+    while tokens.requests().len() < 3 {
+        assert_eq!(test.login("ann", "pw").await, "allow");
+        assert!(Instant::now() < end, "the token is not renewed");
+    }
+    skip_seconds(1000).await;
+    assert_eq!(test.login("ann", "pw").await, "fail BACKEND_UNAVAILABLE");
+}
+
+#[tokio::test]
+async fn an_issuer_may_accept_only_basic_authentication() {
+    let issue = |request: &Request| match (request.header("authorization"), request.text().as_str()) {
+        // `me:s%26cret`
+        ("Basic bWU6cyUyNmNyZXQ=", "grant_type=client_credentials&scope=auth") => {
+            Reply::json(json!({"access_token": "t0ken"}))
+        }
+        _ => {
+            let error = json!({"error": "invalid_client", "error_description": request.text()});
+            Reply::Raw("HTTP/1.1 401 Unauthorized".to_owned(), error.to_string().into_bytes())
+        }
+    };
+    let tokens = AuthServer::start(issue).await.unwrap();
+    let test = start(require_token, oauth2(&tokens, "s&cret")).await;
+    assert_eq!(test.login("ann", "pw").await, "allow");
+    let wrong = start(require_token, oauth2(&tokens, "wrong")).await;
+    assert_eq!(
+        wrong.provider.health().error,
+        "cannot fetch an access token: the server returned status 401 (`invalid_client`)"
+    );
 }

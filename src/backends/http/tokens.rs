@@ -1,0 +1,144 @@
+//! Keeps the OAuth 2.0 access token of an authenticator, and renews it.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use reqwest::header::HeaderValue;
+use tokio::sync::OwnedMutexGuard;
+use tokio::time::Instant;
+
+use super::oauth2::TokenEndpoint;
+use crate::auth::ProviderError;
+use crate::backends::backend::unavailable;
+
+/// When a token without `expires_in` is renewed.
+const DEFAULT_RENEWAL: Duration = Duration::from_secs(15);
+/// No token is used for longer, whatever its `expires_in`.
+const MAX_LIFETIME: Duration = Duration::from_secs(86_400);
+/// Minimum time between fetches after an error or a refusal, because any client can make the server respond with 401.
+const MIN_FETCH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The value of the `authorization` header.
+type Authorization = Result<HeaderValue, ProviderError>;
+
+/// Access tokens of one authenticator. Logins wait for a fetch only if there is no valid token.
+pub(super) struct TokenSource(Arc<SharedTokens>);
+
+struct SharedTokens {
+    endpoint: TokenEndpoint,
+    state: Mutex<TokenState>,
+    /// Locked during a fetch.
+    fetching: Arc<tokio::sync::Mutex<()>>,
+}
+
+#[derive(Default)]
+struct TokenState {
+    token: Option<AccessToken>,
+    /// Why and when the last fetch failed.
+    error: Option<(ProviderError, Instant)>,
+    /// When a refusal last caused a fetch.
+    replaced_at: Option<Instant>,
+}
+
+struct AccessToken {
+    authorization: HeaderValue,
+    renew_at: Instant,
+    expires_at: Instant,
+}
+
+impl TokenState {
+    fn valid_token(&self) -> Option<&AccessToken> {
+        self.token.as_ref().filter(|token| Instant::now() < token.expires_at)
+    }
+
+    fn recent_error(&self) -> Option<ProviderError> {
+        let recent = self.error.as_ref().filter(|(_, at)| at.elapsed() < MIN_FETCH_INTERVAL);
+        recent.map(|(error, _)| error.clone())
+    }
+}
+
+impl TokenSource {
+    pub(super) fn new(endpoint: TokenEndpoint) -> Self {
+        Self(Arc::new(SharedTokens {
+            endpoint,
+            state: Mutex::default(),
+            fetching: Arc::default(),
+        }))
+    }
+
+    /// A token that has not expired. After three quarters of its lifetime, the next one is fetched in the background.
+    pub(super) async fn authorization(&self) -> Authorization {
+        if let Some(authorization) = self.current() {
+            return Ok(authorization);
+        }
+        let turn = Arc::clone(&self.0.fetching).lock_owned().await;
+        let known = self.current().map(Ok);
+        match known.or_else(|| self.0.state().recent_error().map(Err)) {
+            Some(known) => known,
+            None => self.fetch(turn).await,
+        }
+    }
+
+    /// The token to use after the server has responded with 401. It is the same one if that has just been fetched for this reason.
+    pub(super) async fn replacement(&self, refused: &HeaderValue) -> Authorization {
+        let turn = Arc::clone(&self.0.fetching).lock_owned().await;
+        {
+            let mut state = self.0.state();
+            if let Some(newer) = state.valid_token().filter(|token| token.authorization != *refused) {
+                return Ok(newer.authorization.clone());
+            }
+            if let Some(error) = state.recent_error() {
+                return Err(error);
+            }
+            if state.replaced_at.is_some_and(|at| at.elapsed() < MIN_FETCH_INTERVAL) {
+                return Ok(refused.clone());
+            }
+            state.replaced_at = Some(Instant::now());
+        }
+        self.fetch(turn).await
+    }
+
+    fn current(&self) -> Option<HeaderValue> {
+        let state = self.0.state();
+        let token = state.valid_token()?;
+        let is_due = token.renew_at <= Instant::now() && state.recent_error().is_none();
+        if is_due && let Ok(turn) = Arc::clone(&self.0.fetching).try_lock_owned() {
+            tokio::spawn(Arc::clone(&self.0).fetch(turn));
+        }
+        Some(token.authorization.clone())
+    }
+
+    /// Fetches in a task, so that a login with a short deadline does not cancel the fetch.
+    async fn fetch(&self, turn: OwnedMutexGuard<()>) -> Authorization {
+        let fetched = tokio::spawn(Arc::clone(&self.0).fetch(turn)).await;
+        fetched.unwrap_or_else(|_| Err(unavailable("fetching an access token panicked")))
+    }
+}
+
+impl SharedTokens {
+    async fn fetch(self: Arc<Self>, _turn: OwnedMutexGuard<()>) -> Authorization {
+        let fetched = self.endpoint.fetch().await;
+        let (mut state, now) = (self.state(), Instant::now());
+        match fetched {
+            Ok((authorization, lifetime)) => {
+                let lifetime = lifetime.map(|lifetime| lifetime.clamp(MIN_FETCH_INTERVAL, MAX_LIFETIME));
+                state.error = None;
+                state.token = Some(AccessToken {
+                    authorization: authorization.clone(),
+                    renew_at: now + lifetime.map_or(DEFAULT_RENEWAL, |lifetime| lifetime * 3 / 4),
+                    expires_at: now + lifetime.unwrap_or(MAX_LIFETIME),
+                });
+                Ok(authorization)
+            }
+            Err(why) => {
+                let error = unavailable(format!("cannot fetch an access token: {why}"));
+                state.error = Some((error.clone(), now));
+                Err(error)
+            }
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, TokenState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
