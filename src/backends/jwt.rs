@@ -6,6 +6,7 @@ mod claims;
 #[path = "jwt/tests/fuzzing.rs"]
 mod fuzzing;
 mod keys;
+mod misses;
 mod remote;
 mod settings;
 mod token;

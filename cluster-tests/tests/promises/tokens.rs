@@ -241,17 +241,23 @@ async fn key_sets_are_fetched_over_verified_tls(cluster: &Cluster) -> Result<()>
 
 async fn insecure_token_keys_cause_a_warning(cluster: &Cluster) -> Result<()> {
     let client = cluster.client(1).await?;
-    let set = |endpoint: &str, ssl: Value| json!({"use_jwks": true, "endpoint": endpoint, "ssl": ssl});
+    let issuer = JwksServer::start(JwksResponse::HangUp).await?;
+    // In this spelling the address does not count as local.
+    let plain = issuer.url().replace("127.0.0.1", "[::ffff:127.0.0.1]");
+    let secure = plain.replace("http:", "https:");
+    let set =
+        |endpoint: &str, ssl: Value| json!({"use_jwks": true, "endpoint": endpoint, "ssl": ssl, "audience": "mqtt"});
     for (id, settings, warned_of) in [
-        (
-            "plain",
-            set("http://issuer.invalid/", json!({})),
-            "`endpoint` has no TLS",
-        ),
+        ("plain", set(&plain, json!({})), "`endpoint` has no TLS"),
         (
             "trusting",
-            set("https://issuer.invalid/", json!({"verify": "verify_none"})),
+            set(&secure, json!({"verify": "verify_none"})),
             "`ssl.verify`",
+        ),
+        (
+            "any",
+            json!({"use_jwks": true, "endpoint": issuer.url()}),
+            "`audience` is not set",
         ),
         (
             "short",
@@ -266,7 +272,7 @@ async fn insecure_token_keys_cause_a_warning(cluster: &Cluster) -> Result<()> {
         );
         cluster.wait_for_log(1, &warnings[0]).await?;
     }
-    let strict = create(&client, "strict", set("https://issuer.invalid/", json!({}))).await?;
+    let strict = create(&client, "strict", set(&secure, json!({}))).await?;
     assert_eq!(strict.warnings, Vec::<String>::new());
     delete_token_authenticators(cluster).await
 }

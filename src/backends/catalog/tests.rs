@@ -198,3 +198,54 @@ fn weak_hashes_are_warned_of_in_every_backend() {
         "{legacy:?}"
     );
 }
+
+#[test]
+fn requests_and_claims_that_cannot_tell_clients_apart_are_warned_of() {
+    let url = "https://auth.test/";
+    for (mut settings, expected) in [
+        (json!({"url": format!("{url}users/%u")}), "`url` has `%u`"),
+        (
+            json!({"url": url, "headers": {"X-Id": "%c"}}),
+            "`headers.x-id` has `%c`",
+        ),
+        (
+            json!({"url": url, "body": {"u": "{0}", "p": "${password}"}}),
+            "`body.u` has `{0}`",
+        ),
+        (json!({"url": url}), "`body` has no placeholder"),
+        (
+            json!({"url": url, "body": {"k": "${secret.k}"}, "secrets": {"k": "v"}}),
+            "`body` has no placeholder",
+        ),
+    ] {
+        settings["method"] = "post".into();
+        for mechanism in ["password_based", "scram"] {
+            let warning = warned(mechanism, "http", &settings).concat();
+            assert!(
+                warning.starts_with(expected) && warning.contains("`${username}`"),
+                "{warning}"
+            );
+        }
+    }
+    let claims = json!({"algorithm": "hmac-based", "secret": "s".repeat(32), "verify_claims": {"sub": "%u"}});
+    assert!(
+        warned("jwt", "", &claims)
+            .concat()
+            .starts_with("`verify_claims` has `%u`")
+    );
+}
+
+#[test]
+fn a_key_set_without_an_audience_is_warned_of() {
+    for (mut settings, is_warned) in [
+        (json!({}), true),
+        (json!({"verify_claims": {"client_id": "${clientid}"}}), true),
+        (json!({"audience": "mqtt"}), false),
+        (json!({"verify_claims": {"aud": "mqtt"}}), false),
+        (json!({"verify_claims": {"client_id": "fleet"}}), false),
+    ] {
+        (settings["use_jwks"], settings["endpoint"]) = (true.into(), "https://idp.test/keys".into());
+        let warning = warned("jwt", "", &settings).concat();
+        assert_eq!(warning.starts_with("`audience` is not set"), is_warned, "{settings}");
+    }
+}

@@ -1,5 +1,6 @@
 //! Checks the claims of a token (RFC 7519), and reads the client's identity from them.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use schemars::JsonSchema;
@@ -9,6 +10,7 @@ use serde_json::{Map, Number, Value};
 use crate::auth::{ClientIdentity, Credentials, Reason, Rejection, Timestamp};
 use crate::backends::account::{client_attrs, is_true};
 use crate::backends::acl;
+use crate::backends::placeholders::foreign_warning;
 use crate::backends::template::{Placeholder, Template};
 use crate::fields::{BoundedDuration, KEEPS_SECRETS, Texts, Violation, marked};
 
@@ -16,6 +18,12 @@ use crate::fields::{BoundedDuration, KEEPS_SECRETS, Texts, Violation, marked};
 const MAX_SECONDS: f64 = 253_402_300_799.0;
 /// Claims that are always checked against the clock.
 const TIME_CLAIMS: [&str; 3] = ["exp", "iat", "nbf"];
+/// Claims whose text is a list of words (RFC 8693 §4.2). In all others a space is part of the value.
+const SCOPE_CLAIMS: [&str; 2] = ["scope", "scp"];
+/// Claims that name the application in tokens without `aud`.
+const APPLICATION_CLAIMS: [&str; 4] = ["azp", "client_id", "appid", "cid"];
+/// Larger floats have lost digits (2⁵³).
+const MAX_EXACT_FLOAT: f64 = 9_007_199_254_740_992.0;
 
 /// The payload of a token.
 pub(super) type Claims = Map<String, Value>;
@@ -28,7 +36,7 @@ pub(super) type Claims = Map<String, Value>;
 ]))]
 pub(super) struct ClaimSettings {
     /// # Claims
-    /// Expected values, such as `{"username": "${username}"}`.
+    /// Expected values, such as `{"username": "${username}"}`. A list of roles, groups or scopes must contain the value.
     #[schemars(extend("anyOf" = [{"type": "object"}, {"type": "array"}]))]
     verify_claims: Value,
     /// The names and values in `verify_claims`.
@@ -100,6 +108,25 @@ impl ClaimSettings {
         }
     }
 
+    /// Warns about placeholders of other programs.
+    pub(super) fn placeholder_warnings(&self) -> Vec<String> {
+        foreign_warning("verify_claims", &self.verify_claims.to_string())
+            .into_iter()
+            .collect()
+    }
+
+    /// An issuer signs the tokens of all its applications with the same keys (RFC 7519 §4.1.3).
+    pub(super) fn audience_warning(&self) -> Option<String> {
+        let names_application = |(name, expected): &(String, ExpectedValue)| {
+            let is_clients_choice = matches!(expected, ExpectedValue::Text(text) if text.placeholders().count() > 0);
+            name == "aud" || APPLICATION_CLAIMS.contains(&name.as_str()) && !is_clients_choice
+        };
+        let is_checked = !self.audience.is_empty() || self.expected.iter().any(names_application);
+        (!is_checked).then(|| {
+            "`audience` is not set: tokens that the issuer has made for other applications are accepted".to_owned()
+        })
+    }
+
     /// Checks all claims. Errors contain names of claims, never their values.
     pub(super) fn check(
         &self,
@@ -108,7 +135,9 @@ impl ClaimSettings {
         now: Timestamp,
     ) -> Result<ClientIdentity, Rejection> {
         let expires_at = self.check_times(claims, now)?;
-        let is_one_of = |claim: &Value, accepted: &Texts| accepted.iter().any(|text| claim == text);
+        let is_one_of = |claim: &Value, accepted: &Texts| {
+            as_text(claim).is_some_and(|claim| accepted.iter().any(|text| *text == *claim))
+        };
         if !self.issuer.is_empty() && !claims.get("iss").is_some_and(|issuer| is_one_of(issuer, &self.issuer)) {
             return Err(mismatch("iss", "has another value"));
         }
@@ -123,9 +152,7 @@ impl ClaimSettings {
         }
         for (name, expected) in &self.expected {
             let claim = find(claims, name).ok_or_else(|| mismatch(name, "is missing"))?;
-            let is_in_audience =
-                || name == "aud" && list_of_one(claim).iter().any(|one| expected.equals(one, credentials));
-            if !expected.equals(claim, credentials) && !is_in_audience() {
+            if !expected.equals(claim, credentials) && !expected.is_in(name, claim, credentials) {
                 return Err(mismatch(name, "has another value"));
             }
         }
@@ -174,7 +201,7 @@ impl ClaimSettings {
             client_id_override: client_id.unwrap_or_default().to_owned(),
             acl,
             acl_expire_at: expires_at.filter(|_| !self.disconnect_after_expire),
-            subject: Some(claims.get("sub").and_then(Value::as_str).unwrap_or_default().to_owned()),
+            subject: Some(claims.get("sub").and_then(as_text).unwrap_or_default().into_owned()),
             ..ClientIdentity::default()
         })
     }
@@ -227,8 +254,20 @@ fn mismatch(name: &str, why: &str) -> Rejection {
     Rejection::new(Reason::TokenClaimMismatch, format!("claim `{name}` {why}"))
 }
 
-/// The expected value of a claim. Types must match: numbers are compared by value, lists item by item. Placeholders produce text, so they
-/// never equal a number.
+/// Text, or the one way to write a number or a Boolean as text.
+fn as_text(value: &Value) -> Option<Cow<'_, str>> {
+    match value {
+        Value::String(text) => Some(text.into()),
+        Value::Number(number) if number.is_f64() => {
+            let exact = number.as_f64().filter(|number| number.abs() < MAX_EXACT_FLOAT);
+            exact.map(|number| number.to_string().into())
+        }
+        Value::Number(_) | Value::Bool(_) => Some(value.to_string().into()),
+        Value::Null | Value::Array(_) | Value::Object(_) => None,
+    }
+}
+
+/// The expected value of a claim. Numbers are compared by value, lists item by item. A number or Boolean also equals its text.
 enum ExpectedValue {
     Text(Template),
     NumberOrBoolean(Value),
@@ -256,18 +295,32 @@ impl ExpectedValue {
 
     fn equals(&self, claim: &Value, credentials: &Credentials) -> bool {
         match (self, claim) {
-            (Self::Text(template), Value::String(claim)) => {
+            (Self::Text(template), claim) => {
                 // A missing value equals nothing, not even an empty claim.
                 let has_value = |placeholder: &Placeholder| placeholder.value(credentials).is_some();
-                template.placeholders().all(has_value) && template.render(credentials) == claim.as_bytes()
+                template.placeholders().all(has_value)
+                    && as_text(claim).is_some_and(|claim| template.render(credentials) == claim.as_bytes())
             }
             (Self::NumberOrBoolean(Value::Number(number)), Value::Number(claim)) => is_same_number(number, claim),
+            (Self::NumberOrBoolean(value), Value::String(claim)) => as_text(value).is_some_and(|text| text == *claim),
             (Self::NumberOrBoolean(value), claim) => value == claim,
             (Self::List(items), Value::Array(claims)) => {
                 let mut pairs = items.iter().zip(claims);
                 items.len() == claims.len() && pairs.all(|(item, claim)| item.equals(claim, credentials))
             }
-            (Self::Text(_) | Self::List(_), _) => false,
+            (Self::List(_), _) => false,
+        }
+    }
+
+    /// Whether a single value is an item of a list, or one of the scopes.
+    fn is_in(&self, name: &str, claim: &Value, credentials: &Credentials) -> bool {
+        match (self, claim) {
+            (Self::List(_), _) => false,
+            (_, Value::Array(items)) => items.iter().any(|item| self.equals(item, credentials)),
+            (_, Value::String(scopes)) if SCOPE_CLAIMS.contains(&name) => {
+                scopes.split(' ').any(|scope| self.equals(&scope.into(), credentials))
+            }
+            _ => false,
         }
     }
 }

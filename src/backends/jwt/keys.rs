@@ -10,6 +10,8 @@ use aws_lc_rs::signature::{
 };
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use rustls::RootCertStore;
+use rustls::pki_types::{CertificateDer, TrustAnchor};
 use serde_json::Value;
 
 use super::token::SignedToken;
@@ -19,6 +21,9 @@ use crate::backends::json;
 pub(super) const MAX_TRIED_KEYS: usize = 16;
 /// Maximum number of keys in a set.
 const MAX_SET_SIZE: usize = 256;
+/// How many ignored keys of a set are named, and how much of their ids.
+const MAX_NAMED_KEYS: usize = 3;
+const MAX_NAMED_ID: usize = 64;
 
 type SignatureAlgorithm = (&'static str, &'static dyn VerificationAlgorithm);
 
@@ -34,6 +39,9 @@ const P256: SignatureAlgorithm = ("ES256", &ECDSA_P256_SHA256_FIXED);
 const P384: SignatureAlgorithm = ("ES384", &ECDSA_P384_SHA384_FIXED);
 const P521: SignatureAlgorithm = ("ES512", &ECDSA_P521_SHA512_FIXED);
 
+/// Tags of DER.
+const BIT_STRING: u8 = 0x03;
+const SEQUENCE: u8 = 0x30;
 /// The beginning of each SubjectPublicKeyInfo with an Ed25519 key (RFC 8410).
 const ED25519_HEADER: &[u8] = b"\x30\x2a\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00";
 /// Ed25519 points of small order, without the sign bit. With such a key, one signature fits many messages.
@@ -48,6 +56,8 @@ const SMALL_ORDER_POINTS: [&str; 7] = [
 ];
 
 const UNSUPPORTED_KEY: &str = "must be RSA with 2048 to 8192 bits, EC with the curve P-256, P-384 or P-521, or Ed25519";
+
+const FOR_ENCRYPTION: &str = "is for encryption (`use`, `alg`)";
 
 /// A key with the algorithms that it may verify. So a token cannot choose to have a public key used as a shared secret.
 pub(super) struct VerificationKey {
@@ -100,37 +110,64 @@ impl VerificationKey {
             let verifiers = match section.tag() {
                 "PUBLIC KEY" => from_x509(section.contents()),
                 "RSA PUBLIC KEY" => rsa_from_x509(&pkcs1_to_x509(section.contents())),
-                tag => return Err(format!("has a section `{tag}`: enter a PUBLIC KEY or RSA PUBLIC KEY")),
+                "CERTIFICATE" => {
+                    let certificate = certificate(section).ok_or("has a certificate that cannot be read")?;
+                    from_x509(&der(SEQUENCE, &certificate.subject_public_key_info))
+                }
+                tag => {
+                    return Err(format!(
+                        "has a section `{tag}`: enter a PUBLIC KEY, RSA PUBLIC KEY or CERTIFICATE"
+                    ));
+                }
             };
             Ok(Self {
                 id: None,
                 verifiers: verifiers.ok_or(UNSUPPORTED_KEY)?,
             })
         };
-        sections.iter().map(key).collect()
+        let signers = sections.iter().filter(|section| !is_issuer(section, &sections));
+        let keys = signers.map(key).collect::<Result<Vec<_>, String>>()?;
+        if keys.is_empty() {
+            return Err("has only certificates that have issued each other: enter the one that signs".to_owned());
+        }
+        Ok(keys)
     }
 
     /// Reads a JSON Web Key.
     fn from_jwk(jwk: &Value) -> Result<Self, &'static str> {
-        if ["d", "k"].iter().any(|name| jwk.get(name).is_some()) {
+        let member = |name: &str| jwk.get(name).filter(|value| !value.is_null());
+        if member("d").or(member("k")).is_some() {
             return Err("is secret, but the issuer publishes it");
         }
         // Members of a wrong type become empty, which no key accepts.
-        let text = |name: &str| jwk.get(name).map(|value| value.as_str().unwrap_or_default());
-        let bytes = |name: &str| URL_SAFE_NO_PAD.decode(text(name)?).ok();
+        let text = |name: &str| member(name).map(|value| value.as_str().unwrap_or_default());
+        // Some issuers write padding, or the other alphabet of base64.
+        let bytes = |name: &str| {
+            let encoded = text(name).unwrap_or_default().trim_end_matches('=');
+            let decoded = URL_SAFE_NO_PAD.decode(encoded.replace('+', "-").replace('/', "_"));
+            decoded.map_err(|_| "has a number that is not base64")
+        };
+        let is_for_encryption = |algorithm: &str| {
+            ["RSA-OAEP", "RSA1_5", "ECDH-"]
+                .iter()
+                .any(|start| algorithm.starts_with(start))
+        };
+        if text("use") == Some("enc") || text("alg").is_some_and(is_for_encryption) {
+            return Err(FOR_ENCRYPTION);
+        }
         let can_verify = |operations: &Value| {
             let mut operations = operations.as_array().into_iter().flatten();
             operations.any(|operation| operation == "verify")
         };
-        if text("use").is_some_and(|usage| usage != "sig") || !jwk.get("key_ops").is_none_or(can_verify) {
+        if text("use").is_some_and(|usage| usage != "sig") || !member("key_ops").is_none_or(can_verify) {
             return Err("is not for signatures (`use`, `key_ops`)");
         }
         let verifiers = match (text("kty"), text("crv")) {
-            (Some("RSA"), _) => bytes("n").zip(bytes("e")).and_then(|(n, e)| rsa(n, e)),
-            (Some("EC"), Some("P-256")) => ec(P256, 32, bytes("x"), bytes("y")),
-            (Some("EC"), Some("P-384")) => ec(P384, 48, bytes("x"), bytes("y")),
-            (Some("EC"), Some("P-521")) => ec(P521, 66, bytes("x"), bytes("y")),
-            (Some("OKP"), Some("Ed25519")) => bytes("x").and_then(|x| ed25519(&x)),
+            (Some("RSA"), _) => rsa(bytes("n")?, bytes("e")?),
+            (Some("EC"), Some("P-256")) => ec(P256, 32, [bytes("x")?, bytes("y")?]),
+            (Some("EC"), Some("P-384")) => ec(P384, 48, [bytes("x")?, bytes("y")?]),
+            (Some("EC"), Some("P-521")) => ec(P521, 66, [bytes("x")?, bytes("y")?]),
+            (Some("OKP"), Some("Ed25519")) => ed25519(&bytes("x")?),
             _ => None,
         };
         let mut verifiers = verifiers.ok_or(UNSUPPORTED_KEY)?;
@@ -174,27 +211,58 @@ fn rsa_from_x509(der: &[u8]) -> Option<Verifiers> {
     RSA.into_iter().map(|algorithm| verifier(algorithm, der)).collect()
 }
 
-/// Adds the header of SubjectPublicKeyInfo to an RSA key. Keys of 2048 bits and more have lengths of two bytes.
+/// Reads subject and key of a certificate of any version. Its dates and signature do not matter, because the operator trusts it.
+fn certificate(section: &pem::Pem) -> Option<TrustAnchor<'static>> {
+    let mut parsed = RootCertStore::empty();
+    parsed.add(CertificateDer::from(section.contents())).ok()?;
+    parsed.roots.pop()
+}
+
+/// Whether the certificate of another subject names this one. The authorities of a chain must not sign tokens.
+fn is_issuer(section: &pem::Pem, all: &[pem::Pem]) -> bool {
+    certificate(section).is_some_and(|TrustAnchor { subject, .. }| {
+        let name = der(SEQUENCE, &subject);
+        let naming = all
+            .iter()
+            .filter(|other| other.contents().windows(name.len()).any(|part| part == name));
+        !subject.is_empty() && naming.filter_map(certificate).any(|other| other.subject != subject)
+    })
+}
+
+/// Encodes a value with its tag and length (X.690 §8.1).
+fn der(tag: u8, content: &[u8]) -> Vec<u8> {
+    let mut length = without_leading_zeros(content.len().to_be_bytes().into());
+    if !(1..0x80).contains(&content.len()) {
+        length.insert(0, 0x80 | length.len() as u8);
+    }
+    [&[tag], &*length, content].concat()
+}
+
+fn without_leading_zeros(number: Vec<u8>) -> Vec<u8> {
+    number.into_iter().skip_while(|byte| *byte == 0).collect()
+}
+
+/// Adds the header of SubjectPublicKeyInfo to an RSA key.
 fn pkcs1_to_x509(key: &[u8]) -> Vec<u8> {
     const RSA_ENCRYPTION: &[u8] = b"\x30\x0d\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01\x05\x00";
-    let encode = |tag: u8, content: &[u8]| {
-        let [.., high, low] = content.len().to_be_bytes();
-        [&[tag, 0x82, high, low], content].concat()
-    };
-    let bit_string = encode(0x03, &[&[0], key].concat());
-    encode(0x30, &[RSA_ENCRYPTION, &bit_string].concat())
+    let bit_string = der(BIT_STRING, &[&[0], key].concat());
+    der(SEQUENCE, &[RSA_ENCRYPTION, &bit_string].concat())
 }
 
 fn rsa(n: Vec<u8>, e: Vec<u8>) -> Option<Verifiers> {
     // Some issuers send leading zeros, which the crate refuses.
-    let [n, e] = [n, e].map(|number| number.into_iter().skip_while(|byte| *byte == 0).collect::<Vec<_>>());
+    let [n, e] = [n, e].map(without_leading_zeros);
     let der: PublicKeyX509Der<'_> = RsaPublicKeyComponents { n, e }.as_der().ok()?;
     rsa_from_x509(der.as_ref())
 }
 
-/// Coordinates have leading zeros up to the size of the curve (RFC 7518, section 6.2.1.2).
-fn ec(algorithm: SignatureAlgorithm, size: usize, x: Option<Vec<u8>>, y: Option<Vec<u8>>) -> Option<Verifiers> {
-    let (x, y) = x.zip(y).filter(|(x, y)| (x.len(), y.len()) == (size, size))?;
+/// Coordinates must have the size of the curve (RFC 7518, section 6.2.1.2), but some issuers drop or add leading zeros.
+fn ec(algorithm: SignatureAlgorithm, size: usize, coordinates: [Vec<u8>; 2]) -> Option<Verifiers> {
+    let [x, y] = coordinates.map(without_leading_zeros).map(|digits| {
+        let zeros = vec![0; size.checked_sub(digits.len())?];
+        Some([zeros, digits].concat())
+    });
+    let (x, y) = x.zip(y)?;
     let uncompressed_point = [&[4], &*x, &*y].concat();
     Some(vec![verifier(algorithm, &uncompressed_point)?])
 }
@@ -261,12 +329,13 @@ pub(super) struct JwkSet {
     pub(super) keys: KeySet,
     /// The same keys as the issuer published them.
     pub(super) jwks: Vec<Value>,
-    /// Why the other keys are ignored, without duplicates.
+    /// Why the other keys are ignored. Keys for encryption are left out, because many sets have one.
     pub(super) ignored: Vec<String>,
 }
 
 impl JwkSet {
     pub(super) fn parse(text: &[u8]) -> Result<Self, String> {
+        let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
         let mut document =
             json::object(text).map_err(|_| "the key set is not a JSON object, or has a duplicate name")?;
         match document.remove("keys") {
@@ -275,7 +344,7 @@ impl JwkSet {
         }
     }
 
-    /// Fails if no key is usable.
+    /// A set without usable keys is valid: the issuer has withdrawn all others.
     pub(super) fn from_keys(jwks: Vec<Value>) -> Result<Self, String> {
         if jwks.len() > MAX_SET_SIZE {
             return Err(format!("the key set has more than {MAX_SET_SIZE} keys"));
@@ -286,20 +355,41 @@ impl JwkSet {
             ignored: Vec::new(),
         };
         for jwk in jwks {
-            match VerificationKey::from_jwk(&jwk).map_err(|why| format!("a key {why}")) {
+            match VerificationKey::from_jwk(&jwk) {
                 Ok(_) if set.jwks.contains(&jwk) => {}
                 Ok(key) => {
                     set.keys.0.push(key);
                     set.jwks.push(jwk);
                 }
-                Err(why) if set.ignored.contains(&why) => {}
-                Err(why) => set.ignored.push(why),
+                Err(FOR_ENCRYPTION) => {}
+                Err(why) => set.ignored.push(format!("{} is ignored: it {why}", name_of(&jwk))),
             }
-        }
-        if set.jwks.is_empty() {
-            let why = set.ignored.join("; ");
-            return Err(format!("the key set has no usable key: {why}"));
         }
         Ok(set)
     }
+
+    /// What operators must know about the set. Empty if all is well.
+    pub(super) fn remark(&self) -> String {
+        let empty = self
+            .jwks
+            .is_empty()
+            .then(|| "the key set has no usable key, so no token is accepted".to_owned());
+        let named = self.ignored.iter().take(MAX_NAMED_KEYS).cloned();
+        let others = self.ignored.len().saturating_sub(MAX_NAMED_KEYS);
+        let others = (others > 0).then(|| format!("further ignored keys: {others}"));
+        empty
+            .into_iter()
+            .chain(named)
+            .chain(others)
+            .collect::<Vec<_>>()
+            .join("; ")
+    }
+}
+
+fn name_of(jwk: &Value) -> String {
+    let Some(id) = jwk.get("kid").and_then(Value::as_str) else {
+        return "a key".to_owned();
+    };
+    let id: String = id.chars().take(MAX_NAMED_ID).collect();
+    format!("the key `{}`", id.escape_debug())
 }

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use reqwest::header::{ACCEPT, ETAG, HeaderValue, IF_NONE_MATCH};
@@ -10,21 +10,21 @@ use reqwest::redirect::{Action, Attempt, Policy};
 use reqwest::{Method, RequestBuilder, StatusCode, Url};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
+use tokio::time::{timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::cache::{CachedKeySet, path_of};
 use super::keys::{JwkSet, KeySet, SignatureCheck};
+use super::misses::{Miss, Misses};
 use super::settings::KeySetSettings;
 use super::token::SignedToken;
-use crate::auth::{AuthenticatorKey, Clock, Health, Instant, ProviderError, ProviderStatus};
+use crate::auth::{AuthenticatorKey, Clock, FailureScope, Health, Instant, ProviderError, ProviderStatus};
 use crate::backends::Context;
 use crate::backends::backend::unavailable;
 use crate::backends::http::client::{self, BodyError, HttpClient};
 use crate::backends::http::resolve_headers;
+use crate::backends::timeouts::WaitBudget;
 
-/// Minimum time between fetches for unknown key ids, because clients can send any id.
-const MIN_REQUEST_INTERVAL: Duration = Duration::from_secs(30);
 /// Longest time that a login waits for a fetch.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Longest time for a fetch, with DNS and redirects.
@@ -38,6 +38,7 @@ const MAX_REDIRECTS: usize = 3;
 /// The keys of one endpoint. The background task ends when this is dropped.
 pub(super) struct RemoteKeys {
     state: watch::Sender<FetchState>,
+    misses: Mutex<Misses>,
     clock: Arc<dyn Clock>,
     max_stale: Duration,
     _task: AbortOnDropHandle<()>,
@@ -50,8 +51,8 @@ struct FetchState {
     /// Fetches are numbered from 1. `requested` is the last one that a login has asked for.
     started: u64,
     finished: u64,
+    succeeded: u64,
     requested: u64,
-    last_request: Option<Instant>,
 }
 
 struct CurrentKeys {
@@ -70,8 +71,8 @@ impl RemoteKeys {
             health: Health::new(ProviderStatus::Connecting, not_fetched.to_owned(), context.clock.now()),
             started: 0,
             finished: 0,
+            succeeded: 0,
             requested: 1,
-            last_request: None,
         });
         let (clock, max_stale) = (Arc::clone(&context.clock), settings.max_stale());
         let fetcher = Fetcher {
@@ -81,59 +82,109 @@ impl RemoteKeys {
             context: context.clone(),
             state: state.clone(),
             cached: None,
-            ignored: Vec::new(),
+            remark: String::new(),
         };
         Self {
             state,
+            misses: Mutex::default(),
             clock,
             max_stale,
             _task: AbortOnDropHandle::new(tokio::spawn(fetcher.run())),
         }
     }
 
-    /// Checks a signature. Waits briefly for newer keys if the token's key is unknown.
+    /// Checks a signature. Waits briefly for newer keys if the current ones do not verify it.
     pub(super) async fn check(&self, token: &SignedToken<'_>) -> Result<SignatureCheck, ProviderError> {
-        let mut result = self.check_now(token);
-        if result.is_none_or(|(_, is_final)| !is_final) {
-            self.wait_for_fetch().await;
-            result = self.check_now(token).or(result);
+        let before = self.check_now(token);
+        if let Some((check, _)) = before
+            // Shared secrets are never published.
+            && (check == SignatureCheck::Valid || token.algorithm.starts_with("HS"))
+        {
+            return Ok(check);
         }
-        let check = result.map(|(check, _)| check);
-        check.ok_or_else(|| unavailable(format!("no keys to check the token: {}", self.health().error)))
+        let (fetches, is_down) = {
+            let state = self.state.borrow();
+            (
+                (state.started + 1, state.succeeded),
+                state.health.status == ProviderStatus::Disconnected,
+            )
+        };
+        let miss = self
+            .misses()
+            .note(token.key_id.as_deref(), fetches, self.clock.instant());
+        let is_new_id = !miss.was_sought && before.is_some_and(|(_, is_unknown_id)| is_unknown_id);
+        let limit = tokio::time::Instant::now() + LOGIN_TIMEOUT;
+        let limit = WaitBudget::current()
+            .end(|| is_down)
+            .map_or(limit, |end| end.min(limit));
+        // After the limit, the current keys decide.
+        let _ = timeout_at(limit, self.wait_for_keys(token, miss, is_new_id)).await;
+        let was_sought = miss.was_sought || self.state.borrow().succeeded >= miss.fetch;
+        match self.check_now(token).or(before) {
+            None => Err(unavailable(format!(
+                "no keys to check the token: {}",
+                self.health().error
+            ))),
+            Some((SignatureCheck::Valid, _)) => {
+                self.misses().forget(miss);
+                Ok(SignatureCheck::Valid)
+            }
+            Some((_, true)) if !was_sought => Err(self.not_fetched()),
+            Some((check, _)) => Ok(check),
+        }
     }
 
-    /// Checks with the current keys. The flag tells that newer keys would not change the result. `None` without usable keys.
+    /// Checks with the current keys. The flag tells that no key has the token's id. `None` without usable keys.
     fn check_now(&self, token: &SignedToken<'_>) -> Option<(SignatureCheck, bool)> {
         let current = self.state.borrow().usable_keys(self.clock.instant(), self.max_stale)?;
-        let check = current.check(token);
-        let is_known = token.key_id.as_ref().is_none_or(|id| current.has_id(id));
-        // Shared secrets are never published.
-        let is_final = check == SignatureCheck::Valid || is_known || token.algorithm.starts_with("HS");
-        Some((check, is_final))
+        let is_unknown_id = token.key_id.as_ref().is_some_and(|id| !current.has_id(id));
+        Some((current.check(token), is_unknown_id))
     }
 
-    /// Waits for the current fetch, or for a new one. Returns at once if the last one is too recent.
-    async fn wait_for_fetch(&self) {
-        let now = self.clock.instant();
+    /// The error for a token whose key the issuer may have published since the last fetch.
+    fn not_fetched(&self) -> ProviderError {
+        let health = self.health();
+        let why = match health.status {
+            ProviderStatus::Disconnected => health.error.as_str(),
+            _ => "the endpoint is slow, or too many tokens have unknown keys",
+        };
+        let why = format!("the token's key is unknown, and the key set cannot be fetched now: {why}");
+        unavailable(why).about(FailureScope::Login)
+    }
+
+    /// Waits for a fetch that is recent enough for the token. Returns at once if there were too many.
+    async fn wait_for_keys(&self, token: &SignedToken<'_>, miss: Miss, is_new_id: bool) {
+        let mut state = self.state.subscribe();
+        let is_recent = |state: &FetchState| state.succeeded >= miss.fetch;
+        let (running, is_running) = {
+            let state = state.borrow();
+            (state.started, state.started > state.finished)
+        };
+        let _ = state
+            .wait_for(|state| is_recent(state) || state.finished >= running)
+            .await;
+        let is_valid = || matches!(self.check_now(token), Some((SignatureCheck::Valid, _)));
+        let has_recent_keys = is_recent(&state.borrow());
+        if has_recent_keys || is_running && is_valid() {
+            return;
+        }
+        let mut awaited = 0;
         self.state.send_if_modified(|state| {
-            let is_allowed = state
-                .last_request
-                .is_none_or(|last| now.since(last) >= MIN_REQUEST_INTERVAL);
-            let is_new = is_allowed && state.requested <= state.finished;
+            let is_on_its_way = state.requested.max(state.started) > running;
+            let is_new = !is_on_its_way && self.misses().allow_fetch(is_new_id, self.clock.instant());
             if is_new {
-                // The current fetch can have started before the issuer published the key.
-                state.requested = state.started + 1;
-                state.last_request = Some(now);
+                state.requested = running + 1;
+            }
+            if is_new || is_on_its_way {
+                awaited = running + 1;
             }
             is_new
         });
-        let mut state = self.state.subscribe();
-        let awaited = {
-            let state = state.borrow();
-            state.requested.max(state.started)
-        };
-        // After the timeout, the current keys decide.
-        let _ = timeout(LOGIN_TIMEOUT, state.wait_for(|state| state.finished >= awaited)).await;
+        let _ = state.wait_for(|state| state.finished >= awaited).await;
+    }
+
+    fn misses(&self) -> MutexGuard<'_, Misses> {
+        self.misses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The state of the endpoint, with the age of the keys during an outage.
@@ -163,7 +214,8 @@ impl FetchState {
     /// The age of the keys matters only while the endpoint fails.
     fn usable_keys(&self, now: Instant, max_stale: Duration) -> Option<Arc<KeySet>> {
         let current = self.current.as_ref()?;
-        let is_usable = self.health.status == ProviderStatus::Connected || current.age(now) <= max_stale;
+        let is_usable = matches!(self.health.status, ProviderStatus::Connected | ProviderStatus::Failing)
+            || current.age(now) <= max_stale;
         is_usable.then(|| Arc::clone(&current.keys))
     }
 }
@@ -182,8 +234,8 @@ struct Fetcher {
     state: watch::Sender<FetchState>,
     cache_path: PathBuf,
     cached: Option<CachedKeySet>,
-    /// Why keys of the last set were ignored.
-    ignored: Vec<String>,
+    /// What operators must know about the last set.
+    remark: String,
 }
 
 impl Fetcher {
@@ -218,7 +270,8 @@ impl Fetcher {
         let result = match read.map_err(io::Error::from).flatten() {
             Ok(Some(cached)) if cached.endpoint == self.settings.endpoint => {
                 let set = JwkSet::from_keys(cached.keys.clone());
-                set.map(|set| self.replace_keys(set.keys, cached))
+                // The file lacks the ignored keys, so the first fetch must get the whole set.
+                set.map(|set| self.replace_keys(set.keys, CachedKeySet { etag: None, ..cached }))
             }
             Ok(_) => Ok(()),
             Err(error) => Err(error.to_string()),
@@ -250,12 +303,12 @@ impl Fetcher {
         let fetched_at = self.context.clock.now();
         if let Some((body, etag)) = response {
             let set = JwkSet::parse(&body)?;
-            let has_new_keys = self.cached.as_ref().is_none_or(|cached| cached.keys != set.jwks);
-            if !set.ignored.is_empty() && (has_new_keys || set.ignored != self.ignored) {
+            let remark = set.remark();
+            if !remark.is_empty() && remark != self.remark {
                 let AuthenticatorKey { chain, id } = &self.key;
-                tracing::warn!(%chain, authenticator = %id, why = set.ignored.join("; "), "ignoring keys of the key set");
+                tracing::warn!(%chain, authenticator = %id, why = remark, "ignoring keys of the key set");
             }
-            self.ignored = set.ignored;
+            self.remark = remark;
             let cached = CachedKeySet {
                 endpoint: self.settings.endpoint.clone(),
                 fetched_at,
@@ -290,14 +343,16 @@ impl Fetcher {
     fn report(&self, result: Result<(), String>) {
         let (before, now) = (self.state.borrow().health.clone(), self.context.clock.now());
         let AuthenticatorKey { chain, id } = &self.key;
+        let has_keys = self.cached.as_ref().is_some_and(|cached| !cached.keys.is_empty());
         let (status, error, last_success) = match result {
-            Ok(()) => (ProviderStatus::Connected, String::new(), Some(now)),
+            Ok(()) if has_keys => (ProviderStatus::Connected, self.remark.clone(), Some(now)),
+            Ok(()) => (ProviderStatus::Failing, self.remark.clone(), Some(now)),
             Err(error) => (ProviderStatus::Disconnected, error, before.last_success),
         };
         let is_changed = status != before.status;
-        if is_changed && error.is_empty() {
+        if is_changed && status == ProviderStatus::Connected {
             tracing::info!(%chain, authenticator = %id, "key set available");
-        } else if is_changed {
+        } else if is_changed && status == ProviderStatus::Disconnected {
             tracing::warn!(%chain, authenticator = %id, error, "key set unavailable");
         }
         let health = Health {
@@ -309,6 +364,9 @@ impl Fetcher {
         };
         self.state.send_modify(|state| {
             state.finished += 1;
+            if status != ProviderStatus::Disconnected {
+                state.succeeded = state.finished;
+            }
             state.health = health;
         });
     }
@@ -319,12 +377,17 @@ fn build_request(settings: &KeySetSettings, secrets_dir: &Path) -> Result<Reques
     let url = client::parse_url(&settings.endpoint)?;
     let mut headers = resolve_headers(&settings.header_sources, secrets_dir)?;
     headers.entry(ACCEPT).or_insert(HeaderValue::from_static(client::JSON));
-    let (ssl, proxy) = (settings.ssl(), Default::default());
-    let client = HttpClient::new(url, headers, (&ssl, &proxy), secrets_dir, |builder| {
-        builder
-            .timeout(FETCH_TIMEOUT)
-            .redirect(Policy::custom(follow_on_same_host))
-    })?;
+    let client = HttpClient::new(
+        url,
+        headers,
+        (&settings.ssl(), &settings.proxy),
+        secrets_dir,
+        |builder| {
+            builder
+                .timeout(FETCH_TIMEOUT)
+                .redirect(Policy::custom(follow_on_same_host))
+        },
+    )?;
     Ok(client.request(Method::GET))
 }
 
@@ -349,9 +412,6 @@ async fn send(mut request: RequestBuilder, etag: Option<&str>) -> Result<Option<
         StatusCode::NOT_MODIFIED if etag.is_some() => return Ok(None),
         StatusCode::OK => {}
         other => return Err(format!("the endpoint returned status {}", other.as_u16())),
-    }
-    if !client::is_json(response.headers()) {
-        return Err("the endpoint did not return JSON (`content-type`)".to_owned());
     }
     let etag = response.headers().get(ETAG).and_then(|etag| etag.to_str().ok());
     let etag = etag.filter(|etag| etag.len() <= 1024).map(str::to_owned);

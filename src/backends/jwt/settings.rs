@@ -13,7 +13,7 @@ use super::claims::ClaimSettings;
 use super::keys::{KeySet, MAX_TRIED_KEYS, VerificationKey};
 use crate::auth::Secret;
 use crate::backends::http::client::parse_url;
-use crate::backends::http::{HeaderSources, check_headers, headers_schema};
+use crate::backends::http::{HeaderSources, ProxySettings, check_headers, headers_schema};
 use crate::backends::secrets::SecretSource;
 use crate::backends::ssl::Ssl;
 use crate::fields::{
@@ -57,7 +57,7 @@ pub(in crate::backends) struct JwtSettings {
     /// # Secret is base64
     secret_base64_encoded: Option<bool>,
     /// # Public key
-    /// For `public-key`. PEM text, `file:NAME` or `env:NAME`, or a list of them.
+    /// For `public-key`. PEM text of a key or certificate, `file:NAME` or `env:NAME`, or a list of them.
     public_key: Texts,
     #[serde(flatten)]
     pub(super) key_set: KeySetSettings,
@@ -119,6 +119,8 @@ pub(super) struct KeySetSettings {
     /// # TLS
     #[serde(deserialize_with = "nested")]
     ssl: Option<Ssl>,
+    #[serde(flatten)]
+    pub(super) proxy: ProxySettings,
 }
 
 impl Fields for JwtSettings {
@@ -133,8 +135,10 @@ impl Fields for JwtSettings {
             optional("refresh_interval", key_set.refresh_interval.is_some(), self.use_jwks),
             optional("max_stale", key_set.max_stale.is_some(), self.use_jwks),
             optional("ssl", key_set.ssl.is_some(), self.use_jwks),
+            optional("proxy", key_set.proxy.is_set(), self.use_jwks),
         ];
         check_dependent("use_jwks", &fields, violations);
+        key_set.proxy.check(&key_set.ssl(), violations);
         let algorithm = self.algorithm.filter(|_| !self.use_jwks);
         if self.use_jwks {
             self.key_set.check(violations);
@@ -210,8 +214,11 @@ impl JwtSettings {
 
     /// Warnings about the settings. Without a folder, secrets that each node reads are left out.
     pub(super) fn warnings_with(&self, secrets_dir: Option<&Path>) -> Vec<String> {
+        let mut warnings = self.claims.placeholder_warnings();
         if self.use_jwks {
-            return self.key_set.warnings();
+            warnings.extend(self.key_set.warnings());
+            warnings.extend(self.claims.audience_warning());
+            return warnings;
         }
         let secret = self.read_secret(secrets_dir).ok().flatten();
         let is_weak = secret.is_some_and(|secret| secret.expose().len() < MIN_STRONG_SECRET);
@@ -220,7 +227,8 @@ impl JwtSettings {
                 "`secret` has fewer than {MIN_STRONG_SECRET} bytes: anyone with a token can guess it and sign others"
             )
         };
-        is_weak.then(warning).into_iter().collect()
+        warnings.extend(is_weak.then(warning));
+        warnings
     }
 }
 
@@ -261,7 +269,8 @@ impl KeySetSettings {
         let Ok(url) = parse_url(&self.endpoint) else {
             return Vec::new();
         };
-        if ["localhost", "127.0.0.1", "[::1]"].contains(&url.host_str().unwrap_or_default()) {
+        let is_local = ["localhost", "127.0.0.1", "[::1]"].contains(&url.host_str().unwrap_or_default());
+        if is_local && !self.proxy.is_set() {
             return Vec::new();
         }
         if url.scheme() == "http" {

@@ -10,8 +10,9 @@ use crate::backends::json::{self, JsonError};
 /// Maximum length of a token in bytes.
 const MAX_LENGTH: usize = 16 * 1024;
 
-/// Header members that are refused: embedded keys, compression, encryption, and extensions that must be understood.
-const REFUSED_MEMBERS: [&str; 8] = ["crit", "zip", "enc", "jwk", "jku", "x5u", "x5c", "epk"];
+/// Header members that are refused: compression, encryption, and extensions that must be understood. Keys that a token brings or
+/// names (`jwk`, `jku`, `x5c`, `x5u`) are ignored: only the settings decide which keys are trusted.
+const REFUSED_MEMBERS: [&str; 4] = ["crit", "zip", "enc", "epk"];
 
 /// A parsed token. Its signature is not checked yet.
 pub(super) struct SignedToken<'a> {

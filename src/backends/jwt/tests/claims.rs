@@ -157,17 +157,22 @@ async fn required_claims_must_be_there() {
 }
 
 #[tokio::test]
-async fn claims_are_compared_with_their_type() {
+async fn numbers_and_booleans_equal_their_text_and_nothing_else() {
     let with = |value: Value| json!({"verify_claims": {"n": value}});
     let of = |value: Value| json!({ "n": value });
     check(&[
         (with(json!("1")), of(json!("1")), "allow"),
+        (with(json!("1")), of(json!(1)), "allow"),
+        (with(json!("48213")), of(json!(48213.0)), "allow"),
+        (with(json!("1.0")), of(json!(1)), MISMATCH),
+        (with(json!("100000000000000000000")), of(json!(1e20)), MISMATCH),
+        (with(json!(1)), of(json!("+1")), MISMATCH),
         (
-            with(json!("1")),
+            with(json!("01")),
             of(json!(1)),
             "deny TOKEN_CLAIM_MISMATCH claim `n` has another value",
         ),
-        (with(json!(1)), of(json!("1")), MISMATCH),
+        (with(json!(1)), of(json!("1")), "allow"),
         (with(json!(1)), of(json!(1)), "allow"),
         (with(json!(1.0)), of(json!(1)), "allow"),
         (with(json!(1)), of(json!(1.0)), "allow"),
@@ -179,8 +184,8 @@ async fn claims_are_compared_with_their_type() {
             MISMATCH,
         ),
         (with(json!(true)), of(json!(true)), "allow"),
-        (with(json!(true)), of(json!("true")), MISMATCH),
-        (with(json!("true")), of(json!(true)), MISMATCH),
+        (with(json!(true)), of(json!("true")), "allow"),
+        (with(json!("true")), of(json!(true)), "allow"),
         (with(json!(false)), of(json!(null)), MISMATCH),
         (with(json!("")), of(json!(null)), MISMATCH),
         (with(json!("")), of(json!("")), "allow"),
@@ -188,7 +193,6 @@ async fn claims_are_compared_with_their_type() {
         (with(json!(["a", 1])), of(json!([1, "a"])), MISMATCH),
         (with(json!(["a"])), of(json!(["a", "b"])), MISMATCH),
         (with(json!(["a"])), of(json!("a")), MISMATCH),
-        (with(json!("a")), of(json!(["a"])), MISMATCH),
         (with(json!([])), of(json!([])), "allow"),
         (with(json!("A")), of(json!("a")), MISMATCH),
         (
@@ -230,14 +234,44 @@ async fn placeholders_are_text_and_missing_values_equal_nothing() {
         ),
     ])
     .await;
-    // A number claim is a number, whatever the user is called.
     let fixture = open_hmac(with("${username}"));
     let numbered = Credentials {
         username: "42".to_owned(),
-        ..credentials(token(of(json!(42))))
+        ..credentials(token(json!({"n": 42, "sub": 42})))
     };
     let verdict = fixture.provider.authenticate(&numbered).await.unwrap();
-    assert!(said(&verdict).starts_with(MISMATCH));
+    assert!(matches!(verdict, Verdict::Allow(identity) if identity.subject.as_deref() == Some("42")));
+}
+
+#[tokio::test]
+async fn a_role_group_or_scope_can_be_required() {
+    let with = |name: &str, value: &str| json!({"verify_claims": {name: value}});
+    let both = json!({"verify_claims": [{"name": "groups", "value": "a"}, {"name": "groups", "value": "7"}]});
+    check(&[
+        (
+            with("realm.roles", "device"),
+            json!({"realm": {"roles": ["x", "device"]}}),
+            "allow",
+        ),
+        (
+            with("groups", "device"),
+            json!({"groups": ["devices", ["device"], "a device"]}),
+            MISMATCH,
+        ),
+        (with("groups", "device"), json!({"groups": []}), MISMATCH),
+        (both.clone(), json!({"groups": [7, "b", "a"]}), "allow"),
+        (both, json!({"groups": ["a", "b"]}), MISMATCH),
+        (with("scope", "mqtt"), json!({"scope": "openid mqtt"}), "allow"),
+        (
+            with("scp", "mqtt:${username}"),
+            json!({"scp": "mqtt:myuser openid"}),
+            "allow",
+        ),
+        (with("scope", "mqtt"), json!({"scope": "openid mqtt:read"}), MISMATCH),
+        (with("scope", "a b"), json!({"scope": "a b"}), "allow"),
+        (with("sub", "${username}"), json!({"sub": "myuser junior"}), MISMATCH),
+    ])
+    .await;
 }
 
 #[tokio::test]

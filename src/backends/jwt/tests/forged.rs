@@ -3,7 +3,7 @@
 use aws_lc_rs::hmac::HMAC_SHA512;
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 
-use super::hostile::{BAD, OWN_KEY, Row, UNKNOWN, check, row};
+use super::hostile::{BAD, Row, UNKNOWN, check, row};
 use super::other_libraries::library_tokens;
 use super::*;
 
@@ -29,7 +29,7 @@ pub(super) fn rows() -> Vec<Row> {
         row(
             "a stranger's key, brought along",
             by_stranger(&format!("{bringing}.{}", encode("{}"))),
-            OWN_KEY,
+            BAD,
         ),
     ]);
     rows

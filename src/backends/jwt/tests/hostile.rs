@@ -10,7 +10,7 @@ pub(super) type Row = (String, String, String);
 
 pub(super) const UNKNOWN: &str = "ignore TOKEN_UNKNOWN_KEY";
 pub(super) const BAD: &str = "ignore TOKEN_BAD_SIGNATURE";
-pub(super) const OWN_KEY: &str = "deny TOKEN_MALFORMED the header has one of crit, zip, enc, jwk, jku, x5u, x5c, epk";
+const REFUSED_MEMBER: &str = "deny TOKEN_MALFORMED the header has one of crit, zip, enc, epk";
 const NO_TOKEN: &str = "ignore TOKEN_MALFORMED";
 const TOO_LONG: &str = "deny TOKEN_MALFORMED the token is longer than 16 KiB";
 const UNSIGNED: &str = "deny TOKEN_MALFORMED the token is not signed (`alg` is none)";
@@ -201,12 +201,8 @@ fn headers() -> Vec<Row> {
         r#""zip":"DEF""#,
         r#""enc":"A128GCM""#,
         r#""epk":{}"#,
-        r#""jwk":{"kty":"oct","k":"AA"}"#,
-        r#""jku":"http://127.0.0.1/k""#,
-        r#""x5u":"http://127.0.0.1/c""#,
-        r#""x5c":["AA"]"#,
     ]
-    .map(|member| row(member, with(member), OWN_KEY))
+    .map(|member| row(member, with(member), REFUSED_MEMBER))
     .into();
     for (member, said) in [
         (r#""b64":false"#, NOT_ENCODED),
@@ -375,4 +371,23 @@ async fn a_token_with_one_changed_bit_is_refused() {
             assert!(!matches!(verdict, Verdict::Allow(_)), "byte {at}, bits {mask}");
         }
     }
+}
+
+#[tokio::test]
+async fn keys_that_a_token_brings_or_names_are_ignored() {
+    let (fixture, own) = (open_hmac(json!({})), b"the secret of a stranger");
+    let jwk = json!({"kty": "oct", "k": encode(own)});
+    let set = jwks_server::JwksResponse::Set(json!({"keys": [jwk]}).to_string(), "1");
+    let stranger = jwks_server::JwksServer::start(set).await.unwrap();
+    let url = json!(stranger.url());
+    for (name, value) in [("jwk", &jwk), ("jku", &url), ("x5u", &url), ("x5c", &json!(["AA"]))] {
+        let header = json!({"alg": "HS256", name: value}).to_string();
+        assert_eq!(fixture.says(&signed(&header, "{}")).await, "allow", "{name}");
+        assert_eq!(
+            fixture.says(&signed_by(own, HMAC_SHA256, &header, "{}")).await,
+            BAD,
+            "{name}"
+        );
+    }
+    assert!(stranger.requests().is_empty());
 }

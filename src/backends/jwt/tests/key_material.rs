@@ -1,8 +1,13 @@
 //! Which keys are accepted, from PEM and from key sets.
 
+use aws_lc_rs::signature::{
+    ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P521_SHA512_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _,
+};
+
 use super::super::keys::{JwkSet, VerificationKey};
 use super::other_libraries::library_tokens;
 use super::*;
+use crate::backends::testing::authority::Authority;
 
 fn jwk(kid: &str) -> Value {
     let set: Value = serde_json::from_str(&library_tokens().set(&[kid])).unwrap();
@@ -23,6 +28,10 @@ fn with(kid: &str, name: &str, value: Value) -> Value {
 
 fn parse(keys: &[Value]) -> Result<JwkSet, String> {
     JwkSet::parse(json!({ "keys": keys }).to_string().as_bytes())
+}
+
+fn is_usable(jwk: Value) -> bool {
+    parse(&[jwk]).unwrap().jwks.len() == 1
 }
 
 fn pem(label: &str, body: &str) -> String {
@@ -83,7 +92,8 @@ fn pem_without_a_supported_public_key_is_refused() {
         (pem("PUBLIC KEY", &body[..body.len() - 8]), "must be RSA"),
         (pem("EC PRIVATE KEY", &body), "private key"),
         (pem("PRIVATE KEY", &body), "private key"),
-        (pem("CERTIFICATE", &body), "section `CERTIFICATE`"),
+        (pem("CERTIFICATE", &body), "certificate that cannot be read"),
+        (pem("CERTIFICATE REQUEST", &body), "section `CERTIFICATE REQUEST`"),
         (pem("RSA PUBLIC KEY", &body), "must be RSA"),
         (pem("PUBLIC KEY", SECP256K1), "must be RSA"),
         (pem("PUBLIC KEY", RSA_1024), "must be RSA"),
@@ -108,7 +118,7 @@ fn weak_and_expensive_rsa_keys_are_refused() {
         n[0] = 0x80;
         n
     };
-    let accepts = |n: &[u8], e: &[u8]| parse(&[json!({"kty": "RSA", "n": encode(n), "e": encode(e)})]).is_ok();
+    let accepts = |n: &[u8], e: &[u8]| is_usable(json!({"kty": "RSA", "n": encode(n), "e": encode(e)}));
     assert!(accepts(&n(256), &[1, 0, 1]));
     assert!(accepts(&[vec![0], n(256)].concat(), &[1, 0, 1]));
     assert!(accepts(&n(256), &[0, 1, 0, 1]));
@@ -148,7 +158,7 @@ fn ed25519_keys_of_small_order_are_refused() {
         for sign in [0, 0x80] {
             let mut x = small;
             x[31] |= sign;
-            assert!(parse(&[with("ed25519", "x", json!(encode(x)))]).is_err(), "{x:?}");
+            assert!(!is_usable(with("ed25519", "x", json!(encode(x)))), "{x:?}");
         }
     }
 }
@@ -159,10 +169,12 @@ fn unusable_keys_of_a_set_are_ignored() {
         (json!({"kty": "oct", "k": "AAAA"}), "secret"),
         (with("rsa", "d", json!("AAAA")), "secret"),
         (with("p256", "d", json!("AAAA")), "secret"),
-        (with("rsa", "use", json!("enc")), "`use`"),
         (with("rsa", "use", json!(1)), "`use`"),
         (with("rsa", "key_ops", json!(["sign"])), "`key_ops`"),
-        (with("rsa", "alg", json!("RSA-OAEP")), "`alg`"),
+        (
+            with("rsa", "n", json!("a b")),
+            "the key `rsa` is ignored: it has a number that is not base64",
+        ),
         (with("rsa", "alg", json!("ES256")), "`alg`"),
         (with("rsa", "alg", json!("HS256")), "`alg`"),
         (with("rsa", "alg", json!("none")), "`alg`"),
@@ -187,9 +199,7 @@ fn unusable_keys_of_a_set_are_ignored() {
         (with("rsa", "kty", json!("DSA")), "must be RSA"),
         (json!("key"), "must be RSA"),
     ] {
-        let alone = parse(std::slice::from_ref(&bad))
-            .err()
-            .unwrap_or_else(|| panic!("{bad}"));
+        let alone = parse(std::slice::from_ref(&bad)).unwrap().remark();
         assert!(
             alone.contains("no usable key") && alone.contains(why),
             "{alone}, not {why}"
@@ -206,7 +216,6 @@ fn an_invalid_key_set_is_refused() {
         "[]",
         "{}",
         r#"{"keys": {}}"#,
-        r#"{"keys": []}"#,
         r#"{"keys": [], "keys": []}"#,
         "<html>",
     ] {
@@ -222,4 +231,51 @@ fn duplicate_keys_are_ignored_but_ids_may_repeat() {
     assert_eq!(parse(&[jwk("rsa"), jwk("rsa")]).unwrap().jwks.len(), 1);
     let same_id = [jwk("rsa"), with("rsa-next", "kid", json!("rsa"))];
     assert_eq!(parse(&same_id).unwrap().jwks.len(), 2);
+}
+
+#[test]
+fn keys_for_encryption_are_ignored_in_silence_and_few_others_are_named() {
+    let keys = [
+        with("rsa", "use", json!("enc")),
+        with("rsa", "alg", json!("RSA-OAEP")),
+        jwk("p256"),
+    ];
+    let set = parse(&keys).unwrap();
+    assert_eq!((set.jwks.len(), set.remark()), (1, String::new()));
+    let remark = parse(&vec![json!({"kid": "x".repeat(1000)}); 200]).unwrap().remark();
+    assert!(
+        remark.len() < 700 && remark.ends_with("further ignored keys: 197"),
+        "{remark}"
+    );
+}
+
+#[test]
+fn numbers_of_a_key_may_have_padding_and_any_number_of_leading_zeros() {
+    let n = URL_SAFE_NO_PAD.decode(jwk("rsa")["n"].as_str().unwrap()).unwrap();
+    assert!(is_usable(with("rsa", "n", json!(STANDARD.encode(n)))));
+    // The first byte of every second coordinate of this curve is zero.
+    let keys = std::iter::repeat_with(|| EcdsaKeyPair::generate(&ECDSA_P521_SHA512_FIXED_SIGNING).unwrap());
+    let mut points = keys.map(|key| key.public_key().as_ref().to_vec());
+    let point = points.find(|point| point[1] == 0).unwrap();
+    let (short, long) = (&point[2..67], [&[0], &point[67..]].concat());
+    let key = json!({"kty": "EC", "crv": "P-521", "x": encode(short), "y": encode(long), "alg": null, "d": null});
+    assert!(is_usable(key));
+}
+
+#[tokio::test]
+async fn a_certificate_gives_its_key_and_its_authority_gives_none() {
+    let authority = Authority::new("an authority").unwrap();
+    let (issuer, next) = (authority.client("issuer").unwrap(), authority.client("next").unwrap());
+    let key = ::pem::parse(&issuer.key).unwrap();
+    let key = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, key.contents()).unwrap();
+    let message = format!("{}.{}", encode(r#"{"alg":"ES256"}"#), encode("{}"));
+    let signature = key
+        .sign(&aws_lc_rs::rand::SystemRandom::new(), message.as_bytes())
+        .unwrap();
+    let chain = [&*authority.certificate, &next.certificate, &issuer.certificate].concat();
+    let fixture = open(&json!({"algorithm": "public-key", "public_key": chain}));
+    assert_eq!(fixture.says(&format!("{message}.{}", encode(signature))).await, "allow");
+    for (text, keys) in [(&chain, 2), (&authority.certificate, 1)] {
+        assert_eq!(VerificationKey::from_pem(text.as_bytes()).unwrap().len(), keys);
+    }
 }

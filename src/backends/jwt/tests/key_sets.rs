@@ -1,5 +1,7 @@
 //! Key sets: rotation, outages, invalid responses and the cache on disk.
 
+mod rotation;
+
 use std::os::unix::fs::PermissionsExt as _;
 use std::time::Duration;
 
@@ -11,9 +13,12 @@ use super::jwks_server::{JwksResponse, JwksServer};
 use super::other_libraries::{LibraryTokens, library_tokens};
 use super::*;
 use crate::auth::{Health, ProviderStatus};
+use crate::backends::testing::auth_server::{AuthServer, Reply};
+use crate::backends::testing::in_words;
 
 const DEADLINE: Duration = Duration::from_secs(20);
 const UNKNOWN: &str = "ignore TOKEN_UNKNOWN_KEY";
+const UNAVAILABLE: &str = "fail BACKEND_UNAVAILABLE";
 
 /// An authenticator that has fetched the key set of an issuer once, or has tried to.
 struct TestIssuer {
@@ -81,7 +86,14 @@ impl TestIssuer {
     /// Makes the node fetch again, with a token of an unknown key.
     async fn fetch_again(&self) -> String {
         self.fixture.clock.advance(Duration::from_secs(31));
-        self.fixture.says(&self.tokens.next_token()).await
+        in_words(&self.fixture.answer(&self.tokens.next_token()).await)
+    }
+
+    /// The answer to a token whose key no issuer has.
+    async fn answer_for_id(&self, id: usize) -> String {
+        let header = encode(format!(r#"{{"alg":"RS256","kid":"../' OR {id}\u0000"}}"#));
+        let token = format!("{header}.{}.{}", encode("{}"), encode([1_u8; 256]));
+        in_words(&self.fixture.answer(&token).await)
     }
 }
 
@@ -110,34 +122,26 @@ async fn a_login_waits_for_the_first_fetch() {
 }
 
 #[tokio::test]
-async fn a_new_key_is_fetched_with_its_first_token() {
-    let test = start(set(&["rsa"], "1"), json!({})).await;
-    test.issuer.answer(set(&["rsa", "rsa-next"], "2"));
-    assert_eq!(test.fixture.says(&test.tokens.next_token()).await, "allow");
-    assert_eq!(test.says_of("RS256").await, "allow", "the old key is still valid");
-    test.issuer.answer(set(&["rsa-next"], "3"));
-    test.fixture.clock.advance(Duration::from_secs(31));
-    assert_eq!(test.says_of("ES256").await, UNKNOWN, "this fetches");
-    assert_eq!(test.says_of("RS256").await, UNKNOWN, "its key is gone");
+async fn a_set_may_have_any_content_type_and_an_ignored_key_shows_in_the_status() {
+    let weak = r#"[{"kty":"RSA","kid":"weak","n":"AQAB","e":"AQAB"},"#;
+    let keys = format!("\u{feff}{}", library_tokens().set(&["rsa"]).replacen('[', weak, 1));
+    for head in ["HTTP/1.1 200 OK", "HTTP/1.1 200 OK\r\nContent-Type: text/plain"] {
+        let test = start(raw(head, &keys), json!({})).await;
+        assert_eq!(test.says_of("RS256").await, "allow");
+        let health = test.fixture.provider.health();
+        assert_eq!(health.status, ProviderStatus::Connected);
+        assert!(health.error.starts_with("the key `weak` is ignored"), "{health:?}");
+    }
 }
 
 #[tokio::test]
-async fn unknown_key_ids_cause_one_fetch_in_thirty_seconds() {
-    let test = start(set(&["rsa"], "1"), json!({})).await;
-    let forged = |at: usize| {
-        let header = encode(format!(r#"{{"alg":"RS256","kid":"../../etc/passwd' OR {at}\u0000"}}"#));
-        format!("{header}.{}.{}", encode("{}"), encode([1_u8; 256]))
-    };
-    for round in 2..4 {
-        let logins = (0..50).map(|at| {
-            let token = forged(at);
-            let fixture = &test.fixture;
-            async move { assert_eq!(fixture.says(&token).await, UNKNOWN) }
-        });
-        futures_util::future::join_all(logins).await;
-        assert_eq!(test.issuer.requests().len(), round);
-        test.fixture.clock.advance(Duration::from_secs(30));
-    }
+async fn a_set_can_be_fetched_through_a_proxy() {
+    let proxy = AuthServer::start(|_| Reply::json(library_tokens().set(&["rsa"])))
+        .await
+        .unwrap();
+    let test = start(JwksResponse::HangUp, json!({"proxy": proxy.url()})).await;
+    assert_eq!(test.says_of("RS256").await, "allow");
+    assert_eq!(proxy.requests()[0].line(), format!("GET {}", test.issuer.url()));
 }
 
 #[tokio::test]
@@ -226,7 +230,6 @@ async fn an_invalid_response_leaves_the_last_keys_and_is_reported() {
     let elsewhere = JwksServer::start(set(&["rsa-next"], "1")).await.unwrap();
     let redirect = |to: String| raw(&format!("HTTP/1.1 302 Found\r\nLocation: {to}"), "");
     let huge = format!("{{\"keys\": [], \"x\": \"{}\"}}", "y".repeat(300 * 1024));
-    let private = good.replacen("\"kty\"", "\"d\": \"AAAA\", \"kty\"", 1);
     let kept_long = format!("{JSON}\r\nTransfer-Encoding: chunked");
     for (answer, why) in [
         (
@@ -241,24 +244,9 @@ async fn an_invalid_response_leaves_the_last_keys_and_is_reported() {
             raw("HTTP/1.1 201 Created\r\nContent-Type: application/json", &good),
             "returned status 201",
         ),
-        (
-            raw("HTTP/1.1 200 OK\r\nContent-Type: text/html", &good),
-            "did not return JSON",
-        ),
-        (raw("HTTP/1.1 200 OK", &good), "did not return JSON"),
-        (
-            raw("HTTP/1.1 200 OK\r\nContent-Type: text/html", "<html>"),
-            "did not return JSON",
-        ),
         (raw(JSON, "<html>"), "not a JSON object"),
         (raw(JSON, &good[..good.len() / 2]), "not a JSON object"),
         (JwksResponse::Half(good.clone()), ""),
-        (raw(JSON, private), "is secret"),
-        (raw(JSON, r#"{"keys": []}"#), "no usable key"),
-        (
-            raw(JSON, r#"{"keys": [{"kty": "oct", "k": "AAAA", "kid": "rsa-next"}]}"#),
-            "is secret",
-        ),
         (
             raw(JSON, format!("{{\"keys\": 1, {}", good.get(1..).unwrap())),
             "duplicate name",
@@ -266,15 +254,18 @@ async fn an_invalid_response_leaves_the_last_keys_and_is_reported() {
         (raw(JSON, huge), "larger than 256 KiB"),
         (raw(&kept_long, "zz\r\n"), ""),
         (redirect(elsewhere.url()), "redirects to another host"),
-        (redirect("https://127.0.0.1/".to_owned()), "redirects to another host"),
-        (redirect("file:///etc/passwd".to_owned()), ""),
+        (
+            redirect(test.issuer.url().replace("http:", "https:")),
+            "redirects to another host",
+        ),
+        (redirect(format!("file://{}/passwd", test.dir.path().display())), ""),
         (redirect(test.issuer.url()), "redirects too often"),
         (raw("no HTTP at all", ""), ""),
         (JwksResponse::HangUp, ""),
     ] {
         let reported = format!("{answer:?}");
         test.issuer.answer(answer);
-        assert_eq!(test.fetch_again().await, UNKNOWN, "{reported}");
+        assert_eq!(test.fetch_again().await, UNAVAILABLE, "{reported}");
         let health =
             test.health_when(|health| health.status == ProviderStatus::Disconnected && health.error.contains(why));
         let error = health.await.error;
@@ -317,7 +308,7 @@ async fn check_silent_endpoint(answer: JwksResponse) {
     let test = start(set(&["rsa"], "1"), json!({})).await;
     test.issuer.answer(answer);
     let asked = timeout(DEADLINE, test.fetch_again()).await.unwrap();
-    assert_eq!(asked, UNKNOWN);
+    assert_eq!(asked, UNAVAILABLE);
     assert_eq!(test.says_of("RS256").await, "allow");
     let health = test
         .health_when(|health| health.status == ProviderStatus::Disconnected)
@@ -340,7 +331,7 @@ async fn keys_are_used_after_the_issuer_has_stopped() {
     } = test;
     drop(issuer);
     fixture.clock.advance(Duration::from_secs(31));
-    assert_eq!(fixture.says(&tokens.next_token()).await, UNKNOWN);
+    assert_eq!(in_words(&fixture.answer(&tokens.next_token()).await), UNAVAILABLE);
     let health = health_when(&fixture, |health| health.status == ProviderStatus::Disconnected).await;
     assert!(health.error.starts_with("Connection refused"), "{}", health.error);
     assert_eq!(fixture.says(&tokens.token("RS256", "pyjwt")).await, "allow");
