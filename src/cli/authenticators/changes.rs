@@ -76,7 +76,6 @@ pub(super) async fn create(
 /// Fails if the authenticator does not work on a node. Nodes that did not run the test are ignored.
 async fn require_success(client: &Client, authenticator: &Authenticator) -> anyhow::Result<()> {
     let response = request_test(client, authenticator.clone(), false).await?;
-    warn(&response.warnings);
     let failed = response.nodes.iter();
     let failed = failed.filter(|node| node.answered && !is_connected(node));
     let errors = failed.map(|node| match node.error.as_str() {
@@ -84,6 +83,10 @@ async fn require_success(client: &Client, authenticator: &Authenticator) -> anyh
         error => format!("\n  node {}: {error}", node.node),
     });
     let errors: String = errors.collect();
+    // Otherwise they are shown with the new authenticator.
+    if !errors.is_empty() {
+        warn(&response.warnings);
+    }
     ensure!(
         errors.is_empty(),
         "nothing was created, because the test failed:{errors}\n\
