@@ -144,7 +144,12 @@ impl Resolve for Route {
 
 /// Describes an error for operators, without URL and headers, which can contain client data.
 pub(in crate::backends) fn describe(error: reqwest::Error) -> String {
-    deepest_cause(&error.without_url())
+    let cause = deepest_cause(&error.without_url());
+    // The library does not export the type of this error.
+    match cause.strip_prefix("tunnel error: ") {
+        Some(why) => format!("the proxy did not connect to the server ({why}): check its rules and `proxy_password`"),
+        None => cause,
+    }
 }
 
 /// Parses a URL. Credentials in it are refused, because only headers are hidden.

@@ -132,6 +132,16 @@ async fn tls_goes_through_a_tunnel_and_is_still_verified() {
     }
 }
 
+#[tokio::test]
+async fn a_proxy_that_refuses_a_tunnel_is_named() {
+    let server = AuthServer::start(|_| Reply::HangUp).await.unwrap();
+    let proxy = AuthServer::start(|_| Reply::status("403 Forbidden")).await.unwrap();
+    let url = server.url().replace("http:", "https:");
+    let (provider, _secrets, _clock) = open(&json!({"method": "post", "url": url, "proxy": proxy.url()}));
+    let error = provider.test().await.unwrap_err();
+    assert!(error.detail.contains("the proxy did not connect"), "{error}");
+}
+
 #[test]
 fn proxies_that_cannot_be_used_are_refused() {
     let (proxy, named) = (
