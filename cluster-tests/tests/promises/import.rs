@@ -10,13 +10,13 @@ use portcullis::wire::pb::v1::import_users_header::Format;
 use portcullis::wire::pb::v1::import_users_request::Part;
 use tokio_stream::wrappers::ReceiverStream;
 
-const CSV: &[u8] = include_bytes!("../../data/user-credentials.csv");
-const JSON: &[u8] = include_bytes!("../../data/user-credentials.json");
+const CSV: &[u8] = include_bytes!("../../data/hashed-users.csv");
+const JSON: &[u8] = include_bytes!("../../data/hashed-users.json");
 const USERS: [(&str, &str, bool); 4] = [
-    ("myuser1", "mypassword1", true),
-    ("myuser2", "mypassword2", false),
-    ("myuser3", "mypassword3", true),
-    ("myuser4", "mypassword4", false),
+    ("gateway-north", "open the north gate", true),
+    ("meter-17", "seventeen kilowatts", false),
+    ("gateway-south", "open the south gate", true),
+    ("valve-4", "four turns left", false),
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -36,7 +36,7 @@ async fn users_imported_from_emqx_log_in_on_every_node() -> Result<()> {
             let response = cluster_tests::calls::login(&client, name, password).await?;
             assert_eq!(response.decision(), v1::Decision::Allow, "{name} on node {id}");
             assert_eq!(response.is_superuser, is_superuser, "{name} on node {id}");
-            assert!(!is_allowed(&client, name, "mypassword").await?, "{name} on node {id}");
+            assert!(!is_allowed(&client, name, "wrong").await?, "{name} on node {id}");
         }
     }
     cluster.passed()
@@ -46,7 +46,7 @@ async fn users_imported_from_emqx_log_in_on_every_node() -> Result<()> {
 async fn a_rejected_row_is_reported_with_its_line_and_cancels_an_all_or_nothing_import() -> Result<()> {
     let cluster = Cluster::start(node_binary!(), 1).await?;
     let client = cluster.client(1).await?;
-    let file = Bytes::from([CSV, b"myuser5,abc\n"].concat());
+    let file = Bytes::from([CSV, b"valve-5,abc\n"].concat());
     let strict = v1::ImportUsersHeader {
         all_or_nothing: true,
         ..sha256_file(Format::Csv)
@@ -78,6 +78,6 @@ async fn an_open_import_ends_when_its_key_is_rotated() -> Result<()> {
     drop(parts);
     let result = progress.try_collect::<Vec<_>>().await;
     assert!(format!("{result:?}").contains("deleted or rotated"), "{result:?}");
-    assert!(!is_allowed(&admin, "myuser1", "mypassword1").await?);
+    assert!(!is_allowed(&admin, "valve-4", "four turns left").await?);
     cluster.passed()
 }
