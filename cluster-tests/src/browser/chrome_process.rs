@@ -1,29 +1,29 @@
 //! Starts chromedriver and Chromium, and ends both when dropped.
 
-#![expect(
-    clippy::indexing_slicing,
-    reason = "indexing a missing member of a JSON value returns null"
-)]
-
 use std::fs::File;
 use std::path::Path;
 use std::process::Stdio;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
-use serde_json::{Value, json};
+use serde_json::json;
 use tempfile::TempDir;
 use thirtyfour::{ChromiumLikeCapabilities as _, DesiredCapabilities, LoggingPrefsLogLevel, WebDriver};
+use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 
 use crate::ports::PortBlock;
 use crate::wait::wait_for;
 
+/// Deadline of a WebDriver command.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(120);
 const DRIVER: &str = "/usr/bin/chromedriver";
-const CHROMIUM: &str = "/usr/bin/chromium";
+/// Chromium without its own user interface, which takes five times as long to start as the rest. The script in `/usr/bin` would hide
+/// the process id.
+const CHROMIUM: &str = "/usr/lib/chromium/chromium-headless-shell";
 /// No network requests of the browser's own, and reproducible rendering.
 const FLAGS: &[&str] = &[
-    "--headless=new",
     "--no-sandbox",
     "--disable-gpu",
     "--disable-quic",
@@ -36,6 +36,10 @@ const FLAGS: &[&str] = &[
     "--force-prefers-reduced-motion",
     "--lang=en",
     "--window-size=1360,900",
+    // Fewer processes, and no new frame for each page.
+    "--in-process-gpu",
+    "--enable-features=NetworkServiceInProcess2",
+    "--disable-features=RenderDocument,BackForwardCache",
 ];
 
 /// The two processes and their folder.
@@ -48,9 +52,9 @@ pub(super) struct ChromeProcess {
 }
 
 impl ChromeProcess {
-    /// Starts both with a new profile and these preferences, and opens a WebDriver session.
-    pub(super) async fn start(preferences: &[(&str, Value)]) -> Result<(Self, WebDriver)> {
-        for (file, package) in [(DRIVER, "chromium-driver"), (CHROMIUM, "chromium")] {
+    /// Starts both with a new profile and these additional flags, and opens a WebDriver session.
+    pub(super) async fn start(flags: &[&str]) -> Result<(Self, WebDriver)> {
+        for (file, package) in [(DRIVER, "chromium-driver"), (CHROMIUM, "chromium-headless-shell")] {
             ensure!(
                 Path::new(file).exists(),
                 "`{file}` is missing: install the Debian package `{package}`"
@@ -62,6 +66,8 @@ impl ChromeProcess {
         let log = File::create(folder.path().join("chromedriver.log"))?;
         let child = Command::new(DRIVER)
             .arg(format!("--port={}", address.port()))
+            // chromedriver creates the profile there.
+            .env("TMPDIR", folder.path())
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)
@@ -74,35 +80,32 @@ impl ChromeProcess {
             folder,
             _ports: ports,
         };
-        let url = format!("http://{address}");
-        wait_for("chromedriver to answer", async || {
-            let status: Value = serde_json::from_str(&reqwest::get(format!("{url}/status")).await?.text().await?)?;
-            Ok(status["value"]["ready"].as_bool().filter(|ready| *ready))
+        wait_for("chromedriver to listen", async || {
+            Ok(Some(TcpStream::connect(address).await?))
         })
         .await?;
-        let driver = WebDriver::new(&url, process.capabilities(preferences)?).await?;
+        let client = reqwest::Client::builder().tls_certs_only([]).timeout(COMMAND_TIMEOUT);
+        let driver = WebDriver::builder(format!("http://{address}"), Self::capabilities(flags)?)
+            .client(client.build()?)
+            .connect()
+            .await?;
         let pid = driver
             .handle()
             .capabilities()
             .get("goog:processID")
             .and_then(|pid| pid.as_i64());
         process.browser = pid.and_then(|pid| Pid::from_raw(i32::try_from(pid).ok()?));
+        let downloads = json!({ "behavior": "allow", "downloadPath": process.downloads() });
+        driver.cdp().send_raw("Browser.setDownloadBehavior", downloads).await?;
         Ok((process, driver))
     }
 
-    fn capabilities(&self, preferences: &[(&str, Value)]) -> Result<thirtyfour::ChromeCapabilities> {
+    fn capabilities(flags: &[&str]) -> Result<thirtyfour::ChromeCapabilities> {
         let mut capabilities = DesiredCapabilities::chrome();
         capabilities.set_binary(CHROMIUM)?;
-        for flag in FLAGS {
+        for flag in FLAGS.iter().chain(flags) {
             capabilities.add_arg(flag)?;
         }
-        let profile = self.folder.path().join("profile");
-        capabilities.add_arg(&format!("--user-data-dir={}", profile.display()))?;
-        let mut all_preferences = json!({ "download.default_directory": self.downloads() });
-        for (name, value) in preferences {
-            all_preferences[*name] = value.clone();
-        }
-        capabilities.add_experimental_option("prefs", all_preferences)?;
         capabilities.set_browser_log_level(LoggingPrefsLogLevel::All)?;
         Ok(capabilities)
     }

@@ -7,8 +7,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
+use thirtyfour::cdp::Cdp;
 use thirtyfour::components::SelectElement;
 use thirtyfour::{By, WebDriver, WebElement};
 
@@ -114,13 +115,23 @@ impl PageElement {
         Ok(())
     }
 
-    /// Replaces the text of the field.
+    /// Replaces the text of the field as pasting does. WebDriver's commands to clear and to type take ten times as long.
     pub async fn fill(&self, text: &str) -> Result<()> {
-        self.element.clear().await?;
-        self.element
-            .send_keys(text)
-            .await
-            .with_context(|| format!("cannot fill `{}`", self.name))
+        let select = "
+            const [field] = arguments;
+            field.focus();
+            field.select();
+            return document.activeElement === field && !field.readOnly";
+        let session = self.element.handle();
+        let is_editable = session.execute(select, vec![self.element.to_json()?]).await?;
+        ensure!(
+            *is_editable.json() == true,
+            "`{}` is hidden, disabled or read-only",
+            self.name
+        );
+        let devtools = Cdp::new(session.clone());
+        devtools.send_raw("Input.insertText", json!({ "text": text })).await?;
+        Ok(())
     }
 
     /// Types text or presses keys.

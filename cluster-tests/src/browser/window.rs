@@ -48,11 +48,11 @@ impl Browser {
 
     /// Starts a browser with this default font size; the usual one is 16 pixels.
     pub async fn with_font_size(pixels: u32) -> Result<Self> {
-        Self::start_with(&[("webkit.webprefs.default_font_size", pixels.into())]).await
+        Self::start_with(&[&format!("--blink-settings=defaultFontSize={pixels}")]).await
     }
 
-    async fn start_with(preferences: &[(&str, Value)]) -> Result<Self> {
-        let (process, driver) = ChromeProcess::start(preferences).await?;
+    async fn start_with(flags: &[&str]) -> Result<Self> {
+        let (process, driver) = ChromeProcess::start(flags).await?;
         driver
             .cdp()
             .send_raw(
@@ -177,8 +177,16 @@ impl Browser {
 
     /// Waits until the page shows this text.
     pub async fn wait_for_text(&self, text: &str) -> Result<()> {
+        // WebDriver takes eight times as long to find the visible text, so it is asked only after a change.
+        let script = "return document.querySelector('main').innerText";
+        let mut checked = Value::Null;
         wait_for_page(&format!("the page to show `{text}`"), async || {
+            let current = self.run_script(script, vec![]).await?;
+            if current == checked {
+                return Ok(None);
+            }
             let shown = self.text().await?;
+            checked = current;
             ensure!(shown.contains(text), "the page shows `{shown}`");
             Ok(Some(()))
         })
