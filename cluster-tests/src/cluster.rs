@@ -29,14 +29,14 @@ pub struct Options {
 }
 
 impl Options {
-    /// A cluster of `nodes` nodes with short timers.
+    /// A cluster of `nodes` nodes with timers for several clusters on two cores.
     pub fn new(binary: impl AsRef<Path>, nodes: u64) -> Self {
-        // Short for a fast test, but long enough for several clusters on two cores.
+        // A debug build spends milliseconds on each heartbeat and probe. At 100 ms, three idle nodes use most of a core.
         let settings = vec![
-            ("raft", "heartbeat_ms", Value::from(100)),
+            ("raft", "heartbeat_ms", Value::from(250)),
             ("raft", "election_min_ms", Value::from(750)),
             ("raft", "election_max_ms", Value::from(1500)),
-            ("cluster", "freshness_probe_ms", Value::from(100)),
+            ("cluster", "freshness_probe_ms", Value::from(250)),
         ];
         Self {
             settings,

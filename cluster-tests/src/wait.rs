@@ -10,6 +10,8 @@ pub const TIMEOUT: Duration = Duration::from_secs(30);
 const INTERVAL: Duration = Duration::from_millis(20);
 /// Longer than [`INTERVAL`], because each check costs the browser processor time.
 const PAGE_INTERVAL: Duration = Duration::from_millis(50);
+/// Checks take processor time from the nodes, so the interval of a long wait grows up to this factor.
+const MAX_GROWTH: u32 = 5;
 
 /// Checks `condition` until it returns `Some`. After [`TIMEOUT`], fails with its last error.
 pub async fn wait_for<T>(what: &str, condition: impl AsyncFnMut() -> Result<Option<T>>) -> Result<T> {
@@ -36,7 +38,8 @@ async fn poll<T>(
     interval: Duration,
     mut condition: impl AsyncFnMut() -> Result<Option<T>>,
 ) -> Result<T> {
-    let end = Instant::now() + timeout;
+    let started = Instant::now();
+    let end = started + timeout;
     let mut last = anyhow!("the condition did not hold");
     loop {
         match tokio::time::timeout_at(end, condition()).await {
@@ -45,11 +48,11 @@ async fn poll<T>(
             Ok(Err(error)) => last = error,
             Err(_) => return Err(last).with_context(|| format!("waited {timeout:?} for {what}")),
         }
-        sleep(interval).await;
+        sleep((started.elapsed() / 10).clamp(interval, MAX_GROWTH * interval)).await;
     }
 }
 
-/// Sleeps for the interval between two checks of [`wait_for`].
+/// Sleeps for the shortest interval between two checks of [`wait_for`].
 pub async fn pause() {
     sleep(INTERVAL).await;
 }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use cluster_tests::browser::{Browser, BrowserTest, WebClient, page_size, run_browser_test};
 use cluster_tests::calls::{create_user, login};
+use cluster_tests::wait::pause;
 use cluster_tests::{Options, TIMEOUT, node_binary};
 use futures_util::StreamExt as _;
 use futures_util::future::try_join_all;
@@ -140,6 +141,7 @@ async fn the_event_stream_is_small_during_logins(test: &mut BrowserTest) -> Resu
             if let Err(error) = login(&client, "device-001", "secret").await {
                 return anyhow::Error::from(error);
             }
+            pause().await;
         }
     };
     let measure = async {

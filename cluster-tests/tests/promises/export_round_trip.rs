@@ -13,9 +13,10 @@ use portcullis::wire::pb::v1::import_users_header::Format;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-const USERS: usize = 10_000;
-/// Every 200th user has another hash algorithm than SHA-256.
-const RARE: usize = 200;
+/// Several batches of an import, pieces of an export and pages of a list.
+const USERS: usize = 2_500;
+/// Every 50th user has another hash algorithm than SHA-256.
+const RARE: usize = 50;
 const COPY: &str = "copy";
 const PAST: u64 = 1_000_000_000_123;
 const FUTURE: u64 = 4_000_000_000_000;

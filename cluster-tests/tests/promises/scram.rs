@@ -194,7 +194,7 @@ async fn a_scram_exchange_survives_a_leader_change() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_scram_exchange_survives_a_key_rotation() -> Result<()> {
-    let (cluster, clients) = start(three().set("cluster", "exchange_key_s", 15)).await?;
+    let (cluster, clients) = start(Options::new(node_binary!(), 2).set("cluster", "exchange_key_s", 15)).await?;
     let sealed_by = |exchange: &Exchange| exchange.challenge.exchange.get(1..5).map(<[u8]>::to_vec);
     // Start just after a rotation, so that the next one happens during the exchange.
     let first = Exchange::begin(&clients[0], "SCRAM-SHA-256", "ann", "secret").await?;
