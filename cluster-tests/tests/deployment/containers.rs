@@ -13,6 +13,8 @@ use crate::ROOT;
 const PACKAGE: &str = "Install the Debian package";
 /// Its commands need an API server.
 const KUBERNETES: &str = "Run on Kubernetes";
+/// Prefers Compose from conda-forge. Debian's version 1 takes a second for each command; `compose.sh` tests it.
+const CURRENT_COMPOSE: &str = "PATH=$ROOT/target/tests-conda/docker-compose/bin:$PATH";
 
 /// A section of the guide.
 struct Task {
@@ -107,7 +109,7 @@ fn every_command_of_the_guide_works() -> Result<()> {
     // The names of volumes begin with that of the compose project.
     let output = run(
         &format!(
-            "prepare_compose\n{}",
+            "{CURRENT_COMPOSE}\nprepare_compose\n{}",
             script
                 .replace("portcullis_node", "${NAME}_node")
                 .replace(" || break", "")

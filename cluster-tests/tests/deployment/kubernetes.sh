@@ -1,5 +1,5 @@
 # Checks the manifests against the schemas, and runs their pods as containers.
-PATH=$ROOT/target/tests-python/bin:$PATH
+PATH=$ROOT/target/tests-conda/kubernetes-client/bin:$ROOT/target/tests-python/bin:$PATH
 kubectl kustomize "$ROOT/deploy/kubernetes" >base.yaml
 kubectl kustomize "$ROOT/deploy/kubernetes/overlays/monitoring" >monitoring.yaml
 for version in 1.28 1.31 1.37; do
