@@ -17,7 +17,8 @@ use portcullis::wire::pb::v1::import_users_request::Part;
 use serde_json::{Value, json};
 use tokio::process::{Child, Command};
 
-const ROWS: u64 = 2000;
+/// Six batches of slow hashes, so that a fault after the first one interrupts the import.
+const ROWS: u64 = 700;
 const DEADLINE: Duration = Duration::from_secs(120);
 
 /// A cluster with slow password hashing, so that nodes can be killed during an import.
