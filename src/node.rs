@@ -278,6 +278,9 @@ impl Node {
             first_admin.map_err(start_error("cannot prepare the first admin"))?,
             &listeners.dashboard_url(settings),
         );
+        let has_adapters = !settings.adapters.listen.is_empty() || !settings.adapters.nats.servers.is_empty();
+        let admin =
+            admin.with_adapter_timeout(has_adapters.then(|| Duration::from_millis(settings.adapters.timeout_ms)));
         background.spawn(admin.clone().found_cluster());
         background.spawn(control::serve(
             settings.node.data_dir.clone(),

@@ -145,9 +145,11 @@ async fn form_errors_are_listed_and_keep_all_input(test: &mut BrowserTest) -> Re
 async fn new_settings_are_tested_on_every_node_first(test: &mut BrowserTest) -> Result<()> {
     // Every third health check fails, so one of three nodes reports an error.
     let requests = AtomicU32::new(0);
-    let server = AuthServer::start(move |_| match requests.fetch_add(1, Ordering::SeqCst) % 3 {
-        2 => Reply::status("503 Service Unavailable"),
-        _ => Reply::status("204 No Content"),
+    let server = AuthServer::start(move |request| {
+        match request.line() == "GET /health" && requests.fetch_add(1, Ordering::SeqCst) % 3 == 2 {
+            true => Reply::status("503 Service Unavailable"),
+            false => Reply::status("204 No Content"),
+        }
     })
     .await?;
     test.sign_in(Role::Editor).await?;

@@ -1,8 +1,9 @@
 //! Status and metrics of authenticators.
 
 use anyhow::{Result, ensure};
+use cluster_tests::auth_server::{AuthServer, Reply};
 use cluster_tests::browser::{Browser, BrowserTest, run_browser_test};
-use cluster_tests::calls::{BUILT_IN, create_user, login};
+use cluster_tests::calls::{BUILT_IN, create_user, delete_authenticator, login};
 use cluster_tests::conformance::Server as _;
 use cluster_tests::servers::PostgreSql;
 use cluster_tests::{Options, node_binary, wait_for_page};
@@ -79,6 +80,8 @@ async fn logins_stopped_nodes_and_backends_are_shown_for_the_whole_cluster() -> 
     run_browser_test(Options::new(node_binary!(), 3), async |test| {
         test.part(logins_are_shown_for_each_node_and_in_total).await?;
         test.part(a_stopped_node_is_listed_and_its_rate_expires).await?;
+        test.part(a_backend_that_fails_many_clients_is_shown_with_its_error)
+            .await?;
         test.part(a_backend_that_no_node_reaches_is_named).await
     })
     .await
@@ -151,6 +154,30 @@ async fn a_stopped_node_is_listed_and_its_rate_expires(test: &mut BrowserTest) -
     test.open(shown_by, "/authenticators").await?;
     wait_for_health(&test.browser, BUILT_IN, &["●", "Ready"]).await?;
     test.cluster.ready().await
+}
+
+async fn a_backend_that_fails_many_clients_is_shown_with_its_error(test: &mut BrowserTest) -> Result<()> {
+    let client = test.admin_client().await?;
+    let server = AuthServer::start(|_| Reply::status("503 Service Unavailable")).await?;
+    let settings = json!({"method": "post", "url": server.url(), "body": {"username": "${username}"}});
+    let authenticator = json!({"id": "web", "mechanism": "password_based", "backend": "http", "settings": settings});
+    cluster_tests::calls::create_authenticator(&client, authenticator).await?;
+    test.cluster.agree().await?;
+    test.sign_in(Role::Viewer).await?;
+    test.open(1, "/").await?;
+    test.browser.wait_for_text("All backends are ready.").await?;
+    for node in test.cluster.ids() {
+        let client = test.cluster.client(node).await?;
+        for number in 0..5 {
+            login(&client, &format!("client {number}"), "pw").await?;
+        }
+    }
+    test.browser.wait_for_text("web is failing.").await?;
+    test.browser.wait_for_text("The server returned status 503.").await?;
+    test.open(1, "/authenticators").await?;
+    wait_for_health(&test.browser, "web", &["✕", "Failing"]).await?;
+    delete_authenticator(&client, "web").await?;
+    Ok(())
 }
 
 async fn a_backend_that_no_node_reaches_is_named(test: &mut BrowserTest) -> Result<()> {

@@ -47,11 +47,17 @@ spec:
           annotations:
             summary: "The share of denied logins is five times higher than usual. See Recent denials in the dashboard."
         - alert: PortcullisBackendDown
-          expr: min by (job, chain, authenticator) (portcullis_backend_up) == 0
+          expr: min by (job, chain, authenticator) (portcullis_backend_up unless portcullis_backend_failing == 1) == 0
           for: 1m
           labels: { severity: critical }
           annotations:
             summary: "A node cannot reach {{ $labels.authenticator }}. Run `portcullis status`."
+        - alert: PortcullisBackendFailing
+          expr: max by (job, chain, authenticator) (portcullis_backend_failing) == 1
+          for: 1m
+          labels: { severity: critical }
+          annotations:
+            summary: "Logins with {{ $labels.authenticator }} are failing. `portcullis status` shows the last error."
         - alert: PortcullisHashingSaturated
           expr: rate(portcullis_hash_jobs_total{result="refused"}[5m]) > 0
           for: 1m
