@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -19,6 +19,7 @@ use crate::wait::pause;
 #[derive(Debug)]
 pub struct Load {
     stop: Arc<AtomicBool>,
+    acknowledged: Arc<AtomicU32>,
     writers: JoinSet<Result<Vec<String>>>,
 }
 
@@ -26,6 +27,7 @@ impl Load {
     /// Each writer creates a user per interval, on each node in turn, and retries with the same request id.
     pub fn start(cluster: &Cluster, writers: u32, interval: Duration) -> Result<Self> {
         let stop = Arc::new(AtomicBool::new(false));
+        let acknowledged = Arc::<AtomicU32>::default();
         let mut running = JoinSet::new();
         for number in 0..writers {
             let nodes = cluster
@@ -39,10 +41,20 @@ impl Load {
                 nodes,
                 clients: BTreeMap::new(),
                 stop: stop.clone(),
+                acknowledged: acknowledged.clone(),
             };
             running.spawn(writer.run(interval));
         }
-        Ok(Self { stop, writers: running })
+        Ok(Self {
+            stop,
+            acknowledged,
+            writers: running,
+        })
+    }
+
+    /// How many writes were acknowledged so far.
+    pub fn acknowledged(&self) -> u32 {
+        self.acknowledged.load(Ordering::Relaxed)
     }
 
     /// Stops the writers. Returns the users whose creation was acknowledged.
@@ -62,6 +74,7 @@ struct Writer {
     nodes: Vec<Connection>,
     clients: BTreeMap<usize, Client>,
     stop: Arc<AtomicBool>,
+    acknowledged: Arc<AtomicU32>,
 }
 
 impl Writer {
@@ -76,6 +89,7 @@ impl Writer {
                 break;
             }
             acknowledged.push(name);
+            self.acknowledged.fetch_add(1, Ordering::Relaxed);
         }
         Ok(acknowledged)
     }
