@@ -13,11 +13,13 @@ use tokio::runtime::{self, Runtime};
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 
+use super::compaction;
 use super::error::ProposeError;
-use super::log_store::{LogSize, LogStore};
+use super::log_store::LogStore;
+use super::lost_entries::LostEntries;
 use super::network::ClientFactory;
 use super::receiver::no_votes_until;
-use super::rollback::{LostEntries, RollbackGuard};
+use super::rollback::RollbackGuard;
 use super::settings::Settings;
 use super::snapshots::{Snapshots, newest_intact};
 use super::state_machine::StateMachine;
@@ -93,10 +95,9 @@ impl Handle {
             let contents = journal.contents().map_err(ProposeError::stopped)?;
             let snapshots = Snapshots::open(snapshots).map_err(ProposeError::stopped)?;
             store.watch_disk(disk.clone());
-            let log_size = LogSize::default();
-            let machine = StateMachine::open(store.clone(), journal.clone(), snapshots.clone(), log_size.clone());
+            let machine = StateMachine::open(store.clone(), journal.clone(), snapshots.clone());
             let machine = machine.await.map_err(ProposeError::stopped)?;
-            let log = LogStore::new(journal.clone(), log_size.clone());
+            let log = LogStore::new(journal.clone());
             let clients = ClientFactory::new(transport.clone(), Duration::from_millis(settings.election_min_ms));
             let raft = Raft::new(journal.identity().node_id, config, clients, log, machine);
             let raft = raft.await.map_err(ProposeError::stopped)?;
@@ -105,12 +106,11 @@ impl Handle {
             let rollback_guard = RollbackGuard::open(&raft, &journal, &disk).map_err(ProposeError::stopped)?;
             tokio::spawn(rollback_guard.clone().run(transport));
             tokio::spawn(watchdog::update_disk(disk.clone()));
-            let failure = snapshots.failure.clone();
-            tokio::spawn(watchdog::limit_log(
+            tokio::spawn(compaction::run(
                 raft.clone(),
-                log_size,
+                journal.clone(),
+                snapshots.clone(),
                 settings.snapshot_bytes,
-                failure,
             ));
             Ok(RaftNode {
                 status_changes: watchdog::watch_status(&raft),
@@ -195,27 +195,26 @@ impl Handle {
             let why = "there is nothing to take a snapshot of".to_owned();
             return Err(ProposeError::Refused(why));
         }
-        let (raft, failure) = (self.node.raft.clone(), self.node.snapshots.failure.clone());
+        let (raft, snapshots) = (self.node.raft.clone(), self.node.snapshots.clone());
         let start = Instant::now();
         let snapshot = async move {
             let mut ticks = tokio::time::interval(CHECK_INTERVAL);
-            // A snapshot that was begun earlier may lack entries. Then another one is requested.
+            // A snapshot that was begun earlier may lack entries, and the file of an older one may be gone. Then another one is requested.
             loop {
                 let index = revision(raft.metrics().borrow_watched().snapshot.as_ref());
-                if index >= applied {
-                    return Ok(index);
+                if index >= applied
+                    && let Some(bytes) = compaction::check_file(snapshots.path(index)).await
+                {
+                    return Ok(SnapshotTaken { index, bytes });
                 }
-                if let Some(error) = failure.error_since(start) {
+                if let Some(error) = snapshots.failure.error_since(start) {
                     return Err(ProposeError::Refused(format!("the snapshot failed: {error}")));
                 }
                 raft.trigger().snapshot().await.map_err(ProposeError::stopped)?;
                 ticks.tick().await;
             }
         };
-        let index = self.with_timeout(timeout, snapshot).await?;
-        let file = std::fs::metadata(self.node.snapshots.path(index));
-        let bytes = file.map_or(0, |file| file.len());
-        Ok(SnapshotTaken { index, bytes })
+        self.with_timeout(timeout, snapshot).await
     }
 
     /// Opens the file of a snapshot if its checksum is right.
@@ -256,7 +255,12 @@ impl Handle {
         self.node.snapshots.failure.error()
     }
 
-    /// The entries that this node had acknowledged and lost, because its data folder was restored from an older copy.
+    /// Fails until the other nodes have confirmed that this data folder is no older copy.
+    pub fn require_complete_log(&self) -> Result<(), String> {
+        self.node.rollback_guard.check_leading()
+    }
+
+    /// Acknowledged entries that this node or the cluster has lost, because a data folder was restored from an older copy.
     pub fn lost_entries(&self) -> Option<LostEntries> {
         self.node.rollback_guard.lost_entries()
     }

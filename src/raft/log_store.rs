@@ -4,8 +4,6 @@ use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use futures_util::{Stream, stream};
@@ -18,18 +16,14 @@ use crate::journal::{Journal, JournalContents};
 /// How many bytes of log are read at a time.
 const READ_BYTES: usize = 1 << 20;
 
-/// Bytes that were appended to the log since the last snapshot was begun.
-pub(super) type LogSize = Arc<AtomicU64>;
-
 #[derive(Clone)]
 pub(super) struct LogStore {
     journal: Journal,
-    size: LogSize,
 }
 
 impl LogStore {
-    pub(super) fn new(journal: Journal, size: LogSize) -> Self {
-        Self { journal, size }
+    pub(super) fn new(journal: Journal) -> Self {
+        Self { journal }
     }
 
     /// Reads at least one entry of the range, if there is any.
@@ -130,8 +124,6 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let entries = entries.into_iter();
         let encoded = entries.map(|entry| Ok((entry.log_id.index(), encode(&entry)?)));
         let encoded: Vec<(u64, Bytes)> = encoded.collect::<io::Result<_>>()?;
-        let bytes = encoded.iter().map(|(_, bytes)| bytes.len() as u64).sum();
-        self.size.fetch_add(bytes, Ordering::Relaxed);
         // Failures need no callback, because the journal ends the process then.
         let done = move || callback.io_completed(Ok(()));
         self.journal.append(encoded, Box::new(done));

@@ -1,8 +1,10 @@
 //! Consensus. Only this module uses openraft.
 
+mod compaction;
 mod error;
 mod handle;
 mod log_store;
+mod lost_entries;
 mod membership;
 mod network;
 mod receiver;
@@ -19,8 +21,8 @@ mod watchdog;
 
 pub use self::error::ProposeError;
 pub use self::handle::{Handle, SnapshotTaken};
+pub use self::lost_entries::LostEntries;
 pub use self::membership::VoterChange;
-pub use self::rollback::LostEntries;
 pub use self::settings::Settings;
 pub use self::status::{Member, Membership, Status};
 pub use self::types::{decode, encode};

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -17,10 +17,11 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
+use super::compaction;
 use super::snapshots::Snapshot;
 use super::status::Member;
 use super::types::{SnapshotMeta, TypeConfig, Vote, decode, encode};
-use crate::wire::{PeerNode, Transport};
+use crate::wire::{PeerError, PeerNode, Transport};
 
 /// The numbers of message types on the wire. Never reuse one.
 pub(super) mod message_type {
@@ -36,6 +37,8 @@ const CHUNK_BYTES: usize = 512 << 10;
 const MAX_QUEUED_CHUNKS: usize = 4;
 /// A snapshot transfer without progress fails after this time.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// While a node refuses a snapshot, its file is checked at most this often.
+const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Announces a snapshot. Its file follows.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -69,6 +72,7 @@ impl<T: Transport> RaftNetworkFactory<TypeConfig> for ClientFactory<T> {
         RaftClient {
             factory: self.clone(),
             to: member.peer_node(id),
+            file_checked_at: None,
         }
     }
 }
@@ -77,6 +81,7 @@ impl<T: Transport> RaftNetworkFactory<TypeConfig> for ClientFactory<T> {
 pub(super) struct RaftClient<T> {
     factory: ClientFactory<T>,
     to: PeerNode,
+    file_checked_at: Option<Instant>,
 }
 
 impl<T: Transport> RaftClient<T> {
@@ -155,13 +160,20 @@ impl<T: Transport> RaftNetworkV2<TypeConfig> for RaftClient<T> {
         // This thread ends when `chunks` is dropped.
         tokio::task::spawn_blocking(move || read_chunks(file, &sender));
         let transport = &self.factory.transport;
-        tokio::select! {
-            closed = cancel => Err(StreamingError::Closed(closed)),
-            response = transport.send_snapshot(&self.to, request, chunks, IDLE_TIMEOUT) => {
-                let response = response.map_err(|error| StreamingError::Unreachable(Unreachable::new(&error)))?;
-                decode(&response).map_err(unreachable)
-            }
+        let response = tokio::select! {
+            closed = cancel => return Err(StreamingError::Closed(closed)),
+            response = transport.send_snapshot(&self.to, request, chunks, IDLE_TIMEOUT) => response,
+        };
+        // The node would refuse a damaged file again and again.
+        let is_check_due = self
+            .file_checked_at
+            .is_none_or(|at| at.elapsed() >= FILE_CHECK_INTERVAL);
+        if is_check_due && matches!(response, Err(PeerError::Failed { .. })) {
+            compaction::check_file(snapshot.snapshot).await;
+            self.file_checked_at = Some(Instant::now());
         }
+        let response = response.map_err(|error| StreamingError::Unreachable(Unreachable::new(&error)))?;
+        decode(&response).map_err(unreachable)
     }
 }
 

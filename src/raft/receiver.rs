@@ -55,7 +55,7 @@ impl RaftNode {
         match message_type {
             message_type::APPEND_ENTRIES => {
                 let request: AppendEntriesRequest<TypeConfig> = decode_request(payload)?;
-                guard.check_leader(request.vote.leader_id.node_id)?;
+                guard.check_append(&request)?;
                 // An error of the journal would end the process. Heartbeats have no entries and are accepted.
                 if !request.entries.is_empty() && self.disk.state() == DiskState::Full {
                     return Err("its disk is full".to_owned());

@@ -5,20 +5,22 @@
 //! its disk. They exchange their marks once a second. A node whose log ends before its own mark was restored from an older copy.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
-use std::{fmt, io};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver;
+use openraft::raft::AppendEntriesRequest;
 use serde::{Deserialize, Serialize};
 use tokio::time::MissedTickBehavior;
 
 use super::log_store::last_log_id;
+use super::lost_entries::{LostEntries, contradicts, last_committed, replaces_committed};
 use super::membership::has_majority;
 use super::network::message_type;
-use super::types::{LogId, Metrics, Raft, decode, decode_optional, encode, revision};
+use super::types::{LogId, Metrics, Raft, TypeConfig, decode, decode_optional, encode, revision};
 use crate::disk::{Disk, DiskState};
 use crate::journal::Journal;
 use crate::wire::{PeerNode, Transport};
@@ -52,41 +54,6 @@ pub(super) struct MarksResponse {
     is_rolled_back: bool,
 }
 
-/// Acknowledged entries that are missing from this node's log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LostEntries {
-    node: u64,
-    last: u64,
-    acknowledged: u64,
-    /// Whether the leader may send them again, because the other voters have no majority without this node.
-    are_resent: bool,
-}
-
-impl fmt::Display for LostEntries {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            node,
-            last,
-            acknowledged,
-            are_resent,
-        } = self;
-        write!(
-            f,
-            "its data folder is an older copy: it ends at revision {last}, but this node had acknowledged revision {acknowledged}. "
-        )?;
-        if *are_resent {
-            f.write_str("The leader sends it the missing entries")
-        } else {
-            write!(
-                f,
-                "Replace the node: run `portcullis cluster remove {node}`, start it with an empty data folder, \
-                 then let it join with `portcullis cluster join-token`. If the cluster has no leader for that, first start a node whose data folder is \
-                 complete. If there is none, run `portcullis restore`"
-            )
-        }
-    }
-}
-
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum LogCheck {
     /// Too few voters have responded since the start.
@@ -106,6 +73,8 @@ struct GuardState {
     requests: BTreeSet<u64>,
     /// The voters according to the sender with the longest log, and the end of that log.
     newest_voters: (Option<LogId>, Vec<BTreeSet<u64>>),
+    /// The last committed revision of this node, once it is known that the cluster has lost that entry.
+    only_copy: Option<u64>,
     check: LogCheck,
     /// The result that was last written to the log file.
     reported: LogCheck,
@@ -130,6 +99,12 @@ impl GuardState {
     /// Compares this node's log, which ends at `last`, with its mark. `has_waited`: all reachable nodes have responded, and others had
     /// the time to send a request.
     fn check_log(&self, own_id: u64, voters: &[BTreeSet<u64>], last: Option<LogId>, has_waited: bool) -> LogCheck {
+        if let Some(committed) = self.only_copy {
+            return LogCheck::Failed(LostEntries::OnlyCopy {
+                node: own_id,
+                committed,
+            });
+        }
         let mark = self.marks.get(&own_id).copied();
         // Log ids are ordered by term first: a log that ends at or after a committed entry contains it.
         if mark > last {
@@ -139,7 +114,7 @@ impl GuardState {
                 self.newest_voters.1.as_slice()
             };
             let is_complete = |id| id != own_id && self.responses.get(&id) != Some(&true);
-            return LogCheck::Failed(LostEntries {
+            return LogCheck::Failed(LostEntries::OlderCopy {
                 node: own_id,
                 last: revision(last.as_ref()),
                 acknowledged: revision(mark.as_ref()),
@@ -158,7 +133,7 @@ impl GuardState {
     /// Writes a changed result to the log file.
     fn report(&mut self) {
         match (self.reported, self.check) {
-            (LogCheck::Failed(old), LogCheck::Failed(new)) if old.are_resent == new.are_resent => {}
+            (LogCheck::Failed(old), LogCheck::Failed(new)) if old.has_same_remedy(new) => {}
             (_, LogCheck::Failed(lost)) => tracing::error!("this node does not vote or answer logins: {lost}"),
             (LogCheck::Failed(_), _) => tracing::info!("the leader has sent the missing entries"),
             _ => {}
@@ -281,7 +256,16 @@ impl RollbackGuard {
                 .and_then(|contents| last_log_id(&contents).ok()?);
             last = last.max(in_journal);
         }
-        let membership = self.raft.metrics().borrow_watched().membership_config.clone();
+        let (membership, committed) = {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            (metrics.membership_config.clone(), last_committed(&metrics))
+        };
+        if let (Some(mark), Some(own)) = (state.marks.get(&self.own_id), committed)
+            && contradicts(*mark, own)
+        {
+            state.only_copy = Some(revision(Some(&own)));
+        }
         let voters = membership.get_joint_config();
         let has_waited = has_other_voters(self.own_id, voters) || self.started.elapsed() >= ONLY_VOTER_DELAY;
         state.check = state.check_log(self.own_id, voters, last, all_responded && has_waited);
@@ -319,11 +303,26 @@ impl RollbackGuard {
         }
     }
 
+    /// Whether this node may take the entries of a leader. It stops following if the cluster has lost its committed entries.
+    pub(super) fn check_append(&self, request: &AppendEntriesRequest<TypeConfig>) -> Result<(), String> {
+        let replaced = {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            last_committed(&metrics).filter(|_| replaces_committed(request, &metrics))
+        };
+        if let Some(committed) = replaced {
+            let mut state = self.lock();
+            state.only_copy = Some(revision(Some(&committed)));
+            self.check_log(&mut state, false);
+        }
+        self.check_leader(request.vote.leader_id.node_id)
+    }
+
     /// Whether this node may follow `leader`.
     pub(super) fn check_leader(&self, leader: u64) -> Result<(), String> {
         let state = self.lock();
         match state.check {
-            LogCheck::Failed(lost) if lost.are_resent => Ok(()),
+            LogCheck::Failed(lost) if lost.are_resent() => Ok(()),
             // This node has received the leader's mark for it, in a response or a request.
             LogCheck::Pending if state.responses.contains_key(&leader) || state.requests.contains(&leader) => Ok(()),
             check => check.require_complete(),
@@ -335,7 +334,7 @@ impl RollbackGuard {
         let state = self.lock();
         let reaches_mark = last >= state.marks.get(&self.own_id).copied();
         match state.check {
-            LogCheck::Failed(lost) if lost.are_resent && reaches_mark => Ok(()),
+            LogCheck::Failed(lost) if lost.are_resent() && reaches_mark => Ok(()),
             // All nodes that this one knows may have been replaced while it was away.
             LogCheck::Pending if reaches_mark && self.is_new_member(candidate, &state) => Ok(()),
             check => check.require_complete(),
@@ -373,7 +372,6 @@ mod tests {
     use openraft::testing::log_id;
 
     use super::*;
-    use crate::raft::types::TypeConfig;
 
     fn at(term: u64, index: u64) -> Option<LogId> {
         Some(log_id::<TypeConfig>(term, 1, index))
@@ -393,7 +391,7 @@ mod tests {
     /// `None` if nothing is lost.
     fn are_resent(check: LogCheck) -> Option<bool> {
         match check {
-            LogCheck::Failed(lost) => Some(lost.are_resent),
+            LogCheck::Failed(lost) => Some(lost.are_resent()),
             _ => None,
         }
     }

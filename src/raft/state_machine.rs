@@ -2,14 +2,12 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use futures_util::{FutureExt as _, Stream, StreamExt as _};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 
-use super::log_store::LogSize;
 use super::snapshots::{self, Snapshot, Snapshots};
 use super::types::{LogId, RaftEntry, SnapshotMeta, StoredMembership, TypeConfig, decode_optional, encode, revision};
 use crate::journal::Journal;
@@ -26,7 +24,6 @@ pub(super) struct StateMachine {
     snapshots: Snapshots,
     /// The snapshot that followers get.
     current: Arc<Mutex<Option<Snapshot>>>,
-    log_size: LogSize,
 }
 
 pub(super) struct SnapshotTask {
@@ -38,18 +35,12 @@ pub(super) struct SnapshotTask {
 }
 
 impl StateMachine {
-    pub(super) async fn open(
-        store: Store,
-        journal: Journal,
-        snapshots: Snapshots,
-        log_size: LogSize,
-    ) -> io::Result<Self> {
+    pub(super) async fn open(store: Store, journal: Journal, snapshots: Snapshots) -> io::Result<Self> {
         let machine = Self {
             store,
             journal,
             snapshots,
             current: Arc::default(),
-            log_size,
         };
         let opened = machine.clone();
         blocking(move || opened.load_snapshot()).await?;
@@ -93,6 +84,8 @@ impl StateMachine {
         let path = self.snapshots.path(pending.applied().index);
         let cluster_id = self.journal.identity().cluster_id.unwrap_or_default();
         let applied = pending.applied().clone();
+        // The operator may have deleted the whole folder.
+        path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
         pending.write(&path, &cluster_id).map_err(io::Error::other)?;
         // openraft purges the log after this. Until the store is on disk, it may need the log again.
         self.store.checkpoint().map_err(io::Error::other)?;
@@ -172,7 +165,6 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotTask> {
         let pending = self.store.begin_snapshot()?;
-        self.log_size.store(0, Ordering::Relaxed);
         Some(SnapshotTask {
             machine: self.clone(),
             pending: Some(pending),
@@ -201,7 +193,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 impl RaftSnapshotBuilder<TypeConfig> for SnapshotTask {
     type SnapshotData = PathBuf;
 
-    /// openraft stops the node if this fails, so a snapshot that cannot be written is recorded, and `watchdog::limit_log` tries again.
+    /// openraft stops the node if this fails, so a snapshot that cannot be written is recorded, and `compaction` tries again.
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let busy = || io::Error::other("another snapshot is being written");
         let pending = self.pending.take().ok_or_else(busy)?;
@@ -264,9 +256,7 @@ mod tests {
         let journal = Journal::open(&dir.path().join("journal"), 1, &journal::Settings::default()).unwrap();
         let opened = Store::open(&dir.path().join("store"), 1, None, &store::Settings::default());
         let snapshots = Snapshots::open(dir.path().join("snapshots")).unwrap();
-        let mut machine = StateMachine::open(opened.unwrap().0, journal, snapshots, LogSize::default())
-            .await
-            .unwrap();
+        let mut machine = StateMachine::open(opened.unwrap().0, journal, snapshots).await.unwrap();
         let at = |index| Snapshot {
             meta: SnapshotMeta {
                 last_log_id: Some(openraft::testing::log_id::<TypeConfig>(1, 1, index)),

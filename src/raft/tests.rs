@@ -1,5 +1,6 @@
 //! Tests of consensus with several nodes in one process, with real journals and stores.
 
+mod compaction;
 mod disks;
 mod rollback;
 mod storage_suite;

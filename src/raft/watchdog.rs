@@ -1,4 +1,4 @@
-//! Background tasks of consensus: they watch the status, the size of the log, the disk and the API threads.
+//! Background tasks of consensus: they watch the status, the disk and the API threads.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,8 +11,6 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::watch;
 
-use super::log_store::LogSize;
-use super::snapshots::SnapshotFailure;
 use super::status::{Status, best_successor};
 use super::types::Raft;
 use crate::disk::Disk;
@@ -23,7 +21,6 @@ const HAND_OVER_AFTER: Duration = Duration::from_secs(5);
 /// A node whose disk hangs for longer stops.
 const STOP_AFTER: Duration = Duration::from_secs(30);
 const WATCHDOG_INTERVAL: Duration = Duration::from_millis(500);
-const LOG_INTERVAL: Duration = Duration::from_secs(1);
 const DISK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Watches the disk of the journal and the API threads. It has its own thread, because the threads of consensus may hang too.
@@ -155,33 +152,6 @@ pub(super) async fn update_disk(disk: Disk) {
         ticks.tick().await;
         let disk = disk.clone();
         if tokio::task::spawn_blocking(move || disk.update()).await.is_err() {
-            return;
-        }
-    }
-}
-
-/// Takes a snapshot when `max_bytes` were appended to the log since the last one, or when the retry of a failed one is due. Deletes the
-/// log before the last snapshot then, so that followers which lag a little still find `max_bytes` of log.
-pub(super) async fn limit_log(raft: Raft, log_size: LogSize, max_bytes: u64, failure: SnapshotFailure) {
-    let mut ticks = tokio::time::interval(LOG_INTERVAL);
-    loop {
-        ticks.tick().await;
-        let is_due = failure
-            .is_retry_due()
-            .unwrap_or_else(|| log_size.load(Ordering::Relaxed) >= max_bytes);
-        let (snapshot, applied) = {
-            let metrics = raft.metrics();
-            let metrics = metrics.borrow_watched();
-            (metrics.snapshot, metrics.last_applied)
-        };
-        if !is_due || applied.is_none() {
-            continue;
-        }
-        let purged = match snapshot {
-            Some(snapshot) => raft.trigger().purge_log(snapshot.index()).await,
-            None => Ok(()),
-        };
-        if purged.is_err() || raft.trigger().snapshot().await.is_err() {
             return;
         }
     }

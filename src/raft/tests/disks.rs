@@ -10,6 +10,8 @@ const FULL: u64 = u64::MAX;
 async fn a_failed_snapshot_is_retried_while_the_node_keeps_working() {
     let cluster = TestCluster::start(&[1]).await;
     let leader = cluster.leader().await;
+    cluster.write(6..7).await;
+    wait_until("an entry is applied", || leader.status().applied_index > 0).await;
     cluster.break_snapshots(1);
     let refused = leader.take_snapshot(TIMEOUT).await.unwrap_err();
     assert!(matches!(refused, ProposeError::Refused(_)), "{refused}");

@@ -7,10 +7,10 @@ use openraft::raft::VoteRequest;
 use openraft::vote::leader_id_adv::LeaderId;
 
 use super::test_cluster::{TIMEOUT, TestCluster, envelope, wait_until};
-use crate::raft::VoterChange;
 use crate::raft::network::message_type;
 use crate::raft::status::entries_behind;
 use crate::raft::types::{LogId, TypeConfig, Vote, decode_optional, encode};
+use crate::raft::{LostEntries, VoterChange};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_restored_from_an_older_copy_does_not_vote_for_a_leader_without_acknowledged_writes() {
@@ -178,4 +178,46 @@ async fn a_cluster_starts_from_copies_of_all_its_data_folders() {
             cluster.stop_node(id).await;
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_with_the_only_copy_of_lost_writes_takes_no_entries_of_the_longer_log() {
+    let mut cluster = TestCluster::new();
+    cluster.settings.keep_entries = 10_000;
+    for id in [1, 2, 3] {
+        cluster.start_node(id).await;
+    }
+    cluster.initialize(&[1, 2, 3]).await;
+    cluster.write(7..8).await;
+    for id in [2, 3] {
+        cluster.stop_node(id).await;
+    }
+    cluster.back_up(3);
+    cluster.start_node(3).await;
+    let written = cluster.write(10..30).await;
+    wait_until("node 1 has the writes", || cluster.store(1).applied().index >= written).await;
+    let old_term = cluster.node(1).status().term;
+    for id in [1, 3] {
+        cluster.stop_node(id).await;
+    }
+    cluster.restore(3);
+    for id in [2, 3] {
+        cluster.start_node(id).await;
+    }
+    // With entries of the same term, node 1 could win an election.
+    while cluster.leader().await.status().term <= old_term {
+        let _retried = cluster.leader().await.transfer_leadership(None, TIMEOUT).await;
+    }
+    assert!(cluster.write(100..200).await > written);
+
+    cluster.start_node(1).await;
+    let node = cluster.node(1);
+    wait_until("the loss is detected", || {
+        assert!(!cluster.store(1).is_retired(199), "it has mixed both logs");
+        matches!(node.lost_entries(), Some(LostEntries::OnlyCopy { node: 1, committed }) if committed >= written)
+    })
+    .await;
+    cluster.write(200..201).await;
+    assert!(cluster.store(1).is_retired(29) && !cluster.store(1).is_retired(199));
+    assert_eq!([2, 3].map(|id| cluster.node(id).lost_entries()), [None, None]);
 }

@@ -5,7 +5,7 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
 
 use crate::journal::{self, Journal};
-use crate::raft::log_store::{LogSize, LogStore};
+use crate::raft::log_store::LogStore;
 use crate::raft::snapshots::Snapshots;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::TypeConfig;
@@ -21,8 +21,8 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for Builder {
         let settings = store::Settings::default();
         let (store, _) = Store::open(&dir.path().join("store"), incarnation, None, &settings).unwrap();
         let snapshots = Snapshots::open(dir.path().join("snapshots")).unwrap();
-        let log = LogStore::new(journal.clone(), LogSize::default());
-        let machine = StateMachine::open(store, journal, snapshots, LogSize::default()).await;
+        let log = LogStore::new(journal.clone());
+        let machine = StateMachine::open(store, journal, snapshots).await;
         Ok((dir, log, machine.unwrap()))
     }
 }

@@ -267,9 +267,12 @@ impl TestCluster {
         fs::read_dir(self.folder(id).join("snapshots")).unwrap().count()
     }
 
+    pub(super) fn snapshot_path(&self, id: u64, index: u64) -> PathBuf {
+        self.folder(id).join("snapshots").join(format!("{index}.snap"))
+    }
+
     pub(super) fn snapshot(&self, id: u64, index: u64) -> Vec<u8> {
-        let path = self.folder(id).join("snapshots").join(format!("{index}.snap"));
-        fs::read(path).unwrap()
+        fs::read(self.snapshot_path(id, index)).unwrap()
     }
 
     /// Sends `content` as the newest snapshot of `from`.

@@ -1,0 +1,121 @@
+//! Limits the size of the log, and keeps a snapshot that replaces the purged entries.
+
+use std::collections::VecDeque;
+use std::fs::{self, File};
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use openraft::async_runtime::WatchReceiver;
+use tokio::task::spawn_blocking;
+use tokio::time::MissedTickBehavior;
+
+use super::snapshots::Snapshots;
+use super::types::{Raft, revision};
+use crate::journal::Journal;
+use crate::store::Store;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The log is measured and purged in segments of at most this size, or of one larger entry.
+const SEGMENT_BYTES: u64 = 1 << 20;
+
+/// Consecutive entries of the log.
+#[derive(Clone, Copy)]
+struct Segment {
+    /// The revision of the last entry.
+    end: u64,
+    bytes: u64,
+}
+
+/// The sizes of the applied entries that the journal keeps, oldest first.
+#[derive(Default)]
+struct LogSizes(VecDeque<Segment>);
+
+impl LogSizes {
+    /// Measures the entries up to the revision `applied`, and forgets those up to `purged`.
+    async fn update(&mut self, journal: &Journal, purged: u64, applied: u64, segment_bytes: usize) -> io::Result<()> {
+        self.0.retain(|segment| segment.end > purged);
+        loop {
+            // The revision of an entry is the index of the next one.
+            let (journal, next) = (journal.clone(), self.0.back().map_or(purged, |segment| segment.end));
+            if next >= applied {
+                return Ok(());
+            }
+            let entries = spawn_blocking(move || journal.read(next..applied, segment_bytes)).await??;
+            let Some((last, _)) = entries.last() else { return Ok(()) };
+            self.0.push_back(Segment {
+                end: last + 1,
+                bytes: entries.iter().map(|(_, bytes)| bytes.len() as u64).sum(),
+            });
+        }
+    }
+
+    fn bytes_after(&self, revision: u64) -> u64 {
+        let later = self.0.iter().filter(|segment| segment.end > revision);
+        later.map(|segment| segment.bytes).sum()
+    }
+
+    /// The last revision that is followed by at least `kept_bytes`; 0 if there is none.
+    fn surplus_end(&self, kept_bytes: u64) -> u64 {
+        let mut later = 0;
+        for segment in self.0.iter().rev() {
+            if later >= kept_bytes {
+                return segment.end;
+            }
+            later += segment.bytes;
+        }
+        0
+    }
+}
+
+/// Keeps the newest `max_bytes` of the log for followers that lag a little, and purges the rest. Takes a snapshot when the log after
+/// the last one has that size, when its file is gone, and when the retry of a failed one is due. Runs until consensus ends.
+pub(super) async fn run(raft: Raft, journal: Journal, snapshots: Snapshots, max_bytes: u64) {
+    let segment_bytes = usize::try_from(SEGMENT_BYTES.min(max_bytes / 8)).unwrap_or(usize::MAX);
+    let revisions = || {
+        let metrics = raft.metrics();
+        let metrics = metrics.borrow_watched();
+        [metrics.purged, metrics.snapshot, metrics.last_applied].map(|log_id| revision(log_id.as_ref()))
+    };
+    let (mut sizes, mut ticks) = (LogSizes::default(), tokio::time::interval(INTERVAL));
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        ticks.tick().await;
+        let [purged, _, applied] = revisions();
+        if let Err(error) = sizes.update(&journal, purged, applied, segment_bytes).await {
+            tracing::warn!(%error, "size of the log not measured");
+        }
+        // Read again, because measuring takes long after a start.
+        let [purged, snapshot, _] = revisions();
+        let is_missing = snapshot > 0 && matches!(tokio::fs::try_exists(snapshots.path(snapshot)).await, Ok(false));
+        let surplus_end = sizes.surplus_end(max_bytes).min(snapshot);
+        if !is_missing && surplus_end > purged && raft.trigger().purge_log(surplus_end - 1).await.is_err() {
+            return;
+        }
+        let is_due = match snapshots.failure.is_retry_due() {
+            Some(is_due) => is_due,
+            None if is_missing => {
+                tracing::warn!(revision = snapshot, "snapshot file missing; writing a new one");
+                true
+            }
+            None => sizes.bytes_after(snapshot) >= max_bytes.max(1),
+        };
+        if is_due && applied > 0 && raft.trigger().snapshot().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// The size of a snapshot file of this node, if the file is intact. A damaged file is renamed, so that [`run`] replaces it.
+pub(super) async fn check_file(path: PathBuf) -> Option<u64> {
+    let check = move || {
+        let bytes = File::open(&path).and_then(|file| file.metadata()).ok()?.len();
+        let Err(error) = Store::verify_snapshot(&path) else {
+            return Some(bytes);
+        };
+        let renamed = fs::rename(&path, path.with_extension("damaged")).is_ok();
+        tracing::warn!(path = %path.display(), %error, renamed, "snapshot file damaged");
+        None
+    };
+    spawn_blocking(check).await.ok().flatten()
+}
