@@ -30,6 +30,8 @@ pub enum Fault {
     Silence,
     /// Delays every chunk.
     Delay(Duration),
+    /// Passes this many bytes per second on each connection, and queues the rest.
+    Slow(u32),
 }
 
 /// Direction of the data.
@@ -45,14 +47,17 @@ impl Fault {
             Self::DropRequests => direction == Direction::Request,
             Self::DropReplies => direction == Direction::Reply,
             Self::Silence => true,
-            Self::None | Self::Cut | Self::Delay(_) => false,
+            Self::None | Self::Cut | Self::Delay(_) | Self::Slow(_) => false,
         }
     }
 
-    fn delay(self) -> Duration {
+    /// When to deliver a chunk, if the one before is delivered at `previous`.
+    fn due(self, bytes: usize, previous: Instant) -> Instant {
+        let now = Instant::now();
         match self {
-            Self::Delay(delay) => delay,
-            _ => Duration::ZERO,
+            Self::Delay(delay) => now + delay,
+            Self::Slow(rate) => now.max(previous) + Duration::from_secs(bytes as u64) / rate,
+            _ => now,
         }
     }
 }
@@ -154,7 +159,7 @@ async fn receive(
     mut fault: watch::Receiver<Fault>,
 ) {
     let mut buffer = vec![0; 64 << 10];
-    let mut lost = false;
+    let (mut lost, mut due) = (false, Instant::now());
     loop {
         tokio::select! {
             changed = fault.changed() => {
@@ -167,9 +172,10 @@ async fn receive(
                 let Ok(count @ 1..) = read else { return };
                 let Some(chunk) = buffer.get(..count) else { return };
                 let fault = *fault.borrow();
+                due = fault.due(count, due);
                 if fault.drops(direction) {
                     lost = true;
-                } else if queue.send((Instant::now() + fault.delay(), Bytes::copy_from_slice(chunk))).await.is_err() {
+                } else if queue.send((due, Bytes::copy_from_slice(chunk))).await.is_err() {
                     return;
                 }
             }

@@ -87,6 +87,7 @@ const RULES: &[(&str, Rule, AuditClass)] = &[
     ("Nodes/GetNodeStatus", AtLeast(Viewer), Read),
     ("Nodes/Diagnose", AtLeast(Viewer), Read),
     ("Nodes/CreateJoinToken", UnlimitedAdmin, Change),
+    ("Nodes/AddNode", AtLeast(Admin), Change),
     ("Nodes/RotateIdentity", AtLeast(Admin), Change),
     ("Nodes/PromoteNode", AtLeast(Admin), Change),
     ("Nodes/RemoveNode", AtLeast(Admin), Change),
@@ -164,7 +165,7 @@ impl Guard {
         let class = policy(path).map_or(Unrecorded, |(_, class)| class);
         let (checked, actor) = match authorize(path, headers, find_caller, || self.cluster.ready()) {
             Ok(caller) if class == Unrecorded => return pass_on(caller, request, next).await,
-            Ok(caller) => (self.admin.require_audit(class).map_err(Status::from), caller),
+            Ok(caller) => (self.check_node(path, class).map_err(Status::from), caller),
             Err(status) => (Err(status), bearer(headers).and_then(find_caller)),
         };
         let is_cli = headers
@@ -191,6 +192,15 @@ impl Guard {
         };
         // Boxed, so that the future of a login stays small.
         Box::pin(self.admin.audit.record_call(class, event, call)).await
+    }
+
+    /// Whether this node can take a call of an operator now.
+    fn check_node(&self, path: &str, class: AuditClass) -> Result<(), admin::AdminError> {
+        // The audit files need no quorum, but a stale node does not know whether the key was deleted.
+        if method(path).starts_with("Audit/") {
+            self.cluster.check_fresh()?;
+        }
+        self.admin.require_audit(class)
     }
 }
 

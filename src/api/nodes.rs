@@ -9,7 +9,7 @@ use super::convert::{RpcResult, duration_from, known_timestamp, required, with_c
 use super::guard::while_key_works;
 use super::mask::UpdateMask;
 use super::user_files::ResponseStream;
-use crate::admin::{Admin, SettingsChange, SettingsView, VersionedObject, Violation};
+use crate::admin::{Admin, AdminError, SettingsChange, SettingsView, VersionedObject, Violation};
 use crate::auth::NoAuthenticator;
 use crate::cluster::{NodeReport, NodeStatus};
 use crate::wire::pb::v1 as pb;
@@ -54,7 +54,13 @@ impl Nodes for Admin {
     async fn create_join_token(&self, request: Request<pb::CreateJoinTokenRequest>) -> RpcResult<pb::JoinToken> {
         let (caller, request) = with_caller(request)?;
         let ttl = request.ttl.map(|ttl| duration_from(ttl, "ttl")).transpose()?;
-        Ok(self.create_join_token(&caller.id, ttl)?.into())
+        Ok(self.create_join_token_with_key(&caller, ttl).await?.into())
+    }
+
+    async fn add_node(&self, _request: Request<pb::AddNodeRequest>) -> RpcResult<pb::MembershipResponse> {
+        let why = "a new node needs a join token: call `Nodes.CreateJoinToken`, and start the node with \
+                   `portcullis serve --join ADDRESS --join-token-file FILE`";
+        Err(AdminError::Precondition(why.into()).into())
     }
 
     async fn rotate_identity(
@@ -73,7 +79,7 @@ impl Nodes for Admin {
         let (caller, request) = with_caller(request)?;
         let options = write_options(caller, "", 0);
         if request.compromised {
-            self.revoke_shared_secret(&options).await?;
+            return Ok(self.remove_compromised_node(&options, request.id).await?.into());
         }
         Ok(self.remove_node(&options, request.id).await?.into())
     }

@@ -47,6 +47,14 @@ Example:
         #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration)]
         ttl: Duration,
     },
+    /// Explain how to add a node with `join-token`
+    #[command(hide = true)]
+    Add {
+        /// Node ID
+        id: u64,
+        /// Peer address of the node
+        peer_address: String,
+    },
     /// Replace the key with which a node identifies itself to the others
     RotateIdentity {
         /// Node ID [default: the node at `--endpoint`]
@@ -92,10 +100,11 @@ Example:
 
 pub(super) async fn run(command: ClusterCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
     use ClusterCommand::{
-        Backup, ExportRootKey, Finalise, Init, JoinToken, Promote, Remove, RotateIdentity, RotateRootKey, Snapshot,
-        Status, Transfer,
+        Add, Backup, ExportRootKey, Finalise, Init, JoinToken, Promote, Remove, RotateIdentity, RotateRootKey,
+        Snapshot, Status, Transfer,
     };
     let client = match command {
+        Add { id, peer_address } => return Err(needs_join_token(id, &peer_address)),
         Init { .. } | RotateIdentity { .. } | Promote { .. } | Snapshot | RotateRootKey | Backup { .. } => {
             global.connect_with_timeout(STATE_TIMEOUT).await?
         }
@@ -112,6 +121,7 @@ pub(super) async fn run(command: ClusterCommand, global: &GlobalOptions) -> anyh
             let created = nodes.init_cluster(InitClusterRequest { init_key }).await?;
             global.show(created.get_ref(), |created| new_cluster(created, client.endpoint()))?;
         }
+        Add { id, peer_address } => return Err(needs_join_token(id, &peer_address)),
         Status => global.show(&list_nodes(&client).await?, node_list)?,
         JoinToken { ttl } => {
             let created = nodes
@@ -176,6 +186,16 @@ pub(super) async fn run(command: ClusterCommand, global: &GlobalOptions) -> anyh
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn needs_join_token(id: u64, peer_address: &str) -> anyhow::Error {
+    anyhow::anyhow!(
+        "node {id} was not added, because a new node needs a join token.\n\
+         Create one, and start the node at {peer_address} with it:\n  \
+         portcullis cluster join-token >token\n  \
+         portcullis serve --config node.toml --join ADDRESS --join-token-file token\n\
+         The first command prints the ADDRESS."
+    )
 }
 
 async fn rotate_root_key(global: &GlobalOptions, compromised: bool) -> anyhow::Result<()> {

@@ -109,6 +109,7 @@ async fn wait_until_ready(
         let details = Details::read(&client).await?;
         // The first list can lack a new node itself. Only a member returns the details, so this list is complete.
         let members = ready_members(&client, started).await?;
+        require_one_cluster(&client).await?;
         anyhow::Ok((client, members, details))
     };
     let mut why = "the node does not answer".to_owned();
@@ -142,6 +143,20 @@ async fn ready_members(client: &Client, started: Instant) -> anyhow::Result<List
     Ok(members)
 }
 
+/// Fails if initial nodes have formed another cluster. They are no members, but clients reach them.
+async fn require_one_cluster(client: &Client) -> anyhow::Result<()> {
+    for finding in client.nodes().diagnose(DiagnoseRequest {}).await?.into_inner().findings {
+        ensure!(
+            finding.check != "members" || finding.severity() != Severity::Failure,
+            "{} {}. {}",
+            finding.about,
+            finding.found,
+            finding.advice
+        );
+    }
+    Ok(())
+}
+
 /// Whether a node or a backend does not work now. `doctor` also reports what may fail later.
 fn is_outage(finding: &Finding, members: &ListNodesResponse) -> bool {
     let refuses_writes = || {
@@ -150,7 +165,7 @@ fn is_outage(finding: &Finding, members: &ListNodesResponse) -> bool {
     };
     finding.severity() == Severity::Failure
         && match finding.check.as_str() {
-            "node" | "snapshot" | "audit" | "backend" => true,
+            "node" | "members" | "snapshot" | "audit" | "backend" => true,
             "disk" => refuses_writes(),
             _ => false,
         }

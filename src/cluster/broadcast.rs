@@ -98,10 +98,18 @@ impl Cluster {
     /// As [`Self::broadcast`], but only to the node `only`, if one is given.
     pub async fn send_to(&self, only: Option<u64>, request: NodeRequest, timeout: Duration) -> NodeResponses {
         let members = self.membership().members;
+        // A stale node does not know whether the operator was deleted.
+        let stale = self.check_fresh().err().filter(|_| request.reveals_data());
+        let stale = &stale.map(|error| format!("node {} cannot check your access: {}", self.node_id(), error.why));
         let chosen = members.iter().filter(|(id, _)| only.is_none_or(|only| only == **id));
         let responses = chosen.map(|(&id, member)| {
             let request = request.clone();
-            async move { (id, self.request(id, member, request, timeout).await) }
+            async move {
+                match stale {
+                    Some(why) => (id, Err(why.clone())),
+                    None => (id, self.request(id, member, request, timeout).await),
+                }
+            }
         });
         join_all(responses).await
     }
@@ -137,6 +145,18 @@ impl Cluster {
 }
 
 impl NodeRequest {
+    /// Whether it shows audit events or imported rows to an operator, or tests passwords and secrets.
+    fn reveals_data(&self) -> bool {
+        matches!(
+            self,
+            Self::TestAuthenticator(_)
+                | Self::TestLogin(_)
+                | Self::ImportBadRows(_)
+                | Self::ReadAudit(_)
+                | Self::VerifyAudit(_)
+        )
+    }
+
     fn encode(&self) -> io::Result<Request> {
         let authenticator = |AuthenticatorKey { chain, id }: &AuthenticatorKey| Authenticator {
             chain: chain.clone(),

@@ -151,7 +151,7 @@ impl Inner {
         result
     }
 
-    async fn send_to_leader(
+    pub(super) async fn send_to_leader(
         &self,
         leader: &PeerNode,
         request: Request,

@@ -14,11 +14,11 @@ use super::caller::LastRefusal;
 use super::error::ClusterError;
 use super::join::INTRODUCED_FILE;
 use super::join_secrets::JoinSecrets;
-use super::key_rotation;
 use super::reads::{self, ConfirmedAt, WaitingRead};
 use super::reports::{self, Reports};
 use super::root_keys::RootKeys;
 use super::settings::Settings;
+use super::{initial_nodes, key_ring, key_rotation, membership, readiness};
 use crate::auth::{Clock, Instant};
 use crate::net::PeerTls;
 use crate::raft::{self, Member, SnapshotTaken, decode};
@@ -73,6 +73,10 @@ pub(super) struct Inner {
     pub(super) root_key_file: PathBuf,
     /// Why the key ring was not opened or updated.
     pub(super) key_error: ArcSwapOption<String>,
+    /// Why this node would not find the root key after a restart.
+    pub(super) root_key_error: ArcSwapOption<String>,
+    /// The addresses of initial nodes that belong to another cluster.
+    pub(super) foreign_nodes: ArcSwap<Vec<String>>,
     /// See [`INTRODUCED_FILE`].
     pub(super) introduced: ArcSwap<BTreeMap<u64, Member>>,
     /// Locked while this node changes its own entry in the membership.
@@ -100,6 +104,8 @@ impl Cluster {
             root_key_file: root_keys.file.clone(),
             root_keys: root_keys.into(),
             key_error: ArcSwapOption::empty(),
+            root_key_error: ArcSwapOption::empty(),
+            foreign_nodes: ArcSwap::default(),
             secrets,
             introduced: ArcSwap::from_pointee(introduced.unwrap_or_default()),
             entry_update: tokio::sync::Mutex::default(),
@@ -139,6 +145,10 @@ impl Cluster {
         tokio::spawn(reads::keep_confirming(Arc::downgrade(&inner)));
         tokio::spawn(key_rotation::keep_rotating(Arc::downgrade(&inner)));
         tokio::spawn(reports::keep_reporting(Arc::downgrade(&inner)));
+        tokio::spawn(readiness::keep_checking(Arc::downgrade(&inner)));
+        tokio::spawn(membership::keep_completing(Arc::downgrade(&inner)));
+        tokio::spawn(initial_nodes::keep_probing(Arc::downgrade(&inner)));
+        tokio::spawn(key_ring::keep_checking_sources(Arc::downgrade(&inner)));
         Self { inner }
     }
 

@@ -10,7 +10,7 @@ use tonic::Status;
 
 use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
-use super::join_secrets::{JoinSecret, ProofSide};
+use super::join_secrets::{JoinSecret, ProofSide, TokenAuthor};
 use crate::disk::write_private;
 use crate::net::NodeKey;
 use crate::raft::{Member, encode};
@@ -21,6 +21,7 @@ use crate::wire::pb::peer::v1::{self as pb, JoinRequest, JoinResponse};
 pub(super) const INTRODUCED_FILE: &str = "members";
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
+const CALL_BACK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How the join of this node has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,12 +34,12 @@ pub enum JoinOutcome {
 
 impl Cluster {
     /// Creates a token with which one node can join through this one. Also returns the peer address of this node.
-    pub fn create_join_token(&self, ttl: Duration) -> Result<(String, String), ClusterError> {
-        self.ready()?;
+    pub fn create_join_token(&self, author: TokenAuthor, ttl: Duration) -> Result<(String, String), ClusterError> {
+        self.serving()?;
         let token = self
             .inner
             .secrets
-            .issue(ttl, self.inner.clock.instant())
+            .issue(author, ttl, self.inner.clock.instant())
             .map_err(ClusterError::Refused)?;
         Ok((token, self.inner.addresses.peer.clone()))
     }
@@ -170,18 +171,22 @@ impl Cluster {
         Ok(response)
     }
 
-    /// The hash of the secret in `cluster.secret_file`.
-    pub fn shared_secret_hash(&self) -> Option<[u8; 32]> {
-        self.inner.secrets.shared.as_ref().map(JoinSecret::hash)
-    }
-
     async fn admit(&self, id: u64, member: Member, secret: &JoinSecret) -> Result<JoinOutcome, ClusterError> {
         let (inner, members) = (&self.inner, self.membership().members);
-        let Some((&highest, _)) = members.last_key_value() else {
+        if members.is_empty() {
             return Err(ClusterError::refused("it belongs to no cluster yet"));
-        };
+        }
         if members.get(&id) == Some(&member) && !inner.store.is_retired(id) {
             return Ok(JoinOutcome::Done);
+        }
+        // The secret or its author may have been revoked through another node.
+        inner.catch_up_with_leader().await?;
+        let members = self.membership().members;
+        let is_revoked = |author: &TokenAuthor| !author.is_admin(&inner.store, inner.clock.now());
+        if secret.author.as_ref().is_some_and(is_revoked) {
+            return Err(ClusterError::refused(
+                "the API key or the account that has created this join token is no longer valid: create a new token",
+            ));
         }
         if inner.store.is_join_secret_revoked(&secret.hash()) {
             return Err(ClusterError::refused(
@@ -195,7 +200,8 @@ impl Cluster {
                 .initial_nodes
                 .keys()
                 .filter_map(|id| id.parse().ok())
-                .fold(highest, u64::max);
+                .chain(members.keys().copied())
+                .fold(0, u64::max);
             let free = (highest..u64::MAX).skip(1).find(|id| !inner.store.is_retired(*id));
             return free
                 .map(JoinOutcome::NeedsId)
@@ -219,6 +225,8 @@ impl Cluster {
                 tracing::warn!(node = lost, address, "node has lost its data and is replaced");
                 self.remove_node(lost, "system").await?;
             }
+        } else {
+            inner.call_back(id, &member).await?;
         }
         self.add_node(member.message(id)).await?;
         tracing::info!(node = id, address = member.peer_address, "node joined");
@@ -277,8 +285,21 @@ impl Inner {
         Ok(JoinOutcome::Done)
     }
 
+    /// Fails unless a new node answers at its address. The leader could not send it the log otherwise.
+    async fn call_back(&self, id: u64, member: &Member) -> Result<(), ClusterError> {
+        let why = match self.peers.key_at(&member.peer_node(id), CALL_BACK_TIMEOUT).await {
+            Ok(key) if member.keys.contains(&key) => return Ok(()),
+            Ok(_) => "another node answers there".to_owned(),
+            Err(why) => why,
+        };
+        Err(ClusterError::Refused(format!(
+            "cannot reach the new node at `{}` ({why}): correct its `peer.advertise`, and start it again",
+            member.peer_address
+        )))
+    }
+
     /// Calls the node at an address. Both sides prove that they know the secret.
-    async fn call(
+    pub(super) async fn call(
         &self,
         address: &str,
         secret: &JoinSecret,

@@ -10,8 +10,9 @@ use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq as _;
 
 use super::settings::Settings;
-use crate::auth::{Instant, Secret};
+use crate::auth::{Instant, Secret, Timestamp};
 use crate::net::NodeKey;
+use crate::store::{Role, SecretHash, Store};
 
 const TOKEN_PREFIX: &str = "pcj_";
 const MAX_TOKENS: usize = 16;
@@ -25,6 +26,36 @@ pub(super) struct JoinSecret {
     /// Empty for the secret of the initial nodes.
     pub(super) token_id: String,
     secret: Secret,
+    /// Known only to the node that has issued the token.
+    pub(super) author: Option<TokenAuthor>,
+}
+
+/// The credential with which an operator has created a join token. The token works only as long as that credential.
+#[derive(Clone, Debug)]
+pub enum TokenAuthor {
+    Key { id: String, secret_hash: SecretHash },
+    Account { name: String, password_revision: u64 },
+}
+
+impl TokenAuthor {
+    pub(super) fn is_admin(&self, store: &Store, now: Timestamp) -> bool {
+        match self {
+            Self::Key { id, secret_hash } => store.operator(id).is_some_and(|key| {
+                let is_previous = key
+                    .previous_secret
+                    .is_some_and(|(hash, until)| hash == *secret_hash && now < until);
+                key.role == Role::Admin
+                    && !key.scope.has_expired(now)
+                    && (key.secret_hash == *secret_hash || is_previous)
+            }),
+            Self::Account {
+                name,
+                password_revision,
+            } => store
+                .account(name)
+                .is_some_and(|account| account.role == Role::Admin && account.password_revision == *password_revision),
+        }
+    }
 }
 
 /// Which side of a connection sends a proof.
@@ -86,6 +117,7 @@ impl JoinSecrets {
             secrets.shared = Some(JoinSecret {
                 token_id: String::new(),
                 secret,
+                author: None,
             });
         }
         if !settings.join.is_empty() && !is_member {
@@ -96,7 +128,7 @@ impl JoinSecrets {
         Ok(secrets)
     }
 
-    pub(super) fn issue(&self, ttl: Duration, now: Instant) -> Result<String, String> {
+    pub(super) fn issue(&self, author: TokenAuthor, ttl: Duration, now: Instant) -> Result<String, String> {
         let mut issued = self.valid_tokens(now);
         if issued.len() >= MAX_TOKENS {
             return Err(format!(
@@ -110,6 +142,7 @@ impl JoinSecrets {
         let secret = JoinSecret {
             token_id: hex::encode(id),
             secret: Secret::new(token.as_str()),
+            author: Some(author),
         };
         issued.insert(
             hex::encode(id),
@@ -174,6 +207,7 @@ pub(super) fn parse_token(secret: Secret) -> Option<JoinSecret> {
     Some(JoinSecret {
         token_id: id.to_owned(),
         secret,
+        author: None,
     })
 }
 
@@ -187,10 +221,17 @@ mod tests {
     const ISSUER: NodeKey = NodeKey([2; 32]);
     const ATTACKER: NodeKey = NodeKey([3; 32]);
 
+    fn author() -> TokenAuthor {
+        TokenAuthor::Account {
+            name: "ann".into(),
+            password_revision: 1,
+        }
+    }
+
     #[test]
     fn a_token_admits_one_node_on_a_direct_connection_until_it_expires() {
         let (secrets, clock) = (JoinSecrets::default(), TestClock::default());
-        let token = parse_token(Secret::new(secrets.issue(TTL, clock.instant()).unwrap())).unwrap();
+        let token = parse_token(Secret::new(secrets.issue(author(), TTL, clock.instant()).unwrap())).unwrap();
         let admits = |proven, caller, id| {
             let proof = token.proof(ProofSide::Client, proven);
             secrets
@@ -213,10 +254,12 @@ mod tests {
     fn a_node_keeps_a_limited_number_of_tokens() {
         let (secrets, clock) = (JoinSecrets::default(), TestClock::default());
         assert_eq!(
-            (0..100).flat_map(|_| secrets.issue(TTL, clock.instant())).count(),
+            (0..100)
+                .flat_map(|_| secrets.issue(author(), TTL, clock.instant()))
+                .count(),
             MAX_TOKENS
         );
         clock.advance(TTL);
-        assert!(secrets.issue(TTL, clock.instant()).is_ok());
+        assert!(secrets.issue(author(), TTL, clock.instant()).is_ok());
     }
 }

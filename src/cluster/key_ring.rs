@@ -1,13 +1,15 @@
 //! Creates, opens and rotates the key ring, and encrypts old records with the newest data key.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::task::spawn_blocking;
+use tokio::time::{Instant, MissedTickBehavior};
 
 use super::broadcast::{NodeRequest, NodeResponse};
 use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
+use super::key_rotation::is_over;
 use crate::auth::ClusterKey;
 use crate::store::{ClusterKeys, Command, OpenKeys, Reply, WrappedKeys, WriteOptions};
 
@@ -17,12 +19,52 @@ const KEPT_DATA_KEYS: usize = 64;
 /// A node may have to run two commands.
 const PREPARE_TIMEOUT: Duration = Duration::from_secs(25);
 const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often the sources of the root key are read again.
+const SOURCE_INTERVAL: Duration = Duration::from_secs(1);
+/// The same if a source is a command, which may call a key service: after a success, and after a failure.
+const COMMAND_INTERVAL: Duration = Duration::from_secs(300);
+const COMMAND_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) fn random_key() -> Result<ClusterKey, ClusterError> {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes)
         .map_err(|error| ClusterError::Refused(format!("no random bytes for a key: {error}")))?;
     Ok(ClusterKey::new(bytes))
+}
+
+/// Checks that this node would find its root key after a restart, until the cluster is dropped.
+pub(super) async fn keep_checking_sources(inner: Weak<Inner>) {
+    let mut ticks = tokio::time::interval(SOURCE_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    // The key that was checked last, and until when the result counts.
+    let mut checked: Option<(ClusterKey, Instant)> = None;
+    loop {
+        ticks.tick().await;
+        let Some(inner) = inner.upgrade() else { return };
+        // Under this lock no rotation replaces `root.key`.
+        let roots = inner.root_keys.lock().await;
+        let Some(open) = inner.store.open_keys() else { continue };
+        if checked
+            .as_ref()
+            .is_some_and(|(key, until)| *key == open.root && Instant::now() < *until)
+        {
+            continue;
+        }
+        let error = roots.find(&open.root).await.err().map(Arc::new);
+        let interval = if error.is_some() {
+            COMMAND_RETRY_INTERVAL
+        } else {
+            COMMAND_INTERVAL
+        };
+        checked = roots
+            .runs_command()
+            .then(|| (open.root.clone(), Instant::now() + interval));
+        if inner.root_key_error.swap(error.clone()) != error
+            && let Some(error) = error
+        {
+            tracing::error!(%error, "root key would be missing after a restart");
+        }
+    }
 }
 
 impl Inner {
@@ -143,7 +185,7 @@ impl Cluster {
         let (wrapped, system) = (&open.wrapped, WriteOptions::system());
         if self.is_leader() && wrapped.has_old_records {
             self.reencrypt(&open, cursor).await?;
-        } else if self.is_leader() && wrapped.rotated_at.plus(DATA_KEY_LIFETIME) <= self.inner.clock.now() {
+        } else if self.is_leader() && is_over(wrapped.rotated_at, DATA_KEY_LIFETIME, self.inner.clock.now()) {
             self.add_data_key(&system, (wrapped.version, open.keys.clone()), &open.root)
                 .await?;
         }

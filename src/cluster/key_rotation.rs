@@ -16,6 +16,8 @@ const MAX_BACKOFF: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// The three newest keys are kept, and a SCRAM exchange takes up to 30 seconds.
 const MIN_PERIOD: Duration = Duration::from_secs(15);
+/// A key that is dated further in the future was created with a wrong clock, and its age is unknown.
+const MAX_CLOCK_DIFFERENCE: Duration = Duration::from_secs(3600);
 
 /// Maintains the key ring and rotates the keys until the cluster is dropped.
 pub(super) async fn keep_rotating(inner: Weak<Inner>) {
@@ -83,9 +85,9 @@ impl Cluster {
     }
 }
 
-fn is_over(since: Timestamp, period: Duration, now: Timestamp) -> bool {
-    let period = u64::try_from(period.as_millis()).unwrap_or(u64::MAX);
-    now.0 >= since.0.saturating_add(period)
+/// Whether a key that was created at `since` must be replaced.
+pub(super) fn is_over(since: Timestamp, period: Duration, now: Timestamp) -> bool {
+    now >= since.plus(period) || since > now.plus(MAX_CLOCK_DIFFERENCE)
 }
 
 #[cfg(test)]

@@ -1,6 +1,9 @@
 //! Membership changes. The leader runs them. Each can be repeated after a failure in the middle.
 
+use std::sync::Weak;
 use std::time::Duration;
+
+use tokio::time::MissedTickBehavior;
 
 use super::error::ClusterError;
 use super::forward::unknown_response;
@@ -11,12 +14,17 @@ use crate::wire::pb::peer::v1::leader_request::Request;
 use crate::wire::pb::peer::v1::leader_response::Response;
 use crate::wire::pb::peer::v1::membership_change::Change;
 use crate::wire::pb::peer::v1::{self as pb, MembershipChange, RemoveNode};
+use crate::wire::pb::v1::NodeRole;
 
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// A node that was silent can become a voter after it has reported for this time.
 pub(super) const STABLE_TIME: Duration = Duration::from_secs(10);
 /// This node learns of a change from the leader within a heartbeat.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often the leader looks for a change that is half done …
+const COMPLETION_INTERVAL: Duration = Duration::from_secs(1);
+/// … and how long it leaves the membership to the operator after it has failed to complete one.
+const COMPLETION_BACKOFF: Duration = Duration::from_secs(5);
 
 impl Cluster {
     /// Adds a node as a learner.
@@ -70,7 +78,45 @@ impl Cluster {
     }
 }
 
+/// Completes the changes that a lost leader or a lost quorum has left half done, until the cluster is dropped.
+pub(super) async fn keep_completing(inner: Weak<Inner>) {
+    let (mut ticks, mut logged) = (tokio::time::interval(COMPLETION_INTERVAL), None);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        ticks.tick().await;
+        let Some(inner) = inner.upgrade() else { return };
+        let error = Box::pin(inner.complete_change()).await.err();
+        if let Some(error) = &error {
+            if logged.as_ref() != Some(error) {
+                tracing::warn!(%error, "interrupted change of the members not completed");
+            }
+            ticks.reset_after(COMPLETION_BACKOFF);
+        }
+        logged = error;
+    }
+}
+
 impl Inner {
+    async fn complete_change(&self) -> Result<(), ClusterError> {
+        let status = self.raft.status();
+        let Membership {
+            voter_groups, members, ..
+        } = status.membership;
+        let retired = members.into_keys().find(|id| self.store.is_retired(*id));
+        if status.role != NodeRole::Leader || (voter_groups.len() < 2 && retired.is_none()) {
+            return Ok(());
+        }
+        // A change that holds the lock is still running.
+        let Ok(lock) = self.lock_voters() else { return Ok(()) };
+        self.raft.complete_change(CHANGE_TIMEOUT).await?;
+        drop(lock);
+        if let Some(id) = retired {
+            self.remove(id, &WriteOptions::system().by, CHANGE_TIMEOUT).await?;
+        }
+        tracing::info!("interrupted change of the members completed");
+        Ok(())
+    }
+
     /// Changes the membership as the leader. Returns the node that leads afterwards.
     pub(super) async fn change_membership(&self, change: Change, timeout: Duration) -> Result<u64, ClusterError> {
         match change {
@@ -147,7 +193,7 @@ impl Inner {
     async fn remove(&self, id: u64, by: &str, timeout: Duration) -> Result<(), ClusterError> {
         let _lock = self.lock_voters()?;
         let raft = &self.raft;
-        let Membership { voters, members } = raft.status().membership;
+        let Membership { voters, members, .. } = raft.status().membership;
         let Some(member) = members.get(&id) else {
             return if self.store.is_retired(id) {
                 Ok(())
@@ -206,7 +252,7 @@ impl Inner {
         if to == self.node_id {
             return Ok(to);
         }
-        let Membership { voters, members } = self.raft.status().membership;
+        let Membership { voters, members, .. } = self.raft.status().membership;
         if to != 0 && !members.contains_key(&to) {
             return Err(ClusterError::NoSuchNode(to));
         }

@@ -18,6 +18,8 @@ use crate::wire::pb::peer::v1::membership_change::Change;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const UPDATE_TIMEOUT: Duration = Duration::from_secs(10);
+/// A new node that the leader has not reached for this time announces its address again.
+const UNREACHED_AFTER: Duration = Duration::from_secs(2);
 /// After a change of the key, calls on connections with the old one get this time to arrive.
 const OVERLAP: Duration = Duration::from_secs(1);
 
@@ -37,8 +39,7 @@ impl Cluster {
 
     async fn keep_entry_current(&self) {
         let (mut timer, mut logged) = (ReloadTimer::start(), None);
-        let mut changes = self.inner.raft.watch();
-        while !self.inner.raft.status().initialized && changes.changed().await.is_ok() {}
+        self.wait_for_own_entry().await;
         loop {
             match self.update_entry().await {
                 Ok(()) => timer.tick().await,
@@ -51,6 +52,46 @@ impl Cluster {
                 }
             }
         }
+    }
+
+    /// Returns when the log of this node names it as a member. The leader cannot send that log to an address that has changed
+    /// since the node joined.
+    async fn wait_for_own_entry(&self) {
+        let (mut changes, mut logged) = (self.inner.raft.watch(), None);
+        let has_entry = || self.inner.raft.find_member(|id, _| id == self.node_id()).is_some();
+        loop {
+            let received = async { while !has_entry() && changes.changed().await.is_ok() {} };
+            if timeout(UNREACHED_AFTER, received).await.is_ok() {
+                return;
+            }
+            let error = self.announce_to_introduced().await.err();
+            if let Some(error) = error.as_ref().filter(|_| error != logged) {
+                let address = &self.inner.addresses.peer;
+                tracing::warn!(address, error, "node has joined, but has not received the log yet");
+            }
+            logged = error;
+        }
+    }
+
+    /// Does nothing before the node has joined.
+    async fn announce_to_introduced(&self) -> Result<(), String> {
+        let (inner, mut result) = (&self.inner, Ok(()));
+        let (members, own) = (inner.introduced.load_full(), inner.own_member().message(inner.node_id));
+        for (id, member) in members.iter() {
+            if *id == inner.node_id {
+                continue;
+            }
+            let change = Some(Change::Update(own.clone()));
+            let request = Request::Membership(MembershipChange { change });
+            match inner
+                .send_to_leader(&member.peer_node(*id), request, UPDATE_TIMEOUT)
+                .await
+            {
+                Err(ClusterError::NoQuorum { why, .. }) => result = Err(why),
+                answered => return answered.map(drop).map_err(ClusterError::why),
+            }
+        }
+        result
     }
 
     /// A new key is announced beside the old one, used when all members know it, and then announced alone.
@@ -74,7 +115,7 @@ impl Cluster {
         if is_rotation {
             let _elapsed = timeout(OVERLAP, std::future::pending::<()>()).await;
         }
-        if stored().is_some_and(|stored| stored != inner.own_member()) && inner.raft.lost_entries().is_none() {
+        if stored().is_some_and(|stored| stored != inner.own_member()) {
             self.announce(&inner.own_member()).await?;
         }
         Ok(())
@@ -82,6 +123,8 @@ impl Cluster {
 
     /// Succeeds when every member has this entry. Asks each voter, because a node with a new address does not hear of the leader.
     async fn announce(&self, member: &Member) -> Result<(), String> {
+        // An older copy of the data folder must not take the entry of the node that still runs.
+        self.inner.raft.require_complete_log()?;
         let change = Some(Change::Update(member.message(self.node_id())));
         for voter in self.membership().voters {
             let (request, deadline) = (
@@ -107,7 +150,7 @@ impl Cluster {
         let is_learner = || !self.membership().voters.contains(&inner.node_id);
         while !inner.settings.learner && is_learner() {
             let _elapsed = timeout(STABLE_TIME, std::future::pending::<()>()).await;
-            if self.ready().is_ok()
+            if self.serving().is_ok()
                 && let Err(error) = self.promote_node(inner.node_id).await
             {
                 tracing::warn!(%error, "node not promoted yet");

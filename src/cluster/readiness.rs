@@ -1,22 +1,32 @@
 //! Whether this node answers logins.
 
+use std::sync::Weak;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::watch;
+use tokio::time::MissedTickBehavior;
 
 use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
 use crate::auth::KeyRing as _;
 
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
 impl Cluster {
-    /// `Ok` if this node answers logins: it is a member, has caught up since its start and is not stopping.
+    /// `Ok` if this node answers logins: it is a member, has caught up since its start, is not stale and is not stopping.
     pub fn ready(&self) -> Result<(), ClusterError> {
+        self.serving()?;
+        self.check_fresh().map_err(|error| ClusterError::NotReady(error.why))
+    }
+
+    /// Like [`Cluster::ready`], but the node may be stale. A quorum can still confirm a read then.
+    pub(super) fn serving(&self) -> Result<(), ClusterError> {
         // Every login calls this. The reason is worked out only if there is one.
         if *self.inner.ready.borrow() {
             return Ok(());
         }
-        self.inner.check_ready()
+        self.inner.check_serving()
     }
 
     /// Changes with [`Cluster::ready`].
@@ -51,6 +61,17 @@ impl Cluster {
     }
 }
 
+/// Updates the readiness until the cluster is dropped. A node becomes stale without any event.
+pub(super) async fn keep_checking(inner: Weak<Inner>) {
+    let mut ticks = tokio::time::interval(CHECK_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        ticks.tick().await;
+        let Some(inner) = inner.upgrade() else { return };
+        inner.update_readiness();
+    }
+}
+
 impl Inner {
     pub(super) fn update_readiness(&self) {
         // Checked under the lock of the channel, so that a check that began before a stop cannot make the node ready again.
@@ -73,6 +94,11 @@ impl Inner {
     }
 
     fn check_ready(&self) -> Result<(), ClusterError> {
+        self.check_serving()?;
+        self.check_fresh().map_err(|error| ClusterError::NotReady(error.why))
+    }
+
+    fn check_serving(&self) -> Result<(), ClusterError> {
         self.initialized()?;
         let raft = &self.raft;
         let why = if self.is_stopping.load(Ordering::Acquire) {
@@ -82,10 +108,13 @@ impl Inner {
         } else if let Some(lost) = raft.lost_entries() {
             lost.to_string()
         } else if !raft.status().membership.members.contains_key(&self.node_id) {
-            self.last_refusal.explain("it is not a member of the cluster yet")
+            let address = &self.addresses.peer;
+            self.last_refusal.explain(&format!(
+                "it is not a member of the cluster yet; if this lasts, check that the leader reaches `{address}` (`peer.advertise`)"
+            ))
         } else if !self.confirmed_at.exists() {
             self.last_refusal
-                .explain("since its start it has not caught up with a leader that has a quorum")
+                .explain("since its start it has not caught up with a leader that has a quorum; a majority of the voters must run")
         } else if !self.store.has_operators() {
             "the cluster has no admin yet".to_owned()
         } else if self.store.shared_keys().is_none() {

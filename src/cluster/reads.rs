@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::MissedTickBehavior;
 
-use super::error::ReadError;
+use super::error::{ClusterError, ReadError};
 use super::forward::unknown_response;
 use super::handle::{Cluster, Inner};
 use crate::auth::{Instant, Reason};
@@ -19,6 +19,8 @@ use crate::wire::pb::peer::v1::leader_response::Response;
 pub(super) const MAX_WAITING: usize = 4096;
 /// So that callers learn within a second that there is no quorum.
 const READ_INDEX_TIMEOUT: Duration = Duration::from_millis(900);
+/// Shorter than the timeouts of the calls from other nodes that wait for it.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A read that waits for the read index, or for the reason why there is none.
 pub(super) type WaitingRead = oneshot::Sender<Result<u64, String>>;
@@ -73,7 +75,7 @@ impl Cluster {
     /// Waits until a read can be answered from memory. Without a requirement it does not wait, but fails if this node is not ready or
     /// has been without a quorum for longer than the cluster's `max_staleness`.
     pub async fn before_read(&self, requirement: ReadRequirement, timeout: Duration) -> Result<Freshness, ReadError> {
-        self.ready()
+        self.serving()
             .map_err(|error| ReadError::new(Reason::NotReady, error.to_string()))?;
         if requirement.linearizable || requirement.min_revision > self.freshness().revision {
             let caught_up = tokio::time::timeout(timeout, self.inner.catch_up(requirement)).await;
@@ -85,6 +87,11 @@ impl Cluster {
             check_staleness(freshness.staleness, self.inner.store.settings().max_staleness)?;
         }
         Ok(freshness)
+    }
+
+    /// Fails if this node may have missed changes for longer than the cluster's `max_staleness`.
+    pub fn check_fresh(&self) -> Result<(), ReadError> {
+        self.inner.check_fresh()
     }
 
     fn late(&self, requirement: ReadRequirement) -> ReadError {
@@ -104,6 +111,22 @@ impl Inner {
         Freshness {
             revision: *self.applied.borrow(),
             staleness: self.confirmed_at.staleness(now),
+        }
+    }
+
+    pub(super) fn check_fresh(&self) -> Result<(), ReadError> {
+        check_staleness(self.freshness().staleness, self.store.settings().max_staleness)
+    }
+
+    /// Waits until this node has applied every write that was acknowledged before. The node need not be ready.
+    pub(super) async fn catch_up_with_leader(&self) -> Result<(), ClusterError> {
+        let requirement = ReadRequirement {
+            linearizable: true,
+            min_revision: 0,
+        };
+        match tokio::time::timeout(CATCH_UP_TIMEOUT, self.catch_up(requirement)).await {
+            Ok(caught_up) => caught_up.map_err(|error| ClusterError::NotReady(error.why)),
+            Err(_) => Err(ClusterError::Deadline("the latest changes".to_owned())),
         }
     }
 
@@ -193,7 +216,6 @@ pub(super) async fn keep_confirming(inner: Weak<Inner>) {
     loop {
         ticks.tick().await;
         let Some(node) = inner.upgrade() else { return };
-        node.update_readiness();
         if node.cluster_id.get().is_none() {
             continue;
         }

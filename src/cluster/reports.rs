@@ -81,7 +81,7 @@ impl Reports {
 
     /// The status of all members. `own` is a new report of this node.
     pub(super) fn statuses(&self, membership: Membership, own: LastReport, clock: Timestamp) -> Vec<NodeStatus> {
-        let Membership { voters, members } = membership;
+        let Membership { voters, members, .. } = membership;
         let now = own.at;
         let mut reports = self.lock();
         reports.retain(|id, _| members.contains_key(id));
@@ -113,6 +113,12 @@ impl Reports {
     pub(super) fn was_silent_within(&self, id: u64, now: Instant, time: Duration) -> bool {
         let returned_at = self.lock().get(&id).and_then(|last| last.returned_at);
         returned_at.is_some_and(|returned_at| now.since(returned_at) < time)
+    }
+
+    pub(super) fn is_answering(&self, id: u64, now: Instant) -> bool {
+        self.lock()
+            .get(&id)
+            .is_some_and(|last| now.since(last.at) <= SILENT_AFTER)
     }
 
     /// The newest cluster version that a node knows. `None` if it is silent.
@@ -156,7 +162,16 @@ impl Cluster {
             authenticators: self.authenticators(),
             returned_at: None,
         };
-        inner.reports.statuses(self.membership(), own, clock.now())
+        let mut nodes = inner.reports.statuses(self.membership(), own, clock.now());
+        // Release 0.1.0 reports a stale node as ready.
+        let limit = inner.store.settings().max_staleness;
+        for report in nodes.iter_mut().filter_map(|node| node.report.as_mut()) {
+            if report.ready && report.staleness_ms > Some(millis(limit)) {
+                report.ready = false;
+                report.not_ready = format!("it has not heard from a quorum for more than {limit:?}");
+            }
+        }
+        nodes
     }
 
     pub fn report(&self) -> NodeReport {
@@ -242,6 +257,9 @@ impl Inner {
             stores_admin_key: self.root_key_file.with_file_name(FIRST_ADMIN_KEY_FILE).exists(),
             weak_settings: self.services.weak_settings(),
             newest_version: NEWEST_VERSION,
+            foreign_nodes: self.foreign_nodes.load().to_vec(),
+            absent_nodes: self.absent_nodes(&status.membership),
+            root_key_error: self.root_key_error.load().as_deref().cloned().unwrap_or_default(),
             joining: !self.settings.learner && !status.membership.voters.contains(&self.node_id),
         }
     }

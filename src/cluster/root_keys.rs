@@ -1,6 +1,7 @@
 //! Reads the root key, which encrypts the key ring, from the source that `[secrets]` names.
 
 use std::io;
+use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -64,6 +65,10 @@ impl KeySource {
     }
 
     async fn read(&self) -> io::Result<ClusterKey> {
+        tokio::time::timeout(READ_TIMEOUT, self.read_without_limit()).await?
+    }
+
+    async fn read_without_limit(&self) -> io::Result<ClusterKey> {
         match self {
             Self::File(path) => read_key(tokio::fs::File::open(path).await?).await,
             Self::Variable(name) => {
@@ -154,9 +159,7 @@ impl RootKeys {
         let mut result = Ok(None);
         for (source, setting) in self.sources.iter().zip(["root_key", "previous_root_key"]) {
             let Some(source) = source else { continue };
-            let key = tokio::time::timeout(READ_TIMEOUT, source.read())
-                .await
-                .unwrap_or_else(|elapsed| Err(elapsed.into()));
+            let key = source.read().await;
             match &key {
                 Ok(key) if !self.external.contains(key) => self.external.push(key.clone()),
                 Ok(_) => {}
@@ -169,6 +172,48 @@ impl RootKeys {
             }
         }
         self.publish().await.and(result)
+    }
+
+    /// Fails unless a source or `root.key` has this key now. The keys in memory do not count.
+    pub(super) async fn find(&self, key: &ClusterKey) -> Result<(), String> {
+        let stored = Zeroizing::new(tokio::fs::read_to_string(&self.file).await.unwrap_or_default());
+        if stored
+            .lines()
+            .any(|line| parse_key(line.as_bytes()).is_ok_and(|stored| stored == *key))
+        {
+            return Ok(());
+        }
+        let mut problems = Vec::new();
+        for (source, setting) in self.sources.iter().zip(["root_key", "previous_root_key"]) {
+            let Some(source) = source else { continue };
+            if let KeySource::File(path) = source
+                && tokio::fs::metadata(path)
+                    .await
+                    .is_ok_and(|file| file.file_type().is_fifo())
+            {
+                // A pipe has given its key once, and opening it again would block a thread.
+                return Ok(());
+            }
+            problems.push(match source.read().await {
+                Ok(found) if found == *key => return Ok(()),
+                Ok(found) => format!("`secrets.{setting}` has the key {}", found.id()),
+                Err(error) => format!("cannot read `secrets.{setting}`: {error}"),
+            });
+        }
+        if problems.is_empty() {
+            problems.push("`root.key` does not contain it".to_owned());
+        }
+        Err(format!(
+            "the root key {} is only in memory: {}",
+            key.id(),
+            problems.join("; ")
+        ))
+    }
+
+    pub(super) fn runs_command(&self) -> bool {
+        self.sources
+            .iter()
+            .any(|source| matches!(source, Some(KeySource::Command(_))))
     }
 
     /// Replaces the keys in `root.key`, durably.

@@ -101,6 +101,14 @@ impl Peer for Cluster {
         }))
     }
 
+    async fn revoke_secret(&self, request: Request<pb::RevokeSecretRequest>) -> RpcResult<pb::RevokeSecretResponse> {
+        let (key, pb::RevokeSecretRequest { caller, by }) = with_key(request)?;
+        self.inner.check_caller(key, caller.as_ref())?;
+        let revoked = Box::pin(self.revoke_own_secret(&by)).await;
+        let has_secret = revoked.map_err(|error| Status::unavailable(error.to_string()))?;
+        Ok(Response::new(pb::RevokeSecretResponse { has_secret }))
+    }
+
     async fn report(&self, request: Request<pb::ReportRequest>) -> RpcResult<pb::ReportResponse> {
         let (
             key,

@@ -1,5 +1,7 @@
 //! Clusters of several nodes in one process, connected by real sockets.
 
+mod recovery;
+
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Display;
 use std::sync::Arc;
@@ -11,7 +13,7 @@ use tokio::time::Instant;
 
 use super::{
     Cluster, ClusterError, Hashing, ImportReport, NodeAddresses, NodeRequest, NodeResponse, NodeServices, NodeStatus,
-    ReadRequirement, Settings,
+    ReadRequirement, Settings, TokenAuthor,
 };
 use crate::auth::{AuthenticatorKey, AuthenticatorReport, BoxFuture, Reason, SystemClock};
 use crate::disk::Disk;
@@ -161,6 +163,19 @@ fn first() -> Command {
     )))
 }
 
+/// The key that [`first`] creates.
+fn root() -> TokenAuthor {
+    TokenAuthor::Key {
+        id: "root".into(),
+        secret_hash: [7; 32],
+    }
+}
+
+fn token_by(cluster: &Cluster, author: TokenAuthor) -> super::join_secrets::JoinSecret {
+    let (token, _) = cluster.create_join_token(author, 10 * PATIENCE).unwrap();
+    super::join_secrets::parse_token(crate::auth::Secret::new(token)).unwrap()
+}
+
 fn change() -> Command {
     let change = SettingsChange {
         detailed_reasons: Some(true),
@@ -240,6 +255,21 @@ async fn every_node_knows_the_status_of_all_nodes() {
     let third = &cluster.nodes()[2];
     assert_eq!(third.member.api_address, "api-of-3");
     assert_eq!(third.report.as_ref().map(|report| report.id), Some(3));
+
+    // Release 0.1.0 reports this. The next real report replaces it.
+    let stale = super::NodeReport {
+        id: 3,
+        ready: true,
+        staleness_ms: Some(300_001),
+        ..Default::default()
+    };
+    wait_until("a stale node counts as ready", || {
+        let now = cluster.inner.clock.instant();
+        cluster.inner.reports.record(stale.clone(), Vec::new(), now);
+        let report = cluster.nodes().remove(2).report.unwrap();
+        !report.ready && report.not_ready.contains("more than 300s")
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -334,9 +364,7 @@ async fn a_node_can_be_added_promoted_and_removed_for_good() {
     );
     let refused = four.cluster.inner.ask_to_join(address, shared).await.unwrap_err();
     assert!(refused.contains("is not the initial node"), "{refused}");
-    let token =
-        super::join_secrets::parse_token(crate::auth::Secret::new(cluster.create_join_token(PATIENCE).unwrap().0))
-            .unwrap();
+    let token = token_by(cluster, root());
     until_ok(async || four.cluster.inner.ask_to_join(address, &token).await).await;
     assert!(!cluster.membership().voters.contains(&4));
     until_ready(&four.cluster).await;

@@ -118,6 +118,29 @@ impl Handle {
         self.change_members(change, Some(is_unchanged), timeout).await
     }
 
+    /// Takes the second step of a change of the voters. openraft leaves it out if the leader is lost after the first one.
+    pub async fn complete_change(&self, timeout: Duration) -> Result<(), ProposeError> {
+        let membership = self.metrics().membership_config;
+        if membership.get_joint_config().len() < 2 {
+            return Ok(());
+        }
+        let is_unchanged = Precondition::LastMembershipLogId {
+            last_membership_log_id: *membership.log_id(),
+        };
+        self.change_members(ChangeMembers::AddVoterIds(BTreeSet::new()), Some(is_unchanged), timeout)
+            .await
+    }
+
+    /// Takes only the first step of a promotion: openraft takes the second one when its future is polled again.
+    #[cfg(test)]
+    pub(crate) async fn begin_promotion(&self, id: u64) {
+        let change = self
+            .node
+            .raft
+            .change_membership(ChangeMembers::AddVoterIds([id].into()), true);
+        assert!(futures_util::poll!(Box::pin(tokio::task::unconstrained(change))).is_pending());
+    }
+
     pub async fn remove_learner(&self, id: u64, timeout: Duration) -> Result<(), ProposeError> {
         let change = ChangeMembers::RemoveNodes([id].into());
         self.change_members(change, None, timeout).await

@@ -65,6 +65,8 @@ impl From<pb::Member> for Member {
 pub struct Membership {
     /// During a change: the voters before and after it.
     pub voters: BTreeSet<u64>,
+    /// The groups of voters that each need a majority: one, and during a change the old and the new one.
+    pub voter_groups: Vec<BTreeSet<u64>>,
     /// Voters and learners.
     pub members: BTreeMap<u64, Member>,
 }
@@ -89,6 +91,7 @@ impl From<&Metrics> for Status {
         let stored = &metrics.membership_config;
         let membership = Membership {
             voters: stored.voter_ids().collect(),
+            voter_groups: stored.get_joint_config().clone(),
             members: stored.nodes().map(|(id, member)| (*id, member.clone())).collect(),
         };
         Self {

@@ -16,6 +16,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The calls to a node fail at once when it does not answer a ping within interval and timeout.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A ping waits behind the data that was sent before: up to 1 MiB, which is the window of the other node.
+const BULK_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(40);
 /// Bytes in flight on one stream and on one connection: enough for a batch of log entries on a slow link.
 const STREAM_WINDOW: u32 = 4 << 20;
 const CONNECTION_WINDOW: u32 = 8 << 20;
@@ -23,10 +25,12 @@ const MAX_MESSAGE_BYTES: usize = 8 << 20;
 
 pub(super) type PeerClient = peer_client::PeerClient<Channel>;
 
-/// Each node has one channel for consensus and one for the rest, so that snapshots and forwarded writes do not delay heartbeats.
+/// Each node has a channel for each kind of traffic, so that large messages and forwarded writes do not delay heartbeats.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Traffic {
     Consensus,
+    /// Snapshots and large batches of log entries.
+    Bulk,
     Other,
 }
 
@@ -50,10 +54,21 @@ impl Channels {
         }
     }
 
+    /// The address that replaces the advertised one of a node.
+    pub(super) fn route(&self, id: u64) -> Option<&str> {
+        self.routes.get(&id).map(String::as_str)
+    }
+
+    /// The next call to the node gets a new connection.
+    pub(super) fn close(&self, id: u64, traffic: Traffic) {
+        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        open.remove(&(id, traffic));
+    }
+
     /// The client of a node. It gets a new channel when an address or a key changes.
     pub(super) fn client(&self, to: PeerNode, traffic: Traffic) -> PeerClient {
         let target = (
-            self.routes.get(&to.id).cloned().unwrap_or(to.address),
+            self.route(to.id).map_or(to.address, str::to_owned),
             to.keys,
             self.tls.key(),
         );
@@ -63,13 +78,13 @@ impl Channels {
         {
             return client.clone();
         }
-        let client = self.connect(target.0.clone(), target.1.clone());
+        let client = self.connect(target.0.clone(), target.1.clone(), traffic);
         open.insert((to.id, traffic), (target, client.clone()));
         client
     }
 
     /// A client with a channel of its own. It sends nothing to a node without one of these keys.
-    pub(super) fn connect(&self, address: String, keys: Vec<NodeKey>) -> PeerClient {
+    pub(super) fn connect(&self, address: String, keys: Vec<NodeKey>, traffic: Traffic) -> PeerClient {
         let tls = Arc::clone(&self.tls);
         let connector = tower::service_fn(move |_| {
             let (tls, address, keys) = (Arc::clone(&tls), address.clone(), keys.clone());
@@ -86,7 +101,10 @@ impl Channels {
         let endpoint = Endpoint::from_static("http://peer")
             .connect_timeout(CONNECT_TIMEOUT)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
-            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
+            .keep_alive_timeout(match traffic {
+                Traffic::Bulk => BULK_KEEP_ALIVE_TIMEOUT,
+                Traffic::Consensus | Traffic::Other => KEEP_ALIVE_TIMEOUT,
+            })
             .keep_alive_while_idle(true)
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW);

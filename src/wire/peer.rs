@@ -18,6 +18,11 @@ use super::pb::peer::v1 as pb;
 use super::pb::peer::v1::{leader_request, leader_response, node_request, node_response};
 use crate::net::{NodeKey, PeerTls, deepest_cause};
 
+/// Messages of consensus get the time that they need on a link with this rate: about a quarter of 1 Mbit/s.
+const MIN_BYTES_PER_SECOND: u32 = 32 << 10;
+/// A larger message would delay the heartbeats behind it on a slow link.
+const MAX_SMALL_MESSAGE_BYTES: usize = 32 << 10;
+
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct PeerNode {
     pub id: u64,
@@ -47,6 +52,7 @@ pub enum PeerError {
 
 /// Sends the messages of consensus. Tests replace it to simulate failures of the network.
 pub trait Transport: Clone + Send + Sync + 'static {
+    /// `timeout` does not include the time that the payload needs on a slow link.
     fn send(
         &self,
         to: &PeerNode,
@@ -112,7 +118,7 @@ impl Peers {
             let (key, _) = self.tls().connect(address).await.map_err(|error| error.to_string())?;
             let response = self
                 .channels
-                .connect(address.to_owned(), vec![key])
+                .connect(address.to_owned(), vec![key], Traffic::Other)
                 .join(request(key))
                 .await;
             Ok((
@@ -123,6 +129,26 @@ impl Peers {
         tokio::time::timeout(timeout, call)
             .await
             .unwrap_or_else(|_| Err("it did not answer in time".to_owned()))
+    }
+
+    /// The key of the node that a call to `to` would reach.
+    pub async fn key_at(&self, to: &PeerNode, timeout: Duration) -> Result<NodeKey, String> {
+        let address = self.channels.route(to.id).unwrap_or(&to.address);
+        match tokio::time::timeout(timeout, self.tls().connect(address)).await {
+            Ok(connected) => connected.map(|(key, _)| key).map_err(|error| error.to_string()),
+            Err(_) => Err("it did not answer in time".to_owned()),
+        }
+    }
+
+    /// Has a node revoke the shared secret that it accepts. Returns whether it has one.
+    pub async fn revoke_secret(&self, to: &PeerNode, by: &str, timeout: Duration) -> Result<bool, PeerError> {
+        let request = pb::RevokeSecretRequest {
+            caller: self.caller(to),
+            by: by.to_owned(),
+        };
+        let mut client = self.client(to, Traffic::Other);
+        let response = receive(to, timeout, client.revoke_secret(with_deadline(request, timeout)));
+        Ok(response.await?.has_secret)
     }
 
     /// Forwards a request to the leader. `None`: the leader runs another version, whose response this one does not know.
@@ -174,6 +200,13 @@ impl Peers {
         self.channels.client(current.unwrap_or_else(|| to.clone()), traffic)
     }
 
+    /// After a timeout, the bulk connection is dead or still carries the abandoned data. Its pings would not find that out soon.
+    fn close_if_stuck(&self, traffic: Traffic, error: &PeerError) {
+        if let (Traffic::Bulk, PeerError::Timeout { id }) = (traffic, error) {
+            self.channels.close(*id, traffic);
+        }
+    }
+
     /// Identifies this node in a call.
     fn caller(&self, to: &PeerNode) -> Option<pb::Caller> {
         Some(pb::Caller {
@@ -192,14 +225,23 @@ impl Transport for Peers {
         payload: Bytes,
         timeout: Duration,
     ) -> Result<Bytes, PeerError> {
+        let bytes = u32::try_from(payload.len()).unwrap_or(u32::MAX);
+        let timeout = timeout + Duration::from_secs(bytes.into()) / MIN_BYTES_PER_SECOND;
+        let traffic = if payload.len() > MAX_SMALL_MESSAGE_BYTES {
+            Traffic::Bulk
+        } else {
+            Traffic::Consensus
+        };
         let request = pb::RaftRequest {
             caller: self.caller(to),
             kind: message_type,
             payload,
         };
-        let mut client = self.client(to, Traffic::Consensus);
-        let response = receive(to, timeout, client.raft(with_deadline(request, timeout)));
-        Ok(response.await?.payload)
+        let mut client = self.client(to, traffic);
+        let response = receive(to, timeout, client.raft(with_deadline(request, timeout))).await;
+        Ok(response
+            .inspect_err(|error| self.close_if_stuck(traffic, error))?
+            .payload)
     }
 
     async fn send_snapshot(
@@ -223,9 +265,11 @@ impl Transport for Peers {
             }
         });
         let chunks = futures_util::stream::iter([first]).chain(rest);
-        let mut client = self.client(to, Traffic::Other);
-        let response = while_progressing(to, idle_timeout, progressed, client.install_snapshot(chunks));
-        Ok(response.await?.payload)
+        let mut client = self.client(to, Traffic::Bulk);
+        let response = while_progressing(to, idle_timeout, progressed, client.install_snapshot(chunks)).await;
+        Ok(response
+            .inspect_err(|error| self.close_if_stuck(Traffic::Bulk, error))?
+            .payload)
     }
 }
 
@@ -284,6 +328,10 @@ fn error_of(to: &PeerNode, status: &Status) -> PeerError {
         // A node whose own timer ends first reports the deadline as a cancellation.
         Code::Cancelled if is_from_node || is_timeout(status) => PeerError::Timeout { id },
         Code::PermissionDenied | Code::FailedPrecondition | Code::Unauthenticated => PeerError::Refused { id, why },
+        Code::Unimplemented => PeerError::Failed {
+            id,
+            why: "its release does not know the request".to_owned(),
+        },
         _ if is_from_node => PeerError::Failed { id, why },
         _ => unreachable(to, why),
     }

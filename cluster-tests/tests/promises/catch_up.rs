@@ -1,8 +1,11 @@
 //! Nodes catch up after an absence.
 
 use anyhow::Result;
-use cluster_tests::calls::{all_log_in, create_user, status, take_snapshot};
-use cluster_tests::{Cluster, Options, node_binary, wait_for};
+use cluster_tests::calls::{all_log_in, create_user, import, sha256_file, status, take_snapshot};
+use cluster_tests::proxy::Fault;
+use cluster_tests::{Cluster, Options, TIMEOUT, node_binary, wait_at_most, wait_for};
+use portcullis::wire::pb::v1::import_users_header::Format;
+use sha2::{Digest as _, Sha256};
 
 async fn create_users(cluster: &Cluster, node: u64, count: usize) -> Result<Vec<String>> {
     let client = cluster.client(node).await?;
@@ -71,5 +74,50 @@ async fn a_paused_leader_is_replaced_and_follows_after_it_resumes() -> Result<()
     cluster.leader().await?;
     cluster.agree().await?;
     all_log_in(&cluster.client(paused).await?, &names).await?;
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_catches_up_over_a_link_of_one_megabit() -> Result<()> {
+    // More than four seconds of log and of snapshot: longer than an election timeout, and than a ping may take.
+    const USERS: u64 = 1500;
+    let mut cluster = Options::new(node_binary!(), 3)
+        .set("raft", "keep_entries", 0)
+        .start()
+        .await?;
+    let follower = cluster.follower().await?;
+    let leader = cluster.patient_client(cluster.leader().await?).await?;
+    let mut file = String::from("user_id,password_hash,salt\n");
+    for number in 0..USERS {
+        // Salts are encrypted, so that a snapshot cannot compress them.
+        let hash = hex::encode(Sha256::digest(number.to_be_bytes()));
+        file += &format!("user-{number},{hash},{}\n", "s".repeat(250));
+    }
+    let has_users = async |cluster: &Cluster, users| {
+        wait_at_most("the follower to catch up", 2 * TIMEOUT, async || {
+            let node = status(&cluster.try_client(follower).await?).await?;
+            Ok((node.ready && node.users == users).then_some(node))
+        })
+        .await
+    };
+    cluster.isolate(follower, Fault::Slow(125_000));
+    let imported = import(&leader, sha256_file(Format::Csv), file.into()).await?;
+    assert_eq!(imported.created, USERS, "{imported:?}");
+    assert_eq!(has_users(&cluster, USERS).await?.snapshot_index, 0);
+
+    cluster.node_mut(follower)?.kill().await?;
+    create_user(&leader, "ada", "lovelace").await?;
+    cluster.agree().await?;
+    for id in cluster.running() {
+        let client = cluster.client(id).await?;
+        let taken = take_snapshot(&client).await?;
+        assert!(taken.bytes > 450_000, "{taken:?}");
+        wait_for("the log to be purged", async || {
+            Ok((status(&client).await?.purged_index >= taken.index).then_some(()))
+        })
+        .await?;
+    }
+    cluster.node_mut(follower)?.start()?;
+    assert!(has_users(&cluster, USERS + 1).await?.snapshot_index > 0);
     cluster.passed()
 }

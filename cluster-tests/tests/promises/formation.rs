@@ -22,6 +22,16 @@ async fn a_cluster_survives_a_full_restart_and_is_never_initialised_again() -> R
     for id in cluster.ids() {
         cluster.node_mut(id)?.kill().await?;
     }
+    // A lone node cannot know how old its data is. Two of three can.
+    cluster.node_mut(1)?.start()?;
+    let refused = login(&cluster.client(1).await?, "ada", "lovelace").await.unwrap_err();
+    assert_eq!(reason_of(&refused), "NOT_READY");
+    assert!(
+        refused.message().contains("a majority of the voters must run"),
+        "{refused}"
+    );
+    cluster.node_mut(2)?.start()?;
+    cluster.ready().await?;
     cluster.start_all()?;
     cluster.ready().await?;
 

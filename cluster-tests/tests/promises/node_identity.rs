@@ -107,7 +107,7 @@ async fn a_node_of_another_cluster_is_refused() -> Result<()> {
     ours.passed()
 }
 
-fn copy(from: &Path, to: &Path) -> Result<()> {
+pub(super) fn copy(from: &Path, to: &Path) -> Result<()> {
     ensure!(
         Command::new("cp").arg("-r").args([from, to]).status()?.success(),
         "cannot copy `{}`",

@@ -2,14 +2,21 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use cluster_tests::calls::{
-    create_user, is_allowed, login, login_linearizable, reason_of, set_max_staleness, staleness,
+    create_user, is_allowed, join_token, login, login_linearizable, new_user, reason_of, set_max_staleness, staleness,
+    status,
 };
 use cluster_tests::proxy::Fault;
 use cluster_tests::{Cluster, node_binary, wait_at_most, wait_for};
 use portcullis::wire::pb::v1;
 use tonic::Code;
+use tonic::transport::Endpoint;
+use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_check_response::ServingStatus;
+use tonic_health::pb::health_client::HealthClient;
+
+use crate::cli::{ask, run};
 
 /// Much less than the timeout of a write. A busy machine needs more than the usual second.
 const MAX_REFUSAL_TIME: Duration = Duration::from_secs(3);
@@ -91,13 +98,60 @@ async fn the_minority_answers_logins_until_the_staleness_limit() -> Result<()> {
     );
     assert_eq!(refused.code(), Code::Unavailable, "{refused:?}");
     assert_eq!(reason_of(&refused), "STALE");
+    wait_for_readiness(&cluster, isolated, false).await?;
+    a_stale_node_gives_operators_only_its_status_and_a_backup(&cluster, isolated).await?;
 
     cluster.heal();
     wait_for("fresh responses after the partition", async || {
         Ok(is_allowed(&client, "ada", "lovelace").await?.then_some(()))
     })
     .await?;
+    wait_for_readiness(&cluster, isolated, true).await?;
     cluster.passed()
+}
+
+/// Waits until `/readyz`, the metric, gRPC health, `health` and `cluster status` all give this answer.
+async fn wait_for_readiness(cluster: &Cluster, id: u64, is_ready: bool) -> Result<()> {
+    let (node, client) = (cluster.node(id)?, cluster.client(id).await?);
+    let config = node.config_file().display().to_string();
+    let channel = Endpoint::from_shared(format!("http://{}", node.api))?.connect().await?;
+    let http = reqwest::Client::builder().no_proxy().build()?;
+    wait_for("all signs of readiness to agree", async || {
+        let get = |path| http.get(format!("http://{}/{path}", node.http)).send();
+        let health = HealthClient::new(channel.clone())
+            .check(HealthCheckRequest::default())
+            .await?;
+        let signs = [
+            get("readyz").await?.status().is_success(),
+            get("metrics").await?.text().await?.contains("\nportcullis_ready 1\n"),
+            health.get_ref().status() == ServingStatus::Serving,
+            run(&["health", "--config", &config], &[], "").await?.status.success(),
+            status(&client).await?.ready,
+        ];
+        ensure!(signs == [is_ready; 5], "{signs:?}");
+        Ok(Some(()))
+    })
+    .await
+}
+
+/// The node would not know it if the key had been deleted.
+async fn a_stale_node_gives_operators_only_its_status_and_a_backup(cluster: &Cluster, id: u64) -> Result<()> {
+    let client = cluster.client(id).await?;
+    let refused = join_token(&client).await.expect_err("there is no quorum");
+    assert!(refused.to_string().contains("no quorum"), "{refused}");
+    let refused = client
+        .audit()
+        .list(v1::AuditFilter::default())
+        .await
+        .expect_err("the node is stale");
+    assert_eq!(reason_of(&refused), "STALE");
+    let backup = ask(cluster, id, &["cluster", "backup", "-"], "").await?;
+    let notes = String::from_utf8_lossy(&backup.stderr);
+    assert!(
+        backup.status.success() && notes.contains("can lack the latest changes"),
+        "{notes}"
+    );
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -116,6 +170,13 @@ async fn a_leader_that_receives_nothing_is_replaced() -> Result<()> {
         .await
         .expect_err("no quorum can acknowledge it");
     assert_eq!(write.code(), Code::Unavailable, "{write:?}");
+    // The followers still get its heartbeats at first.
+    let others = cluster.others(cut_off);
+    wait_for("a write through another leader", async || {
+        let next = cluster.client(cluster.leader_among(&others).await?).await?;
+        Ok(Some(next.users().create(new_user("joan", "clarke", "joan")).await?))
+    })
+    .await?;
     cluster.heal();
     wait_for("a write after the partition", async || {
         create_user(&cluster.try_client(cut_off).await?, "grace", "hopper").await?;
@@ -124,5 +185,6 @@ async fn a_leader_that_receives_nothing_is_replaced() -> Result<()> {
     .await?;
     cluster.leader().await?;
     cluster.agree().await?;
+    assert!(is_allowed(&client, "joan", "clarke").await?);
     cluster.passed()
 }

@@ -172,6 +172,21 @@ async fn a_root_key_comes_from_any_source_and_a_node_without_it_only_votes() -> 
     assert!(succeed(&cluster, &["cluster", "export-root-key"]).await.is_err());
     cluster.agree().await?;
 
+    // Node 2 keeps running while its file is overwritten.
+    for (content, is_reported) in [("ef".repeat(32), true), (key.clone(), false)] {
+        fs::write(&file, content)?;
+        wait_for("`doctor` to check the root key", async || {
+            let report = super::cli::json(&ask(&cluster, 1, &["--output", "json", "doctor"], "").await?)?;
+            let is_lost = report["findings"].as_array().unwrap().iter().any(|finding| {
+                finding["state"] == "fail"
+                    && finding["about"] == "node 2"
+                    && finding["found"].to_string().contains("only in memory")
+            });
+            Ok((is_lost == is_reported).then_some(()))
+        })
+        .await?;
+    }
+
     cluster.node_mut(2)?.kill().await?;
     assert_eq!(files_with(&cluster.node(2)?.data_dir(), &[&key])?, [""; 0]);
     fs::remove_file(&file)?;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::admin::diagnosis::backends::check_backends;
-use crate::admin::diagnosis::nodes::{CLUSTER, check_cluster, check_node};
+use crate::admin::diagnosis::nodes::{CLUSTER, check_cluster, check_members, check_node};
 use crate::admin::handle::Admin;
 use crate::cluster::NodeReport;
 use crate::wire::pb::v1::Finding;
@@ -17,6 +17,7 @@ impl Admin {
     pub fn diagnose(&self) -> Vec<Finding> {
         let (list, health, settings) = (self.list_nodes(), self.cluster_health(), self.store.settings());
         let mut findings = check_cluster(health.quorum, &list.nodes);
+        findings.extend(check_members(&self.cluster.membership().voter_groups, &list.nodes));
         for node in &list.nodes {
             findings.extend(check_node(node, list.leader_log_index, settings.max_staleness));
         }

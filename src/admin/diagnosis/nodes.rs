@@ -1,6 +1,6 @@
 //! Health checks of the cluster as a whole and of each node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::admin::nodes::health::Quorum;
@@ -36,6 +36,43 @@ pub(crate) fn check_cluster(quorum: Quorum, nodes: &[NodeStatus]) -> Vec<Finding
         check_versions(&reports),
         check_state(&reports),
     ]
+}
+
+/// Reports a change of the voters that is half done, and initial nodes that are no members.
+pub(crate) fn check_members(voter_groups: &[BTreeSet<u64>], nodes: &[NodeStatus]) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    if let [old, new] = voter_groups {
+        let [old, new] = [old, new].map(|group| node_list(&Vec::from_iter(group.iter().copied())));
+        let found = format!("the voters are changing from {old} to {new}; both groups need a majority");
+        let advice = "Start the silent nodes. The leader then completes the change.";
+        findings.push(Finding::new(Severity::Warning, "members", CLUSTER, found, advice));
+    }
+    let reports = || nodes.iter().filter(|node| node.answered).flat_map(|node| &node.report);
+    let foreign: BTreeSet<_> = reports().flat_map(|report| &report.foreign_nodes).collect();
+    let absent: BTreeSet<_> = reports().flat_map(|report| &report.absent_nodes).collect();
+    for address in foreign.union(&absent) {
+        let (severity, found, advice) = if foreign.contains(address) {
+            (
+                Severity::Failure,
+                "belongs to another cluster, which answers logins with other data",
+                "Decide which cluster to keep. Stop all nodes of the other one, and start them with empty data folders.",
+            )
+        } else {
+            (
+                Severity::Warning,
+                "is not a member",
+                "Start it with an empty data folder, or remove it from `cluster.initial_nodes`.",
+            )
+        };
+        findings.push(Finding::new(
+            severity,
+            "members",
+            &format!("initial node {address}"),
+            found,
+            advice,
+        ));
+    }
+    findings
 }
 
 fn check_quorum(quorum: Quorum) -> Finding {
@@ -144,6 +181,16 @@ pub fn check_node(node: &NodeStatus, leader_log_index: u64, max_staleness: Durat
         let found = format!("the last snapshot failed: {}", report.snapshot_error);
         let advice = "Check its disk. The node tries again; until then its log grows.";
         findings.push(Finding::new(Severity::Failure, "snapshot", about, found, advice));
+    }
+    if !report.root_key_error.is_empty() {
+        let advice = "Put the key back before the node restarts, or run `portcullis cluster rotate-root-key`.";
+        findings.push(Finding::new(
+            Severity::Failure,
+            "security",
+            about,
+            &report.root_key_error,
+            advice,
+        ));
     }
     if let Some(audit) = report.audit.as_ref().filter(|audit| !audit.error.is_empty()) {
         let found = format!(
@@ -343,6 +390,19 @@ mod tests {
         assert_eq!(severity(3, 2), Severity::Warning);
         assert_eq!(severity(1, 1), Severity::Warning);
         assert_eq!(severity(3, 1), Severity::Failure);
+    }
+
+    #[test]
+    fn during_a_change_of_the_voters_the_weaker_group_counts() {
+        let (groups, mut nodes) = ([[1, 2].into(), [1, 2, 4].into()], [1, 2, 4].map(node));
+        let quorum = |nodes: &[NodeStatus]| check_quorum(Quorum::count(&groups, nodes, None));
+        assert!(quorum(&nodes).found.ends_with("none may be lost"));
+        assert_eq!(
+            problems(check_members(&groups, &nodes)),
+            one("members", Severity::Warning)
+        );
+        nodes[1].answered = false;
+        assert_eq!(quorum(&nodes).severity(), Severity::Failure);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! The health of the cluster as this node sees it. Every page of the dashboard shows it.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::admin::handle::Admin;
@@ -17,13 +18,25 @@ pub struct Quorum {
 }
 
 impl Quorum {
-    /// Counts all voters but `without`.
-    pub(crate) fn count(nodes: &[NodeStatus], without: Option<u64>) -> Self {
-        let voters = || nodes.iter().filter(|node| node.voter && Some(node.id) != without);
-        Self {
-            voters: voters().count(),
-            answering: voters().filter(|node| node.answered).count(),
-        }
+    /// Counts all voters but `without`. During a change of the voters, the old and the new group each need a majority. Then this
+    /// is the group that can lose fewer nodes.
+    pub(crate) fn count(groups: &[BTreeSet<u64>], nodes: &[NodeStatus], without: Option<u64>) -> Self {
+        let count = |group: &BTreeSet<u64>| {
+            let voters = || {
+                nodes
+                    .iter()
+                    .filter(|node| group.contains(&node.id) && Some(node.id) != without)
+            };
+            Self {
+                voters: voters().count(),
+                answering: voters().filter(|node| node.answered).count(),
+            }
+        };
+        let weakest = groups
+            .iter()
+            .map(count)
+            .min_by_key(|group| (group.is_reached(), group.can_lose()));
+        weakest.unwrap_or_default()
     }
 
     /// The number of voters that must agree.
@@ -76,7 +89,7 @@ impl Admin {
             node,
             cluster_id: self.cluster.cluster_id().unwrap_or_default(),
             leader: report.map_or(0, |report| report.leader),
-            quorum: Quorum::count(&nodes, None),
+            quorum: Quorum::count(&self.cluster.membership().voter_groups, &nodes, None),
             staleness: self.cluster.freshness().staleness,
             open_chains: self.open_chains(),
             closed_chains: self.closed_chains(),
@@ -85,7 +98,11 @@ impl Admin {
 
     /// The quorum of the cluster without this node.
     pub fn quorum_without(&self, node: u64) -> Quorum {
-        Quorum::count(&self.cluster.nodes(), Some(node))
+        Quorum::count(
+            &self.cluster.membership().voter_groups,
+            &self.cluster.nodes(),
+            Some(node),
+        )
     }
 }
 

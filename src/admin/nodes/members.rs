@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use crate::admin::error::AdminError;
-use crate::admin::handle::{Admin, WriteOptions};
+use crate::admin::handle::{Admin, Caller, WriteOptions};
 
-use crate::cluster::{NodeRequest, NodeStatus};
+use crate::cluster::{NodeRequest, NodeStatus, TokenAuthor};
 
 use crate::store::{Command, NEWEST_VERSION};
 use crate::wire::pb::v1::{JoinToken, MembershipResponse};
@@ -44,8 +44,33 @@ impl Admin {
         Ok((status, list.leader_log_index))
     }
 
-    /// Creates a token with which one node can join through this one. `None`: valid for ten minutes.
-    pub fn create_join_token(&self, by: &str, ttl: Option<Duration>) -> Result<JoinToken, AdminError> {
+    /// Creates a token with which one node can join through this one. `None`: valid for ten minutes. The token works until the
+    /// account loses its role or changes its password; a quorum confirms that when a node uses it.
+    pub fn create_join_token(&self, account: &str, ttl: Option<Duration>) -> Result<JoinToken, AdminError> {
+        let found = self.store.account(account);
+        let found = found.ok_or_else(|| AdminError::not_found("account", account))?;
+        let author = TokenAuthor::Account {
+            name: found.name.clone(),
+            password_revision: found.password_revision,
+        };
+        self.issue_join_token(account, author, ttl)
+    }
+
+    /// The same for an API key. Needs a quorum.
+    pub async fn create_join_token_with_key(
+        &self,
+        caller: &Caller,
+        ttl: Option<Duration>,
+    ) -> Result<JoinToken, AdminError> {
+        self.ensure_linearizable().await?;
+        let author = TokenAuthor::Key {
+            id: caller.id.clone(),
+            secret_hash: caller.secret_hash,
+        };
+        self.issue_join_token(&caller.id, author, ttl)
+    }
+
+    fn issue_join_token(&self, by: &str, author: TokenAuthor, ttl: Option<Duration>) -> Result<JoinToken, AdminError> {
         let ttl = ttl.unwrap_or(Duration::from_secs(600));
         if ttl.is_zero() || ttl > Duration::from_secs(24 * 3600) {
             return Err(AdminError::invalid(
@@ -53,7 +78,7 @@ impl Admin {
                 "must be more than zero and at most 24 hours",
             ));
         }
-        let (token, peer_address) = self.cluster.create_join_token(ttl)?;
+        let (token, peer_address) = self.cluster.create_join_token(author, ttl)?;
         tracing::info!(by, ?ttl, "join token created");
         Ok(JoinToken {
             token,
@@ -91,12 +116,32 @@ impl Admin {
         Ok(self.membership())
     }
 
-    /// Keeps a compromised node from joining again with the shared secret of this node.
-    pub async fn revoke_shared_secret(&self, options: &WriteOptions) -> Result<(), AdminError> {
-        if let Some(hash) = self.cluster.shared_secret_hash() {
+    /// Removes a node, and keeps it from joining again with the shared secret.
+    pub async fn remove_compromised_node(
+        &self,
+        options: &WriteOptions,
+        id: u64,
+    ) -> Result<MembershipResponse, AdminError> {
+        check_node_id(id)?;
+        self.ensure_linearizable().await?;
+        if !self.cluster.membership().members.contains_key(&id) && !self.store.is_retired(id) {
+            return Err(AdminError::not_found("node", &id.to_string()));
+        }
+        // Before the removal, so that the node cannot join again in between.
+        let own = self.cluster.shared_secret_hash();
+        if let Some(hash) = own {
             self.write(options, Command::RevokeJoinSecret(hash)).await?;
         }
-        Ok(())
+        let others = Box::pin(self.cluster.revoke_secrets_of_others(&options.by, id)).await;
+        let membership = self.remove_node(options, id).await?;
+        // Nodes share one secret, so a member that is down or runs an older release does not matter once a secret is revoked.
+        let is_revoked = own.is_some() || others.contains(&Ok(true));
+        match others.into_iter().find_map(Result::err) {
+            Some(why) if !is_revoked => Err(AdminError::Precondition(format!(
+                "node {id} is removed, but the shared secret is not revoked ({why}): repeat this command at that node"
+            ))),
+            _ => Ok(membership),
+        }
     }
 
     /// Moves leadership away from this node. Refused if another node leads by now.
