@@ -179,7 +179,8 @@ async fn a_leader_that_receives_nothing_is_replaced() -> Result<()> {
     .await?;
     cluster.heal();
     wait_for("a write after the partition", async || {
-        create_user(&cluster.try_client(cut_off).await?, "grace", "hopper").await?;
+        // With a request id, because an attempt that fails may have been applied.
+        client.users().create(new_user("grace", "hopper", "grace")).await?;
         Ok(Some(()))
     })
     .await?;
