@@ -93,20 +93,32 @@ impl<V: Clone> SharedCache<V> {
         self.read().get(tag, now)
     }
 
+    /// Like [`Self::get`]. If the entry expires before `due`, it is extended until `expires_at`.
+    pub fn get_and_extend(&self, tag: &CacheTag, due: Timestamp, expires_at: Timestamp, now: Timestamp) -> Option<V> {
+        if let Some(value) = self.get(tag, due) {
+            return Some(value);
+        }
+        self.get(tag, now)?;
+        let mut entries = self.write();
+        let slot = entries.by_tag.get(tag)?;
+        let (value, expires_at) = (slot.value.clone(), slot.expires_at.max(expires_at));
+        self.add(&mut entries, (*tag, value.clone(), expires_at), false, now);
+        Some(value)
+    }
+
     /// Adds or replaces an entry.
     pub fn insert(&self, tag: CacheTag, value: V, expires_at: Timestamp, now: Timestamp) {
+        self.overwrite(&mut self.write(), (tag, value, expires_at), now);
+    }
+
+    /// Gives this value to all entries that fit a condition. Other nodes copy them like new entries.
+    pub fn replace_all(&self, fits: impl Fn(&V) -> bool, value: &V, expires_at: Timestamp, now: Timestamp) {
         let mut entries = self.write();
-        // The later expiry wins on other nodes, and the old entry can come from a node with a fast clock.
-        let earliest = entries
-            .by_tag
-            .get(&tag)
-            .map_or(0, |old| old.expires_at.0.saturating_add(1));
-        self.add(
-            &mut entries,
-            (tag, value, expires_at.max(Timestamp(earliest))),
-            false,
-            now,
-        );
+        let slots = entries.by_tag.iter();
+        let slots = slots.filter(|(_, slot)| now < slot.expires_at && fits(&slot.value));
+        for tag in slots.map(|(tag, _)| *tag).collect::<Vec<_>>() {
+            self.overwrite(&mut entries, (tag, value.clone(), expires_at), now);
+        }
     }
 
     /// Returns the value of an entry. Adds the entry first if it is missing.
@@ -150,6 +162,16 @@ impl<V: Clone> SharedCache<V> {
                 self.add(&mut entries, (tag, value, expires_at), true, now);
             }
         }
+    }
+
+    fn overwrite(&self, entries: &mut CacheEntries<V>, entry: (CacheTag, V, Timestamp), now: Timestamp) {
+        let (tag, value, expires_at) = entry;
+        // The later expiry wins on other nodes, and the old entry can come from a node with a fast clock.
+        let earliest = entries
+            .by_tag
+            .get(&tag)
+            .map_or(0, |old| old.expires_at.0.saturating_add(1));
+        self.add(entries, (tag, value, expires_at.max(Timestamp(earliest))), false, now);
     }
 
     fn add(&self, entries: &mut CacheEntries<V>, entry: (CacheTag, V, Timestamp), is_copy: bool, now: Timestamp) {

@@ -8,11 +8,12 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use crate::auth::{CachePages, Clock, Grant, SharedCache};
+use super::grants::Grants;
+use super::removals::Removals;
+use crate::auth::{AuthenticatorKey, CachePages, Clock};
 use crate::backends::CredentialCache;
 use crate::cluster::{CacheCursor, Cluster, NodeRequest, NodeResponse};
 
-const MAX_GRANTS: usize = 100_000;
 /// How often a node asks the others for new entries, and how long it waits for a page.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Limits one round of copying, and so the delay of a node's start.
@@ -20,7 +21,8 @@ const ROUND_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The caches of this node.
 pub struct LoginCaches {
-    pub(super) grants: SharedCache<Grant>,
+    pub(super) grants: Grants,
+    pub(super) removals: Removals,
     passwords: Arc<CredentialCache>,
     /// Random for each start.
     run: u64,
@@ -31,7 +33,8 @@ pub struct LoginCaches {
 impl LoginCaches {
     pub fn new(passwords: Arc<CredentialCache>, clock: Arc<dyn Clock>) -> Self {
         Self {
-            grants: SharedCache::new(MAX_GRANTS, Grant::bytes),
+            grants: Grants::new(),
+            removals: Removals::default(),
             passwords,
             run: uuid::Uuid::new_v4().as_u64_pair().1,
             is_filled: AtomicBool::new(false),
@@ -46,7 +49,12 @@ impl LoginCaches {
 
     /// The number of verified passwords and of clients with rules.
     pub fn counts(&self) -> (usize, usize) {
-        (self.passwords.verified.count(), self.grants.count())
+        (self.passwords.verified.count(), self.grants.0.count())
+    }
+
+    /// Withdraws the rights that logins at this authenticator have given. These clients are denied until they log in again.
+    pub fn revoke(&self, authenticator: &AuthenticatorKey) {
+        self.grants.revoke(authenticator, self.clock.now());
     }
 
     /// The next entries for another node.
@@ -59,7 +67,7 @@ impl LoginCaches {
         let with_copies = !cursor.has_copies;
         CachePages {
             run: self.run,
-            grants: self.grants.page(grants, with_copies),
+            grants: self.grants.0.page(grants, with_copies),
             passwords: self
                 .passwords
                 .is_shared
@@ -107,7 +115,7 @@ impl LoginCaches {
             };
             let mut has_more = pages.grants.has_more;
             (cursor.run, cursor.grants) = (pages.run, pages.grants.next);
-            self.grants.merge(pages.grants, self.clock.now());
+            self.grants.0.merge(pages.grants, self.clock.now());
             if let Some(page) = pages.passwords {
                 cursor.passwords = page.next;
                 if self.passwords.is_shared {

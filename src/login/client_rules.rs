@@ -1,47 +1,59 @@
 //! Finds the rules of a client that has logged in earlier, for brokers that ask without the password.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use sha2::{Digest as _, Sha256};
 
+use super::grants::GrantOrigin;
+use super::removals::RemovalIndex;
+use super::service::LoginService;
 use crate::auth::{
-    CacheTag, Chain, ClientIdentity, ClientNames, ClientRules, Grant, Link, Reason, SharedCache, Timestamp,
+    AuthenticatorKey, CacheTag, Chain, ClientIdentity, ClientNames, ClientRules, Grant, Link, Reason, Timestamp,
     UserDirectory as _, UserRecord,
 };
-use crate::store::Store;
-
-const GRANT_TTL: Duration = Duration::from_secs(24 * 3600);
 
 /// Where the rules of a listener's clients are found.
 pub(super) struct RuleSources<'a> {
-    pub(super) listener: &'a str,
-    pub(super) chain: &'a Chain,
-    pub(super) store: &'a Store,
-    pub(super) grants: &'a SharedCache<Grant>,
-    pub(super) now: Timestamp,
+    login: &'a LoginService,
+    listener: &'a str,
+    chain: &'a Chain,
+    now: Timestamp,
+}
+
+impl LoginService {
+    pub(super) fn rule_sources<'a>(&'a self, listener: &'a str, chain: &'a Chain) -> RuleSources<'a> {
+        RuleSources {
+            login: self,
+            listener,
+            chain,
+            now: self.clock.now(),
+        }
+    }
 }
 
 impl RuleSources<'_> {
     /// The rules from the client's last login, or else those of the first built-in user with its name.
     pub(super) fn find(&self, names: ClientNames<'_>) -> ClientRules {
         let mut rules = ClientRules {
-            chain: self.store.chain_rules(&self.chain.name),
+            chain: self.login.store.chain_rules(&self.chain.name),
             ..ClientRules::default()
         };
         let user = match self.grant(names) {
             None => self.chain.links.iter().find_map(|link| self.user_of(link, names)),
             Some(Grant::User { authenticator, user_id }) => {
-                let user = self.store.user(&self.chain.name, &authenticator, &user_id);
+                let user = self.login.store.user(&self.chain.name, &authenticator, &user_id);
+                let user = user.filter(|_| is_enabled(self.chain, &authenticator));
                 rules.blocked = user.is_none().then_some(Reason::UnknownUser);
                 user
             }
             Some(Grant::Rules {
                 is_superuser,
-                acl,
+                mut acl,
                 expires_at,
             }) => {
-                if expires_at.is_none_or(|end| self.now < end) {
+                if GrantOrigin::take(&mut acl).is_some_and(|origin| !self.is_in_use(&origin)) {
+                    rules.blocked = Some(Reason::Disabled);
+                } else if expires_at.is_none_or(|end| self.now < end) {
                     (rules.is_superuser, rules.own) = (is_superuser, acl);
                 } else if !acl.is_empty() {
                     // The rules of the chain can allow what these have denied.
@@ -57,58 +69,85 @@ impl RuleSources<'_> {
         rules
     }
 
-    /// Remembers a login that `authenticator` has allowed, under all names that its broker may use later.
-    pub(super) fn remember(&self, names: ClientNames<'_>, authenticator: &str, identity: &ClientIdentity) {
+    /// Remembers a login that `authenticator` has allowed at this revision, under all names that its broker may use later.
+    pub(super) fn remember(
+        &self,
+        names: ClientNames<'_>,
+        authenticator: &str,
+        revision: u64,
+        identity: &ClientIdentity,
+    ) {
         let link = self.chain.links.iter().find(|link| link.id == authenticator);
         let user = link.and_then(|link| Some((link, identity.subject.as_deref().unwrap_or(link.users?.pick(names)))));
-        self.remember_as(names, user, identity);
+        let remember_as = |names: ClientNames<'_>| {
+            if !self.needs_grant(names, user, identity) {
+                return;
+            }
+            let id = authenticator.to_owned();
+            let grant = match user {
+                Some((_, user_id)) => Grant::User {
+                    authenticator: id,
+                    user_id: user_id.to_owned(),
+                },
+                None => {
+                    let chain = self.chain.name.clone();
+                    let authenticator = AuthenticatorKey { chain, id };
+                    GrantOrigin {
+                        authenticator,
+                        revision,
+                    }
+                    .grant(identity)
+                }
+            };
+            self.login.caches.grants.insert(self.tag(names), grant, self.now);
+        };
+        remember_as(names);
         if !identity.client_id_override.is_empty() {
             let client_id = &identity.client_id_override;
-            self.remember_as(ClientNames { client_id, ..names }, user, identity);
+            remember_as(ClientNames { client_id, ..names });
         }
         if names.username.is_empty()
             && let Some(username) = identity.scram_username()
         {
-            self.remember_as(ClientNames { username, ..names }, user, identity);
+            remember_as(ClientNames { username, ..names });
         }
     }
 
-    /// Stores nothing if [`Self::find`] has the right result without it, as for most built-in users.
-    fn remember_as(&self, names: ClientNames<'_>, user: Option<(&Link, &str)>, identity: &ClientIdentity) {
+    /// False if [`Self::find`] has the right result without a grant, as for most built-in users.
+    fn needs_grant(&self, names: ClientNames<'_>, user: Option<(&Link, &str)>, identity: &ClientIdentity) -> bool {
         let is_needed = match user {
             Some((link, user_id)) => link.users.is_some_and(|source| source.pick(names) != user_id),
             None => identity.is_superuser || !identity.acl.is_empty(),
         };
         let is_other = |other: &&Link| user.is_none_or(|(link, _)| link.id != other.id);
         let mut others = self.chain.links.iter().take_while(is_other);
-        if !is_needed && others.all(|link| self.user_of(link, names).is_none()) && self.grant(names).is_none() {
-            return;
-        }
-        let grant = match user {
-            Some((link, user_id)) => Grant::User {
-                authenticator: link.id.clone(),
-                user_id: user_id.to_owned(),
-            },
-            None => Grant::Rules {
-                is_superuser: identity.is_superuser,
-                acl: identity.acl.clone(),
-                expires_at: identity.rules_end(),
-            },
-        };
-        self.grants
-            .insert(self.tag(names), grant, self.now.plus(GRANT_TTL), self.now);
+        is_needed || others.any(|link| self.user_of(link, names).is_some()) || self.grant(names).is_some()
+    }
+
+    /// Whether the authenticator of a grant still exists and is enabled. Its listener can have got another chain since.
+    fn is_in_use(&self, origin: &GrantOrigin) -> bool {
+        let authenticator = &origin.authenticator;
+        let chain = self.login.authenticators.chain(&authenticator.chain);
+        chain.name == authenticator.chain
+            && is_enabled(&chain, &authenticator.id)
+            && !self.removals(|removals| removals.was_deleted_after(authenticator, origin.revision))
+    }
+
+    fn removals(&self, read: impl FnOnce(&RemovalIndex) -> bool) -> bool {
+        self.login.caches.removals.read(&self.login.store, read)
     }
 
     fn user_of(&self, link: &Link, names: ClientNames<'_>) -> Option<Arc<UserRecord>> {
         let user_id = link.users.filter(|_| link.enabled)?.pick(names);
-        self.store.user(&self.chain.name, &link.id, user_id)
+        self.login.store.user(&self.chain.name, &link.id, user_id)
     }
 
     fn grant(&self, names: ClientNames<'_>) -> Option<Grant> {
-        if self.grants.count() == 0 {
+        let grants = &self.login.caches.grants;
+        if grants.0.count() == 0 {
             return None;
         }
-        self.grants.get(&self.tag(names), self.now)
+        grants.get(&self.tag(names), self.now)
     }
 
     /// A hash, because a user name can be a token.
@@ -120,4 +159,8 @@ impl RuleSources<'_> {
         }
         hash.finalize().first_chunk().copied().unwrap_or_default()
     }
+}
+
+fn is_enabled(chain: &Chain, authenticator: &str) -> bool {
+    chain.links.iter().any(|link| link.id == authenticator && link.enabled)
 }

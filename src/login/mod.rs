@@ -3,8 +3,10 @@
 mod authorize;
 mod caches;
 mod client_rules;
+mod grants;
 mod log;
 mod login_test;
+mod removals;
 mod service;
 
 pub use self::caches::LoginCaches;

@@ -6,7 +6,6 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 use super::caches::LoginCaches;
-use super::client_rules::RuleSources;
 use super::log::LoginLog;
 use crate::auth::{
     self, Access, Chain, ClientIdentity, ClientRules, Clock, Credentials, Decision, LoginMetrics, LoginOutcome,
@@ -183,16 +182,6 @@ impl LoginService {
         Ok((chain, freshness))
     }
 
-    pub(super) fn rule_sources<'a>(&'a self, listener: &'a str, chain: &'a Chain) -> RuleSources<'a> {
-        RuleSources {
-            listener,
-            chain,
-            store: &self.store,
-            grants: &self.caches.grants,
-            now: self.clock.now(),
-        }
-    }
-
     /// The rules of a client that has just logged in.
     pub fn rules_at_login(&self, listener: &str, identity: &ClientIdentity) -> ClientRules {
         ClientRules::at_login(
@@ -216,7 +205,12 @@ impl LoginService {
                 && let LoginOutcome::Allow(identity) = &decision.outcome
             {
                 let sources = self.rule_sources(&credentials.listener, &chain);
-                sources.remember(credentials.names(), &decision.authenticator, identity);
+                sources.remember(
+                    credentials.names(),
+                    &decision.authenticator,
+                    freshness.revision,
+                    identity,
+                );
             }
         }
         Ok(Decided {

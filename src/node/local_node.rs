@@ -33,7 +33,11 @@ impl LocalNode {
     async fn execute(&self, request: NodeRequest) -> Result<NodeResponse, String> {
         let (is_open, key) = match &request {
             NodeRequest::ResetMetrics(key) => (self.reconciler.reset_metrics(key), key),
-            NodeRequest::PurgeCache(key) => (self.reconciler.purge(key), key),
+            NodeRequest::PurgeCache(key) => {
+                let is_open = self.reconciler.purge(key);
+                self.caches.revoke(key);
+                (is_open, key)
+            }
             NodeRequest::TestAuthenticator(record) => {
                 let start = self.clock.instant();
                 let health = self.reconciler.test_backend(record, TEST_TIMEOUT).await;

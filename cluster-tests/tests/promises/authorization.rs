@@ -3,8 +3,8 @@
 use anyhow::Result;
 use cluster_tests::browser::{PASSWORD, WebClient};
 use cluster_tests::calls::{
-    BUILT_IN, create_authenticator, create_built_in, create_user, create_user_of, delete_user, ensure_account, export,
-    faulty_fields, get_user, import, is_allowed, message, set_rules, sha256_file,
+    BUILT_IN, create_authenticator, create_built_in, create_user, create_user_of, delete_authenticator, delete_user,
+    ensure_account, export, faulty_fields, get_user, import, is_allowed, message, set_enabled, set_rules, sha256_file,
 };
 use cluster_tests::token_fixtures::{hs256_authenticator, hs256_token};
 use cluster_tests::{Cluster, node_binary, wait_for};
@@ -279,5 +279,54 @@ async fn rules_from_a_login_apply_on_every_node_until_they_expire() -> Result<()
     assert_eq!(decide(&client, publishing("ada", "a")).await?, "Deny NoMatch");
     delete_user(&client, "ada").await?;
     assert_eq!(decide(&client, publishing("ada", "a")).await?, "Deny UserStatus");
+    rights_end_with_their_authenticator(&cluster, &client).await?;
     cluster.passed()
+}
+
+/// The chain allows the topic, so a client that merely lost its rules would be allowed.
+async fn rights_end_with_their_authenticator(cluster: &Cluster, client: &Client) -> Result<()> {
+    set_rules(client, "", &["allow all a"]).await?;
+    let expect_everywhere = async |expected: [&str; 3]| {
+        for (name, expected) in ["boss", "limited", "plain"].into_iter().zip(expected) {
+            for node in cluster.running() {
+                let client = cluster.client(node).await?;
+                wait_for(&format!("{name} on node {node}: {expected}"), async || {
+                    Ok((decide(&client, publishing(name, "a")).await? == expected).then_some(()))
+                })
+                .await?;
+            }
+        }
+        anyhow::Ok(())
+    };
+    let granted = ["Allow Superuser", "Deny ClientRule", "Allow ChainRule"];
+    let revoked = ["Deny UserStatus", "Deny UserStatus", "Allow ChainRule"];
+    let log_in = async || {
+        for (name, claims) in [
+            ("boss", json!({"is_superuser": true})),
+            ("limited", json!({"acl": {"pub": ["b"]}})),
+            ("plain", json!({})),
+        ] {
+            assert!(is_allowed(client, name, &hs256_token(&claims)).await?);
+        }
+        expect_everywhere(granted).await
+    };
+
+    log_in().await?;
+    succeed(cluster, &["authenticator", "purge-cache", BUILT_IN]).await?;
+    expect_everywhere(granted).await?;
+    succeed(cluster, &["authenticator", "purge-cache", "jwt"]).await?;
+    expect_everywhere(revoked).await?;
+
+    log_in().await?;
+    set_enabled(client, "jwt", false).await?;
+    expect_everywhere(revoked).await?;
+    set_enabled(client, "jwt", true).await?;
+    expect_everywhere(granted).await?;
+
+    delete_authenticator(client, "jwt").await?;
+    expect_everywhere(revoked).await?;
+    create_authenticator(client, hs256_authenticator()).await?;
+    cluster.agree().await?;
+    expect_everywhere(revoked).await?;
+    log_in().await
 }

@@ -106,6 +106,9 @@ Examples:
     /// Reset the metrics of an authenticator on each node
     ResetMetrics(AuthenticatorId),
     /// Clear the cache of an authenticator on each node
+    ///
+    /// Connected clients that got rules or superuser rights from its tokens or its
+    /// backend are denied every topic until they log in again.
     PurgeCache(AuthenticatorId),
     #[command(flatten)]
     Versions(HistoryCommand<AuthenticatorId>),
