@@ -9,7 +9,7 @@ use super::removals::RemovalIndex;
 use super::service::LoginService;
 use crate::auth::{
     AuthenticatorKey, CacheTag, Chain, ClientIdentity, ClientNames, ClientRules, Grant, Link, Reason, Timestamp,
-    UserDirectory as _, UserRecord,
+    UserDirectory as _, UserIdType, UserRecord,
 };
 
 /// Where the rules of a listener's clients are found.
@@ -39,7 +39,11 @@ impl RuleSources<'_> {
             ..ClientRules::default()
         };
         let user = match self.grant(names) {
-            None => self.chain.links.iter().find_map(|link| self.user_of(link, names)),
+            None => {
+                let user = self.chain.links.iter().find_map(|link| self.user_of(link, names));
+                rules.blocked = (user.is_none() && self.was_removed(names)).then_some(Reason::UnknownUser);
+                user
+            }
             Some(Grant::User { authenticator, user_id }) => {
                 let user = self.login.store.user(&self.chain.name, &authenticator, &user_id);
                 let user = user.filter(|_| is_enabled(self.chain, &authenticator));
@@ -117,7 +121,7 @@ impl RuleSources<'_> {
     fn needs_grant(&self, names: ClientNames<'_>, user: Option<(&Link, &str)>, identity: &ClientIdentity) -> bool {
         let is_needed = match user {
             Some((link, user_id)) => link.users.is_some_and(|source| source.pick(names) != user_id),
-            None => identity.is_superuser || !identity.acl.is_empty(),
+            None => identity.is_superuser || !identity.acl.is_empty() || self.was_removed(names),
         };
         let is_other = |other: &&Link| user.is_none_or(|(link, _)| link.id != other.id);
         let mut others = self.chain.links.iter().take_while(is_other);
@@ -131,6 +135,21 @@ impl RuleSources<'_> {
         chain.name == authenticator.chain
             && is_enabled(&chain, &authenticator.id)
             && !self.removals(|removals| removals.was_deleted_after(authenticator, origin.revision))
+    }
+
+    /// Whether the names are those of a built-in user that an operator has cut off.
+    fn was_removed(&self, names: ClientNames<'_>) -> bool {
+        let is_named_by = |owner: &AuthenticatorKey, source| {
+            let link = self.chain.links.iter().find(|link| link.id == owner.id);
+            // A deleted authenticator can have used either name.
+            owner.chain == self.chain.name && link.and_then(|link| link.users).is_none_or(|own| own == source)
+        };
+        self.removals(|removals| {
+            [UserIdType::Username, UserIdType::ClientId].into_iter().any(|source| {
+                let mut owners = removals.owners_of(source.pick(names), self.now);
+                owners.any(|owner| is_named_by(owner, source))
+            })
+        })
     }
 
     fn removals(&self, read: impl FnOnce(&RemovalIndex) -> bool) -> bool {

@@ -1,11 +1,14 @@
-//! Knows from the recorded changes what was deleted while clients may still be connected.
+//! Knows from the recorded changes what was deleted or disabled while clients may still be connected.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{PoisonError, RwLock};
+use std::time::Duration;
 
-use crate::auth::AuthenticatorKey;
-use crate::store::{ChangeRecord, Store};
+use crate::auth::{AuthenticatorKey, Timestamp};
+use crate::store::{ChangeRecord, ChangeSummary, Store};
 
+/// How long the name of a deleted user is denied, unless it was disabled first. The user can have moved to another authenticator.
+const DENIED_FOR: Duration = Duration::from_secs(24 * 3600);
 /// Beyond this, the index is built again from the changes that the store still has.
 const MAX_ENTRIES: usize = 100_000;
 
@@ -19,6 +22,8 @@ pub(super) struct RemovalIndex {
     revision: u64,
     /// The revision of the last deletion.
     authenticators: HashMap<AuthenticatorKey, u64>,
+    /// For each user ID, the authenticators that have disabled or deleted it, and until when that counts.
+    users: HashMap<String, BTreeMap<AuthenticatorKey, Timestamp>>,
 }
 
 impl Removals {
@@ -31,7 +36,7 @@ impl Removals {
         }
         drop(index);
         let mut index = self.0.write().unwrap_or_else(PoisonError::into_inner);
-        if index.authenticators.len() > MAX_ENTRIES {
+        if index.authenticators.len() + index.users.len() > MAX_ENTRIES {
             *index = RemovalIndex::default();
         }
         let known = index.revision;
@@ -49,10 +54,88 @@ impl RemovalIndex {
             .is_some_and(|deleted| *deleted > revision)
     }
 
+    /// The authenticators whose user of this ID stays denied, also if its record is gone.
+    pub(super) fn owners_of(&self, user_id: &str, now: Timestamp) -> impl Iterator<Item = &AuthenticatorKey> {
+        let owners = self.users.get(user_id).into_iter().flatten();
+        owners.filter(move |(_, end)| now < **end).map(|(owner, _)| owner)
+    }
+
     fn add(&mut self, change: ChangeRecord) {
         self.revision = change.revision;
-        if change.summary.action == "deleted authenticator" {
-            self.authenticators.insert(change.summary.owner, change.revision);
+        let ChangeSummary {
+            action,
+            owner,
+            name,
+            detail,
+        } = change.summary;
+        let has = |part| detail.split(", ").any(|changed| changed == part);
+        let end = change.at.plus(DENIED_FOR);
+        match action.as_str() {
+            "deleted authenticator" => {
+                self.authenticators.insert(owner, change.revision);
+            }
+            "changed user" if has("disabled") => self.deny(&name, &owner, Timestamp(u64::MAX)),
+            "changed user" if has("enabled") => self.forget(&name, &owner),
+            "created user" => self.forget(&name, &owner),
+            "deleted user" => self.deny(&name, &owner, end),
+            // The record has room only for the first names.
+            "deleted users" => detail.split(", ").for_each(|name| self.deny(name, &owner, end)),
+            _ => {}
         }
+    }
+
+    fn deny(&mut self, user_id: &str, owner: &AuthenticatorKey, end: Timestamp) {
+        let owners = self.users.entry(user_id.to_owned()).or_default();
+        let known = owners.entry(owner.clone()).or_default();
+        *known = end.max(*known);
+    }
+
+    fn forget(&mut self, user_id: &str, owner: &AuthenticatorKey) {
+        if let Some(owners) = self.users.get_mut(user_id) {
+            owners.remove(owner);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::{Command, UserChange};
+
+    #[test]
+    fn a_deleted_user_is_denied_for_a_day_and_a_disabled_one_for_good() {
+        let owner = AuthenticatorKey::default();
+        let set_disabled = |name, disabled| Command::UpdateUser {
+            key: owner.user(name),
+            change: UserChange {
+                disabled: Some(disabled),
+                is_superuser: Some(false),
+                ..UserChange::default()
+            },
+        };
+        let delete = Command::DeleteUsers {
+            owner: owner.clone(),
+            user_ids: ["ann", "bob", "cid"].map(String::from).into(),
+        };
+        let mut index = RemovalIndex::default();
+        for command in [
+            set_disabled("ann", true),
+            set_disabled("bob", true),
+            set_disabled("bob", false),
+            delete,
+        ] {
+            index.add(ChangeRecord {
+                revision: 1,
+                at: Timestamp(0),
+                by: String::new(),
+                origin: Default::default(),
+                request_id: String::new(),
+                summary: command.summary().unwrap(),
+                users: 0,
+            });
+        }
+        let denied = |now| ["ann", "bob", "cid", "dan"].map(|name| index.owners_of(name, now).count() == 1);
+        assert_eq!(denied(Timestamp(1)), [true, true, true, false]);
+        assert_eq!(denied(Timestamp(0).plus(DENIED_FOR)), [true, false, false, false]);
     }
 }

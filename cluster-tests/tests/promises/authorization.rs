@@ -38,6 +38,7 @@ async fn stored_rules_decide_in_api_command_line_and_dashboard() -> Result<()> {
     let client = cluster.client(1).await?;
     the_first_matching_rule_decides(&cluster, &client).await?;
     the_command_line_names_the_rule(&cluster).await?;
+    a_deletion_never_gives_a_user_more(&cluster, &client).await?;
     an_invalid_request_does_not_end_its_stream(&client).await?;
     invalid_rules_are_refused(&client).await?;
     rules_survive_export_and_import(&client).await?;
@@ -97,6 +98,28 @@ async fn the_command_line_names_the_rule(cluster: &Cluster) -> Result<()> {
             "{command}: {output:?}"
         );
     }
+    Ok(())
+}
+
+async fn a_deletion_never_gives_a_user_more(cluster: &Cluster, client: &Client) -> Result<()> {
+    for name in ["disabled", "deleted"] {
+        create_user(client, name, "pw").await?;
+        assert!(is_allowed(client, name, "pw").await?);
+        assert_eq!(decide(client, publishing(name, "news/1")).await?, "Allow ChainRule");
+        if name == "disabled" {
+            succeed(cluster, &["user", "update", name, "--disabled", "true"]).await?;
+        }
+        delete_user(client, name).await?;
+        assert_eq!(decide(client, publishing(name, "news/1")).await?, "Deny UserStatus");
+    }
+    // The names can be used again, by a new user or with a token.
+    create_user(client, "deleted", "pw").await?;
+    create_authenticator(client, hs256_authenticator()).await?;
+    assert!(is_allowed(client, "disabled", &hs256_token(&json!({}))).await?);
+    for name in ["disabled", "deleted"] {
+        assert_eq!(decide(client, publishing(name, "news/1")).await?, "Allow ChainRule");
+    }
+    delete_authenticator(client, "jwt").await?;
     Ok(())
 }
 
