@@ -5,8 +5,7 @@ use serde_json::{Value, json};
 
 use super::call::{AdapterCall, CallError, CallResult, HttpResult};
 use super::messages::{RequestFields, json_response, not_found};
-use crate::auth::{Action, ClientNames, Credentials};
-use crate::backends::rules_to_json;
+use crate::auth::{Action, Credentials};
 
 pub(super) async fn serve(call: &AdapterCall<'_>, endpoint: &str, request: Request) -> HttpResult {
     let result = match endpoint {
@@ -20,28 +19,19 @@ pub(super) async fn serve(call: &AdapterCall<'_>, endpoint: &str, request: Reque
 }
 
 async fn authenticate(call: &AdapterCall<'_>, request: Request) -> CallResult<Value> {
-    let client = client(&RequestFields::read(request).await?)?;
-    let (username, client_id) = (client.username.clone(), client.client_id.clone());
-    let mut identity = call.log_in(client).await?;
+    let identity = call.log_in(client(&RequestFields::read(request).await?)?).await?;
     let new_id = Some(&identity.client_id_override).filter(|id| !id.is_empty());
-    let names = ClientNames {
-        username: &username,
-        client_id: new_id.unwrap_or(&client_id),
-    };
-    // EMQX would fill in any name. It would also keep the rules for the whole connection, so `authorize` applies those that end earlier.
-    identity
-        .acl
-        .retain(|rule| !rule.is_unsafe_for(names) && identity.acl_expire_at.is_none());
     let fields = [
         ("result", Some(json!("allow"))),
-        ("is_superuser", Some(json!(identity.is_superuser))),
+        // `authorize` applies the flag and the client's rules. EMQX would keep both for the whole connection, and there a rule for
+        // `status/+` also allows a subscription to `status/#`.
+        ("is_superuser", Some(json!(false))),
         (
             "client_attrs",
             (!identity.client_attrs.is_empty()).then(|| json!(identity.client_attrs)),
         ),
         ("expire_at", identity.expire_at.map(|end| json!(end.0.div_ceil(1000)))),
         ("clientid_override", new_id.map(|id| json!(id))),
-        ("acl", (!identity.acl.is_empty()).then(|| rules_to_json(&identity.acl))),
     ];
     Ok(fields
         .into_iter()

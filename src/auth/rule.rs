@@ -12,6 +12,8 @@ use super::topic;
 const EXACT: &str = "eq ";
 const USERNAME: &str = "${username}";
 const CLIENT_ID: &str = "${clientid}";
+/// The placeholders of Mosquitto's `acl_file`. They count only as a whole level.
+const SHORT_PLACEHOLDERS: [(&str, &str); 2] = [("%u", USERNAME), ("%c", CLIENT_ID)];
 
 /// Allows or denies access to topics. As text: `allow publish sensors/${clientid}/# qos=0,1 retain=false`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -129,13 +131,16 @@ impl AclRule {
         }
     }
 
-    /// Whether a name would extend what this rule allows, as the client ID `#` would in `devices/${clientid}`.
-    pub fn is_unsafe_for(&self, names: ClientNames<'_>) -> bool {
-        let is_unsafe = |placeholder, name: &str| {
-            (name.is_empty() || name.contains(['/', '+', '#']) || name.starts_with('$'))
-                && self.topic.contains(placeholder)
-        };
-        self.allows() && (is_unsafe(USERNAME, names.username) || is_unsafe(CLIENT_ID, names.client_id))
+    /// The topic with `${username}` for `%u` and `${clientid}` for `%c`, because most brokers know only these.
+    pub fn with_long_placeholders(&self) -> Cow<'_, str> {
+        if !self.topic.contains('%') || self.topic.starts_with(EXACT) {
+            return self.topic.as_str().into();
+        }
+        let levels = self.topic.split('/').map(|level| {
+            let placeholder = SHORT_PLACEHOLDERS.into_iter().find(|(short, _)| *short == level);
+            placeholder.map_or(level, |(_, long)| long)
+        });
+        levels.collect::<Vec<_>>().join("/").into()
     }
 
     /// The topic filter with its placeholders filled in. `None` if the rule does not apply to a client with these names.
@@ -143,15 +148,20 @@ impl AclRule {
         if let Some(exact) = self.topic.strip_prefix(EXACT) {
             return Some(exact.into());
         }
-        if !self.topic.contains("${") {
-            return Some(self.topic.as_str().into());
+        let topic = self.with_long_placeholders();
+        if !topic.contains("${") {
+            return Some(topic);
         }
-        if self.is_unsafe_for(names) {
+        // A name must not extend what a rule allows, as the client ID `#` would in `devices/${clientid}`.
+        let is_unsafe = |placeholder, name: &str| {
+            (name.is_empty() || name.contains(['/', '+', '#']) || name.starts_with('$')) && topic.contains(placeholder)
+        };
+        if self.allows() && (is_unsafe(USERNAME, names.username) || is_unsafe(CLIENT_ID, names.client_id)) {
             return None;
         }
         // Backends can return placeholders that only EMQX knows. Such a level allows nothing and denies everything.
         let unknown = || (!self.allows()).then(|| "+".to_owned());
-        let levels = self.topic.split('/').map(|level| fill(level, names).or_else(unknown));
+        let levels = topic.split('/').map(|level| fill(level, names).or_else(unknown));
         Some(levels.collect::<Option<Vec<_>>>()?.join("/").into())
     }
 
@@ -170,11 +180,58 @@ impl AclRule {
             "the only placeholders are `${username}` and `${clientid}`"
         } else if filter.starts_with("$share/") {
             "write the topic without `$share/GROUP/`"
+        } else if let Some(why) = foreign_syntax(&self.topic).filter(|_| !self.topic.starts_with(EXACT)) {
+            return Err(format!(
+                "{why}; if the topic really has this text, write \"eq TOPIC\" or use `+` for its level"
+            ));
         } else {
             return topic::check_filter(filter).map_err(|why| format!("the topic {why}"));
         };
         Err(why.to_owned())
     }
+}
+
+/// Finds notation of other programs. It would match only itself, so a rule that denies would deny nothing.
+fn foreign_syntax(topic: &str) -> Option<&'static str> {
+    const QUOTES: [char; 7] = ['\'', '"', '`', '‘', '’', '“', '”'];
+    let topic = topic.replace(USERNAME, "x").replace(CLIENT_ID, "x");
+    let has_level = |fits: fn(&str) -> bool| topic.split('/').any(fits);
+    if topic.contains(',') {
+        Some("a rule has one topic, so write one rule for each topic of the list")
+    } else if topic.ends_with(QUOTES) || topic.split('/').any(|level| level.starts_with(QUOTES)) {
+        Some("remove the quotes; only a topic with spaces needs them, as double quotes around all of it")
+    } else if topic.contains('*') || topic.rsplit(['/', '.']).next() == Some(">") {
+        Some("the only wildcards are `+` for one level and `#` for all further levels")
+    } else if has_level(has_short_placeholder_inside) {
+        Some("`%u` and `%c` must be a whole level; inside a level, write `${username}` or `${clientid}`")
+    } else if has_level(has_foreign_placeholder) {
+        Some("write placeholders as `${username}` and `${clientid}`")
+    } else {
+        None
+    }
+}
+
+fn has_short_placeholder_inside(level: &str) -> bool {
+    // `%c3` is a percent-encoded byte.
+    let is_placeholder = |rest: &str| match rest.as_bytes() {
+        [b'c', next, ..] => !next.is_ascii_hexdigit(),
+        [first, ..] => matches!(first, b'u' | b'c'),
+        [] => false,
+    };
+    level.len() > 2 && level.split('%').skip(1).any(is_placeholder)
+}
+
+/// Such as `$username`, `{clientid}`, `<user>`, `{0}` or `%U`.
+fn has_foreign_placeholder(level: &str) -> bool {
+    const NAMES: [&str; 6] = ["username", "user_name", "user", "clientid", "client_id", "client-id"];
+    let lower = level.to_ascii_lowercase();
+    let starts_with_name = |rest: &str| {
+        let mut ends = NAMES.iter().filter_map(|name| rest.strip_prefix(name));
+        ends.any(|end| !end.starts_with(char::is_alphanumeric))
+    };
+    lower.split(['$', '{', '<']).skip(1).any(starts_with_name)
+        || level.contains("{0}")
+        || matches!(level.as_bytes(), [b'%', letter] if letter.is_ascii_alphabetic() && !b"uc".contains(letter))
 }
 
 /// Replaces placeholders. `None` if one is unknown.
@@ -276,6 +333,11 @@ mod tests {
             ("allow subscribe a/#", Publish, "a/b", false),
             ("allow all ${username}/x-${clientid}", Publish, "ann/x-c1", true),
             ("allow all ${username}", Publish, "${username}", false),
+            ("deny publish devices/%u/config", Publish, "devices/ann/config", true),
+            ("deny publish devices/%u/config", Publish, "devices/bob/config", false),
+            ("allow all %c/%u/#", Subscribe, "c1/ann/+", true),
+            ("allow all %u", Publish, "%u", false),
+            (r#"allow all "eq a/%u""#, Publish, "a/%u", true),
             ("allow all a/+", Subscribe, "a/#", false),
             ("deny all a/secret", Subscribe, "a/#", true),
             ("allow all a/#", Subscribe, "$share/group/a/+", true),
@@ -326,8 +388,10 @@ mod tests {
             ("", "/x"),
         ] {
             let (access, names) = (Access::new(Publish, topic), ClientNames { client_id, ..ANN });
-            assert!(!rule("allow all ${clientid}/#").matches(&access, names), "{client_id}");
-            assert!(rule("deny all ${clientid}/#").matches(&access, names), "{client_id}");
+            for filter in ["${clientid}/#", "%c/#"] {
+                let matches = |permission| rule(&format!("{permission} all {filter}")).matches(&access, names);
+                assert!(!matches("allow") && matches("deny"), "{filter} {client_id}");
+            }
         }
     }
 
@@ -348,6 +412,9 @@ mod tests {
             "allow all a/#",
             "deny publish a qos=0,2 retain=true",
             r#"deny all "a \"b\" qos=1" qos=0"#,
+            "allow all %u/%c/#",
+            "allow all $SYS/$users/men's/50%/caf%c3%a9/{a}/a>b",
+            r#"allow all "eq geo/52.5,13.4/*""#,
         ] {
             assert_eq!(rule(text).to_string(), text);
         }
@@ -365,6 +432,21 @@ mod tests {
             ("deny all \"a", "quotes"),
             ("deny all ${user}", "placeholders"),
             ("deny all $share/g/a", "without"),
+            ("deny all a/$username/b", "`${username}`"),
+            ("deny all a/x-$clientId", "`${clientid}`"),
+            ("deny all a/{{username}}", "`${username}`"),
+            ("deny all a/<client_id>", "`${clientid}`"),
+            ("deny all a/{0}", "`${username}`"),
+            ("deny all a/%U", "`${username}`"),
+            ("deny all a/dev-%u", "whole level"),
+            ("deny all %c_state", "whole level"),
+            ("deny all 'a/b'", "quotes"),
+            ("deny all 'a/#'", "quotes"),
+            ("deny all a/'%u'/b", "quotes"),
+            ("deny all a/*", "wildcards"),
+            ("deny all a.>", "wildcards"),
+            ("deny all a/b,a/c", "one rule for each"),
+            ("deny all a/#,b/#", "one rule for each"),
         ] {
             let why = text.parse::<AclRule>().unwrap_err();
             assert!(why.contains(expected), "{text}: {why}");

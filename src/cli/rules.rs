@@ -108,11 +108,17 @@ pub(super) fn rule(text: &str) -> Result<AclRule, String> {
     text.parse::<auth::AclRule>().map(Into::into)
 }
 
-/// Formats rules as a further paragraph, or nothing if there are none.
+/// Formats rules as a further paragraph, or nothing if there are none. Warns about stored rules that could not be written today.
 pub(super) fn rule_table(rules: &[AclRule]) -> String {
     if rules.is_empty() {
         return String::new();
     }
-    let rows = rules.iter().map(|rule| [auth::AclRule::from(rule.clone()).to_string()]);
+    let rules: Vec<_> = rules.iter().cloned().map(auth::AclRule::from).collect();
+    for rule in &rules {
+        if let Err(why) = rule.check() {
+            note(&format!("warning: `{rule}`: {why}"));
+        }
+    }
+    let rows = rules.iter().map(|rule| [rule.to_string()]);
     format!("\n\n{}", table(["RULES"], rows))
 }

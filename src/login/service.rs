@@ -261,6 +261,11 @@ impl LoginResponse {
     fn for_client(mut self, detailed_reasons: bool) -> Self {
         let decision = &mut self.decision;
         decision.steps.clear();
+        if let LoginOutcome::Allow(identity) = &mut decision.outcome {
+            for rule in identity.acl.iter_mut().filter(|rule| rule.topic.contains('%')) {
+                rule.topic = rule.with_long_placeholders().into_owned();
+            }
+        }
         if let LoginOutcome::Deny(reason) = &mut decision.outcome
             && !detailed_reasons
         {

@@ -61,12 +61,24 @@ async fn the_first_matching_rule_decides(cluster: &Cluster, client: &Client) -> 
     ] {
         succeed(cluster, &[&["user", "create", "--password-stdin"], user].concat()).await?;
     }
-    succeed(cluster, &["rules", "set", "deny all news/secret", "allow all news/#"]).await?;
+    succeed(
+        cluster,
+        &[
+            "rules",
+            "set",
+            "deny all news/secret",
+            "deny publish news/%u/config",
+            "allow all news/#",
+        ],
+    )
+    .await?;
     for (name, topic, expected) in [
         ("ada", "own", "Allow ClientRule"),
         ("ada", "news/ada", "Deny ClientRule"),
         ("ada", "news/1", "Allow ChainRule"),
         ("ada", "news/secret", "Deny ChainRule"),
+        ("bob", "news/bob/config", "Deny ChainRule"),
+        ("bob", "news/ada/config", "Allow ChainRule"),
         ("ada", "other", "Deny NoMatch"),
         ("root", "news/secret", "Allow Superuser"),
         ("former", "news/1", "Deny UserStatus"),
@@ -147,7 +159,11 @@ async fn an_invalid_request_does_not_end_its_stream(client: &Client) -> Result<(
 }
 
 async fn invalid_rules_are_refused(client: &Client) -> Result<()> {
-    for (topic, field) in [("a/#/b".to_owned(), "acl[0]"), ("a".repeat(13_000), "acl")] {
+    for (topic, field) in [
+        ("a/#/b".to_owned(), "acl[0]"),
+        ("a/$username".to_owned(), "acl[0]"),
+        ("a".repeat(13_000), "acl"),
+    ] {
         let request = json!({"rules": {"acl": [{"permission": "deny", "action": "all", "topic": topic}]}});
         let refused = client
             .authenticators()

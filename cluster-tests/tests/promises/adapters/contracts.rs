@@ -5,7 +5,7 @@ use cluster_tests::token_fixtures::hs256_token;
 use reqwest::{Client, RequestBuilder};
 use serde_json::{Value, json};
 
-use super::setup::{ADA, AdapterTest, LOGINS, values};
+use super::setup::{ADA, AdapterTest, LOGINS, SUPERUSER, values};
 
 const UNDECIDED: &str = "503 could not decide: BACKEND_UNAVAILABLE";
 
@@ -68,17 +68,26 @@ async fn emqx(test: &AdapterTest, http: &Client) -> Result<()> {
         json!({"permission": "allow", "action": "publish", "topic": "t/${clientid}", "qos": [1], "retain": false});
     let token = hs256_token(&json!({"exp": 4_000_000_000_u64, "acl": [rule], "client_attrs": {"site": "a"}}));
     let expected = json!({
-        "result": "allow", "is_superuser": false, "client_attrs": {"site": "a"}, "expire_at": 4_000_000_000_u64, "acl": [rule],
+        "result": "allow", "is_superuser": false, "client_attrs": {"site": "a"}, "expire_at": 4_000_000_000_u64,
     });
     assert_eq!(
         ask(0, json!({"clientid": "c1", "password": token})).await?,
         ok(&expected)
     );
-    assert!(
-        !ask(0, json!({"clientid": "#", "password": token}))
-            .await?
-            .contains("acl")
-    );
+    // EMQX gets no rights to apply by itself, and asks about them.
+    let token = hs256_token(&json!({"acl": {"sub": ["status/+", "own/%u"]}}));
+    for (name, password) in [SUPERUSER, ("joe", &token)] {
+        assert_eq!(ask(0, json!({"username": name, "password": password})).await?, allow);
+    }
+    for (name, topic, result) in [
+        ("root", "#", "allow"),
+        ("joe", "status/+", "allow"),
+        ("joe", "own/joe", "allow"),
+        ("joe", "status/#", "deny"),
+    ] {
+        let request = json!({"username": name, "action": "subscribe", "topic": topic, "qos": "0"});
+        assert_eq!(ask(1, request).await?, ok(&json!({"result": result})), "{topic}");
+    }
     for (action, qos, retain, result) in [
         ("publish", "1", "false", "allow"),
         ("publish", "2", "false", "deny"),
