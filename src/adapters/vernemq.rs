@@ -7,9 +7,8 @@ use super::call::{AdapterCall, CallError, CallResult, HttpResult};
 use super::messages::{RequestFields, header, json_response};
 use crate::auth::{Action, Credentials};
 
-/// Codes in SUBACK for a refused subscription.
+/// The code in SUBACK for a refused subscription.
 const FAILURE_IN_MQTT_3: u8 = 0x80;
-const NOT_AUTHORIZED_IN_MQTT_5: u8 = 0x87;
 
 pub(super) async fn serve(call: &AdapterCall<'_>, request: Request) -> HttpResult {
     let response = call.outcome(decide(call, request).await)?;
@@ -40,7 +39,7 @@ async fn decide(call: &AdapterCall<'_>, request: Request) -> CallResult<Value> {
     Ok(json!({"result": "ok"}))
 }
 
-/// Refuses single topics by replacing their QoS.
+/// In MQTT 3, refuses single topics by replacing their QoS.
 async fn subscribe(
     call: &AdapterCall<'_>,
     client: Credentials,
@@ -58,24 +57,18 @@ async fn subscribe(
     if !allowed.contains(&false) {
         return Ok(json!({"result": "ok"}));
     }
-    let refused = if is_mqtt_5 {
-        NOT_AUTHORIZED_IN_MQTT_5
-    } else {
-        FAILURE_IN_MQTT_3
-    };
+    // VerneMQ before 2.2 takes a reason code of MQTT 5 for a QoS, and makes the subscription.
+    if is_mqtt_5 {
+        return Err(CallError::Denied);
+    }
     let topics = topics
         .into_iter()
         .zip(allowed)
         .map(|(RequestFields(mut topic), is_allowed)| {
             if !is_allowed {
-                topic.insert("qos".to_owned(), refused.into());
+                topic.insert("qos".to_owned(), FAILURE_IN_MQTT_3.into());
             }
             topic
         });
-    let topics: Value = topics.collect();
-    Ok(if is_mqtt_5 {
-        json!({"result": "ok", "modifiers": {"topics": topics}})
-    } else {
-        json!({"result": "ok", "topics": topics})
-    })
+    Ok(json!({"result": "ok", "topics": topics.collect::<Value>()}))
 }

@@ -138,7 +138,7 @@ async fn vernemq(test: &AdapterTest, http: &Client) -> Result<()> {
         } else {
             let topics = |qos: u8| json!([{"topic": "devices/ada/#", "qos": 1}, {"topic": "#", "qos": qos}]);
             let expected = match hook.ends_with("_m5") {
-                true => json!({"result": "ok", "modifiers": {"topics": topics(135)}}),
+                true => json!({"result": {"error": "not_allowed"}}),
                 false => json!({"result": "ok", "topics": topics(128)}),
             };
             assert_eq!(
