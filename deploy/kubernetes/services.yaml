@@ -4,6 +4,8 @@ kind: Service
 metadata:
   name: portcullis
 spec:
+  # Other nodes learn the rules of a login only after up to a second, so each broker must stay with one node.
+  sessionAffinity: ClientIP
   ports:
     - { name: grpc, port: 7600, targetPort: grpc }
     - { name: http, port: 7602, targetPort: http }

@@ -144,6 +144,7 @@ impl AdapterCall<'_> {
         LoginRequest {
             credentials,
             only_chain: self.only_chain.clone(),
+            default_chain: Some(self.name),
             keeps_rules: self.keeps_rules,
             timeout: self.timeout,
             call: CallSpan {

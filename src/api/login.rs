@@ -168,6 +168,7 @@ fn login_request(request: v1::AuthenticateRequest, timeout: Duration, call: Call
     LoginRequest {
         accesses: accesses.unwrap_or_default(),
         only_chain: None,
+        default_chain: None,
         keeps_rules: true,
         credentials: Credentials {
             listener: request.listener,

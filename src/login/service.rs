@@ -43,6 +43,8 @@ pub struct LoginRequest {
     pub accesses: Vec<Access>,
     /// The only chain that the caller's API key may use.
     pub only_chain: Option<String>,
+    /// The chain that comes before `global` if the listener has none: that of the caller's adapter.
+    pub default_chain: Option<&'static str>,
     /// Whether the caller may ask about topics later. The rules of an allowed login are then kept.
     pub keeps_rules: bool,
     pub credentials: Credentials,
@@ -178,6 +180,8 @@ impl LoginService {
                     requested: chain.name.clone(),
                 });
             }
+        } else if let Some(default) = request.default_chain.filter(|_| chain.name != *listener) {
+            chain = self.authenticators.chain(default);
         }
         Ok((chain, freshness))
     }

@@ -1,6 +1,7 @@
 //! Requests as programs send them, without the programs. EMQX, VerneMQ, go-auth and Mosquitto 2.1 have no other test.
 
 use anyhow::Result;
+use cluster_tests::calls::{BUILT_IN, create_built_in, create_user_of};
 use cluster_tests::token_fixtures::hs256_token;
 use reqwest::{Client, RequestBuilder};
 use serde_json::{Value, json};
@@ -31,11 +32,37 @@ async fn each_adapter_allows_denies_and_fails_in_the_form_of_its_program() -> Re
     traefik(&test, &http).await?;
     rabbitmq(&test, &http).await?;
     malformed_requests_are_denied_and_the_log_names_the_field(&test, &http).await?;
+    a_listener_without_a_chain_uses_that_of_its_adapter(&test, &http).await?;
     test.passed()
 }
 
+async fn a_listener_without_a_chain_uses_that_of_its_adapter(test: &AdapterTest, http: &Client) -> Result<()> {
+    let client = test.cluster.client(1).await?;
+    for chain in ["emqx", "ssl:default"] {
+        create_built_in(&client, json!({"chain": chain})).await?;
+        create_user_of(&client, chain, BUILT_IN, "ada", chain).await?;
+    }
+    for (listener, password, result) in [
+        ("tcp:default", ADA.1, "deny"),
+        ("tcp:default", "emqx", "allow"),
+        ("ssl:default", "emqx", "deny"),
+        ("ssl:default", "ssl:default", "allow"),
+    ] {
+        let login = json!({"listener": listener, "username": "ada", "password": password});
+        let request = http.post(test.url("/emqx/authenticate")).bearer_auth(&test.key);
+        let response = send(request.body(login.to_string())).await?;
+        assert!(response.contains(result), "{login}: {response}");
+    }
+    Ok(())
+}
+
 async fn emqx(test: &AdapterTest, http: &Client) -> Result<()> {
-    let lines = test.lines("EMQX", 0);
+    let (lines, hooks) = (test.lines("EMQX", 0), test.lines("EMQX", 1));
+    // The defaults of EMQX allow everything, and drop refused messages in silence.
+    for setting in ["no_match = deny", "deny_action = disconnect"] {
+        assert!(lines.contains(setting) && hooks.contains(setting), "{setting}");
+    }
+    assert!(hooks.contains("sources = []") && hooks.contains("backend = built_in_database"));
     // Fills in the documented body, as EMQX does: every value becomes text.
     let ask = async |number: usize, client: Value| {
         let template = lines
