@@ -55,16 +55,19 @@ fn vhost(fields: &RequestFields) -> CallResult<Vec<Access>> {
     Ok(match fields.text(&["vhost"])? {
         "" => return Err(CallError::malformed("vhost", "is missing")),
         "/" => Vec::new(),
-        name => vec![Access::new(Action::Subscribe, format!("$vhost/{name}"))],
+        name => vec![free_form(Action::Subscribe, format!("$vhost/{name}"))],
     })
 }
 
 fn resource(fields: &RequestFields) -> CallResult<Vec<Access>> {
     let (kind, name) = (fields.text(&["resource"])?, fields.text(&["name"])?);
+    let client_id = fields.text(&["client_id"])?;
     let actions: &[Action] = match (kind, fields.text(&["permission"])?) {
         // RabbitMQ asks about each routing key too.
         ("exchange", "read" | "write") if name == "amq.topic" => &[],
-        ("queue", _) if is_own_queue(name, fields.text(&["client_id"])?) => &[],
+        // Only MQTT clients have a client ID. They use this exchange only for a delayed will, whose topic RabbitMQ asks about next.
+        ("exchange", "write") if name == "amq.default" && !client_id.is_empty() => &[],
+        ("queue", _) if is_own_queue(name, client_id) => &[],
         ("exchange" | "queue", "read") => &[Action::Subscribe],
         ("exchange" | "queue", "write") => &[Action::Publish],
         ("exchange" | "queue", "configure") => &[Action::Publish, Action::Subscribe],
@@ -115,6 +118,13 @@ fn with_mqtt_wildcards(key: &str) -> String {
 fn dotted(action: Action, name: &str) -> Access {
     Access {
         dots_are_slashes: true,
-        ..Access::new(action, name.replace('.', "/"))
+        ..free_form(action, name.replace('.', "/"))
+    }
+}
+
+fn free_form(action: Action, name: String) -> Access {
+    Access {
+        is_free_form: true,
+        ..Access::new(action, name)
     }
 }

@@ -50,6 +50,8 @@ pub struct Access {
     pub retain: Option<bool>,
     /// The broker cannot distinguish `a.b` from `a/b`, and `topic` has only slashes.
     pub dots_are_slashes: bool,
+    /// The name is not from MQTT. It can be empty, and have `+` and `#` anywhere.
+    pub is_free_form: bool,
 }
 
 impl Access {
@@ -61,6 +63,7 @@ impl Access {
             qos: None,
             retain: None,
             dots_are_slashes: false,
+            is_free_form: false,
         }
     }
 
@@ -70,6 +73,7 @@ impl Access {
             return Err(("qos", "must be 0, 1 or 2"));
         }
         let checked = match self.action {
+            _ if self.is_free_form => topic::check_length(&self.topic),
             Action::Subscribe => topic::check_filter(self.filter()),
             Action::Publish | Action::Receive => topic::check_name(&self.topic),
         };

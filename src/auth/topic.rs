@@ -23,6 +23,14 @@ pub(super) fn check_name(name: &str) -> Result<(), &'static str> {
     check_filter(name)
 }
 
+/// Checks a name of another protocol. A level `+` or `#` in it counts as a wildcard, so it gets no more than a subscription would.
+pub(super) fn check_length(name: &str) -> Result<(), &'static str> {
+    if name.len() > MAX_BYTES {
+        return Err("must have at most 65535 bytes");
+    }
+    Ok(())
+}
+
 /// Removes `$share/GROUP/` from the filter of a shared subscription.
 pub(super) fn without_share(filter: &str) -> &str {
     let shared = filter.strip_prefix("$share/").and_then(|rest| rest.split_once('/'));

@@ -268,7 +268,7 @@ async fn rabbitmq(test: &AdapterTest, http: &Client) -> Result<()> {
         (
             "resource",
             "resource=exchange&name=amq.default&permission=write",
-            "deny",
+            "allow",
         ),
         (
             "resource",
@@ -287,6 +287,28 @@ async fn rabbitmq(test: &AdapterTest, http: &Client) -> Result<()> {
             format!("200 {expected}"),
             "{fields}"
         );
+    }
+    // Names of AMQP need not be topics of MQTT. The results are for a superuser and for `ada`.
+    for (path, fields, expected) in [
+        ("topic", "permission=write&routing_key=", "deny"),
+        ("topic", "permission=write&routing_key=sms.%2B4917", "deny"),
+        ("topic", "permission=write&routing_key=devices.%2B.a", "deny"),
+        ("topic", "permission=write&routing_key=devices.ada.%2B4917", "allow"),
+        ("topic", "permission=read&routing_key=devices.ada.%23general", "allow"),
+        ("resource", "resource=queue&name=c%2B%2B&permission=configure", "deny"),
+        ("resource", "resource=queue&name=%23&permission=read", "deny"),
+        (
+            "resource",
+            "resource=exchange&name=amq.default&permission=write",
+            "deny",
+        ),
+        ("vhost", "vhost=a%2Bb", "deny"),
+    ] {
+        for (name, expected) in [("root", "allow"), ("ada", expected)] {
+            let request = http.post(test.url(&format!("/rabbitmq/{path}"))).bearer_auth(&test.key);
+            let response = send(request.body(format!("username={name}&{fields}"))).await?;
+            assert_eq!(response, format!("200 {expected}"), "{name} {fields}");
+        }
     }
     Ok(())
 }

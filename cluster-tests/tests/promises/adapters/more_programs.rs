@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use cluster_tests::ports::PortBlock;
@@ -19,7 +20,19 @@ use super::setup::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rabbitmq_checks_mqtt_and_amqp_clients() -> Result<()> {
+async fn rabbitmq_3_checks_mqtt_and_amqp_clients() -> Result<()> {
+    let server = Path::new("/usr/lib/rabbitmq/bin/rabbitmq-server");
+    check_rabbitmq(server, find("epmd", "rabbitmq-server")?, false).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rabbitmq_4_checks_mqtt_and_amqp_clients() -> Result<()> {
+    let server = find_conda("rabbitmq-server", "rabbitmq-server")?;
+    check_rabbitmq(&server, find_conda("epmd", "rabbitmq-server")?, true).await
+}
+
+/// The Erlang that the server needs is in the folder of `port_mapper`.
+async fn check_rabbitmq(server: &Path, port_mapper: PathBuf, has_mqtt_5: bool) -> Result<()> {
     let mut test = AdapterTest::start().await?;
     let [amqp, mqtt, epmd, erlang] = [(); 4].map(|()| test.ports.take().unwrap());
     let listeners = format!(
@@ -29,18 +42,16 @@ async fn rabbitmq_checks_mqtt_and_amqp_clients() -> Result<()> {
     test.write("plugins", "[rabbitmq_auth_backend_http, rabbitmq_mqtt].")?;
     // Otherwise Erlang starts a daemon that outlives the test.
     let (port, erlang, folder) = (epmd.port().to_string(), erlang.port(), test.folder.path().display());
-    let _epmd = test
-        .serve(
-            find("epmd", "rabbitmq-server")?,
-            &["-address", "127.0.0.1", "-port", &port],
-            epmd,
-        )
-        .await?;
+    let programs = port_mapper.parent().context("no folder")?.display();
     let command = format!(
-        "ERL_EPMD_PORT={port} RABBITMQ_DIST_PORT={erlang} RABBITMQ_NODENAME=test@localhost RABBITMQ_LOGS=- \
-         RABBITMQ_LOG_BASE={folder} RABBITMQ_MNESIA_BASE={folder}/data RABBITMQ_CONFIG_FILE={folder}/rabbitmq.conf \
-         RABBITMQ_ENABLED_PLUGINS_FILE={folder}/plugins /usr/lib/rabbitmq/bin/rabbitmq-server"
+        "PATH={programs}:/usr/bin:/bin ERL_EPMD_PORT={port} RABBITMQ_DIST_PORT={erlang} RABBITMQ_NODENAME=test@localhost \
+         RABBITMQ_LOGS=- RABBITMQ_LOG_BASE={folder} RABBITMQ_MNESIA_BASE={folder}/data \
+         RABBITMQ_CONFIG_FILE={folder}/rabbitmq.conf RABBITMQ_ENABLED_PLUGINS_FILE={folder}/plugins {}",
+        server.display()
     );
+    let _epmd = test
+        .serve(port_mapper, &["-address", "127.0.0.1", "-port", &port], epmd)
+        .await?;
     let _rabbitmq = test
         .serve(find("env", "coreutils")?, &command.split(' ').collect::<Vec<_>>(), amqp)
         .await?;
@@ -73,6 +84,16 @@ async fn rabbitmq_checks_mqtt_and_amqp_clients() -> Result<()> {
     succeeds(ADA, "amqp-publish -e amq.topic -r devices.bob.amqp -b x").await?;
     succeeds(ADA, "amqp-publish -e amq.topic -r devices.ada.amqp -b x").await?;
     assert_eq!(observer.next_topic().await?, "devices/ada/amqp");
+    for queue in ["jobs#1", "c++"] {
+        assert!(succeeds(SUPERUSER, &format!("amqp-declare-queue -q {queue}")).await?);
+    }
+    succeeds(ADA, "amqp-publish -e amq.topic -r devices.ada.+4917 -b x").await?;
+    assert_eq!(observer.next_topic().await?, "devices/ada/+4917");
+    if has_mqtt_5 {
+        let will = "-V 5 -x 60 --will-topic devices/ada/gone -D will will-delay-interval 1";
+        drop(Subscriber::start_with(mqtt, ADA, "devices/ada/#", will).await?);
+        assert_eq!(observer.next_topic().await?, "devices/ada/gone");
+    }
     test.stop_nodes().await?;
     assert!(!publish(mqtt, ADA, "other").await?);
     test.passed()

@@ -13,7 +13,13 @@ use tokio::process::{Child, ChildStdout, Command};
 
 use super::setup::{ADA, LOGINS, Login, SUPERUSER, run};
 
-fn client(program: &str, broker: SocketAddr, (name, password): Login<'_>, topic: &str) -> Result<Command> {
+fn client(
+    program: &str,
+    broker: SocketAddr,
+    (name, password): Login<'_>,
+    topic: &str,
+    options: &str,
+) -> Result<Command> {
     let mut command = Command::new("stdbuf");
     command.arg("-oL").arg(find(program, "mosquitto-clients")?);
     command.args([
@@ -28,13 +34,16 @@ fn client(program: &str, broker: SocketAddr, (name, password): Login<'_>, topic:
         "-t",
         topic,
     ]);
-    command.args(["-i", &uuid::Uuid::new_v4().simple().to_string()[..16], "-d"]);
+    command.arg("-d").args(options.split_whitespace());
+    if !options.contains("-i ") {
+        command.args(["-i", &uuid::Uuid::new_v4().simple().to_string()[..16]]);
+    }
     Ok(command)
 }
 
 /// Returns whether the login was accepted. MQTT 3 does not report a refused message.
 pub(super) async fn publish(broker: SocketAddr, login: Login<'_>, topic: &str) -> Result<bool> {
-    let output = run(client("mosquitto_pub", broker, login, topic)?.args(["-m", "x"])).await?;
+    let output = run(client("mosquitto_pub", broker, login, topic, "")?.args(["-m", "x"])).await?;
     Ok(String::from_utf8_lossy(&output.stdout).contains("received CONNACK (0)"))
 }
 
@@ -46,7 +55,17 @@ pub(super) struct Subscriber {
 impl Subscriber {
     /// `None` if the broker refuses the subscription.
     pub(super) async fn start(broker: SocketAddr, login: Login<'_>, filter: &str) -> Result<Option<Self>> {
-        let mut command = client("mosquitto_sub", broker, login, filter)?;
+        Self::start_with(broker, login, filter, "").await
+    }
+
+    /// `options` are further arguments of `mosquitto_sub`.
+    pub(super) async fn start_with(
+        broker: SocketAddr,
+        login: Login<'_>,
+        filter: &str,
+        options: &str,
+    ) -> Result<Option<Self>> {
+        let mut command = client("mosquitto_sub", broker, login, filter, options)?;
         let mut process = command
             .args(["-q", "1", "-F", "message %t"])
             .stdout(Stdio::piped())
