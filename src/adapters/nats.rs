@@ -10,12 +10,13 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use futures_util::StreamExt as _;
 use nkeys::{KeyPair, KeyPairType};
 use serde_json::{Value, json};
+use tokio::time::Instant;
 use zeroize::Zeroizing;
 
 use super::call::{AdapterCall, CallError, CallResult};
 use super::messages::password;
 use super::settings::Settings;
-use crate::auth::{Access, Action, ClientNames, ClientRules, Credentials, covers, overlaps};
+use crate::auth::{Access, Action, ClientIdentity, ClientNames, ClientRules, Credentials, Reason, covers, overlaps};
 use crate::login::LoginService;
 
 const LISTENER: &str = "nats";
@@ -27,6 +28,15 @@ const MAX_WAITING: usize = 16_384;
 const READINESS_INTERVAL: Duration = Duration::from_millis(200);
 /// First levels of the subjects of NATS itself. Unlike in MQTT, its wildcards match them.
 const SYSTEM_LEVELS: [&str; 8] = ["$JS", "$JSC", "$KV", "$MQTT", "$NRG", "$O", "$SRV", "$SYS"];
+/// What NATS stores for its MQTT clients. They need the rest of `$MQTT` for their own subscriptions with QoS 1 and 2.
+const MQTT_STORES: [&str; 6] = ["JSA", "msgs", "out", "qos2", "rmsgs", "sess"];
+/// A rule for this topic lets a client answer each request once.
+const RESPONSE_TOPIC: &str = "$response";
+/// Limits the time for a login, whatever the server allows.
+const MAX_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time for the response to reach the server.
+const RESPONSE_MARGIN: Duration = Duration::from_millis(500);
+const MIN_BACKOFF: Duration = Duration::from_millis(200);
 
 /// Answers the auth callouts of NATS servers.
 pub struct NatsCallout {
@@ -147,12 +157,14 @@ impl NatsCallout {
             peer_host: field("/nats/client_info/host").into(),
             ..Credentials::default()
         };
-        let identity = call.log_in(credentials).await?;
+        let identity = self.log_in(call, credentials, server_timeout(request)).await?;
         let rules = self.login.rules_at_login(LISTENER, &identity);
+        let is_mqtt = field("/nats/client_info/type") == "mqtt";
         let user = json!({
             "type": "user", "version": 2, "subs": -1, "data": -1, "payload": -1,
-            "pub": permissions(&rules, Action::Publish, names),
-            "sub": permissions(&rules, Action::Subscribe, names),
+            "pub": permissions(&rules, Action::Publish, names, false),
+            "sub": permissions(&rules, Action::Subscribe, names, is_mqtt),
+            "resp": may_respond(&rules, names).then(|| json!({"max": 1})),
         });
         Ok(self.sign(
             request,
@@ -160,6 +172,29 @@ impl NatsCallout {
             identity.rules_end().map(|end| end.0.div_ceil(1000)),
             &user,
         ))
+    }
+
+    /// Retries after an overload for as long as the server waits. Clients cannot tell an error from a wrong password, and soon give up.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "backoff: the queue for hashing must get shorter"
+    )]
+    async fn log_in(
+        &self,
+        call: &AdapterCall<'_>,
+        credentials: Credentials,
+        limit: Duration,
+    ) -> CallResult<Box<ClientIdentity>> {
+        let deadline = Instant::now() + limit.saturating_sub(RESPONSE_MARGIN);
+        loop {
+            let result = call.log_in(credentials.clone()).await;
+            let left = deadline.saturating_duration_since(Instant::now());
+            if !matches!(result, Err(CallError::Undecided(Reason::Overloaded))) || left < MIN_BACKOFF {
+                return result;
+            }
+            let backoff = self.login.hasher.expected_wait().min(left) / 4;
+            tokio::time::sleep(backoff.max(MIN_BACKOFF)).await;
+        }
     }
 
     /// A token about the client of this request.
@@ -195,8 +230,20 @@ fn text<'a>(claims: &'a Value, pointer: &str) -> &'a str {
     claims.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
 }
 
+/// How long the server waits for the response. Both times are from its clock.
+fn server_timeout(request: &Value) -> Duration {
+    let seconds = |claim| request.get(claim).and_then(Value::as_u64).unwrap_or_default();
+    Duration::from_secs(seconds("exp").saturating_sub(seconds("iat"))).min(MAX_TIMEOUT)
+}
+
+/// Needs a rule, because the sender of a request can name any subject for the response, even one that both clients are denied.
+fn may_respond(rules: &ClientRules, names: ClientNames<'_>) -> bool {
+    let permission = rules.decide(&Access::new(Action::Publish, RESPONSE_TOPIC), names);
+    permission.rule.is_some_and(|rule| rule.allows())
+}
+
 /// Converts ordered rules to the two lists of NATS, where `deny` always wins. Where that differs, the client gets less.
-fn permissions(rules: &ClientRules, action: Action, names: ClientNames<'_>) -> Value {
+fn permissions(rules: &ClientRules, action: Action, names: ClientNames<'_>, needs_mqtt_deliveries: bool) -> Value {
     if rules.is_superuser {
         return json!({});
     }
@@ -224,7 +271,13 @@ fn permissions(rules: &ClientRules, action: Action, names: ClientNames<'_>) -> V
     if allowed.iter().any(|filter| filter.starts_with(['+', '#'])) {
         let system = SYSTEM_LEVELS.map(|level| format!("{level}/#")).into_iter();
         let closed = system.filter(|system| !allowed.contains(system));
-        denied.extend(closed.map(|system| (system, true)));
+        for system in closed {
+            if needs_mqtt_deliveries && system == "$MQTT/#" {
+                denied.extend(MQTT_STORES.map(|store| (format!("$MQTT/{store}/#"), true)));
+            } else {
+                denied.push((system, true));
+            }
+        }
     }
     let allow: Vec<_> = allowed.iter().flat_map(|filter| subjects(filter)).collect();
     let needed = denied.iter().filter(|(_, is_needed)| *is_needed);
@@ -269,6 +322,7 @@ mod tests {
                 username: "ann",
                 client_id,
             },
+            false,
         )
     }
 

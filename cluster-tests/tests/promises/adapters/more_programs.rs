@@ -5,15 +5,18 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
+use cluster_tests::calls::{create_user, set_algorithm};
 use cluster_tests::ports::PortBlock;
 use cluster_tests::servers::{ServerProcess, find, find_conda};
+use cluster_tests::token_fixtures::hs256_token;
 use cluster_tests::{Options, TIMEOUT, node_binary, wait_for};
+use futures_util::future::try_join_all;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio::process::Command;
 
-use super::mqtt::{Subscriber, check_broker, publish};
+use super::mqtt::{Subscriber, check_broker, publish, publish_with};
 use super::proxies::{application, check_proxy, check_without_nodes};
 use super::setup::{
     ADA, AdapterTest, LOGINS, Login, ROOT, SUPERUSER, documented, output_of, python_program, run, values,
@@ -121,22 +124,24 @@ async fn amqtt_checks_clients_in_every_mode_of_go_auth() -> Result<()> {
     test.passed()
 }
 
-/// Logs in with the protocol of NATS and sends commands. Returns the server's first response.
+/// Logs in with the protocol of NATS and sends commands. Returns the server's responses up to `PONG`.
 async fn ask_nats(server: SocketAddr, (name, password): Login<'_>, commands: &str) -> Result<String> {
     let mut stream = TcpStream::connect(server).await?;
     let options = json!({"user": name, "pass": password, "verbose": false});
     stream
         .write_all(format!("CONNECT {options}\r\n{commands}PING\r\n").as_bytes())
         .await?;
-    let mut lines = BufReader::new(stream).lines();
-    loop {
-        let line = tokio::time::timeout(TIMEOUT, lines.next_line())
-            .await??
-            .unwrap_or_default();
+    let (mut lines, mut responses) = (BufReader::new(stream).lines(), String::new());
+    // The server can reset the connection after an error.
+    while let Ok(Some(line)) = tokio::time::timeout(TIMEOUT, lines.next_line()).await? {
         if !line.starts_with("INFO") {
-            return Ok(line);
+            responses += &line;
+        }
+        if line == "PONG" {
+            break;
         }
     }
+    Ok(responses)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -154,7 +159,14 @@ async fn nats_checks_its_clients_while_any_node_runs() -> Result<()> {
         .replace("/etc/portcullis", &secrets.path().to_string_lossy())
         .parse()?;
     let options = Options::new(node_binary!(), 2).set("adapters", "nats", settings["adapters"]["nats"].clone());
-    let mut test = AdapterTest::start_with(options).await?;
+    // One hash at a time and one in the queue, so a few logins at once are an overload.
+    let mut test = AdapterTest::start_with(options.set("hash", "threads", 1).set("hash", "queue", 1)).await?;
+    let (client, slow_users) = (test.cluster.client(1).await?, ["s1", "s2", "s3", "s4", "s5"]);
+    set_algorithm(&client, json!({"name": "argon2id"})).await?;
+    for name in slow_users {
+        create_user(&client, name, "pw").await?;
+    }
+    test.cluster.agree().await?;
     let lines = documented("NATS", 0).replace("ISSUER_PUBLIC_KEY", &issuer.public_key());
     test.write(
         "nats.conf",
@@ -187,11 +199,55 @@ async fn nats_checks_its_clients_while_any_node_runs() -> Result<()> {
         let response = ask_nats(nats, login, commands).await?;
         assert!(response.contains(expected), "{commands}: {response}");
     }
+    a_wide_rule_allows_mqtt_with_qos_and_nothing_of_nats_itself(mqtt).await?;
+    a_response_needs_a_rule(nats).await?;
     test.cluster.node_mut(1)?.kill().await?;
     logins_work().await?;
+    logins_wait_while_the_node_is_overloaded(nats, &slow_users).await?;
     test.stop_nodes().await?;
     assert!(!publish(mqtt, ADA, "other").await?);
     test.passed()
+}
+
+async fn a_wide_rule_allows_mqtt_with_qos_and_nothing_of_nats_itself(mqtt: SocketAddr) -> Result<()> {
+    let token = hs256_token(&json!({"acl": [
+        {"permission": "deny", "action": "all", "topic": "secret/#"},
+        {"permission": "allow", "action": "all", "topic": "#"},
+    ]}));
+    let subscribe = async |login: Login<'_>, filter: &str, options: &str| {
+        let subscriber = Subscriber::start_with(mqtt, login, filter, options).await?;
+        subscriber.with_context(|| format!("cannot subscribe to {filter}"))
+    };
+    let mut entitled = subscribe(SUPERUSER, "secret/#", "").await?;
+    let mut wide = subscribe(("joe", &token), "open", "-t $MQTT/# -t $MQTT/+/+").await?;
+    for topic in ["secret/a", "open"] {
+        assert!(publish_with(mqtt, SUPERUSER, topic, "-q 1").await?);
+    }
+    assert_eq!(
+        [entitled.next_topic().await?, wide.next_topic().await?],
+        ["secret/a", "open"]
+    );
+    Ok(())
+}
+
+/// The client sends itself a request, and answers it.
+async fn a_response_needs_a_rule(nats: SocketAddr) -> Result<()> {
+    for (topics, is_allowed) in [(json!(["service"]), false), (json!(["service", "$response"]), true)] {
+        let token = hs256_token(&json!({"acl": {"all": topics}}));
+        let commands = "SUB service 1\r\nPUB service _INBOX.1 0\r\n\r\nPUB _INBOX.1 0\r\n\r\n";
+        let responses = ask_nats(nats, ("joe", &token), commands).await?;
+        assert!(
+            responses.contains("MSG service") && responses.contains("Violation") != is_allowed,
+            "{responses}"
+        );
+    }
+    Ok(())
+}
+
+async fn logins_wait_while_the_node_is_overloaded(nats: SocketAddr, names: &[&str]) -> Result<()> {
+    let responses = try_join_all(names.iter().map(|name| ask_nats(nats, (name, "pw"), ""))).await?;
+    assert_eq!(responses, vec!["PONG"; names.len()]);
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

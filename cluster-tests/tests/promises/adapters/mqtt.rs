@@ -43,7 +43,12 @@ fn client(
 
 /// Returns whether the login was accepted. MQTT 3 does not report a refused message.
 pub(super) async fn publish(broker: SocketAddr, login: Login<'_>, topic: &str) -> Result<bool> {
-    let output = run(client("mosquitto_pub", broker, login, topic, "")?.args(["-m", "x"])).await?;
+    publish_with(broker, login, topic, "").await
+}
+
+/// `options` are further arguments of `mosquitto_pub`.
+pub(super) async fn publish_with(broker: SocketAddr, login: Login<'_>, topic: &str, options: &str) -> Result<bool> {
+    let output = run(client("mosquitto_pub", broker, login, topic, options)?.args(["-m", "x"])).await?;
     Ok(String::from_utf8_lossy(&output.stdout).contains("received CONNACK (0)"))
 }
 
@@ -84,7 +89,8 @@ impl Subscriber {
         let code = subscriber
             .text_after(&["Subscribed (mid: 1): ", "sending CONNECT"])
             .await?;
-        Ok(matches!(code.as_deref(), Some("0" | "1")).then_some(subscriber))
+        let first = code.as_deref().and_then(|codes| codes.split(',').next());
+        Ok(matches!(first, Some("0" | "1")).then_some(subscriber))
     }
 
     pub(super) async fn next_topic(&mut self) -> Result<String> {
