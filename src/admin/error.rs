@@ -190,7 +190,7 @@ impl From<HashError> for AdminError {
     fn from(error: HashError) -> Self {
         let why = error.to_string();
         match error {
-            HashError::Overloaded => Self::unavailable(UnavailableReason::Overloaded, why),
+            HashError::Overloaded | HashError::TimedOut => Self::unavailable(UnavailableReason::Overloaded, why),
             HashError::Stopped => Self::unavailable(UnavailableReason::NotReady, why),
             HashError::TooLong { .. } | HashError::Prohibited(_) => Self::invalid("password", why),
             HashError::TooLarge { .. } => Self::invalid("algorithm", why),

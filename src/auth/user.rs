@@ -109,6 +109,11 @@ impl UserRecord {
 /// The port to the users, which are held in memory. Never blocks.
 pub trait UserDirectory: Send + Sync {
     fn user(&self, chain: &str, authenticator: &str, user_id: &str) -> Option<Arc<UserRecord>>;
+
+    /// The IDs of up to `count` users of an authenticator: an arbitrary choice, but the same on every node. Can take milliseconds.
+    fn sample(&self, _chain: &str, _authenticator: &str, _count: usize) -> Vec<String> {
+        Vec::new()
+    }
 }
 
 /// The port that replaces weak password hashes after a login.

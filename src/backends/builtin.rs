@@ -61,13 +61,13 @@ impl Builtin {
         Self {
             key: key.clone(),
             user_id_type: settings.user_id_type,
-            passwords: PasswordChecker::new(hashes, context),
+            passwords: PasswordChecker::with_owner(hashes, Some(key.clone()), context),
             context: context.clone(),
             opened: context.clock.now(),
         }
     }
 
-    /// Every denied login takes the same time (see [`super::timing`]), and a client learns why a user may not log in only if the
+    /// The time of a denial does not show whether the user exists (see [`super::timing`]), and a client learns why a user may not log in only if the
     /// password is right.
     async fn decide(&self, credentials: &Credentials) -> Result<Verdict, ProviderError> {
         let user_id = self.user_id_type.pick(credentials.names());

@@ -7,14 +7,36 @@ use std::time::Duration;
 
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
-use tokio::sync::OnceCell;
+use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::time::timeout_at;
 
-use crate::auth::{CacheTag, Clock, ClusterKey, KeyRing, ProviderError, SharedCache};
-use crate::hash;
+use crate::auth::{CacheTag, Clock, ClusterKey, KeyRing, SharedCache};
+use crate::hash::{self, HashError};
 
 /// How long a wrong password is remembered.
 const RECENT_TTL: Duration = Duration::from_secs(60);
 const MAX_RECENT: usize = 100_000;
+
+/// A check whose hash is not computed yet. Equal checks wait until it is completed or dropped.
+pub(super) struct PendingCheck {
+    cache: Arc<CredentialCache>,
+    tag: CacheTag,
+    result: OwnedMutexGuard<Option<bool>>,
+}
+
+impl PendingCheck {
+    /// To be called when the hash ends, also if its login has timed out, so that the retry needs no hash.
+    pub(super) fn complete(mut self, is_correct: bool) {
+        *self.result = Some(is_correct);
+        if is_correct {
+            // 90 to 110 %, so that the entries of a fleet do not expire together.
+            let [random, ..] = self.tag;
+            let ttl = self.cache.ttl.mul_f64(0.9 + 0.2 * f64::from(random) / 255.0);
+            let now = self.cache.clock.now();
+            self.cache.verified.insert(self.tag, (), now.plus(ttl), now);
+        }
+    }
+}
 
 /// The results of slow password checks.
 pub struct CredentialCache {
@@ -22,8 +44,8 @@ pub struct CredentialCache {
     pub verified: SharedCache<()>,
     /// Whether this node exchanges `verified` with the others.
     pub is_shared: bool,
-    /// Checks of this node that are in progress or have just ended.
-    recent: SharedCache<Arc<OnceCell<bool>>>,
+    /// Checks of this node that have just ended, or are in progress and hold their lock.
+    recent: SharedCache<Arc<Mutex<Option<bool>>>>,
     ttl: Duration,
     keys: Arc<dyn KeyRing>,
     clock: Arc<dyn Clock>,
@@ -44,17 +66,17 @@ impl CredentialCache {
     /// Returns whether the password matches the stored hash. Runs `hash` only if that is not known.
     ///
     /// Wrong passwords are remembered for each `user`. Unknown users share a dummy hash, so they would otherwise be denied faster than others.
-    pub(super) async fn check(
-        &self,
+    pub(super) async fn check<F: Future<Output = Result<bool, HashError>>>(
+        self: &Arc<Self>,
         user: [&[u8]; 2],
         stored: &str,
         password: &[u8],
-        hash: impl Future<Output = Result<bool, ProviderError>>,
-    ) -> Result<bool, ProviderError> {
+        hash: impl FnOnce(Option<PendingCheck>) -> F,
+    ) -> Result<bool, HashError> {
         let keys = self.keys.shared_keys().filter(|_| !self.ttl.is_zero());
         let tag_of = |parts: &[&[u8]]| tag(&keys.as_ref()?.cache, parts);
         let Some(tag) = tag_of(&[stored.as_bytes(), password]) else {
-            return hash.await;
+            return hash(None).await;
         };
         let now = self.clock.now();
         if self.verified.get(&tag, now).is_some() {
@@ -65,18 +87,18 @@ impl CredentialCache {
         let result = self
             .recent
             .get_or_insert(attempt, Arc::default(), now.plus(RECENT_TTL.min(self.ttl)), now);
-        // If this login fails or is cancelled, the next one that waits runs its own hash.
-        let result = result.get_or_try_init(|| async {
-            let is_correct = hash.await?;
-            if is_correct {
-                // 90 to 110 %, so that the entries of a fleet do not expire together.
-                let [random, ..] = tag;
-                let ttl = self.ttl.mul_f64(0.9 + 0.2 * f64::from(random) / 255.0);
-                self.verified.insert(tag, (), now.plus(ttl), now);
-            }
-            Ok(is_correct)
-        });
-        result.await.copied()
+        // If a login ends before its hash has started, the next one that waits runs its own hash.
+        let result = match hash::deadline() {
+            Some(deadline) => timeout_at(deadline, result.lock_owned())
+                .await
+                .map_err(|_| HashError::TimedOut)?,
+            None => result.lock_owned().await,
+        };
+        if let Some(is_correct) = *result {
+            return Ok(is_correct);
+        }
+        let cache = Arc::clone(self);
+        hash(Some(PendingCheck { cache, tag, result })).await
     }
 }
 
@@ -96,7 +118,7 @@ mod tests {
     use futures_util::future::{join, join_all};
 
     use super::*;
-    use crate::auth::{Reason, SharedKeys, TestClock};
+    use crate::auth::{SharedKeys, TestClock};
 
     const ANN: [&[u8]; 2] = [b"built-in", b"ann"];
 
@@ -114,7 +136,7 @@ mod tests {
 
     /// A cache in front of a hash function that returns its input.
     struct CountingCache {
-        cache: CredentialCache,
+        cache: Arc<CredentialCache>,
         clock: Arc<TestClock>,
         hashes: Cell<usize>,
     }
@@ -129,16 +151,19 @@ mod tests {
                 Arc::new(TestClock::default()),
             );
             Self {
-                cache: CredentialCache::new(&settings, Arc::new(FixedKeys), clock.clone()),
+                cache: Arc::new(CredentialCache::new(&settings, Arc::new(FixedKeys), clock.clone())),
                 clock,
                 hashes: Cell::new(0),
             }
         }
 
         async fn check(&self, stored: &str, password: &str) {
-            let hash = async {
+            let hash = |pending: Option<PendingCheck>| async move {
                 tokio::task::yield_now().await;
                 self.hashes.set(self.hashes.get() + 1);
+                if let Some(pending) = pending {
+                    pending.complete(stored == password);
+                }
                 Ok(stored == password)
             };
             assert_eq!(
@@ -174,11 +199,28 @@ mod tests {
     #[tokio::test]
     async fn the_error_of_one_login_does_not_reach_those_waiting_for_its_hash() {
         let cache = CountingCache::new(1000);
-        let late = async {
+        let refused = |pending: Option<PendingCheck>| async move {
             tokio::task::yield_now().await;
-            Err(ProviderError::new(Reason::Overloaded, ""))
+            drop(pending);
+            Err(HashError::Overloaded)
         };
-        let (first, ()) = join(cache.cache.check(ANN, "a", b"a", late), cache.check("a", "a")).await;
+        let (first, ()) = join(cache.cache.check(ANN, "a", b"a", refused), cache.check("a", "a")).await;
         assert!(first.is_err());
+    }
+
+    #[tokio::test]
+    async fn a_retry_waits_for_the_hash_of_a_login_that_has_timed_out() {
+        let (cache, running) = (CountingCache::new(1000), Cell::new(None::<PendingCheck>));
+        let slow = |pending: Option<PendingCheck>| {
+            running.set(pending);
+            std::future::ready(Err(HashError::TimedOut))
+        };
+        assert!(cache.cache.check(ANN, "a", b"a", slow).await.is_err());
+        let ends = async {
+            tokio::task::yield_now().await;
+            running.take().unwrap().complete(true);
+        };
+        join(cache.check("a", "a"), ends).await;
+        assert_eq!((cache.hashes.get(), cache.cache.verified.count()), (0, 1));
     }
 }

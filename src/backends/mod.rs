@@ -55,4 +55,5 @@ pub use self::reconcile::Reconciler;
 pub use self::scram::rewrite_scram_message;
 pub use self::secrets::{named_secrets, names_a_secret};
 pub use self::settings::Settings;
+pub use self::timing::with_dummy_hash;
 pub use crate::fields::Violation;

@@ -6,9 +6,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::backend::Context;
-use super::credential_cache::CredentialCache;
+use super::credential_cache::{CredentialCache, PendingCheck};
 use super::timing::DummyHashes;
-use crate::auth::{Clock, LoginTrace, Phase, ProviderError, Reason, Rejection};
+use crate::auth::{AuthenticatorKey, LoginTrace, Phase, ProviderError, Reason, Rejection};
 use crate::fields::{KEEPS_SECRETS, marked};
 use crate::hash::{self, Algorithm, HashError, Hasher, PasswordCheck, SaltedDigest, StoredHash};
 
@@ -60,26 +60,74 @@ pub(super) struct PasswordAttempt<'a> {
     pub(super) trace: &'a LoginTrace,
 }
 
-/// Checks the passwords of one authenticator.
-pub(super) struct PasswordChecker {
+/// Computes the hashes of one authenticator, unless the credential cache knows the result.
+#[derive(Clone)]
+pub(super) struct CachingHasher {
     /// Separates its dummy hashes from those of other authenticators in the cache.
     id: uuid::Uuid,
     cache: Arc<CredentialCache>,
-    settings: HashSettings,
-    dummies: DummyHashes,
     hasher: Hasher,
-    clock: Arc<dyn Clock>,
 }
 
-impl PasswordChecker {
-    pub(super) fn new(settings: HashSettings, context: &Context) -> Self {
+impl CachingHasher {
+    pub(super) fn new(context: &Context) -> Self {
         Self {
             id: uuid::Uuid::new_v4(),
             cache: Arc::clone(&context.credential_cache),
-            dummies: DummyHashes::new(&settings.password_hash_algorithm),
-            settings,
             hasher: context.hasher.clone(),
-            clock: Arc::clone(&context.clock),
+        }
+    }
+
+    /// `encoded` is the hash as text.
+    pub(super) async fn check(
+        &self,
+        stored: &StoredHash,
+        encoded: &str,
+        attempt: PasswordAttempt<'_>,
+    ) -> Result<bool, ProviderError> {
+        let PasswordAttempt { user, password, trace } = attempt;
+        let hash = |pending: Option<PendingCheck>| async move {
+            let report = move |is_correct: bool| {
+                if let Some(pending) = pending {
+                    pending.complete(is_correct);
+                }
+            };
+            let hashing = trace.time(Phase::Hashing);
+            let PasswordCheck { is_correct, waited } = self.hasher.verify_and_report(stored, password, report).await?;
+            hashing.end_with_queue(waited);
+            Ok::<_, HashError>(is_correct)
+        };
+        // An explanation changes nothing, and shows what the hash costs.
+        let checked = if stored.is_cheap() || trace.is_recording() {
+            hash(None).await
+        } else {
+            Box::pin(self.cache.check([self.id.as_bytes(), user], encoded, password, hash)).await
+        };
+        checked.map_err(provider_error)
+    }
+}
+
+/// Checks the passwords of one authenticator.
+pub(super) struct PasswordChecker {
+    settings: HashSettings,
+    hasher: CachingHasher,
+    dummies: Arc<DummyHashes>,
+}
+
+impl PasswordChecker {
+    /// For the users of another system.
+    pub(super) fn new(settings: HashSettings, context: &Context) -> Self {
+        Self::with_owner(settings, None, context)
+    }
+
+    /// `owner` is the authenticator, if the cluster stores its users.
+    pub(super) fn with_owner(settings: HashSettings, owner: Option<AuthenticatorKey>, context: &Context) -> Self {
+        let hasher = CachingHasher::new(context);
+        let dummies = DummyHashes::new(&settings.password_hash_algorithm, owner, hasher.clone(), context);
+        Self {
+            settings,
+            hasher,
+            dummies: Arc::new(dummies),
         }
     }
 
@@ -95,42 +143,19 @@ impl PasswordChecker {
         encoded: &str,
         attempt: PasswordAttempt<'_>,
     ) -> Result<bool, ProviderError> {
-        let is_correct = self.check(stored, encoded, attempt).await?;
-        self.dummies.note(stored, self.clock.instant());
+        let is_correct = self.hasher.check(stored, encoded, attempt).await?;
+        self.dummies.note(attempt.user, stored);
         Ok(is_correct)
     }
 
-    /// Hashes as much as every denied login does, less what `verify` has done for `stored` (see [`super::timing`]).
+    /// To be called if this authenticator does not allow the login. `stored` is the hash that `verify` has checked, if the user has one.
+    /// If the chain denies the login too, it then costs as much as any other (see [`super::timing`]).
     pub(super) async fn dummy_verify(
         &self,
         stored: Option<&StoredHash>,
         attempt: PasswordAttempt<'_>,
     ) -> Result<(), ProviderError> {
-        for (number, dummy) in self.dummies.besides(stored, self.clock.instant()).iter().enumerate() {
-            self.check(dummy, &format!("dummy {number}"), attempt).await?;
-        }
-        Ok(())
-    }
-
-    async fn check(
-        &self,
-        stored: &StoredHash,
-        encoded: &str,
-        attempt: PasswordAttempt<'_>,
-    ) -> Result<bool, ProviderError> {
-        let PasswordAttempt { user, password, trace } = attempt;
-        let hash = async {
-            let hashing = trace.time(Phase::Hashing);
-            let verified = self.hasher.verify(stored, password).await;
-            let PasswordCheck { is_correct, waited } = verified.map_err(provider_error)?;
-            hashing.end_with_queue(waited);
-            Ok(is_correct)
-        };
-        // An explanation changes nothing, and shows what the hash costs.
-        if stored.is_cheap() || trace.is_recording() {
-            return hash.await;
-        }
-        Box::pin(self.cache.check([self.id.as_bytes(), user], encoded, password, hash)).await
+        self.dummies.request(stored, attempt).await
     }
 
     /// Whether a new hash of the same password would be stronger.
@@ -159,7 +184,7 @@ impl PasswordChecker {
 
 fn provider_error(error: HashError) -> ProviderError {
     let reason = match error {
-        HashError::Overloaded => Reason::Overloaded,
+        HashError::Overloaded | HashError::TimedOut => Reason::Overloaded,
         HashError::Unusable(_) => Reason::BackendBadResponse,
         HashError::TooLarge { .. }
         | HashError::TooLong { .. }

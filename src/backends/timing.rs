@@ -1,154 +1,356 @@
-//! Gives all denied logins the same hashing work, so that their duration does not show which users exist.
+//! Hides in the duration of a denied login whether its user exists.
 //!
-//! Each stored hash keeps the algorithm that made it, so the users of one authenticator can have hashes of different cost. Every denied
-//! login therefore computes one hash of each slow kind in use: the one of the current algorithm, and those that recent logins had. With
-//! several kinds, denied logins are slower. That ends after a migration: logins replace old hashes, and a kind is forgotten after a day
-//! without any.
+//! An allowed login computes only its own hash. A denied one costs one slow hash in all: its own, or a dummy at the end of the chain.
 //!
-//! So an unknown user, a wrong password, a disabled or expired user, and a hash that is too weak take the same time. Fast digests count as
-//! no work.
+//! Stored hashes keep the algorithm that made them, so users differ in cost. An unknown name costs as much as one real user, whom a keyed
+//! hash of the name picks from a sample. So each cost is as frequent among unknown names as among users, a name keeps its cost, and one
+//! expensive record affects only its share of the names. Fast digests count as no work: with those, a denial computes the algorithm of new
+//! passwords.
 //!
-//! Limits: the first denied login with a new kind takes longer. Only [`MAX_RECENT`] recent kinds are remembered. Allowed logins compute
-//! only their own hash. The time in the queue differs. An unknown user continues with the next authenticator of the chain, and takes the
-//! time of that one, too.
+//! Limits: other systems cannot list their users, so their sample holds the users that this node has seen in the last day. An unknown
+//! user also takes the time of the later authenticators of the chain.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crate::auth::Instant;
-use crate::hash::{Algorithm, StoredHash};
+use tokio::task::spawn_blocking;
 
-/// Kinds besides that of the current algorithm. Each makes denied logins slower.
-const MAX_RECENT: usize = 2;
+use super::backend::Context;
+use super::passwords::{CachingHasher, PasswordAttempt};
+use crate::auth::{
+    AuthenticatorKey, Clock, Credentials, Decision, Instant, KeyRing, LoginOutcome, LoginTrace, ProviderError, Reason,
+    StepVerdict, UserDirectory,
+};
+use crate::hash::{self, Algorithm, StoredHash};
+
+/// Users in the sample of one authenticator.
+const SAMPLE_SIZE: usize = 256;
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
+/// A sample of stored users is kept this many times as long as it took to read, but at most for [`MAX_SAMPLE_AGE`].
+const SAMPLE_AGE_FACTOR: u32 = 100;
+const MAX_SAMPLE_AGE: Duration = Duration::from_secs(60);
+
+tokio::task_local! {
+    static PLAN: RefCell<DummyPlan>;
+}
+
+/// Waits for the decision of a chain. If that is a denial without a slow hash, computes a dummy hash.
+pub async fn with_dummy_hash(
+    credentials: &Credentials,
+    clock: &dyn Clock,
+    decision: impl Future<Output = Decision>,
+) -> Decision {
+    let with_plan = async { (decision.await, PLAN.with(RefCell::take)) };
+    let (mut decision, plan) = PLAN.scope(RefCell::default(), with_plan).await;
+    let is_denied = matches!(decision.outcome, LoginOutcome::Deny(reason) if !reason.is_failure());
+    let password = credentials.password.as_ref();
+    let Some(password) = password.filter(|_| is_denied && !plan.asked.is_empty()) else {
+        return decision;
+    };
+    let started = clock.instant();
+    let hashed = Box::pin(plan.run(password.expose(), &credentials.trace)).await;
+    // The hash counts for the first authenticator that could have known the user, and fails as that of a real user would.
+    let mut steps = decision.steps.iter_mut();
+    let Some(step) = steps.find(|step| step.reason.map(Reason::coarse) == Some(Reason::BadUsernameOrPassword)) else {
+        return decision;
+    };
+    let (_, times) = credentials.trace.finish_step(String::new());
+    step.took += clock.instant().since(started);
+    step.times.queued += times.queued;
+    step.times.hashing += times.hashing;
+    if let Err(error) = hashed {
+        (step.verdict, step.reason, step.detail) = (StepVerdict::Failed, Some(error.reason), error.detail);
+        decision.authenticator.clone_from(&step.authenticator);
+        decision.outcome = LoginOutcome::Deny(error.reason);
+    }
+    decision
+}
+
+/// What the password authenticators of a chain have done for one login.
+#[derive(Default)]
+struct DummyPlan {
+    /// Those that have not allowed it, in order.
+    asked: Vec<Arc<DummyHashes>>,
+    /// The name that the first one has looked up, and the time that it had for a hash.
+    user: Vec<u8>,
+    time_limit: Option<Duration>,
+    knows_user: bool,
+    has_slow_hash: bool,
+}
+
+impl DummyPlan {
+    fn add(&mut self, dummies: &Arc<DummyHashes>, stored: Option<&StoredHash>, user: &[u8]) {
+        if self.asked.is_empty() {
+            self.user = user.to_vec();
+            self.time_limit = hash::deadline().map(|end| end.saturating_duration_since(tokio::time::Instant::now()));
+        }
+        self.asked.push(Arc::clone(dummies));
+        self.knows_user |= stored.is_some();
+        self.has_slow_hash |= stored.is_some_and(|own| !own.is_cheap());
+    }
+
+    async fn run(self, password: &[u8], trace: &LoginTrace) -> Result<(), ProviderError> {
+        // Also without a dummy, because this takes time too.
+        for dummies in &self.asked {
+            dummies.read_sample().await;
+        }
+        let (Some(first), Some(dummy)) = (self.asked.first(), self.dummy()) else {
+            return Ok(());
+        };
+        let user = &self.user;
+        let check = first
+            .hasher
+            .check(&dummy, "dummy", PasswordAttempt { user, password, trace });
+        let checked = match self.time_limit {
+            Some(limit) => hash::with_deadline(tokio::time::Instant::now() + limit, check).await,
+            None => check.await,
+        };
+        checked.map(drop)
+    }
+
+    /// The slow hash that the login still needs.
+    fn dummy(&self) -> Option<StoredHash> {
+        if self.has_slow_hash {
+            return None;
+        }
+        let seed = self.asked.first()?.seed(&self.user);
+        let models = self.asked.iter().zip(1..).filter(|_| !self.knows_user);
+        let models = models.filter_map(|(dummies, reached)| Some((dummies.model(seed)?, reached)));
+        let reached = match models.max_by_key(|((score, _), _)| *score) {
+            Some(((_, dummy), _)) if !dummy.is_cheap() => return Some(dummy),
+            // A login of that user would have ended at its authenticator.
+            Some((_, reached)) => reached,
+            None => self.asked.len(),
+        };
+        let mut current = self.asked.iter().take(reached).map(|dummies| &dummies.current);
+        current.find(|dummy| !dummy.is_cheap()).cloned()
+    }
+}
 
 /// The dummy hashes of one authenticator on this node.
 pub(super) struct DummyHashes {
+    /// By the algorithm of new passwords.
     current: StoredHash,
-    recent: Mutex<Vec<RecentKind>>,
+    /// By the digest of the user's ID.
+    sample: Mutex<HashMap<u64, SampledUser>>,
+    /// The authenticator, if the cluster stores its users.
+    owner: Option<AuthenticatorKey>,
+    /// When the stored users were last read, and how long that sample is kept.
+    last_read: tokio::sync::Mutex<Option<(Instant, Duration)>>,
+    hasher: CachingHasher,
+    users: Arc<dyn UserDirectory>,
+    keys: Arc<dyn KeyRing>,
+    clock: Arc<dyn Clock>,
 }
 
-/// A kind of slow hash, and when a login last had one.
-struct RecentKind {
+struct SampledUser {
     dummy: StoredHash,
-    last_seen: Instant,
+    seen: Instant,
 }
 
 impl DummyHashes {
-    pub(super) fn new(algorithm: &Algorithm) -> Self {
+    pub(super) fn new(
+        algorithm: &Algorithm,
+        owner: Option<AuthenticatorKey>,
+        hasher: CachingHasher,
+        context: &Context,
+    ) -> Self {
         Self {
             current: algorithm.dummy(),
-            recent: Mutex::default(),
+            sample: Mutex::default(),
+            owner,
+            last_read: tokio::sync::Mutex::default(),
+            hasher,
+            users: Arc::clone(&context.users),
+            keys: Arc::clone(&context.keys),
+            clock: Arc::clone(&context.clock),
         }
     }
 
-    /// Remembers the kind of a hash that a login has computed.
-    pub(super) fn note(&self, stored: &StoredHash, now: Instant) {
-        let dummy = stored.dummy();
-        if stored.is_cheap() || dummy == self.current {
+    /// Records that a login has checked the hash of this user.
+    pub(super) fn note(&self, user: &[u8], stored: &StoredHash) {
+        if !stored.is_cheap() {
+            // Only a chain has a plan.
+            let _ = PLAN.try_with(|plan| plan.borrow_mut().has_slow_hash = true);
+        }
+        if self.owner.is_some() {
             return;
         }
-        let mut recent = self.recent();
-        recent.retain(|kind| kind.dummy != dummy);
-        recent.push(RecentKind { dummy, last_seen: now });
-        let surplus = recent.len().saturating_sub(MAX_RECENT);
-        recent.drain(..surplus);
+        let (dummy, seen, mut sample) = (stored.dummy(), self.clock.instant(), self.sample());
+        sample.insert(digest(user), SampledUser { dummy, seen });
+        if sample.len() > 2 * SAMPLE_SIZE {
+            let mut users: Vec<_> = sample.drain().collect();
+            users.select_nth_unstable_by_key(SAMPLE_SIZE, |(_, user)| std::cmp::Reverse(user.seen));
+            sample.extend(users.into_iter().take(SAMPLE_SIZE));
+        }
     }
 
-    /// The hashes that a denied login must compute besides its own. `None`: the user does not exist.
-    pub(super) fn besides(&self, stored: Option<&StoredHash>, now: Instant) -> Vec<StoredHash> {
-        let own = stored.map(StoredHash::dummy);
-        let recent = self.recent();
-        let recent = recent.iter().filter(|kind| now.since(kind.last_seen) < FORGOTTEN_AFTER);
-        std::iter::once(&self.current)
-            .chain(recent.map(|kind| &kind.dummy))
-            .filter(|dummy| own.as_ref().is_none_or(|own| own != *dummy && !dummy.is_cheap()))
-            .cloned()
-            .collect()
+    /// Leaves the dummy hash to [`with_dummy_hash`]. Outside of a chain, computes it at once.
+    pub(super) async fn request(
+        self: &Arc<Self>,
+        stored: Option<&StoredHash>,
+        attempt: PasswordAttempt<'_>,
+    ) -> Result<(), ProviderError> {
+        if PLAN
+            .try_with(|plan| plan.borrow_mut().add(self, stored, attempt.user))
+            .is_ok()
+        {
+            return Ok(());
+        }
+        let mut plan = DummyPlan::default();
+        plan.add(self, stored, attempt.user);
+        Box::pin(plan.run(attempt.password, attempt.trace)).await
     }
 
-    fn recent(&self) -> MutexGuard<'_, Vec<RecentKind>> {
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+    /// The same on all nodes, and unknown to clients.
+    fn seed(&self, user: &[u8]) -> u64 {
+        let keys = self.keys.shared_keys();
+        keys.map_or_else(
+            || digest(user),
+            |keys| digest(keys.decoy.derive(b"dummy hashes").derive(user).expose()),
+        )
     }
+
+    /// The score and the dummy of the user whom a name imitates. With the highest score (rendezvous hashing), a name keeps its user
+    /// while others come and go.
+    fn model(&self, seed: u64) -> Option<(u64, StoredHash)> {
+        let (now, sample) = (self.clock.instant(), self.sample());
+        let users = sample.iter().filter(|(_, user)| now.since(user.seen) < FORGOTTEN_AFTER);
+        let scores = users.map(|(id, user)| (digest((seed, id)), user));
+        let (score, user) = scores.max_by_key(|(score, _)| *score)?;
+        Some((score, user.dummy.clone()))
+    }
+
+    /// Renews the sample from the stored users, if it is old.
+    async fn read_sample(&self) {
+        let Some(AuthenticatorKey { chain, id }) = self.owner.clone() else {
+            return;
+        };
+        let mut last_read = self.last_read.lock().await;
+        let seen = self.clock.instant();
+        if last_read.is_some_and(|(read, kept_for)| seen.since(read) < kept_for) {
+            return;
+        }
+        let users = Arc::clone(&self.users);
+        let read = spawn_blocking(move || {
+            let read_user = |user_id: String| {
+                let stored = StoredHash::parse(users.user(&chain, &id, &user_id)?.password.expose()).ok()?;
+                let dummy = stored.dummy();
+                Some((digest(user_id), SampledUser { dummy, seen }))
+            };
+            let user_ids = users.sample(&chain, &id, SAMPLE_SIZE);
+            user_ids.into_iter().filter_map(read_user).collect::<HashMap<_, _>>()
+        });
+        if let Ok(sample) = read.await {
+            *self.sample() = sample;
+        }
+        let took = self.clock.instant().since(seen);
+        *last_read = Some((seen, MAX_SAMPLE_AGE.min(took * SAMPLE_AGE_FACTOR)));
+    }
+
+    fn sample(&self) -> MutexGuard<'_, HashMap<u64, SampledUser>> {
+        self.sample.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The same in every process.
+fn digest(value: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
+    use std::path::Path;
 
     use serde_json::{Value, json};
 
-    use super::{Algorithm, DummyHashes, StoredHash};
-    use crate::auth::{Clock as _, TestClock};
+    use super::*;
+    use crate::auth::TestClock;
+    use crate::backends::testing::context;
+
+    const NAMES: u32 = 1000;
 
     fn kind(json: &Value) -> StoredHash {
         Algorithm::parse(json).unwrap().dummy()
     }
 
-    fn argon2id(iterations: u32) -> StoredHash {
-        kind(&json!({"name": "argon2id", "memory_kib": 8, "iterations": iterations}))
+    fn bcrypt(cost: u32) -> Value {
+        json!({"name": "bcrypt", "salt_rounds": cost})
     }
 
-    fn hashes(dummies: &DummyHashes, record: Option<&StoredHash>, clock: &TestClock) -> Vec<StoredHash> {
-        // A login has computed its own hash already.
-        let mut hashes: Vec<_> = record.into_iter().filter(|own| !own.is_cheap()).cloned().collect();
-        hashes.extend(dummies.besides(record, clock.instant()));
-        hashes
-    }
-
-    fn same(one: &[StoredHash], other: &[StoredHash]) -> bool {
-        one.len() == other.len() && one.iter().all(|kind| other.contains(kind))
-    }
-
-    #[test]
-    fn all_denied_logins_compute_the_same_hashes() {
-        let bcrypt = json!({"name": "bcrypt", "salt_rounds": 4});
-        let dummies = DummyHashes::new(&Algorithm::parse(&bcrypt).unwrap());
-        let clock = TestClock::at(1000);
-        for met in [argon2id(1), argon2id(2), kind(&json!("sha256"))] {
-            dummies.note(&met, clock.instant());
+    /// An authenticator that has seen so many users of each kind.
+    fn seen(current: &Value, users: &[(u32, Value)], clock: &Arc<TestClock>) -> Arc<DummyHashes> {
+        let (algorithm, context) = (Algorithm::parse(current).unwrap(), context(clock, Path::new("")));
+        let dummies = DummyHashes::new(&algorithm, None, CachingHasher::new(&context), &context);
+        for (count, json) in users {
+            (0..*count).for_each(|number| dummies.note(format!("{json}{number}").as_bytes(), &kind(json)));
         }
-        let unknown = hashes(&dummies, None, &clock);
-        assert!(same(&unknown, &[kind(&bcrypt), argon2id(1), argon2id(2)]));
-        for known in [argon2id(1), argon2id(2), kind(&bcrypt), kind(&json!("sha256"))] {
-            assert!(same(&hashes(&dummies, Some(&known), &clock), &unknown));
+        Arc::new(dummies)
+    }
+
+    fn dummy(chain: &[&Arc<DummyHashes>], own: Option<&StoredHash>, name: u32) -> Option<StoredHash> {
+        let mut plan = DummyPlan::default();
+        for dummies in chain {
+            plan.add(dummies, own, &name.to_le_bytes());
+        }
+        plan.dummy()
+    }
+
+    /// How many unknown names cost as much as this kind.
+    fn share(chain: &[&Arc<DummyHashes>], json: &Value) -> usize {
+        let expected = Some(kind(json));
+        (0..NAMES).filter(|name| dummy(chain, None, *name) == expected).count()
+    }
+
+    #[test]
+    fn each_cost_is_as_frequent_among_unknown_names_as_among_the_users_of_the_chain() {
+        let clock = Arc::new(TestClock::at(1000));
+        let first = seen(
+            &bcrypt(4),
+            &[(10, bcrypt(4)), (20, json!("sha256")), (1, bcrypt(14))],
+            &clock,
+        );
+        let second = seen(&bcrypt(4), &[(19, bcrypt(5))], &clock);
+        for (cost, expected) in [(4, 530..670), (5, 310..450), (14, 5..45)] {
+            let share = share(&[&first, &second], &bcrypt(cost));
+            assert!(expected.contains(&share), "{cost}: {share}");
         }
     }
 
     #[test]
-    fn slow_old_hashes_count_although_the_current_algorithm_is_fast() {
-        let dummies = DummyHashes::new(&Algorithm::parse(&json!("sha256")).unwrap());
-        let clock = TestClock::at(1000);
-        dummies.note(&argon2id(1), clock.instant());
-        let upgraded = kind(&json!("sha256"));
-        assert!(hashes(&dummies, None, &clock).contains(&argon2id(1)));
-        assert!(same(&hashes(&dummies, Some(&upgraded), &clock), &[argon2id(1)]));
-        assert!(same(&hashes(&dummies, Some(&argon2id(1)), &clock), &[argon2id(1)]));
+    fn a_user_needs_a_dummy_only_if_its_own_hash_is_fast() {
+        let dummies = seen(&bcrypt(4), &[(1, bcrypt(14))], &Arc::new(TestClock::at(1000)));
+        assert!(dummy(&[&dummies], Some(&kind(&bcrypt(5))), 0).is_none());
+        assert!(dummy(&[&dummies], Some(&kind(&json!("sha256"))), 0) == Some(kind(&bcrypt(4))));
     }
 
     #[test]
-    fn a_kind_is_forgotten_after_a_day() {
-        let dummies = DummyHashes::new(&Algorithm::parse(&json!("sha256")).unwrap());
-        let clock = TestClock::at(1000);
-        let hours = |hours: u64| clock.advance(Duration::from_secs(hours * 3600));
-        dummies.note(&argon2id(1), clock.instant());
-        dummies.note(&argon2id(2), clock.instant());
-        hours(20);
-        dummies.note(&argon2id(2), clock.instant());
-        hours(20);
-        assert!(!hashes(&dummies, None, &clock).contains(&argon2id(1)));
-        assert!(hashes(&dummies, None, &clock).contains(&argon2id(2)));
+    fn a_new_user_changes_the_cost_of_few_names() {
+        let dummies = seen(
+            &bcrypt(4),
+            &[(20, bcrypt(4)), (20, bcrypt(5))],
+            &Arc::new(TestClock::at(1000)),
+        );
+        let costs = || {
+            (0..NAMES)
+                .map(|name| dummy(&[&dummies], None, name))
+                .collect::<Vec<_>>()
+        };
+        let before = costs();
+        dummies.note(b"new", &kind(&bcrypt(5)));
+        assert!(before.iter().zip(&costs()).filter(|(old, new)| old != new).count() < 50);
     }
 
     #[test]
-    fn only_the_most_recent_kinds_are_remembered() {
-        let dummies = DummyHashes::new(&Algorithm::parse(&json!("sha256")).unwrap());
-        let clock = TestClock::at(1000);
-        for iterations in [1, 2, 1, 3] {
-            clock.advance(Duration::from_secs(1));
-            dummies.note(&argon2id(iterations), clock.instant());
-        }
-        let slow: Vec<_> = dummies.besides(Some(&kind(&json!("md5"))), clock.instant());
-        assert!(same(&slow, &[argon2id(1), argon2id(3)]));
+    fn the_sample_is_limited_and_forgets_users_after_a_day() {
+        let clock = Arc::new(TestClock::at(1000));
+        let dummies = seen(&bcrypt(4), &[(2000, bcrypt(5))], &clock);
+        assert!(dummies.sample().len() <= 2 * SAMPLE_SIZE);
+        assert!(dummy(&[&dummies], None, 0) == Some(kind(&bcrypt(5))));
+        clock.advance(FORGOTTEN_AFTER);
+        assert!(dummy(&[&dummies], None, 0) == Some(kind(&bcrypt(4))));
     }
 }

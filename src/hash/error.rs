@@ -6,6 +6,9 @@ pub enum HashError {
     /// The queue is full, or the hash would miss its deadline.
     #[error("too many passwords wait to be hashed")]
     Overloaded,
+    /// The hash has started, but did not end before its deadline.
+    #[error("timed out while hashing the password")]
+    TimedOut,
     /// The stored hash is malformed, unknown or too expensive to check.
     #[error("the stored hash cannot be used: {0}")]
     Unusable(String),

@@ -152,12 +152,28 @@ impl Hasher {
 
     /// Checks a password against a stored hash.
     pub async fn verify(&self, stored: &StoredHash, password: &[u8]) -> Result<PasswordCheck, HashError> {
+        self.verify_and_report(stored, password, |_| {}).await
+    }
+
+    /// Like [`Self::verify`]. `report` gets the result of a hash that has started, even if the caller no longer waits.
+    pub async fn verify_and_report(
+        &self,
+        stored: &StoredHash,
+        password: &[u8],
+        report: impl FnOnce(bool) + Send + 'static,
+    ) -> Result<PasswordCheck, HashError> {
+        let report = move |is_correct: &bool| report(*is_correct);
         let (is_correct, waited) = if stored.is_cheap() {
-            (stored.verify(password, &mut Vec::new())?, Duration::ZERO)
+            (
+                stored.verify(password, &mut Vec::new()).inspect(report)?,
+                Duration::ZERO,
+            )
         } else {
             let (stored, password) = (stored.clone(), Zeroizing::new(password.to_vec()));
-            self.run(stored.memory_kib(), move |memory| stored.verify(&password, memory))
-                .await?
+            self.run(stored.memory_kib(), move |memory| {
+                stored.verify(&password, memory).inspect(report)
+            })
+            .await?
         };
         Ok(PasswordCheck { is_correct, waited })
     }
@@ -188,12 +204,13 @@ impl Hasher {
         let result = match (permit, deadline) {
             (Err(error), _) => Err(error),
             (Ok(permit), None) => self.execute(kib, permit, None, hash).await,
+            (Ok(_), Some(deadline)) if deadline <= Instant::now() => Err(HashError::Overloaded),
             (Ok(permit), Some(deadline)) => {
                 let result = timeout_at(deadline, self.execute(kib, permit, Some(deadline), hash)).await;
-                result.unwrap_or(Err(HashError::Overloaded))
+                result.unwrap_or(Err(HashError::TimedOut))
             }
         };
-        if matches!(result, Err(HashError::Overloaded)) {
+        if matches!(result, Err(HashError::Overloaded | HashError::TimedOut)) {
             self.0.refused.fetch_add(1, Ordering::Relaxed);
         }
         Ok((result?, waited))

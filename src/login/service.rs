@@ -11,7 +11,7 @@ use crate::auth::{
     self, Access, Chain, ClientIdentity, ClientRules, Clock, Credentials, Decision, LoginMetrics, LoginOutcome,
     LoginResult, LoginStep, LoginTrace, NoAuthenticator, Permission, Reason,
 };
-use crate::backends::{Reconciler, Violation};
+use crate::backends::{Reconciler, Violation, with_dummy_hash};
 use crate::cluster::{Cluster, Freshness, ReadRequirement};
 use crate::hash::{self, Hasher};
 use crate::store::Store;
@@ -257,7 +257,7 @@ pub(super) async fn ask_chain(
     deadline: Instant,
 ) -> Decision {
     let decision = chain.decide(credentials, no_authenticator, clock, sleep_until(deadline));
-    hash::with_deadline(deadline, decision).await
+    hash::with_deadline(deadline, with_dummy_hash(credentials, clock, decision)).await
 }
 
 impl LoginResponse {

@@ -406,6 +406,13 @@ impl UserDirectory for Store {
             &mut user.password
         })
     }
+
+    fn sample(&self, chain: &str, authenticator: &str, count: usize) -> Vec<String> {
+        let owner = key::user(chain, authenticator, "");
+        let keys = self.inner.view.load_full().users.sample(&owner, count);
+        let names = keys.iter().filter_map(|key| key::name_after(key, &owner));
+        names.map(str::to_owned).collect()
+    }
 }
 
 impl KeyRing for Store {

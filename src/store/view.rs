@@ -302,6 +302,19 @@ impl UserIndex {
         counts.get(owner).copied().unwrap_or(0)
     }
 
+    /// The keys of up to `count` users of an authenticator. They depend only on which users exist.
+    pub(super) fn sample(&self, owner: &[u8], count: usize) -> Vec<Box<[u8]>> {
+        let keys_of = |shard: &Shard| {
+            let shard = shard.read().unwrap_or_else(PoisonError::into_inner);
+            let mut keys: Vec<_> = shard.keys().filter(|key| key.starts_with(owner)).cloned().collect();
+            drop(shard);
+            keys.sort_by_cached_key(|key| crc32fast::hash(key));
+            keys
+        };
+        let count = count.min(usize::try_from(self.count(owner)).unwrap_or(usize::MAX));
+        self.shards.iter().flat_map(keys_of).take(count).collect()
+    }
+
     pub(super) fn total(&self) -> u64 {
         let counts = self.counts.read().unwrap_or_else(PoisonError::into_inner);
         counts.values().sum()

@@ -1,7 +1,11 @@
 //! Verified passwords need no second hash, and never allow a login that the current user record denies.
 
 use anyhow::Result;
-use cluster_tests::calls::{create_scram_with_user, create_user, is_allowed, set_algorithm, status};
+use cluster_tests::calls::{
+    create_authenticator, create_scram_with_user, create_user, create_user_of, delete_authenticator, is_allowed,
+    set_algorithm, status,
+};
+use cluster_tests::token_fixtures::{hs256_authenticator, hs256_token};
 use cluster_tests::{Cluster, node_binary, wait_for};
 use futures_util::future::try_join_all;
 use serde_json::json;
@@ -70,5 +74,31 @@ async fn a_password_is_hashed_once_for_all_nodes_and_changes_apply_at_once() -> 
         .await?;
         assert_eq!(log_in(&cluster, 1, "ada", password).await?.0, expected, "{change}");
     }
+    only_a_denial_costs_a_dummy_hash(&cluster).await?;
     cluster.passed()
+}
+
+async fn only_a_denial_costs_a_dummy_hash(cluster: &Cluster) -> Result<()> {
+    let client = cluster.client(1).await?;
+    let slow = json!({"password_hash_algorithm": {"name": "bcrypt", "salt_rounds": 4}});
+    let second =
+        json!({"id": "second", "mechanism": "password_based", "backend": "built_in_database", "settings": slow});
+    create_authenticator(&client, second).await?;
+    create_user_of(&client, "", "second", "dan", "pw").await?;
+    create_authenticator(&client, hs256_authenticator()).await?;
+    for (name, password, expected) in [
+        ("joe", &*hs256_token(&json!({})), (true, 0)),
+        ("dan", "pw", (true, 1)),
+        ("dan", "wrong", (false, 1)),
+        ("eve", "wrong", (false, 1)),
+    ] {
+        assert_eq!(log_in(cluster, 1, name, password).await?, expected, "{name}");
+    }
+
+    // Unknown names cost as much as stored users, even if new passwords get a fast hash and no user has logged in yet.
+    create_user(&client, "fay", "pw").await?;
+    delete_authenticator(&client, "second").await?;
+    set_algorithm(&client, json!({"name": "sha256"})).await?;
+    assert_eq!(log_in(cluster, 1, "gus", "wrong").await?, (false, 1));
+    Ok(())
 }

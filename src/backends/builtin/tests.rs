@@ -25,6 +25,10 @@ impl UserDirectory for Users {
         let ours = (chain, authenticator) == ("global", "main");
         self.0.get(user_id).filter(|_| ours).map(Arc::clone)
     }
+
+    fn sample(&self, _chain: &str, _authenticator: &str, count: usize) -> Vec<String> {
+        self.0.keys().take(count).map(ToString::to_string).collect()
+    }
 }
 
 /// Offered passwords, in their order.
@@ -331,17 +335,13 @@ async fn every_login_that_is_not_let_in_costs_the_same_work() {
     ];
     let names: Vec<_> = users.iter().map(|(name, _)| *name).collect();
     let fixture = open(&now_by(&quick_argon2id()), "main", users);
-    assert_eq!(fixture.work("nobody", "pw").await, 1);
-    // From here on this node knows that there are bcrypt records.
-    assert_eq!(fixture.work("old", "pw").await, 1);
-    assert_eq!(fixture.work("nobody", "pw").await, 2);
-    for name in &names {
-        assert_eq!(fixture.work(name, "wrong").await, 2, "{name}");
+    for name in names.iter().chain(&["nobody"]) {
+        assert_eq!(fixture.work(name, "wrong").await, 1, "{name}");
     }
     for name in names.iter().filter(|name| name.contains('-')) {
-        assert_eq!(fixture.work(name, "pw").await, 2, "{name}");
+        assert_eq!(fixture.work(name, "pw").await, 1, "{name}");
     }
-    assert_eq!(fixture.work("old", &"long".repeat(300)).await, 2);
+    assert_eq!(fixture.work("old", &"long".repeat(300)).await, 1);
 }
 
 #[tokio::test]
@@ -351,11 +351,16 @@ async fn a_cheap_algorithm_does_not_betray_who_still_has_a_slow_record() {
         made_by(&json!("sha256"), "pw").await,
     );
     let fixture = open(&now_by(&json!("sha256")), "main", vec![("old", old), ("new", new)]);
-    assert_eq!(fixture.work("old", "wrong").await, 1);
-    for name in ["old", "new", "nobody"] {
-        assert_eq!(fixture.work(name, "wrong").await, 1, "{name}");
+    // Before any login of a user, about half of the unknown names are slow too, and always the same ones.
+    let mut slow = 0;
+    for name in (0..100).map(|number| format!("nobody-{number}")) {
+        let work = fixture.work(&name, "wrong").await;
+        assert_eq!(fixture.work(&name, "other").await, work, "{name}");
+        slow += work;
     }
-    assert_eq!(fixture.work("new", "pw").await, 0);
+    assert!((30..70).contains(&slow), "{slow}");
+    assert_eq!(fixture.work("old", "wrong").await, 1);
+    assert_eq!(fixture.work("new", "wrong").await, 0);
 }
 
 #[tokio::test]

@@ -169,7 +169,7 @@ async fn a_hash_that_misses_its_deadline_keeps_its_thread() {
     begun.recv().unwrap();
     tokio::time::pause();
     tokio::time::advance(Duration::from_secs(3601)).await;
-    assert_eq!(job.await, Err(HashError::Overloaded));
+    assert_eq!(job.await, Err(HashError::TimedOut));
     assert_eq!(pool.stats().running, 1);
     drop(release);
 }
