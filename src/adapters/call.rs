@@ -10,7 +10,7 @@ use tonic::Status;
 
 use crate::auth::{Access, ClientIdentity, Credentials, LoginOutcome, Reason};
 use crate::fields::Violation;
-use crate::login::{CallSpan, LoginError, LoginRequest, LoginService};
+use crate::login::{BrokerChecks, CallSpan, LoginError, LoginRequest, LoginService};
 
 /// Why a request is not allowed.
 #[derive(Debug)]
@@ -75,6 +75,7 @@ pub(super) struct AdapterCall<'a> {
     pub(super) only_chain: Option<String>,
     /// Whether the program asks about topics after a login.
     pub(super) keeps_rules: bool,
+    pub(super) checks: BrokerChecks,
     pub(super) timeout: Duration,
     pub(super) traceparent: Arc<str>,
 }
@@ -99,13 +100,11 @@ impl AdapterCall<'_> {
 
     /// Returns for each access whether it is allowed.
     pub(super) async fn authorize_each(&self, client: Credentials, accesses: Vec<Access>) -> CallResult<Vec<bool>> {
-        let (permissions, _) = self
-            .login
-            .authorize(LoginRequest {
-                accesses,
-                ..self.request(client)
-            })
-            .await?;
+        let request = LoginRequest {
+            accesses,
+            ..self.request(client)
+        };
+        let (permissions, _) = self.login.authorize_with(request, self.checks).await?;
         Ok(permissions
             .iter()
             .map(|permission| permission.denial.is_none())

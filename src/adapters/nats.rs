@@ -17,7 +17,7 @@ use super::call::{AdapterCall, CallError, CallResult};
 use super::messages::password;
 use super::settings::Settings;
 use crate::auth::{Access, Action, ClientIdentity, ClientNames, ClientRules, Credentials, Reason, covers, overlaps};
-use crate::login::LoginService;
+use crate::login::{BrokerChecks, LoginService};
 
 const LISTENER: &str = "nats";
 const SUBJECT: &str = "$SYS.REQ.USER.AUTH";
@@ -120,6 +120,7 @@ impl NatsCallout {
             name: LISTENER,
             only_chain: None,
             keeps_rules: false,
+            checks: BrokerChecks::default(),
             timeout: self.timeout,
             traceparent: Arc::default(),
         };

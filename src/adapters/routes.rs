@@ -18,7 +18,7 @@ use super::settings::Settings;
 use super::{emqx, envoy, exhook, forward_auth, freeradius, go_auth, mosquitto, rabbitmq, vernemq};
 use crate::admin::{Admin, Caller, Role};
 use crate::auth::Adapter;
-use crate::login::LoginService;
+use crate::login::{BrokerChecks, LoginService};
 use crate::net::{ClientCertificate, Port, PortLimits, PortTls, client_address};
 
 const GRPC_SERVICES: [(&str, Adapter); 4] = [
@@ -77,6 +77,7 @@ impl Adapters {
             name: adapter.name(),
             only_chain: caller.scope.chain,
             keeps_rules: !matches!(adapter, Adapter::Envoy | Adapter::ForwardAuth | Adapter::FreeRadius),
+            checks: BrokerChecks::default(),
             timeout: self.timeout,
             traceparent: header(request.headers(), "traceparent").into(),
         };

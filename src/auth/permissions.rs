@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::clock::Timestamp;
 use super::provider::ClientIdentity;
 use super::reason::Reason;
-use super::rule::{Access, AclRule, ClientNames};
+use super::rule::{Access, AclRule, Action, ClientNames, RulePart};
 
 /// The rules for all clients of a chain.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,6 +91,29 @@ impl ClientRules {
         };
         let denial = (!is_allowed).then(|| self.blocked.unwrap_or(Reason::NotAuthorized));
         Permission { denial, source, rule }
+    }
+
+    /// Whether the client may receive some of the topics of a subscription. That is enough for a broker that asks about each delivery.
+    pub fn allows_part_of(&self, access: &Access, names: ClientNames<'_>) -> bool {
+        // A member of a shared subscription would take the other topics' messages away from its group.
+        if self.blocked.is_some() || access.action != Action::Subscribe || access.topic.starts_with("$share/") {
+            return false;
+        }
+        let mut has_part = false;
+        for part in self
+            .own
+            .iter()
+            .chain(&self.chain.acl)
+            .filter_map(|rule| rule.part_of(access, names))
+        {
+            match part {
+                RulePart::Allows { is_whole: true } => return true,
+                RulePart::Allows { is_whole: false } => has_part = true,
+                RulePart::DeniesRest => return has_part,
+                RulePart::Refuses => return false,
+            }
+        }
+        has_part || self.chain.allows_no_match
     }
 }
 

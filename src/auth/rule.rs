@@ -88,6 +88,16 @@ impl Access {
     }
 }
 
+/// See [`AclRule::part_of`].
+pub(super) enum RulePart {
+    /// It allows some of the topics, or all that earlier rules have left.
+    Allows { is_whole: bool },
+    /// It denies all topics that earlier rules have left.
+    DeniesRest,
+    /// The subscription must not be made.
+    Refuses,
+}
+
 /// The values of the placeholders in rules.
 #[derive(Clone, Copy, Debug)]
 pub struct ClientNames<'a> {
@@ -118,6 +128,26 @@ impl AclRule {
             topic::covers(&filter, access.filter())
         } else {
             topic::overlaps(&filter, access.filter())
+        }
+    }
+
+    /// What this rule means for a subscription whose messages the broker checks one by one. `None`: nothing.
+    pub(super) fn part_of(&self, subscription: &Access, names: ClientNames<'_>) -> Option<RulePart> {
+        let filter = self.filter(names).filter(|_| self.action != "publish")?;
+        if !topic::overlaps(&filter, &subscription.topic) {
+            return None;
+        }
+        if self.topic.starts_with(EXACT) && !self.allows() {
+            return self.matches(subscription, names).then_some(RulePart::Refuses);
+        }
+        let is_whole = topic::covers(&filter, &subscription.topic);
+        let delivery = Access::new(Action::Receive, "");
+        match (self.applies_to(subscription), self.applies_to(&delivery)) {
+            (false, false) => None,
+            (true, true) if self.allows() => Some(RulePart::Allows { is_whole }),
+            (true, true) => is_whole.then_some(RulePart::DeniesRest),
+            // The check of a message cannot enforce a condition on the subscription's QoS.
+            _ => Some(RulePart::Refuses),
         }
     }
 
@@ -316,144 +346,4 @@ fn first_word(text: &str) -> (String, &str) {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::Action::{Publish, Receive, Subscribe};
-    use super::*;
-
-    const ANN: ClientNames<'_> = ClientNames {
-        username: "ann",
-        client_id: "c1",
-    };
-
-    fn rule(text: &str) -> AclRule {
-        text.parse().unwrap()
-    }
-
-    #[test]
-    fn a_rule_matches_by_action_and_topic() {
-        for (text, action, topic, expected) in [
-            ("allow publish a/#", Publish, "a/b", true),
-            ("allow publish a/#", Subscribe, "a/b", false),
-            ("allow subscribe a/#", Publish, "a/b", false),
-            ("allow all ${username}/x-${clientid}", Publish, "ann/x-c1", true),
-            ("allow all ${username}", Publish, "${username}", false),
-            ("deny publish devices/%u/config", Publish, "devices/ann/config", true),
-            ("deny publish devices/%u/config", Publish, "devices/bob/config", false),
-            ("allow all %c/%u/#", Subscribe, "c1/ann/+", true),
-            ("allow all %u", Publish, "%u", false),
-            (r#"allow all "eq a/%u""#, Publish, "a/%u", true),
-            ("allow all a/+", Subscribe, "a/#", false),
-            ("deny all a/secret", Subscribe, "a/#", true),
-            ("allow all a/#", Subscribe, "$share/group/a/+", true),
-            ("allow all #", Subscribe, "$share/group/$SYS/#", false),
-            ("allow all a/#", Publish, "$share/group/a/b", false),
-            (r#"deny all "eq a/#""#, Subscribe, "a/#", true),
-            (r#"deny all "eq a/#""#, Subscribe, "a/b", false),
-            (r#"deny all "eq a/#""#, Receive, "a/b", false),
-            (r#"allow all "eq a/#""#, Receive, "a/b", true),
-            ("allow subscribe a qos=1", Receive, "a", true),
-            ("deny subscribe a qos=2", Receive, "a", false),
-        ] {
-            assert_eq!(
-                rule(text).matches(&Access::new(action, topic), ANN),
-                expected,
-                "{text}: {action:?} {topic}"
-            );
-        }
-    }
-
-    #[test]
-    fn an_unknown_qos_or_retain_flag_never_allows_more() {
-        for (text, qos, retain, expected) in [
-            ("allow all a qos=0,1 retain=false", Some(1), Some(false), true),
-            ("allow all a qos=0,1", Some(2), None, false),
-            ("allow all a retain=false", None, Some(true), false),
-            ("allow all a qos=0,1", None, None, false),
-            ("allow all a retain=false", None, None, false),
-            ("allow all a qos=0,1,2", None, None, true),
-            ("deny all a qos=2 retain=true", None, None, true),
-        ] {
-            let access = Access {
-                qos,
-                retain,
-                ..Access::new(Publish, "a")
-            };
-            assert_eq!(rule(text).matches(&access, ANN), expected, "{text}");
-        }
-    }
-
-    #[test]
-    fn a_client_cannot_extend_or_escape_a_rule_by_its_name() {
-        for (client_id, topic) in [
-            ("#", "bob/x"),
-            ("+", "bob/x"),
-            ("bob/x", "bob/x"),
-            ("$SYS", "$SYS/x"),
-            ("", "/x"),
-        ] {
-            let (access, names) = (Access::new(Publish, topic), ClientNames { client_id, ..ANN });
-            for filter in ["${clientid}/#", "%c/#"] {
-                let matches = |permission| rule(&format!("{permission} all {filter}")).matches(&access, names);
-                assert!(!matches("allow") && matches("deny"), "{filter} {client_id}");
-            }
-        }
-    }
-
-    #[test]
-    fn an_unknown_placeholder_of_a_backend_only_denies() {
-        for (text, expected) in [("allow all a", None), ("deny all a", Some("a/+"))] {
-            let rule = AclRule {
-                topic: "a/${zone}".into(),
-                ..rule(text)
-            };
-            assert_eq!(rule.filter(ANN).as_deref(), expected);
-        }
-    }
-
-    #[test]
-    fn a_rule_is_printed_as_it_is_written() {
-        for text in [
-            "allow all a/#",
-            "deny publish a qos=0,2 retain=true",
-            r#"deny all "a \"b\" qos=1" qos=0"#,
-            "allow all %u/%c/#",
-            "allow all $SYS/$users/men's/50%/caf%c3%a9/{a}/a>b",
-            r#"allow all "eq geo/52.5,13.4/*""#,
-        ] {
-            assert_eq!(rule(text).to_string(), text);
-        }
-    }
-
-    #[test]
-    fn mistakes_in_a_rule_are_named() {
-        for (text, expected) in [
-            ("allow a/#", "such as"),
-            ("permit all a", "permission"),
-            ("allow read a", "action"),
-            ("allow all a/#/b", "last level"),
-            ("allow all a qos=3", "`qos`"),
-            ("deny all a qso=1", "can follow"),
-            ("deny all \"a", "quotes"),
-            ("deny all ${user}", "placeholders"),
-            ("deny all $share/g/a", "without"),
-            ("deny all a/$username/b", "`${username}`"),
-            ("deny all a/x-$clientId", "`${clientid}`"),
-            ("deny all a/{{username}}", "`${username}`"),
-            ("deny all a/<client_id>", "`${clientid}`"),
-            ("deny all a/{0}", "`${username}`"),
-            ("deny all a/%U", "`${username}`"),
-            ("deny all a/dev-%u", "whole level"),
-            ("deny all %c_state", "whole level"),
-            ("deny all 'a/b'", "quotes"),
-            ("deny all 'a/#'", "quotes"),
-            ("deny all a/'%u'/b", "quotes"),
-            ("deny all a/*", "wildcards"),
-            ("deny all a.>", "wildcards"),
-            ("deny all a/b,a/c", "one rule for each"),
-            ("deny all a/#,b/#", "one rule for each"),
-        ] {
-            let why = text.parse::<AclRule>().unwrap_err();
-            assert!(why.contains(expected), "{text}: {why}");
-        }
-    }
-}
+mod tests;

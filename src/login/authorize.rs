@@ -6,12 +6,38 @@ use super::service::{LoginError, LoginRequest, LoginService};
 use crate::auth::{ClientRules, Permission};
 use crate::cluster::Freshness;
 
+/// What a broker checks by itself, so that an authorization can allow more.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct BrokerChecks {
+    /// It asks about each delivery, so a subscription needs only some permitted topics.
+    pub filters_deliveries: bool,
+    /// The client's connection has ended. The broker asks for its will, or for a queue that it checks again after the next login. So the
+    /// rules of an expired token still apply.
+    pub is_offline: bool,
+}
+
 impl LoginService {
     /// Decides each access of the request. Of its credentials, only the listener and the names matter.
-    pub async fn authorize(&self, mut request: LoginRequest) -> Result<(Vec<Permission>, Freshness), LoginError> {
-        let (rules, freshness) = self.client_rules(&mut request).await?;
+    pub async fn authorize(&self, request: LoginRequest) -> Result<(Vec<Permission>, Freshness), LoginError> {
+        self.authorize_with(request, BrokerChecks::default()).await
+    }
+
+    /// Like [`Self::authorize`], for a broker with further checks.
+    pub async fn authorize_with(
+        &self,
+        mut request: LoginRequest,
+        checks: BrokerChecks,
+    ) -> Result<(Vec<Permission>, Freshness), LoginError> {
+        let (chain, freshness) = self.admit(&mut request).await?;
+        let names = request.credentials.names();
+        let rules = self
+            .rule_sources(&request.credentials.listener, &chain)
+            .find(names, checks.is_offline);
         let permissions = request.accesses.iter().map(|access| {
-            let permission = rules.decide(access, request.credentials.names());
+            let mut permission = rules.decide(access, names);
+            if checks.filters_deliveries && permission.denial.is_some() && rules.allows_part_of(access, names) {
+                permission.denial = None;
+            }
             if permission.denial.is_some() {
                 self.authorizations.denied.fetch_add(1, Ordering::Relaxed);
                 self.log
@@ -28,6 +54,6 @@ impl LoginService {
     pub async fn client_rules(&self, request: &mut LoginRequest) -> Result<(ClientRules, Freshness), LoginError> {
         let (chain, freshness) = self.admit(request).await?;
         let sources = self.rule_sources(&request.credentials.listener, &chain);
-        Ok((sources.find(request.credentials.names()), freshness))
+        Ok((sources.find(request.credentials.names(), false), freshness))
     }
 }

@@ -32,8 +32,9 @@ impl LoginService {
 }
 
 impl RuleSources<'_> {
-    /// The rules from the client's last login, or else those of the first built-in user with its name.
-    pub(super) fn find(&self, names: ClientNames<'_>) -> ClientRules {
+    /// The rules from the client's last login, or else those of the first built-in user with its name. `ignores_expiry` applies
+    /// only to the rules from a login.
+    pub(super) fn find(&self, names: ClientNames<'_>, ignores_expiry: bool) -> ClientRules {
         let mut rules = ClientRules {
             chain: self.login.store.chain_rules(&self.chain.name),
             ..ClientRules::default()
@@ -57,7 +58,7 @@ impl RuleSources<'_> {
             }) => {
                 if GrantOrigin::take(&mut acl).is_some_and(|origin| !self.is_in_use(&origin)) {
                     rules.blocked = Some(Reason::Disabled);
-                } else if expires_at.is_none_or(|end| self.now < end) {
+                } else if ignores_expiry || expires_at.is_none_or(|end| self.now < end) {
                     (rules.is_superuser, rules.own) = (is_superuser, acl);
                 } else if !acl.is_empty() {
                     // The rules of the chain can allow what these have denied.

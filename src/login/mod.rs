@@ -9,6 +9,7 @@ mod login_test;
 mod removals;
 mod service;
 
+pub use self::authorize::BrokerChecks;
 pub use self::caches::LoginCaches;
 pub use self::log::{LoggedNames, LoginLog};
 pub use self::login_test::test_login;

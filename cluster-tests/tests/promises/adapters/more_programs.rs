@@ -201,9 +201,9 @@ async fn nats_checks_its_clients_while_any_node_runs() -> Result<()> {
     }
     a_wide_rule_allows_mqtt_with_qos_and_nothing_of_nats_itself(mqtt).await?;
     a_response_needs_a_rule(nats).await?;
+    logins_wait_while_the_node_is_overloaded(nats, &slow_users).await?;
     test.cluster.node_mut(1)?.kill().await?;
     logins_work().await?;
-    logins_wait_while_the_node_is_overloaded(nats, &slow_users).await?;
     test.stop_nodes().await?;
     assert!(!publish(mqtt, ADA, "other").await?);
     test.passed()

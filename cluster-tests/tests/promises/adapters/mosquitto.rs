@@ -1,21 +1,22 @@
 //! Mosquitto with our plugin.
 
+use std::fs;
+use std::net::SocketAddr;
+
 use anyhow::{Context as _, Result};
-use cluster_tests::calls::{create_scram_with_user, set_rules};
-use cluster_tests::servers::find;
+use cluster_tests::calls::{create_scram_with_user, create_user, set_algorithm, set_rules};
+use cluster_tests::servers::{ServerProcess, find};
+use cluster_tests::token_fixtures::hs256_token;
+use cluster_tests::wait_for;
+use portcullis::auth::{Clock as _, SystemClock};
+use serde_json::json;
 use tokio::process::Command;
 
-use super::mqtt::{Subscriber, check_broker, publish};
+use super::mqtt::{Publisher, Subscriber, check_broker, publish, publish_with};
 use super::setup::{ADA, AdapterTest, ROOT, SUPERUSER, output_of, python_program};
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn mosquitto_checks_passwords_scram_and_topics() -> Result<()> {
-    let mut test = AdapterTest::start().await?;
-    let (broker, stopped_node, source) = (
-        test.ports.take()?,
-        test.ports.take()?,
-        format!("{ROOT}/deploy/mosquitto"),
-    );
+async fn start_with_plugin() -> Result<AdapterTest> {
+    let (test, source) = (AdapterTest::start().await?, format!("{ROOT}/deploy/mosquitto"));
     let mut build = Command::new(find("make", "make")?);
     build.args([
         "-B",
@@ -25,19 +26,38 @@ async fn mosquitto_checks_passwords_scram_and_topics() -> Result<()> {
         "CFLAGS=-Wall -Wextra -Werror",
     ]);
     output_of(build.current_dir(&test.folder)).await?;
+    Ok(test)
+}
+
+/// Starts a broker with the documented lines and further `options`, such as `cache_ms 0`. Its first node is stopped.
+async fn start_broker(test: &mut AdapterTest, options: &[&str]) -> Result<(ServerProcess, SocketAddr)> {
+    let (broker, stopped_node) = (test.ports.take()?, test.ports.take()?);
     let lines = test
         .lines("Mosquitto", 1)
         .replace("/usr/local/lib/mosquitto", ".")
         .replace("url ", &format!("url http://{stopped_node} "));
-    let options = "plugin_opt_timeout_ms 5000\nplugin_opt_cache_ms 600000\n";
+    let options: String = options.iter().map(|option| format!("plugin_opt_{option}\n")).collect();
+    let port = broker.port();
     test.write(
         "mosquitto.conf",
-        &format!("user root\nlistener {} 127.0.0.1\n{lines}{options}", broker.port()),
+        &format!("user root\nlog_dest file {port}.log\nlistener {port} 127.0.0.1\n{lines}{options}"),
     )?;
-    let _mosquitto = test
-        .serve(find("mosquitto", "mosquitto")?, &["-c", "mosquitto.conf"], broker)
-        .await?;
+    let program = find("mosquitto", "mosquitto")?;
+    Ok((test.serve(program, &["-c", "mosquitto.conf"], broker).await?, broker))
+}
+
+fn count_in_log(test: &AdapterTest, broker: SocketAddr, text: &str) -> Result<usize> {
+    let log = fs::read_to_string(test.folder.path().join(format!("{}.log", broker.port())))?;
+    Ok(log.matches(text).count())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn mosquitto_checks_passwords_scram_and_topics() -> Result<()> {
+    let mut test = start_with_plugin().await?;
+    let (_mosquitto, broker) = start_broker(&mut test, &["timeout_ms 5000", "cache_ms 600000"]).await?;
     check_broker(broker).await?;
+    a_wide_subscription_delivers_the_permitted_part(broker).await?;
+    an_expired_token_keeps_its_will_and_its_queue(broker).await?;
 
     let client = test.cluster.client(1).await?;
     create_scram_with_user(&client, "sam", "pencil").await?;
@@ -68,5 +88,99 @@ async fn mosquitto_checks_passwords_scram_and_topics() -> Result<()> {
     test.cluster.node(1)?.pause()?;
     assert!(!publish(broker, ADA, "other").await?);
     test.stop_nodes().await?;
+    test.passed()
+}
+
+async fn a_wide_subscription_delivers_the_permitted_part(broker: SocketAddr) -> Result<()> {
+    for filter in ["#", "devices/+/level"] {
+        let mut subscriber = Subscriber::start(broker, ADA, filter)
+            .await?
+            .context("cannot subscribe")?;
+        for topic in ["devices/bob/level", "devices/ada/level"] {
+            publish_with(broker, SUPERUSER, topic, "-q 1").await?;
+        }
+        assert_eq!(subscriber.next_topic().await?, "devices/ada/level");
+    }
+    assert!(Subscriber::start(broker, ADA, "$share/group/#").await?.is_none());
+    Ok(())
+}
+
+async fn an_expired_token_keeps_its_will_and_its_queue(broker: SocketAddr) -> Result<()> {
+    let mut observer = Subscriber::start(broker, SUPERUSER, "pump/gone")
+        .await?
+        .context("cannot subscribe")?;
+    let session = "-i pump -c --will-topic pump/gone";
+    // On a slow machine, a token can expire before its client has subscribed.
+    let mut seconds = 0;
+    let first = wait_for("a subscription with a short token", async || {
+        seconds += 2;
+        let token = hs256_token(&json!({"acl": {"all": ["pump/#"]}, "exp": SystemClock.now().0 / 1000 + seconds}));
+        Subscriber::start_with(broker, ("joe", &token), "pump/in/#", session).await
+    })
+    .await?;
+    assert_eq!(observer.next_topic().await?, "pump/gone");
+    drop(first);
+    for topic in ["pump/in/withdrawn", "pump/in/command"] {
+        publish_with(broker, SUPERUSER, topic, "-q 1").await?;
+    }
+    let token = hs256_token(&json!({"acl": {"all": ["pump/in/command"]}}));
+    let mut second = Subscriber::connect(broker, ("joe", &token), "pump/in/command", session)?;
+    assert_eq!(second.next_topic().await?, "pump/in/command");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn mosquitto_outlasts_slow_hashes_and_pauses() -> Result<()> {
+    let mut test = start_with_plugin().await?;
+    let client = test.cluster.client(1).await?;
+    set_algorithm(&client, json!({"name": "bcrypt", "salt_rounds": 12})).await?;
+    create_user(&client, "slow", "pw").await?;
+    set_algorithm(&client, json!({"name": "sha256", "salt_position": "prefix"})).await?;
+
+    // The hash takes longer than a login may, but a retry finds its result.
+    let (_hurried, broker) = start_broker(&mut test, &["timeout_ms 100"]).await?;
+    wait_for("the slow user to log in", async || {
+        Ok(publish(broker, ("slow", "pw"), "a").await?.then_some(()))
+    })
+    .await?;
+    test.cluster.wait_for_log(1, "timed out while hashing").await?;
+
+    // No decision is cached when the node pauses. It resumes after the first request has timed out.
+    let (_patient, broker) = start_broker(&mut test, &["timeout_ms 1500", "pause_ms 25000"]).await?;
+    let mut subscriber = Subscriber::start(broker, ADA, "devices/ada/#")
+        .await?
+        .context("cannot subscribe")?;
+    let mut publisher = Publisher::start(broker, SUPERUSER, "devices/ada/a").await?;
+    let before = count_in_log(&test, broker, "Timeout")?;
+    test.cluster.node(1)?.pause()?;
+    publisher.send().await?;
+    wait_for("a timeout", async || {
+        Ok((count_in_log(&test, broker, "Timeout")? > before).then_some(()))
+    })
+    .await?;
+    test.cluster.node(1)?.resume()?;
+    assert_eq!(subscriber.next_topic().await?, "devices/ada/a");
+    assert!(publish(broker, ADA, "other").await?);
+    assert_eq!(
+        count_in_log(&test, broker, "u'root'")?,
+        1,
+        "the publisher was disconnected"
+    );
+
+    // In a longer outage, expired decisions still apply, and nothing else is allowed.
+    let options = ["timeout_ms 5000", "pause_ms 0", "cache_ms 1", "stale_ms 600000"];
+    let (_stale, broker) = start_broker(&mut test, &options).await?;
+    let mut subscriber = Subscriber::start(broker, ADA, "devices/ada/#")
+        .await?
+        .context("cannot subscribe")?;
+    let mut known = Publisher::start(broker, SUPERUSER, "devices/ada/known").await?;
+    let mut new = Publisher::start(broker, SUPERUSER, "devices/ada/new").await?;
+    known.send().await?;
+    assert_eq!(subscriber.next_topic().await?, "devices/ada/known");
+    test.stop_nodes().await?;
+    new.send().await?;
+    assert!(!publish(broker, ADA, "other").await?);
+    known.send().await?;
+    assert_eq!(subscriber.next_topic().await?, "devices/ada/known");
     test.passed()
 }

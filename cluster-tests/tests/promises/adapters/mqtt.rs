@@ -8,7 +8,7 @@ use cluster_tests::TIMEOUT;
 use cluster_tests::servers::find;
 use cluster_tests::token_fixtures::hs256_token;
 use serde_json::json;
-use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 
 use super::setup::{ADA, LOGINS, Login, SUPERUSER, run};
@@ -53,7 +53,7 @@ pub(super) async fn publish_with(broker: SocketAddr, login: Login<'_>, topic: &s
 }
 
 pub(super) struct Subscriber {
-    _process: Child,
+    process: Child,
     lines: Lines<BufReader<ChildStdout>>,
 }
 
@@ -70,17 +70,7 @@ impl Subscriber {
         filter: &str,
         options: &str,
     ) -> Result<Option<Self>> {
-        let mut command = client("mosquitto_sub", broker, login, filter, options)?;
-        let mut process = command
-            .args(["-q", "1", "-F", "message %t"])
-            .stdout(Stdio::piped())
-            .kill_on_drop(true)
-            .spawn()?;
-        let lines = BufReader::new(process.stdout.take().context("no output")?).lines();
-        let mut subscriber = Self {
-            _process: process,
-            lines,
-        };
+        let mut subscriber = Self::connect(broker, login, filter, options)?;
         subscriber
             .text_after(&["sending SUBSCRIBE"])
             .await?
@@ -91,6 +81,21 @@ impl Subscriber {
             .await?;
         let first = code.as_deref().and_then(|codes| codes.split(',').next());
         Ok(matches!(first, Some("0" | "1")).then_some(subscriber))
+    }
+
+    /// Does not wait for the subscription, because the messages of a resumed session can come first.
+    pub(super) fn connect(broker: SocketAddr, login: Login<'_>, filter: &str, options: &str) -> Result<Self> {
+        Self::spawn(client("mosquitto_sub", broker, login, filter, options)?.args(["-F", "message %t"]))
+    }
+
+    fn spawn(command: &mut Command) -> Result<Self> {
+        let mut process = command
+            .args(["-q", "1"])
+            .stdout(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()?;
+        let lines = BufReader::new(process.stdout.take().context("no output")?).lines();
+        Ok(Self { process, lines })
     }
 
     pub(super) async fn next_topic(&mut self) -> Result<String> {
@@ -109,6 +114,35 @@ impl Subscriber {
             }
         }
         Ok(None)
+    }
+}
+
+/// A client that stays connected, and publishes with QoS 1.
+pub(super) struct Publisher(Subscriber);
+
+impl Publisher {
+    pub(super) async fn start(broker: SocketAddr, login: Login<'_>, topic: &str) -> Result<Self> {
+        let mut client = Subscriber::spawn(client("mosquitto_pub", broker, login, topic, "-l")?.stdin(Stdio::piped()))?;
+        client
+            .text_after(&["received CONNACK (0)"])
+            .await?
+            .context("the login was refused")?;
+        Ok(Self(client))
+    }
+
+    pub(super) async fn send(&mut self) -> Result<()> {
+        self.0
+            .process
+            .stdin
+            .as_mut()
+            .context("no input")?
+            .write_all(b"x\n")
+            .await?;
+        self.0
+            .text_after(&["sending PUBLISH"])
+            .await?
+            .context("the publisher has ended")?;
+        Ok(())
     }
 }
 
