@@ -37,6 +37,9 @@ pub(super) async fn serve(call: &AdapterCall<'_>, headers: &HeaderMap) -> HttpRe
 /// Decides about a visitor with this `Authorization` header. Returns the value of [`USER_HEADER`].
 pub(super) async fn log_in(call: &AdapterCall<'_>, header: &str, mut visitor: Credentials) -> CallResult<String> {
     (visitor.username, visitor.password) = authorization(header)?;
+    visitor.is_bearer = header
+        .get(..7)
+        .is_some_and(|scheme| scheme.eq_ignore_ascii_case("bearer "));
     let username = visitor.username.clone();
     // A token proves its subject, but not the user name beside it.
     let user = call.log_in(visitor).await?.subject.unwrap_or(username);

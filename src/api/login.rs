@@ -175,6 +175,7 @@ fn login_request(request: v1::AuthenticateRequest, timeout: Duration, call: Call
             client_id: request.client_id,
             username: request.username,
             password: request.password.map(Secret::new),
+            is_bearer: false,
             auth_method: request.auth_method,
             auth_data: request.auth_data.into(),
             exchange: request.exchange.into(),

@@ -23,6 +23,8 @@ pub struct Credentials {
     pub username: String,
     /// `None` if the client sent no password, which differs from an empty one.
     pub password: Option<Secret>,
+    /// The password is a bearer token of HTTP, which comes without a user name.
+    pub is_bearer: bool,
     /// MQTT 5 authentication method.
     pub auth_method: String,
     /// MQTT 5 authentication data.

@@ -103,6 +103,13 @@ impl JwtAuthenticator {
             Ok(claims) => claims,
             Err(why) => return malformed(why),
         };
+        // The subject is the only user name of a bearer token, so `${username}` in `verify_claims` means that.
+        let subject = claims.get("sub").and_then(|subject| subject.as_str());
+        let named = subject.filter(|_| credentials.is_bearer).map(|subject| Credentials {
+            username: subject.to_owned(),
+            ..credentials.clone()
+        });
+        let credentials = named.as_ref().unwrap_or(credentials);
         match self.settings.claims.check(&claims, credentials, self.clock.now()) {
             Ok(identity) => Verdict::Allow(Box::new(identity)),
             Err(rejection) => Verdict::Deny(rejection),

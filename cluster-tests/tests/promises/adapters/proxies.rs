@@ -5,8 +5,9 @@ use std::net::SocketAddr;
 use anyhow::Result;
 use cluster_tests::TIMEOUT;
 use cluster_tests::auth_server::{AuthServer, Reply};
+use cluster_tests::calls::update_authenticator;
 use cluster_tests::servers::find;
-use cluster_tests::token_fixtures::hs256_token;
+use cluster_tests::token_fixtures::{hs256_authenticator, hs256_token};
 use reqwest::{Client, RequestBuilder, Url};
 use serde_json::json;
 
@@ -95,6 +96,20 @@ async fn nginx_checks_its_visitors() -> Result<()> {
         .serve(find("nginx", "nginx")?, &["-p", ".", "-c", "nginx.conf"], proxy)
         .await?;
     check_proxy(proxy, 500).await?;
+
+    // The advised check of the user name must not refuse bearer tokens, which have none.
+    let mut checked = hs256_authenticator();
+    (checked["id"], checked["settings"]["verify_claims"]) = (json!("jwt"), json!({"sub": "${username}"}));
+    update_authenticator(&test.cluster.client(1).await?, checked, &["settings"]).await?;
+    let token = hs256_token(&json!({"sub": "joe"}));
+    for (request, status) in [
+        (visit(proxy).bearer_auth(&token), 200),
+        (visit(proxy).bearer_auth(hs256_token(&json!({}))), 401),
+        (visit(proxy).basic_auth("joe", Some(&token)), 200),
+        (visit(proxy).basic_auth("root", Some(&token)), 401),
+    ] {
+        assert_eq!(request.send().await?.status(), status);
+    }
     check_without_nodes(&mut test, proxy).await?;
     test.passed()
 }
