@@ -2,6 +2,15 @@
 "$ROOT/deploy/package" deb tarball
 sha256sum --check SHA256SUMS
 prints man1/portcullis-cluster-backup.1.gz tar -tf portcullis-*.tar.gz
+prints usr/lib/mosquitto/portcullis.so dpkg --contents portcullis_*.deb
+"$ROOT/deploy/package" mosquitto
+# The plugin has loaded if it asks for its options.
+echo 'plugin /usr/local/lib/mosquitto/portcullis.so' >mosquitto.conf
+docker create --name "$NAME-broker" --network none "$NAME-mosquitto"
+docker cp mosquitto.conf "$NAME-broker:/etc/mosquitto/"
+prints 'set plugin_opt_url' docker start --attach "$NAME-broker"
+docker rm "$NAME-broker"
+docker rmi "$NAME-mosquitto"
 lintian --fail-on error,warning portcullis_*.deb
 systemd-analyze security --offline=true --threshold=15 "$ROOT/deploy/systemd/portcullis.service" | tail -1
 
