@@ -28,8 +28,10 @@ const MAX_WAITING: usize = 16_384;
 const READINESS_INTERVAL: Duration = Duration::from_millis(200);
 /// First levels of the subjects of NATS itself. Unlike in MQTT, its wildcards match them.
 const SYSTEM_LEVELS: [&str; 8] = ["$JS", "$JSC", "$KV", "$MQTT", "$NRG", "$O", "$SRV", "$SYS"];
-/// What NATS stores for its MQTT clients. They need the rest of `$MQTT` for their own subscriptions with QoS 1 and 2.
-const MQTT_STORES: [&str; 6] = ["JSA", "msgs", "out", "qos2", "rmsgs", "sess"];
+/// The parts of `$MQTT` that NATS does not need to deliver messages with QoS 1 and 2 to an MQTT client.
+const MQTT_STORES: [&str; 4] = ["JSA", "qos2", "rmsgs", "sess"];
+/// NATS stores a message with QoS 1 or 2 under this prefix, and checks that subject against the denials when it delivers it.
+const MQTT_MESSAGES: &str = "$MQTT/msgs";
 /// A rule for this topic lets a client answer each request once.
 const RESPONSE_TOPIC: &str = "$response";
 /// Limits the time for a login, whatever the server allows.
@@ -280,15 +282,40 @@ fn permissions(rules: &ClientRules, action: Action, names: ClientNames<'_>, need
             }
         }
     }
+    let needed = denied.into_iter().filter(|(_, is_needed)| *is_needed);
+    let mut denied: Vec<_> = needed.map(|(filter, _)| filter).collect();
+    if needs_mqtt_deliveries {
+        denied.extend(denied_mqtt_messages(&allowed, &denied));
+    }
     let allow: Vec<_> = allowed.iter().flat_map(|filter| subjects(filter)).collect();
-    let needed = denied.iter().filter(|(_, is_needed)| *is_needed);
-    let deny: Vec<_> = needed.flat_map(|(filter, _)| subjects(filter)).collect();
+    let deny: Vec<_> = denied.iter().flat_map(|filter| subjects(filter)).collect();
     // An empty list would allow everything.
     if allow.is_empty() {
         json!({"deny": [">"]})
     } else {
         json!({"allow": allow, "deny": deny})
     }
+}
+
+/// The stored messages that an MQTT client must not get: those of denied topics, and those that a rule such as `+/+/state` would
+/// open by matching the prefix.
+fn denied_mqtt_messages(allowed: &[String], denied: &[String]) -> Vec<String> {
+    let mut topics: Vec<&str> = denied.iter().map(String::as_str).collect();
+    for filter in allowed {
+        let opened = match filter.strip_prefix("+/+/").or_else(|| filter.strip_prefix("+/msgs/")) {
+            // It allows all longer topics anyway.
+            Some("#") if filter == "+/+/#" => "+",
+            Some(rest) => rest,
+            None => continue,
+        };
+        if !allowed.iter().any(|other| covers(other, opened)) {
+            topics.push(opened);
+        }
+    }
+    topics
+        .into_iter()
+        .map(|topic| format!("{MQTT_MESSAGES}/{topic}"))
+        .collect()
 }
 
 /// The subjects of a topic filter, as the MQTT listener of NATS converts them. Empty if NATS has no such subject.
@@ -351,6 +378,18 @@ mod tests {
             assert_eq!(converted("allow all a/${clientid}", name), json!({"deny": [">"]}));
         }
         assert_eq!(converted("allow all a/${clientid}", "b.>")["allow"], json!(["a.b//>"]));
+    }
+
+    #[test]
+    fn a_wildcard_does_not_open_stored_messages_of_other_topics() {
+        for (allowed, expected) in [
+            ("+/+/state", vec!["$MQTT/msgs/state"]),
+            ("+/+/#", vec!["$MQTT/msgs/+"]),
+            ("+/state", vec![]),
+            ("#", vec![]),
+        ] {
+            assert_eq!(denied_mqtt_messages(&[allowed.to_owned()], &[]), expected, "{allowed}");
+        }
     }
 
     #[test]

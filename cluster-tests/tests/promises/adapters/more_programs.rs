@@ -199,7 +199,7 @@ async fn nats_checks_its_clients_while_any_node_runs() -> Result<()> {
         let response = ask_nats(nats, login, commands).await?;
         assert!(response.contains(expected), "{commands}: {response}");
     }
-    a_wide_rule_allows_mqtt_with_qos_and_nothing_of_nats_itself(mqtt).await?;
+    a_wide_rule_delivers_with_qos_all_but_the_denied_topics(mqtt).await?;
     a_response_needs_a_rule(nats).await?;
     logins_wait_while_the_node_is_overloaded(nats, &slow_users).await?;
     test.cluster.node_mut(1)?.kill().await?;
@@ -209,24 +209,19 @@ async fn nats_checks_its_clients_while_any_node_runs() -> Result<()> {
     test.passed()
 }
 
-async fn a_wide_rule_allows_mqtt_with_qos_and_nothing_of_nats_itself(mqtt: SocketAddr) -> Result<()> {
-    let token = hs256_token(&json!({"acl": [
-        {"permission": "deny", "action": "all", "topic": "secret/#"},
-        {"permission": "allow", "action": "all", "topic": "#"},
-    ]}));
-    let subscribe = async |login: Login<'_>, filter: &str, options: &str| {
-        let subscriber = Subscriber::start_with(mqtt, login, filter, options).await?;
-        subscriber.with_context(|| format!("cannot subscribe to {filter}"))
-    };
-    let mut entitled = subscribe(SUPERUSER, "secret/#", "").await?;
-    let mut wide = subscribe(("joe", &token), "open", "-t $MQTT/# -t $MQTT/+/+").await?;
-    for topic in ["secret/a", "open"] {
-        assert!(publish_with(mqtt, SUPERUSER, topic, "-q 1").await?);
+async fn a_wide_rule_delivers_with_qos_all_but_the_denied_topics(mqtt: SocketAddr) -> Result<()> {
+    for filter in ["#", "a/#"] {
+        let token = hs256_token(&json!({"acl": [
+            {"permission": "deny", "action": "all", "topic": "a/secret"},
+            {"permission": "allow", "action": "all", "topic": filter},
+        ]}));
+        let subscriber = Subscriber::start(mqtt, ("joe", &token), filter).await?;
+        let mut subscriber = subscriber.with_context(|| format!("cannot subscribe to {filter}"))?;
+        for topic in ["a/secret", "a/open"] {
+            assert!(publish_with(mqtt, SUPERUSER, topic, "-q 1").await?);
+        }
+        assert_eq!(subscriber.next_topic().await?, "a/open");
     }
-    assert_eq!(
-        [entitled.next_topic().await?, wide.next_topic().await?],
-        ["secret/a", "open"]
-    );
     Ok(())
 }
 

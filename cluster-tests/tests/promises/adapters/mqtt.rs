@@ -79,8 +79,7 @@ impl Subscriber {
         let code = subscriber
             .text_after(&["Subscribed (mid: 1): ", "sending CONNECT"])
             .await?;
-        let first = code.as_deref().and_then(|codes| codes.split(',').next());
-        Ok(matches!(first, Some("0" | "1")).then_some(subscriber))
+        Ok(matches!(code.as_deref(), Some("0" | "1")).then_some(subscriber))
     }
 
     /// Does not wait for the subscription, because the messages of a resumed session can come first.
