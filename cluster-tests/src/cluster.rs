@@ -77,7 +77,15 @@ impl Options {
     pub async fn start(self) -> Result<Cluster> {
         let (cluster, _) = self.start_without_authenticators().await?;
         let client = cluster.client(cluster.first_id()).await?;
-        calls::create_built_in(&client, json!({})).await?;
+        // On a busy machine, a new cluster can lose its quorum for a moment.
+        let request = v1::CreateAuthenticatorRequest {
+            request_id: "built-in".to_owned(),
+            ..calls::built_in_request(json!({}))?
+        };
+        wait_for("the built-in authenticator", async || {
+            Ok(Some(client.authenticators().create(request.clone()).await?))
+        })
+        .await?;
         cluster.agree().await?;
         Ok(cluster)
     }

@@ -44,9 +44,12 @@ async fn poll<T>(
     loop {
         match tokio::time::timeout_at(end, condition()).await {
             Ok(Ok(Some(value))) => return Ok(value),
-            Ok(Ok(None)) => {}
+            Ok(Ok(None)) | Err(_) => {}
             Ok(Err(error)) => last = error,
-            Err(_) => return Err(last).with_context(|| format!("waited {timeout:?} for {what}")),
+        }
+        // `timeout_at` never fails a condition that is ready at once.
+        if Instant::now() >= end {
+            return Err(last).with_context(|| format!("waited {timeout:?} for {what}"));
         }
         sleep((started.elapsed() / 10).clamp(interval, MAX_GROWTH * interval)).await;
     }
