@@ -13,7 +13,7 @@ use tokio::time::MissedTickBehavior;
 use super::snapshots::Snapshots;
 use super::types::{Raft, revision};
 use crate::journal::Journal;
-use crate::store::Store;
+use crate::store::{Store, StoreError};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The log is measured and purged in segments of at most this size, or of one larger entry.
@@ -113,8 +113,9 @@ pub(super) async fn check_file(path: PathBuf) -> Option<u64> {
         let Err(error) = Store::verify_snapshot(&path) else {
             return Some(bytes);
         };
-        let renamed = fs::rename(&path, path.with_extension("damaged")).is_ok();
-        tracing::warn!(path = %path.display(), %error, renamed, "snapshot file damaged");
+        let is_damaged = matches!(error, StoreError::Damaged { .. });
+        let renamed = is_damaged && fs::rename(&path, path.with_extension("damaged")).is_ok();
+        tracing::warn!(path = %path.display(), %error, renamed, "snapshot file not readable");
         None
     };
     spawn_blocking(check).await.ok().flatten()
