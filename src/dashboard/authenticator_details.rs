@@ -85,7 +85,7 @@ impl AuthenticatorDetails {
         };
         let items = html! {
             form method="post" action=(url("/reset")) { (Button::new("Reset counters").disabled(why_disabled)) }
-            form method="post" action=(url("/purge")) { (Button::new("Clear cache").disabled(why_disabled)) }
+            (link_unless(&url("/purge"), "Clear cache…", why_disabled))
             (link_unless(&url("/delete"), "Delete…", why_disabled))
         };
         live(DashboardPage::new(Section::Authenticators, title, body))

@@ -106,6 +106,22 @@ pub(super) async fn confirm_skipping(session: Session, key: AuthenticatorKey) ->
     ))
 }
 
+/// `GET /authenticators/{id}/purge`.
+pub(super) async fn confirm_clearing_cache(session: Session, key: AuthenticatorKey) -> Result<Response, PageError> {
+    session.require(Role::Editor)?;
+    let title = format!("Clear the cache of {}?", session.authenticator(&key)?.name());
+    let body = html! {
+        (banner(Tone::Warn, &html! { "Connected clients that got rules or superuser rights from its tokens or its backend are denied every topic until they log in again." }, None))
+        form.actions method="post" action=(urls::authenticator(&key, "/purge")) {
+            (Button::primary("Clear cache").disabled(session.why_disabled(Role::Editor))) (link(&urls::authenticator(&key, ""), "Cancel"))
+        }
+    };
+    Ok(session.page(
+        DashboardPage::new(Section::Authenticators, &title, body)
+            .breadcrumbs([(urls::chain(&key.chain), "Authenticators")]),
+    ))
+}
+
 /// `POST /authenticators/{id}/skip`.
 pub(super) async fn skip(session: Session, key: AuthenticatorKey) -> Result<Response, PageError> {
     session.require(Role::Editor)?;

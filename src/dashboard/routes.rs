@@ -95,7 +95,10 @@ fn authenticator_routes() -> Routes {
             "/authenticators/{id}/reset",
             post(authenticator_overview::reset_counters),
         )
-        .route("/authenticators/{id}/purge", post(authenticator_overview::clear_cache))
+        .route(
+            "/authenticators/{id}/purge",
+            get(switches::confirm_clearing_cache).post(authenticator_overview::clear_cache),
+        )
         .route("/authenticators/{id}/enabled", post(switches::set_enabled))
         .route(
             "/authenticators/{id}/skip",
