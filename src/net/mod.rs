@@ -5,6 +5,7 @@ mod connections;
 mod http;
 mod listen;
 mod peer_tls;
+mod pem;
 mod reload;
 mod tls;
 mod verifier;
@@ -17,5 +18,6 @@ pub use self::http::{
 };
 pub use self::listen::listen;
 pub use self::peer_tls::{NodeCertificate, NodeKey, PeerTls};
+pub use self::pem::pem_error;
 pub use self::reload::ReloadTimer;
 pub use self::tls::{TlsError, TlsSettings, trusting_client};

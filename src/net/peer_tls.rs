@@ -20,6 +20,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use zeroize::Zeroizing;
 
+use super::pem::pem_error;
 use super::tls::{HTTP_2, TlsSettings};
 use super::verifier::KeyVerifier;
 use crate::disk::{read_or_create, write_private};
@@ -134,9 +135,10 @@ impl NodeCertificate {
     }
 
     fn build(pem: Zeroizing<String>, settings: &TlsSettings) -> Result<Self, Box<dyn std::error::Error + Send + Sync>> {
-        let chain: Vec<_> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>()?;
+        let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
+        let chain = chain.map_err(|error| pem_error(&error))?;
         let key = NodeKey::of_certificate(chain.first().ok_or("there is no certificate")?)?;
-        let private_key = PrivateKeyDer::from_pem_slice(pem.as_bytes())?;
+        let private_key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|error| pem_error(&error))?;
         let (provider, verifier) = (
             Arc::new(default_provider()),
             Arc::new(KeyVerifier::mandatory(settings.roots()?)),

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
 
 use super::cause::deepest_cause;
+use super::pem::pem_error;
 use super::verifier::KeyVerifier;
 
 /// Timeout of TLS handshakes.
@@ -69,7 +70,7 @@ impl TlsSettings {
         }
         let lists: Result<_, _> =
             CertificateRevocationListDer::pem_slice_iter(read_pem(&self.crl, "X509 CRL")?.as_bytes()).collect();
-        lists.map_err(|e| error(&self.crl, e))
+        lists.map_err(|e| error(&self.crl, pem_error(&e)))
     }
 
     /// TLS configuration of a server with HTTP/2 and optionally HTTP/1.1. `None` without a certificate.
@@ -96,7 +97,7 @@ impl TlsSettings {
         } else {
             config.with_no_client_auth()
         };
-        let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|e| error(&self.key, e))?;
+        let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|e| error(&self.key, pem_error(&e)))?;
         let chain = certificates(&cert, &self.cert)?;
         let mut config = config.with_single_cert(chain, key).map_err(|e| error(&self.cert, e))?;
         config.alpn_protocols.push(HTTP_2.to_vec());
@@ -136,7 +137,7 @@ pub fn trusting_client(ca: &Path) -> Result<ClientTlsConfig, TlsError> {
 fn certificates(pem: &str, file: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     CertificateDer::pem_slice_iter(pem.as_bytes())
         .collect::<Result<_, _>>()
-        .map_err(|e| error(file, e))
+        .map_err(|e| error(file, pem_error(&e)))
 }
 
 fn is_given(path: &Path) -> bool {
@@ -178,6 +179,24 @@ mod tests {
     fn without_a_certificate_there_is_no_tls() {
         let settings = TlsSettings::default();
         assert!(settings.server(false, false).unwrap().is_none());
+    }
+
+    #[test]
+    fn a_key_on_one_line_is_not_part_of_the_error() {
+        let folder = tempfile::tempdir().unwrap();
+        let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+        let settings = TlsSettings {
+            cert: folder.path().join("cert"),
+            key: folder.path().join("key"),
+            ..TlsSettings::default()
+        };
+        fs::write(&settings.cert, own.cert.pem()).unwrap();
+        fs::write(&settings.key, own.signing_key.serialize_pem().replace('\n', " ")).unwrap();
+        let of_port = settings.server(false, false).unwrap_err().to_string();
+        let of_node = crate::net::PeerTls::open(folder.path(), &settings).err().unwrap();
+        for error in [of_port, of_node.to_string()] {
+            assert!(error.ends_with("must each be a line of its own"), "{error}");
+        }
     }
 
     #[test]

@@ -17,6 +17,7 @@ use tokio_rustls::client::TlsStream;
 
 use super::verifier::{BackendVerifier, public_key};
 use super::{Verify, certificate};
+use crate::net::pem_error;
 
 /// Certificates and key, as this node has read them. All texts are PEM.
 #[derive(Clone)]
@@ -83,7 +84,7 @@ impl Material {
     /// Compares the keys itself, because rustls would refuse a certificate of version 1.
     fn identity(&self, provider: &CryptoProvider) -> Result<CertifiedKey, String> {
         let chain = certificates(&self.certificate)?;
-        let key = PrivateKeyDer::from_pem_slice(self.key.as_bytes()).map_err(|error| error.to_string())?;
+        let key = PrivateKeyDer::from_pem_slice(self.key.as_bytes()).map_err(|error| pem_error(&error))?;
         let key = provider.key_provider.load_private_key(key);
         let key = key.map_err(|error| error.to_string())?;
         let certified = public_key(chain.first().ok_or("`certfile` has no certificate")?);
@@ -148,7 +149,7 @@ impl Material {
 fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     CertificateDer::pem_slice_iter(pem.as_bytes())
         .collect::<Result<_, _>>()
-        .map_err(|error| error.to_string())
+        .map_err(|error| pem_error(&error).to_owned())
 }
 
 /// Starts TLS on the connections of one backend.

@@ -95,3 +95,17 @@ fn certificates_of_the_database_manuals_are_accepted_and_forged_ones_are_not() {
         assert_eq!(client.client_config().is_ok(), is_its_key);
     }
 }
+
+#[test]
+fn a_key_on_one_line_is_not_part_of_the_error() {
+    let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    let material = Material {
+        verify: VerifyNone,
+        server_name: String::new(),
+        authorities: String::new(),
+        certificate: own.cert.pem(),
+        key: own.signing_key.serialize_pem().replace('\n', " "),
+    };
+    let error = super::TlsClient::new(&material).err().unwrap();
+    assert!(error.ends_with("must each be a line of its own"), "{error}");
+}
