@@ -230,7 +230,7 @@ async fn an_invalid_hash_parameter_is_shown_at_its_field(test: &mut BrowserTest)
     let browser = &test.browser;
     test.open(1, &format!("{DATABASE}/settings")).await?;
     open_advanced(browser).await?;
-    browser.fill("Login timeout", "8s").await?;
+    browser.fill("Login timeout", "3s").await?;
     browser.click_button("Save settings").await?;
 
     browser.wait_for_text("Built-in database is saved.").await?;

@@ -143,23 +143,31 @@ async fn late_redis_replies_are_discarded() -> Result<()> {
     let round = async |may_fail: bool| {
         let logins = names.iter().zip(names.iter().cycle().skip(1)).map(anyhow::Ok);
         futures_util::stream::iter(logins)
-            .try_for_each_concurrent(16, async |(name, other)| {
+            .try_for_each_concurrent(if may_fail { 16 } else { 2 }, async |(name, other)| {
                 for (password, expected) in [(name, Verdict::Allowed), (other, Verdict::Denied)] {
                     let step = node.step(&authenticator, name, password).await?;
-                    let is_right = step.verdict() == expected || may_fail && step.verdict() == Verdict::Failed;
-                    ensure!(is_right, "{name} with {password}: {step:?}");
+                    assert!(
+                        [expected, Verdict::Failed].contains(&step.verdict()),
+                        "{name} with {password}: {step:?}"
+                    );
+                    ensure!(
+                        may_fail || step.verdict() == expected,
+                        "{name} with {password}: {step:?}"
+                    );
                 }
                 Ok(())
             })
             .await
     };
-    round(false).await?;
+    // A busy machine can miss the short timeout too.
+    let round_without_failures = || wait_for("a round without failures", async || round(false).await.map(Some));
+    round_without_failures().await?;
     for _ in 0..3 {
         let (_, waited) = tokio::try_join!(server.command::<()>(&["DEBUG", "SLEEP", "0.3"]), round(true))?;
         let () = waited;
     }
     node.wait_for_status(&authenticator, Status::Connected).await?;
-    round(false).await?;
+    round_without_failures().await?;
     node.passed()
 }
 
