@@ -57,7 +57,9 @@ async fn a_fourth_node_joins_by_snapshot_while_writes_go_on() -> Result<()> {
     let acknowledged = load.finish().await?;
 
     let state = cluster.agree().await?;
-    assert_eq!(state.users, IMPORTED + u64::try_from(acknowledged.len())?);
+    // The last write of each writer can have been applied without an answer.
+    let least = IMPORTED + u64::try_from(acknowledged.len())?;
+    assert!((least..=least + 2).contains(&state.users), "{} users", state.users);
     let fourth = cluster.client(4).await?;
     assert!(status(&fourth).await?.snapshot_index > 0, "the node loaded no snapshot");
     assert!(is_allowed(&fourth, "imported-029999", "secret").await?);
