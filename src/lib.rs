@@ -3,6 +3,8 @@
 // The futures of the gRPC services nest deeper than the default allows.
 #![recursion_limit = "256"]
 
+pub mod text; // encodings, secrets, PEM, JSON and dates as people save them
+
 pub mod fields; // durations and suggestions for misspelt names
 
 pub mod auth; // the domain: credentials, decisions, the chain, user records; no I/O

@@ -5,8 +5,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Which other modules a module may use. Lower modules come first.
+/// Which other modules a module may use. Lower modules come first. Every module may use `text`.
 const MODULES: &[(&str, &str)] = &[
+    ("text", ""),
     ("fields", ""),
     ("auth", ""),
     ("disk", ""),
@@ -44,6 +45,9 @@ const MODULES: &[(&str, &str)] = &[
 
 /// Crates that only these modules may use, so that engines stay replaceable and the domain does no I/O.
 const CRATES: &[(&str, &str)] = &[
+    ("encoding_rs", "text"),
+    ("json_comments", "text"),
+    ("calamine", "admin"),
     ("sled", "store"),
     ("zstd", "store"),
     ("redb", "journal"),
@@ -65,6 +69,7 @@ const CRATES: &[(&str, &str)] = &[
     ("pbkdf2", "hash"),
     ("scrypt", "hash"),
     ("sha_crypt", "hash"),
+    ("yescrypt", "hash"),
     ("cel", "backends"),
     ("regex", "backends"),
     // `cli` prints what a `tonic::Status` says.
@@ -77,6 +82,9 @@ const CRATES: &[(&str, &str)] = &[
     ("clap_mangen", "cli"),
     ("sd_notify", "node"),
     ("comfy_table", "cli"),
+    ("etcetera", "cli"),
+    ("terminal_size", "cli"),
+    ("textwrap", "cli"),
     ("indicatif", "cli"),
     ("rpassword", "cli"),
     ("anyhow", "cli"),
@@ -148,6 +156,7 @@ fn check(path: &str, text: &str) -> Vec<String> {
         }
         for used in line.split(|c: char| !c.is_alphanumeric() && c != '_' && c != ':') {
             let is_allowed = match used.trim_start_matches("::").split("::").collect::<Vec<_>>()[..] {
+                ["crate" | "portcullis", "text", ..] => true,
                 ["crate" | "portcullis", used, ..] => used == module || words(MODULES, module).contains(&used),
                 [used, _, ..] => !CRATES.iter().any(|(name, _)| *name == used) || words(CRATES, used).contains(&module),
                 _ => true,

@@ -1,0 +1,42 @@
+//! Makes text safe for terminals: it cannot move the cursor, change colours or reorder what stands beside it.
+
+use std::borrow::Cow;
+
+/// Embeddings, overrides, isolates and their terminators.
+pub const fn is_direction_control(letter: char) -> bool {
+    matches!(letter, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Replaces control characters, line breaks and direction overrides with `�`.
+pub fn printable(text: &str) -> Cow<'_, str> {
+    replace(text, is_unprintable)
+}
+
+/// As [`printable`], but keeps line feeds and tabs. For whole messages.
+pub fn printable_lines(text: &str) -> Cow<'_, str> {
+    replace(text, |letter| is_unprintable(letter) && !matches!(letter, '\n' | '\t'))
+}
+
+fn is_unprintable(letter: char) -> bool {
+    letter.is_control() || is_direction_control(letter) || matches!(letter, '\u{2028}' | '\u{2029}')
+}
+
+fn replace(text: &str, is_replaced: fn(char) -> bool) -> Cow<'_, str> {
+    if text.contains(is_replaced) {
+        Cow::Owned(text.replace(is_replaced, "\u{fffd}"))
+    } else {
+        Cow::Borrowed(text)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn escapes_and_overrides_are_replaced() {
+        assert_eq!(printable("\x1b[2J\u{9b}a\u{202e}\r\n"), "�[2J�a���");
+        assert_eq!(printable_lines("a\x07\n\tb\r"), "a�\n\tb�");
+        assert_eq!(printable("jürgen דוגמה 🦊"), "jürgen דוגמה 🦊");
+    }
+}
