@@ -11,6 +11,7 @@ const PROTOS: &[&str] = &[
     "proto/portcullis/v1/operators.proto",
     "proto/portcullis/v1/nodes.proto",
     "proto/portcullis/v1/audit.proto",
+    "proto/portcullis/v1/denials.proto",
     "proto/portcullis/peer/v1/peer.proto",
 ];
 

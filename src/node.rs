@@ -219,6 +219,7 @@ impl Node {
             imports: imports.clone(),
             caches: caches.clone(),
             weak_settings: settings.weak_settings(),
+            adapters_url: listeners.adapters_url(settings),
         });
         let cluster_settings = settings.cluster.clone();
         let secrets = JoinSecrets::read(&settings.cluster, journal.has_log()).map_err(NodeError::Start)?;
@@ -290,6 +291,7 @@ impl Node {
         background.spawn(audit.clone().keep_writing());
         background.spawn(admin.clone().audit_other_nodes());
         background.spawn(admin.clone().keep_recording_key_use());
+        background.spawn(admin.clone().keep_collecting_denials());
         background.spawn(cluster.clone().maintain_membership());
         background.spawn(upgrader.run(admin.clone()));
         let bootstrap_dir = settings.admin.bootstrap_dir(&settings.node.data_dir);

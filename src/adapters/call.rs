@@ -71,6 +71,8 @@ pub(super) struct AdapterCall<'a> {
     pub(super) login: &'a LoginService,
     /// The adapter's name.
     pub(super) name: &'static str,
+    /// The id of the caller's API key, or `nats`.
+    pub(super) broker: Arc<str>,
     /// The chain that the caller's key is limited to.
     pub(super) only_chain: Option<String>,
     /// Whether the program asks about topics after a login.
@@ -145,6 +147,7 @@ impl AdapterCall<'_> {
             only_chain: self.only_chain.clone(),
             default_chain: Some(self.name),
             keeps_rules: self.keeps_rules,
+            broker: Some(Arc::clone(&self.broker)),
             timeout: self.timeout,
             call: CallSpan {
                 method: self.name,

@@ -120,6 +120,7 @@ impl NatsCallout {
         let call = AdapterCall {
             login: &self.login,
             name: LISTENER,
+            broker: LISTENER.into(),
             only_chain: None,
             keeps_rules: false,
             checks: BrokerChecks::default(),

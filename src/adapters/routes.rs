@@ -75,6 +75,7 @@ impl Adapters {
         let call = AdapterCall {
             login: &self.login,
             name: adapter.name(),
+            broker: caller.id.into(),
             only_chain: caller.scope.chain,
             keeps_rules: !matches!(adapter, Adapter::Envoy | Adapter::ForwardAuth | Adapter::FreeRadius),
             checks: BrokerChecks::default(),

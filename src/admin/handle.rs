@@ -8,6 +8,7 @@ use arc_swap::ArcSwapOption;
 use tokio::sync::Semaphore;
 
 use super::audit::audit_object;
+use crate::admin::diagnosis::denials::RecentDenials;
 use crate::admin::error::AdminError;
 use crate::admin::nodes::first_admin::FirstAdmin;
 use crate::admin::operators::rate_limit::RateLimit;
@@ -68,6 +69,7 @@ pub struct Admin {
     pub(crate) used_keys: Arc<RwLock<BTreeSet<String>>>,
     /// The database that was used last, with its algorithm. So a series of writes parses the settings once.
     pub(crate) last_algorithm: Arc<ArcSwapOption<(AuthenticatorRecord, Algorithm)>>,
+    pub(crate) recent_denials: Arc<Mutex<RecentDenials>>,
     dashboard_url: Arc<str>,
     /// The longest time for a decision that a broker or proxy asks for. `None` without adapters.
     pub(crate) adapter_timeout: Option<Duration>,
@@ -88,6 +90,7 @@ impl Admin {
             cluster,
             store,
             hasher,
+            recent_denials: Arc::new(Mutex::new(RecentDenials::new(clock.now()))),
             clock,
             imports,
             exports: Arc::new(Semaphore::new(MAX_EXPORTS)),

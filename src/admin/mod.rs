@@ -23,6 +23,7 @@ pub use self::authenticators::list::{AuthenticatorView, authenticator_key};
 pub use self::authenticators::status::{AuthenticatorStatus, CommonStatus, NodeAuthenticatorStatus, NodeTest};
 pub use self::authenticators::update::AuthenticatorPatch;
 pub use self::diagnosis::backends::check_backends;
+pub use self::diagnosis::denials::{ClusterDenial, DenialFilter, denial_id};
 pub use self::diagnosis::findings::KEY_WARNING;
 pub use self::diagnosis::login_test::NodeLoginTest;
 pub use self::diagnosis::nodes::{CLOCK_WARNING, check_node};

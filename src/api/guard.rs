@@ -44,6 +44,7 @@ const RULES: &[(&str, Rule, AuditClass)] = &[
     ("Login/Authorize", Logins, Unrecorded),
     ("Login/AuthorizeStream", Logins, Unrecorded),
     ("Login/Explain", AtLeast(Viewer), Sensitive),
+    ("Denials/List", AtLeast(Viewer), Read),
     ("Users/List", AtLeast(Viewer), Read),
     ("Users/Get", AtLeast(Viewer), Read),
     ("Users/Create", AtLeast(Editor), Change),
@@ -196,8 +197,8 @@ impl Guard {
 
     /// Whether this node can take a call of an operator now.
     fn check_node(&self, path: &str, class: AuditClass) -> Result<(), admin::AdminError> {
-        // The audit files need no quorum, but a stale node does not know whether the key was deleted.
-        if method(path).starts_with("Audit/") {
+        // Audit files and denials need no quorum, but a stale node does not know whether the key was deleted.
+        if method(path).starts_with("Audit/") || method(path).starts_with("Denials/") {
             self.cluster.check_fresh()?;
         }
         self.admin.require_audit(class)

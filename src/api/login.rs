@@ -170,6 +170,7 @@ fn login_request(request: v1::AuthenticateRequest, timeout: Duration, call: Call
         only_chain: None,
         default_chain: None,
         keeps_rules: true,
+        broker: None,
         credentials: Credentials {
             listener: request.listener,
             client_id: request.client_id,
@@ -327,7 +328,7 @@ fn login_error(error: LoginError) -> v1::Undecided {
     }
 }
 
-fn step(step: LoginStep) -> v1::Step {
+pub(super) fn step(step: LoginStep) -> v1::Step {
     let unless_zero = |time: Duration| (!time.is_zero()).then(|| time.into());
     v1::Step {
         authenticator: step.authenticator,
@@ -341,7 +342,7 @@ fn step(step: LoginStep) -> v1::Step {
     }
 }
 
-fn reason(reason: Reason) -> v1::Reason {
+pub(super) fn reason(reason: Reason) -> v1::Reason {
     v1::Reason::from_str_name(reason.name()).unwrap_or_default()
 }
 

@@ -3,6 +3,7 @@
 mod audit;
 mod authenticators;
 mod convert;
+mod denials;
 mod error;
 mod guard;
 mod login;

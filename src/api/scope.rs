@@ -74,7 +74,7 @@ scoped!(
 );
 scoped!(UpdateRulesRequest => |sent, scope| sent.rules.is_within(scope));
 // Here an empty name means all chains.
-scoped!(ListAuthenticatorsRequest => |sent, scope| scope.allows(&sent.chain, None));
+scoped!(ListAuthenticatorsRequest, ListDenialsRequest => |sent, scope| scope.allows(&sent.chain, None));
 
 impl<T: ScopedRequest> ScopedRequest for Option<T> {
     fn is_within(&self, scope: &KeyScope) -> bool {

@@ -29,6 +29,7 @@ use crate::wire::pb::DESCRIPTORS;
 use crate::wire::pb::peer::v1::peer_server::PeerServer;
 use crate::wire::pb::v1::audit_server::{self, AuditServer};
 use crate::wire::pb::v1::authenticators_server::{self, AuthenticatorsServer};
+use crate::wire::pb::v1::denials_server::{self, DenialsServer};
 use crate::wire::pb::v1::login_server::{self, LoginServer};
 use crate::wire::pb::v1::nodes_server::{self, NodesServer};
 use crate::wire::pb::v1::operators_server::{self, OperatorsServer};
@@ -47,6 +48,7 @@ const PUBLIC_SERVICES: &[&str] = &[
     operators_server::SERVICE_NAME,
     nodes_server::SERVICE_NAME,
     audit_server::SERVICE_NAME,
+    denials_server::SERVICE_NAME,
 ];
 
 #[derive(Debug, thiserror::Error)]
@@ -87,6 +89,7 @@ pub(crate) fn public_server(
         .add_service(AuthenticatorsServer::new(admin.clone()).max_decoding_message_size(max))
         .add_service(OperatorsServer::new(admin.clone()).max_decoding_message_size(max))
         .add_service(AuditServer::new(admin.clone()).max_decoding_message_size(max))
+        .add_service(DenialsServer::new(admin.clone()).max_decoding_message_size(max))
         .add_service(NodesServer::new(admin).max_decoding_message_size(max))
         .add_service(health_service.max_decoding_message_size(PUBLIC_REQUEST_BYTES))
         .add_service(reflection().build_v1()?.max_decoding_message_size(PUBLIC_REQUEST_BYTES))

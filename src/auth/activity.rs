@@ -1,23 +1,43 @@
-//! What a node reports about its logins: counts by chain, and the latest denials.
+//! What a node reports about its logins: counts by chain, the latest denials, and the first logins of brokers.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{AuthenticatorKey, LoginOutcome, Reason, Timestamp};
+use super::{AuthenticatorKey, LoginOutcome, LoginStep, Reason, Timestamp};
 
 const MAX_CHAINS: usize = 256;
 const MAX_DENIALS: usize = 50;
+const MAX_FIRST_LOGINS: usize = 16;
 
 /// Logins that were allowed, denied, not found, and that failed.
 pub type LoginCounts = [u64; 4];
 
+/// What release 0.1.0 does not know of a [`LoginActivity`]: the steps of each denial, and the first logins.
+type LoginDetails = (Vec<Arc<[LoginStep]>>, VecDeque<FirstLogin>);
+
+/// Its encoding is that of release 0.1.0. Skipped fields are sent as [`Self::details`].
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct LoginActivity {
     /// Since the node has started.
     pub chains: BTreeMap<String, LoginCounts>,
     /// Newest first.
     pub denials: VecDeque<Denial>,
+    /// Newest first, one for each broker.
+    #[serde(skip)]
+    pub first_logins: VecDeque<FirstLogin>,
+}
+
+/// The first login from a broker or proxy that this node has allowed, or until then the last one that it has denied.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FirstLogin {
+    /// The id of its API key, or `nats`.
+    pub broker: String,
+    pub at: Timestamp,
+    /// The user name or client ID, as the log shows it.
+    pub client: String,
+    pub denial: Option<DeniedLogin>,
 }
 
 /// Equal denials of one client.
@@ -27,6 +47,9 @@ pub struct Denial {
     /// Of the last one.
     pub at: Timestamp,
     pub count: u64,
+    /// Of the last one.
+    #[serde(skip)]
+    pub steps: Arc<[LoginStep]>,
 }
 
 /// Names are as the log shows them.
@@ -61,12 +84,70 @@ impl LoginActivity {
         } += 1;
     }
 
-    pub fn add_denial(&mut self, login: DeniedLogin, at: Timestamp) {
+    pub fn add_denial(&mut self, login: DeniedLogin, at: Timestamp, steps: Arc<[LoginStep]>) {
         let earlier = self.denials.iter().position(|denial| denial.login == login);
         let count = earlier
             .and_then(|index| self.denials.remove(index))
             .map_or(1, |denial| denial.count + 1);
-        self.denials.push_front(Denial { login, at, count });
+        self.denials.push_front(Denial {
+            login,
+            at,
+            count,
+            steps,
+        });
         self.denials.truncate(MAX_DENIALS);
+    }
+
+    pub fn add_first_login(&mut self, login: FirstLogin) {
+        self.first_logins.retain(|other| other.broker != login.broker);
+        self.first_logins.push_front(login);
+        self.first_logins.truncate(MAX_FIRST_LOGINS);
+    }
+
+    pub fn details(&self) -> LoginDetails {
+        let steps = self.denials.iter().map(|denial| Arc::clone(&denial.steps));
+        (steps.collect(), self.first_logins.clone())
+    }
+
+    pub fn add_details(&mut self, (steps, first_logins): LoginDetails) {
+        for (denial, steps) in self.denials.iter_mut().zip(steps) {
+            denial.steps = steps;
+        }
+        self.first_logins = first_logins;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::auth::StepVerdict;
+
+    #[test]
+    fn steps_travel_beside_the_encoding_of_the_first_release() {
+        let login = DeniedLogin {
+            username: "ann".into(),
+            client_id: String::new(),
+            has_real_names: true,
+            listener: String::new(),
+            peer_host: String::new(),
+            reason: Reason::UnknownUser,
+            step: AuthenticatorKey::default(),
+        };
+        let step = LoginStep {
+            authenticator: "db".into(),
+            verdict: StepVerdict::NotFound,
+            reason: Some(Reason::UnknownUser),
+            detail: String::new(),
+            took: Default::default(),
+            times: Default::default(),
+        };
+        let mut activity = LoginActivity::default();
+        activity.add_denial(login, Timestamp(7), Arc::new([step]));
+        let bytes = postcard::to_stdvec(&activity).unwrap();
+        assert_eq!(bytes, b"\0\x01\x03ann\0\x01\0\0\x03\0\0\x07\x01");
+        let mut received: LoginActivity = postcard::from_bytes(&bytes).unwrap();
+        assert!(received.denials[0].steps.is_empty());
+        received.add_details(postcard::from_bytes(&postcard::to_stdvec(&activity.details()).unwrap()).unwrap());
+        assert_eq!(received.denials, activity.denials);
     }
 }

@@ -21,7 +21,7 @@ mod topic;
 mod trace;
 mod user;
 
-pub use self::activity::{Denial, DeniedLogin, LoginActivity, LoginCounts};
+pub use self::activity::{Denial, DeniedLogin, FirstLogin, LoginActivity, LoginCounts};
 pub use self::authenticator::{
     AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, GLOBAL_CHAIN, OnFailure, default_id,
 };

@@ -32,6 +32,11 @@ pub trait NodeServices: Send + Sync {
         Vec::new()
     }
 
+    /// Scheme and listen address of the port for brokers; empty if it is off.
+    fn adapters_url(&self) -> String {
+        String::new()
+    }
+
     /// Whether the node has copied the caches of the others. It is not ready before.
     fn has_caches(&self) -> bool;
     /// Imports that were started in the dashboard of this node.

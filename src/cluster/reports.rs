@@ -44,10 +44,12 @@ pub struct NodeStatus {
 impl NodeStatus {
     /// Empty if the node has not reported it in a known format.
     pub fn activity(&self) -> LoginActivity {
-        self.report
-            .as_ref()
-            .and_then(|report| decode(&report.activity).ok())
-            .unwrap_or_default()
+        let Some(report) = &self.report else {
+            return LoginActivity::default();
+        };
+        let mut activity: LoginActivity = decode(&report.activity).unwrap_or_default();
+        activity.add_details(decode(&report.login_details).unwrap_or_default());
+        activity
     }
 }
 
@@ -226,6 +228,7 @@ impl Inner {
         // Index and hash must belong together: the nodes are compared by them.
         let applied = self.store.applied();
         let not_ready = self.not_ready_reason();
+        let activity = self.services.activity();
         NodeReport {
             id: self.node_id,
             role: status.role.into(),
@@ -251,7 +254,9 @@ impl Inner {
             max_files: getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX),
             http_address: self.addresses.http.clone(),
             imports: self.services.imports(),
-            activity: encode(&self.services.activity()).unwrap_or_default(),
+            activity: encode(&activity).unwrap_or_default(),
+            login_details: encode(&activity.details()).unwrap_or_default(),
+            adapters_url: Some(self.services.adapters_url()),
             audit: Some(self.services.audit()),
             stores_root_key: self.root_key_file.exists(),
             stores_admin_key: self.root_key_file.with_file_name(FIRST_ADMIN_KEY_FILE).exists(),

@@ -48,7 +48,7 @@ impl DenialQuery {
             .collect();
         html! {
             ul.rows.denials id="denials" role="list" data-pause {
-                @for (node, Denial { login, at, count }) in &found {
+                @for (node, Denial { login, at, count, .. }) in &found {
                     @let name = [&*login.username, &login.client_id].into_iter().find(|name| !name.is_empty());
                     li {
                         time.muted { (format::time(*at, "%T")) }

@@ -1,21 +1,28 @@
 //! The log of logins: denials, at most a configured number each second, and a warning if every login is allowed.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use aws_lc_rs::hmac::{HMAC_SHA256, Key, sign};
 use serde::{Deserialize, Serialize};
 
 use crate::auth::{
-    Access, AuthenticatorKey, Clock, Credentials, Decision, DeniedLogin, Instant, LoginActivity, LoginOutcome,
-    Permission, Reason, StepVerdict, Timestamp, without_token,
+    Access, AuthenticatorKey, Clock, Credentials, Decision, DeniedLogin, FirstLogin, Instant, LoginActivity,
+    LoginOutcome, LoginStep, Permission, Reason, StepVerdict, Timestamp, without_token,
 };
 
 /// Longer topics are cut off in the log.
 const MAX_TOPIC_CHARS: usize = 256;
 /// The same for names in reports to other nodes.
 const MAX_REPORTED_CHARS: usize = 128;
+/// The same for the detail of a step.
+const MAX_DETAIL_CHARS: usize = 256;
+/// Steps that a denial keeps.
+const MAX_STEPS: usize = 32;
+/// If more brokers have had a login, all count as new again.
+const MAX_BROKERS: usize = 4096;
 /// Several reports contain a denial, because one can be lost.
 const REPORTED_FOR: Duration = Duration::from_secs(10);
 
@@ -39,7 +46,48 @@ pub struct LoginLog {
     current: Mutex<CurrentSecond>,
     /// Whether the last login was allowed because no authenticator is enabled.
     is_open: AtomicBool,
-    activity: Mutex<LoginActivity>,
+    activity: Mutex<Activity>,
+}
+
+#[derive(Default)]
+struct Activity {
+    report: LoginActivity,
+    /// Those that have had an allowed login.
+    brokers: BTreeSet<String>,
+}
+
+impl Activity {
+    fn add_first_login(&mut self, login: FirstLogin) {
+        if self.brokers.contains(&login.broker) {
+            return;
+        }
+        if login.denial.is_none() {
+            if self.brokers.len() >= MAX_BROKERS {
+                self.brokers.clear();
+            }
+            self.brokers.insert(login.broker.clone());
+        }
+        self.report.add_first_login(login);
+    }
+}
+
+fn shortened(text: &str, max_chars: usize) -> String {
+    text.chars().take(max_chars).collect()
+}
+
+/// Of a longer chain, a denial keeps the steps up to the last one that was asked.
+fn recorded_steps(steps: &[LoginStep]) -> Arc<[LoginStep]> {
+    let last_asked = steps.iter().rposition(|step| step.verdict.was_asked()).unwrap_or(0);
+    let kept = steps
+        .iter()
+        .skip((last_asked + 1).saturating_sub(MAX_STEPS))
+        .take(MAX_STEPS);
+    kept.map(|step| LoginStep {
+        authenticator: step.authenticator.clone(),
+        detail: shortened(&step.detail, MAX_DETAIL_CHARS),
+        ..*step
+    })
+    .collect()
 }
 
 #[derive(Default)]
@@ -75,14 +123,46 @@ impl LoginLog {
         }
     }
 
-    /// Counts a login for the dashboard, and keeps it if it was denied.
-    pub(super) fn add_activity(&self, chain: &str, client: &Credentials, decision: &Decision, clock: &dyn Clock) {
-        self.lock_activity()
-            .count(chain, &decision.outcome, !decision.authenticator.is_empty());
-        let LoginOutcome::Deny(reason) = decision.outcome else {
-            return;
+    /// Counts a login for the dashboard. Keeps it if it was denied, or if its broker has had no allowed login before.
+    pub(super) fn add_activity(
+        &self,
+        chain: &str,
+        broker: Option<&str>,
+        client: &Credentials,
+        decision: &Decision,
+        clock: &dyn Clock,
+    ) {
+        let new_broker = {
+            let Activity { report, brokers } = &mut *self.lock_activity();
+            report.count(chain, &decision.outcome, !decision.authenticator.is_empty());
+            broker.filter(|broker| !brokers.contains(*broker))
         };
-        let short = |text: &str| text.chars().take(MAX_REPORTED_CHARS).collect::<String>();
+        let denial = match decision.outcome {
+            LoginOutcome::Deny(reason) => Some(self.denied_login(chain, client, decision, reason)),
+            LoginOutcome::Allow(_) if new_broker.is_some() => None,
+            LoginOutcome::Allow(_) | LoginOutcome::Continue(_) => return,
+        };
+        if let Some(broker) = new_broker {
+            let name = if client.username.is_empty() {
+                &client.client_id
+            } else {
+                &client.username
+            };
+            self.lock_activity().add_first_login(FirstLogin {
+                broker: broker.to_owned(),
+                at: clock.now(),
+                client: shortened(&self.name(name), MAX_REPORTED_CHARS),
+                denial: denial.clone(),
+            });
+        }
+        if let Some(login) = denial {
+            let steps = recorded_steps(&decision.steps);
+            self.lock_activity().report.add_denial(login, clock.now(), steps);
+        }
+    }
+
+    fn denied_login(&self, chain: &str, client: &Credentials, decision: &Decision, reason: Reason) -> DeniedLogin {
+        let short = |text: &str| shortened(text, MAX_REPORTED_CHARS);
         let (username, client_id) = (
             short(&self.name(&client.username)),
             short(&self.name(&client.client_id)),
@@ -91,7 +171,7 @@ impl LoginLog {
             .steps
             .iter()
             .rfind(|step| matches!(step.verdict, StepVerdict::Denied | StepVerdict::Failed));
-        let login = DeniedLogin {
+        DeniedLogin {
             has_real_names: username == client.username && client_id == client.client_id,
             username,
             client_id,
@@ -102,13 +182,12 @@ impl LoginLog {
                 chain: chain.to_owned(),
                 id: step.map(|step| step.authenticator.clone()).unwrap_or_default(),
             },
-        };
-        self.lock_activity().add_denial(login, clock.now());
+        }
     }
 
     /// For the report of this node.
     pub fn activity(&self, now: Timestamp) -> LoginActivity {
-        let activity = self.lock_activity();
+        let activity = &self.lock_activity().report;
         let recent = activity
             .denials
             .iter()
@@ -116,10 +195,11 @@ impl LoginLog {
         LoginActivity {
             chains: activity.chains.clone(),
             denials: recent.cloned().collect(),
+            first_logins: activity.first_logins.clone(),
         }
     }
 
-    fn lock_activity(&self) -> MutexGuard<'_, LoginActivity> {
+    fn lock_activity(&self) -> MutexGuard<'_, Activity> {
         self.activity.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -231,10 +311,64 @@ impl LoginLog {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
+    use super::*;
+    use crate::auth::TestClock;
 
-    use super::{LoggedNames, LoginLog, without_token};
-    use crate::auth::{Clock as _, TestClock};
+    fn decision(outcome: LoginOutcome, steps: usize) -> Decision {
+        let step = |number: usize| LoginStep {
+            authenticator: number.to_string(),
+            verdict: if number == steps {
+                StepVerdict::Denied
+            } else {
+                StepVerdict::NotFound
+            },
+            reason: None,
+            detail: "é".repeat(1000),
+            took: Duration::ZERO,
+            times: Default::default(),
+        };
+        Decision {
+            outcome,
+            authenticator: String::new(),
+            last_message: Vec::new(),
+            steps: (1..=steps).map(step).collect(),
+        }
+    }
+
+    #[test]
+    fn a_denial_keeps_a_limited_number_of_steps_with_the_one_that_denied() {
+        let (log, clock) = (LoginLog::new(LoggedNames::Plain, 0, &[0; 32]), TestClock::at(5000));
+        let denied = decision(LoginOutcome::Deny(Reason::Locked), 100);
+        log.add_activity("global", None, &Credentials::default(), &denied, &clock);
+        let activity = log.activity(clock.now());
+        let steps = &activity.denials[0].steps;
+        assert_eq!((steps.len(), &*steps[MAX_STEPS - 1].authenticator), (MAX_STEPS, "100"));
+        assert_eq!(steps[0].detail.chars().count(), MAX_DETAIL_CHARS);
+    }
+
+    #[test]
+    fn the_logins_of_a_broker_are_kept_until_one_is_allowed() {
+        let (log, clock) = (LoginLog::new(LoggedNames::Plain, 0, &[0; 32]), TestClock::at(5000));
+        let (allow, deny) = (LoginOutcome::Allow(Box::default()), LoginOutcome::Deny(Reason::Locked));
+        for (name, outcome, kept) in [
+            ("ann", &deny, ("ann", true)),
+            ("bob", &allow, ("bob", false)),
+            ("cat", &allow, ("bob", false)),
+            ("dan", &deny, ("bob", false)),
+        ] {
+            let client = Credentials {
+                username: name.into(),
+                ..Credentials::default()
+            };
+            log.add_activity("global", Some("key"), &client, &decision(outcome.clone(), 1), &clock);
+            let first = log.activity(clock.now()).first_logins;
+            let first: Vec<_> = first
+                .iter()
+                .map(|login| (&*login.client, login.denial.is_some()))
+                .collect();
+            assert_eq!(first, [kept]);
+        }
+    }
 
     #[test]
     fn denials_over_the_limit_are_omitted_and_counted_in_the_next_line() {

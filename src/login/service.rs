@@ -47,6 +47,8 @@ pub struct LoginRequest {
     pub default_chain: Option<&'static str>,
     /// Whether the caller may ask about topics later. The rules of an allowed login are then kept.
     pub keeps_rules: bool,
+    /// The broker or proxy that asks: the id of its API key, or `nats`.
+    pub broker: Option<Arc<str>>,
     pub credentials: Credentials,
     pub requirement: ReadRequirement,
     /// How long the caller waits for the response.
@@ -204,7 +206,9 @@ impl LoginService {
         let decision = ask_chain(&chain, credentials, settings.no_authenticator, &*self.clock, deadline).await;
         if !credentials.trace.is_recording() {
             self.count_and_log(credentials, &decision, chain_started);
-            self.log.add_activity(&chain.name, credentials, &decision, &*self.clock);
+            let broker = request.broker.as_deref();
+            self.log
+                .add_activity(&chain.name, broker, credentials, &decision, &*self.clock);
             if request.keeps_rules
                 && let LoginOutcome::Allow(identity) = &decision.outcome
             {

@@ -55,6 +55,14 @@ impl Listeners {
         all.filter_map(|listener| listener.local_addr().ok()).collect()
     }
 
+    /// Returns the URL at which the adapters listen, or nothing if they are disabled.
+    pub(super) fn adapters_url(&self, settings: &Settings) -> String {
+        self.adapters.as_ref().map_or_else(String::new, |port| {
+            let address = advertised_address("", &settings.adapters.listen, port.local_addr());
+            format!("{}://{address}", scheme(&settings.adapters.tls))
+        })
+    }
+
     /// Returns the address of the dashboard, or nothing if it is disabled.
     pub(super) fn dashboard_url(&self, settings: &Settings) -> String {
         if self.http.is_none() || !settings.dashboard.enabled {

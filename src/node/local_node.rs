@@ -27,6 +27,7 @@ pub(super) struct LocalNode {
     pub(super) caches: Arc<LoginCaches>,
     pub(super) imports: Arc<ImportJobs>,
     pub(super) weak_settings: Vec<String>,
+    pub(super) adapters_url: String,
 }
 
 impl LocalNode {
@@ -99,6 +100,10 @@ impl NodeServices for LocalNode {
 
     fn weak_settings(&self) -> Vec<String> {
         self.weak_settings.clone()
+    }
+
+    fn adapters_url(&self) -> String {
+        self.adapters_url.clone()
     }
 
     fn authenticators(&self) -> Vec<AuthenticatorReport> {

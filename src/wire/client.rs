@@ -9,6 +9,7 @@ use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
 use super::pb::v1::audit_client::AuditClient;
 use super::pb::v1::authenticators_client::AuthenticatorsClient;
+use super::pb::v1::denials_client::DenialsClient;
 use super::pb::v1::login_client::LoginClient;
 use super::pb::v1::nodes_client::NodesClient;
 use super::pb::v1::operators_client::OperatorsClient;
@@ -158,6 +159,10 @@ impl Client {
 
     pub fn audit(&self) -> AuditClient<Service> {
         AuditClient::new(self.service.clone()).max_decoding_message_size(64 << 20)
+    }
+
+    pub fn denials(&self) -> DenialsClient<Service> {
+        DenialsClient::new(self.service.clone()).max_decoding_message_size(64 << 20)
     }
 
     pub fn nodes(&self) -> NodesClient<Service> {

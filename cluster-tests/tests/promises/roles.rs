@@ -40,6 +40,7 @@ async fn an_api_key_allows_only_what_its_role_allows() -> Result<()> {
     a_client_key_may_only_log_in(&cluster).await?;
     every_method_checks_role_and_scope(&cluster).await?;
     viewers_test_no_passwords_and_see_no_attributes(&cluster).await?;
+    viewers_list_the_denials_of_all_nodes_with_their_steps(&cluster).await?;
     keys_expire_rotate_and_give_no_more_than_they_have(&cluster).await?;
     missing_wrong_and_deleted_keys_are_refused(&cluster).await?;
     assert!(
@@ -126,7 +127,7 @@ async fn every_method_checks_role_and_scope(cluster: &Cluster) -> Result<()> {
     const CONSTANTS: &str = "Users/GetImportTemplate Authenticators/ListBackends";
     const READS: &str = "Login/Explain Users/List Users/Get Authenticators/List Authenticators/Get Authenticators/GetStatus \
         Authenticators/GetRules Nodes/ListNodes Nodes/GetNodeStatus Nodes/Diagnose Nodes/GetSettings \
-        Authenticators/ListVersions Nodes/ListSettingsVersions Audit/ListChanges";
+        Authenticators/ListVersions Nodes/ListSettingsVersions Audit/ListChanges Denials/List";
     const WRITES: &str = "Users/Create Users/Update Users/Delete Users/BatchDelete Users/Import Authenticators/Create \
         Authenticators/Update Authenticators/Delete Authenticators/SetEnabled Authenticators/Move Authenticators/Reorder \
         Authenticators/Test Authenticators/ResetMetrics Authenticators/PurgeCache Authenticators/UpdateRules \
@@ -169,6 +170,30 @@ async fn viewers_test_no_passwords_and_see_no_attributes(cluster: &Cluster) -> R
         get_user(&viewer, "ada").await?.attributes.is_empty()
             && list_users(&viewer).await?.users[0].attributes.is_empty()
     );
+    Ok(())
+}
+
+async fn viewers_list_the_denials_of_all_nodes_with_their_steps(cluster: &Cluster) -> Result<()> {
+    for node in [2, 3, 3] {
+        login(&cluster.client(node).await?, "ada", "a wrong guess").await?;
+    }
+    let (_, viewer) = key_with(cluster, "viewer").await?;
+    let filter = json!({"client": "AD", "authenticator": "Built-in database", "reason": "BAD_USERNAME_OR_PASSWORD"});
+    let request = message::<v1::ListDenialsRequest>(filter)?;
+    let denials = wait_for("the denials of the other nodes", async || {
+        let denials = viewer.denials().list(request.clone()).await?.into_inner().denials;
+        Ok(denials.iter().any(|denial| denial.count == 3).then_some(denials))
+    })
+    .await?;
+    assert_eq!((denials.len(), &denials[0].nodes[..]), (1, &[2, 3][..]));
+    let step = &denials[0].steps[0];
+    assert_eq!((&*step.authenticator, step.verdict()), (BUILT_IN, v1::Verdict::Denied));
+    assert!(!format!("{denials:?}").contains("guess"));
+
+    let (_, limited) = key_with(cluster, "viewer --chain shop").await?;
+    let own = message::<v1::ListDenialsRequest>(json!({"chain": "shop"}))?;
+    let denials = limited.denials().list(own).await?.into_inner().denials;
+    assert!(!denials.is_empty() && denials.iter().all(|denial| denial.chain == "shop"));
     Ok(())
 }
 
