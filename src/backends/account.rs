@@ -54,7 +54,8 @@ impl StoredPassword {
             return Err(unusable("it does not name its algorithm, as `{SSHA}…` does".to_owned()));
         }
         Ok(Self {
-            stored: StoredHash::parse(text).map_err(|error| unusable(error.to_string()))?,
+            stored: StoredHash::parse(text)
+                .map_err(|error| bad_response(format!("{error}; with the method `bind`, the server checks it")))?,
             encoded: Secret::new(text),
         })
     }

@@ -8,11 +8,12 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Map, Value, json};
 
 use super::argon2::{Argon2Function, Argon2Settings, Argon2id};
+use super::aspnet;
 use super::bcrypt::{self, Bcrypt};
 use super::digest::{Digest, MAX_PLAIN, SaltPosition, SaltedDigest};
 use super::encoding::{MAX_PASSWORD, MAX_SALT, random_salt};
 use super::error::HashError;
-use super::formats::{names_algorithm, without_wrapper};
+use super::formats::{is_hash, names_algorithm};
 use super::pbkdf2::Pbkdf2;
 use super::scram::Scram;
 use super::stored::{HashFunction, StoredHash};
@@ -94,24 +95,32 @@ impl Algorithm {
     /// Returns the string to store for a hash and salt from another program, such as EMQX's columns `password_hash` and `salt`.
     ///
     /// A hash that names its own algorithm (`$2b$…`, `{SSHA}…`) is accepted with any algorithm. It contains its salt; EMQX adds an
-    /// extra one to bcrypt strings. With `plain`, a string that is no valid hash is a password, unless it begins like SCRAM keys.
+    /// extra one to bcrypt strings. With `plain`, a string is a password unless it is clearly a hash, even of an unknown scheme.
+    /// RabbitMQ's hashes do not show what they are, so the algorithm must be theirs.
     pub fn import(&self, password_hash: &str, salt: impl AsRef<[u8]>) -> Result<String, Violation> {
         let salt = salt.as_ref();
         let invalid = |why: &str| Violation::new("password_hash", why);
         let is_plain = matches!(self, Self::Digest(digest) if digest.digest == Digest::Plain);
         let has_scram_keys = password_hash.starts_with("SCRAM-SHA-");
+        let could_be_password = is_plain && aspnet::version_2(password_hash).is_some();
         // Other hashes do not contain the keys that SCRAM needs.
-        if has_scram_keys || !self.is_scram() && names_algorithm(password_hash) {
+        if has_scram_keys || !self.is_scram() && !could_be_password && names_algorithm(password_hash) {
             let allows_salt = password_hash.starts_with('$') && !is_plain;
-            match StoredHash::parse(password_hash) {
-                Ok(_) if salt.is_empty() || allows_salt => return Ok(without_wrapper(password_hash).to_owned()),
-                _ if is_plain && !has_scram_keys => {}
+            match StoredHash::parse_with_text(password_hash) {
+                Ok((_, text)) if salt.is_empty() || allows_salt => return Ok(text.into_owned()),
+                Ok(_) if is_plain && !has_scram_keys => {}
+                Err(_) if is_plain && !has_scram_keys && !is_hash(password_hash) => {}
                 Ok(_) => return Err(Violation::new("salt", "must be empty: the hash contains its salt")),
                 Err(error) => return Err(invalid(&error.to_string())),
             }
         }
         match self {
             Self::Digest(digest) => {
+                if salt.is_empty()
+                    && let Some((salt, hash)) = digest.split_rabbitmq(password_hash)
+                {
+                    return Ok(digest.encode(&salt, &hash));
+                }
                 let hash = match digest.digest.len() {
                     Some(length) => decode_hex(password_hash, length)?,
                     None if password_hash.len() > MAX_PLAIN => {

@@ -1,10 +1,11 @@
 //! Plain text, and single rounds of MD5 and SHA with the salt before or after the password. A check takes less than a microsecond.
 
+use hmac::{EagerHash, Hmac, KeyInit, Mac};
 use md5::Md5;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sha1::Sha1;
-use sha2::{Sha256, Sha512};
+use sha2::{Sha256, Sha384, Sha512};
 use zeroize::Zeroizing;
 
 use super::encoding::{MAX_PASSWORD, MAX_SALT, Parsed, from_base64, split, to_base64};
@@ -46,10 +47,13 @@ pub enum Digest {
     Sha,
     #[default]
     Sha256,
+    /// Only in hashes of other programs.
+    Sha384,
     Sha512,
 }
 
 impl Digest {
+    /// Those that settings can name.
     pub(super) const ALL: [Self; 5] = [Self::Plain, Self::Md5, Self::Sha, Self::Sha256, Self::Sha512];
 
     /// Its name in EMQX's settings.
@@ -59,6 +63,7 @@ impl Digest {
             Self::Md5 => "md5",
             Self::Sha => "sha",
             Self::Sha256 => "sha256",
+            Self::Sha384 => "sha384",
             Self::Sha512 => "sha512",
         }
     }
@@ -70,6 +75,7 @@ impl Digest {
             Self::Md5 => Some(16),
             Self::Sha => Some(20),
             Self::Sha256 => Some(32),
+            Self::Sha384 => Some(48),
             Self::Sha512 => Some(64),
         }
     }
@@ -80,7 +86,7 @@ impl Digest {
     }
 
     /// The digest of two joined texts.
-    fn compute(self, first: &[u8], second: &[u8]) -> Vec<u8> {
+    pub(super) fn compute(self, first: &[u8], second: &[u8]) -> Vec<u8> {
         fn digest<D: sha2::Digest>(first: &[u8], second: &[u8]) -> Vec<u8> {
             D::new().chain_update(first).chain_update(second).finalize().to_vec()
         }
@@ -89,7 +95,28 @@ impl Digest {
             Self::Md5 => digest::<Md5>(first, second),
             Self::Sha => digest::<Sha1>(first, second),
             Self::Sha256 => digest::<Sha256>(first, second),
+            Self::Sha384 => digest::<Sha384>(first, second),
             Self::Sha512 => digest::<Sha512>(first, second),
+        }
+    }
+
+    /// The HMAC of a message. Plain text has none, and gives no bytes.
+    pub(super) fn hmac(self, key: &[u8], message: &[u8]) -> Vec<u8> {
+        /// HMAC accepts keys of any length, so this never fails. An empty result would match nothing.
+        fn hmac<D: EagerHash>(key: &[u8], message: &[u8]) -> Vec<u8> {
+            let mac = <Hmac<D> as KeyInit>::new_from_slice(key);
+            mac.map_or_else(
+                |_| Vec::new(),
+                |mac| mac.chain_update(message).finalize().into_bytes().to_vec(),
+            )
+        }
+        match self {
+            Self::Plain => Vec::new(),
+            Self::Md5 => hmac::<Md5>(key, message),
+            Self::Sha => hmac::<Sha1>(key, message),
+            Self::Sha256 => hmac::<Sha256>(key, message),
+            Self::Sha384 => hmac::<Sha384>(key, message),
+            Self::Sha512 => hmac::<Sha512>(key, message),
         }
     }
 }
@@ -142,6 +169,18 @@ impl SaltedDigest {
         Ok((self, salt, hash))
     }
 
+    /// Salt and digest of a hash by RabbitMQ with this function: base64 of a salt of four bytes, followed by the digest.
+    pub(super) fn split_rabbitmq(self, base64: &str) -> Option<(Vec<u8>, Vec<u8>)> {
+        // Hexadecimal digits are valid base64 too.
+        if self.salt_position != SaltPosition::Prefix || base64.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+            return None;
+        }
+        let length = self.digest.len()?;
+        let mut salt = from_base64(base64).ok().filter(|bytes| bytes.len() == 4 + length)?;
+        let hash = salt.split_off(4);
+        Some((salt, hash))
+    }
+
     /// `$sha256$prefix$<salt>$<hash>`. The salt and plain text are base64, the hash is hexadecimal.
     pub(super) fn encode(self, salt: &[u8], hash: &[u8]) -> String {
         let (name, position, salt) = (self.digest.name(), self.salt_position.name(), to_base64(salt));
@@ -180,11 +219,23 @@ pub(super) fn parse_mosquitto(fields: &str) -> Parsed<SaltedDigest> {
 
 /// Parses Django's `salt$<digest of salt and password>`, with hexadecimal digits.
 pub(super) fn parse_django(digest: Digest, fields: &str) -> Parsed<SaltedDigest> {
-    let malformed = || HashError::unusable("Django's form is `md5$salt$hash` or `sha1$salt$hash`");
+    let malformed = || HashError::unusable("the form of Django and Werkzeug is `sha1$salt$hash`");
     let [salt, hash] = split(fields).ok_or_else(malformed)?;
     let hash = hex::decode(hash).map_err(|_| malformed())?;
     let salt_position = SaltPosition::Prefix;
     SaltedDigest { digest, salt_position }.with_hash(salt.into(), hash)
+}
+
+/// Parses a password that is marked as not hashed.
+pub(super) fn parse_plain(password: &str) -> Parsed<SaltedDigest> {
+    if password.is_empty() {
+        return Err(HashError::unusable("its password is empty"));
+    }
+    let function = SaltedDigest {
+        digest: Digest::Plain,
+        salt_position: SaltPosition::Disable,
+    };
+    function.with_hash(Vec::new(), password.into())
 }
 
 /// Parses OpenLDAP's base64 of the digest, followed by the salt if there is one.

@@ -43,6 +43,21 @@ pub(super) fn split<const N: usize>(text: &str) -> Option<[&str; N]> {
     fields.try_into().ok()
 }
 
+/// The text after a prefix. Prefixes in braces are case-insensitive.
+pub(super) fn strip_prefix<'t>(text: &'t str, prefix: &str) -> Option<&'t str> {
+    let (start, rest) = text.split_at_checked(prefix.len())?;
+    let is_equal = start == prefix || (prefix.starts_with('{') && start.eq_ignore_ascii_case(prefix));
+    is_equal.then_some(rest)
+}
+
+/// The value of a digit in the base64 of crypt(3).
+pub(super) fn crypt_digit(digit: u8) -> Option<u32> {
+    let digits = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
+    (0..)
+        .zip(digits)
+        .find_map(|(value, known)| (*known == digit).then_some(value))
+}
+
 /// Base64 without padding, as in PHC strings.
 pub(super) fn to_base64(bytes: &[u8]) -> String {
     STANDARD_NO_PAD.encode(bytes)

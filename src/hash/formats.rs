@@ -1,17 +1,21 @@
-//! Formats of stored hashes. The strings of other programs are stored as they are.
+//! Formats of stored hashes. Strings of other programs are stored as they are, unless `conversions.rs` rewrites them.
+
+use std::borrow::Cow;
 
 use ::argon2::Algorithm as Argon2Variant;
 
 use super::argon2;
 use super::bcrypt;
+use super::conversions::stored_form;
 use super::crypt;
 use super::digest::{self, Digest, SaltPosition, SaltedDigest};
-use super::encoding::{Parsed, from_base64};
+use super::encoding::{Parsed, from_base64, strip_prefix};
 use super::error::HashError;
 use super::pbkdf2::{self, MacFun};
 use super::scram::ScramRecord;
 use super::scrypt;
 use super::stored::{HashFunction, StoredHash};
+use super::{aspnet, phpass, schemes, spring, yescrypt};
 
 /// More than any format needs.
 const MAX_TEXT: usize = 4096;
@@ -21,6 +25,10 @@ const MD5: Option<&str> = Some("one round of MD5");
 const SHA1: Option<&str> = Some("one round of SHA-1");
 const SHA2: Option<&str> = Some("one round of SHA-2");
 const MD5_CRYPT: Option<&str> = Some("md5-crypt, a thousand rounds of MD5");
+const PLAIN: Option<&str> = Some("plain text");
+
+/// What Spring Security, nginx and Werkzeug write before a password that is not hashed.
+const PLAIN_MARKS: [&str; 3] = ["{noop}", "{PLAIN}", "plain$$"];
 
 /// Prefix, name for display, weakness, parser for the text after the prefix.
 type HashFormat = (
@@ -58,6 +66,12 @@ static FORMATS: &[HashFormat] = &[
     ("$apr1$", "apr1", MD5_CRYPT, |rest| stored(HashFunction::Md5Crypt, crypt::parse_md5("$apr1$", rest))),
     ("$5$", "sha256crypt", None, |rest| stored(HashFunction::ShaCrypt, crypt::parse_sha(MacFun::Sha256, rest))),
     ("$6$", "sha512crypt", None, |rest| stored(HashFunction::ShaCrypt, crypt::parse_sha(MacFun::Sha512, rest))),
+    ("$y$", "yescrypt", None, |rest| stored(HashFunction::Yescrypt, yescrypt::parse(rest))),
+    // WordPress, phpBB and Drupal
+    ("$P$", "phpass", None, |rest| stored(HashFunction::Phpass, phpass::parse(Digest::Md5, rest))),
+    ("$H$", "phpass", None, |rest| stored(HashFunction::Phpass, phpass::parse(Digest::Md5, rest))),
+    ("$S$", "drupal-sha512", None, |rest| stored(HashFunction::Phpass, phpass::parse(Digest::Sha512, rest))),
+    ("$wp$2y$", "wordpress-bcrypt", None, |rest| stored(HashFunction::BcryptHmac, bcrypt::parse(rest))),
     // passlib
     ("$scrypt$", "scrypt", None, |rest| stored(HashFunction::Scrypt, scrypt::parse(rest))),
     // mosquitto_passwd, mosquitto-auth-plug and mosquitto-go-auth
@@ -71,8 +85,12 @@ static FORMATS: &[HashFormat] = &[
     ("bcrypt_sha256$$2a$", "bcrypt-sha256", None, |rest| stored(HashFunction::BcryptSha256, bcrypt::parse(rest))),
     ("bcrypt_sha256$$2b$", "bcrypt-sha256", None, |rest| stored(HashFunction::BcryptSha256, bcrypt::parse(rest))),
     ("scrypt$", "scrypt", None, |rest| stored(HashFunction::Scrypt, scrypt::parse_django(rest))),
-    ("md5$", "django-md5", MD5, |rest| digest(digest::parse_django(Digest::Md5, rest))),
-    ("sha1$", "django-sha1", SHA1, |rest| digest(digest::parse_django(Digest::Sha, rest))),
+    ("md5$", "django-md5", MD5, |rest| digest_or_hmac(Digest::Md5, rest)),
+    ("sha1$", "django-sha1", SHA1, |rest| digest_or_hmac(Digest::Sha, rest)),
+    // Werkzeug before 3.0, which also writes `md5$` and `sha1$`
+    ("sha256$", "werkzeug-sha256", SHA2, |rest| digest_or_hmac(Digest::Sha256, rest)),
+    ("sha384$", "werkzeug-sha384", SHA2, |rest| digest_or_hmac(Digest::Sha384, rest)),
+    ("sha512$", "werkzeug-sha512", SHA2, |rest| digest_or_hmac(Digest::Sha512, rest)),
     // OpenLDAP with pw-sha2 and pw-pbkdf2
     ("{MD5}", "ldap-md5", MD5, |rest| digest(digest::parse_ldap(Digest::Md5, SaltPosition::Disable, rest))),
     ("{SMD5}", "ldap-smd5", MD5, |rest| digest(digest::parse_ldap(Digest::Md5, SaltPosition::Suffix, rest))),
@@ -80,13 +98,18 @@ static FORMATS: &[HashFormat] = &[
     ("{SSHA}", "ldap-ssha", SHA1, |rest| digest(digest::parse_ldap(Digest::Sha, SaltPosition::Suffix, rest))),
     ("{SHA256}", "ldap-sha256", SHA2, |rest| digest(digest::parse_ldap(Digest::Sha256, SaltPosition::Disable, rest))),
     ("{SSHA256}", "ldap-ssha256", SHA2, |rest| digest(digest::parse_ldap(Digest::Sha256, SaltPosition::Suffix, rest))),
+    ("{SHA384}", "ldap-sha384", SHA2, |rest| digest(digest::parse_ldap(Digest::Sha384, SaltPosition::Disable, rest))),
+    ("{SSHA384}", "ldap-ssha384", SHA2, |rest| digest(digest::parse_ldap(Digest::Sha384, SaltPosition::Suffix, rest))),
     ("{SHA512}", "ldap-sha512", SHA2, |rest| digest(digest::parse_ldap(Digest::Sha512, SaltPosition::Disable, rest))),
     ("{SSHA512}", "ldap-ssha512", SHA2, |rest| digest(digest::parse_ldap(Digest::Sha512, SaltPosition::Suffix, rest))),
     ("{PBKDF2}", "pbkdf2-sha1", None, |rest| pbkdf2(MacFun::Sha, rest)),
     ("{PBKDF2-SHA1}", "pbkdf2-sha1", None, |rest| pbkdf2(MacFun::Sha, rest)),
     ("{PBKDF2-SHA256}", "pbkdf2-sha256", None, |rest| pbkdf2(MacFun::Sha256, rest)),
     ("{PBKDF2-SHA512}", "pbkdf2-sha512", None, |rest| pbkdf2(MacFun::Sha512, rest)),
-    ("{CRYPT}", "crypt", None, |_| Err(HashError::unusable("only {CRYPT} hashes that begin with `$` can be checked"))),
+    // Only from backends. For built-in users, these passwords are hashed.
+    (PLAIN_MARKS[0], "plain", PLAIN, |rest| digest(digest::parse_plain(rest))),
+    (PLAIN_MARKS[1], "plain", PLAIN, |rest| digest(digest::parse_plain(rest))),
+    (PLAIN_MARKS[2], "plain", PLAIN, |rest| digest(digest::parse_plain(rest))),
 ];
 
 /// mosquitto and crypt(3) share the prefix `$6$`, but only mosquitto pads its base64.
@@ -94,52 +117,76 @@ static MOSQUITTO_SHA512: HashFormat = ("$6$", "mosquitto-sha512", SHA2, |rest| {
     digest(digest::parse_mosquitto(rest))
 });
 
-/// Prefixes before a string that names its own algorithm. They are removed.
-const WRAPPERS: [&str; 4] = ["{CRYPT}", "{ARGON2}", "bcrypt$", "argon2"];
+/// Spring Security and LDAP share this prefix.
+static SPRING_SHA256: HashFormat = ("{sha256}", "spring-sha256", None, |rest| {
+    stored(|()| HashFunction::SpringSha256, spring::parse_sha256(rest))
+});
 
 impl StoredHash {
     /// Parses a string. Hashes that are too expensive to check are refused.
     pub fn parse(text: &str) -> Result<Self, HashError> {
+        Self::parse_with_text(text).map(|(stored, _)| stored)
+    }
+
+    /// Also returns the string to store.
+    pub(super) fn parse_with_text(text: &str) -> Result<(Self, Cow<'_, str>), HashError> {
         if text.len() > MAX_TEXT {
             return Err(HashError::unusable(format!("it is longer than {MAX_TEXT} bytes")));
         }
-        let ((.., parse), rest) = find(text).ok_or_else(|| HashError::unusable("its algorithm is unknown"))?;
-        parse(rest)
+        let text = stored_form(text)?;
+        let ((.., parse), rest) = find(&text).ok_or_else(|| schemes::unknown(&text))?;
+        let stored = parse(rest)?;
+        Ok((stored, text))
     }
 }
 
-/// Whether a string names its algorithm. The hash may still be invalid.
+/// Whether a string names its algorithm, or has the layout of ASP.NET Identity. The algorithm may be unknown, and the hash invalid.
 pub fn names_algorithm(text: &str) -> bool {
-    without_wrapper(text).starts_with('$') || find(text).is_some()
+    // Hexadecimal digests end here, and imports have millions of them.
+    if !text.bytes().any(|byte| matches!(byte, b'$' | b'{')) {
+        return aspnet::convert(text).is_some();
+    }
+    let is_named = |text: Cow<'_, str>| text.starts_with('$') || find(&text).is_some();
+    schemes::split_scheme(text).is_some()
+        || schemes::unsupported(text).is_some()
+        || stored_form(text).map_or(true, is_named)
+}
+
+/// Whether a string is a hash and no password, even if it cannot be checked. A password can begin like a hash, but has no digest.
+pub fn is_hash(text: &str) -> bool {
+    let rest = schemes::split_scheme(text).map_or(text, |(_, rest)| rest);
+    names_algorithm(text)
+        && (schemes::has_digest(rest) || schemes::unsupported(text).is_some() || StoredHash::parse(text).is_ok())
+}
+
+/// The password in a string that is marked as not hashed, such as Spring's `{noop}…`.
+pub fn marked_password(text: &str) -> Option<&str> {
+    PLAIN_MARKS.iter().find_map(|mark| strip_prefix(text, mark))
 }
 
 /// The name of the algorithm for display, such as "argon2id".
 pub fn algorithm_name(text: &str) -> &'static str {
-    find(text).map_or("unknown", |((_, name, ..), _)| name)
+    format_of(text).map_or("unknown", |(_, name, ..)| name)
 }
 
 /// Why a hash from another program is too weak to rely on, if it is.
 pub fn weakness(text: &str) -> Option<&'static str> {
-    find(text).and_then(|((_, _, weakness, _), _)| *weakness)
+    format_of(text).and_then(|(_, _, weakness, _)| *weakness)
 }
 
-pub(super) fn without_wrapper(text: &str) -> &str {
-    let unwrapped = WRAPPERS.iter().find_map(|wrapper| strip_prefix(text, wrapper));
-    unwrapped.filter(|text| text.starts_with('$')).unwrap_or(text)
+fn format_of(text: &str) -> Option<&'static HashFormat> {
+    find(&stored_form(text).ok()?).map(|(format, _)| format)
 }
 
-/// The format of a text, and the text after its prefix.
+/// The format of a text in its stored form, and the text after its prefix.
 fn find(text: &str) -> Option<(&'static HashFormat, &str)> {
-    let text = without_wrapper(text);
     let mosquitto = text.ends_with("==").then_some(&MOSQUITTO_SHA512);
-    let mut formats = mosquitto.into_iter().chain(FORMATS);
+    let is_spring = strip_prefix(text, SPRING_SHA256.0).is_some_and(spring::is_sha256);
+    let mut formats = mosquitto
+        .into_iter()
+        .chain(is_spring.then_some(&SPRING_SHA256))
+        .chain(FORMATS);
     formats.find_map(|format| Some((format, strip_prefix(text, format.0)?)))
-}
-
-fn strip_prefix<'t>(text: &'t str, prefix: &str) -> Option<&'t str> {
-    let (start, rest) = text.split_at_checked(prefix.len())?;
-    let is_equal = start == prefix || (prefix.starts_with('{') && start.eq_ignore_ascii_case(prefix));
-    is_equal.then_some(rest)
 }
 
 fn stored<T>(function: fn(T) -> HashFunction, parsed: Parsed<T>) -> Result<StoredHash, HashError> {
@@ -157,6 +204,14 @@ fn bcrypt(rest: &str) -> Result<StoredHash, HashError> {
 
 fn digest(parsed: Parsed<SaltedDigest>) -> Result<StoredHash, HashError> {
     stored(HashFunction::Digest, parsed)
+}
+
+/// Django hashes salt and password, and Werkzeug makes their HMAC. Their strings look the same.
+fn digest_or_hmac(function: Digest, rest: &str) -> Result<StoredHash, HashError> {
+    Ok(StoredHash {
+        or_hmac: Some(function),
+        ..digest(digest::parse_django(function, rest))?
+    })
 }
 
 fn pbkdf2(mac_fun: MacFun, rest: &str) -> Result<StoredHash, HashError> {

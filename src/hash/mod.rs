@@ -2,7 +2,9 @@
 
 mod algorithm;
 mod argon2;
+mod aspnet;
 mod bcrypt;
+mod conversions;
 mod crypt;
 mod digest;
 mod encoding;
@@ -12,18 +14,23 @@ mod hasher;
 mod machine;
 mod memory;
 mod pbkdf2;
+mod phpass;
 mod saslprep;
+mod schemes;
 mod scram;
 mod scram_client;
 mod scrypt;
 mod settings;
+mod spring;
 mod stored;
 mod strength;
+mod werkzeug;
+mod yescrypt;
 
 pub use self::algorithm::Algorithm;
 pub use self::digest::{Digest, SaltedDigest};
 pub use self::error::HashError;
-pub use self::formats::{algorithm_name, names_algorithm, weakness};
+pub use self::formats::{algorithm_name, is_hash, marked_password, names_algorithm, weakness};
 pub use self::hasher::{HashStats, Hasher, PasswordCheck, deadline, with_deadline};
 pub use self::saslprep::{prepare_scram_password, saslprep};
 pub use self::scram::{Scram, ScramHash, ScramRecord};

@@ -136,6 +136,20 @@ impl Pbkdf2 {
     }
 }
 
+/// The string to store for the parts of another program's hash. [`parse`] checks its cost.
+pub(super) fn convert(mac_fun: MacFun, iterations: u32, salt: &[u8], key: &[u8]) -> Result<String, HashError> {
+    let dk_length = u32::try_from(key.len()).unwrap_or(u32::MAX);
+    if dk_length < ADVISED_DK_LENGTH {
+        return Err(HashError::unusable("its PBKDF2 key is incomplete"));
+    }
+    let parameters = Pbkdf2 {
+        mac_fun,
+        iterations,
+        dk_length,
+    };
+    Ok(parameters.encode(salt, key))
+}
+
 /// Parses the fields after the name. Other programs write only the iterations (`4096`) instead of `i=4096,l=32`. The limits prevent
 /// expensive checks of their hashes.
 pub(super) fn parse(

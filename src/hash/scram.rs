@@ -4,13 +4,13 @@ use std::ops::RangeInclusive;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use hmac::{Hmac, KeyInit, Mac};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256, Sha512};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
+use super::digest::Digest;
 use super::encoding::{MAX_SALT, SALT_BYTES, random_salt, split};
 use super::error::HashError;
 use super::pbkdf2::{MacFun, Pbkdf2};
@@ -58,17 +58,9 @@ impl ScramHash {
     }
 
     pub(super) fn hmac(self, key: &[u8], message: &[u8]) -> Vec<u8> {
-        /// HMAC accepts keys of any length, so this never fails. An empty result would match nothing.
-        fn compute<M: Mac + KeyInit>(key: &[u8], message: &[u8]) -> Vec<u8> {
-            let mac = <M as KeyInit>::new_from_slice(key);
-            mac.map_or_else(
-                |_| Vec::new(),
-                |mac| mac.chain_update(message).finalize().into_bytes().to_vec(),
-            )
-        }
         match self {
-            Self::Sha256 => compute::<Hmac<Sha256>>(key, message),
-            Self::Sha512 => compute::<Hmac<Sha512>>(key, message),
+            Self::Sha256 => Digest::Sha256.hmac(key, message),
+            Self::Sha512 => Digest::Sha512.hmac(key, message),
         }
     }
 

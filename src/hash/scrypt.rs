@@ -1,14 +1,16 @@
-//! scrypt. Only checks the hashes of other programs: PHC strings and Django's.
+//! scrypt. Only checks the hashes of other programs: PHC strings, Django's, and those that are converted to PHC strings.
 
 use ::scrypt::Params;
+use base64ct::{Base64ShaCrypt, Encoding};
 
-use super::encoding::{Parsed, from_base64, number, parameter, split};
+use super::conversions::Converted;
+use super::encoding::{Parsed, crypt_digit, from_base64, number, parameter, split, to_base64};
 use super::error::HashError;
 
 const MAX_LOG_N: u32 = 20;
 const MAX_BLOCK_SIZE: u32 = 64;
 const MAX_PARALLELISM: u32 = 64;
-const MAX_MEMORY: u64 = 1 << 30;
+pub(super) const MAX_MEMORY: u64 = 1 << 30;
 /// Bytes that a check can process: four passes over the maximum of memory.
 const MAX_WORK: u64 = 4 << 30;
 
@@ -35,6 +37,40 @@ pub(super) fn parse_django(fields: &str) -> Parsed<Params> {
         number(parallelism, &(1..=MAX_PARALLELISM)),
     ];
     checked(cost, salt.into(), from_base64(hash)?)
+}
+
+/// A PHC string with log₂ N, r and p. [`parse`] checks its cost.
+pub(super) fn encode([log_n, block_size, parallelism]: [u32; 3], salt: &[u8], hash: &[u8]) -> String {
+    let (salt, hash) = (to_base64(salt), to_base64(hash));
+    format!("$scrypt$ln={log_n},r={block_size},p={parallelism}${salt}${hash}")
+}
+
+/// log₂ N, r and p from N, r and p.
+pub(super) fn cost_with_logarithm(cost: [&str; 3]) -> Option<[u32; 3]> {
+    let [n, block_size, parallelism] = cost.map(|text| number(text, &(1..=u32::MAX)));
+    Some([n.filter(|n| n.is_power_of_two())?.ilog2(), block_size?, parallelism?])
+}
+
+/// Converts `n=16384,r=8,p=1$<salt>$<hash>`, with the parameters in any order.
+pub(super) fn convert_without_logarithm(fields: &str) -> Converted {
+    let [cost, salt, hash] = split(fields)?;
+    let cost = cost.to_ascii_lowercase();
+    let value = |name: &str| cost.split(',').find_map(|given| given.strip_prefix(name));
+    let values = [value("n=")?, value("r=")?, value("p=")?];
+    let cost = cost_with_logarithm(values).filter(|_| cost.split(',').count() == values.len())?;
+    Some(Ok(encode(cost, &from_base64(salt).ok()?, &from_base64(hash).ok()?)))
+}
+
+/// Converts the text after `$7$` of crypt(3) and libsodium: one digit for log₂ N, five each for r and p, the salt, `$` and the hash.
+pub(super) fn convert_crypt(fields: &str) -> Converted {
+    let [start, hash] = split(fields)?;
+    let (cost, salt) = start.as_bytes().split_at_checked(11)?;
+    let little_endian = |at: usize, length: usize| {
+        let mut digits = cost.iter().skip(at).take(length).rev();
+        digits.try_fold(0, |value: u32, digit| Some(value * 64 + crypt_digit(*digit)?))
+    };
+    let cost = [little_endian(0, 1)?, little_endian(1, 5)?, little_endian(6, 5)?];
+    Some(Ok(encode(cost, salt, &Base64ShaCrypt::decode_vec(hash).ok()?)))
 }
 
 /// The limits prevent expensive checks.

@@ -2,16 +2,18 @@
 
 use ::argon2::Block;
 use subtle::{Choice, ConstantTimeEq};
+use zeroize::Zeroizing;
 
 use super::argon2::Argon2Function;
 use super::bcrypt::{self, Bcrypt};
 use super::crypt;
 use super::digest::{Digest, SaltedDigest};
-use super::encoding::{MAX_PASSWORD, MAX_SALT, SALT_BYTES};
+use super::encoding::{MAX_PASSWORD, MAX_SALT, SALT_BYTES, to_base64};
 use super::error::HashError;
 use super::pbkdf2::{MacFun, Pbkdf2};
+use super::phpass::Phpass;
 use super::scram::Scram;
-use super::scrypt;
+use super::{scrypt, spring, yescrypt};
 
 /// A hash function with its parameters.
 #[derive(Clone, Copy, PartialEq)]
@@ -21,12 +23,18 @@ pub(super) enum HashFunction {
     Md5Crypt(&'static str),
     /// crypt(3) with SHA-256 or SHA-512, and the rounds.
     ShaCrypt((MacFun, u32)),
+    Phpass(Phpass),
+    /// Spring's `{sha256}`.
+    SpringSha256,
     Pbkdf2(Pbkdf2),
     Scram(Scram),
     Bcrypt(Bcrypt),
     /// Django's bcrypt of the hexadecimal SHA-256, which uses the whole password.
     BcryptSha256(Bcrypt),
+    /// WordPress's bcrypt of an HMAC in base64, which uses the whole password.
+    BcryptHmac(Bcrypt),
     Scrypt(::scrypt::Params),
+    Yescrypt(::yescrypt::Params),
     Argon2(Argon2Function),
 }
 
@@ -43,11 +51,18 @@ impl HashFunction {
             Self::Digest(digest) => Ok(digest.compute(password, salt)),
             Self::Md5Crypt(magic) => Ok(crypt::md5(magic, password, salt)),
             Self::ShaCrypt((mac_fun, rounds)) => crypt::sha(*mac_fun, *rounds, password, salt),
+            Self::Phpass(phpass) => Ok(phpass.compute(password, salt)),
+            Self::SpringSha256 => Ok(spring::compute_sha256(password, salt)),
             Self::Pbkdf2(pbkdf2) => Ok(pbkdf2.compute(password, salt)),
             Self::Scram(scram) => Ok(scram.stored_key(password, salt)),
             Self::Bcrypt(bcrypt) => bcrypt.compute(password, salt),
             Self::BcryptSha256(bcrypt) => bcrypt.compute(Digest::Sha256.hex(password).as_bytes(), salt),
+            Self::BcryptHmac(bcrypt) => {
+                let hmac = Zeroizing::new(Digest::Sha384.hmac(b"wp-sha384", password));
+                bcrypt.compute(Zeroizing::new(to_base64(&hmac)).as_bytes(), salt)
+            }
             Self::Scrypt(params) => scrypt::compute(params, password, salt, length),
+            Self::Yescrypt(params) => yescrypt::compute(params, password, salt),
             Self::Argon2(argon2) => argon2.compute(password, salt, length, memory),
         }
     }
@@ -60,13 +75,14 @@ impl HashFunction {
         };
         // Both take the same time. With two dummies, denied logins would compute both.
         let function = match self {
-            Self::BcryptSha256(bcrypt) => Self::Bcrypt(bcrypt),
+            Self::BcryptSha256(bcrypt) | Self::BcryptHmac(bcrypt) => Self::Bcrypt(bcrypt),
             function => function,
         };
         StoredHash {
             function,
             salts: vec![vec![0; SALT_BYTES]; salts],
             hash: vec![0; length],
+            or_hmac: None,
         }
     }
 }
@@ -78,6 +94,8 @@ pub struct StoredHash {
     /// The hash can belong to any of these. Only some hashes of mosquitto plugins have more than one.
     pub(super) salts: Vec<Vec<u8>>,
     pub(super) hash: Vec<u8>,
+    /// The hash can also be this HMAC, with the salt as its key. Werkzeug writes that in the form of Django's digests.
+    pub(super) or_hmac: Option<Digest>,
 }
 
 impl StoredHash {
@@ -90,6 +108,7 @@ impl StoredHash {
             function,
             salts: vec![salt],
             hash,
+            or_hmac: None,
         })
     }
 
@@ -113,6 +132,7 @@ impl StoredHash {
     pub(super) fn memory_kib(&self) -> u32 {
         match &self.function {
             HashFunction::Scrypt(params) => u32::try_from(scrypt::memory(params) >> 10).unwrap_or(u32::MAX),
+            HashFunction::Yescrypt(params) => u32::try_from(yescrypt::memory(params) >> 10).unwrap_or(u32::MAX),
             HashFunction::Argon2(argon2) => argon2.parameters.memory_kib,
             _ => 0,
         }
@@ -126,6 +146,9 @@ impl StoredHash {
         for salt in &self.salts {
             let hash = self.function.compute(password, salt, self.hash.len(), memory)?;
             is_correct |= hash.ct_eq(&self.hash);
+            if let Some(digest) = self.or_hmac {
+                is_correct |= digest.hmac(salt, password).ct_eq(&self.hash);
+            }
         }
         Ok(bool::from(is_correct) && is_allowed)
     }

@@ -6,8 +6,8 @@ use super::bcrypt::Bcrypt;
 use super::crypt::MD5_ROUNDS;
 use super::digest::{Digest, SaltPosition, SaltedDigest};
 use super::pbkdf2::MacFun;
-use super::scrypt;
 use super::stored::{HashFunction, StoredHash};
+use super::{scrypt, spring, yescrypt};
 
 /// Groups of hashes, ordered by the cost of a guess on a GPU.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -16,11 +16,11 @@ enum Family {
     Plain,
     /// One round of a fast hash.
     Digest,
-    /// Many rounds of a fast hash: PBKDF2, SCRAM, SHA-crypt, MD5-crypt.
+    /// Many rounds of a fast hash: PBKDF2, SCRAM, SHA-crypt, MD5-crypt, phpass.
     Iterated,
     /// bcrypt: 4 KiB of fast memory for each guess.
     Bcrypt,
-    /// scrypt and Argon2: megabytes for each guess.
+    /// scrypt, yescrypt and Argon2: megabytes for each guess.
     MemoryHard,
 }
 
@@ -59,15 +59,23 @@ impl HashFunction {
             // OWASP has no advice for MD5. The advice for SHA-1, which is slower, is a lower bound.
             Self::Md5Crypt(_) => iterated(MD5_ROUNDS, MacFun::Sha),
             Self::ShaCrypt((mac_fun, rounds)) => iterated(*rounds, *mac_fun),
+            Self::Phpass(phpass) if phpass.digest == Digest::Md5 => iterated(phpass.rounds, MacFun::Sha),
+            Self::Phpass(phpass) => iterated(phpass.rounds, MacFun::Sha512),
+            Self::SpringSha256 => iterated(spring::SHA256_ROUNDS, MacFun::Sha256),
             Self::Pbkdf2(pbkdf2) => iterated(pbkdf2.iterations, pbkdf2.mac_fun),
             Self::Scram(scram) => iterated(scram.iterations, scram.hash.mac_fun()),
-            Self::Bcrypt(bcrypt) | Self::BcryptSha256(bcrypt) => {
+            Self::Bcrypt(bcrypt) | Self::BcryptSha256(bcrypt) | Self::BcryptHmac(bcrypt) => {
                 let advised = Bcrypt::default().salt_rounds;
                 (Family::Bcrypt, share(1 << bcrypt.salt_rounds, 1 << advised))
             }
             Self::Scrypt(params) => {
                 let advised = scrypt::work(&::scrypt::Params::RECOMMENDED);
                 (Family::MemoryHard, share(scrypt::work(params), advised))
+            }
+            // OWASP has no advice for yescrypt, which extends scrypt.
+            Self::Yescrypt(params) => {
+                let advised = scrypt::work(&::scrypt::Params::RECOMMENDED);
+                (Family::MemoryHard, share(yescrypt::memory(params), advised))
             }
             // All variants and versions count as equally strong.
             Self::Argon2(argon2) => {

@@ -1,4 +1,4 @@
-//! One password in every hash format, made by other implementations (hashlib, crypt(3), cryptography).
+//! One password in every hash format, made by other implementations (hashlib, crypt(3), cryptography, ASP.NET, Werkzeug).
 
 use serde_json::{Value, json};
 
@@ -99,6 +99,12 @@ pub(super) fn kinds() -> Vec<Kind> {
         20,
         "abacd414e7f50cf6b0597327620790637912704c",
     );
+    kinds.push(Kind {
+        name: "RabbitMQ",
+        settings: json!({"password_hash_algorithm": "sha256"}),
+        hash: "8QIDBBsNAL2XkKImdDZhZs3cszI3BHbPL27i1WwSMf5YkpuM".to_owned(),
+        salt: None,
+    });
     kinds.extend(own_words());
     kinds
 }
@@ -119,6 +125,9 @@ fn own_words() -> impl Iterator<Item = Kind> {
             "mosquitto",
             "$7$101$dHdlbHZlIGJ5dGVz$ZwHbKza2TsijFG391rpQfMjlZLklsODw2hhZxGlJ75IBkH4CVjnv22VktFV/MEGQQIPMdLBzfNxgd/9Dkbs4fg==",
         ),
+        ("Spring", "{bcrypt}$2b$05$abcdefghijklmnopqrstuuYeqK2OwtUwxuaHtuarWsu8OS/WHIrXK"),
+        ("ASP.NET Identity", "AQAAAAIAAABkAAAAEATC6xxUGg18lPmJUPaLBvooYS0PnbyEdi6wudViZBI0mExMPiF/LK1GL/WQtps6ng=="),
+        ("Werkzeug", "pbkdf2:sha256:100$hIZzBkniz2PH72PA$4380d44fa70e1a0e7d72da8ffbbba71db4640cad8992e16eea9092059218672d"),
         (
             "Django",
             "pbkdf2_sha256$1000$djangosalt$QX0I+B0EZ9kPHInxdLEGAT43r5obGBcxaABzQvPaY4E=",

@@ -7,7 +7,7 @@ use crate::admin::handle::Admin;
 use crate::auth::{AuthenticatorKey, PasswordRecord, Secret};
 use crate::backends;
 use crate::fields::Violation;
-use crate::hash::{Algorithm, ScramRecord, prepare_scram_password};
+use crate::hash::{Algorithm, ScramRecord, marked_password, prepare_scram_password};
 
 /// A plain password, a hash, or the keys of a SCRAM user. Exactly one must be given.
 #[derive(Clone, Debug, Default)]
@@ -73,6 +73,9 @@ impl NewPassword {
             (Some(password), None, true) => self.check_plain(password, algorithm),
             (None, Some(hash), true) => {
                 let text = std::str::from_utf8(hash.expose());
+                if let Some(password) = text.ok().and_then(marked_password) {
+                    return self.check_plain(&Secret::new(password), algorithm);
+                }
                 let text = text.map_err(|_| Violation::new("password_hash", "must be text"));
                 let record = text.and_then(|text| algorithm.import(text, &self.salt));
                 let record = record.map_err(|violation| in_password(vec![violation]))?;
@@ -289,6 +292,12 @@ mod tests {
         for algorithm in ["", "plain", "bcrypt"] {
             assert_eq!(record(&hash(ssha, "", algorithm), &Algorithm::recommended()), ssha);
         }
+    }
+
+    #[test]
+    fn a_password_that_is_marked_as_plain_is_hashed() {
+        let checked = hash("{noop}hunter2", "", "").check(&Algorithm::recommended());
+        assert_eq!(checked.unwrap().plain().unwrap().expose(), b"hunter2");
     }
 
     #[test]

@@ -7,7 +7,7 @@ use super::command::{RedisCommand, RedisVerb, user_field};
 use crate::auth::{ProviderError, Reason};
 use crate::backends::account::binary;
 use crate::backends::json;
-use crate::hash::{Algorithm, Digest, names_algorithm};
+use crate::hash::{Algorithm, Digest, is_hash, names_algorithm};
 
 impl RedisCommand {
     /// Reads the fields of a user from a reply; `None` if there is no such user.
@@ -50,7 +50,7 @@ fn read_value(bytes: &[u8], algorithm: &Algorithm) -> Result<Map<String, Value>,
         });
     }
     // Otherwise each counter or flag under a key that a client can name would be a password.
-    if matches!(algorithm, Algorithm::Digest(salted) if salted.digest == Digest::Plain) && !names_algorithm(text) {
+    if matches!(algorithm, Algorithm::Digest(salted) if salted.digest == Digest::Plain) && !is_hash(text) {
         let why = r#"the value is neither a hash nor a JSON object: store a plain password as {"password": "…"}"#;
         return Err(bad_response(why));
     }
@@ -171,6 +171,7 @@ mod tests {
                 json!({"password_hash": hash})
             );
         }
+        assert!(whole.read_plain(bulk("{noop}p")).is_ok() && whole.read_plain(bulk("{tag}7")).is_err());
         let some = RedisCommand::parse("HMGET k password salt").unwrap();
         let found = some.read_plain(Reply::Array(vec![bulk("p"), Reply::BulkString(vec![255, 0])]));
         assert_eq!(json!(found.unwrap()), json!({"password": "p", "salt": [255, 0]}));

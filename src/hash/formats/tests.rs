@@ -470,7 +470,7 @@ fn hashes_that_are_too_expensive_or_malformed_are_refused() {
 proptest! {
     #[test]
     fn no_string_makes_the_parser_panic(
-        opening in "\\$(1|5|6|7|apr1|scrypt|pbkdf2|pbkdf2-sha256|argon2id|2b|sha256|plain)\\$|\\{(SSHA|CRYPT|PBKDF2|sha512)\\}\
+        opening in "\\$(1|5|6|7|y|P|S|apr1|scrypt|pbkdf2|pbkdf2-sha256|argon2id|2b|sha256|plain)\\$|\\{(SSHA|CRYPT|PBKDF2|sha512|MD5|scrypt)\\}\
             |(PBKDF2\\$sha1|pbkdf2_sha256|bcrypt_sha256|scrypt|md5|argon2|bcrypt)\\$",
         rest in "(rounds=|ln=|i=|m=)?[0-9]{0,5}[$,=A-Za-z0-9./+é]{0,60}",
         any in any::<String>(),

@@ -181,6 +181,8 @@ async fn ldap_hashes_and_permission_attributes_are_used(client: &Client, directo
     for (name, password, expected) in [
         ("ssha", RIGHT, ALLOWED),
         ("ssha512", RIGHT, ALLOWED),
+        ("ssha384", RIGHT, ALLOWED),
+        ("yescrypt", RIGHT, ALLOWED),
         ("md5", RIGHT, ALLOWED),
         ("crypt", RIGHT, ALLOWED),
         ("several", RIGHT, ALLOWED),
