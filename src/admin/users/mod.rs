@@ -4,6 +4,8 @@ pub(crate) mod bootstrap;
 pub(crate) mod create;
 pub(crate) mod export;
 pub(crate) mod file;
+#[allow(dead_code, unused_imports)]
+pub(crate) mod foreign;
 pub(crate) mod import;
 pub(crate) mod list;
 pub(crate) mod names;

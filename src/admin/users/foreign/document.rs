@@ -1,0 +1,91 @@
+//! The JSON documents of other programs. They are read as a whole, because rules can come before or after the users.
+
+use std::collections::HashMap;
+use std::io::{self, BufRead};
+
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+use crate::admin::error::AdminError;
+use crate::text::{MAX_SETTINGS_BYTES, parse_json, read_limited};
+
+/// About a million users.
+pub(super) const MAX_DOCUMENT_BYTES: usize = 256 << 20;
+
+/// The members of a JSON object, parsed on demand. No error quotes them.
+pub(super) struct Document<'a> {
+    /// The name of its format.
+    format: &'static str,
+    members: HashMap<String, &'a RawValue>,
+}
+
+pub(super) fn read_document(
+    format: &'static str,
+    file: &mut dyn BufRead,
+    limit: usize,
+    read: impl FnOnce(&Document<'_>) -> Result<(), AdminError>,
+) -> Result<(), AdminError> {
+    let bytes = read_limited(file, limit).map_err(read_error)?;
+    let without_comments;
+    let members = match serde_json::from_slice(&bytes) {
+        Ok(members) => members,
+        // This parser needs many times the memory, and only small files are edited by hand.
+        Err(_) if bytes.len() <= MAX_SETTINGS_BYTES => {
+            let value = parse_json(&String::from_utf8_lossy(&bytes));
+            without_comments = value.map_err(|error| invalid(format, &error.to_string()))?.to_string();
+            serde_json::from_str(&without_comments).map_err(|_| invalid(format, "is not a JSON object"))?
+        }
+        Err(error) => {
+            let why = format!(
+                "is no valid JSON object at line {} column {}",
+                error.line(),
+                error.column()
+            );
+            return Err(invalid(format, &why));
+        }
+    };
+    read(&Document { format, members })
+}
+
+pub(super) fn read_error(error: io::Error) -> AdminError {
+    AdminError::invalid("data", format!("cannot be read to its end: {error}"))
+}
+
+fn invalid(format: &str, why: &str) -> AdminError {
+    AdminError::invalid("data", format!("looks like the {format}, but {why}"))
+}
+
+impl<'a> Document<'a> {
+    pub(super) fn has(&self, key: &str) -> bool {
+        self.members.contains_key(key)
+    }
+
+    /// A member, or the default if it is missing or null.
+    pub(super) fn get<T: Deserialize<'a> + Default>(&self, key: &str) -> Result<T, AdminError> {
+        let Some(&member) = self.members.get(key) else {
+            return Ok(T::default());
+        };
+        let value = serde_json::from_str::<Option<T>>(member.get());
+        let why = |_| self.invalid(&format!("a field of its `{key}` is missing or has another type"));
+        value.map(Option::unwrap_or_default).map_err(why)
+    }
+
+    /// The items of a list. Each is parsed alone, so that one malformed user does not end the import.
+    pub(super) fn list(&self, key: &str) -> Result<Vec<&'a RawValue>, AdminError> {
+        self.get(key)
+    }
+
+    pub(super) fn invalid(&self, why: &str) -> AdminError {
+        invalid(self.format, why)
+    }
+}
+
+/// Parses a user. The error has its name, if one of these keys holds it, and the reason.
+pub(super) fn parse_user<'a, T: Deserialize<'a>>(item: &'a RawValue, keys: &[&str]) -> Result<T, (String, String)> {
+    serde_json::from_str(item.get()).map_err(|_| {
+        let fields: serde_json::Value = serde_json::from_str(item.get()).unwrap_or_default();
+        let name = keys.iter().find_map(|key| fields.get(*key)?.as_str());
+        let why = "has a field that is missing or of another type";
+        (name.unwrap_or_default().to_owned(), why.to_owned())
+    })
+}

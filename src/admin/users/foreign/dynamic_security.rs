@@ -1,0 +1,186 @@
+//! Mosquitto's `dynamic-security.json`, of versions 2.0 and 2.1: clients, with the ACLs of their roles and groups as their rules.
+
+use std::cmp::Reverse;
+use std::collections::{HashMap, HashSet};
+
+use serde::Deserialize;
+
+use super::document::{Document, parse_user};
+use super::entry::{EntrySink, ForeignEntry, ForeignUser, note};
+use super::roles::{MAX_ACLS, MosquittoRole, RoleRules, is_placeholder, too_many};
+use crate::admin::error::AdminError;
+
+/// Mosquitto ignores the letter case of keys. The aliases keep the limits that people add by hand.
+#[derive(Deserialize)]
+struct MosquittoClient {
+    username: String,
+    #[serde(default, alias = "Disabled")]
+    disabled: bool,
+    #[serde(alias = "clientId", alias = "clientID")]
+    clientid: Option<String>,
+    /// Since 2.1.
+    encoded_password: Option<String>,
+    password: Option<String>,
+    salt: Option<String>,
+    iterations: Option<u32>,
+    #[serde(default)]
+    roles: Vec<MosquittoLink>,
+}
+
+#[derive(Deserialize)]
+struct MosquittoGroup {
+    groupname: String,
+    #[serde(default)]
+    roles: Vec<MosquittoLink>,
+    #[serde(default)]
+    clients: Vec<MosquittoLink>,
+}
+
+/// A role of a client or group, or a member of a group.
+#[derive(Deserialize)]
+struct MosquittoLink {
+    #[serde(rename = "rolename", alias = "username")]
+    name: String,
+    priority: Option<i64>,
+}
+
+impl MosquittoLink {
+    /// Higher priorities come first.
+    fn rank(&self) -> Reverse<i64> {
+        Reverse(self.priority.unwrap_or(-1))
+    }
+}
+
+/// Roles by their name, and the groups of each client in their order.
+struct RoleIndex<'a> {
+    roles: HashMap<&'a str, &'a MosquittoRole>,
+    groups_of: HashMap<&'a str, Vec<(Reverse<i64>, &'a MosquittoGroup)>>,
+    receives_by_default: bool,
+}
+
+impl<'a> RoleIndex<'a> {
+    fn new(roles: &'a [MosquittoRole], groups: &'a [MosquittoGroup], receives_by_default: bool) -> Self {
+        let mut groups_of: HashMap<_, Vec<_>> = HashMap::new();
+        for group in groups {
+            for member in &group.clients {
+                groups_of
+                    .entry(member.name.as_str())
+                    .or_default()
+                    .push((member.rank(), group));
+            }
+        }
+        for groups in groups_of.values_mut() {
+            groups.sort_by_key(|&(rank, group)| (rank, &group.groupname));
+        }
+        Self {
+            // Of two roles with the same name, Mosquitto takes the first.
+            roles: roles.iter().rev().map(|role| (role.rolename.as_str(), role)).collect(),
+            groups_of,
+            receives_by_default,
+        }
+    }
+
+    /// The client's own roles come first, then those of its groups.
+    fn rules(&self, client: &MosquittoClient) -> Result<RoleRules, String> {
+        let groups = self.groups_of.get(client.username.as_str()).into_iter().flatten();
+        let mut roles: Vec<&MosquittoRole> = Vec::new();
+        for links in [&client.roles].into_iter().chain(groups.map(|(_, group)| &group.roles)) {
+            if roles.len() + links.len() > MAX_ACLS {
+                return Err(too_many());
+            }
+            let mut links: Vec<_> = links.iter().collect();
+            links.sort_by_key(|&link| (link.rank(), &link.name));
+            roles.extend(
+                links
+                    .iter()
+                    .filter_map(|link| self.roles.get(link.name.as_str()).copied()),
+            );
+        }
+        RoleRules::new(&roles, self.receives_by_default)
+    }
+}
+
+pub(super) fn read(document: &Document<'_>, sink: &mut EntrySink<'_>) -> Result<(), AdminError> {
+    let clients = document.list("clients")?;
+    if clients.is_empty() {
+        return Err(document.invalid("has no `clients`"));
+    }
+    let mut roles: Vec<MosquittoRole> = document.get("roles")?;
+    roles.iter_mut().for_each(MosquittoRole::sort);
+    let groups: Vec<MosquittoGroup> = document.get("groups")?;
+    let defaults: HashMap<String, bool> = document.get("defaultACLAccess")?;
+    let index = RoleIndex::new(&roles, &groups, defaults.get("publishClientReceive") == Some(&true));
+
+    let (mut names, mut stricter) = (HashSet::new(), 0);
+    for (number, item) in (1..).zip(clients) {
+        let (name, user) = match parse_user::<MosquittoClient>(item, &["username"]) {
+            Ok(client) if !names.insert(client.username.clone()) => (
+                client.username,
+                Err("is repeated, and Mosquitto uses only the first".to_owned()),
+            ),
+            Ok(client) => {
+                let user = hash(&client).and_then(|hash| {
+                    let RoleRules { rules, is_stricter } = index.rules(&client)?;
+                    stricter += usize::from(is_stricter);
+                    Ok(ForeignUser {
+                        disabled: client.disabled,
+                        acl: rules,
+                        ..ForeignUser::with_hash(hash)
+                    })
+                });
+                (client.username, user)
+            }
+            Err((name, why)) => (name, Err(why)),
+        };
+        sink(ForeignEntry::new(number, name, user))?;
+    }
+    note(sink, stricter, ["user", "users"], |users| {
+        format!(
+            "the rules of {users} can allow less than in Mosquitto, mostly because one rule here decides about both \
+             subscribing and receiving"
+        )
+    })?;
+    note_left_out(document, &roles, sink)
+}
+
+fn note_left_out(document: &Document<'_>, roles: &[MosquittoRole], sink: &mut EntrySink<'_>) -> Result<(), AdminError> {
+    let acls = || roles.iter().flat_map(|role| &role.acls);
+    let placeholders = acls().filter(|acl| acl.topic.split('/').any(is_placeholder)).count();
+    // Only 2.1 writes this key.
+    if !document.has("changeIndex") {
+        note(sink, placeholders, ["ACL", "ACLs"], |acls| {
+            format!("`%u` and `%c` in {acls} stand for user name and client ID here; Mosquitto 2.0 took them as text")
+        })?;
+    }
+    let unsubscribing = acls().filter(|acl| !acl.allow && acl.acltype.to_ascii_lowercase().starts_with("unsubscribe"));
+    note(sink, unsubscribing.count(), ["ACL", "ACLs"], |acls| {
+        format!("left out: {acls} against unsubscribing, which is always allowed here")
+    })?;
+    if document.has("anonymousGroup") {
+        let text = "left out: `anonymousGroup`; a client without a user name is no user";
+        sink(ForeignEntry::Note(text.to_owned()))?;
+    }
+    let text = "roles and groups are not kept: each user has their ACLs as its own rules. Where none matches, the \
+                rules of the chain decide instead of `defaultACLAccess`";
+    sink(ForeignEntry::Note(text.to_owned()))
+}
+
+/// The client's hash, if a user with it would be allowed no more than the client.
+fn hash(client: &MosquittoClient) -> Result<String, String> {
+    if client.clientid.as_ref().is_some_and(|id| !id.is_empty()) {
+        let why = "may use only one client ID, which a user here cannot be bound to: to import it without that limit, \
+                   remove its `clientid` from the file";
+        return Err(why.to_owned());
+    }
+    match (
+        &client.encoded_password,
+        client.iterations,
+        &client.salt,
+        &client.password,
+    ) {
+        (Some(hash), ..) => Ok(hash.clone()),
+        (None, Some(iterations), Some(salt), Some(key)) => Ok(format!("$7${iterations}${salt}${key}")),
+        (None, _, _, Some(_)) => Err("has a `password` without `salt` and `iterations`".to_owned()),
+        (None, ..) => Err("has no password".to_owned()),
+    }
+}

@@ -1,0 +1,99 @@
+//! What the readers of other programs' files pass on to the import.
+
+use std::collections::BTreeMap;
+
+use crate::admin::error::AdminError;
+use crate::auth::AclRule;
+
+/// Takes the entries of a file in their order. An error ends the import.
+pub(crate) type EntrySink<'a> = dyn FnMut(ForeignEntry) -> Result<(), AdminError> + 'a;
+
+/// One part of another program's file. `line` counts from 1. In a JSON document, it is the number of the user.
+pub(crate) enum ForeignEntry {
+    /// The import validates it like a row of a table.
+    User { line: u64, user: ForeignUser },
+    /// A user that cannot be imported. `why` never quotes a password or a hash.
+    Refused { line: u64, user_id: String, why: String },
+    /// A warning for the operator, such as what was left out. One for each kind, with its count.
+    Note(String),
+}
+
+/// A user of another program.
+#[derive(Default)]
+pub(crate) struct ForeignUser {
+    pub(crate) user_id: String,
+    /// A hash, unless `is_plain` is set. A hash that does not name its algorithm is read with that of the import.
+    pub(crate) password: String,
+    pub(crate) is_plain: bool,
+    pub(crate) salt: String,
+    pub(crate) is_superuser: bool,
+    pub(crate) disabled: bool,
+    pub(crate) attributes: BTreeMap<String, String>,
+    pub(crate) acl: Vec<AclRule>,
+}
+
+impl ForeignEntry {
+    /// A user with this name, or its refusal.
+    pub(super) fn new(line: u64, user_id: String, user: Result<ForeignUser, String>) -> Self {
+        match user {
+            Ok(user) => Self::User {
+                line,
+                user: ForeignUser { user_id, ..user },
+            },
+            Err(why) => Self::Refused { line, user_id, why },
+        }
+    }
+}
+
+impl ForeignUser {
+    pub(super) fn with_hash(hash: impl Into<String>) -> Self {
+        Self {
+            password: hash.into(),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn with_plain_password(password: impl Into<String>) -> Self {
+        Self {
+            is_plain: true,
+            ..Self::with_hash(password)
+        }
+    }
+}
+
+/// Passes on a note such as "left out: 3 bans", unless the count is 0. The nouns are singular and plural.
+pub(super) fn note(
+    sink: &mut EntrySink<'_>,
+    count: usize,
+    [one, many]: [&str; 2],
+    text: impl FnOnce(String) -> String,
+) -> Result<(), AdminError> {
+    match count {
+        0 => Ok(()),
+        1 => sink(ForeignEntry::Note(text(format!("1 {one}")))),
+        _ => sink(ForeignEntry::Note(text(format!("{count} {many}")))),
+    }
+}
+
+/// A rule without conditions.
+pub(super) fn rule(allows: bool, action: &str, topic: impl Into<String>) -> AclRule {
+    AclRule {
+        permission: if allows { "allow" } else { "deny" }.to_owned(),
+        action: action.to_owned(),
+        topic: topic.into(),
+        ..AclRule::default()
+    }
+}
+
+/// A rule for a topic filter of another program. `None` if the text would mean something else here, or is refused.
+pub(super) fn filter_rule(allows: bool, action: &str, filter: &str) -> Option<AclRule> {
+    let rule = rule(allows, action, filter);
+    (!filter.starts_with("eq ") && !filter.contains("${") && rule.check().is_ok()).then_some(rule)
+}
+
+/// Without this rule, the user would be allowed more than before.
+pub(super) fn unwritable_denial() -> String {
+    "has a rule that denies a topic with `*`, a comma, quotes or `$share/`, which rules here cannot express: \
+     change that rule in the file"
+        .to_owned()
+}

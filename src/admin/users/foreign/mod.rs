@@ -1,0 +1,16 @@
+//! Users of other programs: recognises their files by content, and reads them.
+
+mod document;
+mod dynamic_security;
+mod emqx_4;
+mod entry;
+mod password_file;
+mod programs;
+mod rabbitmq;
+mod roles;
+
+pub(crate) use self::entry::{EntrySink, ForeignEntry, ForeignUser};
+pub(crate) use self::programs::{ForeignFormat, recognise, refuse_binary};
+
+#[cfg(test)]
+mod tests;

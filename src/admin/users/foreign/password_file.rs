@@ -1,0 +1,120 @@
+//! Files with lines `NAME:HASH`: those of `mosquitto_passwd`, `vmq-passwd` and `htpasswd`.
+
+use std::io::{self, BufRead};
+
+use super::document::read_error;
+use super::entry::{EntrySink, ForeignEntry, ForeignUser, note};
+use crate::admin::error::AdminError;
+use crate::hash::{is_hash, names_algorithm};
+use crate::text::byte_size;
+
+const MAX_LINE_BYTES: usize = 64 << 10;
+
+/// Whether these lines, without comments, are those of a password file.
+pub(super) fn has_hashes(lines: &[&str]) -> bool {
+    let with_hash = || lines.iter().filter(|line| has_hash(line));
+    // YAML and HOCON can have a hash in one of their lines, but with a space before it.
+    with_hash().any(|line| !line.contains(": ")) || with_hash().count() * 2 > lines.len()
+}
+
+/// Whether all these lines are `NAME:TEXT`.
+pub(super) fn has_only_pairs(lines: &[&str]) -> bool {
+    let is_pair = |line: &&str| split(line).is_some_and(|(_, hash, _)| is_plausible(line) && !hash.is_empty());
+    !lines.is_empty() && lines.iter().all(is_pair)
+}
+
+fn has_hash(line: &str) -> bool {
+    is_plausible(line) && split(line).is_some_and(|(_, hash, _)| is_hash(hash.trim_start_matches('!')))
+}
+
+/// Lines of JSON and of tables have colons too.
+fn is_plausible(line: &str) -> bool {
+    let name = line.split(':').next().unwrap_or_default();
+    !name.is_empty() && !name.contains(['"', '{', '[', ',', ';', '\t'])
+}
+
+/// Name, hash, and further fields, which Apache and nginx ignore.
+fn split(line: &str) -> Option<(&str, &str, &str)> {
+    let (name, rest) = line.split_once(':')?;
+    let (name, rest) = (name.trim(), rest.trim());
+    Some(match rest.split_once(':') {
+        // Werkzeug's hashes and SCRAM keys contain colons.
+        Some((hash, more)) if !hash.starts_with("SCRAM-") && !["pbkdf2", "scrypt"].contains(&hash) => {
+            (name, hash.trim(), more)
+        }
+        _ => (name, rest, ""),
+    })
+}
+
+pub(super) fn read(file: &mut dyn BufRead, sink: &mut EntrySink<'_>) -> Result<(), AdminError> {
+    let (mut bytes, mut number, mut commented) = (Vec::new(), 0, 0);
+    while read_line(file, &mut bytes).map_err(read_error)? {
+        number += 1;
+        let line = String::from_utf8_lossy(&bytes);
+        let line = line.trim_start_matches('\u{feff}').trim();
+        if let Some(comment) = line.strip_prefix('#') {
+            commented += usize::from(has_hash(comment));
+        } else if let Some((name, hash, more)) = split(line) {
+            sink(ForeignEntry::new(number, name.to_owned(), user(hash, more)))?;
+        } else if !line.is_empty() {
+            let why = "is not a line `NAME:HASH`".to_owned();
+            sink(ForeignEntry::new(number, String::new(), Err(why)))?;
+        }
+    }
+    note(sink, commented, ["user", "users"], |users| {
+        format!("left out: {users} in lines that begin with `#`")
+    })
+}
+
+fn user(marked_hash: &str, more: &str) -> Result<ForeignUser, String> {
+    // `passwd -l` locks a user in this way.
+    let hash = marked_hash.trim_start_matches('!');
+    let shadow_fields: Vec<_> = more.split(':').collect();
+    let why = if matches!(shadow_fields.as_slice(), [_, _, _, _, _, expiry, _] if !expiry.is_empty()) {
+        "has an expiry date, which is not read: import this user from CSV with `expires_at`"
+    } else if names_algorithm(hash) {
+        return Ok(ForeignUser {
+            disabled: hash.len() < marked_hash.len(),
+            ..ForeignUser::with_hash(hash)
+        });
+    } else if ["", "*", "x"].contains(&hash) {
+        "has no password"
+    } else if hash.len() == 13
+        && hash
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"./".contains(&byte))
+    {
+        "has a plain password or a DES hash (`htpasswd -d`), which is not supported: set the password again"
+    } else {
+        "has a plain password or a hash without a scheme: set the password again with the program that wrote the file"
+    };
+    Err(why.to_owned())
+}
+
+/// Reads a line that ends with LF, CRLF or CR. Returns false at the end of the file.
+fn read_line(file: &mut dyn BufRead, line: &mut Vec<u8>) -> io::Result<bool> {
+    line.clear();
+    loop {
+        let buffer = file.fill_buf()?;
+        if buffer.is_empty() {
+            return Ok(!line.is_empty());
+        }
+        let text = buffer
+            .split(|byte| matches!(byte, b'\n' | b'\r'))
+            .next()
+            .unwrap_or_default();
+        let (length, end) = (text.len(), buffer.get(text.len()).copied());
+        line.extend_from_slice(text);
+        if line.len() > MAX_LINE_BYTES {
+            let why = format!("a line is longer than the limit of {}", byte_size(MAX_LINE_BYTES));
+            return Err(io::Error::other(why));
+        }
+        file.consume(length + usize::from(end.is_some()));
+        if end == Some(b'\r') && file.fill_buf()?.starts_with(b"\n") {
+            file.consume(1);
+        }
+        if end.is_some() {
+            return Ok(true);
+        }
+    }
+}

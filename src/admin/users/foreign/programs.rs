@@ -1,0 +1,148 @@
+//! Recognises the files of other programs, and names those that cannot be imported.
+
+use std::io::BufRead;
+
+use super::document::{MAX_DOCUMENT_BYTES, read_document};
+use super::entry::EntrySink;
+use super::{dynamic_security, emqx_4, password_file, rabbitmq};
+use crate::admin::error::AdminError;
+use crate::text::{Syntax, lines, other_syntax};
+
+const EMQX_5_WAY_OUT: &str = "import the CSV or JSON file that EMQX's users came from, or write them to a file \
+                              as docs/other-programs.md shows";
+
+/// Offset, first bytes, and the name of a file that is no text.
+const BINARY_FILES: [(usize, &[u8], &str); 6] = [
+    (0, b"\x1f\x8b", "a gzip archive"),
+    (257, b"ustar\0", "a tar archive"),
+    (257, b"ustar  \0", "a tar archive"),
+    (0, b"\x28\xb5\x2f\xfd", "a zstd archive"),
+    (0, b"\xfd7zXZ\0", "an xz archive"),
+    (0, b"7z\xbc\xaf\x27\x1c", "a 7z archive"),
+];
+const MNESIA_TABLE: &[u8] = b"\x01\x02\x03\x04cXM\x0b";
+
+/// A file of another program.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ForeignFormat {
+    PasswordFile,
+    DynamicSecurity,
+    RabbitMq,
+    Emqx4,
+}
+
+/// Refuses archives and other files that are no text. `start` is the first 64 KiB, as they arrived.
+pub(crate) fn refuse_binary(start: &[u8]) -> Result<(), AdminError> {
+    let has = |offset: usize, bytes: &[u8]| start.get(offset..).is_some_and(|rest| rest.starts_with(bytes));
+    let why = match BINARY_FILES.into_iter().find(|(offset, bytes, _)| has(*offset, bytes)) {
+        Some((.., name)) => format!(
+            "is {name}: unpack it, and import the file inside. If it is the export of EMQX 5 or later \
+             (`emqx-export-….tar.gz`), its users cannot be read yet: {EMQX_5_WAY_OUT}"
+        ),
+        None if has(0, MNESIA_TABLE) => {
+            format!("is a Mnesia table from the export of EMQX 5 or later, which cannot be read yet: {EMQX_5_WAY_OUT}")
+        }
+        None => return Ok(()),
+    };
+    Err(AdminError::invalid("data", why))
+}
+
+/// The format of a text by its first 64 KiB; `None`: it is no file of another program.
+pub(crate) fn recognise(start: &str) -> Result<Option<ForeignFormat>, AdminError> {
+    let is_content = |line: &&str| !line.is_empty() && !line.starts_with('#');
+    let content: Vec<_> = lines(start).map(str::trim).filter(is_content).collect();
+    let is_ldif = content.iter().take(2).any(|line| line.starts_with("dn: "));
+    if !is_ldif && password_file::has_hashes(&content) {
+        return Ok(Some(ForeignFormat::PasswordFile));
+    }
+    let why = match other_syntax(start) {
+        _ if is_ldif => {
+            "is LDIF: create an LDAP authenticator for the directory, or export `uid` and `userPassword` as the CSV \
+             columns `user_id` and `password_hash`"
+        }
+        _ if is_acl_file(&content) => {
+            "is an ACL file of Mosquitto or VerneMQ, which has rules and no users: import the password file, and \
+             write the rules with `portcullis rules set`"
+        }
+        Some(Syntax::Hocon) => {
+            "is HOCON, as in `emqx.conf`, which has settings and no users: import a file of users, such as the one \
+             that `bootstrap_file` names"
+        }
+        Some(Syntax::ErlangTerms) => {
+            "has Erlang terms, as in EMQX's `acl.conf`, which has rules and no users: write the rules with \
+             `portcullis rules set`"
+        }
+        Some(Syntax::Yaml) => "is YAML: save the users as CSV or JSON",
+        Some(Syntax::Xml) => "is XML or HTML: save the users as CSV, xlsx or JSON",
+        None if password_file::has_only_pairs(&content) => {
+            "has lines `NAME:PASSWORD` without a hash that can be checked (DES of `htpasswd -d` cannot): if these \
+             are plain passwords, hash a copy with `mosquitto_passwd -U FILE`, or save them as CSV with the header \
+             `user_id,password`"
+        }
+        None => return Ok(json_format(start)),
+    };
+    Err(AdminError::invalid("data", why))
+}
+
+fn is_acl_file(content: &[&str]) -> bool {
+    let is_rule = |line: &&str| line.starts_with("topic ") || line.starts_with("pattern ");
+    // The last line can be cut.
+    let complete = content.split_last().map_or(content, |(_, complete)| complete);
+    content.iter().any(is_rule) && complete.iter().all(|line| is_rule(line) || line.starts_with("user "))
+}
+
+/// The start of a large document is no valid JSON, and may end before the users. So any of the program's keys counts.
+fn json_format(start: &str) -> Option<ForeignFormat> {
+    let has = |key: &&str| {
+        let key = format!("\"{key}\"");
+        let mut after_key = start.split(key.as_str()).skip(1);
+        after_key.any(|rest| rest.trim_start().starts_with(':'))
+    };
+    let signs: [(ForeignFormat, &[&str], &[&str]); 3] = [
+        (
+            ForeignFormat::Emqx4,
+            &["auth_mnesia", "auth_username", "auth_clientid"],
+            &["version", "rules", "rawsql"],
+        ),
+        (
+            ForeignFormat::RabbitMq,
+            &[
+                "rabbit_version",
+                "rabbitmq_version",
+                "hashing_algorithm",
+                "vhosts",
+                "vhost",
+            ],
+            &["users", "name", "tags"],
+        ),
+        (
+            ForeignFormat::DynamicSecurity,
+            &["defaultACLAccess", "changeIndex", "acltype"],
+            &["clients", "username"],
+        ),
+    ];
+    let mut formats = signs.into_iter();
+    formats.find_map(|(format, any, all)| (any.iter().any(has) || all.iter().all(has)).then_some(format))
+}
+
+impl ForeignFormat {
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::PasswordFile => "password file of Mosquitto, VerneMQ or htpasswd",
+            Self::DynamicSecurity => "dynamic security file of Mosquitto",
+            Self::RabbitMq => "definitions of RabbitMQ",
+            Self::Emqx4 => "export of EMQX 4",
+        }
+    }
+
+    /// Reads the whole file, as UTF-8 without a mark. Blocking.
+    pub(crate) fn read(self, file: &mut dyn BufRead, sink: &mut EntrySink<'_>) -> Result<(), AdminError> {
+        let read = match self {
+            Self::PasswordFile => return password_file::read(file, sink),
+            Self::DynamicSecurity => dynamic_security::read,
+            Self::RabbitMq => rabbitmq::read,
+            Self::Emqx4 => emqx_4::read,
+        };
+        read_document(self.name(), file, MAX_DOCUMENT_BYTES, |document| read(document, sink))
+    }
+}

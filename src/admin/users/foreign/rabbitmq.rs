@@ -1,0 +1,99 @@
+//! RabbitMQ's `definitions.json`. Its permissions are regular expressions for queues and exchanges, and are not converted.
+
+use std::collections::HashSet;
+
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::document::{Document, parse_user};
+use super::entry::{EntrySink, ForeignEntry, ForeignUser, note};
+use crate::admin::error::AdminError;
+use crate::hash::{Algorithm, Digest, SaltedDigest};
+
+const MODULES: [(&str, Digest); 3] = [
+    ("rabbit_password_hashing_sha256", Digest::Sha256),
+    ("rabbit_password_hashing_sha512", Digest::Sha512),
+    ("rabbit_password_hashing_md5", Digest::Md5),
+];
+/// Its password is public, and RabbitMQ accepts it only from the same machine.
+const GUEST: &str = "guest";
+
+#[derive(Deserialize)]
+struct RabbitUser {
+    name: String,
+    password_hash: Option<String>,
+    hashing_algorithm: Option<String>,
+    /// Only in files that people write.
+    password: Option<String>,
+    /// A list, or in old files a text.
+    #[serde(default)]
+    tags: Value,
+}
+
+#[derive(Deserialize)]
+struct RabbitPermission {
+    user: String,
+}
+
+pub(super) fn read(document: &Document<'_>, sink: &mut EntrySink<'_>) -> Result<(), AdminError> {
+    let users = document.list("users")?;
+    if users.is_empty() {
+        return Err(document.invalid("has no users: export the definitions of all virtual hosts"));
+    }
+    let permissions: Vec<RabbitPermission> = document.get("permissions")?;
+    let permitted: HashSet<_> = permissions.iter().map(|permission| permission.user.as_str()).collect();
+    let (mut tagged, mut without_permission, mut guests) = (0, 0, 0);
+    for (number, item) in (1..).zip(users) {
+        let (name, user) = match parse_user::<RabbitUser>(item, &["name"]) {
+            Ok(given) => {
+                let disabled = given.name == GUEST;
+                let user = password(&given).map(|user| ForeignUser { disabled, ..user });
+                if user.is_ok() {
+                    guests += usize::from(disabled);
+                    tagged +=
+                        usize::from(given.tags.to_string().contains(char::is_alphanumeric) && !given.tags.is_null());
+                    without_permission += usize::from(!permitted.is_empty() && !permitted.contains(&*given.name));
+                }
+                (given.name, user)
+            }
+            Err((name, why)) => (name, Err(why)),
+        };
+        sink(ForeignEntry::new(number, name, user))?;
+    }
+    let permissions = permissions.len() + document.list("topic_permissions")?.len();
+    note(sink, permissions, ["permission", "permissions"], |permissions| {
+        format!("left out: {permissions} for virtual hosts and topics; the rules of the chain decide instead")
+    })?;
+    note(sink, without_permission, ["user", "users"], |users| {
+        format!("{users} had no permission for any virtual host, and can log in now: disable those that must not")
+    })?;
+    note(sink, tagged, ["user", "users"], |users| {
+        format!("left out: the tags of {users}; `administrator` does not make a superuser")
+    })?;
+    note(sink, guests, ["user", "users"], |_| {
+        format!("the user `{GUEST}` is disabled, because RabbitMQ accepts it only from its own machine")
+    })
+}
+
+fn password(user: &RabbitUser) -> Result<ForeignUser, String> {
+    let given = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
+    let Some(hash) = given(&user.password_hash) else {
+        let why = "has no password: in RabbitMQ it logs in with a certificate, or not at all";
+        let password = given(&user.password).ok_or(why)?;
+        return Ok(ForeignUser::with_plain_password(password));
+    };
+    // Files before RabbitMQ 3.6 name no algorithm. Only one fits the length of a hash.
+    let named = user.hashing_algorithm.as_deref();
+    let mut digests = MODULES
+        .into_iter()
+        .filter(|(module, _)| named.is_none_or(|named| named == *module));
+    let stored = digests.find_map(|(_, digest)| {
+        let salt_first = SaltedDigest {
+            digest,
+            ..SaltedDigest::default()
+        };
+        Algorithm::Digest(salt_first).import(&hash, "").ok()
+    });
+    let why = "has a `password_hash` that is not RabbitMQ's SHA-256, SHA-512 or MD5, as `hashing_algorithm` must say";
+    Ok(ForeignUser::with_hash(stored.ok_or(why)?))
+}
