@@ -133,7 +133,12 @@ impl Admin {
 
     /// Commits a command. The reply carries the record as it is stored now. Waits until this node has applied it too, so that the
     /// caller's next read on this node sees it; a node that cannot catch up in time answers all the same.
-    pub(crate) async fn write(&self, options: &WriteOptions, command: Command) -> Result<Outcome, AdminError> {
+    pub(crate) async fn write(
+        &self,
+        options: &WriteOptions,
+        command: impl Into<Command>,
+    ) -> Result<Outcome, AdminError> {
+        let command: Command = command.into();
         self.write_with_passwords(options, command, &[]).await
     }
 
@@ -141,9 +146,10 @@ impl Admin {
     pub(crate) async fn write_with_passwords(
         &self,
         options: &WriteOptions,
-        command: Command,
+        command: impl Into<Command>,
         plain: &[Option<Secret>],
     ) -> Result<Outcome, AdminError> {
+        let command: Command = command.into();
         let summary = command.summary();
         if let Some(summary) = &summary {
             audit_object(&summary.owner, &summary.name);

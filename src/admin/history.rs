@@ -11,7 +11,7 @@ use crate::audit::{self, AuditEvent, AuditFilter, Difference};
 use crate::auth::{AuthenticatorRecord, ChainRules, ClusterSettings, Timestamp};
 use crate::fields::is_empty;
 use crate::store::{
-    AuthenticatorChange, ChangeRecord, Command, Role, SettingsChange, Version, VersionContent, VersionedObject,
+    AuthenticatorChange, ChangeRecord, Command, Role, SettingsChange, Version, VersionContent, VersionedObject, command,
 };
 use crate::wire::pb::timestamp;
 use crate::wire::pb::v1::{ObjectVersion, RestoreResponse};
@@ -228,18 +228,20 @@ impl Admin {
                     .map(|view| view.record.key.id)
                     .collect();
                 ids.sort_by_key(|id| old.iter().position(|old| old == id).unwrap_or(usize::MAX));
-                Command::ReorderAuthenticators {
+                Command::from(command::ReorderAuthenticators {
                     chain,
                     ids,
                     expected: None,
-                }
+                })
             }
-            (Some(VersionContent::Rules(old)), VersionedObject::Rules(chain)) => Command::UpdateChainRules {
-                chain,
-                acl: Some(old.acl),
-                allows_no_match: Some(old.allows_no_match),
-            },
-            (Some(VersionContent::Settings(old)), _) => Command::UpdateSettings {
+            (Some(VersionContent::Rules(old)), VersionedObject::Rules(chain)) => {
+                Command::from(command::UpdateChainRules {
+                    chain,
+                    acl: Some(old.acl),
+                    allows_no_match: Some(old.allows_no_match),
+                })
+            }
+            (Some(VersionContent::Settings(old)), _) => Command::from(command::UpdateSettings {
                 change: SettingsChange {
                     no_authenticator: Some(old.no_authenticator),
                     detailed_reasons: Some(old.detailed_reasons),
@@ -247,7 +249,7 @@ impl Admin {
                     session_idle: Some(old.session_idle),
                     session_lifetime: Some(old.session_lifetime),
                 },
-            },
+            }),
             _ => {
                 return Err(AdminError::invalid(
                     "revision",
@@ -275,7 +277,7 @@ impl Admin {
                 "The authenticator is now the last of its chain. Users that were deleted with it are not restored."
                     .to_owned(),
             );
-            return Ok(Command::CreateAuthenticator(Box::new(old)));
+            return Ok(command::CreateAuthenticator(Box::new(old)).into());
         };
         if (&present.mechanism, &present.backend) != (&old.mechanism, &old.backend) {
             return Err(AdminError::Precondition(
@@ -290,7 +292,7 @@ impl Admin {
             timeout: Some(old.timeout),
             enabled: Some(old.enabled),
         };
-        Ok(Command::UpdateAuthenticator { key: old.key, change })
+        Ok(command::UpdateAuthenticator { key: old.key, change }.into())
     }
 }
 

@@ -7,7 +7,7 @@ use crate::admin::handle::Admin;
 use crate::auth::Secret;
 use crate::cluster::FirstAttempt;
 use crate::hash::StoredHash;
-use crate::store::{Command, NewUser, Outcome, Refusal, Reply};
+use crate::store::{Command, NewUser, Outcome, Refusal, Reply, command};
 
 impl Admin {
     /// Fails unless `command` asks for the same as the first request with its id, whose `outcome` it has got.
@@ -26,11 +26,11 @@ impl Admin {
                 return Ok(());
             }
             (FirstAttempt::Known(first), ..) => self.store.decrypted(*first),
-            (FirstAttempt::Purged, Command::CreateUsers { users }, Reply::User { key, user })
+            (FirstAttempt::Purged, Command::CreateUsers(command::CreateUsers { users }), Reply::User { key, user })
                 if users.len() == 1 && user.revision == outcome.revision =>
             {
                 let users = vec![(key.clone(), NewUser::from(user.as_ref().clone()))];
-                Command::CreateUsers { users }
+                command::CreateUsers { users }.into()
             }
             (FirstAttempt::Purged, _, Reply::Refused(_)) => return Ok(()),
             (FirstAttempt::Purged, ..) if is_compared_by_store(&command) => return Ok(()),

@@ -6,7 +6,7 @@ use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::handle::{Admin, WriteOptions, already_applied};
 use crate::auth::{AclRule, ChainRules};
 use crate::fields::Violation;
-use crate::store::{Command, Reply};
+use crate::store::{Reply, command};
 
 /// Limit of the rules of one user or chain. A stored record has at most 16 KiB.
 const MAX_BYTES: usize = 12 << 10;
@@ -31,7 +31,7 @@ impl Admin {
         let mut violations = check_rules(acl.as_deref().unwrap_or_default());
         violations.extend((acl.is_none() && allows_no_match.is_none()).then(nothing_to_change));
         AdminError::unless_empty(violations)?;
-        let command = Command::UpdateChainRules {
+        let command = command::UpdateChainRules {
             chain: chain.to_owned(),
             acl,
             allows_no_match,

@@ -9,7 +9,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
 use crate::raft::{decode, encode};
-use crate::store::{Command, Envelope, NEWEST_VERSION, Outcome, WriteOptions};
+use crate::store::{Command, Envelope, NEWEST_VERSION, Outcome, WriteOptions, command};
 use crate::wire::pb::peer::v1::leader_request::Request;
 use crate::wire::pb::peer::v1::leader_response::Response;
 use crate::wire::pb::peer::v1::{MembershipChange, ReadIndex};
@@ -31,8 +31,8 @@ pub enum FirstAttempt {
 
 impl Cluster {
     /// Encrypts the secrets of a command, commits it, and returns the outcome of the leader.
-    pub async fn write(&self, options: &WriteOptions, command: Command) -> Result<Outcome, ClusterError> {
-        Ok(self.write_once(options, command).await?.0)
+    pub async fn write(&self, options: &WriteOptions, command: impl Into<Command>) -> Result<Outcome, ClusterError> {
+        Ok(self.write_once(options, command.into()).await?.0)
     }
 
     /// Like [`Self::write`]. If an earlier request had the caller's request id, the outcome is its outcome, and the caller must compare
@@ -211,7 +211,7 @@ impl Inner {
                 "this change needs a newer cluster version: upgrade all nodes, then run `portcullis cluster finalise`",
             ));
         }
-        let Command::SetClusterVersion(version) = *command else {
+        let Command::SetClusterVersion(command::SetClusterVersion(version)) = *command else {
             return Ok(());
         };
         for id in self.raft.status().membership.members.into_keys() {

@@ -6,7 +6,7 @@ use tokio::time::{Instant, timeout};
 
 use super::error::ClusterError;
 use super::handle::Cluster;
-use crate::store::{Command, Reply, SettingsChange, WriteOptions};
+use crate::store::{Command, Reply, SettingsChange, WriteOptions, command};
 
 /// In the data folder of the founder, unless `admin.first_key_file` is set.
 pub const FIRST_ADMIN_KEY_FILE: &str = "first-admin.key";
@@ -28,7 +28,8 @@ impl Cluster {
                 no_authenticator: Some(inner.settings.no_authenticator),
                 ..SettingsChange::default()
             };
-            self.write_after_election(Command::UpdateSettings { change }).await?;
+            self.write_after_election(command::UpdateSettings { change }.into())
+                .await?;
         }
         self.write_after_election(first).await?;
         self.update_readiness();

@@ -11,7 +11,7 @@ use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
 use super::key_rotation::is_over;
 use crate::auth::ClusterKey;
-use crate::store::{ClusterKeys, Command, OpenKeys, Reply, WrappedKeys, WriteOptions};
+use crate::store::{ClusterKeys, OpenKeys, Reply, WrappedKeys, WriteOptions, command};
 
 const DATA_KEY_LIFETIME: Duration = Duration::from_secs(90 * 24 * 3600);
 /// Old keys stay for writes that a lagging node has encrypted, and for restored users.
@@ -262,7 +262,7 @@ impl Cluster {
             .map_err(ClusterError::Refused)?;
         if let Some(last) = records.last() {
             cursor.clone_from(&last.key);
-            self.write(&WriteOptions::system(), Command::RewriteRecords(records))
+            self.write(&WriteOptions::system(), command::RewriteRecords(records))
                 .await?;
         } else if is_whole_pass {
             let (mut keys, wrapped) = (
@@ -292,7 +292,7 @@ impl Cluster {
             .encrypt(root)
             .ok_or_else(|| ClusterError::refused("cannot encrypt the key ring"))?;
         (wrapped.version, wrapped.root_id) = (wrapped.version + 1, root.id());
-        match self.write(options, Command::SetKeyRing(wrapped)).await?.reply {
+        match self.write(options, command::SetKeyRing(wrapped)).await?.reply {
             Reply::Refused(why) => Err(ClusterError::Refused(why.to_string())),
             _ => Ok(()),
         }

@@ -9,7 +9,7 @@ use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
 use super::key_ring::random_key;
 use crate::auth::{KeyRing as _, Timestamp};
-use crate::store::{Command, WriteOptions};
+use crate::store::{WriteOptions, command};
 
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
 /// Also the pause between two batches of records that are encrypted again.
@@ -72,7 +72,7 @@ impl Cluster {
     }
 
     async fn rotate_keys(&self, newest: u32) -> Result<(), ClusterError> {
-        let command = Command::RotateKeys {
+        let command = command::RotateKeys {
             newest,
             sealing: random_key()?,
             decoy: random_key()?,

@@ -9,7 +9,7 @@ use super::error::ClusterError;
 use super::forward::unknown_response;
 use super::handle::{Cluster, Inner};
 use crate::raft::{Member, Membership, VoterChange, encode};
-use crate::store::{Command, Reply, WriteOptions};
+use crate::store::{Reply, WriteOptions, command};
 use crate::wire::pb::peer::v1::leader_request::Request;
 use crate::wire::pb::peer::v1::leader_response::Response;
 use crate::wire::pb::peer::v1::membership_change::Change;
@@ -241,7 +241,7 @@ impl Inner {
             request_id: format!("retire-node:{id}"),
             ..WriteOptions::by(by)
         };
-        let envelope = self.envelope(options, Command::RetireNode { id, incarnation });
+        let envelope = self.envelope(options, command::RetireNode { id, incarnation }.into());
         match self.propose(encode(&envelope)?, timeout).await?.reply {
             Reply::Refused(why) => Err(ClusterError::Refused(why.to_string())),
             _ => Ok(()),

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use super::error::ClusterError;
 use super::handle::Cluster;
 use super::join_secrets::JoinSecret;
-use crate::store::{Command, Reply, WriteOptions};
+use crate::store::{Reply, WriteOptions, command};
 
 const REVOKE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -47,7 +47,7 @@ impl Cluster {
             request_id: format!("revoke-secret:{}", hex::encode([a, b, c, d, e, f])),
             ..WriteOptions::by(by)
         };
-        match self.write(&options, Command::RevokeJoinSecret(hash)).await?.reply {
+        match self.write(&options, command::RevokeJoinSecret(hash)).await?.reply {
             Reply::Refused(why) => Err(ClusterError::Refused(why.to_string())),
             _ => Ok(true),
         }

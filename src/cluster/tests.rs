@@ -19,7 +19,7 @@ use crate::auth::{AuthenticatorKey, AuthenticatorReport, BoxFuture, Reason, Syst
 use crate::disk::Disk;
 use crate::journal::Journal;
 use crate::raft;
-use crate::store::{Command, Outcome, Reply, Role, SettingsChange, Store, WriteOptions};
+use crate::store::{Command, Outcome, Reply, Role, SettingsChange, Store, WriteOptions, command};
 use crate::wire::Peers;
 use crate::wire::pb::peer::v1::{Caller, ReportRequest};
 
@@ -155,12 +155,12 @@ async fn nodes(count: u64) -> Vec<TestNode> {
 }
 
 fn first() -> Command {
-    Command::CreateOperator(Box::new(crate::store::OperatorRecord::new(
+    Command::from(command::CreateOperator(Box::new(crate::store::OperatorRecord::new(
         "root",
         "root",
         Role::Admin,
         [7; 32],
-    )))
+    ))))
 }
 
 /// The key that [`first`] creates.
@@ -181,7 +181,7 @@ fn change() -> Command {
         detailed_reasons: Some(true),
         ..SettingsChange::default()
     };
-    Command::UpdateSettings { change }
+    command::UpdateSettings { change }.into()
 }
 
 async fn formed(count: u64) -> Vec<TestNode> {
@@ -411,7 +411,7 @@ async fn a_leader_that_steps_down_hands_over_and_is_not_ready() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_is_refused_if_its_author_was_deleted_earlier_in_the_log() {
     let nodes = formed(1).await;
-    let write = async |by, command| {
+    let write = async |by, command: Command| {
         nodes[0]
             .cluster
             .write(&WriteOptions::by(by), command)
@@ -420,9 +420,9 @@ async fn a_write_is_refused_if_its_author_was_deleted_earlier_in_the_log() {
             .reply
     };
     let key = crate::store::OperatorRecord::new("ann", "ann", Role::Admin, [1; 32]);
-    write("root", Command::CreateOperator(key.into())).await;
+    write("root", command::CreateOperator(key.into()).into()).await;
     assert!(matches!(write("ann", change()).await, Reply::Settings(_)));
-    write("root", Command::DeleteOperator { id: "ann".into() }).await;
+    write("root", command::DeleteOperator { id: "ann".into() }.into()).await;
     assert_eq!(
         write("ann", change()).await,
         Reply::Refused(crate::store::Refusal::Revoked("ann".into()))

@@ -100,23 +100,25 @@ impl RemovalIndex {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::{Command, UserChange};
+    use crate::store::{Command, UserChange, command};
 
     #[test]
     fn a_deleted_user_is_denied_for_a_day_and_a_disabled_one_for_good() {
         let owner = AuthenticatorKey::default();
-        let set_disabled = |name, disabled| Command::UpdateUser {
-            key: owner.user(name),
-            change: UserChange {
-                disabled: Some(disabled),
-                is_superuser: Some(false),
-                ..UserChange::default()
-            },
+        let set_disabled = |name, disabled| {
+            Command::from(command::UpdateUser {
+                key: owner.user(name),
+                change: UserChange {
+                    disabled: Some(disabled),
+                    is_superuser: Some(false),
+                    ..UserChange::default()
+                },
+            })
         };
-        let delete = Command::DeleteUsers {
+        let delete = Command::from(command::DeleteUsers {
             owner: owner.clone(),
             user_ids: ["ann", "bob", "cid"].map(String::from).into(),
-        };
+        });
         let mut index = RemovalIndex::default();
         for command in [
             set_disabled("ann", true),

@@ -23,7 +23,7 @@ use crate::cluster::{RootKeys, SecretsSettings};
 use crate::config::Settings;
 use crate::disk::write_private;
 use crate::raft::{self, Member};
-use crate::store::{Command, Envelope, NEWEST_VERSION, SNAPSHOT_FORMAT, Store, WriteOptions, check_version};
+use crate::store::{Envelope, NEWEST_VERSION, SNAPSHOT_FORMAT, Store, WriteOptions, check_version, command};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
@@ -208,7 +208,7 @@ async fn found_cluster(settings: &Settings, store: Store, old_cluster: String) -
     let first = Envelope {
         at: SystemClock.now(),
         options: WriteOptions::system(),
-        command: Command::RecordRestore(old_cluster),
+        command: command::RecordRestore(old_cluster).into(),
         required_role: None,
     };
     let cluster_id =

@@ -221,7 +221,7 @@ pub(super) fn store_entry(entry: RaftEntry) -> io::Result<store::CommittedEntry>
         EntryPayload::Blank => Payload::Blank,
         EntryPayload::Normal(proposal) => {
             let envelope = proposal.envelope()?;
-            if let store::Command::SetClusterVersion(version) = envelope.command {
+            if let store::Command::SetClusterVersion(store::command::SetClusterVersion(version)) = envelope.command {
                 store::check_version(version, store::NEWEST_VERSION).map_err(io::Error::other)?;
             }
             Payload::Command(envelope)

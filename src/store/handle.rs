@@ -8,13 +8,14 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use super::command::{CommittedEntry, Outcome};
 use super::data_dir::{self, DataDir};
+use super::entry::CommittedEntry;
 use super::error::StoreError;
 use super::history::{ChangeRecord, Version, VersionContent, VersionedObject};
 use super::key;
 use super::operators::{AccountRecord, OperatorRecord, SecretHash, SessionRecord, SetupTokenRecord};
 use super::pending_snapshot::PendingSnapshot;
+use super::reply::Outcome;
 use super::snapshot_file::{SnapshotHeader, SnapshotReader};
 use super::user_list::{UserPage, UserQuery, list_users};
 use super::view::{AppliedState, View};

@@ -3,10 +3,10 @@
 mod apply;
 mod blocks;
 mod cipher;
-mod command;
-mod command_policy;
+pub mod command;
 mod data_dir;
 mod database;
+mod entry;
 mod error;
 pub mod format_0;
 mod handle;
@@ -14,6 +14,7 @@ mod history;
 mod key;
 mod operators;
 mod pending_snapshot;
+mod reply;
 mod requests;
 mod secrets;
 mod snapshot_file;
@@ -28,9 +29,10 @@ mod writer;
 
 pub use self::cipher::{ClusterKeys, OpenKeys, WrappedKeys};
 pub use self::command::{
-    AuthenticatorChange, Command, CommittedEntry, Envelope, ImportCounts, NewUser, OnConflict, Origin, Outcome,
-    PasswordUpgrade, Payload, Position, Refusal, Reply, SettingsChange, UserChange, WriteOptions,
+    AuthenticatorChange, Command, ImportCounts, NewUser, OnConflict, PasswordUpgrade, Position, SettingsChange,
+    UserChange,
 };
+pub use self::entry::{CommittedEntry, Envelope, Origin, Payload, WriteOptions};
 pub use self::error::StoreError;
 pub use self::handle::{JournalFacts, LoadedSnapshot, Settings, Store};
 pub use self::history::{ChangeRecord, ChangeSummary, Version, VersionContent, VersionedObject};
@@ -39,6 +41,7 @@ pub use self::operators::{
     SetupTokenRecord, account_name_error,
 };
 pub use self::pending_snapshot::PendingSnapshot;
+pub use self::reply::{Outcome, Refusal, Reply};
 pub use self::requests::import_request_id;
 pub use self::snapshot_file::{SNAPSHOT_FORMAT, SnapshotHeader, snapshot_format};
 pub use self::user_list::{UserPage, UserQuery};

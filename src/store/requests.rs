@@ -4,13 +4,14 @@ use std::collections::{HashMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
-use super::command::{Command, NewUser, Outcome, Refusal, Reply};
+use super::command::{Command, NewUser};
 use super::error::StoreError;
 use super::history::ChangeRecord;
+use super::reply::{Outcome, Refusal, Reply};
 use super::transaction::Transaction;
 use super::view::View;
 use super::{key, value};
-use crate::auth::{AuthenticatorKey, UserRecord};
+use crate::auth::UserRecord;
 
 /// The number of remembered requests. It cannot be configured, because all nodes must answer a retry alike.
 pub(super) const MAX_REMEMBERED: usize = 10_000;
@@ -97,18 +98,13 @@ impl RequestIndex {
 
 /// Whether a command differs from the first one with its request id, as far as the state shows: in its kind, its objects or its fields.
 pub(super) fn is_other_change(tx: &Transaction<'_>, first: &Outcome, command: &Command) -> Result<bool, StoreError> {
-    let exists = |owner: &AuthenticatorKey, name: &str| tx.exists(&key::user(&owner.chain, &owner.id, name));
-    Ok(match (&first.reply, command) {
-        // A refusal drops nothing. Each attempt to create an API key has a new id, and all nodes repeat a bootstrap.
-        (Reply::Refused(_), _) | (_, Command::CreateOperator(_) | Command::BootstrapUsers { .. }) => false,
-        // The batches of an import share one record.
-        (Reply::Imported(counts), Command::ImportUsers { owner, rows, .. }) => {
-            counts.total() != rows.len() as u64 || !rows.iter().all(|(name, _)| exists(owner, name))
-        }
-        (Reply::AuthenticatorDeleted { existed: false, .. }, Command::DeleteAuthenticator { key }) => {
-            tx.exists(&key::authenticator(&key.chain, &key.id))
-        }
-        _ => change_at(tx, first.revision)?.map(|change| change.summary) != command.summary(),
+    // A refusal drops nothing.
+    if matches!(first.reply, Reply::Refused(_)) {
+        return Ok(false);
+    }
+    Ok(match command.is_other_change(tx, &first.reply) {
+        Some(is_other) => is_other,
+        None => change_at(tx, first.revision)?.map(|change| change.summary) != command.summary(),
     })
 }
 

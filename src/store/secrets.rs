@@ -9,13 +9,14 @@ use serde::de::DeserializeOwned;
 use zeroize::Zeroizing;
 
 use super::cipher::{OpenKeys, WrappedKeys};
-use super::command::{Command, Reply, RewrittenRecord};
+use super::command::{Command, RewrittenRecord, user_place};
 use super::error::StoreError;
 use super::handle::Store;
 use super::history::{Version, VersionContent};
 use super::operators::AccountRecord;
+use super::reply::Reply;
 use super::{blocks, key, value};
-use crate::auth::{AuthenticatorRecord, UserKey, UserRecord};
+use crate::auth::{AuthenticatorRecord, UserRecord};
 
 /// Limits of the records that one command encrypts again.
 const MAX_RECORDS: usize = 250;
@@ -35,7 +36,7 @@ impl Store {
     /// Encrypts the secrets of a command. `None` if it has some and this node is sealed.
     pub fn encrypt(&self, mut command: Command) -> Option<Command> {
         let keys = self.open_keys();
-        for (place, text) in secrets_in(&mut command) {
+        for (place, text) in command.secrets() {
             *text = keys.as_ref()?.encrypt(&place, text)?;
         }
         Some(command)
@@ -44,7 +45,7 @@ impl Store {
     /// Reverses [`Self::encrypt`].
     pub fn decrypted(&self, mut command: Command) -> Command {
         let decoded = self.view().decoded.load_full();
-        for (place, text) in secrets_in(&mut command) {
+        for (place, text) in command.secrets() {
             decoded.decrypt(&place, text);
         }
         command
@@ -106,90 +107,19 @@ impl Store {
 impl Command {
     /// Empties its password hashes and settings, and returns them in their order.
     pub fn take_secrets(&mut self) -> Vec<Zeroizing<String>> {
-        let secrets = secrets_in(self).into_iter();
+        let secrets = self.secrets().into_iter();
         secrets.map(|(_, text)| std::mem::take(text).into()).collect()
     }
 }
 
 /// A secret with the key of its record.
-type SecretField<'a> = (Vec<u8>, &'a mut String);
+pub(super) type SecretField<'a> = (Vec<u8>, &'a mut String);
 
-fn user_place(user: &UserKey) -> Vec<u8> {
-    key::user(&user.chain, &user.authenticator, &user.user_id)
-}
-
-fn settings(record: &mut AuthenticatorRecord) -> SecretField<'_> {
+pub(super) fn settings(record: &mut AuthenticatorRecord) -> SecretField<'_> {
     (
         key::authenticator(&record.key.chain, &record.key.id),
         &mut record.settings,
     )
-}
-
-/// Names every command, so that the compiler asks about new ones.
-fn secrets_in(command: &mut Command) -> Vec<SecretField<'_>> {
-    use Command as C;
-    match command {
-        C::CreateUsers { users } => users
-            .iter_mut()
-            .map(|(key, user)| (user_place(key), user.password.expose_mut()))
-            .collect(),
-        C::UpdateUser { key, change } => change
-            .password
-            .iter_mut()
-            .map(|hash| (user_place(key), hash.expose_mut()))
-            .collect(),
-        C::ImportUsers { owner, rows, .. } | C::BootstrapUsers { owner, rows, .. } => rows
-            .iter_mut()
-            .map(|(name, user)| (key::user(&owner.chain, &owner.id, name), user.password.expose_mut()))
-            .collect(),
-        C::UpgradePasswords { owner, upgrades } => upgrades
-            .iter_mut()
-            .map(|user| (user_place(&owner.user(&user.user_id)), user.password.expose_mut()))
-            .collect(),
-        C::CreateAuthenticator(record) => vec![settings(record)],
-        C::UpdateAuthenticator { key, change } => change
-            .settings
-            .iter_mut()
-            .map(|text| (key::authenticator(&key.chain, &key.id), text))
-            .collect(),
-        C::CreateFirstAccount { account, .. } | C::CreateAccount { account } => {
-            vec![(key::account(&account.name), account.password.expose_mut())]
-        }
-        C::UpdateAccount { name, change } => change
-            .password
-            .iter_mut()
-            .map(|hash| (key::account(name), hash.expose_mut()))
-            .collect(),
-        C::DeleteUser { .. }
-        | C::RestoreUser { .. }
-        | C::DeleteUsers { .. }
-        | C::DeleteAuthenticator { .. }
-        | C::MoveAuthenticator { .. }
-        | C::ReorderAuthenticators { .. }
-        | C::CreateOperator(_)
-        | C::DeleteOperator { .. }
-        | C::InitializeCluster { .. }
-        | C::IssueSetupToken(_)
-        | C::DeleteAccount { .. }
-        | C::OpenSession { .. }
-        | C::RenewSession { .. }
-        | C::ConfirmSession { .. }
-        | C::EndSession { .. }
-        | C::EndOtherSessions { .. }
-        | C::UpdateSettings { .. }
-        | C::RetireNode { .. }
-        | C::RotateKeys { .. }
-        | C::UpdateChainRules { .. }
-        | C::RotateOperator { .. }
-        | C::SetKeyRing(_)
-        | C::RewriteRecords(_)
-        | C::RecordRestore(_)
-        | C::SetClusterVersion(_)
-        | C::RevokeJoinSecret(_)
-        | C::RecordKeyUse(_) => Vec::new(),
-        #[cfg(feature = "next-version")]
-        C::NextVersionProbe => Vec::new(),
-    }
 }
 
 /// The record with another secret. `new` gets the place of the secret and its text. `None` if it returns that, or there is no secret.

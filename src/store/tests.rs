@@ -133,7 +133,7 @@ fn create_authenticator(id: &str) -> Command {
         updated_at: Timestamp::default(),
         updated_by: String::new(),
     };
-    Command::CreateAuthenticator(record.into())
+    command::CreateAuthenticator(record.into()).into()
 }
 
 fn user_key(user_id: &str) -> UserKey {
@@ -160,49 +160,49 @@ fn create_user(user_id: &str) -> Command {
 }
 
 fn create_user_with(user_id: &str, user: NewUser) -> Command {
-    Command::CreateUsers {
+    Command::from(command::CreateUsers {
         users: vec![(user_key(user_id), user)],
-    }
+    })
 }
 
 fn update_user(user_id: &str, change: UserChange) -> Command {
-    Command::UpdateUser {
+    Command::from(command::UpdateUser {
         key: user_key(user_id),
         change,
-    }
+    })
 }
 
 fn delete_user(user_id: &str) -> Command {
-    Command::DeleteUser {
+    Command::from(command::DeleteUser {
         key: user_key(user_id),
         can_restore: false,
-    }
+    })
 }
 
 fn delete_authenticator(id: &str) -> Command {
-    Command::DeleteAuthenticator {
+    Command::from(command::DeleteAuthenticator {
         key: authenticator_key(id),
-    }
+    })
 }
 
 fn import(on_conflict: OnConflict, rows: &[(&str, &str)]) -> Command {
-    Command::ImportUsers {
+    Command::from(command::ImportUsers {
         owner: authenticator_key(BUILT_IN),
         rows: rows
             .iter()
             .map(|(name, password)| ((*name).to_owned(), new_user(password)))
             .collect(),
         on_conflict,
-    }
+    })
 }
 
 fn create_operator(id: &str, role: Role) -> Command {
-    Command::CreateOperator(Box::new(crate::store::OperatorRecord::new(
+    Command::from(command::CreateOperator(Box::new(crate::store::OperatorRecord::new(
         id,
         &format!("{id}'s key"),
         role,
         [3; 32],
-    )))
+    ))))
 }
 
 fn read(store: &Store, user_id: &str) -> Option<UserRecord> {
@@ -264,17 +264,17 @@ fn sample_log() -> Vec<CommittedEntry> {
         delete_user("nobody"),
         create_operator("alice", Role::Admin),
         import(OnConflict::Replace, &[("user-04", "new"), ("new", "a"), ("new", "b")]),
-        Command::MoveAuthenticator {
+        Command::from(command::MoveAuthenticator {
             key: authenticator_key("jwt"),
             position: Position::Front,
-        },
-        Command::RetireNode { id: 4, incarnation: 9 },
-        Command::UpdateSettings {
+        }),
+        command::RetireNode { id: 4, incarnation: 9 }.into(),
+        Command::from(command::UpdateSettings {
             change: SettingsChange {
                 detailed_reasons: Some(true),
                 ..SettingsChange::default()
             },
-        },
+        }),
     ]);
     let mut log = vec![
         entry(0, Payload::Membership(Bytes::from_static(b"three nodes"))),

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::command::{Envelope, Refusal, WriteOptions};
+use super::entry::{Envelope, WriteOptions};
 use super::error::StoreError;
 use super::key;
+use super::reply::Refusal;
 use super::value::{self, MAX_VALUE};
 use super::view::View;
 use crate::auth::Timestamp;

@@ -5,11 +5,12 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::{Arc, Weak};
 
-use super::command::{CommittedEntry, Outcome, Payload};
 use super::data_dir::{self, DataDir};
 use super::database::Database;
+use super::entry::{CommittedEntry, Payload};
 use super::error::StoreError;
 use super::pending_snapshot::{OldValues, PendingSnapshot, check_space};
+use super::reply::Outcome;
 use super::requests::RequestIndex;
 use super::snapshot_file::SnapshotReader;
 use super::transaction::Changes;

@@ -8,7 +8,7 @@ use cluster_tests::calls::{all_log_in, create_user, is_allowed, new_user};
 use cluster_tests::load::Load;
 use cluster_tests::other_version::propose_encoded;
 use cluster_tests::{Cluster, Options, TIMEOUT, node_binary, wait_for};
-use portcullis::store::Command;
+use portcullis::store::{Command, command};
 use portcullis::wire::pb::v1::FinaliseRequest;
 
 use crate::ROOT;
@@ -104,7 +104,8 @@ async fn an_upgrade_from_the_last_release_and_back_under_load_loses_nothing() ->
 async fn an_upgrade_and_a_rollback_under_load_lose_nothing() -> Result<()> {
     let (old, new) = (node_binary!(), &*format!("{ROOT}/target/next-version"));
     // The variant after the last one of this build.
-    let new_command = postcard::from_bytes::<u32>(&postcard::to_stdvec(&Command::RevokeJoinSecret([0; 32]))?)? + 1;
+    let last = Command::from(command::RevokeJoinSecret([0; 32]));
+    let new_command = postcard::from_bytes::<u32>(&postcard::to_stdvec(&last)?)? + 1;
     let mut cluster = Options::new(old, 3).with_small_snapshots().start().await?;
     create_user(&cluster.client(1).await?, "ada", "pw").await?;
     cluster.agree().await?;

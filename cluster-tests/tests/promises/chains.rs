@@ -12,7 +12,7 @@ use cluster_tests::calls::{
 use cluster_tests::other_version::propose;
 use cluster_tests::{Cluster, node_binary, wait_for};
 use portcullis::auth::{AuthenticatorKey, AuthenticatorRecord, OnFailure};
-use portcullis::store::Command;
+use portcullis::store::{Command, command};
 use portcullis::wire::pb::v1;
 use portcullis::wire::pb::v1::authenticator_status::Status as AuthenticatorState;
 use portcullis::wire::pb::v1::{Decision, Reason, Verdict};
@@ -235,9 +235,9 @@ fn unusable(id: &str, mechanism: &str, settings: &str) -> [Command; 2] {
         updated_at: Default::default(),
         updated_by: String::new(),
     };
-    let create = Command::CreateAuthenticator(record.into());
+    let create = command::CreateAuthenticator(record.into()).into();
     let position = portcullis::store::Position::Front;
-    [create, Command::MoveAuthenticator { key, position }]
+    [create, command::MoveAuthenticator { key, position }.into()]
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -8,7 +8,7 @@ use std::fs;
 use anyhow::{Context as _, Result};
 use portcullis::net::NodeKey;
 use portcullis::raft::{Member, decode, encode};
-use portcullis::store::{CommittedEntry, Envelope, Payload, Store};
+use portcullis::store::{Command, CommittedEntry, Envelope, Payload, Role, Store, WriteOptions};
 use serde_json::{Value, json};
 
 use crate::sample::has_all_lines;
@@ -186,6 +186,47 @@ fn records_in(file: &[u8]) -> Result<Vec<(String, String)>> {
     }
     let pairs = parts[1..].chunks(2);
     Ok(pairs.map(|pair| (pair[0].clone(), pair[1].clone())).collect())
+}
+
+/// The role is part of the log entry, and nodes of both releases must encrypt the same fields.
+#[test]
+fn commands_keep_their_roles_secrets_and_rules_for_a_low_disk() -> Result<()> {
+    let of_editors = "CreateUsers UpdateUser DeleteUser RestoreUser DeleteUsers ImportUsers CreateAuthenticator \
+        UpdateAuthenticator DeleteAuthenticator MoveAuthenticator ReorderAuthenticators UpdateChainRules";
+    let without_role = "CreateFirstAccount OpenSession RenewSession ConfirmSession EndSession EndOtherSessions";
+    let on_low_disk = "UpdateUser DeleteUser DeleteUsers UpdateAuthenticator DeleteAuthenticator DeleteOperator \
+        UpdateAccount DeleteAccount OpenSession RenewSession ConfirmSession EndSession EndOtherSessions \
+        UpdateSettings RetireNode RotateKeys UpdateChainRules RotateOperator SetKeyRing RevokeJoinSecret";
+    let mut secrets = Vec::new();
+    for sample in accepted_commands() {
+        let kind = sample.as_object().unwrap().keys().next().unwrap().clone();
+        let is_in = |kinds: &str| kinds.split(' ').any(|other| other == kind);
+        let mut command: Command = serde_json::from_value(sample)?;
+        let role = if is_in(of_editors) { Role::Editor } else { Role::Admin };
+        let role = (!is_in(without_role)).then_some(role);
+        assert_eq!(command.required_role(&WriteOptions::by("root")), role, "{kind}");
+        assert_eq!(command.required_role(&WriteOptions::system()), None, "{kind}");
+        assert_eq!(command.is_allowed_on_low_disk(), is_in(on_low_disk), "{kind}");
+        assert_eq!(command.since(), 1, "{kind}");
+        secrets.extend(command.take_secrets().iter().map(|secret| secret.as_str().to_owned()));
+    }
+    let expected = "hash of Ann,sealed,1,2,3,4,5,6,7,8,9,9,10,11,sealed,sealed,other,hash of bob,new";
+    assert_eq!(secrets.join(","), expected);
+
+    for (by, role, required) in [
+        ("bob", None, Role::Viewer),
+        ("bob", Some("Admin"), Role::Admin),
+        ("eve", None, Role::Admin),
+    ] {
+        let change = json!({"UpdateAccount": {"name": "bob", "change": {"role": role, "password": "new"}}});
+        let command: Command = serde_json::from_value(change)?;
+        assert_eq!(
+            command.required_role(&WriteOptions::by(by)),
+            Some(required),
+            "{by} {role:?}"
+        );
+    }
+    Ok(())
 }
 
 #[test]

@@ -17,7 +17,7 @@ use crate::audit::{self, AuditClass};
 use crate::auth::{AuthenticatorKey, AuthenticatorRecord, OnFailure, default_id};
 use crate::backends;
 use crate::fields::Violation;
-use crate::store::{Command, Role};
+use crate::store::{Role, command};
 
 /// How long an authenticator may take for a login by default.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -77,7 +77,7 @@ impl Admin {
         self.check_references(&options.by, None, &record)?;
         self.check_hash_cost(&record)?;
         let chain = record.key.chain.clone();
-        let command = Command::CreateAuthenticator(Box::new(record));
+        let command = command::CreateAuthenticator(Box::new(record));
         let outcome = self.write(options, command).await?;
         self.warn_if_open(options, &chain);
         self.authenticator_from_outcome(options, outcome)

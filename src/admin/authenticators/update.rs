@@ -13,7 +13,7 @@ use crate::admin::handle::{Admin, WriteOptions, already_applied};
 use crate::auth::{AuthenticatorKey, AuthenticatorRecord, OnFailure};
 use crate::backends;
 use crate::fields::Violation;
-use crate::store::{AuthenticatorChange, Command, Position, Reply, Role};
+use crate::store::{AuthenticatorChange, Command, Position, Reply, Role, command};
 use crate::wire::pb::v1::DeleteAuthenticatorResponse;
 
 /// The fields of an authenticator to change. No `Debug`, because the settings may hold secrets.
@@ -59,7 +59,7 @@ impl Admin {
             self.check_hash_cost(&after)?;
             weaker_passwords = backends::weaker_passwords(&before, &after);
         }
-        let command = Command::UpdateAuthenticator {
+        let command = command::UpdateAuthenticator {
             key: before.key,
             change,
         };
@@ -91,7 +91,7 @@ impl Admin {
         key: AuthenticatorKey,
         position: Position,
     ) -> Result<Vec<AuthenticatorView>, AdminError> {
-        self.write_order(options, Command::MoveAuthenticator { key, position })
+        self.write_order(options, command::MoveAuthenticator { key, position }.into())
             .await
     }
 
@@ -104,7 +104,7 @@ impl Admin {
         ids: Vec<String>,
     ) -> Result<Vec<AuthenticatorView>, AdminError> {
         let chain = chain_or_global(chain);
-        let command = Command::ReorderAuthenticators { chain, ids, expected };
+        let command = command::ReorderAuthenticators { chain, ids, expected }.into();
         self.write_order(options, command).await
     }
 
@@ -130,7 +130,7 @@ impl Admin {
         key: AuthenticatorKey,
     ) -> Result<DeleteAuthenticatorResponse, AdminError> {
         let chain = key.chain.clone();
-        let outcome = self.write(options, Command::DeleteAuthenticator { key }).await?;
+        let outcome = self.write(options, command::DeleteAuthenticator { key }).await?;
         let (existed, users_deleted) = match outcome.reply {
             Reply::AuthenticatorDeleted { existed, users } => (existed, users),
             _ => (true, 0),

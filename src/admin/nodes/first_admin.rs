@@ -15,7 +15,7 @@ use crate::audit::{self, AuditClass};
 use crate::auth::KeyScope;
 use crate::cluster::FIRST_ADMIN_KEY_FILE;
 use crate::disk::read_or_create;
-use crate::store::{Command, Role, WriteOptions};
+use crate::store::{Command, Role, WriteOptions, command};
 use crate::wire::pb::v1::{AuditEvent, InitClusterResponse};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -148,12 +148,12 @@ impl Admin {
         NewKey { id, secret_hash, key }: NewKey,
     ) -> Result<InitClusterResponse, AdminError> {
         let (token, setup_token) = self.generate_setup_token()?;
-        let first = Command::InitializeCluster {
+        let first = Command::from(command::InitializeCluster {
             operator_id: id,
             operator_name: "admin".into(),
             secret_hash,
             setup_token,
-        };
+        });
         Box::pin(self.cluster.init(first)).await?;
         Ok(InitClusterResponse {
             cluster_id: self.cluster.cluster_id().unwrap_or_default(),

@@ -7,7 +7,7 @@ use crate::admin::handle::{Admin, Caller, WriteOptions};
 
 use crate::cluster::{NodeRequest, NodeStatus, TokenAuthor};
 
-use crate::store::{Command, NEWEST_VERSION};
+use crate::store::{NEWEST_VERSION, command};
 use crate::wire::pb::v1::{JoinToken, MembershipResponse};
 
 /// All members with their latest reports.
@@ -130,7 +130,7 @@ impl Admin {
         // Before the removal, so that the node cannot join again in between.
         let own = self.cluster.shared_secret_hash();
         if let Some(hash) = own {
-            self.write(options, Command::RevokeJoinSecret(hash)).await?;
+            self.write(options, command::RevokeJoinSecret(hash)).await?;
         }
         let others = Box::pin(self.cluster.revoke_secrets_of_others(&options.by, id)).await;
         let membership = self.remove_node(options, id).await?;
@@ -174,7 +174,7 @@ impl Admin {
         let newest = reports
             .map(|report| report.newest_version)
             .fold(NEWEST_VERSION, u32::max);
-        self.write(options, Command::SetClusterVersion(newest)).await?;
+        self.write(options, command::SetClusterVersion(newest)).await?;
         Ok(newest)
     }
 

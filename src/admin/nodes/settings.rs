@@ -8,7 +8,7 @@ use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::handle::{Admin, WriteOptions, already_applied};
 use crate::auth::ClusterSettings;
 use crate::fields::Violation;
-use crate::store::{Command, Reply, SettingsChange};
+use crate::store::{Reply, SettingsChange, command};
 
 const STALENESS: RangeInclusive<Duration> = Duration::from_millis(100)..=days(7);
 const SESSION_IDLE: RangeInclusive<Duration> = Duration::from_secs(60)..=days(1);
@@ -42,7 +42,7 @@ impl Admin {
         violations: Vec<Violation>,
     ) -> Result<SettingsView, AdminError> {
         check(&change, violations)?;
-        let outcome = self.write(options, Command::UpdateSettings { change }).await?;
+        let outcome = self.write(options, command::UpdateSettings { change }).await?;
         let Reply::Settings(settings) = outcome.reply else {
             return Err(already_applied(options, outcome.revision));
         };

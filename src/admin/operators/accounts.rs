@@ -7,7 +7,7 @@ use crate::admin::handle::{Admin, WriteOptions, already_applied};
 use crate::auth::{PasswordRecord, Secret};
 use crate::fields::Violation;
 use crate::hash::Algorithm;
-use crate::store::{AccountChange, AccountRecord, Command, NewAccount, Outcome, Reply, Role, account_name_error};
+use crate::store::{AccountChange, AccountRecord, NewAccount, Outcome, Reply, Role, account_name_error, command};
 
 /// Hashes the passwords of accounts. Sign-in with an unknown name costs the same, so a change must also apply to stored hashes.
 pub(crate) const ALGORITHM: Algorithm = Algorithm::recommended();
@@ -47,7 +47,7 @@ impl Admin {
             role,
             password: self.hash_account_password(&password).await?,
         };
-        let command = Command::CreateAccount { account };
+        let command = command::CreateAccount { account };
         let outcome = self.write_with_passwords(options, command, &[Some(password)]).await?;
         tracing::info!(account = name, ?role, by = options.by, "account created");
         account_from_outcome(options, outcome)
@@ -78,7 +78,7 @@ impl Admin {
         if let Some(password) = &password {
             change.password = Some(self.hash_account_password(password).await?);
         }
-        let command = Command::UpdateAccount {
+        let command = command::UpdateAccount {
             name: name.to_owned(),
             change,
         };
@@ -90,7 +90,7 @@ impl Admin {
 
     /// Deletes an account and ends its sessions. Refused if no admin would be left. Returns the revision.
     pub async fn delete_account(&self, options: &WriteOptions, name: &str) -> Result<u64, AdminError> {
-        let command = Command::DeleteAccount { name: name.to_owned() };
+        let command = command::DeleteAccount { name: name.to_owned() };
         let revision = self.write(options, command).await?.revision;
         tracing::info!(account = name, by = options.by, "account deleted");
         Ok(revision)

@@ -12,7 +12,7 @@ use crate::admin::handle::{Admin, Caller, WriteOptions};
 use crate::admin::operators::tokens::{SecretToken, random_bytes};
 use crate::auth::{KeyScope, Timestamp};
 use crate::fields::Violation;
-use crate::store::{Command, OperatorRecord, Reply, Role, SecretHash};
+use crate::store::{Command, OperatorRecord, Reply, Role, SecretHash, command};
 
 const PREFIX: &str = "pck_";
 const DAY_MS: u64 = 24 * 3600 * 1000;
@@ -140,7 +140,7 @@ impl Admin {
         let ids = Vec::from_iter(self.used_keys.read().unwrap_or_else(PoisonError::into_inner).clone());
         if !ids.is_empty()
             && self
-                .write(&WriteOptions::system(), Command::RecordKeyUse(ids.clone()))
+                .write(&WriteOptions::system(), command::RecordKeyUse(ids.clone()))
                 .await
                 .is_ok()
         {
@@ -198,11 +198,11 @@ impl Admin {
         check_scope(role, &scope, certificate.is_some(), self.clock.now())?;
         self.require_scope(&options.by, &scope)?;
         let NewKey { id, secret_hash, key } = NewKey::generate()?;
-        let command = Command::CreateOperator(Box::new(OperatorRecord {
+        let command = Command::from(command::CreateOperator(Box::new(OperatorRecord {
             scope,
             certificate,
             ..OperatorRecord::new(&id, name, role, secret_hash)
-        }));
+        })));
         self.write_key(options, command, secret_hash, key).await
     }
 
@@ -235,12 +235,12 @@ impl Admin {
         check_scope(old.role, &scope, false, self.clock.now())?;
         self.require_scope(&options.by, &scope)?;
         let NewKey { id, secret_hash, key } = NewKey::with_id(id.to_owned())?;
-        let command = Command::RotateOperator {
+        let command = Command::from(command::RotateOperator {
             id,
             secret_hash,
             previous_until: self.clock.now().plus(overlap),
             expires_at,
-        };
+        });
         self.write_key(options, command, secret_hash, key).await
     }
 
@@ -269,7 +269,7 @@ impl Admin {
         if id.is_empty() {
             return Err(AdminError::invalid("id", "must not be empty"));
         }
-        let command = Command::DeleteOperator { id: id.into() };
+        let command = command::DeleteOperator { id: id.into() };
         Ok(self.write(options, command).await?.revision)
     }
 }

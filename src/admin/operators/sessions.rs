@@ -7,7 +7,7 @@ use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, WriteOptions};
 use crate::admin::operators::tokens::token_hash;
 use crate::auth::Timestamp;
-use crate::store::{AccountRecord, Command, NewSession, SecretHash, SessionRecord};
+use crate::store::{AccountRecord, NewSession, SecretHash, SessionRecord, command};
 
 /// A session that is used is renewed after this time, …
 const MAX_RENEWAL_INTERVAL: Duration = Duration::from_secs(5 * 60);
@@ -96,7 +96,7 @@ impl Admin {
         }
         let admin = self.clone();
         tokio::spawn(async move {
-            let command = Command::RenewSession {
+            let command = command::RenewSession {
                 account: session.account.clone(),
                 hash: session.hash,
             };
@@ -137,7 +137,7 @@ impl Admin {
     }
 
     async fn write_end(&self, options: &WriteOptions, session: &SessionRecord) -> Result<(), AdminError> {
-        let command = Command::EndSession {
+        let command = command::EndSession {
             account: session.account.clone(),
             hash: session.hash,
         };
@@ -147,7 +147,7 @@ impl Admin {
     /// Ends all other sessions of the account that this cookie is signed in to.
     pub async fn end_other_sessions(&self, options: &WriteOptions, cookie: &str) -> Result<(), AdminError> {
         let session = self.find_session(cookie).ok_or_else(session_ended)?;
-        let command = Command::EndOtherSessions {
+        let command = command::EndOtherSessions {
             account: session.account.clone(),
             kept: session.hash,
         };

@@ -9,7 +9,7 @@ use crate::admin::operators::sessions::BrowserInfo;
 use crate::admin::operators::tokens::{SecretToken, new_token, token_hash};
 use crate::auth::{Secret, Timestamp};
 use crate::fields::Violation;
-use crate::store::{Command, NewAccount, Role, SecretHash, SetupTokenRecord};
+use crate::store::{NewAccount, Role, SecretHash, SetupTokenRecord, command};
 
 /// So that secret scanners can recognise setup tokens.
 const PREFIX: &str = "pcs_";
@@ -47,7 +47,7 @@ impl Admin {
             role: Role::Admin,
             password: self.hash_account_password(&password).await?,
         };
-        let command = Command::CreateFirstAccount {
+        let command = command::CreateFirstAccount {
             token_hash: token_hash.unwrap_or_default(),
             account,
             session: Box::new(browser.session(hash)),
@@ -61,7 +61,7 @@ impl Admin {
     pub async fn create_setup_token(&self, options: &WriteOptions) -> Result<SecretToken, AdminError> {
         self.require_open_setup().await?;
         let (token, record) = self.generate_setup_token()?;
-        let command = Command::IssueSetupToken(record);
+        let command = command::IssueSetupToken(record);
         self.write(options, command).await?;
         tracing::info!(by = options.by, "setup token created");
         Ok(token)

@@ -14,7 +14,7 @@ use crate::admin::operators::tokens::{SecretToken, new_token};
 use crate::audit::{self, AuditEvent};
 use crate::auth::Secret;
 use crate::hash::StoredHash;
-use crate::store::{AccountChange, AccountRecord, Command, SessionRecord};
+use crate::store::{AccountChange, AccountRecord, SessionRecord, command};
 
 /// Why a password was not accepted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -61,7 +61,7 @@ impl Admin {
 
     async fn open_session(&self, account: &AccountRecord, browser: &BrowserInfo) -> Result<SecretToken, SignInError> {
         let (cookie, hash) = new_token("")?;
-        let command = Command::OpenSession {
+        let command = command::OpenSession {
             account: account.name.clone(),
             password_revision: account.password_revision,
             session: browser.session(hash),
@@ -77,7 +77,7 @@ impl Admin {
     /// Checks the password of a signed-in account again. This confirms dangerous actions of the session for five minutes.
     pub async fn confirm_password(&self, cookie: &str, password: Secret) -> Result<(), SignInError> {
         let (session, _) = self.check_session_password(cookie, &password).await?;
-        let command = Command::ConfirmSession {
+        let command = command::ConfirmSession {
             account: session.account.clone(),
             hash: session.hash,
         };
@@ -111,7 +111,7 @@ impl Admin {
             kept_session: Some(session.hash),
             ..AccountChange::default()
         };
-        let command = Command::UpdateAccount {
+        let command = command::UpdateAccount {
             name: account.name.clone(),
             change,
         };

@@ -11,7 +11,7 @@ use crate::admin::users::passwords::{CheckedPassword, NewPassword};
 use crate::auth::{AclRule, AuthenticatorKey, Timestamp, UserKey};
 use crate::fields::Violation;
 use crate::hash::Algorithm;
-use crate::store::{Command, NewUser};
+use crate::store::{NewUser, command};
 
 const MAX_FURTHER_DATABASES: usize = 7;
 const MAX_ATTRIBUTES: usize = 64;
@@ -55,7 +55,7 @@ impl Admin {
             };
             users.push((key, user));
         }
-        let command = Command::CreateUsers { users };
+        let command = command::CreateUsers { users };
         User::from_outcome(options, self.write_with_passwords(options, command, &plain).await?)
     }
 

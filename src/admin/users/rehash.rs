@@ -15,7 +15,7 @@ use crate::admin::handle::Admin;
 use crate::auth::{PasswordRecord, Rehasher, Secret, UserDirectory as _, UserKey};
 use crate::backends;
 use crate::hash::{HashError, StoredHash};
-use crate::store::{Command, PasswordUpgrade, WriteOptions};
+use crate::store::{PasswordUpgrade, WriteOptions, command};
 
 /// Waiting requests. Few, because each holds a plain password.
 const MAX_WAITING: usize = 256;
@@ -153,7 +153,7 @@ async fn rehash(admin: &Admin, request: &Request, ticks: &mut Interval) -> Resul
             Err(HashError::TooLong { .. }) => return Ok(false),
             Err(error) => return Err(error.to_string()),
         };
-        let command = Command::UpgradePasswords {
+        let command = command::UpgradePasswords {
             owner: request.user.owner(),
             upgrades: vec![PasswordUpgrade {
                 user_id: user_id.clone(),

@@ -11,7 +11,7 @@ use crate::admin::users::names::stored_user_id_error;
 use crate::admin::users::passwords::NewPassword;
 use crate::auth::{AclRule, AuthenticatorKey, Timestamp};
 use crate::fields::Violation;
-use crate::store::{Command, Reply, UserChange};
+use crate::store::{Reply, UserChange, command};
 use crate::wire::pb::v1::BatchDeleteUsersResponse;
 
 /// Users that can be deleted in one request.
@@ -71,7 +71,7 @@ impl Admin {
         if let Some(password) = password {
             change.password = Some(self.hash_password(password).await?);
         }
-        let command = Command::UpdateUser { key, change };
+        let command = command::UpdateUser { key, change };
         User::from_outcome(options, self.write_with_passwords(options, command, &plain).await?)
     }
 
@@ -84,7 +84,7 @@ impl Admin {
         can_restore: bool,
     ) -> Result<u64, AdminError> {
         let key = self.find_user_key(owner, user_id).await?;
-        let command = Command::DeleteUser { key, can_restore };
+        let command = command::DeleteUser { key, can_restore };
         Ok(self.write(options, command).await?.revision)
     }
 
@@ -97,7 +97,7 @@ impl Admin {
         deletion: u64,
     ) -> Result<User, AdminError> {
         let key = owner.user(user_id);
-        let command = Command::RestoreUser { key, deletion };
+        let command = command::RestoreUser { key, deletion };
         User::from_outcome(options, self.write(options, command).await?)
     }
 
@@ -111,7 +111,7 @@ impl Admin {
         check_names(&user_ids)?;
         // Two names can become the same stored name.
         let user_ids: BTreeSet<_> = self.stored_names(&owner, user_ids).await?.into_iter().collect();
-        let command = Command::DeleteUsers {
+        let command = command::DeleteUsers {
             owner,
             user_ids: user_ids.into_iter().collect(),
         };

@@ -52,7 +52,7 @@ async fn the_next_leader_completes_a_promotion_and_a_removal_that_are_half_done(
     .await;
 
     let (id, incarnation) = (lost.cluster.node_id(), lost.cluster.inner.incarnation);
-    commit(&rest.cluster, Command::RetireNode { id, incarnation }).await;
+    commit(&rest.cluster, command::RetireNode { id, incarnation }.into()).await;
     wait_until("the removal stays half done", || {
         !rest.cluster.membership().members.contains_key(&id)
     })
@@ -83,7 +83,7 @@ async fn a_join_token_ends_with_the_credential_of_its_author() {
     let cluster = &nodes[0].cluster;
     let key = async |id: &str| {
         let record = OperatorRecord::new(id, id, Role::Admin, [1; 32]);
-        commit(cluster, Command::CreateOperator(record.into())).await;
+        commit(cluster, command::CreateOperator(record.into()).into()).await;
         TokenAuthor::Key {
             id: id.into(),
             secret_hash: [1; 32],
@@ -95,30 +95,38 @@ async fn a_join_token_ends_with_the_credential_of_its_author() {
             role: Role::Admin,
             password: PasswordRecord::new("hash"),
         };
-        commit(cluster, Command::CreateAccount { account }).await;
+        commit(cluster, command::CreateAccount { account }.into()).await;
         TokenAuthor::Account {
             name: name.into(),
             password_revision: cluster.inner.store.account(name).unwrap().password_revision,
         }
     };
-    let update = |name: &str, role, password: Option<&str>| Command::UpdateAccount {
-        name: name.into(),
-        change: AccountChange {
-            role,
-            password: password.map(PasswordRecord::new),
-            kept_session: None,
-        },
+    let update = |name: &str, role, password: Option<&str>| {
+        Command::from(command::UpdateAccount {
+            name: name.into(),
+            change: AccountChange {
+                role,
+                password: password.map(PasswordRecord::new),
+                kept_session: None,
+            },
+        })
     };
-    let rotate = Command::RotateOperator {
+    let rotate = Command::from(command::RotateOperator {
         id: "rotated".into(),
         secret_hash: [2; 32],
         previous_until: cluster.inner.clock.now(),
         expires_at: None,
-    };
+    });
     for (author, revocation) in [
-        (key("deleted").await, Command::DeleteOperator { id: "deleted".into() }),
+        (
+            key("deleted").await,
+            command::DeleteOperator { id: "deleted".into() }.into(),
+        ),
         (key("rotated").await, rotate),
-        (account("ann").await, Command::DeleteAccount { name: "ann".into() }),
+        (
+            account("ann").await,
+            command::DeleteAccount { name: "ann".into() }.into(),
+        ),
         (account("bob").await, update("bob", Some(Role::Editor), None)),
         (account("eve").await, update("eve", None, Some("other hash"))),
     ] {
@@ -149,12 +157,12 @@ async fn keys_that_a_wrong_clock_has_dated_in_the_future_are_replaced() {
     let newest = || store.shared_keys().unwrap().sealing[0].id;
 
     let before = newest();
-    let rotate = Command::RotateKeys {
+    let rotate = Command::from(command::RotateKeys {
         newest: before,
         sealing: random_key().unwrap(),
         decoy: random_key().unwrap(),
         cache: random_key().unwrap(),
-    };
+    });
     let envelope = Envelope {
         at: next_year,
         ..cluster
@@ -172,7 +180,7 @@ async fn keys_that_a_wrong_clock_has_dated_in_the_future_are_replaced() {
         rotated_at: next_year,
         ..ring
     };
-    commit(cluster, Command::SetKeyRing(ring)).await;
+    commit(cluster, command::SetKeyRing(ring).into()).await;
 
     wait_until("the keys are kept for a year", || {
         newest() == before + 2 && store.wrapped_keys().unwrap().rotated_at < next_year

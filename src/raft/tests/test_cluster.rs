@@ -30,7 +30,7 @@ pub(super) fn envelope(id: u64) -> Bytes {
     let envelope = Envelope {
         at: Default::default(),
         options: WriteOptions::system(),
-        command: store::Command::RetireNode { id, incarnation: 1 },
+        command: store::command::RetireNode { id, incarnation: 1 }.into(),
         required_role: None,
     };
     encode(&envelope).unwrap()

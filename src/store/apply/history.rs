@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::store::command::{Command, Reply};
+use crate::store::command::Command;
 use crate::store::error::StoreError;
 use crate::store::history::{ChangeRecord, Version, VersionContent, VersionedObject};
+use crate::store::reply::Reply;
 use crate::store::requests::import_of;
 use crate::store::transaction::Transaction;
 use crate::store::{key, value};
@@ -28,7 +29,7 @@ pub(super) fn record(tx: &mut Transaction<'_>, command: &Command, reply: &Reply)
     record_change(tx, command, users)?;
     let objects = command.versioned_objects();
     // Keys rotate daily, so versions also expire in a cluster without changes.
-    if !objects.is_empty() || matches!(command, Command::RotateKeys { .. }) {
+    if !objects.is_empty() || matches!(command, Command::RotateKeys(_)) {
         objects.into_iter().try_for_each(|object| record_version(tx, object))?;
         drop_old_versions(tx)?;
     }
@@ -41,7 +42,7 @@ fn record_change(tx: &mut Transaction<'_>, command: &Command, users: u64) -> Res
     };
     let (options, last) = (tx.options, tx.last_number(key::CHANGES));
     let key = |number| key::numbered(key::CHANGES, &[number]);
-    let is_import = matches!(command, Command::ImportUsers { .. } | Command::BootstrapUsers { .. });
+    let is_import = matches!(command, Command::ImportUsers(_) | Command::BootstrapUsers(_));
     if let Some(import) = import_of(&options.request_id).filter(|_| is_import) {
         for number in (1..=last).rev().take(IMPORT_SEARCH) {
             if let Some(mut earlier) = tx.get::<ChangeRecord>(&key(number))?

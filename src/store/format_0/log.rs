@@ -10,9 +10,9 @@ use crate::auth::{
     AuthenticatorKey, AuthenticatorRecord, NoAuthenticator, OnFailure, PasswordRecord, Timestamp, UserKey,
 };
 use crate::store::command::{
-    AuthenticatorChange, Command, CommittedEntry, Envelope, NewUser, OnConflict, PasswordUpgrade, Payload, Position,
-    SettingsChange, UserChange, WriteOptions,
+    self, AuthenticatorChange, Command, NewUser, OnConflict, PasswordUpgrade, Position, SettingsChange, UserChange,
 };
+use crate::store::entry::{CommittedEntry, Envelope, Payload, WriteOptions};
 use crate::store::error::StoreError;
 use crate::store::operators::{
     AccountChange, NewAccount, NewSession, OperatorRecord, Role, SecretHash, SetupTokenRecord,
@@ -170,11 +170,11 @@ impl OldCommand {
 
     fn convert(self) -> Option<Command> {
         Some(match self {
-            Self::CreateUser(key, user) => Command::CreateUsers {
+            Self::CreateUser(key, user) => Command::from(command::CreateUsers {
                 users: vec![(key, user.into())],
-            },
-            Self::CreateUsers(old) => Command::CreateUsers { users: users(old) },
-            Self::UpdateUser(key, old, _) => Command::UpdateUser {
+            }),
+            Self::CreateUsers(old) => command::CreateUsers { users: users(old) }.into(),
+            Self::UpdateUser(key, old, _) => Command::from(command::UpdateUser {
                 key,
                 change: UserChange {
                     password: old.password,
@@ -184,79 +184,83 @@ impl OldCommand {
                     attributes: old.attributes,
                     acl: None,
                 },
-            },
-            Self::DeleteUser(key, _) => Command::DeleteUser {
+            }),
+            Self::DeleteUser(key, _) => Command::from(command::DeleteUser {
                 key,
                 can_restore: false,
-            },
-            Self::DeleteUsers(owner, user_ids) => Command::DeleteUsers { owner, user_ids },
-            Self::ImportUsers(owner, rows, on_conflict) => Command::ImportUsers {
+            }),
+            Self::DeleteUsers(owner, user_ids) => command::DeleteUsers { owner, user_ids }.into(),
+            Self::ImportUsers(owner, rows, on_conflict) => Command::from(command::ImportUsers {
                 owner,
                 rows: users(rows),
                 on_conflict,
-            },
-            Self::BootstrapUsers(owner, source, rows, is_last) => Command::BootstrapUsers {
+            }),
+            Self::BootstrapUsers(owner, source, rows, is_last) => Command::from(command::BootstrapUsers {
                 owner,
                 source,
                 rows: users(rows),
                 is_last,
-            },
-            Self::UpgradePasswords(owner, upgrades) => Command::UpgradePasswords { owner, upgrades },
-            Self::CreateAuthenticator(old) => Command::CreateAuthenticator(Box::new(AuthenticatorRecord {
-                key: old.key,
-                mechanism: old.mechanism,
-                backend: old.backend,
-                enabled: old.enabled,
-                settings: old.settings,
-                precondition: old.precondition,
-                on_failure: old.on_failure,
-                timeout: old.timeout,
-                revision: 0,
-                updated_at: Timestamp::default(),
-                updated_by: String::new(),
-            })),
-            Self::UpdateAuthenticator(key, change, _) => Command::UpdateAuthenticator { key, change },
-            Self::DeleteAuthenticator(key, _) => Command::DeleteAuthenticator { key },
-            Self::MoveAuthenticator(key, position) => Command::MoveAuthenticator { key, position },
-            Self::ReorderAuthenticators(chain, ids) => Command::ReorderAuthenticators {
+            }),
+            Self::UpgradePasswords(owner, upgrades) => command::UpgradePasswords { owner, upgrades }.into(),
+            Self::CreateAuthenticator(old) => {
+                Command::from(command::CreateAuthenticator(Box::new(AuthenticatorRecord {
+                    key: old.key,
+                    mechanism: old.mechanism,
+                    backend: old.backend,
+                    enabled: old.enabled,
+                    settings: old.settings,
+                    precondition: old.precondition,
+                    on_failure: old.on_failure,
+                    timeout: old.timeout,
+                    revision: 0,
+                    updated_at: Timestamp::default(),
+                    updated_by: String::new(),
+                })))
+            }
+            Self::UpdateAuthenticator(key, change, _) => command::UpdateAuthenticator { key, change }.into(),
+            Self::DeleteAuthenticator(key, _) => command::DeleteAuthenticator { key }.into(),
+            Self::MoveAuthenticator(key, position) => command::MoveAuthenticator { key, position }.into(),
+            Self::ReorderAuthenticators(chain, ids) => Command::from(command::ReorderAuthenticators {
                 chain,
                 ids,
                 expected: None,
-            },
-            Self::ReorderAuthenticatorsFrom(chain, expected, ids) => Command::ReorderAuthenticators {
+            }),
+            Self::ReorderAuthenticatorsFrom(chain, expected, ids) => Command::from(command::ReorderAuthenticators {
                 chain,
                 ids,
                 expected: Some(expected),
-            },
+            }),
             Self::CreateOperator(id, name, role, hash) => {
-                Command::CreateOperator(Box::new(OperatorRecord::new(&id, &name, role, hash)))
+                command::CreateOperator(Box::new(OperatorRecord::new(&id, &name, role, hash))).into()
             }
-            Self::DeleteOperator(id, _) => Command::DeleteOperator { id },
-            Self::UpdateSettings(old, _) => Command::UpdateSettings {
+            Self::DeleteOperator(id, _) => command::DeleteOperator { id }.into(),
+            Self::UpdateSettings(old, _) => Command::from(command::UpdateSettings {
                 change: SettingsChange {
                     no_authenticator: old.no_authenticator,
                     detailed_reasons: old.detailed_reasons,
                     max_staleness: old.max_staleness,
                     ..SettingsChange::default()
                 },
-            },
-            Self::UpdateSettingsAndSessions(change, _) => Command::UpdateSettings { change },
-            Self::RetireNode(id, incarnation) => Command::RetireNode { id, incarnation },
-            Self::Found(operator_id, operator_name, secret_hash, setup_token) => Command::InitializeCluster {
-                operator_id,
-                operator_name,
-                secret_hash,
-                setup_token,
-            },
-            Self::OfferSetup(token) => Command::IssueSetupToken(token),
-            Self::SetUp(token_hash, account, session) => Command::CreateFirstAccount {
+            }),
+            Self::UpdateSettingsAndSessions(change, _) => command::UpdateSettings { change }.into(),
+            Self::RetireNode(id, incarnation) => command::RetireNode { id, incarnation }.into(),
+            Self::Found(operator_id, operator_name, secret_hash, setup_token) => {
+                Command::from(command::InitializeCluster {
+                    operator_id,
+                    operator_name,
+                    secret_hash,
+                    setup_token,
+                })
+            }
+            Self::OfferSetup(token) => command::IssueSetupToken(token).into(),
+            Self::SetUp(token_hash, account, session) => Command::from(command::CreateFirstAccount {
                 token_hash,
                 account,
                 session: Box::new(session),
-            },
-            Self::CreateAccount(account) => Command::CreateAccount { account },
-            Self::UpdateAccount(name, change, _) => Command::UpdateAccount { name, change },
-            Self::DeleteAccount(name, _) => Command::DeleteAccount { name },
+            }),
+            Self::CreateAccount(account) => command::CreateAccount { account }.into(),
+            Self::UpdateAccount(name, change, _) => command::UpdateAccount { name, change }.into(),
+            Self::DeleteAccount(name, _) => command::DeleteAccount { name }.into(),
             Self::RotateKeys(..)
             | Self::OpenSession(..)
             | Self::RenewSession(..)

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 
 use crate::auth::{ClusterSettings, NoAuthenticator, PasswordRecord, Timestamp, UserRecord};
-use crate::store::command::{NewUser, Outcome, Reply};
+use crate::store::command::NewUser;
 use crate::store::error::StoreError;
 use crate::store::operators::{OperatorRecord, Role, SecretHash};
+use crate::store::reply::{Outcome, Reply};
 use crate::store::{key, value};
 
 /// The layout of the settings since they have the times of sessions.

@@ -29,7 +29,7 @@ pub(super) fn setup_token(token: u8, expires_at: u64) -> SetupTokenRecord {
 }
 
 pub(super) fn issue(token: u8, expires_at: u64) -> Command {
-    Command::IssueSetupToken(setup_token(token, expires_at))
+    command::IssueSetupToken(setup_token(token, expires_at)).into()
 }
 
 pub(super) fn new_account(name: &str, role: Role) -> NewAccount {
@@ -49,24 +49,24 @@ pub(super) fn new_session(hash: u8) -> NewSession {
 }
 
 pub(super) fn create_first(token: u8, name: &str) -> Command {
-    Command::CreateFirstAccount {
+    Command::from(command::CreateFirstAccount {
         token_hash: [token; 32],
         account: new_account(name, Role::Admin),
         session: new_session(1).into(),
-    }
+    })
 }
 
 pub(super) fn create(name: &str, role: Role) -> Command {
-    Command::CreateAccount {
+    Command::from(command::CreateAccount {
         account: new_account(name, role),
-    }
+    })
 }
 
 pub(super) fn change(name: &str, change: AccountChange) -> Command {
-    Command::UpdateAccount {
+    Command::from(command::UpdateAccount {
         name: name.into(),
         change,
-    }
+    })
 }
 
 pub(super) fn to_role(role: Role) -> AccountChange {
@@ -85,29 +85,29 @@ pub(super) fn to_password(kept: Option<u8>) -> AccountChange {
 }
 
 pub(super) fn delete(name: &str) -> Command {
-    Command::DeleteAccount { name: name.into() }
+    command::DeleteAccount { name: name.into() }.into()
 }
 
 pub(super) fn open_session(store: &Store, name: &str, hash: u8) -> Command {
-    Command::OpenSession {
+    Command::from(command::OpenSession {
         account: name.into(),
         password_revision: store.account(name).map_or(0, |account| account.password_revision),
         session: new_session(hash),
-    }
+    })
 }
 
 pub(super) fn renew(name: &str, hash: u8) -> Command {
-    Command::RenewSession {
+    Command::from(command::RenewSession {
         account: name.into(),
         hash: [hash; 32],
-    }
+    })
 }
 
 pub(super) fn confirm(name: &str, hash: u8) -> Command {
-    Command::ConfirmSession {
+    Command::from(command::ConfirmSession {
         account: name.into(),
         hash: [hash; 32],
-    }
+    })
 }
 
 /// The first bytes of the hashes of all sessions, in ascending order.
@@ -180,11 +180,13 @@ fn creating_any_account_deletes_the_setup_token() {
 
 #[test]
 fn a_cluster_begins_with_an_api_key_and_a_setup_token_or_with_neither() {
-    let initialize = |expires_at| Command::InitializeCluster {
-        operator_id: "root".into(),
-        operator_name: "admin".into(),
-        secret_hash: [3; 32],
-        setup_token: setup_token(7, expires_at),
+    let initialize = |expires_at| {
+        Command::from(command::InitializeCluster {
+            operator_id: "root".into(),
+            operator_name: "admin".into(),
+            secret_hash: [3; 32],
+            setup_token: setup_token(7, expires_at),
+        })
     };
     let (_dir, store) = new_store();
     assert_eq!(
@@ -225,7 +227,7 @@ fn an_account_cannot_have_the_role_client() {
 fn the_last_admin_cannot_be_deleted_or_demoted() {
     let (_dir, store) = two_admins();
     apply_at(&store, 0, create("eve", Role::Viewer));
-    let delete_key = || Command::DeleteOperator { id: "root".into() };
+    let delete_key = || command::DeleteOperator { id: "root".into() }.into();
     assert_eq!(apply_at(&store, 0, delete("bob")), Reply::Done);
     assert_eq!(
         refused_at(&store, 0, delete("ann")),

@@ -31,7 +31,7 @@ fn a_printed_command_shows_no_secret() {
     };
     let key = authenticator_key(BUILT_IN);
     let commands = [
-        Command::UpdateAuthenticator { key, change },
+        command::UpdateAuthenticator { key, change }.into(),
         create_user_with("ann", new_user("hunter2")),
     ];
     assert!(!format!("{commands:?}").contains("hunter2"));
@@ -94,10 +94,10 @@ fn the_reply_is_the_record_as_it_is_stored() {
     let Reply::Authenticator(before) = created else {
         unreachable!()
     };
-    let changed = replied(Command::UpdateAuthenticator {
+    let changed = replied(Command::from(command::UpdateAuthenticator {
         key: key.clone(),
         change,
-    });
+    }));
     let expected = AuthenticatorRecord {
         enabled: false,
         revision: 2,
@@ -107,7 +107,7 @@ fn the_reply_is_the_record_as_it_is_stored() {
     assert_eq!(changed, Reply::Authenticator(expected.clone().into()));
     let position = Position::Front;
     assert_eq!(
-        replied(Command::MoveAuthenticator { key, position }),
+        replied(command::MoveAuthenticator { key, position }.into()),
         Reply::Chain(vec![expected])
     );
 
@@ -262,10 +262,10 @@ fn an_import_counts_each_row_and_the_last_row_of_a_name_wins() {
 }
 
 fn delete_users(authenticator: &str, user_ids: &[&str]) -> Command {
-    Command::DeleteUsers {
+    Command::from(command::DeleteUsers {
         owner: authenticator_key(authenticator),
         user_ids: user_ids.iter().map(|id| (*id).to_owned()).collect(),
-    }
+    })
 }
 
 #[test]
@@ -374,10 +374,10 @@ fn authenticators_are_moved_and_reordered() {
     let put = |id: &str, position| {
         apply(
             &store,
-            Command::MoveAuthenticator {
+            Command::from(command::MoveAuthenticator {
                 key: authenticator_key(id),
                 position,
-            },
+            }),
         );
         order(&store)
     };
@@ -388,11 +388,11 @@ fn authenticators_are_moved_and_reordered() {
     let ids = ["b", "a", "c"].map(String::from).to_vec();
     apply(
         &store,
-        Command::ReorderAuthenticators {
+        Command::from(command::ReorderAuthenticators {
             chain: "global".into(),
             ids,
             expected: None,
-        },
+        }),
     );
     assert_eq!(order(&store), "bac");
 }
@@ -418,7 +418,7 @@ fn settings_have_defaults() {
         no_authenticator: Some(NoAuthenticator::Deny),
         ..SettingsChange::default()
     };
-    apply(&store, Command::UpdateSettings { change });
+    apply(&store, command::UpdateSettings { change }.into());
     let settings = store.settings();
     assert_eq!(
         (settings.no_authenticator, settings.revision),
@@ -436,7 +436,7 @@ fn several_users_are_created_in_one_command_and_a_retry_creates_none() {
         ..user_key("ann")
     };
     let users = vec![(user_key("ann"), new_user("one")), (other_ann, new_user("two"))];
-    let created = request(3, "both", Command::CreateUsers { users: users.clone() });
+    let created = request(3, "both", command::CreateUsers { users: users.clone() }.into());
     assert!(matches!(&store.apply(&[created]).unwrap()[0].reply, Reply::User { key, .. } if *key == user_key("ann")));
     for (authenticator, password) in [(BUILT_IN, "one"), ("other", "two")] {
         let user = store.user("global", authenticator, "ann").unwrap();
@@ -444,7 +444,7 @@ fn several_users_are_created_in_one_command_and_a_retry_creates_none() {
     }
     apply_all(&store, [delete_user("ann")]);
     let again = store
-        .apply(&[request(5, "both", Command::CreateUsers { users })])
+        .apply(&[request(5, "both", command::CreateUsers { users }.into())])
         .unwrap();
     assert_eq!((again[0].revision, &again[0].reply), (3, &Reply::Done));
     assert!(read(&store, "ann").is_none());

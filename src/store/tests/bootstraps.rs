@@ -3,15 +3,15 @@
 use super::*;
 
 fn bootstrap(source: &str, rows: &[(&str, &str)], is_last: bool) -> Command {
-    let Command::ImportUsers { rows, .. } = import(OnConflict::Skip, rows) else {
+    let Command::ImportUsers(command::ImportUsers { rows, .. }) = import(OnConflict::Skip, rows) else {
         unreachable!()
     };
-    Command::BootstrapUsers {
+    Command::from(command::BootstrapUsers {
         owner: authenticator_key(BUILT_IN),
         source: source.into(),
         rows,
         is_last,
-    }
+    })
 }
 
 fn imported(created: u64, skipped: u64) -> Reply {

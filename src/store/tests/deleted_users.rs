@@ -6,17 +6,17 @@ use super::*;
 const ANN: &str = "ann";
 
 fn delete_restorable(user_id: &str) -> Command {
-    Command::DeleteUser {
+    Command::from(command::DeleteUser {
         key: user_key(user_id),
         can_restore: true,
-    }
+    })
 }
 
 fn restore(user_id: &str, deletion: u64) -> Command {
-    Command::RestoreUser {
+    Command::from(command::RestoreUser {
         key: user_key(user_id),
         deletion,
-    }
+    })
 }
 
 fn is_missing(reply: &Reply) -> bool {
@@ -50,7 +50,11 @@ fn a_restored_user_has_its_password_again() {
 #[test]
 fn a_deleted_user_is_forgotten_after_half_an_hour() {
     let (_dir, store, _, deletion) = without_ann();
-    apply_at(&store, 30 * MINUTE, Command::RetireNode { id: 4, incarnation: 9 });
+    apply_at(
+        &store,
+        30 * MINUTE,
+        command::RetireNode { id: 4, incarnation: 9 }.into(),
+    );
     assert!(is_missing(&apply_at(&store, 0, restore(ANN, deletion))));
 }
 

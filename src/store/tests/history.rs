@@ -96,10 +96,10 @@ fn changes_and_versions_are_bounded() {
         apply_all(
             &store,
             vec![
-                Command::UpdateAuthenticator {
+                Command::from(command::UpdateAuthenticator {
                     key: authenticator_key(id),
                     change
-                };
+                });
                 50
             ],
         );

@@ -116,15 +116,15 @@ fn rearrangement() -> impl Strategy<Value = Rearrangement> {
 impl Rearrangement {
     fn command(&self) -> Command {
         match self {
-            Self::Move(id, position) => Command::MoveAuthenticator {
+            Self::Move(id, position) => Command::from(command::MoveAuthenticator {
                 key: authenticator_key(&name(*id)),
                 position: position.clone(),
-            },
-            Self::Reorder(ids) => Command::ReorderAuthenticators {
+            }),
+            Self::Reorder(ids) => Command::from(command::ReorderAuthenticators {
                 chain: "global".into(),
                 ids: ids.iter().copied().map(name).collect(),
                 expected: None,
-            },
+            }),
         }
     }
 

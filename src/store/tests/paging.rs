@@ -21,9 +21,9 @@ fn filled() -> (TempDir, Store) {
     };
     apply(
         &store,
-        Command::CreateUsers {
+        Command::from(command::CreateUsers {
             users: vec![(key, user)],
-        },
+        }),
     );
     (dir, store)
 }
@@ -184,10 +184,10 @@ fn a_list_contains_all_users_that_exist_while_it_is_read() {
                 import_all(&store, &temporary);
                 apply(
                     &store,
-                    Command::DeleteUsers {
+                    Command::from(command::DeleteUsers {
                         owner: authenticator_key(BUILT_IN),
                         user_ids: temporary,
-                    },
+                    }),
                 );
             }
         });

@@ -51,9 +51,9 @@ fn a_user_needs_an_authenticator() {
         authenticator: "nowhere".into(),
         ..user_key("bob")
     };
-    let command = Command::CreateUsers {
+    let command = Command::from(command::CreateUsers {
         users: vec![(key, new_user("x"))],
-    };
+    });
     assert_eq!(
         refused(command),
         Refusal::NotFound {
@@ -68,9 +68,9 @@ fn create_in(authenticators: &[&str], user_id: &str) -> Command {
         authenticator: (*authenticator).into(),
         ..user_key(user_id)
     };
-    Command::CreateUsers {
+    Command::from(command::CreateUsers {
         users: authenticators.iter().map(|id| (key(id), new_user("x"))).collect(),
-    }
+    })
 }
 
 #[test]
@@ -125,9 +125,11 @@ fn a_missing_user_is_not_changed_or_deleted() {
 
 #[test]
 fn users_of_a_missing_authenticator_are_not_deleted() {
-    let command = |authenticator: &str| Command::DeleteUsers {
-        owner: authenticator_key(authenticator),
-        user_ids: vec!["ann".into()],
+    let command = |authenticator: &str| {
+        Command::from(command::DeleteUsers {
+            owner: authenticator_key(authenticator),
+            user_ids: vec!["ann".into()],
+        })
     };
     assert_eq!(message(command("nowhere")), "authenticator `nowhere` does not exist");
     assert_eq!(message(command("")), "`authenticator`: must not be empty");
@@ -145,14 +147,14 @@ fn a_record_at_another_revision_is_not_changed_or_deleted() {
             update_user("ann", UserChange::default()),
             "user `ann` is at revision 3, not 2",
         ),
-        (Command::UpdateAuthenticator { key, change }, authenticator),
+        (command::UpdateAuthenticator { key, change }.into(), authenticator),
         (delete_authenticator(BUILT_IN), authenticator),
         (
-            Command::DeleteOperator { id: "viewer".into() },
+            command::DeleteOperator { id: "viewer".into() }.into(),
             "operator `viewer` is at revision 5, not 2",
         ),
         (
-            Command::UpdateSettings { change: settings },
+            command::UpdateSettings { change: settings }.into(),
             "settings `cluster` is at revision 0, not 2",
         ),
     ] {
@@ -178,23 +180,25 @@ fn an_existing_authenticator_is_not_created() {
 fn a_missing_authenticator_is_not_changed_or_moved() {
     let key = authenticator_key("x");
     let change = AuthenticatorChange::default();
-    let update = Command::UpdateAuthenticator {
+    let update = Command::from(command::UpdateAuthenticator {
         key: key.clone(),
         change,
-    };
+    });
     assert_eq!(message(update), "authenticator `x` does not exist");
-    let place = Command::MoveAuthenticator {
+    let place = Command::from(command::MoveAuthenticator {
         key,
         position: Position::Front,
-    };
+    });
     assert_eq!(message(place), "authenticator `x` does not exist");
 }
 
 #[test]
 fn an_authenticator_is_moved_next_to_another_existing_one() {
-    let place = |position| Command::MoveAuthenticator {
-        key: authenticator_key("jwt"),
-        position,
+    let place = |position| {
+        Command::from(command::MoveAuthenticator {
+            key: authenticator_key("jwt"),
+            position,
+        })
     };
     assert_eq!(
         message(place(Position::Before("x".into()))),
@@ -208,10 +212,12 @@ fn an_authenticator_is_moved_next_to_another_existing_one() {
 
 #[test]
 fn a_new_order_names_each_authenticator_once() {
-    let reorder = |chain: &str, ids: &[&str]| Command::ReorderAuthenticators {
-        chain: chain.into(),
-        ids: ids.iter().map(|id| (*id).to_owned()).collect(),
-        expected: None,
+    let reorder = |chain: &str, ids: &[&str]| {
+        Command::from(command::ReorderAuthenticators {
+            chain: chain.into(),
+            ids: ids.iter().map(|id| (*id).to_owned()).collect(),
+            expected: None,
+        })
     };
     let errors = message(reorder("global", &["jwt", "x", "jwt"]));
     assert_eq!(
@@ -223,7 +229,7 @@ fn a_new_order_names_each_authenticator_once() {
 
 #[test]
 fn the_last_admin_is_not_deleted() {
-    let delete = |id: &str| Command::DeleteOperator { id: id.into() };
+    let delete = |id: &str| command::DeleteOperator { id: id.into() }.into();
     assert_eq!(message(delete("root")), "`id`: the last admin cannot be deleted");
     assert_eq!(message(delete("nobody")), "operator `nobody` does not exist");
     assert_eq!(
@@ -254,7 +260,7 @@ fn the_maximum_staleness_is_more_than_zero() {
         max_staleness: Some(Duration::ZERO),
         ..SettingsChange::default()
     };
-    let command = Command::UpdateSettings { change };
+    let command = command::UpdateSettings { change }.into();
     assert_eq!(message(command), "`max_staleness`: must be more than zero");
 }
 
@@ -262,11 +268,11 @@ fn the_maximum_staleness_is_more_than_zero() {
 fn refusals_shorten_long_names() {
     let endless = "é".repeat(100_000);
     let delete = delete_user(&endless);
-    let reorder = Command::ReorderAuthenticators {
+    let reorder = Command::from(command::ReorderAuthenticators {
         chain: "global".into(),
         ids: vec![endless.clone(), endless],
         expected: None,
-    };
+    });
     for command in [delete, reorder] {
         assert!(message(command).len() < 2048);
     }

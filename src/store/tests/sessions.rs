@@ -92,9 +92,11 @@ fn an_account_ends_one_of_its_sessions_or_all_others() {
     for (name, hash) in [("ann", 1), ("ann", 2), ("ann", 3), ("bob", 4)] {
         apply_at(&store, 0, open_session(&store, name, hash));
     }
-    let end = |name: &str, hash: u8| Command::EndSession {
-        account: name.into(),
-        hash: [hash; 32],
+    let end = |name: &str, hash: u8| {
+        Command::from(command::EndSession {
+            account: name.into(),
+            hash: [hash; 32],
+        })
     };
     for (name, hash) in [("ann", 1), ("ann", 1), ("bob", 2), ("nobody", 2)] {
         assert_eq!(apply_at(&store, 0, end(name, hash)), Reply::Done);
@@ -103,22 +105,22 @@ fn an_account_ends_one_of_its_sessions_or_all_others() {
         (sessions(&store, "ann"), sessions(&store, "bob")),
         (vec![2, 3], vec![4])
     );
-    let others = Command::EndOtherSessions {
+    let others = Command::from(command::EndOtherSessions {
         account: "ann".into(),
         kept: [3; 32],
-    };
+    });
     assert_eq!(apply_at(&store, 0, others), Reply::Done);
     assert_eq!((sessions(&store, "ann"), sessions(&store, "bob")), (vec![3], vec![4]));
 }
 
 fn session_settings(idle: Option<u64>, lifetime: Option<u64>) -> Command {
-    Command::UpdateSettings {
+    Command::from(command::UpdateSettings {
         change: SettingsChange {
             session_idle: idle.map(Duration::from_secs),
             session_lifetime: lifetime.map(Duration::from_secs),
             ..SettingsChange::default()
         },
-    }
+    })
 }
 
 #[test]
@@ -128,12 +130,12 @@ fn settings_decide_how_long_sessions_last() {
     apply_at(&store, 0, open_session(&store, "ann", 1));
     apply_at(&store, MINUTE, renew("ann", 1));
     assert!(sessions(&store, "ann").is_empty());
-    let other = Command::UpdateSettings {
+    let other = Command::from(command::UpdateSettings {
         change: SettingsChange {
             detailed_reasons: Some(true),
             ..SettingsChange::default()
         },
-    };
+    });
     apply_at(&store, 0, other);
     let settings = store.settings();
     assert_eq!(
@@ -154,25 +156,27 @@ fn settings_decide_how_long_sessions_last() {
 
 /// A log about accounts, sessions, setup tokens and settings, with a refusal, a retry and an expired session.
 fn account_log() -> Vec<CommittedEntry> {
-    let open = |account: &str, password_revision, hash| Command::OpenSession {
-        account: account.into(),
-        password_revision,
-        session: new_session(hash),
+    let open = |account: &str, password_revision, hash| {
+        Command::from(command::OpenSession {
+            account: account.into(),
+            password_revision,
+            session: new_session(hash),
+        })
     };
-    let initialize = Command::InitializeCluster {
+    let initialize = Command::from(command::InitializeCluster {
         operator_id: "root".into(),
         operator_name: "admin".into(),
         secret_hash: [3; 32],
         setup_token: setup_token(5, HOUR),
-    };
-    let end = Command::EndSession {
+    });
+    let end = Command::from(command::EndSession {
         account: "bob".into(),
         hash: [8; 32],
-    };
-    let end_others = Command::EndOtherSessions {
+    });
+    let end_others = Command::from(command::EndOtherSessions {
         account: "ann".into(),
         kept: [4; 32],
-    };
+    });
     let commands = [
         (0, initialize),
         (0, issue(6, HOUR)),

@@ -8,10 +8,10 @@ fn upgrade(upgrades: &[(&str, u64, &str)]) -> Command {
         if_revision: *if_revision,
         password: PasswordRecord::new(*password),
     };
-    Command::UpgradePasswords {
+    Command::from(command::UpgradePasswords {
         owner: authenticator_key(BUILT_IN),
         upgrades: upgrades.iter().map(upgrade).collect(),
-    }
+    })
 }
 
 /// The users ann, bob and eve at the revisions 2, 3 and 4.

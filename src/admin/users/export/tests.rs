@@ -12,7 +12,9 @@ use super::{
 };
 use crate::admin::users::import::ImportFormat;
 use crate::auth::{AuthenticatorKey, AuthenticatorRecord, OnFailure, PasswordRecord, Timestamp};
-use crate::store::{Command, CommittedEntry, Envelope, NewUser, OnConflict, Payload, Settings, Store, WriteOptions};
+use crate::store::{
+    Command, CommittedEntry, Envelope, NewUser, OnConflict, Payload, Settings, Store, WriteOptions, command,
+};
 
 const HASH: &str = "$sha256$prefix$c2FsdA$00";
 
@@ -51,19 +53,19 @@ fn user(attributes: BTreeMap<String, String>) -> NewUser {
 }
 
 fn import(store: &Store, rows: Vec<(String, NewUser)>) {
-    let command = Command::ImportUsers {
+    let command = Command::from(command::ImportUsers {
         owner: owner(),
         rows,
         on_conflict: OnConflict::Replace,
-    };
+    });
     apply(store, command);
 }
 
 fn delete(store: &Store, user_ids: Vec<String>) {
-    let command = Command::DeleteUsers {
+    let command = Command::from(command::DeleteUsers {
         owner: owner(),
         user_ids,
-    };
+    });
     apply(store, command);
 }
 
@@ -84,7 +86,7 @@ fn store_of(names: impl Iterator<Item = String>) -> (TempDir, Store) {
         updated_at: Timestamp(0),
         updated_by: String::new(),
     };
-    apply(&store, Command::CreateAuthenticator(Box::new(record)));
+    apply(&store, command::CreateAuthenticator(Box::new(record)).into());
     import(&store, names.map(|name| (name, user(BTreeMap::new()))).collect());
     (folder, store)
 }
@@ -202,7 +204,7 @@ async fn an_export_fails_if_the_authenticator_is_deleted_meanwhile() {
     let (_folder, store) = store_of((0..4 * PAGE_USERS).map(numbered));
     let (mut chunks, export) = start(&store, "");
     assert!(chunks.recv().await.is_some());
-    apply(&store, Command::DeleteAuthenticator { key: owner() });
+    apply(&store, command::DeleteAuthenticator { key: owner() }.into());
     while chunks.recv().await.is_some() {}
     assert!(matches!(export.await.unwrap(), Err(AdminError::NotFound { .. })));
 }

@@ -19,7 +19,7 @@ use crate::admin::handle::{Admin, WriteOptions, accepted};
 use crate::admin::users::passwords::choose_algorithm;
 use crate::auth::{PasswordRecord, Secret, UserDirectory as _, UserRecord};
 use crate::hash::{Algorithm, HashError};
-use crate::store::{self, Command, ImportCounts, NewUser, OnConflict, Outcome, Reply};
+use crate::store::{self, Command, ImportCounts, NewUser, OnConflict, Outcome, Reply, command};
 use crate::wire::pb::v1::ImportUsersProgress;
 
 /// Batches that the file is read ahead.
@@ -78,12 +78,12 @@ impl Admin {
         let stopping = |_| AdminError::Internal("this node is stopping".into());
         let permit = self.imports.permits.clone().acquire_owned().await.map_err(stopping)?;
         let write_options = WriteOptions::system();
-        let last = Command::BootstrapUsers {
+        let last = Command::from(command::BootstrapUsers {
             owner: options.owner.clone(),
             source: source.to_owned(),
             rows: Vec::new(),
             is_last: true,
-        };
+        });
         let source = Some(source.to_owned());
         let mut messages = self.start_import(permit, &write_options.by, options, source, Box::new(file))?;
         let mut total = ImportUsersProgress::default();
@@ -248,17 +248,17 @@ impl ImportTask {
         let (users, plain): (Vec<_>, Vec<_>) = users.into_iter().unzip();
         let owner = self.options.owner.clone();
         let command = match self.bootstrap_file.clone() {
-            Some(source) => Command::BootstrapUsers {
+            Some(source) => Command::from(command::BootstrapUsers {
                 owner,
                 source,
                 rows: users,
                 is_last: false,
-            },
-            None => Command::ImportUsers {
+            }),
+            None => Command::from(command::ImportUsers {
                 owner,
                 rows: users,
                 on_conflict: self.options.on_conflict,
-            },
+            }),
         };
         // A batch that was cut short because the upload broke off is another one than the whole batch.
         let options = WriteOptions {

@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ApplyResult, users};
+use super::{ApplyResult, Definition, Secrets, users};
 use crate::auth::{Timestamp, UserKey, UserRecord};
-use crate::store::command::{Refusal, Reply};
 use crate::store::error::StoreError;
+use crate::store::history::ChangeSummary;
+use crate::store::operators::Role;
+use crate::store::reply::{Refusal, Reply};
 use crate::store::transaction::Transaction;
 use crate::store::value::{self, MAX_VALUE};
 use crate::store::{key, key::DELETED_USERS};
@@ -49,25 +51,49 @@ pub(super) fn keep(tx: &mut Transaction<'_>, user_key: &UserKey, user: UserRecor
     Ok(())
 }
 
-/// `deletion`: the revision at which the user was deleted.
-pub(super) fn restore(tx: &mut Transaction<'_>, user_key: &UserKey, deletion: u64) -> ApplyResult {
-    let kept: Vec<(Vec<u8>, DeletedUser)> = tx.list(DELETED_USERS)?;
-    let found = kept.into_iter().find(|(key, deleted)| {
-        key.ends_with(&deletion.to_be_bytes()) && deleted.key == *user_key && deleted.deleted_by == tx.options.by
-    });
-    let (key, deleted) = found.ok_or_else(|| Refusal::not_found("deleted user", &user_key.user_id))?;
-    let user = UserRecord {
-        revision: tx.index,
-        updated_at: tx.at,
-        ..deleted.user
-    };
-    users::insert(tx, user_key, &user)?;
-    tx.remove(key);
-    Ok(Reply::Done)
+/// Restores a user that the same operator deleted, at the revision `deletion`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreUser {
+    pub key: UserKey,
+    pub deletion: u64,
+}
+
+impl Definition for RestoreUser {
+    const SINCE: u32 = 1;
+    const ROLE: Option<Role> = Some(Role::Editor);
+    const SECRETS: Secrets<Self> = None;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        Some(ChangeSummary::new("restored user", self.key.owner(), &self.key.user_id))
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        let Self {
+            key: user_key,
+            deletion,
+        } = self;
+        let kept: Vec<(Vec<u8>, DeletedUser)> = tx.list(DELETED_USERS)?;
+        let found = kept.into_iter().find(|(key, deleted)| {
+            key.ends_with(&deletion.to_be_bytes()) && deleted.key == *user_key && deleted.deleted_by == tx.options.by
+        });
+        let (key, deleted) = found.ok_or_else(|| Refusal::not_found("deleted user", &user_key.user_id))?;
+        let user = UserRecord {
+            revision: tx.index,
+            updated_at: tx.at,
+            ..deleted.user
+        };
+        users::insert(tx, user_key, &user)?;
+        tx.remove(key);
+        Ok(Reply::Done)
+    }
+
+    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Reply>, StoreError> {
+        users::stored(tx, &self.key)
+    }
 }
 
 /// To be called with every command.
-pub(super) fn drop_expired(tx: &mut Transaction<'_>) -> Result<(), StoreError> {
+pub(in crate::store) fn drop_expired(tx: &mut Transaction<'_>) -> Result<(), StoreError> {
     for key in tx.keys_with(&[DELETED_USERS])? {
         let deleted_at = Timestamp(key::number(&key).unwrap_or_default());
         if deleted_at.plus(KEPT_FOR) > tx.at {

@@ -1,0 +1,296 @@
+//! Creates, changes and deletes accounts. The first one needs a setup token.
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyResult, Definition, Secrets, operators, sessions};
+use crate::store::error::StoreError;
+use crate::store::history::{ChangeSummary, named, role_detail};
+use crate::store::key;
+use crate::store::operators::{
+    AccountChange, AccountRecord, NewAccount, NewSession, OperatorRecord, Role, SecretHash, SetupTokenRecord,
+    account_name_error,
+};
+use crate::store::reply::{Refusal, Reply};
+use crate::store::transaction::{ApplyError, Transaction};
+
+/// Commands about sessions and admins read all accounts.
+const MAX_ACCOUNTS: usize = 1000;
+
+/// The first command of a cluster: creates the first admin's API key and the token for the first account.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InitializeCluster {
+    pub operator_id: String,
+    pub operator_name: String,
+    pub secret_hash: SecretHash,
+    pub setup_token: SetupTokenRecord,
+}
+
+impl Definition for InitializeCluster {
+    const SINCE: u32 = 1;
+    const ROLE: Option<Role> = Some(Role::Admin);
+    const SECRETS: Secrets<Self> = None;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        Some(ChangeSummary::of_cluster("created cluster", ""))
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        let Self {
+            operator_id,
+            operator_name,
+            secret_hash,
+            setup_token,
+        } = self;
+        if operators::has_other_admin(tx, &[])? {
+            return Err(Refusal::already_exists("operator", operator_name).into());
+        }
+        operators::create(
+            tx,
+            OperatorRecord::new(operator_id, operator_name, Role::Admin, *secret_hash),
+        )?;
+        issue_setup_token(tx, setup_token)
+    }
+}
+
+/// Replaces the token for the first account. Refused once an account exists.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IssueSetupToken(pub SetupTokenRecord);
+
+impl Definition for IssueSetupToken {
+    const SINCE: u32 = 1;
+    const ROLE: Option<Role> = Some(Role::Admin);
+    const SECRETS: Secrets<Self> = None;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        Some(ChangeSummary::of_cluster("created setup token", ""))
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        issue_setup_token(tx, &self.0)
+    }
+}
+
+fn issue_setup_token(tx: &mut Transaction<'_>, token: &SetupTokenRecord) -> ApplyResult {
+    check_no_account(tx)?;
+    if token.expires_at <= tx.at {
+        return Err(Refusal::invalid("expires_at", "must be in the future").into());
+    }
+    tx.put("token", vec![key::SETUP_TOKEN], token)?;
+    Ok(Reply::Done)
+}
+
+/// Creates the first account and its session, and deletes the token.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CreateFirstAccount {
+    pub token_hash: SecretHash,
+    pub account: NewAccount,
+    pub session: Box<NewSession>,
+}
+
+impl Definition for CreateFirstAccount {
+    const SINCE: u32 = 1;
+    const ROLE: Option<Role> = None;
+    const SECRETS: Secrets<Self> = Some(|command| {
+        vec![(
+            key::account(&command.account.name),
+            command.account.password.expose_mut(),
+        )]
+    });
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        Some(creation(&self.account))
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        let Self {
+            token_hash,
+            account,
+            session,
+        } = self;
+        check_no_account(tx)?;
+        let token: Option<SetupTokenRecord> = tx.get(&[key::SETUP_TOKEN])?;
+        match token.filter(|token| token.token_hash == *token_hash) {
+            None => return Err(Refusal::invalid("token", "is not the latest setup token").into()),
+            Some(token) if token.expires_at <= tx.at => {
+                return Err(Refusal::invalid("token", "has expired").into());
+            }
+            Some(_) => {}
+        }
+        if account.role != Role::Admin {
+            return Err(Refusal::invalid("role", "must be admin for the first account").into());
+        }
+        create(tx, account)?;
+        sessions::open(tx, &account.name, tx.index, session)
+    }
+}
+
+/// Refused if an account or an API key has that name in any case.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CreateAccount {
+    pub account: NewAccount,
+}
+
+impl Definition for CreateAccount {
+    const SINCE: u32 = 1;
+    const ROLE: Option<Role> = Some(Role::Admin);
+    const SECRETS: Secrets<Self> = Some(|command| {
+        vec![(
+            key::account(&command.account.name),
+            command.account.password.expose_mut(),
+        )]
+    });
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        Some(creation(&self.account))
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        create(tx, &self.account)
+    }
+
+    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Reply>, StoreError> {
+        Ok(tx.get(&key::account(&self.account.name))?.map(Reply::Account))
+    }
+}
+
+fn creation(account: &NewAccount) -> ChangeSummary {
+    ChangeSummary::of_cluster("created account", &account.name).with_detail([Some(role_detail(account.role))])
+}
+
+fn create(tx: &mut Transaction<'_>, account: &NewAccount) -> ApplyResult {
+    let NewAccount { name, role, password } = account;
+    if let Some(error) = account_name_error(name) {
+        return Err(Refusal::invalid("name", error).into());
+    }
+    check_role(*role)?;
+    let key = key::account(name);
+    if tx.exists(&key) {
+        return Err(Refusal::already_exists("account", name).into());
+    }
+    // Records name their author by this name or by the id of an API key.
+    if tx.exists(&key::operator(&name.to_ascii_lowercase())) {
+        return Err(Refusal::already_exists("operator", name).into());
+    }
+    if tx.keys_with(&[key::ACCOUNTS])?.len() >= MAX_ACCOUNTS {
+        return Err(Refusal::invalid("name", format!("there are already {MAX_ACCOUNTS} accounts")).into());
+    }
+    let record = AccountRecord {
+        name: name.clone(),
+        role: *role,
+        password: password.clone(),
+        revision: tx.index,
+        created_at: tx.at,
+        created_by: tx.options.by.clone(),
+        password_changed_at: tx.at,
+        password_revision: tx.index,
+    };
+    tx.put("password", key, &record)?;
+    tx.remove(vec![key::SETUP_TOKEN]);
+    Ok(Reply::Done)
+}
+
+/// Refused if no admin would be left.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpdateAccount {
+    pub name: String,
+    pub change: AccountChange,
+}
+
+impl Definition for UpdateAccount {
+    const SINCE: u32 = 1;
+    const ROLE: Option<Role> = Some(Role::Admin);
+    const SECRETS: Secrets<Self> = Some(|command| {
+        let hash = command.change.password.iter_mut();
+        hash.map(|hash| (key::account(&command.name), hash.expose_mut()))
+            .collect()
+    });
+    const IS_ALLOWED_ON_LOW_DISK: bool = true;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        let Self { name, change } = self;
+        let detail = [
+            change.role.map(role_detail),
+            named(change.password.is_some(), "password"),
+        ];
+        Some(ChangeSummary::of_cluster("changed account", name).with_detail(detail))
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        let Self { name, change } = self;
+        let key = key::account(name);
+        let mut account: AccountRecord = tx.require("account", name, &key)?;
+        tx.check_revision("account", name, account.revision)?;
+        if let Some(role) = change.role {
+            check_role(role)?;
+            if account.role == Role::Admin && role != Role::Admin && !operators::has_other_admin(tx, &key)? {
+                return Err(Refusal::invalid("role", "the last admin must stay an admin").into());
+            }
+            account.role = role;
+        }
+        if let Some(password) = &change.password {
+            account.password = password.clone();
+            account.password_changed_at = tx.at;
+            account.password_revision = tx.index;
+            sessions::end_all_except(tx, name, change.kept_session.as_ref())?;
+        }
+        account.revision = tx.index;
+        tx.put("password", key, &account)?;
+        Ok(Reply::Done)
+    }
+
+    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Reply>, StoreError> {
+        Ok(tx.get(&key::account(&self.name))?.map(Reply::Account))
+    }
+
+    /// Every account may change its own password.
+    fn required_role(&self, by: &str) -> Option<Role> {
+        if self.change.role.is_none() && self.name == by {
+            Some(Role::Viewer)
+        } else {
+            Self::ROLE
+        }
+    }
+}
+
+/// Deletes an account with its sessions. Refused for the last admin.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteAccount {
+    pub name: String,
+}
+
+impl Definition for DeleteAccount {
+    const SINCE: u32 = 1;
+    const ROLE: Option<Role> = Some(Role::Admin);
+    const SECRETS: Secrets<Self> = None;
+    const IS_ALLOWED_ON_LOW_DISK: bool = true;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        Some(ChangeSummary::of_cluster("deleted account", &self.name))
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        let Self { name } = self;
+        let key = key::account(name);
+        let account: AccountRecord = tx.require("account", name, &key)?;
+        tx.check_revision("account", name, account.revision)?;
+        if account.role == Role::Admin && !operators::has_other_admin(tx, &key)? {
+            return Err(Refusal::invalid("name", "the last admin cannot be deleted").into());
+        }
+        tx.remove(key);
+        sessions::end_all_except(tx, name, None)
+    }
+}
+
+fn check_no_account(tx: &Transaction<'_>) -> Result<(), ApplyError> {
+    match tx.list::<AccountRecord>(key::ACCOUNTS)?.first() {
+        Some((_, account)) => Err(Refusal::already_exists("account", &account.name).into()),
+        None => Ok(()),
+    }
+}
+
+fn check_role(role: Role) -> Result<(), Refusal> {
+    match role {
+        Role::Client => Err(Refusal::invalid("role", "must be viewer, editor or admin")),
+        Role::Viewer | Role::Editor | Role::Admin => Ok(()),
+    }
+}

@@ -1,0 +1,349 @@
+//! Creates, changes, orders and deletes authenticators.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyResult, Definition, Secrets, check_name};
+use crate::auth::{AuthenticatorKey, AuthenticatorRecord, OnFailure};
+use crate::store::error::StoreError;
+use crate::store::history::{ChangeSummary, VersionedObject};
+use crate::store::operators::Role;
+use crate::store::reply::{Refusal, Reply, shortened};
+use crate::store::transaction::{ApplyError, Transaction};
+use crate::store::{key, secrets};
+
+/// Ids that a refusal lists. It only counts the rest.
+const MAX_LISTED: usize = 10;
+
+/// New values for some fields of an authenticator.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AuthenticatorChange {
+    /// Replaces all settings.
+    pub settings: Option<String>,
+    /// Empty: no precondition.
+    pub precondition: Option<String>,
+    pub on_failure: Option<OnFailure>,
+    pub timeout: Option<Duration>,
+    pub enabled: Option<bool>,
+}
+
+/// Leaves out the settings, which can contain secrets.
+impl fmt::Debug for AuthenticatorChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AuthenticatorChange")
+            .field("enabled", &self.enabled)
+            .finish_non_exhaustive()
+    }
+}
+
+/// A place in a chain.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Position {
+    Front,
+    Rear,
+    Before(String),
+    After(String),
+}
+
+/// Adds an authenticator at the end of its chain. Its revision, time and author are set when it is applied.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CreateAuthenticator(pub Box<AuthenticatorRecord>);
+
+impl Definition for CreateAuthenticator {
+    const SINCE: u32 = 1;
+    const ROLE: Option<Role> = Some(Role::Editor);
+    const SECRETS: Secrets<Self> = Some(|command| vec![secrets::settings(&mut command.0)]);
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        Some(ChangeSummary::new("created authenticator", self.0.key.clone(), ""))
+    }
+
+    fn versioned_objects(&self) -> Vec<VersionedObject> {
+        with_order(&self.0.key)
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        let mut record = AuthenticatorRecord::clone(&self.0);
+        let AuthenticatorKey { chain, id } = record.key.clone();
+        check_name("chain", &chain)?;
+        check_name("id", &id)?;
+        check_name("mechanism", &record.mechanism)?;
+        let key = key::authenticator(&chain, &id);
+        if tx.exists(&key) {
+            return Err(Refusal::already_exists("authenticator", &id).into());
+        }
+        put(tx, key, &mut record)?;
+        let mut ids = order(tx, &chain)?;
+        ids.push(id);
+        set_order(tx, &chain, &ids)
+    }
+
+    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Reply>, StoreError> {
+        stored(tx, &self.0.key)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpdateAuthenticator {
+    pub key: AuthenticatorKey,
+    pub change: AuthenticatorChange,
+}
+
+impl Definition for UpdateAuthenticator {
+    const SINCE: u32 = 1;
+    const ROLE: Option<Role> = Some(Role::Editor);
+    const SECRETS: Secrets<Self> = Some(|command| {
+        let settings = command.change.settings.iter_mut();
+        settings
+            .map(|text| (key::authenticator(&command.key.chain, &command.key.id), text))
+            .collect()
+    });
+    const IS_ALLOWED_ON_LOW_DISK: bool = true;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        let action = match (&self.change.settings, self.change.enabled) {
+            (None, Some(true)) => "enabled authenticator",
+            (None, Some(false)) => "disabled authenticator",
+            _ => "changed authenticator",
+        };
+        Some(ChangeSummary::new(action, self.key.clone(), ""))
+    }
+
+    fn versioned_objects(&self) -> Vec<VersionedObject> {
+        vec![VersionedObject::Authenticator(self.key.clone())]
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        let (AuthenticatorKey { chain, id }, change) = (&self.key, &self.change);
+        let key = key::authenticator(chain, id);
+        let mut record: AuthenticatorRecord = tx.require("authenticator", id, &key)?;
+        tx.check_revision("authenticator", id, record.revision)?;
+        let AuthenticatorChange {
+            settings,
+            precondition,
+            on_failure,
+            timeout,
+            enabled,
+        } = change.clone();
+        record.settings = settings.unwrap_or(record.settings);
+        record.precondition = precondition.unwrap_or(record.precondition);
+        record.on_failure = on_failure.unwrap_or(record.on_failure);
+        record.timeout = timeout.unwrap_or(record.timeout);
+        record.enabled = enabled.unwrap_or(record.enabled);
+        put(tx, key, &mut record)?;
+        Ok(Reply::Done)
+    }
+
+    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Reply>, StoreError> {
+        stored(tx, &self.key)
+    }
+}
+
+/// Deletes an authenticator with its users. Accepted if it does not exist.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteAuthenticator {
+    pub key: AuthenticatorKey,
+}
+
+impl Definition for DeleteAuthenticator {
+    const SINCE: u32 = 1;
+    const ROLE: Option<Role> = Some(Role::Editor);
+    const SECRETS: Secrets<Self> = None;
+    const IS_ALLOWED_ON_LOW_DISK: bool = true;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        Some(ChangeSummary::new("deleted authenticator", self.key.clone(), ""))
+    }
+
+    fn versioned_objects(&self) -> Vec<VersionedObject> {
+        with_order(&self.key)
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        let owner = &self.key;
+        let AuthenticatorKey { chain, id } = owner;
+        let key = key::authenticator(chain, id);
+        let Some(record) = tx.get::<AuthenticatorRecord>(&key)? else {
+            return Ok(Reply::AuthenticatorDeleted {
+                existed: false,
+                users: 0,
+            });
+        };
+        tx.check_revision("authenticator", id, record.revision)?;
+        let users = tx.keys_with(&key::users_of(owner))?;
+        let deleted = users.len() as u64;
+        users.into_iter().for_each(|user| tx.remove(user));
+        tx.remove(key);
+        tx.remove(key::bootstraps(owner));
+        let mut ids = order(tx, chain)?;
+        ids.retain(|other| other != id);
+        set_order(tx, chain, &ids)?;
+        Ok(Reply::AuthenticatorDeleted {
+            existed: true,
+            users: deleted,
+        })
+    }
+
+    fn is_other_change(&self, tx: &Transaction<'_>, first: &Reply) -> Option<bool> {
+        matches!(first, Reply::AuthenticatorDeleted { existed: false, .. })
+            .then(|| tx.exists(&key::authenticator(&self.key.chain, &self.key.id)))
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MoveAuthenticator {
+    pub key: AuthenticatorKey,
+    pub position: Position,
+}
+
+impl Definition for MoveAuthenticator {
+    const SINCE: u32 = 1;
+    const ROLE: Option<Role> = Some(Role::Editor);
+    const SECRETS: Secrets<Self> = None;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        Some(ChangeSummary::new("moved authenticator", self.key.clone(), ""))
+    }
+
+    fn versioned_objects(&self) -> Vec<VersionedObject> {
+        vec![VersionedObject::Order(self.key.chain.clone())]
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        let (AuthenticatorKey { chain, id }, position) = (&self.key, &self.position);
+        let mut ids = order(tx, chain)?;
+        let from = position_of(&ids, id)?;
+        let moved = ids.remove(from);
+        let to = match position {
+            Position::Front => 0,
+            Position::Rear => ids.len(),
+            Position::Before(other) | Position::After(other) if other == id => {
+                return Err(Refusal::invalid("position", "must name another authenticator").into());
+            }
+            Position::Before(other) => position_of(&ids, other)?,
+            Position::After(other) => position_of(&ids, other)? + 1,
+        };
+        ids.insert(to, moved);
+        set_order(tx, chain, &ids)
+    }
+
+    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Reply>, StoreError> {
+        Ok(Some(Reply::Chain(chain(tx, &self.key.chain)?)))
+    }
+}
+
+/// Sets the order of a chain. Refused unless `ids` names each authenticator once, and the present order is `expected`, if given.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReorderAuthenticators {
+    pub chain: String,
+    pub ids: Vec<String>,
+    /// The order that the caller has seen.
+    pub expected: Option<Vec<String>>,
+}
+
+impl Definition for ReorderAuthenticators {
+    const SINCE: u32 = 1;
+    const ROLE: Option<Role> = Some(Role::Editor);
+    const SECRETS: Secrets<Self> = None;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        Some(ChangeSummary::of_chain("reordered chain", &self.chain))
+    }
+
+    fn versioned_objects(&self) -> Vec<VersionedObject> {
+        vec![VersionedObject::Order(self.chain.clone())]
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        let Self { chain, ids, expected } = self;
+        let present = order(tx, chain)?;
+        if present.is_empty() {
+            return Err(Refusal::not_found("chain", chain).into());
+        }
+        if expected.as_ref().is_some_and(|expected| *expected != present) {
+            return Err(Refusal::invalid("expected", "is no longer the order of the chain").into());
+        }
+        check_permutation(&present, ids)?;
+        set_order(tx, chain, ids)
+    }
+
+    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Reply>, StoreError> {
+        Ok(Some(Reply::Chain(chain(tx, &self.chain)?)))
+    }
+}
+
+fn with_order(key: &AuthenticatorKey) -> Vec<VersionedObject> {
+    vec![
+        VersionedObject::Authenticator(key.clone()),
+        VersionedObject::Order(key.chain.clone()),
+    ]
+}
+
+fn stored(tx: &Transaction<'_>, key: &AuthenticatorKey) -> Result<Option<Reply>, StoreError> {
+    Ok(tx
+        .get(&key::authenticator(&key.chain, &key.id))?
+        .map(Reply::Authenticator))
+}
+
+fn chain(tx: &Transaction<'_>, chain: &str) -> Result<Vec<AuthenticatorRecord>, StoreError> {
+    let ids = order(tx, chain)?.into_iter();
+    ids.filter_map(|id| tx.get(&key::authenticator(chain, &id)).transpose())
+        .collect()
+}
+
+fn put(tx: &mut Transaction<'_>, key: Vec<u8>, record: &mut AuthenticatorRecord) -> Result<(), ApplyError> {
+    record.revision = tx.index;
+    record.updated_at = tx.at;
+    record.updated_by.clone_from(&tx.options.by);
+    tx.put("settings", key, record)
+}
+
+fn order(tx: &Transaction<'_>, chain: &str) -> Result<Vec<String>, StoreError> {
+    Ok(tx.get(&key::chain(chain))?.unwrap_or_default())
+}
+
+/// A chain without authenticators does not exist. An order that stays the same is not written, because nodes compare all
+/// authenticators after a change.
+fn set_order(tx: &mut Transaction<'_>, chain: &str, ids: &[String]) -> ApplyResult {
+    if ids.is_empty() {
+        tx.remove(key::chain(chain));
+    } else if order(tx, chain)? != ids {
+        tx.put("chain", key::chain(chain), &ids)?;
+    }
+    Ok(Reply::Done)
+}
+
+fn position_of(ids: &[String], id: &str) -> Result<usize, Refusal> {
+    let position = ids.iter().position(|other| other == id);
+    position.ok_or_else(|| Refusal::not_found("authenticator", id))
+}
+
+fn check_permutation(present: &[String], ids: &[String]) -> Result<(), Refusal> {
+    let mut given = BTreeSet::new();
+    let twice: BTreeSet<_> = ids.iter().filter(|id| !given.insert(*id)).collect();
+    let present: BTreeSet<_> = present.iter().collect();
+    let errors = [
+        ("missing", &present - &given),
+        ("unknown", &given - &present),
+        ("named twice", twice),
+    ];
+    let errors = errors.iter().filter(|(_, ids)| !ids.is_empty());
+    let errors: Vec<_> = errors.map(|(error, ids)| format!("{error}: {}", list(ids))).collect();
+    if errors.is_empty() {
+        Ok(())
+    } else {
+        Err(Refusal::invalid("ids", errors.join("; ")))
+    }
+}
+
+fn list(ids: &BTreeSet<&String>) -> String {
+    let listed = ids.iter().take(MAX_LISTED).map(|id| format!("`{}`", shortened(id)));
+    let mut list = listed.collect::<Vec<_>>().join(", ");
+    if ids.len() > MAX_LISTED {
+        list += &format!(" and {} more", ids.len() - MAX_LISTED);
+    }
+    list
+}

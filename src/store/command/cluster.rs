@@ -1,0 +1,295 @@
+//! Changes what belongs to the whole cluster: its settings, its shared keys and the list of removed nodes.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyResult, Definition, Secrets};
+use crate::auth::{ClusterKey, ClusterSettings, NoAuthenticator, SealingKey, SharedKeys};
+use crate::store::cipher::WrappedKeys;
+use crate::store::error::StoreError;
+use crate::store::history::{ChangeSummary, VersionedObject};
+use crate::store::operators::Role;
+use crate::store::reply::{Refusal, Reply};
+use crate::store::transaction::Transaction;
+use crate::store::{key, value};
+
+/// The newest key encrypts. The older ones decrypt exchanges that began before a rotation.
+const SEALING_KEYS: usize = 3;
+
+/// New values for some of the cluster's settings.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SettingsChange {
+    pub no_authenticator: Option<NoAuthenticator>,
+    pub detailed_reasons: Option<bool>,
+    pub max_staleness: Option<Duration>,
+    pub session_idle: Option<Duration>,
+    pub session_lifetime: Option<Duration>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RewrittenRecord {
+    pub key: Vec<u8>,
+    pub(in crate::store) old_hash: u64,
+    pub(in crate::store) new: Vec<u8>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpdateSettings {
+    pub change: SettingsChange,
+}
+
+impl Definition for UpdateSettings {
+    const SINCE: u32 = 1;
+    const ROLE: Option<Role> = Some(Role::Admin);
+    const SECRETS: Secrets<Self> = None;
+    const IS_ALLOWED_ON_LOW_DISK: bool = true;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        Some(ChangeSummary::of_cluster("changed cluster settings", ""))
+    }
+
+    fn versioned_objects(&self) -> Vec<VersionedObject> {
+        vec![VersionedObject::Settings]
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        let Self { change } = self;
+        let mut settings: ClusterSettings = tx.get(&[key::SETTINGS])?.unwrap_or_default();
+        tx.check_revision("settings", "cluster", settings.revision)?;
+        for (field, value, new) in [
+            ("max_staleness", &mut settings.max_staleness, change.max_staleness),
+            ("session_idle", &mut settings.session_idle, change.session_idle),
+            (
+                "session_lifetime",
+                &mut settings.session_lifetime,
+                change.session_lifetime,
+            ),
+        ] {
+            *value = new.unwrap_or(*value);
+            if value.is_zero() {
+                return Err(Refusal::invalid(field, "must be more than zero").into());
+            }
+        }
+        settings.no_authenticator = change.no_authenticator.unwrap_or(settings.no_authenticator);
+        settings.detailed_reasons = change.detailed_reasons.unwrap_or(settings.detailed_reasons);
+        settings.revision = tx.index;
+        settings.updated_at = tx.at;
+        settings.updated_by.clone_from(&tx.options.by);
+        tx.put("updated_by", vec![key::SETTINGS], &settings)?;
+        Ok(Reply::Done)
+    }
+
+    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Reply>, StoreError> {
+        Ok(tx.get(&[key::SETTINGS])?.map(Reply::Settings))
+    }
+}
+
+/// Removes a node for good: its id is never accepted again.
+///
+/// Keeps the first incarnation if the node was already retired.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RetireNode {
+    pub id: u64,
+    pub incarnation: u64,
+}
+
+impl Definition for RetireNode {
+    const SINCE: u32 = 1;
+    const ROLE: Option<Role> = Some(Role::Admin);
+    const SECRETS: Secrets<Self> = None;
+    const IS_ALLOWED_ON_LOW_DISK: bool = true;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        Some(ChangeSummary::of_cluster("removed node", &self.id.to_string()))
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        let Self { id, incarnation } = *self;
+        let key = key::numbered(key::RETIRED_NODES, &[id]);
+        if !tx.exists(&key) {
+            tx.put("incarnation", key, &incarnation)?;
+        }
+        Ok(Reply::Done)
+    }
+}
+
+/// No node can join with the shared secret that has this SHA-256 hash.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RevokeJoinSecret(pub [u8; 32]);
+
+impl Definition for RevokeJoinSecret {
+    const SINCE: u32 = 1;
+    const ROLE: Option<Role> = Some(Role::Admin);
+    const SECRETS: Secrets<Self> = None;
+    const IS_ALLOWED_ON_LOW_DISK: bool = true;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        Some(ChangeSummary::of_cluster("revoked shared secret", ""))
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        tx.put("secret", key::revoked_join_secret(&self.0), &true)?;
+        Ok(Reply::Done)
+    }
+}
+
+/// Adds a key that encrypts SCRAM exchanges, and drops the oldest. Refused unless `newest` is the id of the newest key (0: none),
+/// so that two leaders do not both add one. `decoy` and `cache` are used only the first time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RotateKeys {
+    pub newest: u32,
+    pub sealing: ClusterKey,
+    pub decoy: ClusterKey,
+    pub cache: ClusterKey,
+}
+
+impl Definition for RotateKeys {
+    const SINCE: u32 = 1;
+    const ROLE: Option<Role> = Some(Role::Admin);
+    const SECRETS: Secrets<Self> = None;
+    const IS_ALLOWED_ON_LOW_DISK: bool = true;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        None
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        let Self {
+            newest,
+            ref sealing,
+            ref decoy,
+            ref cache,
+        } = *self;
+        let stored: Option<SharedKeys> = tx.get(&[key::SHARED_KEYS])?;
+        let mut keys = stored.unwrap_or_else(|| SharedKeys {
+            sealing: Vec::new(),
+            decoy: decoy.clone(),
+            cache: cache.clone(),
+        });
+        let actual = keys.sealing.first().map_or(0, |key| key.id);
+        if newest != actual {
+            return Err(Refusal::revision_mismatch("sealing key", "newest", newest.into(), actual.into()).into());
+        }
+        let key = SealingKey {
+            id: actual.wrapping_add(1).max(1),
+            key: sealing.clone(),
+            since: tx.at,
+        };
+        keys.sealing.insert(0, key);
+        keys.sealing.truncate(SEALING_KEYS);
+        tx.put("sealing", vec![key::SHARED_KEYS], &keys)?;
+        Ok(Reply::Done)
+    }
+}
+
+/// Refused unless its version follows the stored one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetKeyRing(pub WrappedKeys);
+
+impl Definition for SetKeyRing {
+    const SINCE: u32 = 1;
+    const ROLE: Option<Role> = Some(Role::Admin);
+    const SECRETS: Secrets<Self> = None;
+    const IS_ALLOWED_ON_LOW_DISK: bool = true;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        self.0
+            .has_old_records
+            .then(|| ChangeSummary::of_cluster("rotated encryption keys", ""))
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        let Self(keys) = self;
+        let stored = tx
+            .get::<WrappedKeys>(&[key::KEY_RING])?
+            .map_or(0, |stored| stored.version);
+        if keys.version.checked_sub(1) != Some(stored) {
+            return Err(Refusal::invalid("keys", "have changed in the meantime: try again").into());
+        }
+        tx.put("keys", vec![key::KEY_RING], keys)?;
+        Ok(Reply::Done)
+    }
+}
+
+/// Encrypts records with a new data key, and keeps their revisions. Skips records that have changed since.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RewriteRecords(pub Vec<RewrittenRecord>);
+
+impl Definition for RewriteRecords {
+    const SINCE: u32 = 1;
+    const ROLE: Option<Role> = Some(Role::Admin);
+    const SECRETS: Secrets<Self> = None;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        None
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        for RewrittenRecord { key, old_hash, new } in &self.0 {
+            if tx.read(key, |old| old.is_some_and(|old| value::hash(key, old) == *old_hash)) {
+                tx.set(key.clone(), Some(new.clone()));
+            }
+        }
+        Ok(Reply::Done)
+    }
+}
+
+/// Raises the cluster version. A lower number changes nothing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetClusterVersion(pub u32);
+
+impl Definition for SetClusterVersion {
+    const SINCE: u32 = 1;
+    const ROLE: Option<Role> = Some(Role::Admin);
+    const SECRETS: Secrets<Self> = None;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        Some(ChangeSummary::of_cluster("finalised version", &self.0.to_string()))
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        let Self(version) = *self;
+        if tx.get(&[key::CLUSTER_VERSION])? < Some(version) {
+            tx.put("version", vec![key::CLUSTER_VERSION], &version)?;
+        }
+        Ok(Reply::Done)
+    }
+}
+
+/// Records that this cluster was restored from the cluster with this id.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordRestore(pub String);
+
+impl Definition for RecordRestore {
+    const SINCE: u32 = 1;
+    const ROLE: Option<Role> = Some(Role::Admin);
+    const SECRETS: Secrets<Self> = None;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        Some(ChangeSummary::of_cluster("restored cluster", &self.0))
+    }
+
+    fn apply(&self, _: &mut Transaction<'_>) -> ApplyResult {
+        Ok(Reply::Done)
+    }
+}
+
+#[cfg(feature = "next-version")]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NextVersionProbe;
+
+#[cfg(feature = "next-version")]
+impl Definition for NextVersionProbe {
+    const SINCE: u32 = 2;
+    const ROLE: Option<Role> = Some(Role::Admin);
+    const SECRETS: Secrets<Self> = None;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        Some(ChangeSummary::of_cluster("tested version", ""))
+    }
+
+    fn apply(&self, _: &mut Transaction<'_>) -> ApplyResult {
+        Ok(Reply::Done)
+    }
+}

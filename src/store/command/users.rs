@@ -1,0 +1,334 @@
+//! Creates, changes and deletes users.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyResult, Definition, Secrets, check_name, deleted_users};
+use crate::auth::{AclRule, AuthenticatorKey, PasswordRecord, Timestamp, UserKey, UserRecord};
+use crate::store::error::StoreError;
+use crate::store::history::{ChangeSummary, named};
+use crate::store::key;
+use crate::store::operators::Role;
+use crate::store::reply::{Refusal, Reply, shortened};
+use crate::store::transaction::{ApplyError, Transaction};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NewUser {
+    pub password: PasswordRecord,
+    /// Clients skip authorization for this user.
+    pub is_superuser: bool,
+    pub disabled: bool,
+    /// The user cannot log in from then on.
+    pub expires_at: Option<Timestamp>,
+    /// Returned to the client at login.
+    pub attributes: BTreeMap<String, String>,
+    pub acl: Vec<AclRule>,
+}
+
+impl NewUser {
+    /// Whether storing it would change nothing but the revision.
+    pub fn equals(&self, stored: &UserRecord) -> bool {
+        let Self {
+            password,
+            is_superuser,
+            disabled,
+            expires_at,
+            attributes,
+            acl,
+        } = self;
+        (password, attributes, acl) == (&stored.password, &stored.attributes, &stored.acl)
+            && (*is_superuser, *disabled, *expires_at) == (stored.is_superuser, stored.disabled, stored.expires_at)
+    }
+}
+
+/// New values for some fields of a user.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UserChange {
+    pub password: Option<PasswordRecord>,
+    pub is_superuser: Option<bool>,
+    pub disabled: Option<bool>,
+    /// `Some(None)` removes the expiry.
+    pub expires_at: Option<Option<Timestamp>>,
+    /// Replaces all attributes.
+    pub attributes: Option<BTreeMap<String, String>>,
+    /// Replaces all rules.
+    pub acl: Option<Vec<AclRule>>,
+}
+
+/// A stronger hash of the same password.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PasswordUpgrade {
+    pub user_id: String,
+    /// The revision of the user when the password was verified.
+    pub if_revision: u64,
+    pub password: PasswordRecord,
+}
+
+/// Creates all users or none.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CreateUsers {
+    pub users: Vec<(UserKey, NewUser)>,
+}
+
+impl Definition for CreateUsers {
+    const SINCE: u32 = 1;
+    const ROLE: Option<Role> = Some(Role::Editor);
+    const SECRETS: Secrets<Self> = Some(|command| {
+        let users = command.users.iter_mut();
+        users
+            .map(|(key, user)| (to_key(key), user.password.expose_mut()))
+            .collect()
+    });
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        let ((first, _), others) = self.users.split_first()?;
+        let others = others
+            .iter()
+            .map(|(key, _)| Some(format!("also in {}", key.authenticator)));
+        let superuser = named(self.users.iter().any(|(_, user)| user.is_superuser), "superuser");
+        Some(ChangeSummary::new("created user", first.owner(), &first.user_id).with_detail(others.chain([superuser])))
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        let Self { users } = self;
+        for (user_key, user) in users {
+            insert(tx, user_key, &record(tx, user)).map_err(|error| match error {
+                // Users that are created together can share a name, so the authenticator matters.
+                ApplyError::Refused(Refusal::AlreadyExists { name, .. }) if users.len() > 1 => Refusal::UserExists {
+                    user_id: name,
+                    authenticator: shortened(&user_key.authenticator),
+                }
+                .into(),
+                error => error,
+            })?;
+        }
+        Ok(Reply::Done)
+    }
+
+    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Reply>, StoreError> {
+        self.users.first().map_or(Ok(None), |(key, _)| stored(tx, key))
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpdateUser {
+    pub key: UserKey,
+    pub change: UserChange,
+}
+
+impl Definition for UpdateUser {
+    const SINCE: u32 = 1;
+    const ROLE: Option<Role> = Some(Role::Editor);
+    const SECRETS: Secrets<Self> = Some(|command| {
+        let hash = command.change.password.iter_mut();
+        hash.map(|hash| (to_key(&command.key), hash.expose_mut())).collect()
+    });
+    const IS_ALLOWED_ON_LOW_DISK: bool = true;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        let Self { key, change } = self;
+        let detail = [
+            named(change.password.is_some(), "password"),
+            change
+                .is_superuser
+                .map(|is| if is { "superuser" } else { "no superuser" }.to_owned()),
+            change
+                .disabled
+                .map(|is| if is { "disabled" } else { "enabled" }.to_owned()),
+            named(change.expires_at.is_some(), "expiry"),
+            named(change.attributes.is_some(), "attributes"),
+            named(change.acl.is_some(), "permissions"),
+        ];
+        Some(ChangeSummary::new("changed user", key.owner(), &key.user_id).with_detail(detail))
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        let Self { key: user_key, change } = self;
+        let key = to_key(user_key);
+        let mut user: UserRecord = tx.require("user", &user_key.user_id, &key)?;
+        tx.check_revision("user", &user_key.user_id, user.revision)?;
+        let UserChange {
+            password,
+            is_superuser,
+            disabled,
+            expires_at,
+            attributes,
+            acl,
+        } = change.clone();
+        user.password = password.unwrap_or(user.password);
+        user.is_superuser = is_superuser.unwrap_or(user.is_superuser);
+        user.disabled = disabled.unwrap_or(user.disabled);
+        user.expires_at = expires_at.unwrap_or(user.expires_at);
+        user.attributes = attributes.unwrap_or(user.attributes);
+        user.acl = acl.unwrap_or(user.acl);
+        user.revision = tx.index;
+        user.updated_at = tx.at;
+        tx.put("attributes", key, &user)?;
+        Ok(Reply::Done)
+    }
+
+    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Reply>, StoreError> {
+        stored(tx, &self.key)
+    }
+}
+
+/// `can_restore`: keeps the user for [`RestoreUser`](super::RestoreUser), for half an hour.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteUser {
+    pub key: UserKey,
+    pub can_restore: bool,
+}
+
+impl Definition for DeleteUser {
+    const SINCE: u32 = 1;
+    const ROLE: Option<Role> = Some(Role::Editor);
+    const SECRETS: Secrets<Self> = None;
+    const IS_ALLOWED_ON_LOW_DISK: bool = true;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        Some(ChangeSummary::new("deleted user", self.key.owner(), &self.key.user_id))
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        let user_key = &self.key;
+        let key = to_key(user_key);
+        let user: UserRecord = tx.require("user", &user_key.user_id, &key)?;
+        tx.check_revision("user", &user_key.user_id, user.revision)?;
+        if self.can_restore {
+            deleted_users::keep(tx, user_key, user)?;
+        }
+        tx.remove(key);
+        Ok(Reply::Done)
+    }
+}
+
+/// Users that do not exist are counted in the reply.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteUsers {
+    pub owner: AuthenticatorKey,
+    pub user_ids: Vec<String>,
+}
+
+impl Definition for DeleteUsers {
+    const SINCE: u32 = 1;
+    const ROLE: Option<Role> = Some(Role::Editor);
+    const SECRETS: Secrets<Self> = None;
+    const IS_ALLOWED_ON_LOW_DISK: bool = true;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        let detail = self.user_ids.iter().cloned().map(Some);
+        Some(ChangeSummary::new("deleted users", self.owner.clone(), "").with_detail(detail))
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        let Self { owner, user_ids } = self;
+        check_authenticator(tx, owner)?;
+        let (mut deleted, mut missing) = (0, 0);
+        for user_id in user_ids {
+            let key = key::user(&owner.chain, &owner.id, user_id);
+            if tx.exists(&key) {
+                tx.remove(key);
+                deleted += 1;
+            } else {
+                missing += 1;
+            }
+        }
+        Ok(Reply::UsersDeleted { deleted, missing })
+    }
+}
+
+/// Replaces weak password hashes after logins. Skips users that have changed since.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpgradePasswords {
+    pub owner: AuthenticatorKey,
+    pub upgrades: Vec<PasswordUpgrade>,
+}
+
+impl Definition for UpgradePasswords {
+    const SINCE: u32 = 1;
+    const ROLE: Option<Role> = Some(Role::Admin);
+    const SECRETS: Secrets<Self> = Some(|command| {
+        let upgrades = command.upgrades.iter_mut();
+        upgrades
+            .map(|user| (to_key(&command.owner.user(&user.user_id)), user.password.expose_mut()))
+            .collect()
+    });
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        None
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        let Self { owner, upgrades } = self;
+        for upgrade in upgrades {
+            let key = key::user(&owner.chain, &owner.id, &upgrade.user_id);
+            let user: Option<UserRecord> = tx.get(&key)?;
+            // A user that has changed since the login can have another password.
+            let Some(user) = user.filter(|user| user.revision == upgrade.if_revision) else {
+                continue;
+            };
+            let user = UserRecord {
+                password: upgrade.password.clone(),
+                revision: tx.index,
+                updated_at: tx.at,
+                ..user
+            };
+            tx.put("password", key, &user)?;
+        }
+        Ok(Reply::Done)
+    }
+}
+
+/// Refuses names that exist.
+pub(super) fn insert(tx: &mut Transaction<'_>, user_key: &UserKey, user: &UserRecord) -> Result<(), ApplyError> {
+    check_name("user_id", &user_key.user_id)?;
+    check_authenticator(tx, &user_key.owner())?;
+    let key = to_key(user_key);
+    if tx.exists(&key) {
+        return Err(Refusal::already_exists("user", &user_key.user_id).into());
+    }
+    tx.put("attributes", key, user)
+}
+
+/// Refuses an authenticator that does not exist.
+pub(super) fn check_authenticator(tx: &Transaction<'_>, owner: &AuthenticatorKey) -> Result<(), Refusal> {
+    check_name("chain", &owner.chain)?;
+    check_name("authenticator", &owner.id)?;
+    if tx.exists(&key::authenticator(&owner.chain, &owner.id)) {
+        Ok(())
+    } else {
+        Err(Refusal::not_found("authenticator", &owner.id))
+    }
+}
+
+pub(super) fn record(tx: &Transaction<'_>, user: &NewUser) -> UserRecord {
+    let NewUser {
+        password,
+        is_superuser,
+        disabled,
+        expires_at,
+        attributes,
+        acl,
+    } = user.clone();
+    UserRecord {
+        password,
+        is_superuser,
+        disabled,
+        expires_at,
+        attributes,
+        acl,
+        revision: tx.index,
+        updated_at: tx.at,
+    }
+}
+
+pub(super) fn stored(tx: &Transaction<'_>, key: &UserKey) -> Result<Option<Reply>, StoreError> {
+    let user = tx.get(&to_key(key))?;
+    let key = key.clone();
+    Ok(user.map(|user| Reply::User { key, user }))
+}
+
+pub(in crate::store) fn to_key(user: &UserKey) -> Vec<u8> {
+    key::user(&user.chain, &user.authenticator, &user.user_id)
+}

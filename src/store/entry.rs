@@ -1,0 +1,74 @@
+//! Log entries: a command with its author and time.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::command::Command;
+use super::operators::Role;
+use crate::auth::Timestamp;
+
+/// Who writes, and under which conditions.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WriteOptions {
+    /// The operator's id, the account's name, or `system`.
+    pub by: String,
+    /// A retry with the same id is applied once. Empty: no id.
+    pub request_id: String,
+    /// Refuse the change if the object is at another revision.
+    pub if_revision: Option<u64>,
+    pub origin: Origin,
+}
+
+/// Where a write comes from. Empty for the writes of the nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Origin {
+    /// The node that took the call.
+    pub node: u64,
+    /// The caller's IP address.
+    pub address: String,
+    /// `grpc`, `cli` or `dashboard`.
+    pub interface: String,
+}
+
+impl WriteOptions {
+    /// A write by this operator or account, without conditions.
+    pub fn by(name: &str) -> Self {
+        Self {
+            by: name.to_owned(),
+            ..Self::default()
+        }
+    }
+
+    /// A write that a node makes by itself.
+    pub fn system() -> Self {
+        Self::by("system")
+    }
+}
+
+/// A proposed change. It carries the time, because apply must not read a clock.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Envelope {
+    pub at: Timestamp,
+    pub options: WriteOptions,
+    pub command: Command,
+    /// The role that the author must still have when the command is applied.
+    pub required_role: Option<Role>,
+}
+
+/// A committed log entry.
+#[derive(Clone, Debug)]
+pub struct CommittedEntry {
+    pub index: u64,
+    /// The log id, encoded by the `raft` module; never empty.
+    pub position: Bytes,
+    pub payload: Payload,
+}
+
+#[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "almost all entries are commands")]
+pub enum Payload {
+    Blank,
+    /// A new membership with its log id, encoded by the `raft` module.
+    Membership(Bytes),
+    Command(Envelope),
+}

@@ -1,0 +1,110 @@
+//! What commands return, and why they are refused.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::command::ImportCounts;
+use super::operators::{AccountRecord, OperatorRecord};
+use crate::auth::{AuthenticatorRecord, ChainRules, ClusterSettings, UserKey, UserRecord};
+
+/// The result of a command.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Outcome {
+    /// The Raft index at which it was applied. For a retry: the index of the first attempt.
+    pub revision: u64,
+    pub reply: Reply,
+}
+
+/// What a command returns. Records are returned as they are stored now.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Reply {
+    Done,
+    /// Nothing has changed.
+    Refused(Refusal),
+    /// The written user. Of several users: the first.
+    User {
+        key: UserKey,
+        user: Box<UserRecord>,
+    },
+    UsersDeleted {
+        deleted: u64,
+        missing: u64,
+    },
+    Imported(ImportCounts),
+    Authenticator(Box<AuthenticatorRecord>),
+    /// `users`: how many were deleted with it.
+    AuthenticatorDeleted {
+        existed: bool,
+        users: u64,
+    },
+    Chain(Vec<AuthenticatorRecord>),
+    Operator(Arc<OperatorRecord>),
+    Account(Arc<AccountRecord>),
+    Settings(Arc<ClusterSettings>),
+    ChainRules(Arc<ChainRules>),
+}
+
+/// Why a command has changed nothing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum Refusal {
+    #[error("{kind} `{name}` already exists")]
+    AlreadyExists { kind: String, name: String },
+    #[error("{kind} `{name}` does not exist")]
+    NotFound { kind: String, name: String },
+    #[error("{kind} `{name}` is at revision {actual}, not {expected}")]
+    RevisionMismatch {
+        kind: String,
+        name: String,
+        expected: u64,
+        actual: u64,
+    },
+    #[error("`{field}`: {why}")]
+    Invalid { field: String, why: String },
+    /// One of several users that are created together.
+    #[error("user `{user_id}` of `{authenticator}` already exists")]
+    UserExists { user_id: String, authenticator: String },
+    #[error("operator `{0}` was deleted, has expired or has lost its role")]
+    Revoked(String),
+}
+
+impl Refusal {
+    pub(super) fn already_exists(kind: &str, name: &str) -> Self {
+        Self::AlreadyExists {
+            kind: kind.to_owned(),
+            name: shortened(name),
+        }
+    }
+
+    pub(super) fn not_found(kind: &str, name: &str) -> Self {
+        Self::NotFound {
+            kind: kind.to_owned(),
+            name: shortened(name),
+        }
+    }
+
+    pub(super) fn revision_mismatch(kind: &str, name: &str, expected: u64, actual: u64) -> Self {
+        Self::RevisionMismatch {
+            kind: kind.to_owned(),
+            name: shortened(name),
+            expected,
+            actual,
+        }
+    }
+
+    pub(super) fn invalid(field: impl Into<String>, why: impl Into<String>) -> Self {
+        Self::Invalid {
+            field: field.into(),
+            why: why.into(),
+        }
+    }
+}
+
+/// A name for a refusal. Refusals are stored with their requests, and a name that was not accepted can have any length.
+pub(super) fn shortened(name: &str) -> String {
+    const MAX_BYTES: usize = 256;
+    match name.char_indices().find(|(at, _)| *at >= MAX_BYTES) {
+        Some((end, _)) => format!("{}…", name.get(..end).unwrap_or_default()),
+        None => name.to_owned(),
+    }
+}
