@@ -7,8 +7,8 @@ use super::error::{AdminError, UnavailableReason};
 use super::handle::{Admin, NodeResult};
 use crate::audit::{self, AuditClass, AuditEvent, AuditFilter, parse_event};
 use crate::auth::AuthenticatorKey;
-use crate::cluster::{NodeRequest, NodeResponse};
-use crate::wire::pb::peer::v1::{AuditCheckpoints, AuditQuery};
+use crate::cluster::request;
+use crate::wire::pb::peer::v1::AuditQuery;
 use crate::wire::pb::v1::{AuditEvents, AuditVerification};
 
 const READ_TIMEOUT: Duration = Duration::from_secs(8);
@@ -62,13 +62,9 @@ impl Admin {
             filter: Some(filter.clone()),
             after: cursor.clone(),
         };
-        let read = |response| match response {
-            NodeResponse::AuditLines(lines, end) => Some((lines, end)),
-            _ => None,
-        };
         let mut found = AuditEvents::default();
         for NodeResult { node, result } in self
-            .ask_nodes(None, NodeRequest::ReadAudit(Box::new(query)), READ_TIMEOUT, read)
+            .ask_nodes(None, request::ReadAudit { query: query.into() }, READ_TIMEOUT)
             .await
         {
             match result {
@@ -95,17 +91,8 @@ impl Admin {
         };
         let recorded = self.audit_events_after(&filter, &mut BTreeMap::new()).await;
         let heads = recorded.events.into_iter().map(|event| event.detail).collect();
-        let read = |response| match response {
-            NodeResponse::AuditVerified(events, problems) => Some((events, problems)),
-            _ => None,
-        };
         let results = self
-            .ask_nodes(
-                None,
-                NodeRequest::VerifyAudit(AuditCheckpoints { heads }),
-                VERIFY_TIMEOUT,
-                read,
-            )
+            .ask_nodes(None, request::VerifyAudit { heads }, VERIFY_TIMEOUT)
             .await;
         let verification = |NodeResult { node, result }| {
             let result = recorded.silent_nodes.get(&node).cloned().map_or(result, Err);

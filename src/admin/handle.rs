@@ -16,7 +16,7 @@ use crate::admin::users::export::MAX_EXPORTS;
 use crate::admin::users::import::ImportJobs;
 use crate::audit::{self, AuditLog};
 use crate::auth::{AuthenticatorRecord, Clock, KeyRing as _, KeyScope, Secret, SharedKeys};
-use crate::cluster::{Cluster, NodeRequest, NodeResponse, ReadRequirement};
+use crate::cluster::{Cluster, ReadRequirement, TypedRequest};
 use crate::hash::{Algorithm, Hasher};
 pub use crate::store::WriteOptions;
 use crate::store::{Command, Outcome, Reply, Role, SecretHash, Store};
@@ -222,19 +222,15 @@ impl Admin {
         self.cluster.freshness().revision
     }
 
-    /// Sends a request to one node or to all. `read` extracts the result from the response.
-    pub(crate) async fn ask_nodes<T>(
+    /// Sends a request to one node or to all.
+    pub(crate) async fn ask_nodes<R: TypedRequest>(
         &self,
         node: Option<u64>,
-        request: NodeRequest,
+        request: R,
         timeout: Duration,
-        read: impl Fn(NodeResponse) -> Option<T>,
-    ) -> Vec<NodeResult<T>> {
+    ) -> Vec<NodeResult<R::Response>> {
         let responses = self.cluster.send_to(node, request, timeout).await;
-        let result = |(node, response): (u64, Result<NodeResponse, String>)| NodeResult {
-            node,
-            result: response.and_then(|response| read(response).ok_or_else(|| "the response has another type".into())),
-        };
+        let result = |(node, result)| NodeResult { node, result };
         responses.into_iter().map(result).collect()
     }
 }

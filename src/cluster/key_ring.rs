@@ -6,10 +6,10 @@ use std::time::Duration;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, MissedTickBehavior};
 
-use super::broadcast::{NodeRequest, NodeResponse};
 use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
 use super::key_rotation::is_over;
+use super::request::{PrepareRootKey, ReadRootKey};
 use crate::auth::ClusterKey;
 use crate::store::{ClusterKeys, OpenKeys, Reply, WrappedKeys, WriteOptions, command};
 
@@ -122,7 +122,10 @@ impl Cluster {
             .await
             .map_err(ClusterError::Refused)?;
         let root = external.clone().unwrap_or(auto_key);
-        let request = NodeRequest::PrepareRootKey(root.id(), external.is_none().then(|| root.clone()));
+        let request = PrepareRootKey {
+            id: root.id(),
+            key: external.is_none().then(|| root.clone()),
+        };
         let responses = self.broadcast(request, PREPARE_TIMEOUT).await;
         let errors: Vec<_> = responses
             .iter()
@@ -139,11 +142,7 @@ impl Cluster {
     }
 
     /// Succeeds if this node has the root key with this id, also after a restart.
-    pub(super) async fn prepare_root_key(
-        &self,
-        id: &str,
-        auto_key: Option<ClusterKey>,
-    ) -> Result<NodeResponse, String> {
+    pub(super) async fn prepare_root_key(&self, id: &str, auto_key: Option<ClusterKey>) -> Result<(), String> {
         let mut roots = self.inner.root_keys.lock().await;
         match (roots.load().await?, auto_key) {
             (Some(own), _) if own.id() == id => {}
@@ -155,7 +154,7 @@ impl Cluster {
                 roots.save(keys).await?;
             }
         }
-        Ok(NodeResponse::Done)
+        Ok(())
     }
 
     /// A key from `root.key`. Keys from other sources never leave the node.
@@ -222,8 +221,8 @@ impl Cluster {
             return Err(format!("its `secrets.root_key` is {}", own.id()));
         }
         drop(roots);
-        for (_, response) in self.broadcast(NodeRequest::ReadRootKey(id), FETCH_TIMEOUT).await {
-            if let Ok(NodeResponse::RootKey(key)) = response {
+        for (_, response) in self.broadcast(ReadRootKey { id }, FETCH_TIMEOUT).await {
+            if let Ok(key) = response {
                 let mut roots = self.inner.root_keys.lock().await;
                 let keys = [&[key], &roots.stored[..]].concat();
                 return roots.save(keys).await;

@@ -7,10 +7,10 @@ use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::broadcast::NodeRequest;
 use super::caller::{Callee, check_sender};
 use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
+use super::request::NodeRequest;
 use crate::net::NodeKey;
 use crate::raft::{Member, decode, encode};
 use crate::wire::pb::peer::v1 as pb;
@@ -93,7 +93,7 @@ impl Peer for Cluster {
         let result = AbortOnDropHandle::new(self.inner.api_runtime.spawn(execute)).await;
         let result = result.map_err(|panic| Status::unavailable(panic.to_string()))?;
         let response = match result {
-            Ok(response) => pb::node_response::Response::Result(encode(&response)?),
+            Ok(response) => pb::node_response::Response::Result(response.0),
             Err(why) => pb::node_response::Response::Error(why),
         };
         Ok(Response::new(pb::NodeResponse {

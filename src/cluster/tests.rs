@@ -279,9 +279,9 @@ async fn a_broadcast_returns_the_response_of_each_member() {
         chain: "global".to_owned(),
         id: "jwt".to_owned(),
     };
-    let request = NodeRequest::PurgeCache(key);
+    let request = super::request::PurgeCache { key };
     let responses = nodes[0].cluster.broadcast(request.clone(), PATIENCE).await;
-    let expected = Err(format!("{request:?}"));
+    let expected = Err(format!("{:?}", NodeRequest::from(request)));
     assert_eq!(responses, [1, 2, 3].map(|id| (id, expected.clone())));
 }
 

@@ -12,7 +12,7 @@ use super::grants::Grants;
 use super::removals::Removals;
 use crate::auth::{AuthenticatorKey, CachePages, Clock};
 use crate::backends::CredentialCache;
-use crate::cluster::{CacheCursor, Cluster, NodeRequest, NodeResponse};
+use crate::cluster::{CacheCursor, Cluster, request};
 
 /// How often a node asks the others for new entries, and how long it waits for a page.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -108,9 +108,9 @@ impl LoginCaches {
         let started = Instant::now();
         while started.elapsed() < ROUND_TIMEOUT {
             let mut responses = cluster
-                .send_to(Some(node), NodeRequest::ReadCaches(*cursor), INTERVAL)
+                .send_to(Some(node), request::ReadCaches { cursor: *cursor }, INTERVAL)
                 .await;
-            let Some((_, Ok(NodeResponse::Caches(pages)))) = responses.pop() else {
+            let Some((_, Ok(pages))) = responses.pop() else {
                 return;
             };
             let mut has_more = pages.grants.has_more;

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use crate::admin::{ImportJobs, RehashQueue};
 use crate::audit::AuditLog;
-use crate::auth::{AuthenticatorReport, BoxFuture, Clock, LoginActivity};
+use crate::auth::{AuthenticatorKey, AuthenticatorReport, BoxFuture, Clock, LoginActivity};
 use crate::backends::Reconciler;
-use crate::cluster::{Hashing, ImportReport, NodeRequest, NodeResponse, NodeServices};
+use crate::cluster::{Hashing, ImportReport, NodeRequest, NodeResponse, NodeServices, TypedRequest as _};
 use crate::hash::Hasher;
 use crate::login::{LoginCaches, LoginLog, test_login};
 use crate::store::Store;
@@ -32,51 +32,53 @@ pub(super) struct LocalNode {
 
 impl LocalNode {
     async fn execute(&self, request: NodeRequest) -> Result<NodeResponse, String> {
-        let (is_open, key) = match &request {
-            NodeRequest::ResetMetrics(key) => (self.reconciler.reset_metrics(key), key),
-            NodeRequest::PurgeCache(key) => {
-                let is_open = self.reconciler.purge(key);
-                self.caches.revoke(key);
-                (is_open, key)
+        match request {
+            NodeRequest::ResetMetrics(request) => {
+                require_open(self.reconciler.reset_metrics(&request.key), &request.key)?;
+                request.respond(())
             }
-            NodeRequest::TestAuthenticator(record) => {
+            NodeRequest::PurgeCache(request) => {
+                let is_open = self.reconciler.purge(&request.key);
+                self.caches.revoke(&request.key);
+                require_open(is_open, &request.key)?;
+                request.respond(())
+            }
+            NodeRequest::TestAuthenticator(request) => {
                 let start = self.clock.instant();
-                let health = self.reconciler.test_backend(record, TEST_TIMEOUT).await;
-                let took = self.clock.instant().since(start);
-                return Ok(NodeResponse::AuthenticatorTested { health, took });
+                let health = self.reconciler.test_backend(&request.record, TEST_TIMEOUT).await;
+                request.respond((health, self.clock.instant().since(start)))
             }
-            NodeRequest::TestLogin(test) => {
+            NodeRequest::TestLogin(request) => {
                 let no_authenticator = self.store.settings().no_authenticator;
-                let result = test_login(&self.reconciler, test, no_authenticator, TEST_TIMEOUT).await?;
-                return Ok(NodeResponse::LoginTested(Box::new(result)));
+                let result = test_login(&self.reconciler, &request.login, no_authenticator, TEST_TIMEOUT).await?;
+                request.respond(result)
             }
-            NodeRequest::ReadCaches(cursor) => return Ok(NodeResponse::Caches(self.caches.pages(*cursor))),
-            NodeRequest::RotateIdentity | NodeRequest::PrepareRootKey(..) | NodeRequest::ReadRootKey(_) => {
-                return Err("only the cluster handles keys".to_owned());
+            NodeRequest::ReadCaches(request) => request.respond(self.caches.pages(request.cursor)),
+            NodeRequest::RotateIdentity(_) | NodeRequest::PrepareRootKey(_) | NodeRequest::ReadRootKey(_) => {
+                Err("only the cluster handles keys".to_owned())
             }
-            NodeRequest::ReadAudit(query) => {
-                let (audit, query) = (self.audit.clone(), query.clone());
-                return read_files(move || audit.read(*query))
-                    .await
-                    .map(|(lines, end)| NodeResponse::AuditLines(lines, end));
+            NodeRequest::ReadAudit(request) => {
+                let (audit, query) = (self.audit.clone(), request.query.clone());
+                request.respond(read_files(move || audit.read(*query)).await?)
             }
-            NodeRequest::VerifyAudit(checkpoints) => {
-                let (audit, heads) = (self.audit.clone(), checkpoints.heads.clone());
-                return read_files(move || audit.verify(&heads))
-                    .await
-                    .map(|(events, problems)| NodeResponse::AuditVerified(events, problems));
+            NodeRequest::VerifyAudit(request) => {
+                let (audit, heads) = (self.audit.clone(), request.heads.clone());
+                request.respond(read_files(move || audit.verify(&heads)).await?)
             }
-            NodeRequest::StopImport(id) => {
-                self.imports.stop(id);
-                return Ok(NodeResponse::Done);
+            NodeRequest::StopImport(request) => {
+                self.imports.stop(&request.id);
+                request.respond(())
             }
-            NodeRequest::ImportBadRows(id) => return Ok(NodeResponse::ImportBadRows(self.imports.bad_rows(id))),
-        };
-        if is_open {
-            Ok(NodeResponse::Done)
-        } else {
-            Err(format!("this node has not opened the authenticator `{}` yet", key.id))
+            NodeRequest::ImportBadRows(request) => request.respond(self.imports.bad_rows(&request.id)),
         }
+    }
+}
+
+fn require_open(is_open: bool, key: &AuthenticatorKey) -> Result<(), String> {
+    if is_open {
+        Ok(())
+    } else {
+        Err(format!("this node has not opened the authenticator `{}` yet", key.id))
     }
 }
 

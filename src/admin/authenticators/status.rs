@@ -8,7 +8,7 @@ use crate::admin::authenticators::list::AuthenticatorView;
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, NodeResult};
 use crate::auth::{AuthenticatorKey, BackendUsage, Health, MetricsSnapshot, ProviderStatus, Reason, Timestamp};
-use crate::cluster::{NodeRequest, NodeResponse, NodeStatus};
+use crate::cluster::{NodeStatus, request};
 use crate::store::Role;
 
 const RESET_TIMEOUT: Duration = Duration::from_secs(1);
@@ -82,26 +82,23 @@ impl Admin {
     pub async fn reset_metrics(&self, key: AuthenticatorKey) -> Result<Vec<NodeResult<()>>, AdminError> {
         audit_object(&key, "");
         self.authenticator_record(&key)?;
-        let request = NodeRequest::ResetMetrics(key);
-        Ok(self.ask_nodes(None, request, RESET_TIMEOUT, |_| Some(())).await)
+        let request = request::ResetMetrics { key };
+        Ok(self.ask_nodes(None, request, RESET_TIMEOUT).await)
     }
 
     /// Empties the cache of an authenticator on all nodes.
     pub async fn purge_cache(&self, key: AuthenticatorKey) -> Result<Vec<NodeResult<()>>, AdminError> {
         audit_object(&key, "");
         self.authenticator_record(&key)?;
-        let request = NodeRequest::PurgeCache(key);
-        Ok(self.ask_nodes(None, request, RESET_TIMEOUT, |_| Some(())).await)
+        let request = request::PurgeCache { key };
+        Ok(self.ask_nodes(None, request, RESET_TIMEOUT).await)
     }
 
     /// Tests the settings on all nodes without storing them.
     pub async fn test_authenticator(&self, by: &str, draft: AuthenticatorDraft) -> Result<Vec<NodeTest>, AdminError> {
-        let request = NodeRequest::TestAuthenticator(Box::new(self.record_to_test(by, draft)?));
-        let read = |response| match response {
-            NodeResponse::AuthenticatorTested { health, took } => Some((health, took)),
-            _ => None,
-        };
-        Ok(self.ask_nodes(None, request, TEST_TIMEOUT, read).await)
+        let record = Box::new(self.record_to_test(by, draft)?);
+        let request = request::TestAuthenticator { record };
+        Ok(self.ask_nodes(None, request, TEST_TIMEOUT).await)
     }
 }
 

@@ -8,7 +8,7 @@ use crate::admin::handle::{Admin, MAX_LOGIN_TESTS, NodeResult};
 use crate::admin::operators::rate_limit::LimitKey;
 use crate::audit::AuditClass;
 use crate::auth::{LoginTest, LoginTestResult, without_token};
-use crate::cluster::{NodeRequest, NodeResponse};
+use crate::cluster::request;
 use crate::fields::Violation;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -44,12 +44,8 @@ impl Admin {
             unknown: false,
         })?;
         login.draft = draft.map(|draft| self.record_to_test(operator, draft)).transpose()?;
-        let request = NodeRequest::TestLogin(Box::new(login));
-        let read = |response| match response {
-            NodeResponse::LoginTested(result) => Some(*result),
-            _ => None,
-        };
-        Ok(self.ask_nodes(node, request, TIMEOUT, read).await)
+        let request = request::TestLogin { login: Box::new(login) };
+        Ok(self.ask_nodes(node, request, TIMEOUT).await)
     }
 }
 

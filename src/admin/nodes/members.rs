@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, Caller, WriteOptions};
 
-use crate::cluster::{NodeRequest, NodeStatus, TokenAuthor};
+use crate::cluster::{NodeStatus, TokenAuthor, request};
 
 use crate::store::{NEWEST_VERSION, command};
 use crate::wire::pb::v1::{JoinToken, MembershipResponse};
@@ -92,7 +92,7 @@ impl Admin {
         let id = self.node_status(id)?.0.id;
         let responses = self
             .cluster
-            .send_to(Some(id), NodeRequest::RotateIdentity, Duration::from_secs(30))
+            .send_to(Some(id), request::RotateIdentity {}, Duration::from_secs(30))
             .await;
         match responses.into_iter().find_map(|(_, response)| response.err()) {
             Some(why) => Err(AdminError::Precondition(format!(

@@ -12,7 +12,7 @@ use super::options::ImportOptions;
 use super::run::ImportPermit;
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
-use crate::cluster::{ImportReport, ImportState, NodeRequest, NodeResponse};
+use crate::cluster::{ImportReport, ImportState, TypedRequest, request};
 use crate::wire::pb::v1::ImportUsersProgress;
 
 /// Imports that may run at once on a node.
@@ -198,28 +198,23 @@ impl Admin {
 
     /// The bad rows of an import as CSV, without a header: line, user, column, reason.
     pub async fn import_bad_rows(&self, import: &NodeImport) -> Result<Vec<u8>, AdminError> {
-        let request = NodeRequest::ImportBadRows(import.report.id.clone());
-        let read = |response| match response {
-            NodeResponse::ImportBadRows(rows) => Some(rows),
-            _ => None,
-        };
-        self.ask_importing_node(import, request, read).await
+        let id = import.report.id.clone();
+        self.ask_importing_node(import, request::ImportBadRows { id }).await
     }
 
     /// Stops an import. Batches that are being written may still be stored, without being counted.
     pub async fn stop_import(&self, import: &NodeImport) -> Result<(), AdminError> {
-        let request = NodeRequest::StopImport(import.report.id.clone());
-        self.ask_importing_node(import, request, |_| Some(())).await
+        let id = import.report.id.clone();
+        self.ask_importing_node(import, request::StopImport { id }).await
     }
 
-    async fn ask_importing_node<T>(
+    async fn ask_importing_node<R: TypedRequest>(
         &self,
         import: &NodeImport,
-        request: NodeRequest,
-        read: impl Fn(NodeResponse) -> Option<T>,
-    ) -> Result<T, AdminError> {
+        request: R,
+    ) -> Result<R::Response, AdminError> {
         let node = import.node;
-        let mut results = self.ask_nodes(Some(node), request, NODE_TIMEOUT, read).await;
+        let mut results = self.ask_nodes(Some(node), request, NODE_TIMEOUT).await;
         let result = results.pop().map(|result| result.result);
         let result = result.ok_or_else(|| AdminError::not_found("node", &node.to_string()))?;
         result

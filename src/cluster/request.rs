@@ -1,0 +1,247 @@
+//! The requests that each node executes for itself, with their responses and their encoding.
+
+use std::io;
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::auth::{AuthenticatorKey, AuthenticatorRecord, CachePages, ClusterKey, Health, LoginTest, LoginTestResult};
+use crate::raft::{decode, encode};
+use crate::wire::pb::peer::v1::node_request::Request;
+use crate::wire::pb::peer::v1::{AuditCheckpoints, AuditQuery, Authenticator, CacheCursor};
+
+/// Ties a request to the type of its response, for the caller and for the node that executes it.
+pub trait TypedRequest: Into<NodeRequest> {
+    type Response: Serialize + DeserializeOwned;
+
+    /// Identifies the type of the response between nodes. It never changes.
+    const TAG: u32;
+
+    fn respond(&self, response: Self::Response) -> Result<NodeResponse, String> {
+        let encoded = encode(&(Self::TAG, response));
+        encoded.map(NodeResponse).map_err(|error| error.to_string())
+    }
+}
+
+/// An encoded response. Has no `Debug`, because it can contain a key.
+pub struct NodeResponse(pub(super) Bytes);
+
+impl NodeResponse {
+    pub(super) fn read<R: TypedRequest>(&self) -> Result<R::Response, String> {
+        let invalid = |error: io::Error| error.to_string();
+        if decode::<u32>(&self.0).map_err(invalid)? != R::TAG {
+            return Err("the response has another type".to_owned());
+        }
+        let (_tag, response): (u32, R::Response) = decode(&self.0).map_err(invalid)?;
+        Ok(response)
+    }
+}
+
+/// Declares a type for each `Name { fields } -> Response as TAG`, and [`NodeRequest`] with a variant for each.
+macro_rules! requests {
+    ($($(#[$doc:meta])* $name:ident { $($field:ident: $kind:ty),* } -> $response:ty as $tag:literal;)*) => {
+        /// A request that each node executes for itself.
+        #[derive(Clone, Debug, PartialEq)]
+        pub enum NodeRequest {
+            $($name($name),)*
+        }
+
+        $(
+            $(#[$doc])*
+            #[derive(Clone, Debug, PartialEq)]
+            pub struct $name {
+                $(pub $field: $kind,)*
+            }
+
+            impl TypedRequest for $name {
+                type Response = $response;
+                const TAG: u32 = $tag;
+            }
+
+            impl From<$name> for NodeRequest {
+                fn from(request: $name) -> Self {
+                    Self::$name(request)
+                }
+            }
+        )*
+    };
+}
+
+requests! {
+    ResetMetrics { key: AuthenticatorKey } -> () as 0;
+    PurgeCache { key: AuthenticatorKey } -> () as 0;
+    /// Connects to the backend of an authenticator that need not be stored. Returns its state, and how long the test took.
+    TestAuthenticator { record: Box<AuthenticatorRecord> } -> (Health, Duration) as 1;
+    /// Decides a login without counting or logging it.
+    TestLogin { login: Box<LoginTest> } -> LoginTestResult as 2;
+    StopImport { id: String } -> () as 0;
+    /// Asks for the bad rows of an import, as CSV.
+    ImportBadRows { id: String } -> Vec<u8> as 3;
+    /// Asks for verified passwords and for rules from logins.
+    ReadCaches { cursor: CacheCursor } -> CachePages as 4;
+    /// Replaces the key with which the node identifies itself.
+    RotateIdentity {} -> () as 0;
+    /// Checks that the node has the root key with this id. For `auto`, it gets the key.
+    PrepareRootKey { id: String, key: Option<ClusterKey> } -> () as 0;
+    /// Asks for the `auto` root key with this id.
+    ReadRootKey { id: String } -> ClusterKey as 5;
+    /// Returns lines of the audit files, and the sequence number up to which the files were read.
+    ReadAudit { query: Box<AuditQuery> } -> (Vec<String>, u64) as 6;
+    /// Returns the number of events, and what is wrong with them.
+    VerifyAudit { heads: Vec<String> } -> (u64, Vec<String>) as 7;
+}
+
+impl NodeRequest {
+    /// Whether it shows audit events or imported rows to an operator, or tests passwords and secrets.
+    pub(super) fn reveals_data(&self) -> bool {
+        matches!(
+            self,
+            Self::TestAuthenticator(_)
+                | Self::TestLogin(_)
+                | Self::ImportBadRows(_)
+                | Self::ReadAudit(_)
+                | Self::VerifyAudit(_)
+        )
+    }
+
+    pub(super) fn encode(self) -> io::Result<Request> {
+        let authenticator = |AuthenticatorKey { chain, id }| Authenticator { chain, id };
+        Ok(match self {
+            Self::ResetMetrics(request) => Request::ResetMetrics(authenticator(request.key)),
+            Self::PurgeCache(request) => Request::PurgeCache(authenticator(request.key)),
+            Self::TestAuthenticator(request) => Request::TestAuthenticator(encode(&request.record)?),
+            Self::TestLogin(request) => Request::TestLogin(encode(&request.login)?),
+            Self::StopImport(request) => Request::StopImport(request.id),
+            Self::ImportBadRows(request) => Request::ImportBadRows(request.id),
+            Self::ReadCaches(request) => Request::ReadCaches(request.cursor),
+            Self::RotateIdentity(_) => Request::RotateIdentity(true),
+            Self::PrepareRootKey(request) => Request::PrepareRootKey(encode(&(request.id, request.key))?),
+            Self::ReadRootKey(request) => Request::ReadRootKey(request.id),
+            Self::ReadAudit(request) => Request::ReadAudit(*request.query),
+            Self::VerifyAudit(request) => Request::VerifyAudit(AuditCheckpoints { heads: request.heads }),
+        })
+    }
+
+    pub(super) fn decode(request: Request) -> io::Result<Self> {
+        let key = |Authenticator { chain, id }| AuthenticatorKey { chain, id };
+        Ok(match request {
+            Request::ResetMetrics(sent) => ResetMetrics { key: key(sent) }.into(),
+            Request::PurgeCache(sent) => PurgeCache { key: key(sent) }.into(),
+            Request::TestAuthenticator(sent) => decode(&sent).map(|record| TestAuthenticator { record })?.into(),
+            Request::TestLogin(sent) => decode(&sent).map(|login| TestLogin { login })?.into(),
+            Request::StopImport(id) => StopImport { id }.into(),
+            Request::ImportBadRows(id) => ImportBadRows { id }.into(),
+            Request::ReadCaches(cursor) => ReadCaches { cursor }.into(),
+            Request::RotateIdentity(_) => RotateIdentity {}.into(),
+            Request::PrepareRootKey(sent) => decode(&sent).map(|(id, key)| PrepareRootKey { id, key })?.into(),
+            Request::ReadRootKey(id) => ReadRootKey { id }.into(),
+            Request::ReadAudit(query) => ReadAudit { query: query.into() }.into(),
+            Request::VerifyAudit(AuditCheckpoints { heads }) => VerifyAudit { heads }.into(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fmt::Debug;
+
+    use serde_json::json;
+
+    use super::*;
+    use crate::auth::{Reason, Timestamp};
+
+    /// The responses as release 0.1.0 declares them.
+    #[derive(Serialize)]
+    enum ReleasedResponse {
+        Done,
+        AuthenticatorTested { health: Health, took: Duration },
+        LoginTested(Box<LoginTestResult>),
+        ImportBadRows(Vec<u8>),
+        Caches(CachePages),
+        RootKey(ClusterKey),
+        AuditLines(Vec<String>, u64),
+        AuditVerified(u64, Vec<String>),
+    }
+
+    /// `released`: the same response in release 0.1.0.
+    fn check<R>(request: R, response: R::Response, released: impl FnOnce(R::Response) -> ReleasedResponse)
+    where
+        R: TypedRequest<Response: Clone + Debug + PartialEq>,
+    {
+        let sent = request.respond(response.clone()).unwrap();
+        assert_eq!(sent.read::<R>().unwrap(), response);
+        assert_eq!(sent.0, encode(&released(response)).unwrap());
+        let request: NodeRequest = request.into();
+        assert_eq!(NodeRequest::decode(request.clone().encode().unwrap()).unwrap(), request);
+    }
+
+    #[test]
+    fn requests_survive_encoding_and_responses_keep_the_bytes_of_the_first_release() {
+        use ReleasedResponse as Old;
+        let (id, root, lines) = (|| "a".to_owned(), ClusterKey::new([7; 32]), vec!["line".to_owned()]);
+        let key = || AuthenticatorKey {
+            chain: "global".to_owned(),
+            id: id(),
+        };
+        check(ResetMetrics { key: key() }, (), |()| Old::Done);
+        check(PurgeCache { key: key() }, (), |()| Old::Done);
+        check(StopImport { id: id() }, (), |()| Old::Done);
+        check(RotateIdentity {}, (), |()| Old::Done);
+        check(
+            PrepareRootKey {
+                id: id(),
+                key: Some(root.clone()),
+            },
+            (),
+            |()| Old::Done,
+        );
+        check(ReadRootKey { id: id() }, root, Old::RootKey);
+        check(ImportBadRows { id: id() }, vec![1, 200], Old::ImportBadRows);
+        let (query, heads) = (Box::default(), lines.clone());
+        check(ReadAudit { query }, (lines.clone(), 300), |(lines, end)| {
+            Old::AuditLines(lines, end)
+        });
+        check(VerifyAudit { heads }, (300, lines), |(events, problems)| {
+            Old::AuditVerified(events, problems)
+        });
+
+        let record = json!({
+            "key": key(), "mechanism": "jwt", "backend": "", "enabled": true, "settings": "{}", "precondition": "",
+            "on_failure": "Next", "timeout": Duration::ZERO, "revision": 1, "updated_at": 2, "updated_by": "ann",
+        });
+        let (record, took) = (serde_json::from_value(record).unwrap(), Duration::from_millis(1500));
+        check(
+            TestAuthenticator { record },
+            (Health::connected(Timestamp(5)), took),
+            |(health, took)| Old::AuthenticatorTested { health, took },
+        );
+
+        let login = Box::new(LoginTest {
+            username: "ann".to_owned(),
+            ..LoginTest::default()
+        });
+        let result = LoginTestResult {
+            outcome: Err(Reason::Locked),
+            authenticator: id(),
+            steps: Vec::new(),
+            took,
+            remark: String::new(),
+        };
+        check(TestLogin { login }, result, |result| Old::LoginTested(result.into()));
+
+        let pages = json!({"run": 9, "grants": {"entries": [], "next": 300, "has_more": true}, "passwords": null});
+        let (cursor, pages) = (CacheCursor::default(), serde_json::from_value(pages).unwrap());
+        check(ReadCaches { cursor }, pages, Old::Caches);
+    }
+
+    #[test]
+    fn a_response_of_another_type_is_an_error() {
+        let rows = ImportBadRows { id: String::new() }.respond(Vec::new()).unwrap();
+        assert_eq!(
+            rows.read::<StopImport>(),
+            Err("the response has another type".to_owned())
+        );
+    }
+}
