@@ -5,6 +5,8 @@
 
 pub mod text; // encodings, secrets, PEM, JSON and dates as people save them
 
+pub mod tasks; // supervision of background tasks
+
 pub mod fields; // durations and suggestions for misspelt names
 
 pub mod auth; // the domain: credentials, decisions, the chain, user records; no I/O

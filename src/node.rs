@@ -1,5 +1,6 @@
 //! Starts the parts of a node, runs them, and stops them in order.
 
+mod background;
 pub mod control;
 mod format;
 mod listeners;
@@ -25,7 +26,7 @@ use self::listeners::{Listeners, scheme};
 use self::local_node::LocalNode;
 use self::storage::Storage;
 use crate::adapters::{Adapters, NatsCallout};
-use crate::admin::{Admin, Bootstrapper, FirstAdmin, ImportJobs, rehash_queue};
+use crate::admin::{Admin, FirstAdmin, ImportJobs, rehash_queue};
 use crate::api::{self, PublicParts};
 use crate::audit::AuditLog;
 use crate::auth::{Clock, SystemClock};
@@ -39,6 +40,7 @@ use crate::login::{LoginCaches, LoginLog, LoginService};
 use crate::net::{Connections, PeerTls, Port};
 use crate::raft;
 use crate::store::Store;
+use crate::tasks::{self, supervise};
 use crate::telemetry::{self, Traces};
 use crate::wire::Peers;
 use crate::wire::pb::peer::v1::Caller;
@@ -105,7 +107,8 @@ fn run_until_signal(settings: &Settings) -> Result<Option<u64>, NodeError> {
         let mut signals = signals.map_err(start_error("cannot handle signals"))?;
         let _survives_sighup = crate::net::ReloadTimer::start();
         let mut node = Node::start(settings, storage).await?;
-        node.background.spawn(control::keep_notifying(node.cluster.clone()));
+        let notifier = supervise("systemd", node.cluster.clone(), control::keep_notifying);
+        node.background.spawn(notifier);
         let mut new_id = node.run(&mut signals).await?;
         if new_id.is_none() {
             control::notify(&[sd_notify::NotifyState::Stopping]);
@@ -197,9 +200,6 @@ impl Node {
             secrets_dir: settings.backends.secrets_dir(&settings.node.data_dir),
         };
         let reconciler = Arc::new(Reconciler::new(shared, context));
-        let mut background = JoinSet::new();
-        background.spawn(reconciler.clone().run(store.watch_authenticators()));
-        background.spawn(reconciler.clone().reopen_periodically());
 
         let imports = Arc::<ImportJobs>::default();
         let addresses = NodeAddresses {
@@ -232,9 +232,6 @@ impl Node {
             clock.clone(),
             services,
         );
-        background.spawn(caches.clone().keep_copying(cluster.clone()));
-        let (ready, changes) = (cluster.watch_ready(), store.watch_authenticators());
-        background.spawn(reconciler.clone().remove_old_files(ready, changes));
         let shutdown = CancellationToken::new();
         let login = Arc::new(LoginService {
             cluster: cluster.clone(),
@@ -248,9 +245,10 @@ impl Node {
             log,
             traces: traces.clone(),
         });
+        let mut nats = None;
         if !settings.adapters.nats.servers.is_empty() {
             let callout = NatsCallout::connect(&settings.adapters, login.clone()).await;
-            background.spawn(callout.map_err(start_error("cannot use `adapters.nats`"))?.run());
+            nats = Some(callout.map_err(start_error("cannot use `adapters.nats`"))?);
         }
         let sources = telemetry::Sources {
             cluster: cluster.clone(),
@@ -282,21 +280,7 @@ impl Node {
         let has_adapters = !settings.adapters.listen.is_empty() || !settings.adapters.nats.servers.is_empty();
         let admin =
             admin.with_adapter_timeout(has_adapters.then(|| Duration::from_millis(settings.adapters.timeout_ms)));
-        background.spawn(admin.clone().found_cluster());
-        background.spawn(control::serve(
-            settings.node.data_dir.clone(),
-            admin.clone(),
-            cluster.clone(),
-        ));
-        background.spawn(audit.clone().keep_writing());
-        background.spawn(admin.clone().audit_other_nodes());
-        background.spawn(admin.clone().keep_recording_key_use());
-        background.spawn(admin.clone().keep_collecting_denials());
-        background.spawn(cluster.clone().maintain_membership());
-        background.spawn(upgrader.run(admin.clone()));
-        let bootstrap_dir = settings.admin.bootstrap_dir(&settings.node.data_dir);
-        let bootstrapper = Bootstrapper::new(admin.clone(), bootstrap_dir);
-        background.spawn(bootstrapper.run(store.watch_authenticators()));
+        let background = background::start(settings, &admin, &login, &audit, upgrader, nats);
         let mut node = Self {
             audit,
             cluster,
@@ -388,6 +372,7 @@ impl Node {
             () = signals.receive() => Ok(None),
             JoinOutcome::NeedsId(id) = self.cluster.join() => Ok(Some(id)),
             error = self.raft.failed() => Err(NodeError::Failed(format!("Raft failed: {error}"))),
+            name = tasks::vital_failure() => Err(NodeError::Failed(format!("the task `{name}` panicked"))),
             ended = self.servers.join_next() => Err(NodeError::Failed(match ended {
                 Some(Ok(Err(error))) => error,
                 Some(Err(error)) => format!("a server failed: {error}"),

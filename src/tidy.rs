@@ -5,9 +5,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Which other modules a module may use. Lower modules come first. Every module may use `text`.
+/// Which other modules a module may use. Lower modules come first. Every module may use `text` and `tasks`.
 const MODULES: &[(&str, &str)] = &[
     ("text", ""),
+    ("tasks", ""),
     ("fields", ""),
     ("auth", ""),
     ("disk", ""),
@@ -156,7 +157,7 @@ fn check(path: &str, text: &str) -> Vec<String> {
         }
         for used in line.split(|c: char| !c.is_alphanumeric() && c != '_' && c != ':') {
             let is_allowed = match used.trim_start_matches("::").split("::").collect::<Vec<_>>()[..] {
-                ["crate" | "portcullis", "text", ..] => true,
+                ["crate" | "portcullis", "text" | "tasks", ..] => true,
                 ["crate" | "portcullis", used, ..] => used == module || words(MODULES, module).contains(&used),
                 [used, _, ..] => !CRATES.iter().any(|(name, _)| *name == used) || words(CRATES, used).contains(&module),
                 _ => true,

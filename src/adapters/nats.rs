@@ -87,13 +87,11 @@ impl NatsCallout {
     }
 
     /// Subscribes only while this node can decide, so that NATS asks the other nodes otherwise.
-    pub async fn run(self) {
+    pub async fn run(self: Arc<Self>) -> Result<(), String> {
         loop {
             self.until_able(true).await;
-            let requests = match self.client.queue_subscribe(SUBJECT, QUEUE_GROUP.into()).await {
-                Ok(requests) => requests,
-                Err(error) => return tracing::error!(%error, "nats subscription failed"),
-            };
+            let requests = self.client.queue_subscribe(SUBJECT, QUEUE_GROUP.into()).await;
+            let requests = requests.map_err(|error| format!("subscription failed: {error}"))?;
             let requests = requests.take_until(self.until_able(false));
             requests
                 .for_each_concurrent(MAX_CONCURRENT, |request| self.respond(request))

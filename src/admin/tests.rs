@@ -26,6 +26,7 @@ use crate::wire::pb::peer::v1::Caller;
 
 mod accounts;
 mod keys;
+mod tasks;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 const BEGIN: u64 = 1_700_000_000_000;

@@ -25,6 +25,7 @@ use crate::login::LoginService;
 use crate::net::{
     ConnectionLimits, ConnectionTrust, Connections, NodeKey, Port, PortLimits, PortTls, TlsError, limit_request_body,
 };
+use crate::tasks::supervise;
 use crate::wire::pb::DESCRIPTORS;
 use crate::wire::pb::peer::v1::peer_server::PeerServer;
 use crate::wire::pb::v1::audit_server::{self, AuditServer};
@@ -119,7 +120,10 @@ pub(crate) fn public_server(
     Ok(Box::pin(async move {
         // The reporter starts with SERVING, so this must come before the first call.
         set_health(&health, false).await;
-        tokio::spawn(follow_readiness(health, cluster.watch_ready(), shutdown));
+        let state = (health, cluster.watch_ready(), shutdown);
+        tokio::spawn(supervise("grpc-health", state, |(health, ready, shutdown)| {
+            follow_readiness(health, ready, shutdown)
+        }));
         serving.await
     }))
 }

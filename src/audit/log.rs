@@ -7,11 +7,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tokio::task::spawn_blocking;
 
 use super::files::AuditFiles;
 use super::{AuditEvent, FAILED, OK};
 use crate::auth::{Clock, ClusterKey, Instant};
+use crate::tasks::run_blocking;
 use crate::wire::pb::peer::v1::{AuditQuery, AuditStatus};
 use crate::wire::pb::timestamp;
 
@@ -167,8 +167,7 @@ impl AuditLog {
         loop {
             ticks.tick().await;
             let log = Arc::clone(&self);
-            // After a panic, the next attempt follows.
-            let _flushed = spawn_blocking(move || log.flush(SUM_INTERVAL)).await;
+            run_blocking(move || log.flush(SUM_INTERVAL)).await;
         }
     }
 

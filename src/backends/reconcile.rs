@@ -16,6 +16,7 @@ use crate::auth::{
     AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, AuthenticatorReport, Chain, Clock, Health, Link,
     LiveChains, LoginMetrics, OnFailure, Provider, ProviderError, ProviderStatus,
 };
+use crate::tasks::run_blocking;
 
 const HEALTH_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How often changes of named secrets are noticed.
@@ -126,12 +127,12 @@ impl Reconciler {
                 .map(|record| record.key)
                 .collect();
             let folder = self.context.cache_dir.clone();
-            let removed = spawn_blocking(move || {
+            let removed = run_blocking(move || {
                 // A running instance could write its file again.
                 drop(before);
                 jwt::remove_unused_files(&folder, &keys)
             });
-            if let Ok(Err(error)) = removed.await {
+            if let Err(error) = removed.await {
                 tracing::warn!(%error, "cannot remove files of deleted authenticators");
             }
             if changes.changed().await.is_err() {
@@ -147,8 +148,7 @@ impl Reconciler {
         loop {
             ticks.tick().await;
             let this = Arc::clone(&self);
-            // After a panic, the next check follows.
-            let _checked = spawn_blocking(move || this.reopen()).await;
+            run_blocking(move || this.reopen()).await;
         }
     }
 

@@ -23,6 +23,7 @@ use crate::auth::{Clock, Instant};
 use crate::net::PeerTls;
 use crate::raft::{self, Member, SnapshotTaken, decode};
 use crate::store::Store;
+use crate::tasks::supervise;
 use crate::wire::Peers;
 use crate::wire::pb::v1::NodeRole;
 
@@ -141,14 +142,19 @@ impl Cluster {
                     .peer_node(id),
             )
         });
-        tokio::spawn(reads::serve_read_index(Arc::downgrade(&inner), queue));
-        tokio::spawn(reads::keep_confirming(Arc::downgrade(&inner)));
-        tokio::spawn(key_rotation::keep_rotating(Arc::downgrade(&inner)));
-        tokio::spawn(reports::keep_reporting(Arc::downgrade(&inner)));
-        tokio::spawn(readiness::keep_checking(Arc::downgrade(&inner)));
-        tokio::spawn(membership::keep_completing(Arc::downgrade(&inner)));
-        tokio::spawn(initial_nodes::keep_probing(Arc::downgrade(&inner)));
-        tokio::spawn(key_ring::keep_checking_sources(Arc::downgrade(&inner)));
+        let weak = || Arc::downgrade(&inner);
+        let state = (weak(), Arc::new(tokio::sync::Mutex::new(queue)));
+        tokio::spawn(supervise("read-index", state, |(inner, queue)| async move {
+            let mut queue = queue.lock().await;
+            reads::serve_read_index(inner, &mut queue).await;
+        }));
+        tokio::spawn(supervise("freshness", weak(), reads::keep_confirming));
+        tokio::spawn(supervise("key-rotation", weak(), key_rotation::keep_rotating));
+        tokio::spawn(supervise("reports", weak(), reports::keep_reporting));
+        tokio::spawn(supervise("readiness", weak(), readiness::keep_checking));
+        tokio::spawn(supervise("membership", weak(), membership::keep_completing));
+        tokio::spawn(supervise("initial-nodes", weak(), initial_nodes::keep_probing));
+        tokio::spawn(supervise("root-key", weak(), key_ring::keep_checking_sources));
         Self { inner }
     }
 

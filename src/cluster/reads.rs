@@ -186,7 +186,7 @@ fn check_staleness(staleness: Option<Duration>, limit: Duration) -> Result<(), R
 }
 
 /// Asks the leader for the callers that wait at that moment. An index is of no use to a read that began after it was requested.
-pub(super) async fn serve_read_index(inner: Weak<Inner>, mut queue: mpsc::Receiver<WaitingRead>) {
+pub(super) async fn serve_read_index(inner: Weak<Inner>, queue: &mut mpsc::Receiver<WaitingRead>) {
     let mut waiting = Vec::new();
     while queue.recv_many(&mut waiting, MAX_WAITING).await > 0 {
         waiting.retain(|caller| !caller.is_closed());

@@ -14,7 +14,8 @@ use crate::auth::{AuthenticatorReport, Instant, LoginActivity, Timestamp};
 use crate::disk::DiskState;
 use crate::raft::{Member, Membership, decode, encode};
 use crate::store::NEWEST_VERSION;
-use crate::wire::pb::peer::v1::{NodeReport, ReportRequest};
+use crate::tasks;
+use crate::wire::pb::peer::v1::{FailedTask, NodeReport, ReportRequest};
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// A node that does not take a report in time gets the next one.
@@ -251,6 +252,7 @@ impl Inner {
             disk_free_bytes: self.raft.disk().free_bytes(),
             disk_low: self.raft.disk().state() != DiskState::Sufficient,
             snapshot_error: self.raft.snapshot_error().unwrap_or_default(),
+            failed_tasks: failed_tasks(),
             max_files: getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX),
             http_address: self.addresses.http.clone(),
             imports: self.services.imports(),
@@ -268,6 +270,19 @@ impl Inner {
             joining: !self.settings.learner && !status.membership.voters.contains(&self.node_id),
         }
     }
+}
+
+fn failed_tasks() -> Vec<FailedTask> {
+    let failed = tasks::statuses().into_iter().filter_map(|(name, status)| {
+        let (at, error) = status.last_failure?;
+        Some(FailedTask {
+            name: name.to_owned(),
+            failures: status.failures,
+            error,
+            age_ms: millis(at.elapsed()),
+        })
+    });
+    failed.collect()
 }
 
 fn millis(duration: Duration) -> u64 {

@@ -20,6 +20,7 @@ use super::{
     cluster_settings, denials, help, history, imports, live, operators, origin, overview, palette, permissions,
     read_your_writes, sign_in, try_login, user, users,
 };
+use crate::tasks::supervise;
 
 type Routes = Router<Arc<AppState>>;
 
@@ -42,7 +43,7 @@ const COMPRESSION_LEVEL: i32 = 4;
 /// Creates the router with its middleware, and starts sampling metrics.
 pub fn routes(app: AppState) -> Router {
     let app = Arc::new(app);
-    tokio::spawn(history::sample(Arc::clone(&app)));
+    tokio::spawn(supervise("dashboard-charts", Arc::clone(&app), history::sample));
     Router::new()
         .merge(general_routes())
         .merge(chain_routes())

@@ -10,12 +10,12 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::{CertificateError, RootCertStore, ServerConfig};
 use sha2::{Digest as _, Sha256};
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::connections::Connections;
 use super::tls::{TlsError, TlsSettings};
 use super::verifier::KeyVerifier;
+use crate::tasks::run_blocking;
 
 const INTERVAL: Duration = Duration::from_secs(10);
 
@@ -49,10 +49,9 @@ pub(super) async fn keep_reloading(
     let (mut timer, mut known) = (ReloadTimer::start(), None);
     loop {
         let settings = settings.clone();
-        let read = spawn_blocking(move || (digest(&settings), load(&settings), expiry(&settings)));
-        if let Ok((digest, loaded, expires_at)) = read.await
-            && known.replace(digest) != Some(digest)
-        {
+        let read = run_blocking(move || (digest(&settings), load(&settings), expiry(&settings)));
+        let (digest, loaded, expires_at) = read.await;
+        if known.replace(digest) != Some(digest) {
             connections.record_certificate(port, loaded.is_ok().then_some(expires_at));
             match loaded {
                 Ok(config) => {

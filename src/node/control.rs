@@ -46,16 +46,13 @@ pub async fn send_request(data_dir: &Path, request: ControlRequest) -> io::Resul
 }
 
 /// The caller must hold the lock of the data folder.
-pub(super) async fn serve(data_dir: PathBuf, admin: Admin, cluster: Cluster) {
+pub(super) async fn serve(data_dir: PathBuf, admin: Admin, cluster: Cluster) -> Result<(), String> {
     let listener = File::open(data_dir).and_then(|folder| {
         let _missing = fs::remove_file(socket_in(&folder));
         let listener = UnixListener::bind(socket_in(&folder))?;
         fs::set_permissions(socket_in(&folder), Permissions::from_mode(0o600)).map(|()| listener)
     });
-    let listener = match listener {
-        Ok(listener) => listener,
-        Err(error) => return tracing::warn!(%error, "control socket not opened; `portcullis health` will fail"),
-    };
+    let listener = listener.map_err(|error| format!("socket not opened, so `portcullis health` fails: {error}"))?;
     stream::poll_fn(|context| listener.poll_accept(context).map(Some))
         .for_each_concurrent(MAX_CONNECTIONS, |accepted| async {
             match accepted {
@@ -65,6 +62,7 @@ pub(super) async fn serve(data_dir: PathBuf, admin: Admin, cluster: Cluster) {
             }
         })
         .await;
+    Err("the socket accepts no more connections".to_owned())
 }
 
 async fn answer(mut stream: UnixStream, admin: &Admin, cluster: &Cluster) -> io::Result<()> {

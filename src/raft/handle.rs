@@ -29,6 +29,7 @@ use super::watchdog::{self, Watchdog};
 use crate::disk::Disk;
 use crate::journal::Journal;
 use crate::store::{Outcome, Store};
+use crate::tasks::supervise;
 use crate::wire::Transport;
 use crate::wire::pb::v1::NodeRole;
 
@@ -105,13 +106,14 @@ impl Handle {
             raft.with_raft_state(|_| ()).await.map_err(ProposeError::stopped)?;
             let rollback_guard = RollbackGuard::open(&raft, &journal, &disk).map_err(ProposeError::stopped)?;
             tokio::spawn(rollback_guard.clone().run(transport));
-            tokio::spawn(watchdog::update_disk(disk.clone()));
-            tokio::spawn(compaction::run(
-                raft.clone(),
-                journal.clone(),
-                snapshots.clone(),
+            tokio::spawn(supervise("disk-space", disk.clone(), watchdog::update_disk));
+            let (state, max_bytes) = (
+                (raft.clone(), journal.clone(), snapshots.clone()),
                 settings.snapshot_bytes,
-            ));
+            );
+            tokio::spawn(supervise("compaction", state, move |(raft, journal, snapshots)| {
+                compaction::run(raft, journal, snapshots, max_bytes)
+            }));
             Ok(RaftNode {
                 status_changes: watchdog::watch_status(&raft),
                 watchdog: Watchdog::start(api_threads, &raft, &journal).map_err(ProposeError::stopped)?,

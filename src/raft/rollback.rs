@@ -23,6 +23,7 @@ use super::network::message_type;
 use super::types::{LogId, Metrics, Raft, TypeConfig, decode, decode_optional, encode, revision};
 use crate::disk::{Disk, DiskState};
 use crate::journal::Journal;
+use crate::tasks::VitalTask;
 use crate::wire::{PeerNode, Transport};
 
 /// How often marks are exchanged after the start …
@@ -178,6 +179,8 @@ impl RollbackGuard {
 
     /// Exchanges marks with the other nodes until the runtime ends.
     pub(super) async fn run(self, transport: impl Transport) {
+        // A panic can leave the marks half updated, and they decide whether this node votes.
+        let _vital = VitalTask("rollback-guard");
         let mut saved = BTreeMap::new();
         let mut ticks = tokio::time::interval(FAST_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -15,6 +15,7 @@ use super::status::{Status, best_successor};
 use super::types::Raft;
 use crate::disk::Disk;
 use crate::journal::{self, Journal};
+use crate::tasks::{VitalTask, run_blocking, supervise};
 
 /// A leader that hangs for longer hands over the leadership, because its heartbeats would prevent the election of a working one.
 const HAND_OVER_AFTER: Duration = Duration::from_secs(5);
@@ -34,6 +35,8 @@ impl Watchdog {
         let (stop, stopped) = sync_channel(1);
         let (raft_threads, raft, journal) = (Runtime::current(), raft.clone(), journal.clone());
         let watch = move || {
+            // Without this thread, a node whose disk hangs would keep running.
+            let _vital = VitalTask("raft-watchdog");
             let _context = raft_threads.enter();
             run(ApiThreads::new(api_threads), &raft, &journal, &stopped);
         };
@@ -118,22 +121,25 @@ fn hand_over(raft: &Raft, why: &'static str, blocked: Duration) {
 
 /// Counts the changes of the status, and logs changes of the leader.
 pub(super) fn watch_status(raft: &Raft) -> watch::Receiver<u64> {
-    let mut metrics = raft.metrics();
     let (changes, receiver) = watch::channel(0);
-    tokio::spawn(async move {
-        let mut last = Status::from(&*metrics.borrow_and_update());
-        while metrics.changed().await.is_ok() {
-            let status = Status::from(&*metrics.borrow_and_update());
-            if status == last {
-                continue;
+    tokio::spawn(supervise(
+        "raft-status",
+        (raft.metrics(), changes),
+        |(mut metrics, changes)| async move {
+            let mut last = Status::from(&*metrics.borrow_and_update());
+            while metrics.changed().await.is_ok() {
+                let status = Status::from(&*metrics.borrow_and_update());
+                if status == last {
+                    continue;
+                }
+                if (status.leader, status.term) != (last.leader, last.term) {
+                    log_leader(&status);
+                }
+                last = status;
+                changes.send_modify(|count| *count += 1);
             }
-            if (status.leader, status.term) != (last.leader, last.term) {
-                log_leader(&status);
-            }
-            last = status;
-            changes.send_modify(|count| *count += 1);
-        }
-    });
+        },
+    ));
     receiver
 }
 
@@ -151,8 +157,6 @@ pub(super) async fn update_disk(disk: Disk) {
     loop {
         ticks.tick().await;
         let disk = disk.clone();
-        if tokio::task::spawn_blocking(move || disk.update()).await.is_err() {
-            return;
-        }
+        run_blocking(move || disk.update()).await;
     }
 }

@@ -20,6 +20,7 @@ use crate::backends::Reconciler;
 use crate::cluster::{Cluster, NodeReport};
 use crate::net::Connections;
 use crate::store::Store;
+use crate::tasks;
 
 /// Name, type and help text of each metric.
 const DESCRIPTIONS: &str = "\
@@ -67,6 +68,7 @@ portcullis_remembered gauge Verified passwords, and clients with rules from thei
 portcullis_sealed gauge Whether this node lacks the root key.
 portcullis_snapshot_failing gauge Whether the last snapshot failed.
 portcullis_staleness_seconds gauge Maximum age of the data on this node, in seconds.
+portcullis_task_failures_total counter Background tasks that panicked or ended with an error, and were restarted.
 portcullis_uptime_seconds gauge Time since the start of this node, in seconds.
 portcullis_users gauge Users in the built-in databases.
 process_cpu_seconds_total counter User and system CPU time, in seconds.
@@ -145,6 +147,9 @@ impl Sources {
         let mut exposition = Exposition::default();
         exposition.add("portcullis_build_info", &[("version", env!("CARGO_PKG_VERSION"))], 1);
         exposition.add("portcullis_log_lines_dropped_total", &[], dropped_lines());
+        for (task, status) in tasks::statuses() {
+            exposition.add("portcullis_task_failures_total", &[("task", task)], status.failures);
+        }
         self.add_logins(&mut exposition);
         for (decision, count) in [
             ("allow", &self.authorizations.allowed),

@@ -9,6 +9,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::process::Command;
 
+use super::cli::{ask, run};
+
 /// Returns status line with headers, and body.
 async fn get(cluster: &Cluster, id: u64, path: &str) -> Result<(String, String)> {
     let mut stream = TcpStream::connect(cluster.node(id)?.http).await?;
@@ -46,6 +48,7 @@ async fn metrics_are_valid_and_match_the_logins() -> Result<()> {
         r#"portcullis_decisions_total{decision="allow",reason=""} 1"#.to_owned(),
         r#"portcullis_decisions_total{decision="deny",reason="UNKNOWN_USER"} 1"#.to_owned(),
         "portcullis_decision_duration_seconds_count 3".to_owned(),
+        r#"portcullis_task_failures_total{task="compaction"} 0"#.to_owned(),
         "portcullis_ready 1".to_owned(),
         "portcullis_raft_leader 1".to_owned(),
         "portcullis_users 1".to_owned(),
@@ -75,6 +78,40 @@ async fn metrics_are_valid_and_match_the_logins() -> Result<()> {
     let found = promtool.wait_with_output().await?;
     let output = String::from_utf8_lossy(&[found.stdout, found.stderr].concat()).into_owned();
     ensure!(found.status.success() && output.trim().is_empty(), "{output}");
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_task_is_logged_counted_shown_by_doctor_and_restarted() -> Result<()> {
+    let mut cluster = Cluster::start(node_binary!(), 1).await?;
+    cluster.node_mut(1)?.kill().await?;
+    let socket = cluster.node(1)?.data_dir().join("control.sock");
+    std::fs::remove_file(&socket)?;
+    std::fs::create_dir(&socket)?;
+    cluster.node_mut(1)?.start()?;
+    cluster.wait_for_log(1, "background task failed").await?;
+    cluster.ready().await?;
+    let doctor = ask(&cluster, 1, &["--output", "json", "doctor"], "").await?;
+    let findings = String::from_utf8_lossy(&doctor.stdout);
+    ensure!(findings.contains("the task `control-socket` failed"), "{findings}");
+    let (_, body) = get(&cluster, 1, "/metrics").await?;
+    let failures = |task: &str| {
+        let series = format!(r#"portcullis_task_failures_total{{task="{task}"}} "#);
+        body.lines()
+            .find_map(|line| line.strip_prefix(&series)?.parse::<u64>().ok())
+    };
+    ensure!(
+        failures("control-socket") > Some(0) && failures("compaction") == Some(0),
+        "{body}"
+    );
+
+    std::fs::remove_dir(&socket)?;
+    let config = cluster.node(1)?.config_file().display().to_string();
+    wait_for("the control socket", async || {
+        let output = run(&["health", "--config", &config], &[], "").await?;
+        Ok(output.status.success().then_some(()))
+    })
+    .await?;
     cluster.passed()
 }
 

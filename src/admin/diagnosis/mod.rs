@@ -5,3 +5,4 @@ pub(crate) mod denials;
 pub(crate) mod findings;
 pub(crate) mod login_test;
 pub(crate) mod nodes;
+mod tasks;

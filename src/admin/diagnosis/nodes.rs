@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::admin::diagnosis::tasks::check_tasks;
 use crate::admin::nodes::health::Quorum;
 use crate::cluster::{NodeReport, NodeRole, NodeStatus};
 use crate::wire::pb::v1::Finding;
@@ -205,6 +206,7 @@ pub fn check_node(node: &NodeStatus, leader_log_index: u64, max_staleness: Durat
             "Check the folder `audit` and its disk.",
         ));
     }
+    findings.extend(check_tasks(report, about));
     findings.extend([check_files(report, about), check_monitoring(report, about)]);
     findings
 }

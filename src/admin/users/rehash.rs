@@ -114,7 +114,9 @@ impl State {
 
 impl RehashWorker {
     /// Runs until the queue is dropped.
-    pub async fn run(mut self, admin: Admin) {
+    pub async fn run(&mut self, admin: Admin) {
+        // After a panic, the user of the interrupted request would never be queued again.
+        self.state.pending().clear();
         let Some(pace) = Duration::from_secs(1).checked_div(self.per_second) else {
             return;
         };

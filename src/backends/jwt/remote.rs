@@ -24,6 +24,7 @@ use crate::backends::backend::unavailable;
 use crate::backends::http::client::{self, BodyError, HttpClient};
 use crate::backends::http::resolve_headers;
 use crate::backends::timeouts::WaitBudget;
+use crate::tasks::supervise;
 
 /// Longest time that a login waits for a fetch.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -89,7 +90,7 @@ impl RemoteKeys {
             misses: Mutex::default(),
             clock,
             max_stale,
-            _task: AbortOnDropHandle::new(tokio::spawn(fetcher.run())),
+            _task: AbortOnDropHandle::new(tokio::spawn(supervise("key-set", fetcher, Fetcher::run))),
         }
     }
 
@@ -158,7 +159,7 @@ impl RemoteKeys {
         let is_recent = |state: &FetchState| state.succeeded >= miss.fetch;
         let (running, is_running) = {
             let state = state.borrow();
-            (state.started, state.started > state.finished)
+            (state.started, state.is_fetching())
         };
         let _ = state
             .wait_for(|state| is_recent(state) || state.finished >= running)
@@ -211,6 +212,10 @@ impl RemoteKeys {
 }
 
 impl FetchState {
+    const fn is_fetching(&self) -> bool {
+        self.started > self.finished
+    }
+
     /// The age of the keys matters only while the endpoint fails.
     fn usable_keys(&self, now: Instant, max_stale: Duration) -> Option<Arc<KeySet>> {
         let current = self.current.as_ref()?;
@@ -227,6 +232,7 @@ impl CurrentKeys {
 }
 
 /// The background task.
+#[derive(Clone)]
 struct Fetcher {
     key: AuthenticatorKey,
     settings: KeySetSettings,
@@ -240,7 +246,12 @@ struct Fetcher {
 
 impl Fetcher {
     async fn run(mut self) {
-        self.read_cache().await;
+        // After a restart, the keys in memory can be newer than the file. They expire only if the interrupted fetch counts as failed.
+        if self.state.borrow().started == 0 {
+            self.read_cache().await;
+        } else if self.state.borrow().is_fetching() {
+            self.report(Err("the last fetch panicked".to_owned()));
+        }
         let mut state = self.state.subscribe();
         let mut retry_delay = MIN_RETRY_DELAY;
         loop {

@@ -19,6 +19,7 @@ use crate::backends::backend::unavailable;
 use crate::backends::template::Placeholder;
 use crate::backends::timeouts::WaitBudget;
 use crate::hash;
+use crate::tasks::supervise;
 
 /// Interval of probes while the backend is unavailable.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -118,6 +119,8 @@ impl<L: Lookup> BackendClient<L> {
             probe_timeout: *settings.connect_timeout + *timeout,
             probe_interval: *settings.probe_interval,
         });
+        let state = (key.clone(), Arc::clone(&backend));
+        let probes = supervise("backend-probes", state, |(key, backend)| probe(key, backend));
         Ok(Self {
             cache: cache.transpose()?,
             limiter: Limiter::new(settings.pool_size, settings.max_waiting),
@@ -125,7 +128,7 @@ impl<L: Lookup> BackendClient<L> {
             inputs,
             skip_if_missing: settings.on_missing_value == OnMissingValue::Skip,
             hasher: RandomState::new(),
-            _probes: AbortOnDropHandle::new(runtime.spawn(probe(key.clone(), Arc::clone(&backend)))),
+            _probes: AbortOnDropHandle::new(runtime.spawn(probes)),
             backend,
         })
     }

@@ -25,6 +25,7 @@ use crate::net::connections::{Activity, ConnectionLimits, Connections};
 use crate::net::peer_tls::PeerTls;
 use crate::net::reload::keep_reloading;
 use crate::net::tls::{TlsError, TlsSettings};
+use crate::tasks::supervise;
 
 /// Pause after the system refused to accept a connection.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -223,12 +224,11 @@ impl Port {
             PortTls::Peer(tls) => Some(Arc::new(move || tls.server())),
             PortTls::Files(files) => load(&files)?.map(|config| -> CurrentTls {
                 let current = Arc::new(ArcSwap::new(config));
-                reloading = Some(keep_reloading(
-                    self.name,
-                    files,
-                    load,
-                    current.clone(),
-                    connections.clone(),
+                let (port, state) = (self.name, (files, current.clone(), connections.clone()));
+                reloading = Some(supervise(
+                    "certificates",
+                    state,
+                    move |(files, current, connections)| keep_reloading(port, files, load, current, connections),
                 ));
                 Arc::new(move || current.load_full())
             }),

@@ -1,0 +1,71 @@
+//! The background tasks of a node. Consensus, the cluster, the ports and each backend start their own.
+
+use std::sync::Arc;
+
+use tokio::sync::Mutex;
+use tokio::task::JoinSet;
+
+use super::control;
+use crate::adapters::NatsCallout;
+use crate::admin::{Admin, Bootstrapper, RehashWorker};
+use crate::audit::AuditLog;
+use crate::backends::Reconciler;
+use crate::cluster::Cluster;
+use crate::config::Settings;
+use crate::login::LoginService;
+use crate::tasks::supervise;
+
+/// The tasks end with the returned set.
+pub(super) fn start(
+    settings: &Settings,
+    admin: &Admin,
+    login: &LoginService,
+    audit: &Arc<AuditLog>,
+    rehash: RehashWorker,
+    nats: Option<NatsCallout>,
+) -> JoinSet<()> {
+    let mut set = JoinSet::new();
+    let (cluster, reconciler) = (&login.cluster, &login.authenticators);
+    let changes = || login.store.watch_authenticators();
+
+    let state = (reconciler.clone(), changes());
+    set.spawn(supervise("authenticators", state, |(reconciler, changes)| {
+        reconciler.run(changes)
+    }));
+    set.spawn(supervise("reopen", reconciler.clone(), Reconciler::reopen_periodically));
+    let state = (reconciler.clone(), cluster.watch_ready(), changes());
+    set.spawn(supervise("backend-files", state, |(reconciler, ready, changes)| {
+        reconciler.remove_old_files(ready, changes)
+    }));
+    let state = (login.caches.clone(), cluster.clone());
+    set.spawn(supervise("cache-copies", state, |(caches, cluster)| {
+        caches.keep_copying(cluster)
+    }));
+    if let Some(callout) = nats {
+        set.spawn(supervise("nats", Arc::new(callout), NatsCallout::run));
+    }
+
+    set.spawn(supervise("first-admin", admin.clone(), Admin::found_cluster));
+    set.spawn(supervise("audit-files", audit.clone(), AuditLog::keep_writing));
+    set.spawn(supervise("audit-checkpoints", admin.clone(), Admin::audit_other_nodes));
+    set.spawn(supervise("key-use", admin.clone(), Admin::keep_recording_key_use));
+    set.spawn(supervise("denials", admin.clone(), Admin::keep_collecting_denials));
+    set.spawn(supervise("own-member", cluster.clone(), Cluster::maintain_membership));
+    let state = (settings.node.data_dir.clone(), admin.clone(), cluster.clone());
+    set.spawn(supervise("control-socket", state, |(folder, admin, cluster)| {
+        control::serve(folder, admin, cluster)
+    }));
+    let state = (Arc::new(Mutex::new(rehash)), admin.clone());
+    set.spawn(supervise("rehash", state, |(worker, admin)| async move {
+        worker.lock().await.run(admin).await
+    }));
+    let state = (
+        admin.clone(),
+        settings.admin.bootstrap_dir(&settings.node.data_dir),
+        changes(),
+    );
+    set.spawn(supervise("bootstrap", state, |(admin, folder, changes)| {
+        Bootstrapper::new(admin, folder).run(changes)
+    }));
+    set
+}
