@@ -10,6 +10,7 @@ pub mod conformance; // tests that every backend with password hashes must pass
 pub mod journal_fault; // disk faults for the journal
 pub mod jwks_server; // a server for JSON Web Key Sets
 pub mod load; // background writes during faults
+pub mod manual; // the pages of the manual
 pub mod other_version; // requests of a node with another version
 pub mod ports; // free ports
 pub mod process; // one node process

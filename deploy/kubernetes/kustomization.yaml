@@ -1,4 +1,4 @@
-# Three nodes that form a cluster by themselves. Create the secret first: see ../OPERATIONS.md.
+# Three nodes that form a cluster by themselves. Create the secret first: see ../../docs/install.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [services.yaml, statefulset.yaml, disruption.yaml]

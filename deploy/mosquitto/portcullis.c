@@ -1,4 +1,4 @@
-/* A plugin for Mosquitto 2.0 and 2.1 that lets Portcullis decide logins and permissions. proto/README.md lists its options.
+/* A plugin for Mosquitto 2.0 and 2.1 that lets Portcullis decide logins and permissions. docs/brokers.md lists its options.
  *
  * Mosquitto calls it on its only thread. So each request has a short timeout, the broker waits only for the start of an
  * outage, and decisions about topics are cached for a few seconds. */

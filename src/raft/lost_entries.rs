@@ -58,7 +58,7 @@ impl fmt::Display for LostEntries {
                 f,
                 "the cluster has lost acknowledged writes, and the data folder of node {node} has them, up to revision {committed}. \
                  Keep this folder. Stop the node, run `portcullis restore FOLDER` with another `node.data_dir`, and export the writes \
-                 from there: see “Rescue lost writes” in OPERATIONS.md"
+                 from there: see “Rescue lost writes” in docs/backup.md"
             ),
         }
     }

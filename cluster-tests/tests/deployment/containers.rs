@@ -1,22 +1,55 @@
-//! Runs the commands of `OPERATIONS.md` and the scripts in this folder with Docker.
+//! Runs the commands of the manual and the scripts in this folder with Docker.
 
-use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
+use cluster_tests::manual::Page;
 use cluster_tests::node_binary;
 
 use crate::ROOT;
 
-const PACKAGE: &str = "Install the Debian package";
-/// Its commands need an API server.
-const KUBERNETES: &str = "Run on Kubernetes";
 /// Prefers Compose from conda-forge. Debian's version 1 takes a second for each command; `compose.sh` tests it.
 const CURRENT_COMPOSE: &str = "PATH=$ROOT/target/tests-conda/docker-compose/bin:$PATH";
+/// The manual leaves it to the reader how commands reach the cluster.
+const COMMAND_LINE: &str = r#"portcullis() { docker compose exec -T node1 portcullis "$@"; }"#;
 
-/// A section of the guide.
+const INSTALL: &str = "docs/install.md";
+const OPERATE: &str = "docs/operate.md";
+const BACKUP: &str = "docs/backup.md";
+const OPERATORS: &str = "docs/operators.md";
+const PACKAGE: &str = "Debian package";
+/// Its commands need an API server.
+const KUBERNETES: &str = "Kubernetes";
+
+const CREATE_USER: &str = "portcullis user create ada --password-stdin <<<lovelace";
+const LOG_IN: &str = "portcullis login --username ada --password-stdin <<<lovelace";
+const MOVE_NODE: &str = "sed -i 's/hostname: node4/hostname: spare/' compose.yaml";
+const LOSE_MAJORITY: &str =
+    "docker compose rm --stop --force node2 node3; docker volume rm portcullis_node2 portcullis_node3";
+
+/// The life of one cluster: page, section, and the commands that lead to the situation which the section describes.
+const STORY: [(&str, &str, &str); 16] = [
+    (INSTALL, "Docker Compose", ""),
+    (INSTALL, "Allow the first login", ""),
+    (OPERATE, "Upgrade or restart", CREATE_USER),
+    (OPERATE, "Finish an upgrade", ""),
+    (OPERATE, "Add a node", ""),
+    (OPERATE, "Change an address", MOVE_NODE),
+    (OPERATE, "Remove a node", ""),
+    (OPERATE, "Replace a node", ""),
+    (BACKUP, "Save the root key", ""),
+    (BACKUP, "Back up", ""),
+    (BACKUP, "Recover from a lost majority", LOSE_MAJORITY),
+    (BACKUP, "Restore a backup", LOG_IN),
+    (OPERATORS, "Recover lost admin keys", LOG_IN),
+    (OPERATORS, "API keys", ""),
+    (OPERATORS, "See who changed what", ""),
+    ("docs/monitoring.md", "From the command line", ""),
+];
+
+/// A section of the manual.
 struct Task {
     title: String,
     commands: String,
@@ -25,26 +58,15 @@ struct Task {
 }
 
 impl Task {
-    fn all() -> Result<Vec<Self>> {
-        let guide = fs::read_to_string(format!("{ROOT}/deploy/OPERATIONS.md"))?;
-        let task = |section: &str| {
-            let blocks = |language| {
-                section
-                    .split("```")
-                    .filter_map(|block| block.strip_prefix(language))
-                    .collect()
-            };
-            Self {
-                title: section.lines().next().unwrap_or_default().to_owned(),
-                commands: blocks("sh\n"),
-                expected: blocks("text\n"),
-            }
-        };
-        Ok(guide
-            .split("\n## ")
-            .map(task)
-            .filter(|task| !task.commands.is_empty())
-            .collect())
+    fn read(page: &str, title: &str) -> Result<Self> {
+        let page = Page::read(page)?;
+        let commands = page.code(title, "sh");
+        ensure!(!commands.is_empty(), "{}: `{title}` has no commands", page.path);
+        Ok(Self {
+            title: title.to_owned(),
+            commands,
+            expected: page.code(title, "text"),
+        })
     }
 
     fn check(&self, output: &str) -> Result<()> {
@@ -98,18 +120,32 @@ fn run(script: &str, guide: &str) -> Result<String> {
 }
 
 #[test]
+fn no_section_with_commands_is_left_out() -> Result<()> {
+    let titles = STORY.map(|(_, title, _)| title);
+    for (page, ..) in STORY {
+        for block in Page::read(page)?.blocks.iter().filter(|block| block.language == "sh") {
+            let title = block.section.as_str();
+            ensure!(
+                titles.contains(&title) || [PACKAGE, KUBERNETES].contains(&title),
+                "{page}: add `{title}` to `STORY`"
+            );
+        }
+    }
+    Ok(())
+}
+
+#[test]
 fn every_command_of_the_guide_works() -> Result<()> {
-    let mut tasks = Task::all()?;
-    tasks.retain(|task| ![PACKAGE, KUBERNETES].contains(&&*task.title));
-    ensure!(tasks.len() >= 12, "only {} tasks were found", tasks.len());
-    let script: String = tasks
-        .iter()
-        .map(|task| format!("echo '== {}'\n{}", task.title, task.commands))
-        .collect();
+    let (mut tasks, mut script) = (Vec::new(), String::new());
+    for (page, title, before) in STORY {
+        let task = Task::read(page, title)?;
+        script += &format!("{before}\necho '== {title}'\n{}", task.commands);
+        tasks.push(task);
+    }
     // The names of volumes begin with that of the compose project.
     let output = run(
         &format!(
-            "{CURRENT_COMPOSE}\nprepare_compose\n{}",
+            "{CURRENT_COMPOSE}\n{COMMAND_LINE}\nprepare_compose\n{}",
             script
                 .replace("portcullis_node", "${NAME}_node")
                 .replace(" || break", "")
@@ -131,10 +167,7 @@ fn the_compose_cluster_survives_crashes_and_partitions() -> Result<()> {
 
 #[test]
 fn the_package_is_installed_upgraded_and_purged_under_systemd() -> Result<()> {
-    let task = Task::all()?
-        .into_iter()
-        .find(|task| task.title == PACKAGE)
-        .context(PACKAGE)?;
+    let task = Task::read(INSTALL, PACKAGE)?;
     task.check(&run(". \"$HERE/package.sh\"", &task.commands)?)
 }
 

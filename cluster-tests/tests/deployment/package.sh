@@ -3,6 +3,7 @@
 sha256sum --check SHA256SUMS
 prints man1/portcullis-cluster-backup.1.gz tar -tf portcullis-*.tar.gz
 prints usr/lib/mosquitto/portcullis.so dpkg --contents portcullis_*.deb
+prints usr/share/doc/portcullis/docs/install.md dpkg --contents portcullis_*.deb
 "$ROOT/deploy/package" mosquitto
 # The plugin has loaded if it asks for its options.
 echo 'plugin /usr/local/lib/mosquitto/portcullis.so' >mosquitto.conf

@@ -56,7 +56,7 @@ impl Admin {
             let (place, advice) = match is_stored {
                 true => (
                     "stored beside the data",
-                    "A stolen disk reveals all secrets. See “Protect the root key” in OPERATIONS.md.",
+                    "A stolen disk reveals all secrets. See “Protect the root key” in docs/security.md.",
                 ),
                 false => ("stored outside the data folders", ""),
             };

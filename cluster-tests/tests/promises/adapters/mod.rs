@@ -1,4 +1,4 @@
-//! Brokers and proxies, configured with the lines from `proto/README.md`.
+//! Brokers and proxies, configured with the lines from `docs/brokers.md`.
 
 mod contracts;
 mod more_programs;

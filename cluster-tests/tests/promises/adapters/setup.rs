@@ -126,9 +126,9 @@ impl AdapterTest {
     }
 }
 
-/// A code block in a section of `proto/README.md`. The first one has the number 0.
+/// A code block in a section of `docs/brokers.md`. The first one has the number 0.
 pub(super) fn documented(heading: &str, number: usize) -> String {
-    let document = fs::read_to_string(format!("{ROOT}/proto/README.md")).unwrap();
+    let document = fs::read_to_string(format!("{ROOT}/docs/brokers.md")).unwrap();
     let section = document
         .split("\n## ")
         .find(|section| section.lines().next() == Some(heading))
