@@ -9,6 +9,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use zeroize::Zeroizing;
 
+use crate::text::{MAX_PEM_BYTES, read_text_file};
+
 /// The reserve file takes this part of `min_free`. It is deleted when less than its own size is free.
 const RESERVE_PART: u64 = 4;
 /// The disk is full when less than this part of `min_free` is left after the reserve file was deleted.
@@ -161,7 +163,7 @@ pub fn read_or_create(path: &Path, create: impl FnOnce() -> io::Result<String>) 
     if !path.try_exists()? {
         write_private(path, Zeroizing::new(create()? + "\n").as_bytes())?;
     }
-    Ok(Zeroizing::new(fs::read_to_string(path)?).trim().to_owned().into())
+    Ok(read_text_file(path, MAX_PEM_BYTES)?.trim().to_owned().into())
 }
 
 #[cfg(test)]

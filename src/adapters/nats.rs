@@ -18,6 +18,8 @@ use super::messages::password;
 use super::settings::Settings;
 use crate::auth::{Access, Action, ClientIdentity, ClientNames, ClientRules, Credentials, Reason, covers, overlaps};
 use crate::login::{BrokerChecks, LoginService};
+use crate::net::repaired_client;
+use crate::text::{read_key_file, shown_path};
 
 const LISTENER: &str = "nats";
 const SUBJECT: &str = "$SYS.REQ.USER.AUTH";
@@ -53,19 +55,24 @@ impl NatsCallout {
     /// Reads the files of the settings, and connects in the background.
     pub async fn connect(settings: &Settings, login: Arc<LoginService>) -> Result<Self, String> {
         let nats = &settings.nats;
-        let issuer = KeyPair::from_seed(read("issuer_seed_file", &nats.issuer_seed_file)?.trim()).ok();
+        let issuer = KeyPair::from_seed(read("issuer_seed_file", &nats.issuer_seed_file)?.as_str()).ok();
         let issuer = issuer.filter(|key| key.key_pair_type() == KeyPairType::Account);
         let issuer = issuer.ok_or("`issuer_seed_file` must contain the seed of an account, which begins with SA")?;
         let credentials = read("credentials_file", &nats.credentials_file)?;
-        let mut options = match credentials.trim().split_once(':') {
+        let mut options = match credentials.as_str().split_once(':') {
             Some((user, password)) => ConnectOptions::with_user_and_password(user.into(), password.into()),
-            None if KeyPair::from_seed(credentials.trim()).is_ok() => {
-                ConnectOptions::with_nkey(credentials.trim().into())
+            None if KeyPair::from_seed(credentials.as_str()).is_ok() => {
+                ConnectOptions::with_nkey(credentials.as_str().into())
             }
             None => return Err("`credentials_file` must contain USER:PASSWORD or the seed of a user".to_owned()),
         };
         if !nats.ca_file.as_os_str().is_empty() {
-            options = options.add_root_certificates(nats.ca_file.clone()).require_tls(true);
+            // The library reads the file for each connection, so it gets the path if it can read the file.
+            options = match repaired_client(&nats.ca_file).map_err(|error| format!("`ca_file`: {error}"))? {
+                Some(config) => options.tls_client_config(config),
+                None => options.add_root_certificates(nats.ca_file.clone()),
+            };
+            options = options.require_tls(true);
         }
         let servers: Result<Vec<ServerAddr>, _> = nats.servers.iter().map(|server| server.parse()).collect();
         let servers = servers.map_err(|_| "`servers` must be URLs such as nats://127.0.0.1:4222")?;
@@ -218,8 +225,7 @@ impl NatsCallout {
 }
 
 fn read(key: &str, file: &Path) -> Result<Zeroizing<String>, String> {
-    let text = std::fs::read_to_string(file).map(Zeroizing::new);
-    text.map_err(|error| format!("cannot read `{}` (`{key}`): {error}", file.display()))
+    read_key_file(file).map_err(|error| format!("cannot read `{}` (`{key}`): {error}", shown_path(file)))
 }
 
 /// The signature is not checked: each server signs with a new key of its own, and only servers may publish to the subject.

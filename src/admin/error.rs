@@ -180,6 +180,11 @@ impl From<Refusal> for AdminError {
                 actual,
             },
             Refusal::Revoked(_) => Self::Forbidden(refusal.to_string()),
+            // The text of a refusal is stored, so the advice is added here.
+            Refusal::Invalid { field, why } if field == "settings" && why.starts_with("makes the record") => {
+                let advice = "put certificates and keys into files on the nodes, and name them as `file:NAME`";
+                Self::invalid(field, format!("{why}: {advice}"))
+            }
             Refusal::Invalid { field, why } => Self::invalid(field, why),
             Refusal::UserExists { user_id, authenticator } => Self::UserExists { user_id, authenticator },
         }

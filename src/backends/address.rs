@@ -14,6 +14,8 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use crate::text::shown_address;
+
 use crate::fields::Texts;
 
 /// How long a connection is idle before it sends keep-alive packets. Firewalls and load balancers silently drop connections without any, and
@@ -129,6 +131,10 @@ impl<const PORT: u16> TryFrom<Texts> for ServerAddresses<PORT> {
     type Error = String;
 
     fn try_from(Texts(texts): Texts) -> Result<Self, String> {
+        // A password in a URL can contain a comma, so such a text is refused as a whole.
+        if let Some(url) = texts.iter().find(|text| text.contains('@')) {
+            parse(url, PORT)?;
+        }
         let each = texts.iter().flat_map(|text| text.split(','));
         each.map(|text| parse(text.trim(), PORT))
             .collect::<Result<_, _>>()
@@ -143,7 +149,7 @@ impl<const PORT: u16> From<ServerAddresses<PORT>> for Texts {
 }
 
 fn parse(text: &str, default_port: u16) -> Result<Address, String> {
-    let wrong = || format!("must be `host` or `host:port`, not `{text}`");
+    let wrong = || format!("must be `host` or `host:port`, not `{}`", shown_address(text));
     let (host, port) = match text.strip_prefix('[') {
         Some(rest) => {
             let (host, after) = rest.split_once(']').ok_or_else(wrong)?;

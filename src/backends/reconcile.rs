@@ -11,6 +11,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout, timeout_at};
 
 use super::backend::{Context, unavailable};
 use super::instance::{Instance, OpenAuthenticator};
+use super::secrets::doubtful_passwords;
 use super::{catalog, jwt};
 use crate::auth::{
     AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, AuthenticatorReport, Chain, Clock, Health, Link,
@@ -212,6 +213,16 @@ impl Reconciler {
 
     /// Opens an unsaved authenticator, and returns the state of its backend.
     pub async fn test_backend(&self, record: &AuthenticatorRecord, limit: Duration) -> Health {
+        let mut health = self.unsaved_health(record, limit).await;
+        if health.status != ProviderStatus::Connected {
+            let (settings, secrets_dir) = (record.settings.clone(), self.context.secrets_dir.clone());
+            let doubts = spawn_blocking(move || doubtful_passwords(&settings, &secrets_dir)).await;
+            health.error = [vec![health.error], doubts.unwrap_or_default()].concat().join("; ");
+        }
+        health
+    }
+
+    async fn unsaved_health(&self, record: &AuthenticatorRecord, limit: Duration) -> Health {
         let deadline = Instant::now() + limit;
         let instance = match self.open_unsaved(record, limit).await {
             Ok(instance) => instance,

@@ -2,9 +2,7 @@
 //!
 //! A named secret can be changed on the nodes without changing the settings.
 
-use std::fs::File;
 use std::hash::{BuildHasher as _, Hash as _, Hasher as _, RandomState};
-use std::io::Read as _;
 use std::path::{Component, Path, PathBuf};
 
 use schemars::JsonSchema;
@@ -12,9 +10,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::auth::Secret;
+use crate::text::{self, Encoding, MAX_KEY_BYTES, MAX_PEM_BYTES};
 
-/// Longest secret in a file, in bytes.
-const MAX_LENGTH: u64 = 64 << 10;
 /// Prefix of the variables that settings may name, so that they cannot read others.
 const VARIABLE_PREFIX: &str = "PORTCULLIS_SECRET_";
 
@@ -87,8 +84,24 @@ impl SecretSource {
         self.value().is_some_and(|secret| secret.expose().is_empty())
     }
 
-    /// The secret as this node has it now. Reads files: must not be called on async threads where that can be avoided.
+    /// The secret as a password. A file counts without its byte order mark and the line ends that editors add.
+    ///
+    /// Reads files: must not be called on async threads where that can be avoided.
     pub(super) fn resolve(&self, secrets_dir: &Path) -> Result<Secret, String> {
+        let saved = self.read(secrets_dir, MAX_KEY_BYTES)?;
+        if !matches!(self, Self::File(_)) {
+            return Ok(saved);
+        }
+        // What is not Unicode can be random bytes.
+        let is_unicode = text::decode(saved.expose()).is_ok_and(|text| text.encoding != Encoding::Windows1252);
+        Ok(match text::password(saved.expose()) {
+            Ok(password) if is_unicode => Secret::new(password.as_bytes()),
+            _ => Secret::new(text::without_line_end(saved.expose())),
+        })
+    }
+
+    /// The bytes as this node has them now. Refuses a file of more than `limit` bytes. Blocking.
+    pub(super) fn read(&self, secrets_dir: &Path, limit: usize) -> Result<Secret, String> {
         match self {
             Self::Value(secret) => Ok(secret.clone()),
             Self::Variable(name) => std::env::var(name)
@@ -96,7 +109,8 @@ impl SecretSource {
                 .map_err(|_| format!("this node has no variable `{name}`")),
             Self::File(name) => {
                 let path = secrets_dir.join(name);
-                read_file(&path).map_err(|error| format!("cannot read the secret in `{}`: {error}", path.display()))
+                let bytes = text::read_file(&path, limit).map(|bytes| Secret::new(bytes.as_slice()));
+                bytes.map_err(|error| format!("cannot read the secret in `{}`: {error}", path.display()))
             }
         }
     }
@@ -127,7 +141,7 @@ impl NamedSecrets {
         }
         let mut digest = key.build_hasher();
         for (_, source) in sources {
-            match source.resolve(secrets_dir) {
+            match source.read(secrets_dir, MAX_PEM_BYTES) {
                 Ok(secret) => secret.expose().hash(&mut digest),
                 Err(_) => return Self::Unreadable,
             }
@@ -160,13 +174,20 @@ fn collect(path: &str, value: &Value) -> Vec<(String, SecretSource)> {
     }
 }
 
-/// Reads a secret without the line break at the end, which editors add.
-fn read_file(path: &Path) -> std::io::Result<Secret> {
-    let mut bytes = zeroize::Zeroizing::new(Vec::new());
-    File::open(path)?.take(MAX_LENGTH).read_to_end(&mut bytes)?;
-    let text = bytes.strip_suffix(b"\n").unwrap_or(&bytes);
-    let text = text.strip_suffix(b"\r").unwrap_or(text);
-    Ok(Secret::new(text))
+/// Names the passwords in files and variables that an editor may have changed in a way that cannot be undone. Blocking.
+pub(super) fn doubtful_passwords(settings: &str, secrets_dir: &Path) -> Vec<String> {
+    let sources = collect("", &serde_json::from_str(settings).unwrap_or_default());
+    let doubt = |(path, source): (String, SecretSource)| {
+        let is_password = path.ends_with("password") || path.ends_with("client_secret");
+        let secret = source.resolve(secrets_dir).ok().filter(|_| is_password)?;
+        let why = match std::str::from_utf8(secret.expose()) {
+            Ok(text) if text.trim() == text => return None,
+            Ok(_) => "begins or ends with a space or a line end, which counts as a part of the password",
+            Err(_) => "is not UTF-8",
+        };
+        Some(format!("`{}` {why}", String::from(source)))
+    };
+    sources.into_iter().filter_map(doubt).collect()
 }
 
 #[cfg(test)]
@@ -198,6 +219,22 @@ mod tests {
         for text in ["pa:ss", "file:mysql", "env:PORTCULLIS_SECRET_A"] {
             assert_eq!(String::from(parse(text).unwrap()), text);
         }
+    }
+
+    #[test]
+    fn a_password_is_read_as_editors_save_it_and_never_cut() {
+        let dir = tempfile::tempdir().unwrap();
+        let read = |bytes: &[u8]| {
+            std::fs::write(dir.path().join("pw"), bytes).unwrap();
+            let doubts = super::doubtful_passwords(r#"{"password": "file:pw"}"#, dir.path());
+            let secret = parse("file:pw").unwrap().resolve(dir.path());
+            secret.map(|secret| (secret.expose().to_vec(), doubts.len()))
+        };
+        assert_eq!(read(b"\xef\xbb\xbfpw\r\n\r\n"), Ok((b"pw".to_vec(), 0)));
+        assert_eq!(read(b"\xff\xfep\0w\0\r\0\n\0"), Ok((b"pw".to_vec(), 0)));
+        assert_eq!(read(b"pw \n"), Ok((b"pw ".to_vec(), 1)));
+        assert_eq!(read(b"\xfc\xa0\n"), Ok((b"\xfc\xa0".to_vec(), 1)));
+        assert!(read(&[b'x'; 70_000]).unwrap_err().ends_with("the limit of 64 KiB"));
     }
 
     #[test]

@@ -18,6 +18,7 @@ pub(super) use self::material::{Material, TlsClient};
 use super::secrets::SecretSource;
 use crate::auth::Secret;
 use crate::fields::{Fields, KEEPS_SECRETS, Violation, ignored, is_empty, marked};
+use crate::text::{MAX_PEM_BYTES, PemError, PemKind, repair_pem, without_line_end};
 
 /// # TLS
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -76,21 +77,25 @@ impl Fields for Ssl {
         if self.server_name_indication == "disable" {
             self.server_name_indication.clear();
         }
-        for (name, source, section) in [
-            ("cacertfile", &mut self.cacertfile, "CERTIFICATE"),
-            ("certfile", &mut self.certfile, "CERTIFICATE"),
-            ("keyfile", &mut self.keyfile, "PRIVATE KEY"),
+        for (name, source, kind) in [
+            ("cacertfile", &mut self.cacertfile, PemKind::Certificates),
+            ("certfile", &mut self.certfile, PemKind::Certificates),
+            ("keyfile", &mut self.keyfile, PemKind::PrivateKey),
         ] {
             let Some(pem) = source.value().filter(|pem| !pem.expose().is_empty()) else {
                 continue;
             };
-            // Forms change line breaks. That must not count as a change.
-            let pem = String::from_utf8_lossy(pem.expose()).replace("\r\n", "\n");
-            if !pem.contains(&format!("{section}-----")) {
-                let why = format!("must be PEM text with a section `{section}`, or `file:NAME` or `env:NAME`");
-                violations.push(Violation::new(name, why));
+            // Forms change line breaks. That must not count as a change. And nodes of version 0.1.0 read only strict PEM.
+            match repair_pem(pem.expose(), kind) {
+                Ok(pem) => *source = SecretSource::Value(Secret::new(pem.trim_end())),
+                Err(error @ PemError::NotPem(_)) => {
+                    let why = format!("{error}. Enter the text, or name a file on the nodes as `file:NAME`.");
+                    violations.push(Violation::new(name, why));
+                }
+                // Reported below, if it is used.
+                Err(PemError::Incomplete | PemError::Damaged(_)) if name == "cacertfile" => {}
+                Err(error) => violations.push(Violation::new(name, error.to_string())),
             }
-            *source = SecretSource::Value(Secret::new(pem.trim_end()));
         }
         if self.certfile.is_empty() != self.keyfile.is_empty() {
             violations.push(Violation::new("certfile", "and `keyfile` belong together"));
@@ -119,19 +124,21 @@ impl Ssl {
 
     /// Certificates and key as this node has them now. Reads files: must not be called on async threads.
     pub(super) fn material(&self, secrets_dir: &Path) -> Result<Material, String> {
-        // Ends with a line break, so that texts can be joined.
-        let read = |source: &SecretSource| match source.resolve(secrets_dir)?.expose() {
-            [] => Ok(String::new()),
-            pem => std::str::from_utf8(pem)
-                .map(|pem| format!("{}\n", pem.trim_end()))
-                .map_err(|_| "a certificate or key is not PEM text".to_owned()),
+        let read = |name: &str, source: &SecretSource, kind: PemKind| -> Result<String, String> {
+            let saved = source.read(secrets_dir, MAX_PEM_BYTES)?;
+            match repair_pem(saved.expose(), kind) {
+                Ok(pem) => Ok(pem.to_string()),
+                Err(_) if without_line_end(saved.expose()).is_empty() => Ok(String::new()),
+                Err(_) if name == "cacertfile" && self.trusts_anyone() => Ok(String::new()),
+                Err(error) => Err(format!("`{name}` {error}")),
+            }
         };
         Ok(Material {
             verify: self.verify,
             server_name: self.server_name_indication.clone(),
-            authorities: read(&self.cacertfile)?,
-            certificate: read(&self.certfile)?,
-            key: read(&self.keyfile)?,
+            authorities: read("cacertfile", &self.cacertfile, PemKind::Certificates)?,
+            certificate: read("certfile", &self.certfile, PemKind::Certificates)?,
+            key: read("keyfile", &self.keyfile, PemKind::PrivateKey)?,
         })
     }
 

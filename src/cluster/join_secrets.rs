@@ -13,6 +13,7 @@ use super::settings::Settings;
 use crate::auth::{Instant, Secret, Timestamp};
 use crate::net::NodeKey;
 use crate::store::{Role, SecretHash, Store};
+use crate::text::{self, MAX_KEY_BYTES, shown_path};
 
 const TOKEN_PREFIX: &str = "pcj_";
 const MAX_TOKENS: usize = 16;
@@ -68,14 +69,15 @@ pub(super) enum ProofSide {
 impl JoinSecret {
     /// `keys` are those of the client and the server. A man in the middle cannot use the proof, because its connections have other keys.
     pub(super) fn proof(&self, side: ProofSide, keys: [NodeKey; 2]) -> Vec<u8> {
-        let ([client, server], mac) = (keys, Hmac::<Sha256>::new_from_slice(self.secret.expose()));
+        let ([client, server], mac) = (keys, Hmac::<Sha256>::new_from_slice(plain(&self.secret).expose()));
         let message = [&b"join"[..], &[side as u8], &client.0, &server.0].concat();
         mac.map(|mac| mac.chain_update(message).finalize().into_bytes().to_vec())
             .unwrap_or_default()
     }
 
+    /// Of the bytes as they were saved, because stored revocations name these.
     pub(super) fn hash(&self) -> [u8; 32] {
-        Sha256::digest(self.secret.expose()).into()
+        Sha256::digest(self.secret.expose().trim_ascii()).into()
     }
 
     pub(super) fn accepts(&self, proof: &[u8], side: ProofSide, keys: [NodeKey; 2]) -> bool {
@@ -109,7 +111,7 @@ impl JoinSecrets {
         let mut secrets = Self::default();
         if !settings.secret_file.as_os_str().is_empty() {
             let secret = read("secret_file", &settings.secret_file)?;
-            if secret.expose().len() < MIN_SECRET_BYTES {
+            if plain(&secret).expose().len() < MIN_SECRET_BYTES {
                 return Err(
                     "the secret in `cluster.secret_file` is too short: use `portcullis secrets create`".to_owned(),
                 );
@@ -121,7 +123,7 @@ impl JoinSecrets {
             });
         }
         if !settings.join.is_empty() && !is_member {
-            let token = parse_token(read("join_token_file", &settings.join_token_file)?);
+            let token = parse_token(plain(&read("join_token_file", &settings.join_token_file)?));
             secrets.own_token =
                 Some(token.ok_or("the join token must begin with pcj_: use `portcullis cluster join-token`")?);
         }
@@ -194,9 +196,15 @@ impl JoinSecrets {
 }
 
 fn read(key: &str, file: &Path) -> Result<Secret, String> {
-    let text =
-        std::fs::read(file).map_err(|error| format!("cannot read `{}` (`cluster.{key}`): {error}", file.display()))?;
-    Ok(Secret::new(Secret::new(text).expose().trim_ascii()))
+    let bytes = text::read_file(file, MAX_KEY_BYTES);
+    let bytes = bytes.map_err(|error| format!("cannot read `{}` (`cluster.{key}`): {error}", shown_path(file)))?;
+    Ok(Secret::new(bytes.as_slice()))
+}
+
+/// A secret without the white space, byte order mark or encoding that an editor has given it.
+fn plain(secret: &Secret) -> Secret {
+    let key = text::ascii_key(secret.expose());
+    Secret::new(key.as_ref().map_or(secret.expose().trim_ascii(), |key| key.as_bytes()))
 }
 
 pub(super) fn parse_token(secret: Secret) -> Option<JoinSecret> {
@@ -261,5 +269,24 @@ mod tests {
         );
         clock.advance(TTL);
         assert!(secrets.issue(author(), TTL, clock.instant()).is_ok());
+    }
+
+    #[test]
+    fn a_secret_is_the_same_however_an_editor_has_saved_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let settings = Settings {
+            secret_file: folder.path().join("secret"),
+            ..Settings::default()
+        };
+        let proof = |bytes: &[u8]| {
+            std::fs::write(&settings.secret_file, bytes).unwrap();
+            let shared = JoinSecrets::read(&settings, false).unwrap().shared.unwrap();
+            shared.proof(ProofSide::Client, [NEW, ISSUER])
+        };
+        let secret = "0123456789abcdef".repeat(2);
+        let marked = format!("\u{feff}{secret} \r\n");
+        let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_be_bytes).collect();
+        assert_eq!(proof(marked.as_bytes()), proof(secret.as_bytes()));
+        assert_eq!(proof(&utf16), proof(secret.as_bytes()));
     }
 }

@@ -15,10 +15,11 @@ use zeroize::Zeroizing;
 use crate::auth::ClusterKey;
 use crate::disk::write_private;
 use crate::store::Store;
+use crate::text::ascii_key;
 
 const AUTO: &str = "auto";
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
-const MAX_BYTES: u64 = 4096;
+const MAX_BYTES: usize = 4096;
 
 /// The section `secrets` of the configuration.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -64,16 +65,16 @@ impl KeySource {
         }))
     }
 
-    async fn read(&self) -> io::Result<ClusterKey> {
+    async fn read(&self) -> io::Result<Vec<ClusterKey>> {
         tokio::time::timeout(READ_TIMEOUT, self.read_without_limit()).await?
     }
 
-    async fn read_without_limit(&self) -> io::Result<ClusterKey> {
+    async fn read_without_limit(&self) -> io::Result<Vec<ClusterKey>> {
         match self {
             Self::File(path) => read_key(tokio::fs::File::open(path).await?).await,
             Self::Variable(name) => {
                 let value = std::env::var_os(name).ok_or_else(|| io::Error::other("the variable is not set"))?;
-                parse_key(value.as_encoded_bytes())
+                readings(value.as_encoded_bytes())
             }
             Self::Command(line) => {
                 let mut words = line.split_whitespace();
@@ -94,10 +95,23 @@ impl KeySource {
     }
 }
 
-async fn read_key(source: impl AsyncRead + Unpin) -> io::Result<ClusterKey> {
+async fn read_key(source: impl AsyncRead + Unpin) -> io::Result<Vec<ClusterKey>> {
     let mut bytes = Zeroizing::new(Vec::new());
-    source.take(MAX_BYTES).read_to_end(&mut bytes).await?;
-    parse_key(&bytes)
+    source.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes).await?;
+    if bytes.len() > MAX_BYTES {
+        // A refusal would lock the data of a cluster that has such a key.
+        tracing::warn!(limit = MAX_BYTES, "root key too long; only its first bytes count");
+        bytes.truncate(MAX_BYTES);
+    }
+    readings(&bytes)
+}
+
+/// The key of a source. If an editor has added a byte order mark or saved UTF-16, the key that version 0.1.0 made of these bytes follows.
+fn readings(bytes: &[u8]) -> io::Result<Vec<ClusterKey>> {
+    let verbatim = parse_key(bytes)?;
+    let plain = ascii_key(bytes).and_then(|key| parse_key(key.as_bytes()).ok());
+    let plain = plain.filter(|plain| *plain != verbatim);
+    Ok(plain.into_iter().chain([verbatim]).collect())
 }
 
 /// 64 hexadecimal digits are the key itself. Other random data is hashed.
@@ -159,15 +173,21 @@ impl RootKeys {
         let mut result = Ok(None);
         for (source, setting) in self.sources.iter().zip(["root_key", "previous_root_key"]) {
             let Some(source) = source else { continue };
-            let key = source.read().await;
-            match &key {
-                Ok(key) if !self.external.contains(key) => self.external.push(key.clone()),
-                Ok(_) => {}
+            let keys = source.read().await;
+            match &keys {
+                Ok(keys) => {
+                    let new: Vec<_> = keys
+                        .iter()
+                        .filter(|key| !self.external.contains(key))
+                        .cloned()
+                        .collect();
+                    self.external.extend(new);
+                }
                 Err(error) => tracing::warn!(setting, %error, "root key not readable"),
             }
             if setting == "root_key" {
-                result = key
-                    .map(Some)
+                result = keys
+                    .map(|keys| keys.into_iter().next())
                     .map_err(|error| format!("cannot read `secrets.root_key`: {error}"));
             }
         }
@@ -195,8 +215,11 @@ impl RootKeys {
                 return Ok(());
             }
             problems.push(match source.read().await {
-                Ok(found) if found == *key => return Ok(()),
-                Ok(found) => format!("`secrets.{setting}` has the key {}", found.id()),
+                Ok(found) if found.contains(key) => return Ok(()),
+                Ok(found) => format!(
+                    "`secrets.{setting}` has the key {}",
+                    found.first().map(ClusterKey::id).unwrap_or_default()
+                ),
                 Err(error) => format!("cannot read `secrets.{setting}`: {error}"),
             });
         }
@@ -264,5 +287,17 @@ mod tests {
                 .to_string();
             assert!(error.contains(expected) && !error.contains("hunter2"), "{error}");
         }
+    }
+
+    #[test]
+    fn a_key_with_a_byte_order_mark_opens_what_either_form_has_encrypted() {
+        let text = "07".repeat(32);
+        let marked = format!("\u{feff}{text}\r\n");
+        let (plain, verbatim) = (
+            ClusterKey::new([7; 32]),
+            ClusterKey::new(Sha256::digest(&marked).into()),
+        );
+        assert_eq!(readings(marked.as_bytes()).unwrap(), [plain.clone(), verbatim]);
+        assert_eq!(readings(format!("{text}\n").as_bytes()).unwrap(), [plain]);
     }
 }

@@ -7,6 +7,7 @@ use toml::{Table, Value};
 
 use super::settings::Settings;
 use crate::net::TlsSettings;
+use crate::text::shown_address;
 
 /// A key and what is wrong with its value.
 pub(super) type Problem = (String, String);
@@ -163,6 +164,7 @@ fn is_wildcard(address: &str) -> bool {
 }
 
 fn invalid_address(address: &str) -> String {
+    let address = shown_address(address);
     format!("must be host:port, such as 127.0.0.1:7600 or [::1]:7600, not `{address}`")
 }
 

@@ -1,7 +1,6 @@
 //! Reads the configuration file and the `PORTCULLIS__SECTION__KEY` variables.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::Path;
 
 use serde_path_to_error::Segment;
@@ -11,24 +10,35 @@ use toml::{Table, Value};
 use super::check::{Problem, find, invalid_values};
 use super::settings::Settings;
 use crate::fields::unknown;
+use crate::text::{MAX_SETTINGS_BYTES, Syntax, other_syntax, read_text_file, without_value};
 
 /// Lists all mistakes, each with its line or variable.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct LoadError(pub String);
 
+const VARIABLE_PREFIX: &str = "PORTCULLIS__";
 const DEFAULT_FILE: &str = "/etc/portcullis/portcullis.toml";
 
 /// Reads a file, or else the default file if it exists. Environment variables take precedence over it.
 pub fn load(file: Option<&Path>) -> Result<Settings, LoadError> {
     let path = file.unwrap_or(Path::new(DEFAULT_FILE));
     let name = path.display().to_string();
-    let text = match fs::read_to_string(path) {
-        Err(error) if file.is_none() && error.kind() == std::io::ErrorKind::NotFound => String::new(),
+    let text = match read_text_file(path, MAX_SETTINGS_BYTES) {
+        Err(error) if file.is_none() && error.kind() == std::io::ErrorKind::NotFound => String::new().into(),
         text => text.map_err(|error| LoadError(format!("cannot read `{name}`: {error}")))?,
     };
-    let variables =
-        std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+    let mut variables = Vec::new();
+    for (variable, value) in std::env::vars_os() {
+        let variable = variable.to_string_lossy().into_owned();
+        match value.into_string() {
+            Ok(value) => variables.push((variable, value)),
+            Err(_) if variable.starts_with(VARIABLE_PREFIX) => {
+                return Err(LoadError(format!("environment variable {variable} is not UTF-8")));
+            }
+            Err(_) => {}
+        }
+    }
     parse(&name, &text, variables)
 }
 
@@ -39,7 +49,8 @@ pub(super) fn parse(
 ) -> Result<Settings, LoadError> {
     let mut table: Table = toml::from_str(text).map_err(|error| {
         let line = line_at(text, error.span().map_or(0, |span| span.start));
-        LoadError(format!("{file}:{line}: {}", error.message().trim()))
+        let (why, advice) = (without_value(error.message().trim()), syntax_advice(text, line));
+        LoadError(format!("{file}:{line}: {why}{advice}"))
     })?;
     let defaults = Table::try_from(Settings::default()).map_err(|error| LoadError(error.to_string()))?;
     let mut source = Source {
@@ -48,8 +59,10 @@ pub(super) fn parse(
         variables: BTreeMap::new(),
     };
     for (variable, value) in variables {
-        if let Some(path) = variable.strip_prefix("PORTCULLIS__") {
+        if let Some(path) = variable.strip_prefix(VARIABLE_PREFIX) {
             let key = path.to_ascii_lowercase().replace("__", ".");
+            // Files of variables, and secrets of Kubernetes, leave a line end.
+            let value = value.trim_end_matches(['\r', '\n']).to_owned();
             insert(&mut table, &key, parse_value(value, find(&defaults, &key)));
             source.variables.insert(key, variable);
         }
@@ -57,7 +70,10 @@ pub(super) fn parse(
     source.require_none(unknown_keys(&table, &defaults, ""))?;
     let mut settings = serde_path_to_error::deserialize(table).map_err(|error| {
         let key = join_path(error.path());
-        source.error(&[(key, format!("cannot be read: {}", error.inner().message().trim()))])
+        source.error(&[(
+            key,
+            format!("cannot be read: {}", without_value(error.inner().message().trim())),
+        )])
     })?;
     let Settings { api, peer, http, .. } = &mut settings;
     for text in [&mut api.advertise, &mut peer.advertise, &mut http.advertise]
@@ -68,6 +84,20 @@ pub(super) fn parse(
     }
     source.require_none(invalid_values(&settings))?;
     Ok(settings)
+}
+
+/// Names the usual causes of a syntax error in this line.
+fn syntax_advice(text: &str, line: usize) -> &'static str {
+    let faulty = text.lines().nth(line - 1).unwrap_or_default().trim_start();
+    if faulty.starts_with('{') || matches!(other_syntax(text), Some(Syntax::Yaml | Syntax::Xml)) {
+        ". The file must be TOML: `[section]` and `key = \"value\"`."
+    } else if faulty.starts_with(';') || faulty.starts_with("//") {
+        ". Begin comments with `#`."
+    } else if faulty.contains(['“', '”', '„', '‘', '’']) {
+        ". Use straight quotes."
+    } else {
+        ""
+    }
 }
 
 /// Reads the value of a variable. Only text needs no quotes.
@@ -279,5 +309,35 @@ mod tests {
     fn a_missing_file_is_reported_with_its_name() {
         let error = load(Some(Path::new("/missing/node.toml"))).unwrap_err().to_string();
         assert!(error.contains("`/missing/node.toml`"), "{error}");
+    }
+
+    #[test]
+    fn a_file_can_have_any_encoding_and_line_end() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("node.toml");
+        let text = "\u{feff}[node]\r\ndata_dir = \"/grün\"\r\n";
+        let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [text.as_bytes(), &utf16[..], b"[node]\rdata_dir = \"/gr\xfcn\"\r"] {
+            std::fs::write(&path, bytes).unwrap();
+            assert_eq!(load(Some(&path)).unwrap().node.data_dir, Path::new("/grün"));
+        }
+        let endless = load(Some(Path::new("/dev/zero"))).unwrap_err().0;
+        assert!(endless.ends_with("the limit of 4 MiB"), "{endless}");
+    }
+
+    #[test]
+    fn an_error_does_not_repeat_a_value_that_can_be_secret() {
+        for (text, expected) in [
+            ("[secrets]\nroot_key = 7654321", "expected a string"),
+            ("[secrets]\nroot_key = 76543210000000000000000000000", "node.toml:2: "),
+            ("[secrets]\nroot_key = “7654321”", "straight quotes"),
+            ("[secrets]\nroot_key = \"7654321", "node.toml:2: "),
+            ("[node]\nid = \"7654321\"", "expected u64"),
+            ("[api]\nlisten = \"https://ann:7654321@host\"", "must be host:port"),
+            ("secrets:\n  root_key: 7654321", "must be TOML"),
+        ] {
+            let error = error(text, &[]);
+            assert!(error.contains(expected) && !error.contains("7654321"), "{error}");
+        }
     }
 }

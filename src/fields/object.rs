@@ -9,6 +9,7 @@ use serde_json::{Map, Value};
 
 use super::schema::{DEPRECATED, is_empty, schema};
 use super::spelling::unknown;
+use crate::text::without_value;
 
 /// An error in one field.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
@@ -71,7 +72,7 @@ pub fn read<T: Fields>(given: &Value) -> Result<T, Vec<Violation>> {
     let missing = required.filter(|name| given.get(*name).is_none_or(is_empty));
     violations.extend(missing.map(|name| Violation::new(name, "is required")));
     let fields = T::deserialize(Value::Object(accepted));
-    let mut fields = fields.map_err(|error| vec![Violation::new("", error.to_string())])?;
+    let mut fields = fields.map_err(|error| vec![Violation::new("", without_value(&error.to_string()))])?;
     fields.check(&mut violations);
     let mut named = BTreeSet::new();
     violations.retain(|violation| named.insert(violation.field.clone()));
@@ -103,7 +104,7 @@ fn read_field<T: Fields>(name: &str, given: &Value) -> Result<Option<Value>, Vec
         Ok(_) => Ok(Some(value)),
         Err(error) => {
             let text = error.to_string();
-            Err(serde_json::from_str(&text).unwrap_or_else(|_| wrong(text)))
+            Err(serde_json::from_str(&text).unwrap_or_else(|_| wrong(without_value(&text).to_owned())))
         }
     }
 }

@@ -20,4 +20,4 @@ pub use self::listen::listen;
 pub use self::peer_tls::{NodeCertificate, NodeKey, PeerTls};
 pub use self::pem::pem_error;
 pub use self::reload::ReloadTimer;
-pub use self::tls::{TlsError, TlsSettings, trusting_client};
+pub use self::tls::{TlsError, TlsSettings, repaired_client, trusting_client};

@@ -1,12 +1,10 @@
 //! Reloads the certificate of a port when its files change.
 
-use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::pki_types::UnixTime;
 use rustls::{CertificateError, RootCertStore, ServerConfig};
 use sha2::{Digest as _, Sha256};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -69,7 +67,11 @@ fn digest(settings: &TlsSettings) -> [u8; 32] {
     let files = [&settings.cert, &settings.key, &settings.ca, &settings.crl].into_iter();
     files
         .fold(Sha256::new(), |digest, file| {
-            digest.chain_update(fs::read(file).unwrap_or_default())
+            digest.chain_update(
+                crate::text::read_file(file, crate::text::MAX_PEM_BYTES)
+                    .unwrap_or_default()
+                    .as_slice(),
+            )
         })
         .finalize()
         .into()
@@ -81,8 +83,11 @@ fn expiry(settings: &TlsSettings) -> u64 {
         KeyVerifier::mandatory(Some(RootCertStore::empty())),
         UnixTime::since_unix_epoch(Duration::MAX),
     );
-    match CertificateDer::from_pem_file(&settings.cert).map(|own| verifier.check_chain(&own, &[], far_future)) {
-        Ok(Err(rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. }))) => {
+    match settings
+        .own_certificate()
+        .map(|own| verifier.check_chain(&own, &[], far_future))
+    {
+        Some(Err(rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. }))) => {
             not_after.as_secs()
         }
         _ => 0,

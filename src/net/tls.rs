@@ -1,6 +1,5 @@
 //! TLS from PEM files.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,13 +8,14 @@ use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
-use rustls::{RootCertStore, ServerConfig};
+use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use serde::{Deserialize, Serialize};
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
 
 use super::cause::deepest_cause;
 use super::pem::pem_error;
 use super::verifier::KeyVerifier;
+use crate::text::{PemKind, read_pem_file, shown_path};
 
 /// Timeout of TLS handshakes.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -52,13 +52,18 @@ impl TlsSettings {
         is_given(&self.cert)
     }
 
+    /// The first certificate in `cert`.
+    pub(super) fn own_certificate(&self) -> Option<CertificateDer<'static>> {
+        CertificateDer::from_pem_slice(read_pem(&self.cert, PemKind::Certificates).ok()?.as_bytes()).ok()
+    }
+
     /// The authorities in `ca`, if it is set.
     pub(super) fn roots(&self) -> Result<Option<RootCertStore>, TlsError> {
         if !is_given(&self.ca) {
             return Ok(None);
         }
         let mut roots = RootCertStore::empty();
-        for authority in certificates(&read_pem(&self.ca, "CERTIFICATE")?, &self.ca)? {
+        for authority in certificates(&read_pem(&self.ca, PemKind::Certificates)?, &self.ca)? {
             roots.add(authority).map_err(|e| error(&self.ca, e))?;
         }
         Ok(Some(roots))
@@ -69,7 +74,8 @@ impl TlsSettings {
             return Ok(Vec::new());
         }
         let lists: Result<_, _> =
-            CertificateRevocationListDer::pem_slice_iter(read_pem(&self.crl, "X509 CRL")?.as_bytes()).collect();
+            CertificateRevocationListDer::pem_slice_iter(read_pem(&self.crl, PemKind::RevocationLists)?.as_bytes())
+                .collect();
         lists.map_err(|e| error(&self.crl, pem_error(&e)))
     }
 
@@ -111,8 +117,8 @@ impl TlsSettings {
     pub(super) fn identity(&self) -> Result<Option<(String, String)>, TlsError> {
         match (is_given(&self.cert), is_given(&self.key)) {
             (true, true) => {
-                let cert = read_pem(&self.cert, "CERTIFICATE")?;
-                Ok(Some((cert, read_pem(&self.key, "PRIVATE KEY")?)))
+                let cert = read_pem(&self.cert, PemKind::Certificates)?;
+                Ok(Some((cert, read_pem(&self.key, PemKind::PrivateKey)?)))
             }
             (true, false) => Err(error(&self.cert, "the certificate needs a key")),
             (false, true) => Err(error(&self.key, "the key needs a certificate")),
@@ -126,12 +132,27 @@ impl TlsSettings {
 pub fn trusting_client(ca: &Path) -> Result<ClientTlsConfig, TlsError> {
     let config = ClientTlsConfig::new().timeout(HANDSHAKE_TIMEOUT);
     let config = if is_given(ca) {
-        config.ca_certificate(Certificate::from_pem(read_pem(ca, "CERTIFICATE")?))
+        config.ca_certificate(Certificate::from_pem(read_pem(ca, PemKind::Certificates)?))
     } else {
         config.with_native_roots()
     };
     check_client(&config, ca)?;
     Ok(config)
+}
+
+/// TLS configuration for a library that would misread the file `ca`. `None` if rustls finds all its certificates by itself.
+pub fn repaired_client(ca: &Path) -> Result<Option<ClientConfig>, TlsError> {
+    let all = certificates(&read_pem(ca, PemKind::Certificates)?, ca)?;
+    let found = CertificateDer::pem_file_iter(ca).and_then(|found| found.collect::<Result<Vec<_>, _>>());
+    if found.is_ok_and(|found| found == all) {
+        return Ok(None);
+    }
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(all);
+    let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+        .with_safe_default_protocol_versions()
+        .map_err(|e| error(ca, e))?;
+    Ok(Some(config.with_root_certificates(roots).with_no_client_auth()))
 }
 
 fn certificates(pem: &str, file: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
@@ -145,13 +166,8 @@ fn is_given(path: &Path) -> bool {
 }
 
 /// Reads a PEM file and checks its type, so that swapped files cause a clear error.
-fn read_pem(path: &Path, kind: &str) -> Result<String, TlsError> {
-    let text = fs::read_to_string(path).map_err(|e| error(path, e))?;
-    if text.contains(&format!("{kind}-----")) {
-        Ok(text)
-    } else {
-        Err(error(path, format!("the file contains no PEM section `{kind}`")))
-    }
+fn read_pem(path: &Path, kind: PemKind) -> Result<String, TlsError> {
+    Ok(read_pem_file(path, kind).map_err(|e| error(path, e))?.to_string())
 }
 
 /// Tonic parses certificates when connecting. Parsing them here reports errors at start.
@@ -164,7 +180,7 @@ fn check_client(config: &ClientTlsConfig, file: &Path) -> Result<(), TlsError> {
 
 fn error(file: &Path, why: impl ToString) -> TlsError {
     TlsError {
-        file: file.display().to_string(),
+        file: shown_path(file),
         why: why.to_string(),
     }
 }
@@ -182,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_on_one_line_is_not_part_of_the_error() {
+    fn files_are_repaired_and_a_key_is_never_part_of_an_error() {
         let folder = tempfile::tempdir().unwrap();
         let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
         let settings = TlsSettings {
@@ -190,13 +206,37 @@ mod tests {
             key: folder.path().join("key"),
             ..TlsSettings::default()
         };
+        let key = own.signing_key.serialize_pem();
         fs::write(&settings.cert, own.cert.pem()).unwrap();
-        fs::write(&settings.key, own.signing_key.serialize_pem().replace('\n', " ")).unwrap();
+        assert!(super::repaired_client(&settings.cert).unwrap().is_none());
+        fs::write(&settings.cert, format!("\u{feff}{}", own.cert.pem())).unwrap();
+        assert!(super::repaired_client(&settings.cert).unwrap().is_some());
+        assert_eq!(settings.own_certificate().as_ref(), Some(own.cert.der()));
+        for line_end in [" ", "\\n", "\r\n    "] {
+            fs::write(&settings.key, key.replace('\n', line_end)).unwrap();
+            assert!(settings.server(false, false).unwrap().is_some());
+            assert!(crate::net::PeerTls::open(tempfile::tempdir().unwrap().path(), &settings).is_ok());
+        }
+
+        let cut = key.replace('\n', " ").replace("-----END", "");
+        fs::write(&settings.key, cut).unwrap();
         let of_port = settings.server(false, false).unwrap_err().to_string();
         let of_node = crate::net::PeerTls::open(folder.path(), &settings).err().unwrap();
         for error in [of_port, of_node.to_string()] {
-            assert!(error.ends_with("must each be a line of its own"), "{error}");
+            assert!(
+                error.ends_with("`: it is incomplete: a section has no line `-----END …-----`"),
+                "{error}"
+            );
         }
+        let inline = TlsSettings {
+            key: key.into(),
+            ..settings
+        };
+        let error = inline.server(false, false).unwrap_err().to_string();
+        assert!(
+            error.starts_with("`****** (a secret in place of a file name)`: "),
+            "{error}"
+        );
     }
 
     #[test]

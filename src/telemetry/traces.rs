@@ -1,7 +1,6 @@
 //! OpenTelemetry traces: a span for each login, with a child span for each authenticator, sent with OTLP over gRPC.
 
 use std::collections::HashMap;
-use std::fs;
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -24,6 +23,7 @@ use tonic::transport::{Channel, Endpoint};
 use super::settings::{SettingsError, TraceSettings};
 use crate::auth::{LoginStep, Reason, StepVerdict};
 use crate::net::{deepest_cause, trusting_client};
+use crate::text::read_text_file;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(30);
@@ -232,16 +232,13 @@ fn read_headers(file: &Path) -> Result<MetadataMap, SettingsError> {
     if file.as_os_str().is_empty() {
         return Ok(MetadataMap::new());
     }
-    let text = fs::read_to_string(file).map_err(|e| e.to_string());
+    let text = read_text_file(file, MAX_HEADER_BYTES).map_err(|e| e.to_string());
     let headers = text.and_then(|text| parse_headers(&text));
     headers.map_err(|why| SettingsError::new("traces.headers_file", format!("`{}`: {why}", file.display())))
 }
 
 /// Parses lines of `name: value`; ignores empty lines and comments (`#`). Errors contain no values.
 fn parse_headers(text: &str) -> Result<MetadataMap, String> {
-    if text.len() > MAX_HEADER_BYTES {
-        return Err(format!("has more than {MAX_HEADER_BYTES} bytes"));
-    }
     let mut headers = MetadataMap::new();
     for (number, line) in (1..).zip(text.lines().map(str::trim)) {
         if line.is_empty() || line.starts_with('#') {

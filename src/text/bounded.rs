@@ -6,6 +6,9 @@ use std::path::Path;
 
 use zeroize::Zeroizing;
 
+use super::encoding::decode;
+use super::lines::with_line_feeds;
+
 /// Largest file with one password, key or token.
 pub const MAX_KEY_BYTES: usize = 64 << 10;
 /// Largest PEM file. The CA bundle of Debian has 220 KB.
@@ -27,6 +30,12 @@ pub fn read_limited(source: impl Read, limit: usize) -> io::Result<Zeroizing<Vec
 /// [`read_limited`] for a file.
 pub fn read_file(path: &Path, limit: usize) -> io::Result<Zeroizing<Vec<u8>>> {
     read_limited(File::open(path)?, limit)
+}
+
+/// [`read_file`] for a text in any encoding. Its lines end with LF.
+pub fn read_text_file(path: &Path, limit: usize) -> io::Result<Zeroizing<String>> {
+    let bytes = read_file(path, limit)?;
+    Ok(Zeroizing::new(with_line_feeds(&decode(&bytes)?.text).into_owned()))
 }
 
 /// Writes a size in the largest unit that divides it, such as `64 KiB`.

@@ -56,6 +56,12 @@ pub enum DecodeError {
     Unknown { line: usize },
 }
 
+impl From<DecodeError> for io::Error {
+    fn from(error: DecodeError) -> Self {
+        Self::new(io::ErrorKind::InvalidData, format!("it {error}"))
+    }
+}
+
 /// A text without its byte order mark. Line ends are as they were.
 pub struct Decoded<'a> {
     pub text: Cow<'a, str>,

@@ -1,9 +1,13 @@
 //! Repairs PEM text that was indented, joined to one line or escaped, and names what is not PEM.
 
+use std::io;
+use std::path::Path;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zeroize::Zeroizing;
 
+use super::bounded::{MAX_PEM_BYTES, read_file};
 use super::encoding::decode;
 use super::secret::decode_base64;
 
@@ -61,6 +65,8 @@ pub enum PemError {
     Damaged(usize),
     #[error("is an encrypted key: remove its passphrase with `openssl pkey -in FILE -out NEW`")]
     Encrypted,
+    #[error("is a private key: enter the public key, and replace this pair of keys")]
+    NotPublic,
     #[error("is DER, not PEM: convert it with `openssl {} -inform der -in FILE -out NEW`", .0.openssl_command())]
     Der(PemKind),
     #[error("is PKCS#12 (.p12, .pfx), not PEM: convert it with `openssl pkcs12 -nodes -in FILE -out NEW`")]
@@ -79,6 +85,9 @@ pub fn repair_pem(bytes: &[u8], kind: PemKind) -> Result<Zeroizing<String>, PemE
         let is_encrypted = label == "ENCRYPTED PRIVATE KEY" || body.is_some_and(|body| body.contains("Proc-Type:"));
         if is_encrypted && kind == PemKind::PrivateKey {
             return Err(PemError::Encrypted);
+        }
+        if kind == PemKind::PublicKeys && label.contains("PRIVATE KEY") {
+            return Err(PemError::NotPublic);
         }
         if !is_expected {
             let found = describe(label);
@@ -103,6 +112,12 @@ pub fn repair_pem(bytes: &[u8], kind: PemKind) -> Result<Zeroizing<String>, PemE
     }
 }
 
+/// [`repair_pem`] for a file.
+pub fn read_pem_file(path: &Path, kind: PemKind) -> io::Result<Zeroizing<String>> {
+    let repaired = repair_pem(&read_file(path, MAX_PEM_BYTES)?, kind);
+    repaired.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, format!("it {error}")))
+}
+
 /// The text with real line breaks, and without the lines that are commented out.
 fn text_of(bytes: &[u8], kind: PemKind) -> Result<Zeroizing<String>, PemError> {
     match bytes {
@@ -122,7 +137,8 @@ fn text_of(bytes: &[u8], kind: PemKind) -> Result<Zeroizing<String>, PemError> {
     for (escape, letter) in [("\\r", "\n"), ("\\n", "\n"), ("\\/", "/")] {
         text = Zeroizing::new(text.replace(escape, letter));
     }
-    let lines = super::lines::lines(&text).filter(|line| !line.trim_start().starts_with(['#', ';']));
+    let is_comment = |line: &str| line.starts_with(['#', ';']) || line.starts_with("// ");
+    let lines = super::lines::lines(&text).filter(|line| !is_comment(line.trim_start()));
     Ok(Zeroizing::new(lines.collect::<Vec<_>>().join("\n")))
 }
 

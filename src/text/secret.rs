@@ -1,9 +1,13 @@
 //! Passwords, keys and base64 from files, without what editors and shells add.
 
+use std::io;
+use std::path::Path;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT;
 use zeroize::Zeroizing;
 
+use super::bounded::{MAX_KEY_BYTES, read_file};
 use super::encoding::{DecodeError, decode};
 
 /// A password: the text without the line end and the empty lines after it. Spaces are part of a password.
@@ -18,6 +22,17 @@ pub fn password(bytes: &[u8]) -> Result<Zeroizing<String>, DecodeError> {
 /// A key or token: the text without any white space around it.
 pub fn key(bytes: &[u8]) -> Result<Zeroizing<String>, DecodeError> {
     Ok(Zeroizing::new(password(bytes)?.trim_matches(is_blank).to_owned()))
+}
+
+/// The [`key`] if it is printable ASCII. For inputs that can also be random bytes.
+pub fn ascii_key(bytes: &[u8]) -> Option<Zeroizing<String>> {
+    let is_printable = |byte: u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
+    key(bytes).ok().filter(|key| key.bytes().all(is_printable))
+}
+
+/// The [`key`] in a file.
+pub fn read_key_file(path: &Path) -> io::Result<Zeroizing<String>> {
+    Ok(key(&read_file(path, MAX_KEY_BYTES)?)?)
 }
 
 /// The bytes without one final line end. For a secret that is no text.

@@ -16,6 +16,7 @@ use super::pb::v1::operators_client::OperatorsClient;
 use super::pb::v1::users_client::UsersClient;
 use super::retry::Retry;
 use crate::net::deepest_cause;
+use crate::text::{self, PemKind, repair_pem, shown_address};
 
 /// Shows the audit log that a call comes from the command line.
 pub const CLI_AGENT: &str = "portcullis-cli";
@@ -81,7 +82,8 @@ impl Credentialed {
 
 fn bearer(api_key: &str) -> Result<MetadataValue<Ascii>, ClientError> {
     // The error does not contain the key.
-    let mut value = MetadataValue::try_from(format!("Bearer {api_key}"))
+    let api_key = text::key(api_key.as_bytes()).map_err(|error| invalid("API key", &format!("it {error}")))?;
+    let mut value = MetadataValue::try_from(format!("Bearer {}", api_key.as_str()))
         .map_err(|_| invalid("API key", "it contains invalid characters"))?;
     value.set_sensitive(true);
     Ok(value)
@@ -128,7 +130,7 @@ impl Client {
                 }
                 Err(e) => {
                     last = ClientError::Unreachable {
-                        endpoint: url.clone(),
+                        endpoint: shown_address(url).to_owned(),
                         why: deepest_cause(&e),
                     }
                 }
@@ -171,7 +173,8 @@ impl Client {
 }
 
 fn endpoint(connection: &Connection, url: &str) -> Result<Endpoint, ClientError> {
-    let invalid_url = |e: tonic::transport::Error| invalid(&format!("endpoint `{url}`"), &deepest_cause(&e));
+    let name = format!("endpoint `{}`", shown_address(url));
+    let invalid_url = |e: tonic::transport::Error| invalid(&name, &deepest_cause(&e));
     let endpoint = Endpoint::from_shared(url.to_owned())
         .map_err(invalid_url)?
         .user_agent(CLI_AGENT)
@@ -180,23 +183,28 @@ fn endpoint(connection: &Connection, url: &str) -> Result<Endpoint, ClientError>
         .tcp_nodelay(true);
     match endpoint.uri().scheme_str() {
         Some("http") => Ok(endpoint),
-        Some("https") => endpoint.tls_config(tls(connection)).map_err(invalid_url),
-        _ => Err(invalid(
-            &format!("endpoint `{url}`"),
-            "it must begin with `http://` or `https://`",
-        )),
+        Some("https") => endpoint.tls_config(tls(connection)?).map_err(invalid_url),
+        _ => Err(invalid(&name, "it must begin with `http://` or `https://`")),
     }
 }
 
-fn tls(connection: &Connection) -> ClientTlsConfig {
+fn tls(connection: &Connection) -> Result<ClientTlsConfig, ClientError> {
+    let pem = |what: &str, bytes: &[u8], kind: PemKind| {
+        repair_pem(bytes, kind).map_err(|error| invalid(what, &format!("it {error}")))
+    };
     let config = match &connection.ca_pem {
-        Some(ca) => ClientTlsConfig::new().ca_certificate(Certificate::from_pem(ca)),
+        Some(ca) => {
+            let ca = pem("CA certificate", ca, PemKind::Certificates)?;
+            ClientTlsConfig::new().ca_certificate(Certificate::from_pem(ca.as_str()))
+        }
         None => ClientTlsConfig::new().with_native_roots(),
     };
-    match &connection.identity_pem {
-        Some((cert, key)) => config.identity(Identity::from_pem(cert, key)),
-        None => config,
-    }
+    let Some((cert, key)) = &connection.identity_pem else {
+        return Ok(config);
+    };
+    let cert = pem("client certificate", cert, PemKind::Certificates)?;
+    let key = pem("client key", key, PemKind::PrivateKey)?;
+    Ok(config.identity(Identity::from_pem(cert.as_str(), key.as_str())))
 }
 
 fn invalid(what: &str, why: &str) -> ClientError {
@@ -258,5 +266,23 @@ mod tests {
     async fn an_endpoint_without_a_scheme_is_named_in_the_error() {
         let error = Client::connect(&connection(&["127.0.0.1:7600"])).await.err().unwrap();
         assert!(error.to_string().contains("`127.0.0.1:7600`"), "{error}");
+    }
+
+    #[test]
+    fn keys_and_certificates_are_read_as_editors_save_them() {
+        assert_eq!(super::bearer("\u{feff}pck_a_hush \r\n").unwrap(), "Bearer pck_a_hush");
+        let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+        let saved = |pem: String| format!("\u{feff}{}", pem.replace('\n', " ")).into_bytes();
+        let mut connection = Connection {
+            ca_pem: Some(saved(own.cert.pem())),
+            identity_pem: Some((saved(own.cert.pem()), saved(own.signing_key.serialize_pem()))),
+            ..Connection::default()
+        };
+        assert!(super::endpoint(&connection, "https://localhost").is_ok());
+        connection.ca_pem = Some(own.cert.der().to_vec());
+        let error = super::endpoint(&connection, "https://localhost").unwrap_err();
+        assert!(error.to_string().starts_with("CA certificate: it is DER"), "{error}");
+        let error = super::endpoint(&connection, "grpc://ann:hush@localhost").unwrap_err();
+        assert!(!error.to_string().contains("hush"), "{error}");
     }
 }

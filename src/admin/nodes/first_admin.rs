@@ -47,11 +47,13 @@ pub struct FirstAdmin {
 impl FirstAdmin {
     /// Reads the configured key. Creates `init.key` if the node waits for `cluster init`. Blocking.
     pub fn prepare(data_dir: &Path, key_file: &Path, waits_for_init: bool) -> io::Result<Self> {
-        let key =
-            (!key_file.as_os_str().is_empty()).then(|| parse(&Zeroizing::new(std::fs::read_to_string(key_file)?)));
-        let key = key
-            .transpose()
-            .map_err(|error| io::Error::other(format!("`{}` (`admin.first_key_file`): {error}", key_file.display())))?;
+        let key = (!key_file.as_os_str().is_empty()).then(|| parse(&crate::text::read_key_file(key_file)?));
+        let key = key.transpose().map_err(|error| {
+            io::Error::other(format!(
+                "`{}` (`admin.first_key_file`): {error}",
+                crate::text::shown_path(key_file)
+            ))
+        })?;
         let init_key = waits_for_init
             .then(|| secret_in_file(&data_dir.join("init.key")))
             .transpose()?;

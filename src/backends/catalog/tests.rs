@@ -249,3 +249,48 @@ fn a_key_set_without_an_audience_is_warned_of() {
         assert_eq!(warning.starts_with("`audience` is not set"), is_warned, "{settings}");
     }
 }
+
+#[test]
+fn no_violation_repeats_a_secret_or_a_url_with_a_password() {
+    const SECRET: &str = "76543219";
+    let spellings = [SECRET, "55, 54, 53, 52", "3736353433323139", "NzY1NDMyMTk"];
+    let values = [
+        json!(76_543_219),
+        json!([SECRET, 1]),
+        json!({"authorization": [SECRET]}),
+        json!({"authorization": format!("Bearer\n{SECRET}")}),
+        json!(format!("env:{SECRET}")),
+        json!(format!("{SECRET}!")),
+        json!(format!("mysql://root:{SECRET},x@db:3306/users")),
+        json!(format!("http://root:{SECRET}@db:port/?key={SECRET}")),
+        json!(format!("-----BEGIN PRIVATE KEY----- {SECRET}")),
+        json!(format!("-----BEGIN {SECRET}\n-----END {SECRET}-----")),
+        json!("-----BEGIN PRIVATE KEY----- NzY1NDMyMTk= -----END PRIVATE KEY-----"),
+        json!("-----BEGIN CERTIFICATE-----\nNzY1NDMyMTk=\n-----END CERTIFICATE-----"),
+    ];
+    let secrets = "password sentinel_password proxy_password secret public_key headers";
+    let addresses = "server servers url endpoint proxy";
+    for mut settings in serde_json::from_str::<Vec<Value>>(EMQX).unwrap() {
+        let id = settings["id"].take();
+        let id = id.as_str().unwrap();
+        let (mechanism, backend) = id.split_once(':').unwrap_or((id, ""));
+        for value in &values {
+            let is_url = value.as_str().is_none_or(|text| text.contains("://"));
+            let names = secrets.split(' ').chain(addresses.split(' ').filter(|_| is_url));
+            let changes = names.map(|name| (name, value.clone())).chain([
+                ("ssl", json!({"enable": true, "cacertfile": value})),
+                ("ssl", json!({"enable": true, "certfile": value, "keyfile": value})),
+                ("oauth2", json!({"client_secret": value})),
+            ]);
+            for (name, value) in changes.filter(|(name, value)| !value.is_array() || *name != "servers") {
+                let mut settings = settings.clone();
+                settings[name] = value;
+                let errors = format!("{:?}", check(mechanism, backend, &settings).err());
+                assert!(
+                    !spellings.iter().any(|text| errors.contains(text)),
+                    "{id} {name}: {errors}"
+                );
+            }
+        }
+    }
+}

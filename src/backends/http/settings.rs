@@ -308,7 +308,7 @@ fn check_header(name: &str, value: &Value) -> Result<Option<(HeaderName, SecretS
 pub(in crate::backends) fn resolve_headers(sources: &HeaderSources, secrets_dir: &Path) -> Result<HeaderMap, String> {
     let mut headers = HeaderMap::new();
     for (name, source) in sources {
-        let mut value = HeaderValue::from_bytes(source.resolve(secrets_dir)?.expose())
+        let mut value = HeaderValue::from_bytes(source.resolve(secrets_dir)?.expose().trim_ascii())
             .map_err(|_| format!("the secret for the header `{name}` has characters that headers cannot have"))?;
         value.set_sensitive(true);
         headers.insert(name, value);

@@ -16,6 +16,7 @@ use serde_json::Value;
 
 use super::token::SignedToken;
 use crate::backends::json;
+use crate::text::{PemKind, repair_pem};
 
 /// Maximum number of keys to try for one token.
 pub(super) const MAX_TRIED_KEYS: usize = 16;
@@ -90,34 +91,16 @@ impl VerificationKey {
 
     /// Reads all keys of a PEM text.
     pub(super) fn from_pem(text: &[u8]) -> Result<Vec<Self>, String> {
-        let text = std::str::from_utf8(text).map_err(|_| "must be PEM text")?;
-        // Before the crate parses it, because its errors can contain a part of the text.
-        if text.contains("PRIVATE KEY-----") {
-            return Err("is a private key: enter the public key, and replace this pair of keys".to_owned());
-        }
-        // The crate takes the text before a blank line for headers.
-        let lines: Vec<_> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
-        let text = lines.join("\n");
-        let sections = pem::parse_many(&text).map_err(|error| format!("is not valid PEM: {error}"))?;
-        // The crate ignores a section without its end.
-        if sections.len() < text.matches("-----BEGIN ").count() {
-            return Err("is incomplete: a section has no line `-----END …-----`".to_owned());
-        }
-        if sections.is_empty() {
-            return Err("is not PEM: enter the text of the key, from `-----BEGIN PUBLIC KEY-----` on".to_owned());
-        }
+        let text = repair_pem(text, PemKind::PublicKeys).map_err(|error| error.to_string())?;
+        // The errors of the crate can contain a part of the text.
+        let sections = pem::parse_many(text.as_str()).map_err(|_| "is not valid PEM")?;
         let key = |section: &pem::Pem| {
             let verifiers = match section.tag() {
                 "PUBLIC KEY" => from_x509(section.contents()),
                 "RSA PUBLIC KEY" => rsa_from_x509(&pkcs1_to_x509(section.contents())),
-                "CERTIFICATE" => {
+                _ => {
                     let certificate = certificate(section).ok_or("has a certificate that cannot be read")?;
                     from_x509(&der(SEQUENCE, &certificate.subject_public_key_info))
-                }
-                tag => {
-                    return Err(format!(
-                        "has a section `{tag}`: enter a PUBLIC KEY, RSA PUBLIC KEY or CERTIFICATE"
-                    ));
                 }
             };
             Ok(Self {

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT;
+use base64::engine::general_purpose::STANDARD;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -19,6 +19,7 @@ use crate::backends::ssl::Ssl;
 use crate::fields::{
     BoundedDuration, Fields, KEEPS_SECRETS, Texts, Violation, check_dependent, ignored, marked, nested,
 };
+use crate::text::{self, MAX_KEY_BYTES, MAX_PEM_BYTES, PemKind};
 
 /// Length of an HS256 signature. Shorter secrets can be guessed from any token.
 const MIN_STRONG_SECRET: usize = 32;
@@ -160,7 +161,10 @@ impl Fields for JwtSettings {
         if is_hmac {
             self.secret_base64_encoded.get_or_insert(false);
         }
-        violations.extend(self.keys(None).err());
+        match self.keys(None) {
+            Ok(_) => self.repair_keys(),
+            Err(violation) => violations.push(violation),
+        }
     }
 }
 
@@ -169,10 +173,10 @@ impl JwtSettings {
     pub(super) fn keys(&self, secrets_dir: Option<&Path>) -> Result<KeySet, Violation> {
         let keys = match self.algorithm {
             Some(KeyAlgorithm::HmacBased) => {
-                let secret = self.read_secret(secrets_dir);
-                let secret = secret.map_err(|why| Violation::new("secret", why))?;
-                let key = secret.map(|secret| VerificationKey::from_secret(secret.expose()));
-                key.into_iter().collect()
+                let readings = self.read_secret(secrets_dir);
+                let readings = readings.map_err(|why| Violation::new("secret", why))?;
+                let key = |secret: &Secret| VerificationKey::from_secret(secret.expose());
+                readings.iter().map(key).collect()
             }
             Some(KeyAlgorithm::PublicKey) => {
                 let keys = self.read_public_keys(secrets_dir);
@@ -183,24 +187,52 @@ impl JwtSettings {
         Ok(KeySet(keys))
     }
 
-    fn read_secret(&self, secrets_dir: Option<&Path>) -> Result<Option<Secret>, String> {
-        let Some(mut secret) = read(&self.secret, secrets_dir)? else {
-            return Ok(None);
-        };
-        if self.secret_base64_encoded == Some(true) {
-            let bytes = STANDARD_PAD_INDIFFERENT.decode(secret.expose());
-            secret = Secret::new(bytes.map_err(|_| "must be base64, as `secret_base64_encoded` says")?);
+    /// Replaces the keys in the settings with their strict form, which is all that nodes of version 0.1.0 read.
+    fn repair_keys(&mut self) {
+        if self.secret_base64_encoded == Some(true)
+            && let [secret] = self.read_secret(None).unwrap_or_default().as_slice()
+        {
+            self.secret = SecretSource::Value(Secret::new(STANDARD.encode(secret.expose())));
         }
-        if secret.expose().is_empty() {
+        for key in &mut self.public_key.0 {
+            if let Ok(pem) = text::repair_pem(key.as_bytes(), PemKind::PublicKeys)
+                && pem.trim_end() != key.trim_end()
+            {
+                *key = pem.to_string();
+            }
+        }
+    }
+
+    /// The secret. One in a file or variable can have several readings, and tokens may be signed with any of them.
+    fn read_secret(&self, secrets_dir: Option<&Path>) -> Result<Vec<Secret>, String> {
+        let Some(saved) = read(&self.secret, secrets_dir, MAX_KEY_BYTES)? else {
+            return Ok(Vec::new());
+        };
+        let readings = if self.secret_base64_encoded == Some(true) {
+            // Programs wrap base64 between its groups of four letters. A phrase with spaces is no base64.
+            let is_wrapped = |key: &str| key.split_whitespace().rev().skip(1).all(|line| line.len().is_multiple_of(4));
+            let bytes = text::key(saved.expose()).ok().filter(|key| is_wrapped(key)).and_then(|key| text::decode_base64(&key));
+            vec![Secret::new(
+                bytes
+                    .ok_or("must be base64, as `secret_base64_encoded` says")?
+                    .as_slice(),
+            )]
+        } else if self.secret.value().is_some() {
+            vec![saved]
+        } else {
+            let readings = text::secret_readings(saved.expose());
+            readings.iter().map(|bytes| Secret::new(bytes.as_slice())).collect()
+        };
+        if readings.first().is_none_or(|secret| secret.expose().is_empty()) {
             return Err("must not be empty".to_owned());
         }
-        Ok(Some(secret))
+        Ok(readings)
     }
 
     fn read_public_keys(&self, secrets_dir: Option<&Path>) -> Result<Vec<VerificationKey>, String> {
         let mut keys = Vec::new();
         for text in self.public_key.iter() {
-            if let Some(pem) = read(&SecretSource::try_from(text.clone())?, secrets_dir)? {
+            if let Some(pem) = read(&SecretSource::try_from(text.clone())?, secrets_dir, MAX_PEM_BYTES)? {
                 keys.extend(VerificationKey::from_pem(pem.expose())?);
             }
         }
@@ -220,8 +252,15 @@ impl JwtSettings {
             warnings.extend(self.claims.audience_warning());
             return warnings;
         }
-        let secret = self.read_secret(secrets_dir).ok().flatten();
-        let is_weak = secret.is_some_and(|secret| secret.expose().len() < MIN_STRONG_SECRET);
+        let is_padded = |secret: &Secret| secret.expose().trim_ascii() != secret.expose();
+        if self.secret.value().is_some_and(is_padded) {
+            warnings
+                .push("`secret` begins or ends with a space or a line end, which counts as a part of it".to_owned());
+        }
+        let readings = self.read_secret(secrets_dir).unwrap_or_default();
+        let is_weak = readings
+            .first()
+            .is_some_and(|secret| secret.expose().len() < MIN_STRONG_SECRET);
         let warning = || {
             format!(
                 "`secret` has fewer than {MIN_STRONG_SECRET} bytes: anyone with a token can guess it and sign others"
@@ -232,9 +271,9 @@ impl JwtSettings {
     }
 }
 
-fn read(source: &SecretSource, secrets_dir: Option<&Path>) -> Result<Option<Secret>, String> {
+fn read(source: &SecretSource, secrets_dir: Option<&Path>, limit: usize) -> Result<Option<Secret>, String> {
     match secrets_dir {
-        Some(secrets_dir) => source.resolve(secrets_dir).map(Some),
+        Some(secrets_dir) => source.read(secrets_dir, limit).map(Some),
         None => Ok(source.value().cloned()),
     }
 }

@@ -10,10 +10,12 @@ use rustls::client::danger::ServerCertVerifier as _;
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use serde_json::json;
 
 use self::openssl::OpenSslFiles;
 use super::Verify::{self, VerifyCa, VerifyNone, VerifyPeer};
-use super::{Material, in_words};
+use super::{Material, Ssl, in_words};
+use crate::fields;
 
 const DAY: u64 = 86_400;
 
@@ -97,15 +99,32 @@ fn certificates_of_the_database_manuals_are_accepted_and_forged_ones_are_not() {
 }
 
 #[test]
-fn a_key_on_one_line_is_not_part_of_the_error() {
+fn pem_is_repaired_in_the_settings_and_in_files_of_any_size() {
     let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
-    let material = Material {
-        verify: VerifyNone,
-        server_name: String::new(),
-        authorities: String::new(),
-        certificate: own.cert.pem(),
-        key: own.signing_key.serialize_pem().replace('\n', " "),
-    };
-    let error = super::TlsClient::new(&material).err().unwrap();
-    assert!(error.ends_with("must each be a line of its own"), "{error}");
+    let (certificate, key) = (own.cert.pem(), own.signing_key.serialize_pem());
+    let inline = json!({"certfile": certificate.replace('\n', "\\n"), "keyfile": key.replace('\n', " "), "verify": "verify_none"});
+    let stored = fields::to_json(&fields::read::<Ssl>(&inline).unwrap());
+    assert_eq!(stored["certfile"], certificate.trim_end());
+    assert_eq!(stored["keyfile"], key.trim_end());
+
+    let folder = tempfile::tempdir().unwrap();
+    let write = |name: &str, text: &str| std::fs::write(folder.path().join(name), text).unwrap();
+    // As large as the bundle of Debian.
+    write("ca", &format!("\u{feff}{}", certificate.repeat(400)));
+    write("both", &format!("{key}{certificate}").replace('\n', "\r\n  "));
+    let named = json!({"cacertfile": "file:ca", "certfile": "file:both", "keyfile": "file:both"});
+    let ssl = fields::read::<Ssl>(&named).unwrap();
+    let material = ssl.material(folder.path()).unwrap();
+    assert_eq!(material.verifier(&default_provider()).unwrap().roots.len(), 400);
+    assert!(material.client_config().is_ok());
+
+    write(
+        "both",
+        &format!("{certificate}{}", key.replace('\n', " ").replace("-----END", "")),
+    );
+    let error = ssl.client(folder.path()).err().unwrap();
+    assert_eq!(
+        error,
+        "`keyfile` is incomplete: a section has no line `-----END …-----`"
+    );
 }

@@ -8,7 +8,7 @@ use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{SpanData, SpanExporter};
 
 use super::super::settings::TraceSettings;
-use super::{LoginSpan, MAX_HEADER_BYTES, Traces, parse_headers};
+use super::{LoginSpan, Traces, parse_headers, read_headers};
 use crate::auth::{LoginStep, Reason, StepVerdict};
 
 const CALLER: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
@@ -170,5 +170,6 @@ fn the_error_of_an_invalid_header_names_its_line_without_the_value() {
         let error = parse_headers(&format!("ok: x\n{invalid}\n")).unwrap_err();
         assert!(error.contains("line 2") && !error.contains("s3cret"), "{error}");
     }
-    assert!(parse_headers(&"a: b\n".repeat(MAX_HEADER_BYTES)).is_err());
+    let endless = read_headers("/dev/zero".as_ref()).unwrap_err();
+    assert!(endless.why.ends_with("the limit of 16 KiB"), "{}", endless.why);
 }

@@ -231,3 +231,38 @@ async fn secrets_and_keys_can_be_read_from_files() {
         assert_eq!(faults(&settings), [format!("settings.{field}")]);
     }
 }
+
+#[tokio::test]
+async fn a_secret_in_a_file_works_however_it_was_saved() {
+    let dir = tempfile::tempdir().unwrap();
+    let utf16: Vec<u8> = "\u{feff}abcdef\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let cases: [(&[u8], bool, &[u8]); 8] = [
+        (b"\xef\xbb\xbfabcdef", false, b"abcdef"),
+        (&utf16, false, b"abcdef"),
+        (b"abcdef \r\n\r\n", false, b"abcdef"),
+        (b"gr\xfcn", false, "grün".as_bytes()),
+        (b"\xef\xbb\xbfYWJj\r\nZGVm\r\n", true, b"abcdef"),
+        // The issuer can also take the bytes as they are.
+        (b"abcdef \n", false, b"abcdef "),
+        (b"\xff\xfe\x81\0\x20\x01\n", false, b"\xff\xfe\x81\0\x20\x01"),
+        (b"\x81\x02\n", false, b"\x81\x02\n"),
+    ];
+    for (saved, is_base64, secret) in cases {
+        std::fs::write(dir.path().join("shared"), saved).unwrap();
+        let settings = json!({"algorithm": "hmac-based", "secret": "file:shared", "secret_base64_encoded": is_base64});
+        let fixture = open_in(dir.path().into(), &settings);
+        let token = |secret: &[u8]| signed_by(secret, HMAC_SHA256, r#"{"alg":"HS256"}"#, "{}");
+        assert_eq!(fixture.says(&token(secret)).await, "allow", "{saved:?}");
+        assert_ne!(fixture.says(&token(b"")).await, "allow", "{saved:?}");
+    }
+}
+
+#[test]
+fn pasted_keys_are_stored_in_their_strict_form() {
+    let wrapped = json!({"algorithm": "hmac-based", "secret": "YWJj\nZGVm\n", "secret_base64_encoded": true});
+    assert_eq!(check("jwt", "", &wrapped).unwrap()["secret"], "YWJjZGVm");
+    let key = library_tokens().pem("rsa");
+    let escaped = json!({"algorithm": "public-key", "public_key": key.replace('\n', "\\n")});
+    let filled = check("jwt", "", &escaped).unwrap();
+    assert_eq!(filled["public_key"].as_str().unwrap().trim_end(), key.trim_end());
+}
