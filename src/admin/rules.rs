@@ -59,9 +59,34 @@ pub(crate) fn rule_bytes(rules: &[AclRule]) -> usize {
 pub(crate) fn check_rules(rules: &[AclRule]) -> Vec<Violation> {
     let bytes = rule_bytes(rules);
     if bytes > MAX_BYTES {
-        let why = format!("has {bytes} bytes, the limit is {MAX_BYTES}: combine rules with wildcards and placeholders");
+        let (count, limit) = (rules.len(), crate::text::byte_size(MAX_BYTES));
+        let fitting = count * MAX_BYTES / bytes;
+        let why = format!(
+            "has {count} rules, but the limit of {limit} holds {fitting} of this length: \
+             combine rules with wildcards and placeholders, or give users their own rules"
+        );
         return vec![Violation::new("acl", why)];
     }
     let violation = |(at, rule): (usize, &AclRule)| Some(Violation::new(format!("acl[{at}]"), rule.check().err()?));
     rules.iter().enumerate().filter_map(violation).take(10).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{AclRule, check_rules};
+
+    #[test]
+    fn the_limit_is_stated_as_a_number_of_rules() {
+        let rule: AclRule = format!("allow all {}", "t".repeat(29)).parse().unwrap();
+        let rules = vec![rule; 300];
+        let why = check_rules(&rules).remove(0).why;
+        assert!(
+            why.starts_with("has 300 rules, but the limit of 12 KiB holds 231 "),
+            "{why}"
+        );
+        assert_eq!(
+            (check_rules(&rules[..231]).len(), check_rules(&rules[..232]).len()),
+            (0, 1)
+        );
+    }
 }

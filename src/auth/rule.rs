@@ -1,5 +1,7 @@
 //! A permission rule: what it matches, and its text form.
 
+mod lines;
+
 use std::borrow::Cow;
 use std::fmt;
 use std::str::FromStr;
@@ -7,6 +9,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use super::topic;
+use crate::text::parse_yes_no;
 
 /// EMQX's prefix of a topic that is compared as text, without wildcards and placeholders.
 const EXACT: &str = "eq ";
@@ -305,20 +308,20 @@ impl FromStr for AclRule {
         let (permission, rest) = first_word(text.trim());
         let (action, rest) = first_word(rest);
         let (topic, options) = if rest.starts_with('"') {
-            let (quoted, options) = rest.split_at(rest.rfind('"').unwrap_or_default() + 1);
-            (
-                serde_json::from_str(quoted).map_err(|_| "the quotes of the topic do not match")?,
-                options,
-            )
+            let mut strings = serde_json::Deserializer::from_str(rest).into_iter::<String>();
+            let topic = strings.next().and_then(Result::ok);
+            let topic = topic.ok_or("the quotes of the topic do not match")?;
+            (topic, rest.split_at(strings.byte_offset()).1)
         } else {
             first_word(rest)
         };
         if topic.is_empty() {
             return Err("write permission, action and topic, such as `allow publish sensors/#`".to_owned());
         }
+        let options = without_comment(options, &topic).to_ascii_lowercase();
         let mut rule = Self {
-            permission,
-            action,
+            permission: permission.to_ascii_lowercase(),
+            action: action.to_ascii_lowercase(),
             topic,
             ..Self::default()
         };
@@ -329,7 +332,7 @@ impl FromStr for AclRule {
                     rule.qos = levels.map_err(|_| "`qos` must be a list such as `0,1`")?;
                 }
                 Some(("retain", flag)) => {
-                    rule.retain = Some(flag.parse().map_err(|_| "`retain` must be true or false")?)
+                    rule.retain = Some(parse_yes_no(flag).ok_or("`retain` must be true or false")?)
                 }
                 _ => {
                     return Err("only `qos=` and `retain=` can follow the topic; quote a topic with spaces".to_owned());
@@ -337,6 +340,21 @@ impl FromStr for AclRule {
             }
         }
         rule.check().map(|()| rule)
+    }
+}
+
+/// Removes a comment from what follows the topic. A `#` that may be the wildcard of the topic stays, and is refused.
+fn without_comment<'a>(options: &'a str, topic: &str) -> &'a str {
+    let start = [options.find('#'), options.find("//")].into_iter().flatten().min();
+    let (before, comment) = options.split_at(start.unwrap_or(options.len()));
+    let words = comment.trim_start_matches(['#', '/']).trim();
+    let may_be_wildcard = before.trim().is_empty()
+        && comment.starts_with('#')
+        && (topic.ends_with('/') || words.is_empty() || words.starts_with("qos=") || words.starts_with("retain="));
+    if may_be_wildcard || comment.contains(['\r', '\n']) {
+        options
+    } else {
+        before
     }
 }
 

@@ -191,9 +191,14 @@ fn join(separator: &str, parts: &[&str]) -> String {
 }
 
 fn moment(text: &str) -> Result<Timestamp, String> {
-    let millis = match (text.parse::<jiff::Timestamp>(), duration(text)) {
+    let millis = match (
+        text.parse::<jiff::Timestamp>()
+            .or_else(|_| crate::text::parse_time(text)),
+        duration(text),
+    ) {
         (Ok(time), _) => u64::try_from(time.as_millisecond()),
         (_, Ok(age)) => u64::try_from(SystemClock.since_epoch().saturating_sub(age).as_millis()),
+        (Err(error @ crate::text::TimeError::Ambiguous), _) => return Err(error.to_string()),
         _ => return Err("must be an age such as 24h, or a time such as 2027-01-31T08:00:00Z".to_owned()),
     };
     Ok(Timestamp(millis.unwrap_or(0)))

@@ -3,14 +3,43 @@
 use std::io::{self, BufRead as _, IsTerminal as _, Read as _, Write as _};
 use std::path::Path;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use zeroize::Zeroizing;
 
-/// Limits secrets on standard input, so that a wrong file does not fill the memory.
-const MAX_SECRET_BYTES: u64 = 64 << 10;
+use super::output::note;
+use crate::text::{self, MAX_KEY_BYTES, MAX_PEM_BYTES, MAX_SETTINGS_BYTES, shown_path};
 
+/// Reads a file with certificates or a private key.
 pub(super) fn read_file(file: &Path) -> anyhow::Result<Vec<u8>> {
-    std::fs::read(file).with_context(|| format!("cannot read `{}`", file.display()))
+    let bytes = text::read_file(file, MAX_PEM_BYTES).with_context(|| cannot_read(file))?;
+    Ok(bytes.to_vec())
+}
+
+/// Reads a file with one key or token.
+pub(super) fn read_key(file: &Path) -> anyhow::Result<String> {
+    let key = text::read_key_file(file).with_context(|| cannot_read(file))?;
+    let is_one_word = !key.is_empty() && !key.contains(char::is_whitespace);
+    ensure!(is_one_word, "`{}` must contain a key and nothing else", file.display());
+    Ok(key.to_string())
+}
+
+/// Reads a file with settings or rules; `-` is standard input.
+pub(super) fn read_text(file: &Path) -> anyhow::Result<Zeroizing<String>> {
+    if file == Path::new("-") {
+        return read_input(io::stdin(), MAX_SETTINGS_BYTES);
+    }
+    text::read_text_file(file, MAX_SETTINGS_BYTES).with_context(|| cannot_read(file))
+}
+
+/// Reads standard input as text in any encoding.
+pub(super) fn read_input(input: impl io::Read, limit: usize) -> anyhow::Result<Zeroizing<String>> {
+    let bytes = text::read_limited(input, limit).context("cannot read standard input")?;
+    let decoded = text::decode(&bytes).map_err(|error| anyhow!("standard input {error}"))?;
+    Ok(Zeroizing::new(decoded.text.into_owned()))
+}
+
+fn cannot_read(file: &Path) -> String {
+    format!("cannot read `{}`", shown_path(file))
 }
 
 /// Reads a password from standard input, or asks for it on the terminal. `repeat` asks twice, for passwords that are stored.
@@ -18,7 +47,11 @@ pub(super) fn read_file(file: &Path) -> anyhow::Result<Vec<u8>> {
 /// Call it before connecting, so that no timeout runs while the user types.
 pub(super) fn password(from_stdin: bool, repeat: bool) -> anyhow::Result<Zeroizing<String>> {
     if from_stdin {
-        return single_line(&read_secret()?);
+        let password = single_line(&read_secret()?)?;
+        if password.trim().len() < password.len() {
+            note("warning: the input begins or ends with a space, which counts as a part of it");
+        }
+        return Ok(password);
     }
     ensure!(
         io::stdin().is_terminal(),
@@ -34,28 +67,17 @@ pub(super) fn password(from_stdin: bool, repeat: bool) -> anyhow::Result<Zeroizi
 
 /// Reads a secret from standard input.
 pub(super) fn read_secret() -> anyhow::Result<Zeroizing<String>> {
-    let mut text = Zeroizing::new(String::new());
-    let input = io::stdin().lock();
-    input
-        .take(MAX_SECRET_BYTES + 1)
-        .read_to_string(&mut text)
-        .context("cannot read standard input")?;
-    ensure!(
-        text.len() as u64 <= MAX_SECRET_BYTES,
-        "standard input is longer than {MAX_SECRET_BYTES} bytes"
-    );
-    Ok(text)
+    read_input(io::stdin(), MAX_KEY_BYTES)
 }
 
-/// Removes the line break at the end, so that `echo` and `printf` give the same password.
-fn single_line(text: &str) -> anyhow::Result<Zeroizing<String>> {
-    let line = text.strip_suffix('\n').unwrap_or(text);
-    let line = line.strip_suffix('\r').unwrap_or(line);
+/// Removes the line breaks at the end, so that `echo`, `printf` and an editor give the same password.
+fn single_line(input: &str) -> anyhow::Result<Zeroizing<String>> {
+    let line = text::password(input.as_bytes()).map_err(|error| anyhow!("standard input {error}"))?;
     ensure!(
-        !line.contains('\n'),
+        !line.contains(['\r', '\n']),
         "standard input has several lines. Give only the password."
     );
-    Ok(Zeroizing::new(line.to_owned()))
+    Ok(line)
 }
 
 pub(super) fn can_ask() -> bool {
@@ -86,7 +108,7 @@ mod tests {
 
     #[test]
     fn a_password_is_one_line_without_its_line_break() {
-        for input in ["secret", "secret\n", "secret\r\n"] {
+        for input in ["secret", "secret\n", "secret\r\n", "\u{feff}secret\r\n\r\n"] {
             assert_eq!(single_line(input).unwrap().as_str(), "secret");
         }
         assert_eq!(single_line(" a b \n").unwrap().as_str(), " a b ");

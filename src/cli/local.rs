@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::Args;
 
-use super::input::read_file;
+use super::input::read_key;
 use super::output::{exit_code, print};
 use crate::config::{self, LoadError, Settings};
 use crate::node::control::{ControlRequest, send_request};
@@ -67,7 +67,7 @@ pub(super) fn first_key(config: &ConfigFile) -> anyhow::Result<()> {
     } else {
         admin.first_key_file
     };
-    let key = read_file(&file)
+    let key = read_key(&file)
         .context("this node does not have the first key; `portcullis operator recover` creates a new one")?;
-    print(String::from_utf8_lossy(&key).trim())
+    print(&key)
 }

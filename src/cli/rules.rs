@@ -1,11 +1,14 @@
 //! `portcullis rules`
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 
+use anyhow::anyhow;
 use clap::{Args, Subcommand};
 use pbjson_types::FieldMask;
 
 use super::history::{HistoryCommand, HistoryTarget};
+use super::input::read_text;
 use super::options::{GLOBAL_CHAIN, GlobalOptions, IfRevision, one_of};
 use super::output::{fields, note, table, time};
 use crate::auth;
@@ -35,17 +38,21 @@ impl HistoryTarget for ChainName {
 }
 
 #[derive(Args, Debug)]
-#[group(id = "change", required = true, multiple = true, args = ["rules", "no_rules", "no_match"])]
+#[group(id = "change", required = true, multiple = true, args = ["rules", "file", "no_rules", "no_match"])]
 #[command(after_help = "\
 A rule is: allow|deny publish|subscribe|all TOPIC [qos=0,1] [retain=true|false]
-The first matching rule decides. The rules of a user come before those of the chain.
+The first matching rule decides. A user's rules come before those of the chain.
 
-Example:
-  portcullis rules set 'allow all devices/${username}/#' 'allow subscribe news/#'")]
+Examples:
+  portcullis rules set 'allow all dev/${username}/#' 'allow subscribe news/#'
+  portcullis rules set -f rules.txt")]
 pub(super) struct RuleChanges {
     /// All rules, in order
-    #[arg(value_name = "RULE", value_parser = rule)]
-    rules: Vec<AclRule>,
+    #[arg(value_name = "RULE", value_parser = rule_list)]
+    rules: Vec<RuleList>,
+    /// File with one rule in each line, and comments after `#`; `-` is standard input
+    #[arg(short, long, value_name = "FILE", conflicts_with_all = ["rules", "no_rules"])]
+    file: Option<PathBuf>,
     /// Remove all rules
     #[arg(long, conflicts_with = "rules")]
     no_rules: bool,
@@ -59,7 +66,17 @@ pub(super) struct RuleChanges {
     condition: IfRevision,
 }
 
-pub(super) async fn run(command: RulesCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
+/// The rules of one argument, which can have several lines.
+#[derive(Clone, Debug)]
+struct RuleList(Vec<AclRule>);
+
+pub(super) async fn run(mut command: RulesCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
+    if let RulesCommand::Set(changes) = &mut command
+        && let Some(file) = &changes.file
+    {
+        let rules = rule_list(&read_text(file)?);
+        changes.rules = vec![rules.map_err(|why| anyhow!("`{}`: {why}", file.display()))?];
+    }
     let mut client = global.connect().await?.authenticators();
     let response = match command {
         RulesCommand::Versions(command) => return command.run(global).await,
@@ -91,7 +108,7 @@ impl RuleChanges {
         UpdateRulesRequest {
             rules: Some(ChainRules {
                 chain: self.chain,
-                acl: self.rules,
+                acl: self.rules.into_iter().flat_map(|list| list.0).collect(),
                 no_match: self.no_match.unwrap_or_default().into(),
                 ..ChainRules::default()
             }),
@@ -102,6 +119,15 @@ impl RuleChanges {
             request_id: global.request_id(),
         }
     }
+}
+
+/// An empty file must not remove all rules by accident.
+fn rule_list(text: &str) -> Result<RuleList, String> {
+    let rules = auth::AclRule::parse_lines(text)?;
+    if rules.is_empty() {
+        return Err("there is no rule; `--no-rules` removes all rules".to_owned());
+    }
+    Ok(RuleList(rules.into_iter().map(Into::into).collect()))
 }
 
 pub(super) fn rule(text: &str) -> Result<AclRule, String> {

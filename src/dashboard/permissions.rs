@@ -21,18 +21,13 @@ pub(super) fn rule_lines(rules: &[AclRule]) -> String {
 
 pub(super) fn rules_field(form: &FormData, errors: &FormErrors, is_read_only: bool) -> Markup {
     let field = Field::new("rules", "Permission rules").value(form.text("rules"));
-    let help = "One per line, such as `allow publish devices/${username}/#`. The first match decides.";
+    let help = "One per line, such as `allow publish devices/${username}/#`. The first match decides. `#` begins a comment, which is not saved.";
     textarea(field.help(help).disabled(is_read_only).errors(errors))
 }
 
 /// Reports the first invalid line.
 pub(super) fn read_rules(input: &FormData, errors: &mut FormErrors) -> Vec<AclRule> {
-    let lines = (1..)
-        .zip(input.text("rules").lines())
-        .filter(|(_, line)| !line.trim().is_empty());
-    let rules = lines.map(|(number, line)| line.parse().map_err(|why| format!("line {number}: {why}")));
-    rules
-        .collect::<Result<_, _>>()
+    AclRule::parse_lines(input.text("rules"))
         .map_err(|why| errors.add("rules", why))
         .unwrap_or_default()
 }

@@ -1,13 +1,13 @@
 //! Reads the JSON file of an authenticator: fields as in the API, or an authenticator object of EMQX.
 
-use std::io::Read as _;
 use std::path::Path;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use serde_json::{Map, Value};
 
-use crate::cli::input::read_file;
+use crate::cli::input::read_text;
 use crate::cli::options::duration;
+use crate::text::{JsonError, Syntax, parse_json};
 use crate::wire::pb::v1::Authenticator;
 use crate::wire::pb::v1::authenticator::OnFailure;
 
@@ -21,20 +21,12 @@ pub(super) struct AuthenticatorFile {
 impl AuthenticatorFile {
     /// Reads a file; `-` is standard input.
     pub(super) fn read(path: &Path) -> anyhow::Result<Self> {
-        let text = if path == Path::new("-") {
-            let mut text = Vec::new();
-            let read = std::io::stdin().read_to_end(&mut text);
-            read.context("cannot read standard input")?;
-            text
-        } else {
-            read_file(path)?
-        };
-        Self::parse(&text).with_context(|| format!("`{}`", path.display()))
+        Self::parse(&read_text(path)?).with_context(|| format!("`{}`", path.display()))
     }
 
     /// Parses all fields before it fails, so that the error names all mistakes.
-    fn parse(text: &[u8]) -> anyhow::Result<Self> {
-        let fields: Map<String, Value> = serde_json::from_slice(text).context("not a JSON object")?;
+    fn parse(text: &str) -> anyhow::Result<Self> {
+        let fields = object(text)?;
         let mut file = Self::default();
         let mut settings = None;
         let mut errors = Vec::new();
@@ -98,6 +90,33 @@ impl AuthenticatorFile {
     }
 }
 
+/// The one authenticator of a file. EMQX's API puts it into a list.
+fn object(text: &str) -> anyhow::Result<Map<String, Value>> {
+    let mut value = match parse_json(text) {
+        Ok(value) => value,
+        Err(error @ JsonError::OtherSyntax(Syntax::Hocon)) => bail!(
+            "the file {error}. EMQX returns its authenticators as JSON for `GET /api/v5/authentication`; \
+             save one of them, and enter its secrets again."
+        ),
+        Err(error) => bail!("the file {error}"),
+    };
+    if let Some(list) = value.get_mut("authentication").map(Value::take) {
+        value = list;
+    }
+    if let Value::Array(list) = &mut value {
+        ensure!(
+            list.len() == 1,
+            "the file lists {} authenticators. Give one at a time.",
+            list.len()
+        );
+        value = list.remove(0);
+    }
+    match value {
+        Value::Object(fields) => Ok(fields),
+        _ => bail!("the file is not a JSON object"),
+    }
+}
+
 /// Fails if the file and the command line name different authenticators. Fields are `(name, in the file, on the command line)`.
 pub(super) fn require_match(fields: &[(&str, &str, &str)]) -> anyhow::Result<()> {
     let different = fields
@@ -133,7 +152,7 @@ mod tests {
     use super::*;
 
     fn parse(text: &str) -> anyhow::Result<AuthenticatorFile> {
-        AuthenticatorFile::parse(text.as_bytes())
+        AuthenticatorFile::parse(text)
     }
 
     #[test]
@@ -149,6 +168,36 @@ mod tests {
         let settings = serde_json::to_value(parsed.settings).unwrap();
         assert_eq!(settings["password_hash_algorithm"]["salt_position"], "suffix");
         assert_eq!(settings["user_id_type"], "username");
+    }
+
+    #[test]
+    fn a_file_may_have_comments_and_any_encoding() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("jwt.json");
+        let text = "\u{feff}// für alle\r\n[{\"mechanism\": \"jwt\",}]";
+        let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [text.as_bytes(), &utf16[..]] {
+            std::fs::write(&path, bytes).unwrap();
+            assert_eq!(AuthenticatorFile::read(&path).unwrap().authenticator.mechanism, "jwt");
+        }
+        std::fs::File::create(&path).unwrap().set_len(600 << 20).unwrap();
+        let error = AuthenticatorFile::read(&path).unwrap_err();
+        assert!(format!("{error:#}").ends_with("the limit of 4 MiB"), "{error:#}");
+    }
+
+    #[test]
+    fn other_files_are_named_without_their_content() {
+        for (text, expected) in [
+            ("authentication = [{ secret = s3cret }]", "GET /api/v5/authentication"),
+            (
+                r#"{"authentication": [{"secret": "s3cret"}, {}]}"#,
+                "lists 2 authenticators",
+            ),
+            (r#""s3cret""#, "not a JSON object"),
+        ] {
+            let error = format!("{:#}", parse(text).unwrap_err());
+            assert!(error.contains(expected) && !error.contains("s3cret"), "{error}");
+        }
     }
 
     #[test]

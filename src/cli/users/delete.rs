@@ -2,19 +2,20 @@
 
 use std::io::{self, Read};
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use clap::Args;
 
-use crate::cli::input::confirm;
+use crate::cli::input::{confirm, read_input};
 use crate::cli::options::{DatabaseOptions, GlobalOptions, IfRevision};
 use crate::cli::output::note;
+use crate::text::lines;
 use crate::wire::pb::v1::{BatchDeleteUsersRequest, BatchDeleteUsersResponse, DeleteUserRequest};
 
 /// The maximum of a request.
 const BATCH_SIZE: usize = 1000;
 /// Limits standard input, so that a wrong file does not fill the memory.
 const MAX_NAMES: usize = 1_000_000;
-const MAX_BYTES: u64 = 256 << 20;
+const MAX_BYTES: usize = 256 << 20;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -105,16 +106,13 @@ async fn delete_batches(
 
 /// Reads a name from each line. Spaces belong to the name; empty lines are skipped.
 fn read_names(input: impl Read) -> anyhow::Result<Vec<String>> {
-    let mut text = String::new();
-    let read = input.take(MAX_BYTES + 1).read_to_string(&mut text);
-    read.context("cannot read standard input")?;
-    let names: Vec<_> = text
-        .lines()
+    let text = read_input(input, MAX_BYTES)?;
+    let names: Vec<_> = lines(&text)
         .filter(|name| !name.is_empty())
         .map(str::to_owned)
         .collect();
     ensure!(
-        names.len() <= MAX_NAMES && text.len() as u64 <= MAX_BYTES,
+        names.len() <= MAX_NAMES,
         "standard input is too long. Delete at most {MAX_NAMES} users at once."
     );
     ensure!(!names.is_empty(), "standard input has no names");
@@ -127,8 +125,9 @@ mod tests {
 
     #[test]
     fn each_line_is_a_name() {
-        let names = read_names("ann\r\n\n of bob \nzoë".as_bytes()).unwrap();
+        let names = read_names("\u{feff}ann\r\n\n of bob \rzoë".as_bytes()).unwrap();
         assert_eq!(names, ["ann", " of bob ", "zoë"]);
+        assert_eq!(read_names(&b"zo\xeb\n"[..]).unwrap(), ["zoë"]);
         assert!(read_names("\n\r\n".as_bytes()).is_err());
     }
 }

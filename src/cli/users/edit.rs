@@ -214,8 +214,8 @@ fn scram_keys(text: &str) -> anyhow::Result<NewPassword> {
     })
 }
 
-fn time(text: &str) -> Result<Timestamp, jiff::Error> {
-    let time: jiff::Timestamp = text.parse()?;
+fn time(text: &str) -> Result<Timestamp, crate::text::TimeError> {
+    let time: jiff::Timestamp = text.parse().or_else(|_| crate::text::parse_time(text))?;
     Ok(Timestamp {
         seconds: time.as_second(),
         nanos: time.subsec_nanosecond(),
