@@ -10,6 +10,8 @@ mod pem;
 mod printable;
 mod redact;
 mod secret;
+#[cfg(test)]
+mod tests;
 mod time;
 mod yes_no;
 
