@@ -86,7 +86,7 @@ impl Material {
         let chain = certificates(&self.certificate)?;
         let key = PrivateKeyDer::from_pem_slice(self.key.as_bytes()).map_err(|error| pem_error(&error))?;
         let key = provider.key_provider.load_private_key(key);
-        let key = key.map_err(|error| error.to_string())?;
+        let key = key.map_err(|_| "`keyfile` is not a usable RSA, ECDSA or Ed25519 key")?;
         let certified = public_key(chain.first().ok_or("`certfile` has no certificate")?);
         let certified = certified.map_err(|_| "`certfile` is not an X.509 certificate")?;
         if key.public_key().is_some_and(|own| own != certified) {
