@@ -95,6 +95,10 @@ fn syntax_advice(text: &str, line: usize) -> &'static str {
         ". Begin comments with `#`."
     } else if faulty.contains(['“', '”', '„', '‘', '’']) {
         ". Use straight quotes."
+    } else if faulty.contains('\u{a0}') {
+        ". Replace the no-break space in this line."
+    } else if faulty.starts_with("```") {
+        ". Remove the fence of Markdown."
     } else {
         ""
     }

@@ -61,6 +61,7 @@ pub fn parse_json(text: &str) -> Result<Value, JsonError> {
         let message = error.to_string();
         let why = match faulty {
             Some('\'' | '“' | '”' | '„' | '‘' | '’') => "expected a straight double quote",
+            Some('`') => "found a fence of Markdown",
             Some('\u{a0}') => "found a no-break space",
             _ => message.split(" at line ").next().unwrap_or_default(),
         };

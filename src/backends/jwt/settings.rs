@@ -210,8 +210,16 @@ impl JwtSettings {
         };
         let readings = if self.secret_base64_encoded == Some(true) {
             // Programs wrap base64 between its groups of four letters. A phrase with spaces is no base64.
-            let is_wrapped = |key: &str| key.split_whitespace().rev().skip(1).all(|line| line.len().is_multiple_of(4));
-            let bytes = text::key(saved.expose()).ok().filter(|key| is_wrapped(key)).and_then(|key| text::decode_base64(&key));
+            let is_wrapped = |key: &str| {
+                key.split_whitespace()
+                    .rev()
+                    .skip(1)
+                    .all(|line| line.len().is_multiple_of(4))
+            };
+            let bytes = text::key(saved.expose())
+                .ok()
+                .filter(|key| is_wrapped(key))
+                .and_then(|key| text::decode_base64(&key));
             vec![Secret::new(
                 bytes
                     .ok_or("must be base64, as `secret_base64_encoded` says")?

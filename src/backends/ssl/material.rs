@@ -84,6 +84,9 @@ impl Material {
     /// Compares the keys itself, because rustls would refuse a certificate of version 1.
     fn identity(&self, provider: &CryptoProvider) -> Result<CertifiedKey, String> {
         let chain = certificates(&self.certificate)?;
+        if self.key.is_empty() {
+            return Err("`keyfile` is empty".to_owned());
+        }
         let key = PrivateKeyDer::from_pem_slice(self.key.as_bytes()).map_err(|error| pem_error(&error))?;
         let key = provider.key_provider.load_private_key(key);
         let key = key.map_err(|_| "`keyfile` is not a usable RSA, ECDSA or Ed25519 key")?;

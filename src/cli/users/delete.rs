@@ -108,7 +108,7 @@ async fn delete_batches(
 fn read_names(input: impl Read) -> anyhow::Result<Vec<String>> {
     let text = read_input(input, MAX_BYTES)?;
     let names: Vec<_> = lines(&text)
-        .filter(|name| !name.is_empty())
+        .filter(|name| !name.trim().is_empty())
         .map(str::to_owned)
         .collect();
     ensure!(
@@ -116,6 +116,12 @@ fn read_names(input: impl Read) -> anyhow::Result<Vec<String>> {
         "standard input is too long. Delete at most {MAX_NAMES} users at once."
     );
     ensure!(!names.is_empty(), "standard input has no names");
+    let padded = names.iter().filter(|name| name.trim().len() < name.len()).count();
+    if padded > 0 {
+        note(&format!(
+            "warning: {padded} names begin or end with a space, which counts as a part of them"
+        ));
+    }
     Ok(names)
 }
 
@@ -125,7 +131,7 @@ mod tests {
 
     #[test]
     fn each_line_is_a_name() {
-        let names = read_names("\u{feff}ann\r\n\n of bob \rzoë".as_bytes()).unwrap();
+        let names = read_names("\u{feff}ann\r\n \n of bob \rzoë".as_bytes()).unwrap();
         assert_eq!(names, ["ann", " of bob ", "zoë"]);
         assert_eq!(read_names(&b"zo\xeb\n"[..]).unwrap(), ["zoë"]);
         assert!(read_names("\n\r\n".as_bytes()).is_err());
