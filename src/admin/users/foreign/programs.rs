@@ -111,14 +111,14 @@ fn json_format(start: &str) -> Option<ForeignFormat> {
                 "rabbitmq_version",
                 "hashing_algorithm",
                 "vhosts",
-                "vhost",
+                "bindings",
             ],
-            &["users", "name", "tags"],
+            &["users", "name", "tags", "password_hash"],
         ),
         (
             ForeignFormat::DynamicSecurity,
-            &["defaultACLAccess", "changeIndex", "acltype"],
-            &["clients", "username"],
+            &["defaultACLAccess", "changeIndex", "rolename", "encoded_password"],
+            &["clients", "username", "salt", "iterations"],
         ),
     ];
     let mut formats = signs.into_iter();

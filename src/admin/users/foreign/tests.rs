@@ -159,6 +159,7 @@ fn files_without_users_are_named() {
         (r#"{"auth_mnesia": [], "users": [{}]}"#, "EMQX 4, but has no users"),
         (r#"{"users": [{"user_id": "ann", "password_hash": "x"}]}"#, "unknown"),
         (&format!("ann,{APR1},2030-01-01T00:00:00Z"), "unknown"),
+        (r#"{"clients": [{"username": "ann", "password": "x"}]}"#, "unknown"),
         ("", "unknown"),
     ] {
         assert_texts(&[try_read(text).err().unwrap()], &[name]);
@@ -182,7 +183,7 @@ fn a_large_document_is_recognised_before_its_users() {
             ForeignFormat::Emqx4,
         ),
         (
-            "{\n\t\"clients\":\t[{\n\t\"username\":\t\"a",
+            "{\n\t\"clients\":\t[{\n\t\"roles\":\t[{\"rolename\":\t\"a",
             ForeignFormat::DynamicSecurity,
         ),
     ] {
