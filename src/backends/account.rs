@@ -68,7 +68,7 @@ impl StoredPassword {
         };
         let encoded = algorithm
             .import(hash, &salt)
-            .map_err(|violation| bad_response(format!("the stored password cannot be used: {}", violation.why)))?;
+            .map_err(|violation| bad_response(format!("the stored `{}` {}", violation.field, violation.why)))?;
         Ok(Self {
             stored: StoredHash::parse(&encoded).map_err(|error| bad_response(error.to_string()))?,
             encoded: Secret::new(encoded),

@@ -111,6 +111,7 @@ impl Algorithm {
                 Ok(_) if is_plain && !has_scram_keys => {}
                 Err(_) if is_plain && !has_scram_keys && !is_hash(password_hash) => {}
                 Ok(_) => return Err(Violation::new("salt", "must be empty: the hash contains its salt")),
+                Err(HashError::Unusable(why)) => return Err(invalid(&format!("cannot be used: {why}"))),
                 Err(error) => return Err(invalid(&error.to_string())),
             }
         }
