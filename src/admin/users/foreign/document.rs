@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use crate::admin::error::AdminError;
-use crate::text::{MAX_SETTINGS_BYTES, parse_json, read_limited};
+use crate::text::{MAX_SETTINGS_BYTES, lines, parse_json, read_limited};
 
 /// About a million users.
 pub(super) const MAX_DOCUMENT_BYTES: usize = 256 << 20;
@@ -31,7 +31,9 @@ pub(super) fn read_document(
         Ok(members) => members,
         // This parser needs many times the memory, and only small files are edited by hand.
         Err(_) if bytes.len() <= MAX_SETTINGS_BYTES => {
-            let value = parse_json(&String::from_utf8_lossy(&bytes));
+            let text = String::from_utf8_lossy(&bytes);
+            let outside_fence = lines(&text).map(|line| if line.starts_with("```") { "" } else { line });
+            let value = parse_json(&outside_fence.collect::<Vec<_>>().join("\n"));
             without_comments = value.map_err(|error| invalid(format, &error.to_string()))?.to_string();
             serde_json::from_str(&without_comments).map_err(|_| invalid(format, "is not a JSON object"))?
         }

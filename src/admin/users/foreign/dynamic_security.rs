@@ -22,7 +22,7 @@ struct MosquittoClient {
     encoded_password: Option<String>,
     password: Option<String>,
     salt: Option<String>,
-    iterations: Option<u32>,
+    iterations: Option<f64>,
     #[serde(default)]
     roles: Vec<MosquittoLink>,
 }
@@ -41,13 +41,13 @@ struct MosquittoGroup {
 struct MosquittoLink {
     #[serde(rename = "rolename", alias = "username")]
     name: String,
-    priority: Option<i64>,
+    priority: Option<f64>,
 }
 
 impl MosquittoLink {
     /// Higher priorities come first.
     fn rank(&self) -> Reverse<i64> {
-        Reverse(self.priority.unwrap_or(-1))
+        Reverse(self.priority.map_or(-1, |priority| priority as i64))
     }
 }
 
@@ -78,6 +78,14 @@ impl<'a> RoleIndex<'a> {
             groups_of,
             receives_by_default,
         }
+    }
+
+    /// How many of these name no role. Mosquitto ignores them too.
+    fn count_undefined(&self, links: &[MosquittoLink]) -> usize {
+        links
+            .iter()
+            .filter(|link| !self.roles.contains_key(link.name.as_str()))
+            .count()
     }
 
     /// The client's own roles come first, then those of its groups.
@@ -111,7 +119,8 @@ pub(super) fn read(document: &Document<'_>, sink: &mut EntrySink<'_>) -> Result<
     let defaults: HashMap<String, bool> = document.get("defaultACLAccess")?;
     let index = RoleIndex::new(&roles, &groups, defaults.get("publishClientReceive") == Some(&true));
 
-    let (mut names, mut stricter) = (HashSet::new(), 0);
+    let (mut names, mut stricter) = (HashSet::<String>::new(), 0);
+    let mut undefined: usize = groups.iter().map(|group| index.count_undefined(&group.roles)).sum();
     for (number, item) in (1..).zip(clients) {
         let (name, user) = match parse_user::<MosquittoClient>(item, &["username"]) {
             Ok(client) if !names.insert(client.username.clone()) => (
@@ -119,6 +128,7 @@ pub(super) fn read(document: &Document<'_>, sink: &mut EntrySink<'_>) -> Result<
                 Err("is repeated, and Mosquitto uses only the first".to_owned()),
             ),
             Ok(client) => {
+                undefined += index.count_undefined(&client.roles);
                 let user = hash(&client).and_then(|hash| {
                     let RoleRules { rules, is_stricter } = index.rules(&client)?;
                     stricter += usize::from(is_stricter);
@@ -134,6 +144,14 @@ pub(super) fn read(document: &Document<'_>, sink: &mut EntrySink<'_>) -> Result<
         };
         sink(ForeignEntry::new(number, name, user))?;
     }
+    undefined += index
+        .groups_of
+        .keys()
+        .filter(|member| !names.contains(**member))
+        .count();
+    note(sink, undefined, ["reference", "references"], |references| {
+        format!("left out: {references} to roles or clients that the file does not define; check their spelling")
+    })?;
     note(sink, stricter, ["user", "users"], |users| {
         format!(
             "the rules of {users} can allow less than in Mosquitto, mostly because one rule here decides about both \
@@ -152,9 +170,9 @@ fn note_left_out(document: &Document<'_>, roles: &[MosquittoRole], sink: &mut En
             format!("`%u` and `%c` in {acls} stand for user name and client ID here; Mosquitto 2.0 took them as text")
         })?;
     }
-    let unsubscribing = acls().filter(|acl| !acl.allow && acl.acltype.to_ascii_lowercase().starts_with("unsubscribe"));
-    note(sink, unsubscribing.count(), ["ACL", "ACLs"], |acls| {
-        format!("left out: {acls} against unsubscribing, which is always allowed here")
+    let denials = acls().filter(|acl| !acl.allow && !acl.is_converted());
+    note(sink, denials.count(), ["ACL", "ACLs"], |acls| {
+        format!("left out: {acls} against unsubscribing, which is always allowed here, or with an unknown `acltype`")
     })?;
     if document.has("anonymousGroup") {
         let text = "left out: `anonymousGroup`; a client without a user name is no user";

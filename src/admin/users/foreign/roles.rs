@@ -12,6 +12,10 @@ use crate::auth::{AclRule, covers, overlaps};
 /// ACLs of one client in all its roles, and the rules made of them. Fewer fit into a stored user.
 pub(super) const MAX_ACLS: usize = 1000;
 const SUBSCRIBE: &str = "subscribe";
+const SEND: &str = "publishClientSend";
+const RECEIVE: &str = "publishClientReceive";
+const LITERAL: &str = "subscribeLiteral";
+const PATTERN: &str = "subscribePattern";
 
 #[derive(Deserialize)]
 pub(super) struct MosquittoRole {
@@ -23,18 +27,26 @@ pub(super) struct MosquittoRole {
 
 #[derive(Deserialize)]
 pub(super) struct MosquittoAcl {
-    pub(super) acltype: String,
+    acltype: String,
     pub(super) topic: String,
     #[serde(default)]
     pub(super) allow: bool,
     #[serde(default)]
-    priority: i64,
+    priority: f64,
+}
+
+impl MosquittoAcl {
+    /// Whether rules stand for ACLs of its type.
+    pub(super) fn is_converted(&self) -> bool {
+        let mut kinds = [SEND, RECEIVE, LITERAL, PATTERN].into_iter();
+        kinds.any(|kind| self.acltype.eq_ignore_ascii_case(kind))
+    }
 }
 
 impl MosquittoRole {
     /// Brings the ACLs into the order in which Mosquitto checks them.
     pub(super) fn sort(&mut self) {
-        self.acls.sort_by_key(|acl| Reverse(acl.priority));
+        self.acls.sort_by_key(|acl| Reverse(acl.priority as i64));
     }
 
     fn acls_of(&self, kind: &str) -> impl Iterator<Item = &MosquittoAcl> {
@@ -63,14 +75,14 @@ impl RoleRules {
             return Err(too_many());
         }
         let mut converted = Self::default();
-        for acl in roles.iter().flat_map(|role| role.acls_of("publishClientSend")) {
+        for acl in roles.iter().flat_map(|role| role.acls_of(SEND)) {
             converted.add_filter(acl.allow, "publish", &acl.topic)?;
         }
-        let receive = roles.iter().flat_map(|role| role.acls_of("publishClientReceive"));
+        let receive = roles.iter().flat_map(|role| role.acls_of(RECEIVE));
         let receive: Vec<_> = receive.collect();
         for role in roles {
-            let literals = role.acls_of("subscribeLiteral").map(|acl| (acl, true));
-            for (acl, is_literal) in literals.chain(role.acls_of("subscribePattern").map(|acl| (acl, false))) {
+            let literals = role.acls_of(LITERAL).map(|acl| (acl, true));
+            for (acl, is_literal) in literals.chain(role.acls_of(PATTERN).map(|acl| (acl, false))) {
                 if !acl.allow || converted.limit_to_received(&acl.topic, &receive, receives_by_default)? {
                     converted.add_subscription(acl, is_literal)?;
                 }

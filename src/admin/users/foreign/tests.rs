@@ -218,7 +218,7 @@ async fn rabbitmq_users_keep_their_passwords_and_are_no_superusers() {
         ],
         "permissions": (["ann", "bob", "old", "guest"].map(permission)),
     });
-    let entries = read(&format!("// Edited by hand\n{file:#}"));
+    let entries = read(&format!("```json\n// Edited by hand\n{file:#}\n```"));
     assert_eq!(entries.names(), ["1 ann", "2 bob", "3 old", "4 typed", "5 guest!"]);
     let refused = [
         "6 certificate: has no password",
@@ -323,7 +323,7 @@ async fn mosquitto_clients_are_never_allowed_more_than_before() {
         ],
         "groups": [
             {"groupname": "last", "roles": [{"rolename": "d"}], "clients": [{"username": "ann"}]},
-            {"groupname": "z", "roles": [{"rolename": "e"}], "clients": [{"username": "ann", "priority": 5}]},
+            {"groupname": "z", "roles": [{"rolename": "e"}], "clients": [{"username": "ann", "priority": 5.0}]},
         ],
         "roles": [
             role("a"), role("b"), role("c"), role("d"), role("e"),
@@ -344,6 +344,7 @@ async fn mosquitto_clients_are_never_allowed_more_than_before() {
     ];
     assert_texts(&entries.refused, &refused);
     let notes = [
+        "1 reference to roles",
         "Mosquitto 2.0 took",
         "against unsubscribing",
         "anonymousGroup",
