@@ -1,5 +1,6 @@
 //! Key sets: rotation, outages, invalid responses and the cache on disk.
 
+mod restart;
 mod rotation;
 
 use std::os::unix::fs::PermissionsExt as _;
