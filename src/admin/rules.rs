@@ -7,6 +7,7 @@ use crate::admin::handle::{Admin, WriteOptions, already_applied};
 use crate::auth::{AclRule, ChainRules};
 use crate::fields::Violation;
 use crate::store::{Reply, command};
+use crate::text::byte_size;
 
 /// Limit of the rules of one user or chain. A stored record has at most 16 KiB.
 const MAX_BYTES: usize = 12 << 10;
@@ -59,7 +60,7 @@ pub(crate) fn rule_bytes(rules: &[AclRule]) -> usize {
 pub(crate) fn check_rules(rules: &[AclRule]) -> Vec<Violation> {
     let bytes = rule_bytes(rules);
     if bytes > MAX_BYTES {
-        let (count, limit) = (rules.len(), crate::text::byte_size(MAX_BYTES));
+        let (count, limit) = (rules.len(), byte_size(MAX_BYTES));
         let fitting = count * MAX_BYTES / bytes;
         let why = format!(
             "has {count} rules, but the limit of {limit} holds {fitting} of this length: \

@@ -14,6 +14,7 @@ use super::connections::Connections;
 use super::tls::{TlsError, TlsSettings};
 use super::verifier::KeyVerifier;
 use crate::tasks::run_blocking;
+use crate::text::{MAX_PEM_BYTES, read_file};
 
 const INTERVAL: Duration = Duration::from_secs(10);
 
@@ -67,11 +68,7 @@ fn digest(settings: &TlsSettings) -> [u8; 32] {
     let files = [&settings.cert, &settings.key, &settings.ca, &settings.crl].into_iter();
     files
         .fold(Sha256::new(), |digest, file| {
-            digest.chain_update(
-                crate::text::read_file(file, crate::text::MAX_PEM_BYTES)
-                    .unwrap_or_default()
-                    .as_slice(),
-            )
+            digest.chain_update(read_file(file, MAX_PEM_BYTES).unwrap_or_default().as_slice())
         })
         .finalize()
         .into()

@@ -16,6 +16,7 @@ use crate::auth::KeyScope;
 use crate::cluster::FIRST_ADMIN_KEY_FILE;
 use crate::disk::read_or_create;
 use crate::store::{Command, Role, WriteOptions, command};
+use crate::text::{read_key_file, shown_path};
 use crate::wire::pb::v1::{AuditEvent, InitClusterResponse};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -47,12 +48,9 @@ pub struct FirstAdmin {
 impl FirstAdmin {
     /// Reads the configured key. Creates `init.key` if the node waits for `cluster init`. Blocking.
     pub fn prepare(data_dir: &Path, key_file: &Path, waits_for_init: bool) -> io::Result<Self> {
-        let key = (!key_file.as_os_str().is_empty()).then(|| parse(&crate::text::read_key_file(key_file)?));
+        let key = (!key_file.as_os_str().is_empty()).then(|| parse(&read_key_file(key_file)?));
         let key = key.transpose().map_err(|error| {
-            io::Error::other(format!(
-                "`{}` (`admin.first_key_file`): {error}",
-                crate::text::shown_path(key_file)
-            ))
+            io::Error::other(format!("`{}` (`admin.first_key_file`): {error}", shown_path(key_file)))
         })?;
         let init_key = waits_for_init
             .then(|| secret_in_file(&data_dir.join("init.key")))
