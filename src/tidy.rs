@@ -49,6 +49,7 @@ const CRATES: &[(&str, &str)] = &[
     ("encoding_rs", "text"),
     ("json_comments", "text"),
     ("calamine", "admin"),
+    ("zip", "admin"),
     ("sled", "store"),
     ("zstd", "store"),
     ("redb", "journal"),

@@ -42,9 +42,10 @@ pub use self::paging::ListPage;
 pub use self::settings::Settings;
 pub use self::users::bootstrap::Bootstrapper;
 pub use self::users::create::UserDraft;
+pub use self::users::file::as_spreadsheet_text;
 #[cfg(fuzzing)]
 pub use self::users::import::count_rows;
-pub use self::users::import::{ImportFormat, ImportJobs, ImportOptions, NodeImport, PasswordType, Upload};
+pub use self::users::import::{ImportFormat, ImportJobs, ImportOptions, NodeImport, PasswordType, RowEstimate, Upload};
 pub use self::users::list::{User, UserList, UserListRequest};
 pub use self::users::names::user_database;
 pub use self::users::passwords::NewPassword;
@@ -55,4 +56,5 @@ pub use crate::backends::{BackendInfo, HIDDEN, kind, kinds, receivers};
 pub use crate::cluster::{ImportReport, ImportState, NodeStatus};
 pub use crate::fields::Violation;
 pub use crate::store::{AccountRecord, OnConflict, OperatorRecord, Position, Role, SettingsChange, VersionedObject};
+pub use crate::wire::pb::v1::ImportPreview;
 pub use crate::wire::pb::v1::finding::Severity;

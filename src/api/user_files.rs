@@ -13,7 +13,7 @@ use tonic::{Status, Streaming};
 
 use super::guard::while_key_works;
 use super::scope::check_scope;
-use crate::admin::{Admin, AdminError, Caller, ImportFormat, ImportOptions, OnConflict, PasswordType, user_database};
+use crate::admin::{Admin, AdminError, Caller, ImportFormat, ImportOptions, PasswordType, user_database};
 use crate::wire::pb::v1 as pb;
 use crate::wire::pb::v1::import_users_header as header;
 use crate::wire::pb::v1::import_users_request::Part;
@@ -35,7 +35,7 @@ pub(super) async fn import(
     let options = match upload.message().await?.and_then(|first| first.part) {
         Some(Part::Header(header)) => {
             check_scope(caller, &header)?;
-            import_options(header)?
+            ImportOptions::from(header)
         }
         _ => return Err(AdminError::invalid("header", "must be the first message").into()),
     };
@@ -87,28 +87,6 @@ impl Read for UploadReader {
         }
         (&mut self.chunk).reader().read(buffer)
     }
-}
-
-fn import_options(header: pb::ImportUsersHeader) -> Result<ImportOptions, AdminError> {
-    Ok(ImportOptions {
-        format: match header.format() {
-            header::Format::Csv => ImportFormat::Csv,
-            header::Format::Json => ImportFormat::Json,
-            header::Format::Ndjson => ImportFormat::Ndjson,
-            header::Format::Unspecified => return Err(AdminError::invalid("format", "must be CSV, JSON or NDJSON")),
-        },
-        password_type: password_type(header.password_type()),
-        on_conflict: match header.on_conflict() {
-            header::OnConflict::Skip => OnConflict::Skip,
-            header::OnConflict::Replace | header::OnConflict::Unspecified => OnConflict::Replace,
-        },
-        owner: user_database(&header.chain, &header.authenticator),
-        dry_run: header.dry_run,
-        all_or_nothing: header.all_or_nothing,
-        algorithm: header.algorithm,
-        request_id: header.request_id,
-        skip_rows: header.skip_rows,
-    })
 }
 
 /// Starts an export.

@@ -26,7 +26,7 @@ mod settings;
 pub(crate) mod tests;
 
 pub use self::init::FIRST_ADMIN_KEY_FILE;
-pub use crate::wire::pb::peer::v1::{CacheCursor, ImportReport, ImportState, NodeReport};
+pub use crate::wire::pb::peer::v1::{CacheCursor, ImportRepetition, ImportReport, ImportState, NodeReport};
 pub use crate::wire::pb::v1::{Hashing, NodeRole};
 
 pub use self::broadcast::NodeServices;

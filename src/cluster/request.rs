@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use crate::auth::{AuthenticatorKey, AuthenticatorRecord, CachePages, ClusterKey, Health, LoginTest, LoginTestResult};
 use crate::raft::{decode, encode};
 use crate::wire::pb::peer::v1::node_request::Request;
-use crate::wire::pb::peer::v1::{AuditCheckpoints, AuditQuery, Authenticator, CacheCursor};
+use crate::wire::pb::peer::v1::{AuditCheckpoints, AuditQuery, Authenticator, CacheCursor, ImportRepetition};
 
 /// Ties a request to the type of its response, for the caller and for the node that executes it.
 pub trait TypedRequest: Into<NodeRequest> {
@@ -79,6 +79,8 @@ requests! {
     StopImport { id: String } -> () as 0;
     /// Asks for the bad rows of an import, as CSV.
     ImportBadRows { id: String } -> Vec<u8> as 3;
+    /// Imports the file that the node has kept of an earlier import.
+    RepeatImport { repetition: Box<ImportRepetition> } -> () as 0;
     /// Asks for verified passwords and for rules from logins.
     ReadCaches { cursor: CacheCursor } -> CachePages as 4;
     /// Replaces the key with which the node identifies itself.
@@ -115,6 +117,7 @@ impl NodeRequest {
             Self::TestLogin(request) => Request::TestLogin(encode(&request.login)?),
             Self::StopImport(request) => Request::StopImport(request.id),
             Self::ImportBadRows(request) => Request::ImportBadRows(request.id),
+            Self::RepeatImport(request) => Request::RepeatImport(*request.repetition),
             Self::ReadCaches(request) => Request::ReadCaches(request.cursor),
             Self::RotateIdentity(_) => Request::RotateIdentity(true),
             Self::PrepareRootKey(request) => Request::PrepareRootKey(encode(&(request.id, request.key))?),
@@ -133,6 +136,10 @@ impl NodeRequest {
             Request::TestLogin(sent) => decode(&sent).map(|login| TestLogin { login })?.into(),
             Request::StopImport(id) => StopImport { id }.into(),
             Request::ImportBadRows(id) => ImportBadRows { id }.into(),
+            Request::RepeatImport(sent) => RepeatImport {
+                repetition: sent.into(),
+            }
+            .into(),
             Request::ReadCaches(cursor) => ReadCaches { cursor }.into(),
             Request::RotateIdentity(_) => RotateIdentity {}.into(),
             Request::PrepareRootKey(sent) => decode(&sent).map(|(id, key)| PrepareRootKey { id, key })?.into(),

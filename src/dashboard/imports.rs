@@ -1,5 +1,8 @@
 //! Import of users from a file: upload, progress, rejected rows.
 
+mod choices;
+mod preview;
+
 use std::io;
 
 use axum::Extension;
@@ -14,21 +17,31 @@ use tokio::io::{AsyncSeekExt as _, AsyncWriteExt as _};
 use super::app_state::AppState;
 use super::authenticator_details::{AuthenticatorDetails, Tab};
 use super::flash::{Flash, redirect};
+use super::form::FormData;
 use super::format::{bytes, count, count_of};
 use super::live::LiveParts;
 use super::page_error::PageError;
 use super::request::Session;
-use super::ui::{Button, Field, FormErrors, Tone, banner, checkbox, link, node_name, radio_buttons, table, with_code};
+use super::ui::{Button, FormErrors, Tone, banner, folded, link, node_name, table, with_code};
 use super::urls;
-use crate::admin::{ImportFormat, ImportOptions, ImportState, NodeImport, OnConflict, PasswordType, Role, Upload};
+use super::words::capitalized;
+use crate::admin::{
+    AdminError, ImportFormat, ImportOptions, ImportPreview, ImportState, NodeImport, PasswordType, Role, RowEstimate,
+    Upload, as_spreadsheet_text,
+};
 use crate::auth::AuthenticatorKey;
 use crate::net::BodyDeadline;
 
 /// Rejected rows on the page. The download has more.
 const MAX_SHOWN_ROWS: usize = 100;
 const MAX_FILE_NAME: usize = 200;
+/// Fields of the form beside the file, and the bytes of each.
+const MAX_FIELDS: usize = 32;
+const MAX_FIELD_BYTES: usize = 1 << 10;
 const EXPIRED: &str =
     "No node knows this import. Its node has restarted or run other imports since. Stored users are kept.";
+const NOT_KEPT: &str =
+    "The file is not kept any more: it was imported, is too large, or has waited too long. Choose it again.";
 
 #[derive(Deserialize)]
 pub(super) struct ImportPath {
@@ -39,10 +52,19 @@ pub(super) struct ImportPath {
 pub(super) async fn new(session: Session, key: AuthenticatorKey) -> Result<Response, PageError> {
     session.require(Role::Editor)?;
     let authenticator = session.authenticator(&key)?;
-    Ok(form_page(&session, &authenticator, &FormErrors::default()))
+    let options = ImportOptions {
+        all_or_nothing: true,
+        ..ImportOptions::default()
+    };
+    Ok(form_page(&session, &authenticator, &options, &FormErrors::default()))
 }
 
-fn form_page(session: &Session, authenticator: &AuthenticatorDetails, errors: &FormErrors) -> Response {
+fn form_page(
+    session: &Session,
+    authenticator: &AuthenticatorDetails,
+    options: &ImportOptions,
+    errors: &FormErrors,
+) -> Response {
     let owner = authenticator.key();
     let why_disabled = session.why_disabled(Role::Editor);
     let template = |kind: &str| {
@@ -52,16 +74,19 @@ fn form_page(session: &Session, authenticator: &AuthenticatorDetails, errors: &F
     let body = html! {
         (errors.summary())
         form.form method="post" action=(urls::authenticator(owner, "/users/import")) enctype="multipart/form-data" {
-            (radio_buttons(Field::new("passwords", "The file contains").value("plain"), &[("plain", "Passwords"), ("hash", "Hashed passwords")]))
-            p.indent.small { "Templates: " a href=(template("plain")) { "with passwords" } " · " a href=(template("hash")) { "with hashes" } }
             div.field {
                 label for="f-file" { "File" }
-                input type="file" id="f-file" name="file" accept=".csv,.json,.ndjson" required aria-invalid=[errors.field("file").map(|_| "true")];
-                div.help { "CSV, JSON or NDJSON, at most " (bytes(session.context.app.settings.max_upload_bytes)) "." }
+                input type="file" id="f-file" name="file" required aria-describedby="f-file-help" aria-invalid=[errors.field("file").map(|_| "true")];
+                div.help id="f-file-help" {
+                    "CSV, Excel (xlsx) or JSON, or the users of Mosquitto, VerneMQ, RabbitMQ, EMQX or htpasswd. At most "
+                    (bytes(session.context.app.settings.max_upload_bytes)) ". Templates: "
+                    a href=(template("plain")) { "with passwords" } " · " a href=(template("hash")) { "with hashes" }
+                }
                 @if let Some(error) = errors.field("file") { div.error { "✕ File " (error) } }
             }
-            (radio_buttons(Field::new("on_conflict", "If a user exists").value("replace"), &[("replace", "Replace it"), ("skip", "Keep it")]))
-            (checkbox(Field::new("all_or_nothing", "All or nothing").help("Store nothing if a row is invalid."), true))
+            (choices::password_field(options))
+            (choices::conflict_fields(options, false))
+            (folded("Hash algorithm", "for hashes that do not name it", !options.algorithm.is_empty(), &choices::algorithm_fields(&options.algorithm, errors)))
             div.foot {
                 (Button::primary("Import users").disabled(why_disabled))
                 (Button::new("Check only").value("check_only", "on").disabled(why_disabled))
@@ -69,7 +94,7 @@ fn form_page(session: &Session, authenticator: &AuthenticatorDetails, errors: &F
             }
         }
         p.muted.small {
-            "“Check only” stores nothing. An import continues if you leave its page."
+            "“Check only” shows how the file is read, and stores nothing. An import continues if you leave its page."
         }
     };
     let title = format!("Import users into {}", authenticator.name());
@@ -126,32 +151,34 @@ pub(super) async fn upload(
         .reserve_import()
         .map_err(|why| PageError::too_many(format!("The upload was refused: {why}.")))?;
     deadline.extend_for_upload();
-    let mut options = ImportOptions {
-        owner: owner.clone(),
-        ..ImportOptions::default()
-    };
-    let mut file = None;
-    while let Some(part) = form.next_field().await.map_err(invalid_upload)? {
+    let (mut file, mut fields) = (None, Vec::new());
+    while let Some(mut part) = form.next_field().await.map_err(invalid_upload)? {
         let name = part.name().unwrap_or_default().to_owned();
         if name == "file" {
-            file = receive(part).await?;
+            file = receive(part, &session.operator.session_id).await?;
             continue;
         }
-        let value = part.text().await.map_err(invalid_upload)?;
-        match name.as_str() {
-            "passwords" => options.password_type = password_type(&value),
-            "on_conflict" if value == "skip" => options.on_conflict = OnConflict::Skip,
-            "all_or_nothing" => options.all_or_nothing = true,
-            "check_only" => options.dry_run = true,
-            _ => {}
+        let mut value = Vec::new();
+        while let Some(piece) = part.chunk().await.map_err(invalid_upload)? {
+            value.extend_from_slice(&piece);
+            if value.len() > MAX_FIELD_BYTES {
+                return Err(PageError::invalid_request("A field of the form is too long."));
+            }
         }
+        fields.push((name, String::from_utf8_lossy(&value).into_owned()));
+        fields.truncate(MAX_FIELDS);
     }
-    let Some(file) = file else {
-        return Ok(form_page(
-            &session,
-            &authenticator,
-            &FormErrors::new("file", "is required"),
-        ));
+    let fields: Vec<_> = fields
+        .iter()
+        .map(|(name, value)| (name.as_str(), value.as_str()))
+        .collect();
+    let mut options = choices::read(owner, &FormData::new(&fields));
+    let mut errors = check(&session, &options)?;
+    if file.is_none() {
+        errors.add("file", "is required");
+    }
+    let Some(file) = file.filter(|_| errors.is_empty()) else {
+        return Ok(form_page(&session, &authenticator, &options, &errors));
     };
     options.format = ImportFormat::of_file(&file.name);
     let import = admin
@@ -160,28 +187,69 @@ pub(super) async fn upload(
     Ok(redirect(&import_url(owner, &import, "")))
 }
 
+fn check(session: &Session, options: &ImportOptions) -> Result<FormErrors, PageError> {
+    match session.admin().check_import(options) {
+        Ok(()) => Ok(FormErrors::default()),
+        Err(error @ AdminError::Invalid(_)) => Ok(FormErrors::from(&error).at_controls(&choices::CONTROLS)),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// `POST …/imports/{import}`: imports or checks the same file again.
+pub(super) async fn repeat(
+    session: Session,
+    key: AuthenticatorKey,
+    Path(ImportPath { import }): Path<ImportPath>,
+    input: FormData,
+) -> Result<Response, PageError> {
+    session.require(Role::Editor)?;
+    let import = find(&session, &key, &import)?;
+    if !is_kept(&session, &import) {
+        return Err(PageError::expired(NOT_KEPT));
+    }
+    let options = choices::read(&key, &input);
+    let mut errors = check(&session, &options)?;
+    if errors.is_empty() {
+        match session
+            .admin()
+            .repeat_import(&import, &session.operator.session_id, &options)
+            .await
+        {
+            Ok(id) => return Ok(redirect(&import_url(&key, &id, ""))),
+            Err(error) => errors = FormErrors::general(format!("The import did not start: {error}.")),
+        }
+    }
+    result_page(&session, &key, &import, &options, &errors).await
+}
+
+fn is_kept(session: &Session, import: &NodeImport) -> bool {
+    import.report.kept_for == session.operator.session_id && import.report.state() != ImportState::Running
+}
+
 /// Saves the file without a name in the temporary folder: it is deleted when the import ends.
-async fn receive(mut field: UploadedField<'_>) -> Result<Option<Upload>, PageError> {
+async fn receive(mut field: UploadedField<'_>, session: &str) -> Result<Option<Upload>, PageError> {
     let name: String = field
         .file_name()
         .unwrap_or_default()
         .chars()
         .take(MAX_FILE_NAME)
         .collect();
-    let row_mark = if ImportFormat::of_file(&name) == ImportFormat::Json {
-        b'{'
-    } else {
-        b'\n'
-    };
     let mut file = tokio::fs::File::from_std(tempfile::tempfile().map_err(not_saved)?);
-    let mut rows = 0;
+    let mut estimate = RowEstimate::default();
     while let Some(piece) = field.chunk().await.map_err(invalid_upload)? {
-        rows += piece.iter().filter(|byte| **byte == row_mark).count() as u64;
+        estimate.add(&piece);
         file.write_all(&piece).await.map_err(not_saved)?;
     }
     file.rewind().await.map_err(not_saved)?;
     let file = file.into_std().await;
-    Ok(Some(Upload { name, rows, file }).filter(|upload| !upload.name.is_empty()))
+    let (rows, session) = (estimate.rows().unwrap_or(0), session.to_owned());
+    Ok(Some(Upload {
+        name,
+        rows,
+        file,
+        session,
+    })
+    .filter(|upload| !upload.name.is_empty()))
 }
 
 fn invalid_upload(error: MultipartError) -> PageError {
@@ -210,22 +278,64 @@ pub(super) async fn show(
     key: AuthenticatorKey,
     Path(ImportPath { import }): Path<ImportPath>,
 ) -> Result<Response, PageError> {
-    let authenticator = session.authenticator(&key)?;
+    let import = find(&session, &key, &import)?;
+    let mut options = import.choices();
+    if let Some(preview) = bare_hashes(&import).filter(|_| options.algorithm.is_empty()) {
+        options.algorithm = choices::proposed_algorithm(preview);
+    }
+    result_page(&session, &key, &import, &options, &FormErrors::default()).await
+}
+
+/// The preview, if the file has hashes that do not name their algorithm.
+fn bare_hashes(import: &NodeImport) -> Option<&ImportPreview> {
+    import
+        .report
+        .preview
+        .as_ref()
+        .filter(|preview| preview.bare_hash_length > 0)
+}
+
+/// Whether the import has ended at hashes that the database cannot read without their algorithm.
+fn needs_algorithm(import: &NodeImport) -> bool {
+    import.report.error.starts_with("the algorithm is needed") && !import.report.kept_for.is_empty()
+}
+
+/// `options` and `errors` are those of the form that repeats the import.
+async fn result_page(
+    session: &Session,
+    key: &AuthenticatorKey,
+    import: &NodeImport,
+    options: &ImportOptions,
+    errors: &FormErrors,
+) -> Result<Response, PageError> {
+    let authenticator = session.authenticator(key)?;
     let owner = authenticator.key();
-    let import = find(&session, owner, &import)?;
     let report = &import.report;
     let rows = match report.failed + report.duplicates {
         0 => Vec::new(),
         // The page says that the node does not answer.
-        _ => session.admin().import_bad_rows(&import).await.unwrap_or_default(),
+        _ => session.admin().import_bad_rows(import).await.unwrap_or_default(),
     };
     let is_running = report.state() == ImportState::Running;
     let why_disabled = session.why_disabled(Role::Editor);
     let body = html! {
         @if is_running { noscript { meta http-equiv="refresh" content="2"; } }
-        (progress(&import))
+        (errors.summary())
+        (progress(import))
+        @if let Some(preview) = report.preview.as_ref().filter(|_| !is_running) { (preview::first_rows(preview)) }
         @if is_running {
             form.actions method="post" action=(import_url(owner, &report.id, "/stop")) { (Button::new("Stop import").disabled(why_disabled)) }
+        } @else if is_kept(session, import) {
+            form.form method="post" action=(import_url(owner, &report.id, "")) {
+                @if bare_hashes(import).is_some() { (choices::algorithm_fields(&options.algorithm, errors)) }
+                @if report.failed > 0 || options.password_type.is_some() { (choices::password_field(options)) }
+                (choices::conflict_fields(options, report.failed > 0))
+                div.foot {
+                    (Button::primary("Import now").disabled(why_disabled))
+                    (Button::new("Check again").value("check_only", "on").disabled(why_disabled))
+                    (link(&urls::authenticator(owner, "/users/import"), "Choose another file"))
+                }
+            }
         } @else {
             p {
                 (link(&urls::authenticator(owner, "/users"), "Users")) " "
@@ -239,7 +349,9 @@ pub(super) async fn show(
         if report.dry_run { "Check" } else { "Import" },
         report.file_name
     );
-    let page = authenticator.page(&session, Tab::Users, &title, &body);
+    let page = authenticator
+        .page(session, Tab::Users, &title, &body)
+        .refused(!errors.is_empty());
     let page = page.live(format!("import:{}", report.id), report.state.unsigned_abs().into());
     Ok(session.page(page))
 }
@@ -253,7 +365,7 @@ pub(super) fn live(app: &AppState, id: &str) -> LiveParts {
 fn progress(import: &NodeImport) -> Markup {
     let (report, node) = (&import.report, node_name(import.node));
     let valid = report.created + report.replaced + report.unchanged + report.skipped;
-    let total = valid + report.failed;
+    let total = valid + report.failed + report.withheld;
     let expected = report.expected_rows.max(total);
     let rejected = count_of(report.failed, "invalid row");
     let (tone, result) = match (valid, report.failed) {
@@ -277,18 +389,22 @@ fn progress(import: &NodeImport) -> Markup {
                 }
                 ImportState::Done => (banner(tone, &html! { (result) }, None)),
                 ImportState::Stopped => (banner(Tone::Warn, &html! { "The import was stopped. Stored users are kept." }, None)),
+                ImportState::Failed if needs_algorithm(import) => {
+                    (banner(Tone::Info, &html! { "The hashes in this file do not say how they were made. Choose their algorithm and salt position." }, None))
+                }
                 ImportState::Failed => (banner(Tone::Error, &html! { "The import failed: " (with_code(&report.error)) "." }, None)),
             }
-            p {
+            @if total > 0 || report.state() != ImportState::Failed { p {
                 (count(total)) @if report.state() == ImportState::Running { " of about " (count(expected)) } " rows · "
-                (count(report.created)) " added · " (count(report.replaced)) " replaced · "
+                (count(report.created)) (if report.dry_run { " to add · " } else { " added · " }) (count(report.replaced)) (if report.dry_run { " to replace · " } else { " replaced · " })
                 (count(report.unchanged)) " unchanged · " (count(report.skipped)) " skipped · "
                 (count(report.failed)) " rejected"
-            }
+                @if report.withheld > 0 { " · " (count(report.withheld)) " valid but not stored" }
+            } }
             @if report.duplicates > 0 {
                 (banner(Tone::Warn, &html! { (count_of(report.duplicates, "row")) " replaced by a later row for the same user." }, None))
             }
-            @for warning in &report.warnings { (banner(Tone::Warn, &with_code(warning), None)) }
+            @for warning in &report.warnings { (banner(Tone::Warn, &with_code(&capitalized(&format!("{}.", warning.trim_end_matches('.')))), None)) }
         }
     }
 }
@@ -330,14 +446,7 @@ fn for_spreadsheets(rows: &[u8]) -> Vec<u8> {
     let mut file = b"line,user_id,column,reason\n".to_vec();
     let mut writer = csv::Writer::from_writer(&mut file);
     for row in parse_rows(rows) {
-        let is_formula = |cell: &str| cell.starts_with(['=', '+', '-', '@', '\t', '\r']);
-        let cells = row.iter().map(|cell| {
-            if is_formula(cell) {
-                format!("'{cell}")
-            } else {
-                cell.to_owned()
-            }
-        });
+        let cells = row.iter().map(|cell| as_spreadsheet_text(cell).into_owned());
         // Writing to memory does not fail.
         let _ = writer.write_record(cells);
     }

@@ -127,7 +127,10 @@ fn user_routes(app: &AppState) -> Routes {
         .route("/authenticators/{id}/users/{user}/delete", post(user::delete))
         .route("/authenticators/{id}/users/import", get(imports::new).merge(upload))
         .route("/authenticators/{id}/users/import/template.csv", get(imports::template))
-        .route("/authenticators/{id}/users/imports/{import}", get(imports::show))
+        .route(
+            "/authenticators/{id}/users/imports/{import}",
+            get(imports::show).post(imports::repeat),
+        )
         .route("/authenticators/{id}/users/imports/{import}/stop", post(imports::stop))
         .route(
             "/authenticators/{id}/users/imports/{import}/rejected.csv",

@@ -69,6 +69,10 @@ impl LocalNode {
                 self.imports.stop(&request.id);
                 request.respond(())
             }
+            NodeRequest::RepeatImport(request) => {
+                self.imports.repeat((*request.repetition).clone()).await?;
+                request.respond(())
+            }
             NodeRequest::ImportBadRows(request) => request.respond(self.imports.bad_rows(&request.id)),
         }
     }

@@ -13,6 +13,7 @@ use cluster_tests::{Options, node_binary, wait_at_most, wait_for, wait_for_page}
 use portcullis::wire::Client;
 use portcullis::wire::pb::v1::import_users_header::Format;
 use portcullis::wire::pb::v1::{self, Role};
+use sha2::{Digest as _, Sha256};
 use thirtyfour::By;
 
 use super::fixtures::USERS;
@@ -64,6 +65,7 @@ async fn uploads_are_checked_imported_and_cancelled() -> Result<()> {
         test.part(import_templates_can_be_uploaded_unchanged).await?;
         test.part(an_upload_is_checked_first_and_errors_are_listed_without_passwords)
             .await?;
+        test.part(hashes_are_imported_after_their_algorithm_is_chosen).await?;
         test.part(an_import_can_be_cancelled).await
     })
     .await
@@ -292,6 +294,7 @@ async fn an_upload_is_checked_first_and_errors_are_listed_without_passwords(test
     browser
         .wait_for_text("Nothing was stored: 9 invalid rows rejected.")
         .await?;
+    browser.wait_for_text("5,000 rows · 0 added").await?;
     // The header is line 1.
     let first = browser.text_of("section table tbody tr:first-child").await?;
     ensure!(first.starts_with("220"), "the first bad row is {first}");
@@ -326,6 +329,39 @@ async fn an_upload_is_checked_first_and_errors_are_listed_without_passwords(test
     ] {
         ensure!(!text.contains("a password to hide"), "a password is shown: {text}");
     }
+    Ok(())
+}
+
+async fn hashes_are_imported_after_their_algorithm_is_chosen(test: &mut BrowserTest) -> Result<()> {
+    let client = test.admin_client().await?;
+    calls::set_algorithm(&client, serde_json::json!({"name": "bcrypt", "salt_rounds": 4})).await?;
+    test.sign_in(Role::Editor).await?;
+    let folder = tempfile::tempdir()?;
+    let file = folder.path().join("hashes.txt");
+    let hash = hex::encode(Sha256::digest("secretpepper"));
+    fs::write(&file, format!("Username;Hash;Salt\nold-1;{hash};pepper\n"))?;
+    let browser = &test.browser;
+    upload(test, &file, "What its header says", "Import users").await?;
+    browser
+        .wait_for_text("Choose their algorithm and salt position.")
+        .await?;
+    browser
+        .driver()
+        .find(By::Css("option[value=suffix]"))
+        .await?
+        .click()
+        .await?;
+    browser.click_button("Check again").await?;
+    browser
+        .wait_for_text("Hashes are read as SHA-256, salt after the password.")
+        .await?;
+    let row = browser.text_of("#preview tbody tr").await?;
+    ensure!(row.contains("old-1"), "the first row is {row}");
+    ensure!(!browser.driver().source().await?.contains(&hash), "the hash is shown");
+    ensure!(get_user(&client, "old-1").await.is_err(), "the check stored a user");
+    browser.click_button("Import now").await?;
+    browser.wait_for_text("The import is done.").await?;
+    ensure!(is_allowed(&client, "old-1", "secret").await?, "the user cannot log in");
     Ok(())
 }
 

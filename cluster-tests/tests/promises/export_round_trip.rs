@@ -54,7 +54,10 @@ impl Random {
 }
 
 /// User names that a careless parser would misread.
-const ODD_NAMES: [&str; 12] = [
+const ODD_NAMES: [&str; 15] = [
+    "#first",
+    "'=1+1",
+    "NULL",
     "true",
     "null",
     "[",

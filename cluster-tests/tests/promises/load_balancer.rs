@@ -195,7 +195,16 @@ async fn imports_work_behind_a_load_balancer(cluster: &Cluster) -> Result<()> {
             .await?;
         let name = format!("user-{id}");
         ensure!(get_user(&client, &name).await.is_err(), "a user was stored");
-        let import = upload(&web_client, &rows, &[]).await?;
+        // Another node gets the request, and the file stays where it is.
+        let other = *cluster.others(id).first().context("no other node")?;
+        let other = editor
+            .web_client
+            .at_node(format!("http://{}", cluster.node(other)?.http));
+        wait_for("the other node to offer the import", async || {
+            Ok(other.get(&refused).await?.body.contains("Import now").then_some(()))
+        })
+        .await?;
+        let import = other.post(&refused, &[]).await?.location;
         editor
             .wait_for_text(&import, "The import is done. 1 invalid row rejected.")
             .await?;

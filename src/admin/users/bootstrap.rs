@@ -128,11 +128,11 @@ impl Bootstrapper {
         let options = ImportOptions {
             owner: owner.clone(),
             format: ImportFormat::of_file(&bootstrap.file),
-            password_type: if bootstrap.is_hashed {
+            password_type: Some(if bootstrap.is_hashed {
                 PasswordType::Hash
             } else {
                 PasswordType::Plain
-            },
+            }),
             ..ImportOptions::default()
         };
         let result = self.admin.import_bootstrap_file(options, file, opened).await?;
@@ -144,6 +144,9 @@ impl Bootstrapper {
                 reason = row.reason,
                 "bad row in bootstrap file"
             );
+        }
+        for warning in &result.warnings {
+            tracing::warn!(file, warning, "warning about bootstrap file");
         }
         let (created, failed) = (result.created, result.failed);
         let unchanged = result.total - created - failed;
@@ -203,13 +206,6 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     use super::*;
-
-    #[test]
-    fn the_extension_of_a_bootstrap_file_is_its_format() {
-        let formats =
-            Bootstrap::EXTENSIONS.map(|extension| ImportFormat::of_file(&format!("Users{}", extension.to_uppercase())));
-        assert_eq!(formats, [ImportFormat::Csv, ImportFormat::Json, ImportFormat::Ndjson]);
-    }
 
     #[test]
     fn only_files_within_the_folder_are_read() {

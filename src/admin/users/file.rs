@@ -1,5 +1,6 @@
 //! Files of users that an import reads back: for exports, and small ones to fill in.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io;
 
@@ -14,6 +15,11 @@ use crate::auth::{AuthenticatorKey, PasswordRecord, Timestamp, UserRecord};
 use crate::backends::rules_to_json;
 use crate::hash::Algorithm;
 use crate::wire::pb::v1::ImportTemplate;
+
+pub(crate) const EXPORT_HEADER: &str = "user_id,password_hash,salt,is_superuser,disabled,expires_at,attributes,acl\r\n";
+/// In the column `salt`, which an export leaves empty otherwise: the apostrophe before the name is no part of it. Without this mark,
+/// the name could not be told from one that begins with an apostrophe.
+pub(crate) const ESCAPED_NAME: &str = "name escaped";
 
 /// The users of a template.
 const SAMPLE_NAMES: [&str; 2] = ["user-1", "user-2"];
@@ -64,9 +70,7 @@ impl UserFile {
 
     pub(crate) const fn head(&self) -> &'static str {
         match (self.format, self.password_type) {
-            (ImportFormat::Csv, PasswordType::Hash) => {
-                "user_id,password_hash,salt,is_superuser,disabled,expires_at,attributes,acl\r\n"
-            }
+            (ImportFormat::Csv, PasswordType::Hash) => EXPORT_HEADER,
             (ImportFormat::Csv, PasswordType::Plain) => {
                 "user_id,password,is_superuser,disabled,expires_at,attributes,acl\r\n"
             }
@@ -82,10 +86,14 @@ impl UserFile {
             PasswordType::Hash => (Some(password), None),
             PasswordType::Plain => (None, Some(password)),
         };
+        let name = match self.format {
+            ImportFormat::Csv => as_spreadsheet_text(user_id),
+            ImportFormat::Json | ImportFormat::Ndjson => user_id.into(),
+        };
         let user = FileUser {
-            user_id,
+            user_id: &name,
             password_hash: hash,
-            salt: hash.map(|_| ""),
+            salt: hash.map(|_| if name == user_id { "" } else { ESCAPED_NAME }),
             password: plain,
             is_superuser: record.is_superuser,
             disabled: record.disabled,
@@ -123,15 +131,40 @@ impl UserFile {
     }
 }
 
-/// Quotes all cells if one begins or ends with a space: many programs, this one included, drop such spaces otherwise.
+/// Whether a spreadsheet would take a cell for a formula.
+pub(crate) fn is_formula(cell: &str) -> bool {
+    cell.starts_with(['\t', '\r'])
+        || cell
+            .trim_start()
+            .starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠'])
+}
+
+/// Puts an apostrophe before a cell that a spreadsheet would take for a formula.
+pub fn as_spreadsheet_text(cell: &str) -> Cow<'_, str> {
+    if is_formula(cell) {
+        format!("'{cell}").into()
+    } else {
+        cell.into()
+    }
+}
+
+/// Whether a line of a file begins like a comment.
+pub(crate) fn is_comment(line: &str) -> bool {
+    let line = line.trim_start();
+    line.starts_with('#') || line.starts_with("//")
+}
+
+/// Quotes all cells if one begins or ends with a space: many programs, this one included, drop such spaces otherwise. The same for
+/// a name that begins like a comment, or that a spreadsheet with semicolons would split.
 fn write_csv_row(text: &mut Vec<u8>, user: &FileUser<'_>) -> io::Result<()> {
+    let has_odd_name = is_comment(user.user_id) || user.user_id.contains(';');
     let user = serde_json::to_value(user)?;
     let cells = user.as_object().into_iter().flat_map(|columns| columns.values());
     let cells: Vec<_> = cells.map(cell).collect();
     let has_spaces = cells.iter().any(|cell| cell.trim().len() < cell.len());
     let mut writer = WriterBuilder::new()
         .terminator(Terminator::CRLF)
-        .quote_style(if has_spaces {
+        .quote_style(if has_spaces || has_odd_name {
             QuoteStyle::Always
         } else {
             QuoteStyle::Necessary
@@ -153,7 +186,7 @@ fn cell(value: &Value) -> String {
 }
 
 /// RFC 3339, or milliseconds since 1970 for times that it cannot express.
-fn time(Timestamp(millis): Timestamp) -> String {
+pub(crate) fn time(Timestamp(millis): Timestamp) -> String {
     let date = i64::try_from(millis)
         .ok()
         .and_then(|millis| jiff::Timestamp::from_millisecond(millis).ok());

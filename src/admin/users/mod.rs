@@ -4,7 +4,6 @@ pub(crate) mod bootstrap;
 pub(crate) mod create;
 pub(crate) mod export;
 pub(crate) mod file;
-#[allow(dead_code, unused_imports)]
 pub(crate) mod foreign;
 pub(crate) mod import;
 pub(crate) mod list;

@@ -48,7 +48,6 @@ const MAX_FILE_NAME: usize = 512;
 impl Fields for BuiltinSettings {
     fn check(&mut self, violations: &mut Vec<Violation>) {
         let file = &self.bootstrap_file;
-        let lower = file.to_ascii_lowercase();
         let why = if file.is_empty() {
             return;
         } else if file.len() > MAX_FILE_NAME {
@@ -57,8 +56,6 @@ impl Fields for BuiltinSettings {
             "must not contain control characters".to_owned()
         } else if file.split('/').any(|part| part == "..") {
             "must not contain `..`".to_owned()
-        } else if !Bootstrap::EXTENSIONS.iter().any(|extension| lower.ends_with(extension)) {
-            format!("must end in one of {}", Bootstrap::EXTENSIONS.join(", "))
         } else {
             return;
         };
@@ -78,8 +75,6 @@ pub struct Bootstrap {
 impl Bootstrap {
     /// EMQX's default, which its settings name whether the file exists or not.
     pub const EMQX_DEFAULT: &str = "${EMQX_ETC_DIR}/auth-built-in-db-bootstrap.csv";
-    /// The extension of a file tells its format.
-    pub const EXTENSIONS: [&str; 3] = [".csv", ".json", ".ndjson"];
 }
 
 /// The bootstrap file of an authenticator, if it has users and names one.
@@ -110,6 +105,7 @@ mod tests {
         for file in [
             "",
             "users.csv",
+            "passwd",
             "a/users.ndjson",
             "/etc/users.json",
             Bootstrap::EMQX_DEFAULT,
@@ -117,7 +113,6 @@ mod tests {
             assert_eq!(check(file), Ok(()), "{file}");
         }
         for file in [
-            "users",
             "../users.csv",
             "a/../../users.csv",
             "a\u{0}.csv",

@@ -33,7 +33,7 @@ pub(in crate::cli) struct ExportOptions {
 #[command(after_help = "Example:\n  portcullis user template --passwords plain -o users.csv")]
 pub(in crate::cli) struct TemplateOptions {
     /// Whether the file has password hashes or plain passwords
-    #[arg(long, value_name = "TYPE", value_parser = password_type_parser(), default_value = "hash")]
+    #[arg(long, visible_alias = "type", value_name = "TYPE", value_parser = password_type_parser(), default_value = "hash")]
     passwords: PasswordType,
     #[command(flatten)]
     output: FileOptions,
@@ -124,10 +124,7 @@ pub(super) async fn template(options: TemplateOptions, global: &GlobalOptions) -
     file.finish()?;
     if !options.output.is_stdout() {
         let file = options.output.file.display();
-        let passwords = options.passwords.as_str_name().to_ascii_lowercase();
-        note(&format!(
-            "Fill in `{file}`, then run: portcullis user import {file} --type {passwords}"
-        ));
+        note(&format!("Fill in `{file}`, then run: portcullis user import {file}"));
     }
     Ok(())
 }

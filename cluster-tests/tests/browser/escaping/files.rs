@@ -6,6 +6,7 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 use cluster_tests::browser::BrowserTest;
 use cluster_tests::wait_for_page;
+use portcullis::text::printable;
 use portcullis::wire::pb::v1::Role;
 use serde_json::json;
 
@@ -38,7 +39,7 @@ pub(super) async fn file_names_and_rejected_rows_are_escaped(test: &mut BrowserT
         let file = folder.path().join(&file_name);
         let rows = [
             json!({ "user_id": name, "password": "secret", "is_superuser": "perhaps" }),
-            json!({ "user_id": "ann", "password": "secret", (*name): 1 }),
+            json!({ "user_id": "ann", "password": "secret", (format!("lock{name}")): 1 }),
             json!({ "user_id": format!("{name}\u{7}"), "password": "secret" }),
         ];
         fs::write(&file, rows.map(|row| format!("{row}\n")).concat())?;
@@ -48,16 +49,21 @@ pub(super) async fn file_names_and_rejected_rows_are_escaped(test: &mut BrowserT
         let expected = format!("Check of {}", name.replace(['/', '"'], "|"));
         ensure!(shown[0].starts_with(&expected), "{shown:?}");
         wait_for_exact_text(browser, "section tbody td", name).await?;
-        wait_for_text_in(browser, "section tbody td", &format!("unknown field `{name}`")).await?;
+        wait_for_text_in(browser, "section tbody td", "is unknown, and may restrict").await?;
 
         let file = folder.path().join("header.csv");
         let header = name.replace('"', "\"\"");
-        fs::write(&file, format!("user_id,password,\"{header}\"\nann,secret,1\n"))?;
+        fs::write(&file, format!("user_id,password,\"lock{header}\"\nann,secret,1\n"))?;
         check_file(test, &file).await?;
         wait_for_text_in(
             browser,
             "#import .banner",
-            &format!("{} is unknown", name.replace('`', "")),
+            &printable(&format!("lock{name}"))
+                .chars()
+                .take(64)
+                .collect::<String>()
+                .trim()
+                .replace('`', ""),
         )
         .await?;
     }

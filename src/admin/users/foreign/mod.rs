@@ -9,7 +9,7 @@ mod programs;
 mod rabbitmq;
 mod roles;
 
-pub(crate) use self::entry::{EntrySink, ForeignEntry, ForeignUser};
+pub(crate) use self::entry::{ForeignEntry, ForeignUser};
 pub(crate) use self::programs::{ForeignFormat, recognise, refuse_binary};
 
 #[cfg(test)]

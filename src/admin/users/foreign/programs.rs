@@ -31,7 +31,7 @@ pub(crate) enum ForeignFormat {
     Emqx4,
 }
 
-/// Refuses archives and other files that are no text. `start` is the first 64 KiB, as they arrived.
+/// Refuses archives and other files that are no text. `start` is the first 512 bytes, as they arrived.
 pub(crate) fn refuse_binary(start: &[u8]) -> Result<(), AdminError> {
     let has = |offset: usize, bytes: &[u8]| start.get(offset..).is_some_and(|rest| rest.starts_with(bytes));
     let why = match BINARY_FILES.into_iter().find(|(offset, bytes, _)| has(*offset, bytes)) {

@@ -7,14 +7,17 @@ use std::io::{self, Read as _, Seek as _};
 use serde_json::Value;
 use tokio::sync::mpsc;
 
-use super::options::{ImportFile, ImportOptions, PasswordType};
-use super::parse::{MAX_FILE_BYTES, parse};
-use super::rows::{FileRow, ImportedUser, RowChecker, bad_row};
+use super::lines::MAX_FILE_BYTES;
+use super::options::{Algorithms, ImportFile, ImportOptions};
+use super::recognise::read_file;
+use super::rows::{ImportedUser, RowChecker};
+use super::sink::{FileRow, RowSink, Warnings, bad_row, shortened};
 use crate::admin::error::{AdminError, UnavailableReason};
+use crate::admin::users::file::time;
 use crate::fields::Violation;
 use crate::hash::{self, Algorithm};
 use crate::store::ImportCounts;
-use crate::wire::pb::v1::BadRow;
+use crate::wire::pb::v1::{BadRow, ImportPreview, PreviewRow};
 
 /// Rows of a batch, …
 const MAX_ROWS: usize = 1000;
@@ -22,6 +25,7 @@ const MAX_ROWS: usize = 1000;
 const MAX_SLOW_ROWS: usize = 128;
 /// … and their bytes, well below the largest Raft entry.
 const MAX_BYTES: usize = 512 << 10;
+const PREVIEW_ROWS: usize = 5;
 
 /// Rows that are written in one Raft entry.
 #[derive(Default)]
@@ -43,18 +47,23 @@ pub(super) struct Batch {
     /// The same for hashes that are too weak to rely on.
     pub(super) weak_hashes: BTreeMap<&'static str, u64>,
     pub(super) bytes: usize,
+    /// Valid rows of the file that are not written, because others are bad and it is all or nothing.
+    pub(super) withheld: u64,
+    /// Of the whole file. The last batch has them.
+    pub(super) warnings: Vec<String>,
+    pub(super) preview: Option<ImportPreview>,
 }
 
 /// Sends the rows of a file in batches. Blocking.
 pub(super) fn read_batches(
     mut file: ImportFile,
     options: &ImportOptions,
-    algorithm: &Algorithm,
+    algorithms: &Algorithms,
     batches: mpsc::Sender<Batch>,
 ) -> Result<(), AdminError> {
     if options.all_or_nothing && !options.dry_run {
         let mut saved = save(file)?;
-        let mut check = BatchReader::new(options, algorithm, batches.clone());
+        let mut check = BatchReader::new(options, algorithms, batches.clone());
         check.sends_only_bad_rows = true;
         if check.read(Box::new(saved.try_clone().map_err(not_saved)?))? {
             return Ok(());
@@ -62,7 +71,7 @@ pub(super) fn read_batches(
         saved.rewind().map_err(not_saved)?;
         file = Box::new(saved);
     }
-    BatchReader::new(options, algorithm, batches).read(file).map(drop)
+    BatchReader::new(options, algorithms, batches).read(file).map(drop)
 }
 
 /// Saves a file that has to be read twice. It has no name, and is deleted when it is closed.
@@ -82,38 +91,92 @@ struct BatchReader<'a> {
     options: &'a ImportOptions,
     /// The algorithm for plain passwords.
     algorithm_name: String,
-    max_rows: usize,
+    is_algorithm_slow: bool,
+    /// Whether the file has plain passwords so far.
+    has_passwords: bool,
     checker: RowChecker,
     rows: u64,
+    valid_rows: u64,
     batch: Batch,
     batches: mpsc::Sender<Batch>,
     /// Set while the file is only checked.
     sends_only_bad_rows: bool,
     has_bad_rows: bool,
+    preview: Option<ImportPreview>,
+}
+
+impl RowSink for BatchReader<'_> {
+    fn row(&mut self, line: u64, row: Result<FileRow, BadRow>) -> Result<(), AdminError> {
+        // Skipped rows are checked too, to find the duplicates among them.
+        let row = match row {
+            Ok(row) => self.checker.check(line, row)?,
+            Err(bad) => Err(bad),
+        };
+        if let Ok(user) = &row {
+            self.has_passwords |= user.plain_password.is_some();
+            self.valid_rows += u64::from(self.rows >= self.options.skip_rows);
+            self.add_to_preview(line, user);
+        }
+        if !self.count_row(row.is_err()) {
+            return Ok(());
+        }
+        match row {
+            Ok(user) => self.add(line, user),
+            Err(bad) => {
+                self.has_bad_rows = true;
+                self.batch.bad_rows.push(bad);
+            }
+        }
+        self.flush_if_full()
+    }
+
+    fn pass_over(&mut self) -> Result<(), AdminError> {
+        self.count_row(false);
+        self.flush_if_full()
+    }
+
+    fn warnings(&mut self) -> &mut Warnings {
+        &mut self.checker.warnings
+    }
+
+    fn set_format(&mut self, name: String) {
+        if let Some(preview) = &mut self.preview {
+            preview.format = name;
+        }
+    }
 }
 
 impl<'a> BatchReader<'a> {
-    fn new(options: &'a ImportOptions, algorithm: &Algorithm, batches: mpsc::Sender<Batch>) -> Self {
-        let is_slow = options.password_type == PasswordType::Plain && !matches!(algorithm, Algorithm::Digest(_));
+    fn new(options: &'a ImportOptions, algorithms: &Algorithms, batches: mpsc::Sender<Batch>) -> Self {
         Self {
             options,
-            algorithm_name: algorithm_name(algorithm),
-            max_rows: if is_slow { MAX_SLOW_ROWS } else { MAX_ROWS },
-            checker: RowChecker::new(options, algorithm.clone()),
+            algorithm_name: algorithm_name(&algorithms.of_passwords),
+            is_algorithm_slow: !matches!(algorithms.of_passwords, Algorithm::Digest(_)),
+            has_passwords: false,
+            checker: RowChecker::new(options, algorithms.clone()),
             rows: 0,
+            valid_rows: 0,
             batch: Batch::default(),
             batches,
             sends_only_bad_rows: false,
             has_bad_rows: false,
+            preview: options.has_preview.then(|| ImportPreview {
+                algorithm: algorithms.of_hashes.to_json().to_string(),
+                ..ImportPreview::default()
+            }),
         }
     }
 
     /// Reads to the end of the file. Returns whether there were bad rows.
     fn read(mut self, file: ImportFile) -> Result<bool, AdminError> {
-        let (format, password_type) = (self.options.format, self.options.password_type);
-        let parsed = parse(file, format, password_type, &mut |line, row| self.push(line, row));
-        // If the file is damaged, the rows before that are good.
-        self.flush()?;
+        let parsed = read_file(file, self.options.format, &mut self);
+        // A sound file is read again, and its warnings are sent then.
+        if !self.sends_only_bad_rows || self.has_bad_rows || parsed.is_err() {
+            self.batch.warnings = std::mem::take(&mut self.checker.warnings).into_texts();
+            self.batch.withheld = if self.sends_only_bad_rows { self.valid_rows } else { 0 };
+            // If the file is damaged, the rows before that are good.
+            self.flush()?;
+        }
         parsed?;
         let (rows, skipped) = (self.rows, self.options.skip_rows);
         if rows < skipped {
@@ -125,31 +188,50 @@ impl<'a> BatchReader<'a> {
         Ok(self.has_bad_rows)
     }
 
-    fn push(&mut self, line: u64, row: Result<FileRow, BadRow>) -> Result<(), AdminError> {
-        // Skipped rows are checked too, to find the duplicates among them.
-        let row = match row {
-            Ok(row) => self.checker.check(line, row)?,
-            Err(bad) => Err(bad),
-        };
+    /// Returns whether the row belongs to the batch.
+    fn count_row(&mut self, is_bad: bool) -> bool {
         self.rows += 1;
-        if self.rows <= self.options.skip_rows || (self.sends_only_bad_rows && row.is_ok()) {
-            return Ok(());
+        if self.rows <= self.options.skip_rows || (self.sends_only_bad_rows && !is_bad) {
+            return false;
         }
         if self.batch.rows == 0 {
             self.batch.first_row = self.rows;
         }
         self.batch.rows += 1;
-        match row {
-            Ok(user) => self.add(line, user),
-            Err(bad) => {
-                self.has_bad_rows = true;
-                self.batch.bad_rows.push(bad);
-            }
-        }
-        if self.batch.rows >= self.max_rows as u64 || self.batch.bytes >= MAX_BYTES {
+        true
+    }
+
+    fn flush_if_full(&mut self) -> Result<(), AdminError> {
+        let is_slow = self.has_passwords && self.is_algorithm_slow;
+        let max_rows = if is_slow { MAX_SLOW_ROWS } else { MAX_ROWS };
+        if self.batch.rows >= max_rows as u64 || self.batch.bytes >= MAX_BYTES {
             self.flush()?;
         }
         Ok(())
+    }
+
+    fn add_to_preview(&mut self, line: u64, user: &ImportedUser) {
+        let Some(preview) = self
+            .preview
+            .as_mut()
+            .filter(|preview| preview.rows.len() < PREVIEW_ROWS)
+        else {
+            return;
+        };
+        let record = &user.record;
+        preview.rows.push(PreviewRow {
+            line,
+            user_id: shortened(&user.user_id),
+            hash: match user.plain_password {
+                Some(_) => String::new(),
+                None => hash::algorithm_name(record.password.expose()).to_owned(),
+            },
+            is_superuser: record.is_superuser,
+            disabled: record.disabled,
+            expires_at: record.expires_at.map(time).unwrap_or_default(),
+            attributes: record.attributes.len() as u32,
+            rules: record.acl.len() as u32,
+        });
     }
 
     fn add(&mut self, line: u64, user: ImportedUser) {
@@ -175,8 +257,12 @@ impl<'a> BatchReader<'a> {
     }
 
     fn flush(&mut self) -> Result<(), AdminError> {
-        let batch = std::mem::take(&mut self.batch);
-        if batch.rows == 0 {
+        let mut batch = std::mem::take(&mut self.batch);
+        batch.preview = self.preview.clone();
+        if let (Some(preview), Some(hash)) = (&mut batch.preview, self.checker.bare_hash) {
+            (preview.bare_hash_length, preview.has_salt) = (hash.length as u32, hash.has_salt);
+        }
+        if batch.rows == 0 && batch.withheld == 0 && batch.warnings.is_empty() && batch.preview.is_none() {
             return Ok(());
         }
         let ended = |_| AdminError::Internal("the import has ended".into());
@@ -195,15 +281,17 @@ fn algorithm_name(algorithm: &Algorithm) -> String {
 
 /// Reads a file for the fuzz targets. Returns the number of good and bad rows; `None` if it cannot be read to its end.
 #[cfg(fuzzing)]
-pub fn count_rows(format: super::ImportFormat, password_type: PasswordType, file: &[u8]) -> Option<(u64, u64)> {
+pub fn count_rows(format: super::ImportFormat, password_type: super::PasswordType, file: &[u8]) -> Option<(u64, u64)> {
     let options = ImportOptions {
         format,
-        password_type,
+        password_type: Some(password_type),
         ..ImportOptions::default()
     };
-    let (sender, mut batches) = mpsc::channel(file.len() + 1);
+    let algorithms = Algorithms::new(&options, Algorithm::recommended()).ok()?;
+    // A workbook is compressed, so it can have more batches than bytes.
+    let (sender, mut batches) = mpsc::channel(1 << 24);
     let file = Box::new(io::Cursor::new(file.to_vec()));
-    read_batches(file, &options, &Algorithm::recommended(), sender).ok()?;
+    read_batches(file, &options, &algorithms, sender).ok()?;
     let batches = std::iter::from_fn(|| batches.try_recv().ok());
     Some(batches.fold((0, 0), |(good, bad), batch| {
         (good + batch.users.len() as u64, bad + batch.bad_rows.len() as u64)
@@ -216,7 +304,7 @@ pub(super) mod tests {
 
     use serde_json::{Value, json};
 
-    use super::{Algorithm, Batch, ImportOptions, PasswordType, mpsc, read_batches};
+    use super::{Algorithm, Algorithms, Batch, ImportOptions, mpsc, read_batches};
     use crate::hash::Scram;
 
     /// A file that arrives in pieces of seven bytes, and ends with an error if it is broken.
@@ -245,7 +333,12 @@ pub(super) mod tests {
             _ => Algorithm::parse(&algorithm).unwrap(),
         };
         let (sender, mut batches) = mpsc::channel(1000);
-        let read = read_batches(Box::new(file), options, &algorithm, sender);
+        let read = read_batches(
+            Box::new(file),
+            options,
+            &Algorithms::new(options, algorithm).unwrap(),
+            sender,
+        );
         let batches = std::iter::from_fn(|| batches.try_recv().ok()).collect();
         read.map(|()| batches).map_err(|error| error.to_string())
     }
@@ -259,7 +352,6 @@ pub(super) mod tests {
         };
         let rows: String = (1..=2500).map(|row| format!("user-{},x\n", name(row))).collect();
         let options = ImportOptions {
-            password_type: PasswordType::Plain,
             skip_rows,
             ..ImportOptions::default()
         };
@@ -293,19 +385,23 @@ pub(super) mod tests {
     #[test]
     fn all_or_nothing_passes_on_a_sound_file_or_its_bad_rows_alone() {
         let options = ImportOptions {
-            password_type: PasswordType::Plain,
             all_or_nothing: true,
             ..ImportOptions::default()
         };
-        for (last, expected) in [("bob,x", (2, 0)), ("bob,", (0, 1))] {
+        for (last, expected) in [("bob,x", (2, 0, 0)), ("bob,", (0, 1, 1))] {
             let file = SlowFile {
                 rest: format!("user_id,password\nann,x\n{last}\n").into_bytes(),
                 is_broken: false,
             };
             let batches = batches_of(json!("sha256"), &options, file).unwrap();
             assert_eq!(
-                (batches[0].users.len(), batches[0].bad_rows.len(), batches.len()),
-                (expected.0, expected.1, 1)
+                (
+                    batches[0].users.len(),
+                    batches[0].bad_rows.len(),
+                    batches[0].withheld,
+                    batches.len()
+                ),
+                (expected.0, expected.1, expected.2, 1)
             );
         }
     }

@@ -6,13 +6,15 @@ use std::fs::File;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, oneshot};
 
+use super::kept::WaitingImports;
 use super::options::ImportOptions;
-use super::run::ImportPermit;
+use super::run::{ImportPermit, author};
+use super::upload::{JobFile, UploadTask};
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
-use crate::cluster::{ImportReport, ImportState, TypedRequest, request};
+use crate::cluster::{ImportRepetition, ImportReport, ImportState, TypedRequest, request};
 use crate::wire::pb::v1::ImportUsersProgress;
 
 /// Imports that may run at once on a node.
@@ -22,6 +24,9 @@ const MAX_JOBS: usize = 8;
 /// Size of the bad rows that are kept of an import.
 const MAX_BAD_ROW_BYTES: usize = 2 << 20;
 const NODE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A node confirms with a quorum before it starts an import.
+const REPEAT_TIMEOUT: Duration = Duration::from_secs(15);
+const NOT_KEPT: &str = "the file is no longer kept: choose it again";
 
 /// An uploaded file that is imported in the background.
 pub struct Upload {
@@ -31,6 +36,8 @@ pub struct Upload {
     pub rows: u64,
     /// The file, at its beginning.
     pub file: File,
+    /// The id of the session that may import it again.
+    pub session: String,
 }
 
 /// The imports of this node.
@@ -39,6 +46,7 @@ pub struct ImportJobs {
     pub(super) permits: Arc<Semaphore>,
     /// The oldest first.
     jobs: Mutex<VecDeque<ImportJob>>,
+    waiting: Mutex<WaitingImports>,
 }
 
 struct ImportJob {
@@ -63,6 +71,7 @@ impl Default for ImportJobs {
         Self {
             permits: Arc::new(Semaphore::new(MAX_RUNNING)),
             jobs: Mutex::default(),
+            waiting: Mutex::default(),
         }
     }
 }
@@ -70,7 +79,23 @@ impl Default for ImportJobs {
 impl ImportJobs {
     /// The progress of all remembered imports, for the node report.
     pub fn reports(&self) -> Vec<ImportReport> {
-        self.lock().iter().map(|job| job.report.clone()).collect()
+        let mut reports: Vec<_> = self.lock().iter().map(|job| job.report.clone()).collect();
+        let waiting = self.waiting();
+        for report in &mut reports {
+            report.kept_for = waiting.get(&report.id).map_or("", |(session, _)| session).to_owned();
+        }
+        reports
+    }
+
+    /// Imports the kept file of an earlier import, if the same session asks.
+    pub async fn repeat(&self, repetition: ImportRepetition) -> Result<(), String> {
+        let requests = match self.waiting().get(&repetition.id) {
+            Some((session, requests)) if session == repetition.session => requests.clone(),
+            _ => return Err(NOT_KEPT.to_owned()),
+        };
+        let (reply, result) = oneshot::channel();
+        requests.send((repetition, reply)).await.map_err(|_| NOT_KEPT)?;
+        result.await.map_err(|_| NOT_KEPT)?
     }
 
     /// The bad rows of an import as CSV, without a header: line, user, column, reason.
@@ -89,19 +114,20 @@ impl ImportJobs {
         }
     }
 
-    fn add(&self, report: ImportReport) {
+    pub(super) fn add(&self, report: ImportReport) {
         let mut jobs = self.lock();
         if jobs.len() >= MAX_JOBS
             && let Some(oldest) = jobs.iter().position(|job| job.report.state() != ImportState::Running)
+            && let Some(forgotten) = jobs.remove(oldest)
         {
-            jobs.remove(oldest);
+            self.waiting().remove(&forgotten.report.id);
         }
         let bad_rows = Vec::new();
         jobs.push_back(ImportJob { report, bad_rows });
     }
 
     /// Adds progress. Returns whether the import is still running.
-    fn update(&self, id: &str, message: Result<ImportUsersProgress, AdminError>) -> bool {
+    pub(super) fn update(&self, id: &str, message: Result<ImportUsersProgress, AdminError>) -> bool {
         let mut jobs = self.lock();
         let Some(job) = jobs.iter_mut().find(|job| job.report.id == id) else {
             return false;
@@ -116,16 +142,32 @@ impl ImportJobs {
             }
             Err(error) if is_running => {
                 job.report.set_state(ImportState::Failed);
-                job.report.error = error.to_string();
+                job.report.error = in_words(&error);
             }
             Err(_) => {}
         }
         job.report.state() == ImportState::Running
     }
 
+    pub(super) fn waiting(&self) -> MutexGuard<'_, WaitingImports> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn lock(&self) -> MutexGuard<'_, VecDeque<ImportJob>> {
         self.jobs.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Without the names of the API's fields.
+pub(super) fn in_words(error: &AdminError) -> String {
+    let AdminError::Invalid(violations) = error else {
+        return error.to_string();
+    };
+    let sentences = violations.iter().map(|violation| match violation.field.as_str() {
+        "data" => format!("file {}", violation.why),
+        field => format!("{field} {}", violation.why),
+    });
+    format!("the {}", sentences.collect::<Vec<_>>().join(". The "))
 }
 
 impl ImportJob {
@@ -137,6 +179,8 @@ impl ImportJob {
         report.skipped = progress.skipped;
         report.failed = progress.failed;
         report.duplicates = progress.duplicates;
+        report.withheld = progress.withheld;
+        report.preview = progress.preview;
         report.warnings.extend(progress.warnings);
         if self.bad_rows.len() < MAX_BAD_ROW_BYTES {
             let mut rows = csv::Writer::from_writer(&mut self.bad_rows);
@@ -145,6 +189,17 @@ impl ImportJob {
                 let _ = rows.write_record([row.line.to_string(), row.user_id, row.column, row.reason]);
             }
         }
+    }
+}
+
+fn new_id() -> String {
+    uuid::Uuid::new_v4().simple().to_string()
+}
+
+impl NodeImport {
+    /// What the operator has chosen for it. A node of release 0.1.0 does not report that.
+    pub fn choices(&self) -> ImportOptions {
+        self.report.choices.clone().unwrap_or_default().into()
     }
 }
 
@@ -157,31 +212,48 @@ impl Admin {
         options: ImportOptions,
         upload: Upload,
     ) -> Result<String, AdminError> {
-        let id = uuid::Uuid::new_v4().simple().to_string();
         let report = ImportReport {
-            id: id.clone(),
             chain: options.owner.chain.clone(),
             authenticator: options.owner.id.clone(),
             file_name: upload.name,
             expected_rows: upload.rows,
-            dry_run: options.dry_run,
             ..ImportReport::default()
         };
-        let mut messages = self.import_users(permit, by, options, Box::new(upload.file)).await?;
-        self.imports.add(report);
-        let (jobs, job_id) = (Arc::clone(&self.imports), id.clone());
-        tokio::spawn(async move {
-            while let Some(message) = messages.recv().await {
-                if !jobs.update(&job_id, message) {
-                    return;
-                }
-            }
-            let crashed = AdminError::Internal("the import has ended unexpectedly".into());
-            jobs.update(&job_id, Err(crashed));
-        });
-        // The next request can go to another node.
-        self.cluster.publish_report().await;
+        let mut task = UploadTask {
+            admin: self.clone(),
+            author: author(by),
+            session: upload.session,
+            options,
+            report,
+        };
+        let copy = upload.file.try_clone();
+        let copy = copy.map_err(|error| AdminError::Internal(format!("cannot open the uploaded file: {error}")))?;
+        let id = new_id();
+        let messages = task.start(permit, id.clone(), Box::new(copy)).await?;
+        tokio::spawn(task.run(messages, JobFile::Uploaded(upload.file)));
         Ok(id)
+    }
+
+    /// Imports or checks the kept file of an import again, on the node that has it. Returns the id of the new import.
+    pub async fn repeat_import(
+        &self,
+        import: &NodeImport,
+        session: &str,
+        options: &ImportOptions,
+    ) -> Result<String, AdminError> {
+        let id = new_id();
+        let repetition = Box::new(ImportRepetition {
+            id: import.report.id.clone(),
+            new_id: id.clone(),
+            session: session.to_owned(),
+            choices: Some(options.choices()),
+        });
+        let request = request::RepeatImport { repetition };
+        let mut results = self.ask_nodes(Some(import.node), request, REPEAT_TIMEOUT).await;
+        let result = results
+            .pop()
+            .map_or_else(|| Err(NOT_KEPT.to_owned()), |result| result.result);
+        result.map(|()| id).map_err(AdminError::Precondition)
     }
 
     /// Finds an import on any node. From memory.

@@ -1,15 +1,29 @@
-//! Import of users from CSV, JSON and NDJSON files: parse, validate, hash, write in batches, report.
+//! Import of users from tables, workbooks, JSON and files of other programs: recognise, read, validate, hash, write in batches, report.
 
 mod batches;
+mod columns;
+mod delimited;
+mod estimate;
 mod jobs;
+mod json;
+mod kept;
+mod lines;
 mod options;
-mod parse;
+mod recognise;
+mod report;
 mod rows;
 mod run;
+mod sink;
+mod suspects;
+mod table;
 #[cfg(test)]
 mod tests;
+mod upload;
+mod values;
+mod workbook;
 
 #[cfg(fuzzing)]
 pub use self::batches::count_rows;
+pub use self::estimate::RowEstimate;
 pub use self::jobs::{ImportJobs, NodeImport, Upload};
 pub use self::options::{ImportFormat, ImportOptions, PasswordType};

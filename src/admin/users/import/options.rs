@@ -2,8 +2,13 @@
 
 use std::io::Read;
 
+use crate::admin::error::AdminError;
+use crate::admin::users::names::user_database;
+use crate::admin::users::passwords::choose_algorithm;
 use crate::auth::AuthenticatorKey;
+use crate::hash::Algorithm;
 use crate::store::OnConflict;
+use crate::wire::pb::v1::{ImportUsersHeader, import_users_header as header};
 
 /// The uploaded file. It is read on a blocking thread. An error means that the upload is incomplete.
 pub(super) type ImportFile = Box<dyn Read + Send>;
@@ -55,8 +60,10 @@ pub enum PasswordType {
 pub struct ImportOptions {
     /// The authenticator that gets the users.
     pub owner: AuthenticatorKey,
+    /// Decides only where the content does not.
     pub format: ImportFormat,
-    pub password_type: PasswordType,
+    /// What the column `password` holds, and which column counts if a row has both. `None`: the header decides.
+    pub password_type: Option<PasswordType>,
     /// What to do with users that exist already.
     pub on_conflict: OnConflict,
     /// Check and count, but store nothing.
@@ -69,4 +76,77 @@ pub struct ImportOptions {
     pub request_id: String,
     /// Leave out this many rows at the beginning of the file: an earlier attempt has finished them.
     pub skip_rows: u64,
+    /// Report the first rows as they were read.
+    pub has_preview: bool,
+}
+
+impl From<ImportUsersHeader> for ImportOptions {
+    fn from(header: ImportUsersHeader) -> Self {
+        Self {
+            format: match header.format() {
+                header::Format::Csv | header::Format::Unspecified => ImportFormat::Csv,
+                header::Format::Json => ImportFormat::Json,
+                header::Format::Ndjson => ImportFormat::Ndjson,
+            },
+            password_type: match header.password_type() {
+                header::PasswordType::Unspecified => None,
+                header::PasswordType::Hash => Some(PasswordType::Hash),
+                header::PasswordType::Plain => Some(PasswordType::Plain),
+            },
+            on_conflict: match header.on_conflict() {
+                header::OnConflict::Skip => OnConflict::Skip,
+                header::OnConflict::Replace | header::OnConflict::Unspecified => OnConflict::Replace,
+            },
+            owner: user_database(&header.chain, &header.authenticator),
+            dry_run: header.dry_run,
+            all_or_nothing: header.all_or_nothing,
+            algorithm: header.algorithm,
+            request_id: header.request_id,
+            skip_rows: header.skip_rows,
+            has_preview: header.dry_run,
+        }
+    }
+}
+
+impl ImportOptions {
+    /// What an operator chooses in the dashboard, for other nodes.
+    pub(super) fn choices(&self) -> ImportUsersHeader {
+        let mut choices = ImportUsersHeader {
+            dry_run: self.dry_run,
+            all_or_nothing: self.all_or_nothing,
+            algorithm: self.algorithm.clone(),
+            ..ImportUsersHeader::default()
+        };
+        match self.password_type {
+            Some(PasswordType::Hash) => choices.set_password_type(header::PasswordType::Hash),
+            Some(PasswordType::Plain) => choices.set_password_type(header::PasswordType::Plain),
+            None => {}
+        }
+        if self.on_conflict == OnConflict::Skip {
+            choices.set_on_conflict(header::OnConflict::Skip);
+        }
+        choices
+    }
+}
+
+/// The algorithms of one import.
+#[derive(Clone)]
+pub(super) struct Algorithms {
+    /// Has made the hashes that do not name theirs.
+    pub(super) of_hashes: Algorithm,
+    /// Hashes the plain passwords.
+    pub(super) of_passwords: Algorithm,
+}
+
+impl Algorithms {
+    /// `default` is the authenticator's. The algorithm of old hashes must not weaken the passwords in the same file.
+    pub(super) fn new(options: &ImportOptions, default: Algorithm) -> Result<Self, AdminError> {
+        let of_hashes = choose_algorithm(&options.algorithm, &default).map_err(AdminError::Invalid)?;
+        let is_plain = options.password_type == Some(PasswordType::Plain);
+        let of_passwords = if is_plain { of_hashes.clone() } else { default };
+        Ok(Self {
+            of_hashes,
+            of_passwords,
+        })
+    }
 }

@@ -1,7 +1,7 @@
 //! Runs an import: hashes passwords, writes batches to the cluster, and reports the progress.
 
-use std::collections::BTreeMap;
 use std::fs::File;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -11,15 +11,15 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::batches::{Batch, read_batches};
-use super::options::{ImportFile, ImportOptions};
+use super::options::{Algorithms, ImportFile, ImportOptions};
+use super::report::Report;
 use super::rows::ImportedUser;
 use crate::admin::audit::audit_object;
 use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::handle::{Admin, WriteOptions, accepted};
-use crate::admin::users::passwords::choose_algorithm;
 use crate::auth::{PasswordRecord, Secret, UserDirectory as _, UserRecord};
-use crate::hash::{Algorithm, HashError};
-use crate::store::{self, Command, ImportCounts, NewUser, OnConflict, Outcome, Reply, command};
+use crate::hash::HashError;
+use crate::store::{self, Command, ImportCounts, NewUser, OnConflict, Outcome, command};
 use crate::wire::pb::v1::ImportUsersProgress;
 
 /// Batches that the file is read ahead.
@@ -35,8 +35,6 @@ const QUORUM_TIMEOUT: Duration = Duration::from_secs(30);
 const QUORUM_RETRY: Duration = Duration::from_millis(500);
 /// Messages that wait for a caller who does not read them.
 const MESSAGES_AHEAD: usize = 4;
-/// Bad rows in one message.
-const MAX_BAD_ROWS: usize = 1000;
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 /// Bad rows of a bootstrap file that are logged.
 const LOGGED_BAD_ROWS: usize = 100;
@@ -45,7 +43,7 @@ const LOGGED_BAD_ROWS: usize = 100;
 pub(super) type ImportPermit = OwnedSemaphorePermit;
 
 /// Progress at least every second. An error ends it.
-type ImportMessages = mpsc::Receiver<Result<ImportUsersProgress, AdminError>>;
+pub(super) type ImportMessages = mpsc::Receiver<Result<ImportUsersProgress, AdminError>>;
 
 impl Admin {
     /// Reserves one of the few imports that may run at once on this node. To be called before the file is received.
@@ -63,8 +61,23 @@ impl Admin {
         options: ImportOptions,
         file: ImportFile,
     ) -> Result<ImportMessages, AdminError> {
+        self.import_as(permit, author(by), options, file).await
+    }
+
+    pub(super) async fn import_as(
+        &self,
+        permit: ImportPermit,
+        author: WriteOptions,
+        options: ImportOptions,
+        file: ImportFile,
+    ) -> Result<ImportMessages, AdminError> {
         self.ensure_linearizable().await?;
-        self.start_import(permit, by, options, None, file)
+        self.start_import(permit, author, options, None, file)
+    }
+
+    /// Checks the options of an import, without its file.
+    pub fn check_import(&self, options: &ImportOptions) -> Result<(), AdminError> {
+        Algorithms::new(options, self.algorithm_of(&options.owner)?).map(drop)
     }
 
     /// Fills an authenticator from its bootstrap file. Several nodes may do that at once: the first to finish closes the file for
@@ -85,7 +98,7 @@ impl Admin {
             is_last: true,
         });
         let source = Some(source.to_owned());
-        let mut messages = self.start_import(permit, &write_options.by, options, source, Box::new(file))?;
+        let mut messages = self.start_import(permit, author(&write_options.by), options, source, Box::new(file))?;
         let mut total = ImportUsersProgress::default();
         while let Some(message) = messages.recv().await {
             let message = match message {
@@ -95,7 +108,12 @@ impl Admin {
             };
             let mut bad_rows = [total.bad_rows, message.bad_rows].concat();
             bad_rows.truncate(LOGGED_BAD_ROWS);
-            total = ImportUsersProgress { bad_rows, ..message };
+            let warnings = [total.warnings, message.warnings].concat();
+            total = ImportUsersProgress {
+                bad_rows,
+                warnings,
+                ..message
+            };
         }
         match self.write(&write_options, last).await {
             Ok(_) | Err(AdminError::AlreadyExists { .. }) => Ok(total),
@@ -106,14 +124,13 @@ impl Admin {
     fn start_import(
         &self,
         permit: ImportPermit,
-        by: &str,
+        author: WriteOptions,
         options: ImportOptions,
         bootstrap_file: Option<String>,
         file: ImportFile,
     ) -> Result<ImportMessages, AdminError> {
         audit_object(&options.owner, "");
-        let default = self.algorithm_of(&options.owner)?;
-        let algorithm = choose_algorithm(&options.algorithm, &default).map_err(AdminError::Invalid)?;
+        let algorithms = Algorithms::new(&options, self.algorithm_of(&options.owner)?)?;
         let id = match options.request_id.as_str() {
             "" => uuid::Uuid::new_v4().to_string(),
             given => given.to_owned(),
@@ -121,11 +138,9 @@ impl Admin {
         let task = ImportTask {
             admin: self.clone(),
             id,
-            author: WriteOptions {
-                origin: crate::audit::origin(),
-                ..WriteOptions::by(by)
-            },
-            algorithm,
+            author,
+            algorithms,
+            hashed: AtomicU64::new(0),
             options,
             bootstrap_file,
         };
@@ -139,6 +154,14 @@ impl Admin {
     }
 }
 
+/// The operator of the running call, and where it comes from.
+pub(super) fn author(by: &str) -> WriteOptions {
+    WriteOptions {
+        origin: crate::audit::origin(),
+        ..WriteOptions::by(by)
+    }
+}
+
 /// A row to write, and its password if the file has it in plain text.
 type HashedUser = ((String, NewUser), Option<Secret>);
 
@@ -147,8 +170,9 @@ struct ImportTask {
     admin: Admin,
     id: String,
     author: WriteOptions,
-    /// Of plain passwords, and of hashes that do not name theirs.
-    algorithm: Algorithm,
+    algorithms: Algorithms,
+    /// Plain passwords that are hashed.
+    hashed: AtomicU64,
     options: ImportOptions,
     /// Name of the bootstrap file that is imported.
     bootstrap_file: Option<String>,
@@ -157,8 +181,8 @@ struct ImportTask {
 impl ImportTask {
     async fn run(&self, file: ImportFile, mut report: Report) {
         let (sender, batches) = mpsc::channel(BATCHES_AHEAD);
-        let (options, algorithm) = (self.options.clone(), self.algorithm.clone());
-        let reading = spawn_blocking(move || read_batches(file, &options, &algorithm, sender));
+        let (options, algorithms) = (self.options.clone(), self.algorithms.clone());
+        let reading = spawn_blocking(move || read_batches(file, &options, &algorithms, sender));
         let result = match self.write_all(batches, &mut report).await {
             // A file that was not read to its end is not a shorter file.
             Ok(()) => reading
@@ -192,7 +216,10 @@ impl ImportTask {
                     Some((batch, outcome)) => report.add(batch, outcome).await,
                     None => return Ok(()),
                 },
-                _ = ticks.tick() => report.send(),
+                _ = ticks.tick() => {
+                    report.progress.hashed_passwords = self.hashed.load(Ordering::Relaxed);
+                    report.send();
+                }
                 () = report.messages.closed(), if !self.options.all_or_nothing => return Ok(()),
             }
         }
@@ -222,11 +249,17 @@ impl ImportTask {
         if let Some(password) = &user.plain_password {
             let deadline = Instant::now() + HASH_TIMEOUT;
             record.password = loop {
-                match self.admin.hasher.hash(&self.algorithm, password.expose()).await {
+                match self
+                    .admin
+                    .hasher
+                    .hash(&self.algorithms.of_passwords, password.expose())
+                    .await
+                {
                     Err(HashError::Overloaded) if Instant::now() < deadline => tokio::time::sleep(HASH_RETRY).await,
                     hash => break PasswordRecord::new(hash?),
                 }
             };
+            self.hashed.fetch_add(1, Ordering::Relaxed);
         }
         Ok(((user.user_id, record), user.plain_password))
     }
@@ -310,139 +343,4 @@ pub(super) fn predict(
         &mut counts.replaced
     };
     *count += 1;
-}
-
-/// Adds up the batches and sends the progress.
-struct Report {
-    progress: ImportUsersProgress,
-    weak_hashes: BTreeMap<&'static str, u64>,
-    messages: mpsc::Sender<Result<ImportUsersProgress, AdminError>>,
-}
-
-impl Report {
-    fn new(skip_rows: u64, messages: mpsc::Sender<Result<ImportUsersProgress, AdminError>>) -> Self {
-        let progress = ImportUsersProgress {
-            settled_rows: skip_rows,
-            ..ImportUsersProgress::default()
-        };
-        Self {
-            progress,
-            weak_hashes: BTreeMap::new(),
-            messages,
-        }
-    }
-
-    async fn add(&mut self, batch: Batch, outcome: Option<Outcome>) {
-        if self.progress.bad_rows.len() + batch.bad_rows.len() + batch.duplicates.len() > MAX_BAD_ROWS {
-            // A caller who does not read delays the import only here. One who is gone needs no message.
-            let message = self.next_message();
-            let _ = self.messages.send(Ok(message)).await;
-        }
-        let progress = &mut self.progress;
-        let mut counts = batch.counts;
-        if let Some(Outcome { revision, reply }) = outcome {
-            progress.revision = progress.revision.max(revision);
-            if let Reply::Imported(written) = reply {
-                counts += written;
-            }
-        }
-        progress.created += counts.created;
-        progress.replaced += counts.replaced;
-        progress.unchanged += counts.unchanged;
-        progress.skipped += counts.skipped;
-        progress.failed += batch.bad_rows.len() as u64;
-        progress.total += counts.total() + batch.bad_rows.len() as u64;
-        progress.duplicates += batch.duplicates.len() as u64;
-        progress.settled_rows += batch.rows;
-        progress.bad_rows.extend(batch.bad_rows);
-        progress.bad_rows.extend(batch.duplicates);
-        for (name, count) in batch.hashes {
-            *progress.hashes.entry(name).or_default() += count;
-        }
-        for (name, count) in batch.weak_hashes {
-            *self.weak_hashes.entry(name).or_default() += count;
-        }
-        self.send();
-    }
-
-    /// Sends the progress, unless the caller has earlier messages to read: the next message contains everything.
-    fn send(&mut self) {
-        if self.messages.capacity() > 0 {
-            let message = self.next_message();
-            let _ = self.messages.try_send(Ok(message));
-        }
-    }
-
-    async fn finish(mut self, result: Result<(), AdminError>) {
-        let weak: u64 = self.weak_hashes.values().sum();
-        if weak > 0 {
-            let names: Vec<_> = self.weak_hashes.keys().copied().collect();
-            self.progress.warnings.push(format!(
-                "{weak} weak hashes ({}): these users can log in only while `allow_legacy_hashes` is on",
-                names.join(", ")
-            ));
-        }
-        self.progress.done = result.is_ok();
-        let last = self.next_message();
-        let _ = self.messages.send(Ok(last)).await;
-        if let Err(error) = result {
-            let _ = self.messages.send(Err(error)).await;
-        }
-    }
-
-    /// The counts so far, and the rows and warnings since the last message.
-    fn next_message(&mut self) -> ImportUsersProgress {
-        let message = self.progress.clone();
-        self.progress.bad_rows.clear();
-        self.progress.warnings.clear();
-        message
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{AdminError, Batch, Report, mpsc};
-    use crate::wire::pb::v1::BadRow;
-
-    fn batch(bad_rows: u64) -> Batch {
-        Batch {
-            rows: bad_rows,
-            bad_rows: vec![BadRow::default(); bad_rows as usize],
-            ..Batch::default()
-        }
-    }
-
-    #[tokio::test]
-    async fn every_bad_row_is_reported_once_in_messages_of_limited_size() {
-        let (sender, mut messages) = mpsc::channel(1);
-        let mut report = Report::new(0, sender);
-        let adding = async {
-            for _ in 0..20 {
-                report.add(batch(600), None).await;
-            }
-            report.finish(Err(AdminError::Internal("broken".into()))).await;
-        };
-        let reading = async {
-            let mut rows = 0;
-            while let Some(Ok(message)) = messages.recv().await {
-                assert!(message.bad_rows.len() <= 1000 && !message.done);
-                rows += message.bad_rows.len() as u64;
-                assert_eq!((message.failed, message.settled_rows), (rows, rows));
-            }
-            rows
-        };
-        assert_eq!(tokio::join!(adding, reading).1, 12_000);
-    }
-
-    #[tokio::test]
-    async fn a_caller_who_reads_late_gets_the_latest_counts() {
-        let (sender, mut messages) = mpsc::channel(1);
-        let mut report = Report::new(0, sender);
-        for _ in 0..10 {
-            report.add(batch(1), None).await;
-        }
-        assert_eq!(messages.recv().await.unwrap().unwrap().settled_rows, 1);
-        report.send();
-        assert_eq!(messages.recv().await.unwrap().unwrap().settled_rows, 10);
-    }
 }

@@ -10,7 +10,7 @@ use anyhow::{Context as _, bail, ensure};
 use tokio::fs::File;
 use tokio::io::{AsyncReadExt as _, AsyncSeekExt as _};
 
-use crate::wire::pb::v1::import_users_header::Format;
+use crate::admin::RowEstimate;
 
 const BUFFER_BYTES: usize = 1 << 20;
 
@@ -53,18 +53,17 @@ impl SourceFile {
     }
 
     /// Estimates the number of rows for the progress bar.
-    pub(super) async fn estimate_rows(&mut self, format: Format) -> anyhow::Result<Option<u64>> {
+    pub(super) async fn estimate_rows(&mut self) -> anyhow::Result<Option<u64>> {
         if !self.can_be_read_again() {
             return Ok(None);
         }
-        let mark = if format == Format::Json { b'{' } else { b'\n' };
-        let (mut buffer, mut rows) = (Vec::with_capacity(BUFFER_BYTES), 0);
+        let (mut buffer, mut estimate) = (Vec::with_capacity(BUFFER_BYTES), RowEstimate::default());
         while self.file.read_buf(&mut buffer).await.context("cannot read the file")? > 0 {
-            rows += buffer.iter().filter(|byte| **byte == mark).count() as u64;
+            estimate.add(&buffer);
             buffer.clear();
         }
         self.rewind().await?;
-        Ok(Some(rows))
+        Ok(estimate.rows())
     }
 }
 
@@ -78,7 +77,7 @@ mod tests {
 
     use tokio::io::AsyncReadExt as _;
 
-    use super::{Format, SourceFile};
+    use super::SourceFile;
 
     #[tokio::test]
     async fn a_file_is_read_again_unless_it_has_changed() {
@@ -86,7 +85,7 @@ mod tests {
         let path = folder.path().join("users.csv");
         std::fs::write(&path, "user_id,password\nann,x\n").unwrap();
         let mut source = SourceFile::open(&path).await.unwrap();
-        assert_eq!(source.estimate_rows(Format::Csv).await.unwrap(), Some(2));
+        assert_eq!(source.estimate_rows().await.unwrap(), Some(1));
         let mut text = String::new();
         source.file.read_to_string(&mut text).await.unwrap();
         assert!(text.ends_with("ann,x\n"));

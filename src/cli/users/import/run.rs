@@ -1,22 +1,27 @@
 //! The options of an import, and its attempts.
 
+use std::ffi::OsStr;
 use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::bail;
-use clap::Args;
-use clap::builder::TypedValueParser;
-use indicatif::{ProgressBar, ProgressStyle};
+use anyhow::{anyhow, bail};
+use clap::builder::{PossibleValue, TypedValueParser};
+use clap::parser::ValueSource;
+use clap::{Arg, Args, Command};
+use indicatif::{HumanDuration, ProgressBar, ProgressStyle};
+use serde_json::json;
 use tokio::time::Instant;
+use tonic::Status;
+use tonic_types::StatusExt as _;
 
 use super::exchange::{exchange, is_temporary};
 use super::file::SourceFile;
 use super::summary::Summary;
 use crate::cli::error::describe;
 use crate::cli::options::{DatabaseOptions, GlobalOptions, described, duration, one_of};
-use crate::cli::output::note;
+use crate::cli::output::{OutputFormat, note};
 use crate::wire::Client;
 use crate::wire::pb::v1::ImportUsersHeader;
 use crate::wire::pb::v1::import_users_header::{Format, OnConflict, PasswordType};
@@ -27,28 +32,37 @@ const MIN_BACKOFF: Duration = Duration::from_millis(200);
 const MAX_BACKOFF: Duration = Duration::from_secs(3);
 
 #[derive(Args, Debug)]
-#[command(after_help = "\
-`portcullis user template` writes an example file.
+#[command(after_help = r#"Examples:
+  portcullis user import users.xlsx --dry-run
+  portcullis user import /etc/mosquitto/passwd
+  portcullis user import emqx.csv --algorithm sha256 --salt-position suffix
+  portcullis user import emqx.csv \
+    --algorithm '{"name":"pbkdf2","mac_fun":"sha256","iterations":4096}'
 
-Examples:
-  portcullis user import users.csv
-  portcullis user import users.csv --type plain --dry-run")]
+`portcullis user template` writes an example file."#)]
 pub(in crate::cli) struct ImportArgs {
-    /// File to import; `-` reads standard input
+    /// CSV, xlsx, JSON, or the users of another program; `-` reads standard input
     file: PathBuf,
-    /// Format of the file [default: by its extension]
+    /// Format of the file, if its content does not show it
     #[arg(long, value_parser = format_parser())]
     format: Option<Format>,
-    /// Whether the file has password hashes or plain passwords
-    #[arg(long = "type", value_name = "TYPE", value_parser = password_type_parser(), default_value = "hash")]
+    /// Whether the file has password hashes or plain passwords [default: its header decides]
+    #[arg(long = "type", value_name = "TYPE", value_parser = GivenType, default_value = "hash", hide_default_value = true)]
     password_type: PasswordType,
-    /// Algorithm of the hashes: a name or a JSON object; for SCRAM users sha256 or sha512 [default: the authenticator's]
+    /// For hashes that do not name it: md5, sha, sha256, sha512, plain, or JSON for pbkdf2 [default: the authenticator's]
     #[arg(long, default_value = "", hide_default_value = true)]
     algorithm: String,
+    /// Where the salt was when the hashes were made [default: prefix]
+    #[arg(long, value_name = "PLACE", requires = "algorithm", value_parser = [
+        described("prefix", "Before the password"),
+        described("suffix", "After the password"),
+        described("disable", "No salt"),
+    ])]
+    salt_position: Option<String>,
     /// What to do if a user exists. If the file has several rows for a user, the last one counts
     #[arg(long, value_name = "ACTION", value_parser = on_conflict_parser(), default_value = "replace")]
     on_conflict: OnConflict,
-    /// Check the file and store nothing
+    /// Check the file, show its first rows, and store nothing
     #[arg(long)]
     dry_run: bool,
     /// Store nothing if a row is invalid
@@ -91,6 +105,36 @@ pub(in crate::cli::users) fn password_type_parser() -> impl TypedValueParser<Val
     one_of(values, PasswordType::from_str_name)
 }
 
+/// Parses `--type`. Without the option the header decides, and that takes hashes wherever the default `hash` does.
+#[derive(Clone)]
+struct GivenType;
+
+impl TypedValueParser for GivenType {
+    type Value = PasswordType;
+
+    fn parse_ref(&self, command: &Command, arg: Option<&Arg>, value: &OsStr) -> Result<PasswordType, clap::Error> {
+        password_type_parser().parse_ref(command, arg, value)
+    }
+
+    fn parse_ref_(
+        &self,
+        command: &Command,
+        arg: Option<&Arg>,
+        value: &OsStr,
+        source: ValueSource,
+    ) -> Result<PasswordType, clap::Error> {
+        match source {
+            ValueSource::DefaultValue => Ok(PasswordType::Unspecified),
+            _ => self.parse_ref(command, arg, value),
+        }
+    }
+
+    fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {
+        let values: Vec<_> = password_type_parser().possible_values()?.collect();
+        Some(Box::new(values.into_iter()))
+    }
+}
+
 fn on_conflict_parser() -> impl TypedValueParser<Value = OnConflict> {
     let values = [
         described("replace", "Replace the user"),
@@ -102,11 +146,20 @@ fn on_conflict_parser() -> impl TypedValueParser<Value = OnConflict> {
 /// Imports a file. Fails if a row is invalid.
 pub(in crate::cli) async fn run(options: ImportArgs, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
     let mut source = SourceFile::open(&options.file).await?;
-    let format = options.format.map_or_else(|| format_of(&options.file), Ok)?;
+    // Only a hint, but a node of release 0.1.0 needs one.
+    let format = options
+        .format
+        .or_else(|| format_of(&options.file).ok())
+        .unwrap_or(Format::Csv);
+    let algorithm = match options.salt_position {
+        None => options.algorithm,
+        Some(_) if options.algorithm.contains('{') => bail!("with --algorithm as JSON, put `salt_position` into that"),
+        Some(position) => json!({"name": options.algorithm, "salt_position": position}).to_string(),
+    };
     let client = global.connect_with_timeout(TIMEOUT).await?;
     let summary = Summary::new(options.skip_rows, options.rejects.as_deref())?;
     let mut import = FileImport {
-        bar: progress_bar(&mut source, format).await?,
+        bar: progress_bar(&mut source).await?,
         source,
         summary,
         has_begun: false,
@@ -118,14 +171,14 @@ pub(in crate::cli) async fn run(options: ImportArgs, global: &GlobalOptions) -> 
             on_conflict: options.on_conflict.into(),
             dry_run: options.dry_run,
             all_or_nothing: options.all_or_nothing,
-            algorithm: options.algorithm,
+            algorithm,
             request_id: options.import_id.unwrap_or_else(|| global.request_id()),
             skip_rows: options.skip_rows,
         },
     };
     let result = import.run(client, global, options.retry_for).await;
     import.bar.finish_and_clear();
-    import.summary.print(&import.header, global)?;
+    import.summary.print(&import.header, result.is_ok(), global)?;
     if result.as_ref().is_err_and(is_temporary) {
         let ImportUsersHeader {
             request_id, skip_rows, ..
@@ -134,11 +187,35 @@ pub(in crate::cli) async fn run(options: ImportArgs, global: &GlobalOptions) -> 
             "To continue, run the same command with --request-id {request_id} --skip-rows {skip_rows}"
         ));
     }
-    result?;
+    result.map_err(|error| match global.output {
+        OutputFormat::Table => in_words(error, &options.file),
+        OutputFormat::Json => error,
+    })?;
     Ok(match import.summary.total.failed {
         0 => ExitCode::SUCCESS,
         _ => ExitCode::FAILURE,
     })
+}
+
+/// Names the file and the options instead of the fields of the API.
+fn in_words(error: anyhow::Error, file: &Path) -> anyhow::Error {
+    let details = error.downcast_ref::<Status>().map(|status| status.get_error_details());
+    let Some(invalid) = details.as_ref().and_then(|details| details.bad_request()) else {
+        return error;
+    };
+    let lines = invalid.field_violations.iter().map(|violation| {
+        let why = &violation.description;
+        match violation.field.as_str() {
+            "data" if file == Path::new("-") => format!("standard input {why}"),
+            "data" => format!("`{}` {why}", file.display()),
+            "algorithm" => format!("--algorithm {why}\nExample: --algorithm sha256 --salt-position suffix"),
+            field => match field.split_once('.') {
+                Some((option, part)) => format!("--{option}: `{part}` {why}"),
+                None => format!("--{} {why}", field.replace('_', "-")),
+            },
+        }
+    });
+    anyhow!(lines.collect::<Vec<_>>().join("\n"))
 }
 
 struct FileImport {
@@ -198,10 +275,19 @@ impl FileImport {
     async fn attempt(&mut self, client: &Client) -> anyhow::Result<()> {
         exchange(client, self.header.clone(), &mut self.source.file, |progress| {
             self.has_begun = true;
-            self.bar.set_position(progress.settled_rows);
-            if progress.failed > 0 {
-                self.bar.set_message(format!("({} invalid)", progress.failed));
+            // Slow hashes show before their batch is stored.
+            let rows = progress
+                .settled_rows
+                .max(self.header.skip_rows + progress.hashed_passwords);
+            self.bar.set_position(rows);
+            let mut message = String::new();
+            if rows > 0 && self.bar.length().is_some() {
+                message += &format!(", {} left", HumanDuration(self.bar.eta()));
             }
+            if progress.failed > 0 {
+                message += &format!(", {} invalid", progress.failed);
+            }
+            self.bar.set_message(message);
             self.summary.update(progress)
         })
         .await
@@ -209,19 +295,16 @@ impl FileImport {
 }
 
 /// Drawn on standard error, if that is a terminal.
-async fn progress_bar(source: &mut SourceFile, format: Format) -> anyhow::Result<ProgressBar> {
+async fn progress_bar(source: &mut SourceFile) -> anyhow::Result<ProgressBar> {
     if !io::stderr().is_terminal() {
         return Ok(ProgressBar::hidden());
     }
-    let (bar, template) = match source.estimate_rows(format).await? {
+    let (bar, template) = match source.estimate_rows().await? {
         Some(rows) => (
             ProgressBar::new(rows),
-            "{bar:40} {human_pos} of about {human_len} rows, {per_sec:0}, {eta} left {msg}",
+            "{bar:20} {human_pos} of about {human_len} rows{wide_msg}",
         ),
-        None => (
-            ProgressBar::new_spinner(),
-            "{spinner} {human_pos} rows, {per_sec:0} {msg}",
-        ),
+        None => (ProgressBar::new_spinner(), "{spinner} {human_pos} rows{wide_msg}"),
     };
     bar.enable_steady_tick(Duration::from_millis(250));
     Ok(bar.with_style(ProgressStyle::with_template(template)?))
@@ -248,7 +331,22 @@ async fn wait(backoff: Duration) {
 
 #[cfg(test)]
 mod tests {
-    use super::{Format, Path, format_of};
+    use clap::Parser;
+
+    use super::{Format, ImportArgs, PasswordType, Path, format_of};
+
+    #[test]
+    fn the_header_decides_unless_a_type_is_given() {
+        #[derive(Parser)]
+        struct Line {
+            #[command(flatten)]
+            args: ImportArgs,
+        }
+        let type_of = |line: &str| Line::parse_from(line.split(' ')).args.password_type;
+        assert_eq!(type_of("import a.csv"), PasswordType::Unspecified);
+        assert_eq!(type_of("import a.csv --type hash"), PasswordType::Hash);
+        assert!(Line::try_parse_from(["import", "a.csv", "--salt-position", "suffix"]).is_err());
+    }
 
     #[test]
     fn the_extension_determines_the_format() {

@@ -6,12 +6,23 @@ use std::path::Path;
 
 use anyhow::Context as _;
 
+use crate::admin::as_spreadsheet_text;
 use crate::cli::options::GlobalOptions;
-use crate::cli::output::{OutputFormat, fields, note, warn};
-use crate::wire::pb::v1::{BadRow, ImportUsersHeader, ImportUsersProgress};
+use crate::cli::output::{Column, OutputFormat, fields, list, note, warn, yes_no};
+use crate::text::printable;
+use crate::wire::pb::v1::{BadRow, ImportUsersHeader, ImportUsersProgress, PreviewRow};
 
 /// Bad rows that are printed. The file of `--rejects` has all of them.
 const PRINTED_BAD_ROWS: usize = 1000;
+
+const PREVIEW_COLUMNS: &[Column<PreviewRow>] = &[
+    ("LINE", |row| row.line.to_string()),
+    ("USER", |row| row.user_id.clone()),
+    ("HASH", |row| row.hash.clone()),
+    ("SUPERUSER", |row| yes_no(row.is_superuser)),
+    ("DISABLED", |row| yes_no(row.disabled)),
+    ("EXPIRES", |row| row.expires_at.clone()),
+];
 
 pub(super) struct Summary {
     /// All attempts together.
@@ -50,6 +61,8 @@ impl Summary {
         bad_rows.append(&mut progress.bad_rows);
         bad_rows.truncate(PRINTED_BAD_ROWS);
         let mut warnings = std::mem::take(&mut self.total.warnings);
+        // Each attempt reads the whole file.
+        progress.warnings.retain(|warning| !warnings.contains(warning));
         warnings.append(&mut progress.warnings);
         self.total = ImportUsersProgress {
             total: earlier.total + progress.total,
@@ -72,7 +85,12 @@ impl Summary {
         self.failed_attempts = self.total.clone();
     }
 
-    pub(super) fn print(&self, header: &ImportUsersHeader, global: &GlobalOptions) -> anyhow::Result<()> {
+    pub(super) fn print(
+        &self,
+        header: &ImportUsersHeader,
+        is_done: bool,
+        global: &GlobalOptions,
+    ) -> anyhow::Result<()> {
         let total = &self.total;
         if global.output == OutputFormat::Table {
             total.bad_rows.iter().for_each(|row| note(&describe(row)));
@@ -85,6 +103,14 @@ impl Summary {
                 note(&format!("… and {rest} more rows{hint}"));
             }
             warn(&total.warnings);
+            if !is_done && total.total == 0 {
+                // The error says everything.
+                return Ok(());
+            }
+            if let Some(preview) = total.preview.as_ref().filter(|preview| !preview.rows.is_empty()) {
+                note(&format!("Format: {}. The first rows:", preview.format));
+                note(&list(PREVIEW_COLUMNS, &preview.rows));
+            }
             if header.dry_run || (header.all_or_nothing && total.failed > 0) {
                 note("Nothing was stored");
             }
@@ -115,7 +141,8 @@ fn open_rejects(path: &Path, is_continued: bool) -> anyhow::Result<csv::Writer<F
 
 fn write_rejects(rejects: &mut csv::Writer<File>, rows: &[BadRow]) -> anyhow::Result<()> {
     for row in rows {
-        rejects.write_record([&row.line.to_string(), &row.column, &row.user_id, &row.reason])?;
+        let cells = [&row.line.to_string(), &row.column, &row.user_id, &row.reason];
+        rejects.write_record(cells.map(|cell| as_spreadsheet_text(cell).into_owned()))?;
     }
     Ok(rejects.flush()?)
 }
@@ -126,7 +153,9 @@ fn table(total: &ImportUsersProgress) -> String {
         0 => "0".to_owned(),
         rows => format!("{rows} (the last row of a user wins)"),
     };
-    fields([
+    let withheld =
+        (total.withheld > 0).then(|| ("withheld", format!("{} (valid, but all or nothing)", total.withheld)));
+    let counts = [
         ("total", total.total.to_string()),
         ("created", total.created.to_string()),
         ("replaced", total.replaced.to_string()),
@@ -136,7 +165,8 @@ fn table(total: &ImportUsersProgress) -> String {
         ("duplicates", duplicates),
         ("hashes", hashes.collect::<Vec<_>>().join(", ")),
         ("revision", total.revision.to_string()),
-    ])
+    ];
+    fields(counts.into_iter().chain(withheld))
 }
 
 /// The texts come from the file, so control characters are escaped.
@@ -148,7 +178,7 @@ fn describe(row: &BadRow) -> String {
     if !row.column.is_empty() {
         text += &format!("`{}` ", row.column.escape_debug());
     }
-    text + &row.reason.escape_debug().to_string()
+    text + &*printable(&row.reason)
 }
 
 #[cfg(test)]
@@ -209,7 +239,7 @@ mod tests {
         let row = |line| BadRow {
             line,
             column: "password".into(),
-            user_id: "a,\"b".into(),
+            user_id: "=a,\"b".into(),
             reason: "is missing".into(),
         };
         write_rejects(&mut open_rejects(&path, false).unwrap(), &[row(2)]).unwrap();
@@ -217,7 +247,7 @@ mod tests {
         let text = std::fs::read_to_string(&path).unwrap();
         assert_eq!(
             text,
-            "line,column,user_id,reason\n2,password,\"a,\"\"b\",is missing\n9,password,\"a,\"\"b\",is missing\n"
+            "line,column,user_id,reason\n2,password,\"'=a,\"\"b\",is missing\n9,password,\"'=a,\"\"b\",is missing\n"
         );
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
     }

@@ -1,0 +1,217 @@
+//! The columns of a table and the fields of a JSON object: their names and synonyms, and what happens to unknown ones.
+
+use serde_json::Value;
+
+use super::sink::FileRow;
+use crate::fields::closest;
+use crate::text::printable;
+
+/// Faults or unknown columns of a header that are named. A line that is no header can have thousands.
+const MAX_NAMED: usize = 8;
+/// Characters of a column's name that are compared and shown.
+const MAX_NAME_CHARS: usize = 64;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Column {
+    UserId,
+    PasswordHash,
+    Salt,
+    Iterations,
+    StoredKey,
+    ServerKey,
+    Password,
+    IsSuperuser,
+    Disabled,
+    Enabled,
+    ExpiresAt,
+    Attributes,
+    Acl,
+    Namespace,
+}
+
+/// Each column with its name, and its synonyms as [`simplified`] writes them.
+#[rustfmt::skip]
+const COLUMNS: [(Column, &str, &[&str]); 14] = [
+    (Column::UserId, "user_id", &["userid", "username", "user", "login", "loginname", "clientid", "usename", "rolname", "benutzer", "benutzername"]),
+    (Column::Password, "password", &["password", "pass", "passwd", "pwd", "pw", "plainpassword", "passwort", "kennwort"]),
+    (Column::PasswordHash, "password_hash", &["passwordhash", "hash", "hashedpassword", "passhash", "pwhash", "pwdhash", "passworddigest", "encryptedpassword", "rolpassword"]),
+    (Column::Salt, "salt", &["salt", "passwordsalt"]),
+    (Column::Iterations, "iterations", &["iterations", "iterationcount"]),
+    (Column::StoredKey, "stored_key", &["storedkey"]),
+    (Column::ServerKey, "server_key", &["serverkey"]),
+    // Not `admin`: an admin of another program need not bypass all permission checks.
+    (Column::IsSuperuser, "is_superuser", &["issuperuser", "superuser"]),
+    (Column::Disabled, "disabled", &["disabled", "isdisabled", "inactive", "deactivated", "locked", "islocked", "blocked", "isblocked", "banned", "suspended", "gesperrt"]),
+    (Column::Enabled, "enabled", &["enabled", "isenabled", "enable", "active", "isactive", "rolcanlogin", "aktiv"]),
+    (Column::ExpiresAt, "expires_at", &["expiresat", "expireat", "expires", "expire", "expireson", "expiry", "expirydate", "expiration", "expirationdate", "validuntil", "validto", "rolvaliduntil", "gültigbis"]),
+    (Column::Attributes, "attributes", &["attributes", "attrs", "clientattrs"]),
+    (Column::Acl, "acl", &["acl", "acls", "rules"]),
+    (Column::Namespace, "namespace", &["namespace"]),
+];
+
+/// Columns that name the user if no other does.
+const OTHER_NAMES: [&str; 7] = [
+    "name",
+    "account",
+    "accountname",
+    "device",
+    "deviceid",
+    "devicename",
+    "email",
+];
+/// Parts of the names of columns that may restrict a user, or change what a hash means.
+const RESTRICTING: &str = "disab enabl activ expir lock bann suspen revok delet archiv status state valid until \
+    denied deny allow permi restrict topic acl algo aktiv sperr ablauf gültig";
+/// Columns that may grant more than a user gets without them.
+const GRANTING: [&str; 7] = ["admin", "isadmin", "administrator", "root", "role", "roles", "rolsuper"];
+
+impl Column {
+    pub(super) fn name(self) -> &'static str {
+        let found = COLUMNS.iter().find(|(column, ..)| *column == self);
+        found.map_or("", |(_, name, _)| name)
+    }
+
+    /// The column of a [`simplified`] name.
+    pub(super) fn of(name: &str) -> Option<Self> {
+        let found = COLUMNS.iter().find(|(.., synonyms)| synonyms.contains(&name));
+        found.map(|(column, ..)| *column)
+    }
+
+    pub(super) const fn is_password(self) -> bool {
+        matches!(self, Self::Password | Self::PasswordHash | Self::StoredKey)
+    }
+
+    pub(super) fn set(self, row: &mut FileRow, value: Value) {
+        let field = match self {
+            Self::UserId => &mut row.user_id,
+            Self::PasswordHash => &mut row.password_hash,
+            Self::Salt => &mut row.salt,
+            Self::Iterations => &mut row.iterations,
+            Self::StoredKey => &mut row.stored_key,
+            Self::ServerKey => &mut row.server_key,
+            Self::Password => &mut row.password,
+            Self::IsSuperuser => &mut row.is_superuser,
+            Self::Disabled => &mut row.disabled,
+            Self::Enabled => row.enabled.insert(Value::Null),
+            Self::ExpiresAt => &mut row.expires_at,
+            Self::Attributes => &mut row.attributes,
+            Self::Acl => &mut row.acl,
+            Self::Namespace => &mut row.namespace,
+        };
+        *field = value;
+    }
+}
+
+/// A name in lower case, without spaces and the marks that only separate or decorate its words.
+pub(super) fn simplified(name: &str) -> String {
+    let is_kept = |letter: &char| !letter.is_whitespace() && !"_-.*?`\u{feff}\u{200b}".contains(*letter);
+    let letters = name.chars().take(MAX_NAME_CHARS).filter(is_kept);
+    letters.flat_map(char::to_lowercase).collect()
+}
+
+/// What each column of a header means.
+#[derive(Default)]
+pub(super) struct Layout {
+    /// `None`: it is left out.
+    pub(super) columns: Vec<Option<Column>>,
+    /// Why the rows cannot be read. Each quotes the name of a column.
+    pub(super) faults: Vec<String>,
+    pub(super) warnings: Vec<String>,
+}
+
+impl Layout {
+    pub(super) fn new(names: &[&str]) -> Self {
+        let simple: Vec<_> = names.iter().map(|name| simplified(name)).collect();
+        let has_name = simple.iter().any(|name| Column::of(name) == Some(Column::UserId));
+        let mut layout = Self::default();
+        let (mut known, mut unknown) = (Vec::<(Column, &str)>::new(), Vec::new());
+        for (name, simple) in names.iter().zip(&simple) {
+            let is_other_name = !has_name && OTHER_NAMES.contains(&simple.as_str());
+            let column = Column::of(simple).or(is_other_name.then_some(Column::UserId));
+            layout.columns.push(column);
+            if is_other_name {
+                let warning = format!("the user names are taken from the column {}", shown(name));
+                layout.warn(warning);
+            }
+            match column {
+                _ if layout.faults.len() >= MAX_NAMED => {}
+                Some(column) => match known.iter().find(|(other, _)| *other == column) {
+                    Some((_, earlier)) => layout.faults.push(conflict(column, earlier, name)),
+                    None => known.push((column, name)),
+                },
+                None if simple.is_empty() || simple.starts_with('#') => {}
+                None => {
+                    layout.check_unknown(name, simple);
+                    unknown.push(*name);
+                }
+            }
+        }
+        if !unknown.is_empty() {
+            let named: Vec<_> = unknown.iter().take(MAX_NAMED).map(|name| shown(name)).collect();
+            let more = if unknown.len() > MAX_NAMED { " and more" } else { "" };
+            let warning = format!("unknown columns are left out: {}{more}", named.join(", "));
+            layout.warnings.push(warning);
+        }
+        layout
+    }
+
+    fn warn(&mut self, warning: String) {
+        if self.warnings.len() < MAX_NAMED {
+            self.warnings.push(warning);
+        }
+    }
+
+    fn check_unknown(&mut self, name: &str, simple: &str) {
+        let name = shown(name);
+        let way_out = "Rename it, or begin its name with `#` to leave it out";
+        if let Some(meant) = misspelt(simple) {
+            let fault = format!("{name} is unknown; did you mean `{}`? {way_out}", meant.name());
+            self.faults.push(fault);
+        } else if RESTRICTING.split(' ').any(|part| simple.contains(part)) {
+            self.faults.push(format!(
+                "{name} is unknown, and may restrict users as `disabled`, `expires_at` and `acl` do. {way_out}"
+            ));
+        } else if GRANTING.contains(&simple) {
+            self.warn(format!(
+                "{name} makes no user a superuser: only the column `is_superuser` does"
+            ));
+        }
+    }
+
+    pub(super) fn position(&self, is_wanted: impl Fn(Column) -> bool) -> Option<usize> {
+        self.columns.iter().position(|column| column.is_some_and(&is_wanted))
+    }
+
+    pub(super) fn name_position(&self) -> Option<usize> {
+        self.position(|column| column == Column::UserId)
+    }
+
+    /// Whether it has what every user needs: a name and a password.
+    pub(super) fn is_complete(&self) -> bool {
+        self.name_position().is_some() && self.position(Column::is_password).is_some()
+    }
+}
+
+fn conflict(column: Column, first: &str, second: &str) -> String {
+    let (first, second) = (shown(first), shown(second));
+    if first == second {
+        return format!("{first} is there twice");
+    }
+    let name = column.name();
+    format!("{first} and {second} can both mean `{name}`. Begin the name of one with `#` to leave it out")
+}
+
+/// The column whose name differs in a letter or two.
+fn misspelt(simple: &str) -> Option<Column> {
+    let names = "userid password passwordhash salt iterations storedkey serverkey issuperuser superuser \
+        disabled enabled active expiresat expires expiry attributes acl namespace";
+    let is_as_long = |name: &&str| name.len().abs_diff(simple.len()) <= if name.len() > 4 { 2 } else { 0 };
+    let names: Vec<_> = names.split(' ').filter(is_as_long).collect();
+    Column::of(closest(simple, &names)?)
+}
+
+/// A name from the file, for a message.
+pub(super) fn shown(name: &str) -> String {
+    let name: String = printable(name.trim()).chars().take(MAX_NAME_CHARS).collect();
+    format!("`{name}`")
+}

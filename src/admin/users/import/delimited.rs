@@ -1,0 +1,176 @@
+//! Reads CSV with commas, semicolons, tabs or bars, in bounded memory.
+
+use std::io::BufRead;
+
+use super::lines::LineReader;
+use super::sink::{RowSink, bad_file, bad_row};
+use super::table::{Cell, CellKind, HEADER_ROWS, NO_HEADER, Table, check_title, incomplete_header, layout_of};
+use crate::admin::error::AdminError;
+use crate::admin::users::file::is_comment;
+use crate::fields::Violation;
+use crate::text::lines;
+
+const SEPARATORS: [(char, &str); 4] = [(',', "commas"), (';', "semicolons"), ('\t', "tabs"), ('|', "bars")];
+
+/// Where the header of a file is.
+#[derive(Clone, Copy)]
+pub(super) struct CsvHeader {
+    line: u64,
+    dialect: Dialect,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Dialect {
+    separator: char,
+    /// Of the separator.
+    name: &'static str,
+    quote: char,
+}
+
+/// The first lines of a text, split at each separator.
+fn candidates(start: &str) -> impl Iterator<Item = (CsvHeader, Vec<Cell>)> {
+    let filled = (1..).zip(lines(start)).filter(|(_, text)| !text.trim().is_empty());
+    filled.take(HEADER_ROWS).flat_map(|(line, text)| {
+        let quote = if text.starts_with('\'') { '\'' } else { '"' };
+        SEPARATORS.into_iter().map(move |(separator, name)| {
+            let dialect = Dialect { separator, name, quote };
+            (CsvHeader { line, dialect }, CsvRow::of_line(text, dialect).cells)
+        })
+    })
+}
+
+/// Finds the header in the first whole lines of a file. One that is commented out counts if a user follows it.
+pub(super) fn find_header(start: &str) -> Option<CsvHeader> {
+    let mut commented: Option<CsvHeader> = None;
+    for (header, cells) in candidates(start).filter(|(_, cells)| cells.len() > 1) {
+        let is_commented = cells.first().is_some_and(|first| is_comment(&first.text));
+        match (layout_of(&cells).is_complete(), is_commented) {
+            (true, false) => return Some(header),
+            (true, true) => commented = Some(header),
+            (false, false) if commented.is_some_and(|above| above.dialect == header.dialect) => return commented,
+            (false, _) => {}
+        }
+    }
+    None
+}
+
+/// Why a text in which [`find_header`] finds nothing cannot be read.
+pub(super) fn missing_header(start: &str) -> AdminError {
+    let mut first_lines = candidates(start).filter(|(_, cells)| cells.len() > 1).take(3);
+    let incomplete = first_lines.find_map(|(header, cells)| incomplete_header(header.line, &cells));
+    incomplete.unwrap_or_else(|| bad_file(NO_HEADER))
+}
+
+/// Reads a whole file. Blocking.
+pub(super) fn read_csv(file: &mut dyn BufRead, header: CsvHeader, sink: &mut dyn RowSink) -> Result<(), AdminError> {
+    let dialect = header.dialect;
+    sink.set_format(format!("CSV with {}", dialect.name));
+    let mut reader = LineReader::new(file);
+    for line in 1..header.line {
+        let title = CsvRow::of_line(reader.begin_row()?.unwrap_or_default(), dialect);
+        check_title(line, &title.cells, sink.warnings());
+    }
+    let names = CsvRow::read(&mut reader, dialect)?.unwrap_or_default();
+    let mut table = Table::new(header.line, &names.cells, Some(dialect.separator), sink.warnings())?;
+    while let Some(row) = CsvRow::read(&mut reader, dialect)? {
+        let line = reader.row_line;
+        if row.has_misplaced_quote && !row.is_comment {
+            let fault = Violation::new("", "has a quote in the wrong place");
+            sink.row(line, Err(bad_row(line, "", &[fault])))?;
+        } else if row.cells.len() > 1 || !row.cells.iter().all(Cell::is_blank) {
+            table.push(line, row.cells, sink)?;
+        }
+    }
+    Ok(())
+}
+
+/// A row as RFC 4180 section 2 defines it, with spaces allowed around quotes. The reader of `csv` does not tell which cells are quoted,
+/// and accepts quotes in the wrong place, which a quote that is not closed leaves behind.
+#[derive(Default)]
+struct CsvRow {
+    cells: Vec<Cell>,
+    /// The text of a cell whose quote is still open at the end of a line.
+    open: Option<String>,
+    has_misplaced_quote: bool,
+    is_comment: bool,
+}
+
+impl CsvRow {
+    /// Reads the next row; `None` at the end of the file.
+    fn read(reader: &mut LineReader<'_>, dialect: Dialect) -> Result<Option<Self>, AdminError> {
+        let Some(text) = reader.begin_row()? else {
+            return Ok(None);
+        };
+        let mut row = Self::of_line(text, dialect);
+        // A quote in a comment must not swallow the lines below it.
+        while row.open.is_some() && !row.is_comment {
+            let has_ended = reader.continue_row()?.map(|text| row.add(text, dialect)).is_none();
+            if has_ended || row.has_misplaced_quote {
+                let line = reader.row_line;
+                let why = format!("has a quote that is not closed, in the row that begins in line {line}");
+                return Err(bad_file(why));
+            }
+        }
+        Ok(Some(row))
+    }
+
+    fn of_line(text: &str, dialect: Dialect) -> Self {
+        let mut row = Self {
+            cells: Vec::with_capacity(8),
+            is_comment: is_comment(text),
+            ..Self::default()
+        };
+        // Joined files have a byte order mark before each header. Exports have names that begin with one.
+        let header = text.strip_prefix("\u{feff}").filter(|rest| rest.starts_with('"'));
+        row.add(header.unwrap_or(text), dialect);
+        row
+    }
+
+    /// Adds the cells of a line, which may have its line end.
+    fn add(&mut self, mut rest: &str, dialect: Dialect) {
+        loop {
+            if self.open.is_none()
+                && let Some(quoted) = rest.trim_start_matches(' ').strip_prefix(dialect.quote)
+            {
+                (self.open, rest) = (Some(String::new()), quoted);
+            }
+            let mut quoted = self.open.take();
+            if let Some(text) = &mut quoted {
+                let Some(after) = read_quoted(rest, dialect.quote, text) else {
+                    self.open = quoted;
+                    return;
+                };
+                rest = after;
+            }
+            let (bare, next) = match rest.split_once(dialect.separator) {
+                Some((bare, next)) => (bare, Some(next)),
+                None => (rest.trim_end_matches(['\r', '\n']), None),
+            };
+            self.has_misplaced_quote |= quoted.is_some() && !bare.trim().is_empty();
+            let (text, kind) =
+                quoted.map_or_else(|| (bare.to_owned(), CellKind::Bare), |text| (text, CellKind::Quoted));
+            self.cells.push(Cell { text, kind });
+            match next {
+                Some(next) => rest = next,
+                None => return,
+            }
+        }
+    }
+}
+
+/// Appends the text up to the closing quote, and returns what follows it; `None` if the line has no such quote.
+fn read_quoted<'a>(mut rest: &'a str, quote: char, text: &mut String) -> Option<&'a str> {
+    loop {
+        let Some((part, after)) = rest.split_once(quote) else {
+            text.push_str(rest);
+            return None;
+        };
+        text.push_str(part);
+        // Two quotes within quotes stand for one.
+        let Some(after) = after.strip_prefix(quote) else {
+            return Some(after);
+        };
+        text.push(quote);
+        rest = after;
+    }
+}

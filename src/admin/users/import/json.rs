@@ -1,0 +1,283 @@
+//! Reads users as JSON objects in bounded memory: an array, one object on each line, or one after another.
+
+use std::borrow::Cow;
+use std::fmt;
+use std::io::BufRead;
+
+use serde::de::{MapAccess, Visitor};
+use serde::{Deserialize, Deserializer as _};
+use serde_json::Value;
+
+use super::columns::Layout;
+use super::lines::{LineReader, check_row_size, read_error};
+use super::sink::{FileRow, RowSink, bad_file, bad_row};
+use crate::admin::error::AdminError;
+use crate::admin::users::file::is_comment;
+use crate::fields::Violation;
+
+/// What surrounds the objects of a file that is not read line by line.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum JsonShape {
+    Array,
+    /// Nothing, as `jq` and `mongoexport --pretty` write them.
+    Objects,
+    /// An array that is the first member of an object. It begins after so many bytes.
+    Member(usize),
+}
+
+#[derive(Deserialize)]
+struct FieldName<'a>(#[serde(borrow)] Cow<'a, str>);
+
+type Members<'a> = Vec<(FieldName<'a>, Value)>;
+
+/// Collects the members of an object as far as it is valid. A `Value` would hide a name that is there twice.
+struct MemberVisitor<'m, 'a>(&'m mut Members<'a>);
+
+impl<'a> Visitor<'a> for MemberVisitor<'_, 'a> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'a>>(self, mut map: A) -> Result<(), A::Error> {
+        while let Some(member) = map.next_entry()? {
+            self.0.push(member);
+        }
+        Ok(())
+    }
+}
+
+fn members(text: &[u8]) -> (Members<'_>, serde_json::Result<()>) {
+    let mut members = Vec::with_capacity(8);
+    let mut parser = serde_json::Deserializer::from_slice(text);
+    let result = (&mut parser).deserialize_map(MemberVisitor(&mut members));
+    (members, result.and_then(|()| parser.end()))
+}
+
+fn layout_of(members: &Members<'_>) -> Layout {
+    let names: Vec<&str> = members.iter().map(|(name, _)| name.0.as_ref()).collect();
+    Layout::new(&names)
+}
+
+/// Whether a text begins with an object that has a user's name and password. It may end within the object.
+pub(super) fn begins_with_user(start: &str) -> bool {
+    layout_of(&members(start.as_bytes()).0).is_complete()
+}
+
+/// Turns objects into rows. Most have the same names as the one before.
+#[derive(Default)]
+struct ObjectReader {
+    names: Vec<String>,
+    layout: Layout,
+}
+
+impl ObjectReader {
+    fn push(&mut self, line: u64, text: &[u8], sink: &mut dyn RowSink) -> Result<(), AdminError> {
+        let bad = |user_id: &str, why: String| Err(bad_row(line, user_id, &[Violation::new("", why)]));
+        if !text.trim_ascii_start().starts_with(b"{") {
+            return sink.row(line, bad("", "is not a JSON object".into()));
+        }
+        let (members, result) = members(text);
+        if let Err(error) = result {
+            let why = format!("is not valid JSON at character {}", error.column());
+            return sink.row(line, bad("", why));
+        }
+        if !members
+            .iter()
+            .map(|(name, _)| &*name.0)
+            .eq(self.names.iter().map(String::as_str))
+        {
+            self.names = members.iter().map(|(name, _)| (*name.0).to_owned()).collect();
+            self.layout = layout_of(&members);
+            if self.layout.faults.is_empty() && self.layout.is_complete() {
+                self.layout.warnings.iter().for_each(|text| sink.warnings().note(text));
+            }
+        }
+        let mut row = FileRow::default();
+        for ((_, value), column) in members.into_iter().zip(&self.layout.columns) {
+            if let Some(column) = column {
+                column.set(&mut row, value);
+            }
+        }
+        let has_spaces = |value: &Value| value.as_str().is_some_and(|text| text.trim().len() < text.len());
+        if has_spaces(&row.user_id) || has_spaces(&row.password) {
+            sink.warnings()
+                .add(line, "a name or password begins or ends with a space, which is kept");
+        }
+        match self.layout.faults.first() {
+            Some(fault) => sink.row(line, bad(row.user_id.as_str().unwrap_or_default(), fault.clone())),
+            None => sink.row(line, Ok(row)),
+        }
+    }
+}
+
+/// Reads each line by itself, so that a damaged one costs one row. Blocking.
+pub(super) fn read_json_lines(file: &mut dyn BufRead, sink: &mut dyn RowSink) -> Result<(), AdminError> {
+    sink.set_format("JSON lines".into());
+    let (mut reader, mut objects) = (LineReader::new(file), ObjectReader::default());
+    for line in 1.. {
+        let Some(text) = reader.begin_row()? else { break };
+        let text = text.trim_start_matches('\u{feff}').trim_end();
+        if is_comment(text) || text.starts_with("```") {
+            sink.pass_over()?;
+        } else if !text.is_empty() {
+            let text = text.trim_end_matches(',');
+            match text
+                .strip_suffix('}')
+                .and_then(|rest| rest.trim_end().strip_suffix(','))
+            {
+                Some(members) => objects.push(line, format!("{members}}}").as_bytes(), sink)?,
+                None => objects.push(line, text.as_bytes(), sink)?,
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Reads a file whose objects can span lines. Blocking.
+pub(super) fn read_json(file: &mut dyn BufRead, shape: JsonShape, sink: &mut dyn RowSink) -> Result<(), AdminError> {
+    sink.set_format("JSON".into());
+    let (mut splitter, mut objects) = (Splitter::new(shape), ObjectReader::default());
+    loop {
+        let chunk = file.fill_buf().map_err(read_error)?;
+        if chunk.is_empty() {
+            break;
+        }
+        for &byte in chunk {
+            if splitter.add(byte)? {
+                check_row_size(splitter.element_line, splitter.element.len())?;
+                objects.push(splitter.element_line, &splitter.element, sink)?;
+                splitter.element.clear();
+            }
+        }
+        check_row_size(splitter.element_line, splitter.element.len())?;
+        let length = chunk.len();
+        file.consume(length);
+    }
+    if splitter.in_array || !splitter.element.is_empty() || splitter.comment == Comment::Block {
+        return Err(bad_file("is not complete JSON: its end is missing"));
+    }
+    if splitter.has_other_members {
+        let why = "only the first list of the JSON object is read; its other members are left out";
+        sink.warnings().note(why);
+    }
+    Ok(())
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Comment {
+    #[default]
+    None,
+    /// After the first `/`.
+    Begun,
+    Line,
+    Block,
+}
+
+/// Splits a file into its elements, because `serde_json` can neither limit the size of an element nor tell its line.
+#[derive(Default)]
+struct Splitter {
+    shape: Option<JsonShape>,
+    /// Bytes before the array that are still to come.
+    skipped: usize,
+    /// The current element, without comments and trailing commas.
+    element: Vec<u8>,
+    element_line: u64,
+    line_ends: u64,
+    previous: u8,
+    /// Open brackets of the element.
+    depth: usize,
+    in_array: bool,
+    in_string: bool,
+    is_escaped: bool,
+    comment: Comment,
+    has_other_members: bool,
+}
+
+impl Splitter {
+    fn new(shape: JsonShape) -> Self {
+        Self {
+            shape: Some(shape),
+            skipped: if let JsonShape::Member(bytes) = shape { bytes } else { 0 },
+            ..Self::default()
+        }
+    }
+
+    /// Returns whether the element is complete.
+    fn add(&mut self, byte: u8) -> Result<bool, AdminError> {
+        let previous = std::mem::replace(&mut self.previous, byte);
+        self.line_ends += u64::from(byte == b'\r' || (byte == b'\n' && previous != b'\r'));
+        if self.in_string {
+            self.in_string = self.is_escaped || byte != b'"';
+            self.is_escaped = !self.is_escaped && byte == b'\\';
+            self.element.push(byte);
+            return Ok(false);
+        }
+        if self.skipped > 0 {
+            self.skipped -= 1;
+            return Ok(false);
+        }
+        let Some(shape) = self.shape else {
+            self.has_other_members |= byte == b'"';
+            return Ok(false);
+        };
+        self.comment = match (self.comment, byte) {
+            (Comment::None, b'/') => Comment::Begun,
+            (Comment::None, b'#' | b'`') | (Comment::Begun, b'/') => Comment::Line,
+            (Comment::None, _) => return self.add_syntax(shape, byte),
+            (Comment::Begun, b'*') => {
+                self.previous = 0;
+                Comment::Block
+            }
+            (Comment::Begun, _) => return Err(self.not_users()),
+            (Comment::Line, b'\r' | b'\n') => Comment::None,
+            (Comment::Block, b'/') if previous == b'*' => Comment::None,
+            (comment, _) => comment,
+        };
+        Ok(false)
+    }
+
+    /// Takes a byte that is in no string and no comment.
+    fn add_syntax(&mut self, shape: JsonShape, byte: u8) -> Result<bool, AdminError> {
+        if self.element.is_empty() {
+            self.element_line = self.line_ends + 1;
+        }
+        match byte {
+            _ if self.element.is_empty() && byte.is_ascii_whitespace() => return Ok(false),
+            b',' if self.depth == 0 => return Ok(!self.element.is_empty()),
+            b'[' if !self.in_array && shape != JsonShape::Objects => {
+                self.in_array = true;
+                return Ok(false);
+            }
+            b']' if self.in_array && self.depth == 0 => {
+                self.in_array = false;
+                // What follows a member is not read.
+                self.shape = self.shape.filter(|shape| *shape == JsonShape::Array);
+                return Ok(!self.element.is_empty());
+            }
+            _ if self.depth == 0 && !self.in_array && (byte != b'{' || shape != JsonShape::Objects) => {
+                return Err(self.not_users());
+            }
+            b'"' => self.in_string = true,
+            b'[' | b'{' => self.depth += 1,
+            b']' | b'}' => {
+                let before = self.element.trim_ascii_end();
+                if before.ends_with(b",") {
+                    self.element.truncate(before.len() - 1);
+                }
+                self.element.push(byte);
+                self.depth = self.depth.saturating_sub(1);
+                return Ok(self.depth == 0);
+            }
+            _ => {}
+        }
+        self.element.push(byte);
+        Ok(false)
+    }
+
+    fn not_users(&self) -> AdminError {
+        let line = self.line_ends + 1;
+        bad_file(format!("is not a JSON array of objects (line {line})"))
+    }
+}

@@ -1,0 +1,217 @@
+//! Recognises the format of a file by its content, and has it read.
+
+use std::io::{BufRead, Cursor, Read as _};
+
+use super::delimited::{CsvHeader, find_header, missing_header, read_csv};
+use super::json::{JsonShape, begins_with_user, read_json, read_json_lines};
+use super::lines::{LimitedFile, read_error};
+use super::options::{ImportFile, ImportFormat};
+use super::sink::{FileRow, RowSink, bad_file, bad_row};
+use super::workbook::{is_workbook, read_workbook};
+use crate::admin::error::AdminError;
+use crate::admin::users::file::is_comment;
+use crate::admin::users::foreign::{self, ForeignEntry, ForeignFormat, ForeignUser};
+use crate::backends::rules_to_json;
+use crate::fields::Violation;
+use crate::text::{Encoding, TextReader};
+
+/// Bytes that show whether a file is text.
+const SIGNATURE_BYTES: u64 = 512;
+/// Most formats show within the first bytes, so that their rows need not wait for more.
+const SHORT_START_BYTES: u64 = 1 << 10;
+const START_BYTES: u64 = 64 << 10;
+
+enum TextFormat {
+    Csv(CsvHeader),
+    Json(JsonShape),
+    JsonLines,
+    Foreign(ForeignFormat),
+}
+
+/// Reads a whole file. `hint` decides only where the content does not. Blocking.
+pub(super) fn read_file(file: ImportFile, hint: ImportFormat, sink: &mut dyn RowSink) -> Result<(), AdminError> {
+    let (mut file, mut signature) = (LimitedFile::new(file), Vec::new());
+    let read = file.by_ref().take(SIGNATURE_BYTES).read_to_end(&mut signature);
+    read.map_err(read_error)?;
+    if is_workbook(&signature) {
+        return read_workbook(Cursor::new(signature).chain(file), sink);
+    }
+    foreign::refuse_binary(&signature)?;
+    let mut text = TextReader::new(Cursor::new(signature).chain(file));
+    let result = read_text(&mut text, hint, sink);
+    if text.encoding() == Encoding::Windows1252 {
+        let why = "the file is not Unicode, and is read as Windows-1252 (Western Europe). \
+            If letters in names look wrong, save it as UTF-8 and repeat the import";
+        sink.warnings().note(why);
+    }
+    result
+}
+
+fn read_text(text: &mut impl BufRead, hint: ImportFormat, sink: &mut dyn RowSink) -> Result<(), AdminError> {
+    let mut start = Vec::new();
+    let mut read_up_to = |bytes: u64, start: &mut Vec<u8>| {
+        let mut more = text.by_ref().take(bytes - start.len() as u64);
+        more.read_to_end(start).map_err(read_error)?;
+        Ok::<_, AdminError>(FileStart::new(start, (start.len() as u64) < bytes))
+    };
+    let format = match read_up_to(SHORT_START_BYTES, &mut start)?.plain_format() {
+        Some(format) => format,
+        None => read_up_to(START_BYTES, &mut start)?.format(hint)?,
+    };
+    let file = &mut Cursor::new(start).chain(text);
+    match format {
+        TextFormat::Csv(header) => read_csv(file, header, sink),
+        TextFormat::Json(shape) => read_json(file, shape, sink),
+        TextFormat::JsonLines => read_json_lines(file, sink),
+        TextFormat::Foreign(format) => {
+            sink.set_format(format.name().to_owned());
+            format.read(file, &mut |entry| pass_on(entry, sink))
+        }
+    }
+}
+
+/// The beginning of a text.
+struct FileStart {
+    text: String,
+    is_whole: bool,
+}
+
+impl FileStart {
+    /// Leaves out a character that is cut.
+    fn new(bytes: &[u8], is_whole: bool) -> Self {
+        let text = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid()).to_owned();
+        Self { text, is_whole }
+    }
+
+    fn whole_lines(&self) -> &str {
+        match self.text.rsplit_once(['\r', '\n']) {
+            _ if self.is_whole => &self.text,
+            Some((lines, _)) => lines,
+            None => "",
+        }
+    }
+
+    /// The text after comments, a code fence and white space.
+    fn content(&self) -> &str {
+        let mut rest = self.text.trim_start();
+        loop {
+            let after = if is_comment(rest) || rest.starts_with("```") {
+                rest.split_once(['\r', '\n'])
+            } else if rest.starts_with("/*") {
+                rest.split_once("*/")
+            } else {
+                return rest;
+            };
+            rest = after.map_or("", |(_, after)| after.trim_start());
+        }
+    }
+
+    /// Whether the first line of the content is an object by itself; `None` if that line is cut.
+    fn is_object_on_line(&self) -> Option<bool> {
+        let content = self.content();
+        let line = content.split_once(['\r', '\n']).map(|(line, _)| line);
+        let line = line.or(self.is_whole.then_some(content))?;
+        Some(line.trim_end().trim_end_matches(',').ends_with('}'))
+    }
+
+    /// The format, if the text clearly begins with users.
+    fn plain_format(&self) -> Option<TextFormat> {
+        let content = self.content();
+        let in_array = content.strip_prefix('[').map(str::trim_start);
+        let in_array = in_array.and_then(|rest| rest.strip_prefix('{')).map(str::trim_start);
+        if in_array.is_some_and(|rest| rest.starts_with(['"', '}'])) {
+            return Some(TextFormat::Json(JsonShape::Array));
+        }
+        if content.starts_with('{') && begins_with_user(content) {
+            return Some(if self.is_object_on_line()? {
+                TextFormat::JsonLines
+            } else {
+                TextFormat::Json(JsonShape::Objects)
+            });
+        }
+        // The values in a JSON document can look like a header.
+        let is_json = content
+            .strip_prefix('{')
+            .is_some_and(|rest| rest.trim_start().starts_with('"'));
+        find_header(if is_json { "" } else { self.whole_lines() }).map(TextFormat::Csv)
+    }
+
+    fn format(&self, hint: ImportFormat) -> Result<TextFormat, AdminError> {
+        if let Some(format) = self.plain_format() {
+            return Ok(format);
+        }
+        if self.text.trim().is_empty() && self.is_whole {
+            // An export without users, as JSON lines.
+            let is_list = hint == ImportFormat::Ndjson;
+            return is_list
+                .then_some(TextFormat::JsonLines)
+                .ok_or_else(|| bad_file("is empty"));
+        }
+        if let Some(format) = foreign::recognise(&self.text)? {
+            return Ok(TextFormat::Foreign(format));
+        }
+        let content = self.content();
+        let is_on_line = self.is_object_on_line() == Some(true);
+        if let Some(array) = first_array(content) {
+            Ok(TextFormat::Json(JsonShape::Member(self.text.len() - array.len())))
+        } else if content.starts_with('[') {
+            Ok(TextFormat::Json(JsonShape::Array))
+        } else if content.starts_with('{') && (is_on_line || hint == ImportFormat::Ndjson) {
+            Ok(TextFormat::JsonLines)
+        } else if content.starts_with('{') {
+            Ok(TextFormat::Json(JsonShape::Objects))
+        } else if hint == ImportFormat::Csv {
+            Err(missing_header(self.whole_lines()))
+        } else if hint == ImportFormat::Ndjson && content.contains('{') {
+            Ok(TextFormat::JsonLines)
+        } else {
+            Err(bad_file("is not a JSON array of objects, and no table with a header"))
+        }
+    }
+}
+
+/// The text from the array on, if it begins like `{"users": [{`.
+fn first_array(content: &str) -> Option<&str> {
+    let member = content.strip_prefix('{')?;
+    let mut name = serde_json::Deserializer::from_str(member).into_iter::<String>();
+    name.next()?.ok().filter(|name| name != "acl")?;
+    let array = member
+        .get(name.byte_offset()..)?
+        .trim_start()
+        .strip_prefix(':')?
+        .trim_start();
+    let is_of_objects = array.strip_prefix('[')?.trim_start().starts_with(['{', ']']);
+    is_of_objects.then_some(array)
+}
+
+fn pass_on(entry: ForeignEntry, sink: &mut dyn RowSink) -> Result<(), AdminError> {
+    match entry {
+        ForeignEntry::User { line, user } => sink.row(line, Ok(foreign_row(user))),
+        ForeignEntry::Refused { line, user_id, why } => {
+            sink.row(line, Err(bad_row(line, &user_id, &[Violation::new("", why)])))
+        }
+        ForeignEntry::Note(text) => {
+            sink.warnings().note(&text);
+            Ok(())
+        }
+    }
+}
+
+fn foreign_row(user: ForeignUser) -> FileRow {
+    let mut row = FileRow {
+        user_id: user.user_id.into(),
+        salt: user.salt.into(),
+        is_superuser: user.is_superuser.into(),
+        disabled: user.disabled.into(),
+        attributes: user.attributes.into_iter().collect(),
+        acl: rules_to_json(&user.acl),
+        is_plain: user.is_plain,
+        ..FileRow::default()
+    };
+    if user.is_plain {
+        row.password = user.password.into();
+    } else {
+        row.password_hash = user.password.into();
+    }
+    row
+}

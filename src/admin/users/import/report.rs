@@ -1,0 +1,152 @@
+//! The progress of an import, in messages of limited size.
+
+use std::collections::BTreeMap;
+
+use tokio::sync::mpsc;
+
+use super::batches::Batch;
+use crate::admin::error::AdminError;
+use crate::store::{Outcome, Reply};
+use crate::wire::pb::v1::ImportUsersProgress;
+
+/// Bad rows in one message.
+const MAX_BAD_ROWS: usize = 1000;
+
+/// Adds up the batches and sends the progress.
+pub(super) struct Report {
+    pub(super) progress: ImportUsersProgress,
+    weak_hashes: BTreeMap<&'static str, u64>,
+    pub(super) messages: mpsc::Sender<Result<ImportUsersProgress, AdminError>>,
+}
+
+impl Report {
+    pub(super) fn new(skip_rows: u64, messages: mpsc::Sender<Result<ImportUsersProgress, AdminError>>) -> Self {
+        let progress = ImportUsersProgress {
+            settled_rows: skip_rows,
+            ..ImportUsersProgress::default()
+        };
+        Self {
+            progress,
+            weak_hashes: BTreeMap::new(),
+            messages,
+        }
+    }
+
+    pub(super) async fn add(&mut self, batch: Batch, outcome: Option<Outcome>) {
+        if self.progress.bad_rows.len() + batch.bad_rows.len() + batch.duplicates.len() > MAX_BAD_ROWS {
+            // A caller who does not read delays the import only here. One who is gone needs no message.
+            let message = self.next_message();
+            let _ = self.messages.send(Ok(message)).await;
+        }
+        let progress = &mut self.progress;
+        let mut counts = batch.counts;
+        if let Some(Outcome { revision, reply }) = outcome {
+            progress.revision = progress.revision.max(revision);
+            if let Reply::Imported(written) = reply {
+                counts += written;
+            }
+        }
+        progress.created += counts.created;
+        progress.replaced += counts.replaced;
+        progress.unchanged += counts.unchanged;
+        progress.skipped += counts.skipped;
+        progress.failed += batch.bad_rows.len() as u64;
+        progress.withheld += batch.withheld;
+        progress.total += counts.total() + batch.bad_rows.len() as u64 + batch.withheld;
+        progress.warnings.extend(batch.warnings);
+        progress.preview = batch.preview;
+        progress.duplicates += batch.duplicates.len() as u64;
+        progress.settled_rows += batch.rows;
+        progress.bad_rows.extend(batch.bad_rows);
+        progress.bad_rows.extend(batch.duplicates);
+        for (name, count) in batch.hashes {
+            *progress.hashes.entry(name).or_default() += count;
+        }
+        for (name, count) in batch.weak_hashes {
+            *self.weak_hashes.entry(name).or_default() += count;
+        }
+        self.send();
+    }
+
+    /// Sends the progress, unless the caller has earlier messages to read: the next message contains everything.
+    pub(super) fn send(&mut self) {
+        if self.messages.capacity() > 0 {
+            let message = self.next_message();
+            let _ = self.messages.try_send(Ok(message));
+        }
+    }
+
+    pub(super) async fn finish(mut self, result: Result<(), AdminError>) {
+        let weak: u64 = self.weak_hashes.values().sum();
+        if weak > 0 {
+            let names: Vec<_> = self.weak_hashes.keys().copied().collect();
+            self.progress.warnings.push(format!(
+                "{weak} weak hashes ({}): these users can log in only while `allow_legacy_hashes` is on",
+                names.join(", ")
+            ));
+        }
+        self.progress.done = result.is_ok();
+        self.progress.hashed_passwords = 0;
+        let last = self.next_message();
+        let _ = self.messages.send(Ok(last)).await;
+        if let Err(error) = result {
+            let _ = self.messages.send(Err(error)).await;
+        }
+    }
+
+    /// The counts so far, and the rows and warnings since the last message.
+    fn next_message(&mut self) -> ImportUsersProgress {
+        let message = self.progress.clone();
+        self.progress.bad_rows.clear();
+        self.progress.warnings.clear();
+        message
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{AdminError, Batch, Report, mpsc};
+    use crate::wire::pb::v1::BadRow;
+
+    fn batch(bad_rows: u64) -> Batch {
+        Batch {
+            rows: bad_rows,
+            bad_rows: vec![BadRow::default(); bad_rows as usize],
+            ..Batch::default()
+        }
+    }
+
+    #[tokio::test]
+    async fn every_bad_row_is_reported_once_in_messages_of_limited_size() {
+        let (sender, mut messages) = mpsc::channel(1);
+        let mut report = Report::new(0, sender);
+        let adding = async {
+            for _ in 0..20 {
+                report.add(batch(600), None).await;
+            }
+            report.finish(Err(AdminError::Internal("broken".into()))).await;
+        };
+        let reading = async {
+            let mut rows = 0;
+            while let Some(Ok(message)) = messages.recv().await {
+                assert!(message.bad_rows.len() <= 1000 && !message.done);
+                rows += message.bad_rows.len() as u64;
+                assert_eq!((message.failed, message.settled_rows), (rows, rows));
+            }
+            rows
+        };
+        assert_eq!(tokio::join!(adding, reading).1, 12_000);
+    }
+
+    #[tokio::test]
+    async fn a_caller_who_reads_late_gets_the_latest_counts() {
+        let (sender, mut messages) = mpsc::channel(1);
+        let mut report = Report::new(0, sender);
+        for _ in 0..10 {
+            report.add(batch(1), None).await;
+        }
+        assert_eq!(messages.recv().await.unwrap().unwrap().settled_rows, 1);
+        report.send();
+        assert_eq!(messages.recv().await.unwrap().unwrap().settled_rows, 10);
+    }
+}

@@ -1,0 +1,142 @@
+//! What the reader of each format passes on: rows and warnings.
+
+use serde_json::Value;
+
+use crate::admin::error::AdminError;
+use crate::fields::Violation;
+use crate::text::printable;
+use crate::wire::pb::v1::BadRow;
+
+/// Characters of a name or a reason in a [`BadRow`].
+const MAX_SHOWN: usize = 256;
+/// Warnings about a whole file, and the characters of each.
+const MAX_NOTES: usize = 24;
+const MAX_NOTE_CHARS: usize = 500;
+/// Lines that a warning names. It counts the others.
+const NAMED_LINES: usize = 3;
+
+/// Takes the rows of a file in their order.
+pub(super) trait RowSink {
+    /// Takes a row with the line on which it begins. An error ends the import.
+    fn row(&mut self, line: u64, row: Result<FileRow, BadRow>) -> Result<(), AdminError>;
+    /// Takes a row that is no user, such as a comment. It counts for `skip_rows`, because it does on nodes of release 0.1.0.
+    fn pass_over(&mut self) -> Result<(), AdminError>;
+    fn warnings(&mut self) -> &mut Warnings;
+    /// Takes the name of the format, such as "CSV with semicolons".
+    fn set_format(&mut self, name: String);
+}
+
+/// A row as it is in the file. The cells of a table are text; JSON can have any type.
+#[derive(Default)]
+pub(super) struct FileRow {
+    pub(super) user_id: Value,
+    pub(super) password_hash: Value,
+    pub(super) salt: Value,
+    pub(super) iterations: Value,
+    pub(super) stored_key: Value,
+    pub(super) server_key: Value,
+    pub(super) password: Value,
+    pub(super) is_superuser: Value,
+    pub(super) disabled: Value,
+    /// `None`: the row has no such column.
+    pub(super) enabled: Option<Value>,
+    pub(super) expires_at: Value,
+    pub(super) attributes: Value,
+    pub(super) acl: Value,
+    /// EMQX has namespaces, Portcullis does not.
+    pub(super) namespace: Value,
+    /// The format says that `password` is plain text, whatever it looks like.
+    pub(super) is_plain: bool,
+}
+
+/// Reports the column of the first violation, and the reasons of all.
+pub(super) fn bad_row(line: u64, user_id: &str, faults: &[Violation]) -> BadRow {
+    let column = faults
+        .first()
+        .and_then(|first| first.field.split('.').next())
+        .unwrap_or_default();
+    let reason = |Violation { field, why }: &Violation| match field.strip_prefix(column) {
+        Some("") => why.clone(),
+        Some(inner) if inner.starts_with('.') => format!("`{}` {why}", inner.trim_start_matches('.')),
+        _ => format!("`{field}` {why}"),
+    };
+    let reasons: Vec<_> = faults.iter().map(reason).collect();
+    BadRow {
+        line,
+        column: column.to_owned(),
+        user_id: shortened(user_id),
+        reason: shortened(&reasons.join("; ")),
+    }
+}
+
+pub(super) fn shortened(text: &str) -> String {
+    text.chars().take(MAX_SHOWN).collect()
+}
+
+/// An error that ends the import. `why` continues "the file …".
+pub(super) fn bad_file(why: impl Into<String>) -> AdminError {
+    AdminError::invalid("data", why)
+}
+
+/// The warnings of one file: each once, with the lines that it concerns.
+#[derive(Default)]
+pub(super) struct Warnings {
+    notes: Vec<String>,
+    has_more_notes: bool,
+    of_rows: Vec<RowWarning>,
+}
+
+struct RowWarning {
+    text: &'static str,
+    first_lines: Vec<u64>,
+    rows: u64,
+}
+
+impl Warnings {
+    /// Warns about the whole file. The text may quote it, except for passwords and hashes.
+    pub(super) fn note(&mut self, text: &str) {
+        let text: String = printable(text).chars().take(MAX_NOTE_CHARS).collect();
+        if self.notes.contains(&text) {
+            return;
+        }
+        if self.notes.len() < MAX_NOTES {
+            self.notes.push(text);
+        } else {
+            self.has_more_notes = true;
+        }
+    }
+
+    /// Warns about a row.
+    pub(super) fn add(&mut self, line: u64, text: &'static str) {
+        let Some(warning) = self.of_rows.iter_mut().find(|warning| warning.text == text) else {
+            let (first_lines, rows) = (vec![line], 1);
+            self.of_rows.push(RowWarning {
+                text,
+                first_lines,
+                rows,
+            });
+            return;
+        };
+        if warning.first_lines.last() == Some(&line) {
+            return;
+        }
+        warning.rows += 1;
+        warning.first_lines.truncate(NAMED_LINES);
+        // The one after the named lines is the latest.
+        warning.first_lines.push(line);
+    }
+
+    pub(super) fn into_texts(self) -> Vec<String> {
+        let more = self.has_more_notes.then(|| "further warnings are not shown".to_owned());
+        let of_rows = self.of_rows.iter().map(|warning| {
+            let named = warning.first_lines.iter().take(NAMED_LINES);
+            let lines = named.map(u64::to_string).collect::<Vec<_>>().join(", ");
+            match warning.rows {
+                1 => format!("line {lines}: {}", warning.text),
+                rows if rows <= NAMED_LINES as u64 => format!("lines {lines}: {}", warning.text),
+                rows => format!("lines {lines} and {} more: {}", rows - NAMED_LINES as u64, warning.text),
+            }
+        });
+        self.notes.into_iter().chain(more).chain(of_rows).collect()
+    }
+}

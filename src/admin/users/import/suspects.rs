@@ -1,0 +1,94 @@
+//! Recognises values that are probably not what the author of a file meant.
+
+use super::sink::Warnings;
+use crate::hash::{StoredHash, is_hash, marked_password, names_algorithm};
+
+/// What spreadsheets write for a formula that failed, in English and German.
+const FORMULA_ERRORS: [&str; 16] = [
+    "#NAME?", "#VALUE!", "#REF!", "#DIV/0!", "#N/A", "#NUM!", "#NULL!", "#SPILL!", "#CALC!", "#ERROR!", "#WERT!",
+    "#BEZUG!", "#NV", "#ZAHL!", "Err:501", "Err:509",
+];
+const MONTHS: [&str; 12] = [
+    "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
+];
+
+pub(super) fn is_formula_error(text: &str) -> bool {
+    let is_too_narrow = || text.len() >= 6 && text.bytes().all(|byte| byte == b'#');
+    matches!(text.as_bytes(), [b'#' | b'E', ..]) && (FORMULA_ERRORS.contains(&text) || is_too_narrow())
+}
+
+/// What database clients write for a missing value.
+pub(super) fn is_null(text: &str) -> bool {
+    matches!(text, "NULL" | "null" | "\\N" | "[NULL]" | "(null)" | "<null>")
+}
+
+/// Warns about a name, a plain password or a salt that a program has probably changed.
+pub(super) fn check_text(line: u64, text: &str, warnings: &mut Warnings) {
+    if is_rounded(text) || is_short_date(text) {
+        let why = "a spreadsheet seems to have changed a name, password or salt into a rounded number or a date. \
+            It is taken as it is: format the column as text, enter the values again, and repeat the import";
+        warnings.add(line, why);
+    }
+    if text.as_bytes().iter().any(|byte| !matches!(byte, b' '..=b'~')) && has_hidden_characters(text) {
+        let why = "a name or password has an invisible character, a separate accent or a damaged letter. \
+            Clients must send exactly these bytes: if they do not, type it again";
+        warnings.add(line, why);
+    }
+}
+
+fn is_digits(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// `8.61234E+14`.
+fn is_rounded(text: &str) -> bool {
+    let parts = text.split_once('+');
+    let parts = parts.and_then(|(number, exponent)| Some((number.strip_suffix(['E', 'e'])?, exponent)));
+    parts.is_some_and(|(number, exponent)| is_digits(exponent) && number.split(['.', ',']).all(is_digits))
+}
+
+/// `1-Mar` or `Mar-01`, which Excel makes of `3-1` and `march1`.
+fn is_short_date(text: &str) -> bool {
+    let is_date = |day: &str, month: &str| is_digits(day) && MONTHS.contains(&month);
+    let parts = if text.len() <= 6 { text.split_once('-') } else { None };
+    parts.is_some_and(|(first, last)| is_date(first, last) || is_date(last, first))
+}
+
+fn has_hidden_characters(text: &str) -> bool {
+    let is_hidden = |letter| {
+        matches!(
+            letter,
+            '\0'..='\u{1f}' | '\u{7f}'..='\u{a0}' | '\u{ad}' | '\u{300}'..='\u{36f}' | '\u{200b}' | '\u{2060}' | '\u{feff}' | '\u{fffd}'
+        )
+    };
+    // UTF-8 that was once read as Windows-1252.
+    let is_garbled = |rest: &str| rest.starts_with(|letter| ('\u{a0}'..='\u{bf}').contains(&letter));
+    text.contains(is_hidden) || text.split('Ã').skip(1).any(is_garbled)
+}
+
+/// Whether a text in the column of passwords is a hash.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum HashLikeness {
+    None,
+    /// It can also be a generated password.
+    Possible,
+    /// It is a valid hash that names its algorithm.
+    Certain,
+}
+
+pub(super) fn hash_likeness(text: &str) -> HashLikeness {
+    if text.len() < 20 && !text.starts_with(['{', '$']) {
+        return HashLikeness::None;
+    }
+    if marked_password(text).is_some() || (names_algorithm(text) && StoredHash::parse(text).is_ok()) {
+        return HashLikeness::Certain;
+    }
+    // MySQL writes `*` before a digest.
+    let digits = text.strip_prefix('*').unwrap_or(text);
+    let is_digest = [32, 40, 56, 64, 96, 128].contains(&digits.len()) && digits.bytes().all(|b| b.is_ascii_hexdigit());
+    if is_digest || is_hash(text) {
+        HashLikeness::Possible
+    } else {
+        HashLikeness::None
+    }
+}

@@ -1,0 +1,380 @@
+//! Turns the cells of a CSV file or a workbook into rows of users: finds the header, and passes over what is no user.
+
+use serde_json::Value;
+
+use super::columns::{Column, Layout, simplified};
+use super::sink::{FileRow, RowSink, Warnings, bad_file, bad_row};
+use super::suspects::{is_formula_error, is_null};
+use crate::admin::error::AdminError;
+use crate::admin::users::file::{ESCAPED_NAME, EXPORT_HEADER, is_comment, is_formula};
+use crate::fields::Violation;
+use crate::wire::pb::v1::BadRow;
+
+/// Rows at the beginning of a table in which the header is looked for.
+pub(super) const HEADER_ROWS: usize = 50;
+pub(super) const NO_HEADER: &str = "has no header: add a first line that names the columns, such as `user_id,password`";
+
+#[derive(Clone, Default)]
+pub(super) struct Cell {
+    pub(super) text: String,
+    pub(super) kind: CellKind,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum CellKind {
+    /// Spaces around it may be padding, and `NULL` may mean no value.
+    #[default]
+    Bare,
+    Quoted,
+    /// A number of a workbook.
+    Number,
+    /// A date, a truth value or a rounded number of a workbook. What was typed is lost.
+    Converted,
+}
+
+impl Cell {
+    pub(super) fn is_blank(&self) -> bool {
+        self.text.trim().is_empty()
+    }
+
+    fn is_padded(&self) -> bool {
+        // Most cells begin and end with a visible ASCII character.
+        let is_plain = matches!(
+            self.text.as_bytes(),
+            [] | [b'!'..=b'~'] | [b'!'..=b'~', .., b'!'..=b'~']
+        );
+        !is_plain && self.kind == CellKind::Bare && self.text.trim().len() < self.text.len()
+    }
+}
+
+/// What the cells mean if they are a header.
+pub(super) fn layout_of(cells: &[Cell]) -> Layout {
+    let mut names: Vec<_> = cells.iter().map(|cell| cell.text.as_str()).collect();
+    let layout = Layout::new(&names);
+    // The header itself can be written as a comment.
+    match names.first_mut() {
+        Some(first) if !layout.is_complete() && first.starts_with('#') => *first = first.trim_start_matches('#'),
+        _ => return layout,
+    }
+    Layout::new(&names)
+}
+
+/// The error for a table in which no row is a complete header. It quotes no cell, because the rows may be users.
+pub(super) fn incomplete_header(line: u64, cells: &[Cell]) -> Option<AdminError> {
+    let layout = layout_of(cells);
+    let why = match (layout.name_position(), layout.position(Column::is_password)) {
+        (Some(_), None) => "passwords: name it `password` or `password_hash`",
+        (None, Some(_)) => "user names: name it `user_id`",
+        _ => return None,
+    };
+    Some(bad_file(format!(
+        "has a header in line {line} without a column for {why}"
+    )))
+}
+
+/// Warns if a row above the header could be a user.
+pub(super) fn check_title(line: u64, cells: &[Cell], warnings: &mut Warnings) {
+    let is_commented = cells.first().is_some_and(|first| is_comment(&first.text));
+    if !is_commented && cells.iter().filter(|cell| !cell.is_blank()).count() > 1 {
+        warnings.add(line, "rows above the header are left out");
+    }
+}
+
+/// A table whose header is read.
+pub(super) struct Table {
+    layout: Layout,
+    /// The [`simplified`] names of the header.
+    names: Vec<String>,
+    /// `None` for a workbook.
+    separator: Option<char>,
+    is_padded: bool,
+    /// It has the header of an export, whose names are exact and sorted.
+    is_export: bool,
+    /// It had a name that is sorted after the marks of comments.
+    is_past_marks: bool,
+}
+
+impl Table {
+    /// Reports all faults of the header at once.
+    pub(super) fn new(
+        line: u64,
+        header: &[Cell],
+        separator: Option<char>,
+        warnings: &mut Warnings,
+    ) -> Result<Self, AdminError> {
+        let layout = layout_of(header);
+        let in_header = |why| Violation::new("data", format!("has a fault in its header (line {line}): {why}"));
+        AdminError::unless_empty(layout.faults.iter().map(in_header).collect())?;
+        layout.warnings.iter().for_each(|warning| warnings.note(warning));
+        let texts = header.iter().map(|cell| cell.text.as_str());
+        Ok(Self {
+            layout,
+            names: simplified_names(header),
+            separator,
+            is_padded: header.iter().any(Cell::is_padded),
+            is_export: texts.eq(EXPORT_HEADER.trim_end().split(',')),
+            is_past_marks: false,
+        })
+    }
+
+    /// Passes a row of the table on.
+    pub(super) fn push(&mut self, line: u64, cells: Vec<Cell>, sink: &mut dyn RowSink) -> Result<(), AdminError> {
+        if is_decoration(&cells) {
+            return sink.pass_over();
+        }
+        let is_user = match self.check_comment(line, &cells, sink.warnings()) {
+            Ok(true) => self.check_second_header(line, &cells, sink.warnings())?,
+            other => other,
+        };
+        let row = match is_user {
+            Ok(true) => self.read(line, cells, sink.warnings()),
+            Ok(false) => return sink.pass_over(),
+            Err(why) => Err(bad_row(line, "", &[Violation::new("", why)])),
+        };
+        sink.row(line, row)
+    }
+
+    /// Whether the row is a user and no comment, or why that is unclear.
+    fn check_comment(&mut self, line: u64, cells: &[Cell], warnings: &mut Warnings) -> Result<bool, &'static str> {
+        let Some(first) = cells.first() else { return Ok(true) };
+        let text = first.text.trim_start();
+        if first.kind == CellKind::Quoted || !is_comment(text) || is_formula_error(text) {
+            self.is_past_marks |= first.text.as_str() >= "0";
+            return Ok(true);
+        }
+        if cells.iter().skip(1).all(Cell::is_blank) {
+            return Ok(false);
+        }
+        let fits = self.check_width(cells).is_ok();
+        // Release 0.1.0 exported such names without quotes.
+        if fits && self.is_export && !self.is_past_marks {
+            let why = "a name begins like a comment, and is taken as a name because the file is an export. \
+                If the row was commented out, delete this user";
+            warnings.add(line, why);
+            return Ok(true);
+        }
+        if fits && self.layout.name_position() != Some(0) {
+            return Err("begins like a comment: delete the row, or put its first value in quotes");
+        }
+        let why = "a row that begins with `#` or `//` is left out as a comment. If that is its name, put it in quotes";
+        warnings.add(line, why);
+        Ok(false)
+    }
+
+    /// Whether the row is a user and not the header of a file that was appended, or why that is unclear.
+    fn check_second_header(
+        &mut self,
+        line: u64,
+        cells: &[Cell],
+        warnings: &mut Warnings,
+    ) -> Result<Result<bool, &'static str>, AdminError> {
+        let names_password = |cell: &Cell| {
+            // Most cells end here, without an allocation.
+            let mut letters = cell.text.trim_start_matches([' ', '\u{feff}']).bytes();
+            let may_be_name = letters.next().is_some_and(|first| b"pPhHsSeErRkK".contains(&first))
+                && letters.all(|letter| !letter.is_ascii_digit());
+            may_be_name && Column::of(&simplified(&cell.text)).is_some_and(Column::is_password)
+        };
+        if !cells.iter().any(names_password) {
+            return Ok(Ok(true));
+        }
+        if simplified_names(cells) == self.names {
+            warnings.add(line, "the header is repeated, and left out there");
+            self.is_past_marks = false;
+            return Ok(Ok(false));
+        }
+        let other = layout_of(cells);
+        if !other.is_complete() {
+            return Ok(Ok(true));
+        }
+        let places = |layout: &Layout| (layout.name_position(), layout.position(Column::is_password));
+        let is_in_place = places(&other) == places(&self.layout) && self.check_width(cells).is_ok();
+        if is_in_place && other.columns.iter().flatten().count() == 2 {
+            // The user `user` with the password `password`.
+            let is_quoted = cells.iter().any(|cell| cell.kind == CellKind::Quoted);
+            let has_values = cells.iter().filter(|cell| !cell.is_blank()).count() > 2;
+            let why = "looks like a second header: delete the row, or put its values in quotes if it is a user";
+            return Ok(if is_quoted || has_values { Ok(true) } else { Err(why) });
+        }
+        *self = Self::new(line, cells, self.separator, warnings)?;
+        warnings.add(line, "another header begins here, and holds for the rows below it");
+        Ok(Ok(false))
+    }
+
+    /// A separator in a value without quotes shifts the cells, and a cut file loses some.
+    fn check_width(&self, cells: &[Cell]) -> Result<(), String> {
+        let columns = &self.layout.columns;
+        let ends_in_password = columns.last() == Some(&Some(Column::Password));
+        let fits = match cells.get(columns.len()..) {
+            Some(extra) => extra.is_empty() || (!ends_in_password && extra.iter().all(Cell::is_blank)),
+            None => columns.iter().skip(cells.len()).all(Option::is_none),
+        };
+        if fits || self.separator.is_none() {
+            return Ok(());
+        }
+        let hint = if cells.len() > columns.len() {
+            ": put values that contain the separator in quotes"
+        } else {
+            ""
+        };
+        Err(format!(
+            "has {} columns, the header has {}{hint}",
+            cells.len(),
+            columns.len()
+        ))
+    }
+
+    fn read(&self, line: u64, mut cells: Vec<Cell>, warnings: &mut Warnings) -> Result<FileRow, BadRow> {
+        self.check_width(&cells)
+            .map_err(|why| bad_row(line, "", &[Violation::new("", why)]))?;
+        let columns = &self.layout.columns;
+        cells.resize_with(cells.len().max(columns.len()), Cell::default);
+        let padded_cells = cells.iter().filter(|cell| cell.is_padded()).count();
+        let is_padded = self.separator.is_some() && (self.is_padded || padded_cells > 1);
+        let (mut row, mut faults) = (FileRow::default(), Vec::new());
+        for (at, mut cell) in cells.into_iter().enumerate() {
+            let Some(column) = columns.get(at).copied().flatten() else {
+                if !cell.is_blank() && self.names.get(at).is_none_or(String::is_empty) {
+                    warnings.add(line, "a value in a column without a name is left out");
+                }
+                continue;
+            };
+            if padded_cells > 0 && cell.is_padded() {
+                trim(line, column, &mut cell, is_padded, warnings);
+            }
+            match self.check_cell(line, column, &mut cell, warnings) {
+                Ok(()) => column.set(&mut row, Value::String(cell.text)),
+                Err(why) => faults.push(Violation::new(column.name(), why)),
+            }
+        }
+        // A row with a hash needs no password.
+        if row.password_hash.as_str().is_some_and(|hash| !hash.is_empty()) {
+            faults.retain(|fault| fault.field != "password");
+        }
+        unescape_name(line, &mut row, warnings);
+        if faults.is_empty() {
+            Ok(row)
+        } else {
+            Err(bad_row(line, row.user_id.as_str().unwrap_or_default(), &faults))
+        }
+    }
+
+    /// Checks what must arrive exactly as it was typed. Other columns have a syntax that shows damage.
+    fn check_cell(
+        &self,
+        line: u64,
+        column: Column,
+        cell: &mut Cell,
+        warnings: &mut Warnings,
+    ) -> Result<(), &'static str> {
+        if column == Column::PasswordHash && is_null(&cell.text) {
+            cell.text.clear();
+        }
+        let is_exact = matches!(column, Column::UserId | Column::Password | Column::Salt);
+        if !is_exact || (self.is_export && self.separator.is_some() && column == Column::UserId) {
+            return Ok(());
+        }
+        // The usual way to make Excel keep leading zeros.
+        if let Some(text) = cell.text.strip_prefix("=\"").and_then(|rest| rest.strip_suffix('"'))
+            && !text.contains('"')
+        {
+            cell.text = text.to_owned();
+        }
+        if is_formula_error(&cell.text) {
+            return Err(
+                "is the error of a formula: a spreadsheet has changed it. Format the column as text, and enter it again",
+            );
+        }
+        let is_missing = column != Column::Salt && is_null(&cell.text);
+        let warning = match cell.kind {
+            CellKind::Converted => {
+                return Err(
+                    "is a date, a truth value or a rounded number: a spreadsheet has changed it. \
+                    Format the column as text, and enter it again",
+                );
+            }
+            CellKind::Bare if is_missing => {
+                return Err("is what databases write for a missing value: enter one, or put this one in quotes");
+            }
+            CellKind::Quoted if is_missing => "a name or password is `NULL` in quotes, and is taken as this text",
+            CellKind::Quoted if column == Column::UserId && cell.text.trim().len() < cell.text.len() => {
+                "a name in quotes begins or ends with a space, which is kept"
+            }
+            CellKind::Number => {
+                "a name, password or salt is a number in the spreadsheet, which drops leading zeros. \
+                If it had any, format the column as text, and enter it again"
+            }
+            CellKind::Bare if self.separator == Some('\t') && cell.text.contains("\\\\") => {
+                "a name, password or salt has two backslashes, which are kept. \
+                Database clients write two for one: export with `mysql --raw`, or as CSV"
+            }
+            _ => return Ok(()),
+        };
+        warnings.add(line, warning);
+        Ok(())
+    }
+}
+
+/// Without the empty ones at the end.
+fn simplified_names(cells: &[Cell]) -> Vec<String> {
+    let mut names: Vec<_> = cells.iter().map(|cell| simplified(&cell.text)).collect();
+    names.truncate(
+        names
+            .iter()
+            .rposition(|name| !name.is_empty())
+            .map_or(0, |last| last + 1),
+    );
+    if let Some(first) = names.first_mut() {
+        *first = first.trim_start_matches('#').to_owned();
+    }
+    names
+}
+
+/// Whether a row is empty, a rule between rows, a code fence, or the count that a database client prints.
+fn is_decoration(cells: &[Cell]) -> bool {
+    let is_rule = |cell: &Cell| {
+        let text = cell.text.trim();
+        text.is_empty() || (text.len() >= 3 && text.bytes().all(|byte| b"-+=:".contains(&byte)))
+    };
+    let is_footer = |text: &str| {
+        let words = text.trim_start_matches('(').split_once(' ');
+        let is_count = words.is_some_and(|(count, rest)| count.parse::<u64>().is_ok() && rest.starts_with("row"));
+        is_count || text.starts_with("```") || text.starts_with("sep=") || text == "\u{1a}"
+    };
+    match cells {
+        [only] if is_footer(only.text.trim()) => true,
+        _ => cells.iter().all(is_rule),
+    }
+}
+
+/// Removes padding. Spaces around a password are part of it, unless the table has padding elsewhere too.
+fn trim(line: u64, column: Column, cell: &mut Cell, is_table_padded: bool, warnings: &mut Warnings) {
+    if column == Column::Password && !cell.is_blank() {
+        if !is_table_padded {
+            let why = "a password begins or ends with a space, which is kept. \
+                If it is no part of the password, remove it and repeat the import";
+            warnings.add(line, why);
+            return;
+        }
+        let why = "spaces around a password are removed, as around the other values. To keep them, put it in quotes";
+        warnings.add(line, why);
+    }
+    cell.text = cell.text.trim().to_owned();
+}
+
+/// Removes the apostrophe that an export puts before a name that looks like a formula.
+fn unescape_name(line: u64, row: &mut FileRow, warnings: &mut Warnings) {
+    let is_escaped = row.salt.as_str() == Some(ESCAPED_NAME);
+    if is_escaped {
+        row.salt = Value::Null;
+    }
+    match row.user_id.as_str().and_then(|name| name.strip_prefix('\'')) {
+        Some(name) if is_escaped => row.user_id = Value::from(name),
+        Some(name) if is_formula(name) => {
+            let why = "a name begins with an apostrophe, which is kept. \
+                If it only marks text for a spreadsheet, remove it and repeat the import";
+            warnings.add(line, why);
+        }
+        _ => {}
+    }
+}

@@ -1,0 +1,110 @@
+//! Workbooks: sheets, types of cells, and limits.
+
+use std::io::{Cursor, Write as _};
+
+use zip::ZipWriter;
+use zip::write::SimpleFileOptions;
+
+use super::{CSV, error_of, read};
+use crate::auth::Timestamp;
+
+const RELATIONS: &str = "http://schemas.openxmlformats.org/officeDocument/2006/relationships";
+/// Style 1 is a date, and style 2 a number with five digits.
+const STYLES: &str = r#"<styleSheet><numFmts><numFmt numFmtId="164" formatCode="00000"/></numFmts>
+    <cellXfs><xf numFmtId="0"/><xf numFmtId="14"/><xf numFmtId="164"/></cellXfs></styleSheet>"#;
+const USERS: &str = "user_id,password,is_superuser\nann,one,1\njürgen,grün,0";
+
+fn archive(parts: &[(String, String)]) -> Vec<u8> {
+    let mut archive = ZipWriter::new(Cursor::new(Vec::new()));
+    for (name, content) in parts {
+        archive.start_file(name, SimpleFileOptions::default()).unwrap();
+        archive.write_all(content.as_bytes()).unwrap();
+    }
+    archive.finish().unwrap().into_inner()
+}
+
+/// Each sheet is its state and its rows. A cell is text, a formula, a number, or `STYLE:NUMBER`.
+fn workbook(sheets: &[(&str, &str)]) -> Vec<u8> {
+    let cell = |text: &str| match text.split_once(':').unwrap_or(("0", text)) {
+        (style, number) if number.parse::<f64>().is_ok() => format!(r#"<c s="{style}"><v>{number}</v></c>"#),
+        _ if text.starts_with('=') => format!("<c><f>{}</f><v></v></c>", &text[1..]),
+        _ => format!(r#"<c t="inlineStr"><is><t>{text}</t></is></c>"#),
+    };
+    let relation = |id: usize, kind: &str, target: &str| {
+        format!(r#"<Relationship Id="r{id}" Type="{RELATIONS}/{kind}" Target="{target}"/>"#)
+    };
+    let (mut parts, mut listed, mut relations) = (Vec::new(), String::new(), String::new());
+    for (id, (state, rows)) in (1..).zip(sheets) {
+        let row = |row: &str| format!("<row>{}</row>", row.split(',').map(cell).collect::<Vec<_>>().concat());
+        let rows = rows.lines().map(row).collect::<Vec<_>>().concat();
+        let path = format!("worksheets/sheet{id}.xml");
+        parts.push((
+            format!("xl/{path}"),
+            format!("<worksheet><sheetData>{rows}</sheetData></worksheet>"),
+        ));
+        listed += &format!(r#"<sheet name="S{id}" sheetId="{id}" state="{state}" r:id="r{id}"/>"#);
+        relations += &relation(id, "worksheet", &path);
+    }
+    let root = relation(1, "officeDocument", "xl/workbook.xml");
+    let others = [
+        ("_rels/.rels", format!("<Relationships>{root}</Relationships>")),
+        (
+            "xl/_rels/workbook.xml.rels",
+            format!("<Relationships>{relations}</Relationships>"),
+        ),
+        (
+            "xl/workbook.xml",
+            format!(r#"<workbook xmlns:r="{RELATIONS}"><sheets>{listed}</sheets></workbook>"#),
+        ),
+        ("xl/styles.xml", STYLES.to_owned()),
+    ];
+    parts.extend(others.map(|(name, content)| (name.to_owned(), content)));
+    archive(&parts)
+}
+
+#[test]
+fn the_one_visible_sheet_with_a_header_is_read() {
+    let shifted = format!("Plant 2\n\n,{}", USERS.replace('\n', "\n,"));
+    read(CSV, None, workbook(&[("visible", &shifted)])).assert_clean("", "a title");
+    let sheets = [
+        ("visible", "Read me"),
+        ("hidden", "user,pass\nold,x"),
+        ("visible", USERS),
+    ];
+    read(CSV, None, workbook(&sheets)).assert_clean("left out: `S1`, `S2`", "three sheets");
+    assert!(error_of(CSV, workbook(&[("visible", USERS); 2])).contains("several sheets (`S1`, `S2`)"));
+}
+
+#[test]
+fn numbers_and_dates_are_read_as_they_are_shown_or_refused() {
+    let cells = "user_id,password,expires_at\n2:42,x,1:47931.5\n861234567890123,x\n8612345678901234567,x\nann,1:47931";
+    let rows = read(CSV, None, workbook(&[("visible", cells)]));
+    assert_eq!(rows.passwords(), [("00042", "x"), ("861234567890123", "x")]);
+    assert_eq!(rows.users[0].record.expires_at, Some(Timestamp(1_932_120_000_000)));
+    assert!(rows.warns("line 3: a name, password or salt is a number"));
+    assert!(matches!(rows.bad()[..], [(4, "user_id", _), (5, "password", _)]));
+}
+
+#[test]
+fn other_workbooks_are_named_and_large_ones_refused() {
+    let of = |name: &str, bytes| archive(&[(name.to_owned(), " ".repeat(bytes))]);
+    let whole = workbook(&[("visible", USERS)]);
+    for (file, message) in [
+        (of("content.xml", 1), ".ods"),
+        (
+            workbook(&[("visible", "user,pass,disabled\nann,x,=A1")]),
+            "without its result in row 2",
+        ),
+        (of("users.csv", 1), "ZIP archive"),
+        (b"\xd0\xcf\x11\xe0".to_vec(), ".xls"),
+        (whole[..whole.len() / 2].to_vec(), "damaged"),
+        (of("xl/workbook.xml", (8 << 20) + 1), "limit of 8 MiB"),
+        (
+            workbook(&[("visible", &format!("{}x", ",".repeat(1024)))]),
+            "1024 columns",
+        ),
+    ] {
+        let error = error_of(CSV, file);
+        assert!(error.contains(message), "{error}");
+    }
+}

@@ -1,0 +1,132 @@
+//! Follows an uploaded file through its import, and through those that repeat it with other choices.
+
+use std::fs::File;
+use std::io::Cursor;
+
+use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, timeout_at};
+
+use super::jobs::in_words;
+use super::kept::{KEPT_FOR, KeptFile, RepeatRequest};
+use super::options::{ImportFile, ImportOptions};
+use super::run::{ImportMessages, ImportPermit};
+use crate::admin::error::AdminError;
+use crate::admin::handle::{Admin, WriteOptions};
+use crate::cluster::ImportReport;
+
+/// The file of an import in the dashboard.
+pub(super) enum JobFile {
+    /// It has no name, and is deleted when it is closed.
+    Uploaded(File),
+    Kept(KeptFile),
+}
+
+/// An uploaded file, through its first import and those that repeat it.
+pub(super) struct UploadTask {
+    pub(super) admin: Admin,
+    pub(super) author: WriteOptions,
+    pub(super) session: String,
+    pub(super) options: ImportOptions,
+    /// Of the current import, before its first row.
+    pub(super) report: ImportReport,
+}
+
+impl UploadTask {
+    pub(super) async fn start(
+        &mut self,
+        permit: ImportPermit,
+        id: String,
+        file: ImportFile,
+    ) -> Result<ImportMessages, AdminError> {
+        self.options.has_preview = true;
+        let (author, options) = (self.author.clone(), self.options.clone());
+        let messages = self.admin.import_as(permit, author, options, file).await?;
+        (self.report.id, self.report.dry_run) = (id, self.options.dry_run);
+        self.report.choices = Some(self.options.choices());
+        self.admin.imports.add(self.report.clone());
+        // The next request can go to another node.
+        self.admin.cluster.publish_report().await;
+        Ok(messages)
+    }
+
+    pub(super) async fn run(mut self, mut messages: ImportMessages, mut file: JobFile) {
+        while let Some((kept, requests)) = self.follow(messages, file).await {
+            let Some(next) = self.wait_for_repetition(&kept, requests).await else {
+                return;
+            };
+            (messages, file) = (next, JobFile::Kept(kept));
+        }
+    }
+
+    /// Records the progress. Keeps the file if nothing was stored, and other choices or a real import can change that.
+    async fn follow(
+        &self,
+        mut messages: ImportMessages,
+        file: JobFile,
+    ) -> Option<(KeptFile, mpsc::Receiver<RepeatRequest>)> {
+        let (jobs, id) = (&self.admin.imports, &self.report.id);
+        let (mut has_stored, mut has_bare_hashes) = (false, false);
+        let last = loop {
+            let crashed = || Err(AdminError::Internal("the import has ended unexpectedly".into()));
+            let progress = match messages.recv().await.unwrap_or_else(crashed) {
+                Ok(progress) => progress,
+                error => break error,
+            };
+            has_stored = !self.options.dry_run && progress.total > progress.failed + progress.withheld;
+            has_bare_hashes = progress
+                .preview
+                .as_ref()
+                .is_some_and(|preview| preview.bare_hash_length > 0);
+            if progress.done {
+                break Ok(progress);
+            }
+            if !jobs.update(id, Ok(progress)) {
+                return None;
+            }
+        };
+        let can_change = last.as_ref().map_or(has_bare_hashes, |progress| progress.total > 0);
+        let kept = match file {
+            _ if has_stored || !can_change => None,
+            JobFile::Kept(kept) => Some(kept),
+            JobFile::Uploaded(file) => {
+                let loaded = spawn_blocking(move || KeptFile::load(&file)).await;
+                loaded.ok().and_then(Result::ok).flatten()
+            }
+        };
+        // Before the import is shown as ended, so that its page has the form.
+        let waiting = kept.map(|kept| {
+            let requests = jobs.waiting().add(id, &self.session, kept.as_ref().len() as u64);
+            (kept, requests)
+        });
+        jobs.update(id, last);
+        waiting
+    }
+
+    async fn wait_for_repetition(
+        &mut self,
+        kept: &KeptFile,
+        mut requests: mpsc::Receiver<RepeatRequest>,
+    ) -> Option<ImportMessages> {
+        let deadline = Instant::now() + KEPT_FOR;
+        loop {
+            let (request, reply) = timeout_at(deadline, requests.recv()).await.ok()??;
+            self.options = ImportOptions {
+                owner: self.options.owner.clone(),
+                format: self.options.format,
+                ..ImportOptions::from(request.choices.unwrap_or_default())
+            };
+            let started = match self.admin.reserve_import() {
+                Ok(permit) => {
+                    self.start(permit, request.new_id, Box::new(Cursor::new(kept.clone())))
+                        .await
+                }
+                Err(error) => Err(error),
+            };
+            let _ = reply.send(started.as_ref().map(drop).map_err(in_words));
+            if let Ok(messages) = started {
+                return Some(messages);
+            }
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! Reads the value of each type of column, from the text of a cell or from JSON.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use super::suspects::is_null;
+use crate::auth::{AclRule, Timestamp};
+use crate::backends::read_rules;
+use crate::text::{TimeError, lines, parse_time, parse_yes_no};
+
+/// What people and databases write for a user who does not expire.
+const NEVER: [&str; 5] = ["never", "none", "infinity", "0000-00-00", "0000-00-00 00:00:00"];
+
+/// Whether a cell has no value. Not for names and passwords, which can be any text.
+pub(super) fn is_missing(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::String(text) => text.is_empty() || is_null(text),
+        _ => false,
+    }
+}
+
+/// Empty text and `null` mean that there is no value.
+pub(super) fn text(value: Value) -> Result<Option<String>, &'static str> {
+    match value {
+        Value::Null => Ok(None),
+        Value::String(text) => Ok(Some(text).filter(|text| !text.is_empty())),
+        Value::Number(number) if !number.is_f64() => Ok(Some(number.to_string())),
+        _ => Err("must be text"),
+    }
+}
+
+/// A scalar as text, for the columns that JSON files have as numbers or as text.
+fn scalar(value: &Value) -> Option<Cow<'_, str>> {
+    match value {
+        _ if is_missing(value) => Some("".into()),
+        Value::Bool(flag) => Some(if *flag { "true" } else { "false" }.into()),
+        Value::Number(number) => Some(number.to_string().into()),
+        Value::String(text) => Some(text.trim().into()),
+        // The extended JSON of `mongoexport`.
+        Value::Object(members) if members.len() == 1 => {
+            let is_wrapper = |name: &str| name == "$date" || name.starts_with("$number");
+            scalar(members.iter().find(|(name, _)| is_wrapper(name))?.1)
+        }
+        _ => None,
+    }
+}
+
+pub(super) fn flag(value: &Value) -> Result<bool, &'static str> {
+    let flag = scalar(value).and_then(|text| {
+        if text.is_empty() {
+            Some(false)
+        } else {
+            parse_yes_no(&text)
+        }
+    });
+    flag.ok_or("must be true or false, yes or no, 1 or 0")
+}
+
+/// An empty cell is refused: it can mean "no" as well as "as usual".
+pub(super) fn enabled(value: &Value) -> Result<bool, &'static str> {
+    if scalar(value).is_some_and(|text| text.is_empty()) {
+        return Err("is empty, which can mean yes or no: write one of them");
+    }
+    flag(value)
+}
+
+pub(super) fn number(value: &Value) -> Result<Option<u32>, &'static str> {
+    match scalar(value) {
+        Some(text) if text.is_empty() => Ok(None),
+        text => text
+            .and_then(|text| text.strip_suffix(".0").unwrap_or(&text).parse().ok())
+            .map(Some)
+            .ok_or("must be a whole number or empty"),
+    }
+}
+
+pub(super) fn time(value: &Value) -> Result<Option<Timestamp>, TimeError> {
+    let text = scalar(value).ok_or(TimeError::Unknown)?;
+    if text.is_empty() || NEVER.iter().any(|never| never.eq_ignore_ascii_case(&text)) {
+        return Ok(None);
+    }
+    // Windows PowerShell writes `/Date(MILLISECONDS)/`.
+    let millis = text.strip_prefix("/Date(").and_then(|rest| rest.strip_suffix(")/"));
+    let time = parse_time(millis.unwrap_or(&text))?;
+    let millis = u64::try_from(time.as_millisecond()).map_err(|_| TimeError::Range)?;
+    Ok(Some(Timestamp(millis)))
+}
+
+/// An object in JSON, its text in a table.
+pub(super) fn attributes(value: Value) -> Result<BTreeMap<String, String>, &'static str> {
+    let read = match value {
+        _ if scalar(&value).is_some_and(|text| text.is_empty()) => return Ok(BTreeMap::new()),
+        Value::String(text) => serde_json::from_str(&text),
+        other => serde_json::from_value(other),
+    };
+    read.map_err(|_| "must be a JSON object whose values are text")
+}
+
+/// EMQX's list of rules in JSON. In a table its text, or a rule on each line.
+pub(super) fn rules(value: Value) -> Result<Vec<AclRule>, &'static str> {
+    let expected = "must be a JSON list of rules, or rules such as `allow publish a/#`, one on each line";
+    let json = match value {
+        _ if scalar(&value).is_some_and(|text| text.is_empty()) => return Ok(Vec::new()),
+        Value::String(text) if !text.trim_start().starts_with(['[', '{']) => {
+            let rules = lines(&text).filter(|line| !line.trim().is_empty());
+            return rules.map(|rule| rule.parse().map_err(|_| expected)).collect();
+        }
+        Value::String(text) => serde_json::from_str(&text).map_err(|_| expected)?,
+        other => other,
+    };
+    let Value::Object(members) = &json else {
+        return read_rules(&json);
+    };
+    // An object of topics by action denies all others, so nothing else may be taken for one.
+    if members.contains_key("permission") {
+        read_rules(&Value::Array(vec![json]))
+    } else if members
+        .keys()
+        .all(|name| ["pub", "sub", "all"].contains(&name.as_str()))
+    {
+        read_rules(&json)
+    } else {
+        Err("must be a list of rules, one rule with its `permission`, or an object with only `pub`, `sub` and `all`")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::{Timestamp, attributes, enabled, flag, number, rules, time};
+
+    #[test]
+    fn a_flag_is_a_clear_word_and_only_enabled_must_have_one() {
+        for value in [json!("true"), json!("Yes"), json!("t"), json!(1), json!(true)] {
+            assert_eq!((flag(&value), enabled(&value)), (Ok(true), Ok(true)));
+        }
+        for value in [json!(""), json!(null), json!("NULL"), json!("\\N")] {
+            assert_eq!((flag(&value), enabled(&value).ok()), (Ok(false), None));
+        }
+        for value in [json!("x"), json!("2"), json!([])] {
+            assert!(flag(&value).is_err(), "{value}");
+        }
+    }
+
+    #[test]
+    fn a_number_is_whole_or_missing() {
+        for value in [json!("4096"), json!(4096.0), json!({"$numberInt": "4096"})] {
+            assert_eq!(number(&value), Ok(Some(4096)));
+        }
+        assert_eq!((number(&json!("")), number(&json!(null))), (Ok(None), Ok(None)));
+        for value in [json!("-1"), json!("4e3"), json!("4294967296"), json!(true), json!(1.5)] {
+            assert!(number(&value).is_err(), "{value}");
+        }
+    }
+
+    #[test]
+    fn a_time_is_read_as_programs_write_it() {
+        for value in [
+            json!("2023-11-15T00:13:20.123+02:00"),
+            json!(1_700_000_000_123_u64),
+            json!("1700000000.123"),
+            json!({"$date": "2023-11-14T22:13:20.123Z"}),
+            json!({"$date": {"$numberLong": "1700000000123"}}),
+            json!("/Date(1700000000123)/"),
+        ] {
+            assert_eq!(time(&value), Ok(Some(Timestamp(1_700_000_000_123))), "{value}");
+        }
+        for value in [json!(""), json!(null), json!("NULL"), json!("Never"), json!("infinity")] {
+            assert_eq!(time(&value), Ok(None));
+        }
+        for value in [json!("soon"), json!(0), json!("3/4/2031"), json!(true), json!(u64::MAX)] {
+            assert!(time(&value).is_err(), "{value}");
+        }
+    }
+
+    #[test]
+    fn attributes_are_an_object_of_text_and_are_never_quoted() {
+        let read = attributes(json!(r#"{"tenant": "a, b", "role": ""}"#)).unwrap();
+        assert_eq!((read.len(), read["tenant"].as_str()), (2, "a, b"));
+        assert_eq!(attributes(json!({"tenant": "a"})).unwrap()["tenant"], "a");
+        assert!(attributes(json!("")).unwrap().is_empty());
+        for value in [json!("{"), json!("[]"), json!({"n": 1}), json!("hunter2")] {
+            assert!(!attributes(value).unwrap_err().contains("hunter2"));
+        }
+    }
+
+    #[test]
+    fn a_single_rule_is_not_taken_for_topics_by_action() {
+        let rule = json!({"permission": "allow", "action": "publish", "topic": "a/#"});
+        let expected = rules(json!([rule])).unwrap();
+        assert_eq!(expected.len(), 1);
+        for value in [json!(rule.to_string()), rule, json!("allow publish a/#\n")] {
+            assert_eq!(rules(value).unwrap(), expected);
+        }
+        assert_eq!(rules(json!({"pub": ["a/#"]})).unwrap().len(), 3);
+        assert!(rules(json!({"publish": ["a/#"]})).is_err());
+    }
+}

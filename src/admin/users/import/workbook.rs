@@ -1,0 +1,243 @@
+//! Reads the users of an xlsx workbook, and names the workbooks that cannot be read.
+
+use std::io::{self, Cursor, ErrorKind, Read};
+
+use calamine::{DataRef, Reader as _, SheetType, SheetVisible, Style, Xlsx};
+use zip::ZipArchive;
+
+use super::columns::shown;
+use super::lines::{check_row_size, read_error};
+use super::sink::{RowSink, bad_file};
+use super::table::{Cell, CellKind, HEADER_ROWS, NO_HEADER, Table, check_title, incomplete_header, layout_of};
+use crate::admin::error::AdminError;
+use crate::text::{byte_size, read_limited};
+
+/// A workbook is held in memory, because its index is at its end.
+const MAX_BYTES: usize = 32 << 20;
+const MAX_UNPACKED_BYTES: usize = 256 << 20;
+/// Parts that are held in memory when they are unpacked, by the ends of their names. Sheets are streamed.
+const MAX_PART_BYTES: [(&str, usize); 4] = [
+    ("sharedstrings.xml", 64 << 20),
+    ("styles.xml", 8 << 20),
+    ("workbook.xml", 8 << 20),
+    (".rels", 8 << 20),
+];
+const MAX_SHEETS: usize = 256;
+/// As in Excel.
+const MAX_ROWS: u64 = 1 << 20;
+const MAX_COLUMNS: usize = 1024;
+/// A spreadsheet keeps 15 digits of a number.
+const FIRST_ROUNDED: f64 = 1e15;
+
+const ZIP: &[u8] = b"PK\x03\x04";
+/// The container of `.xls`, and of every workbook with a password.
+const COMPOUND_FILE: &[u8] = b"\xd0\xcf\x11\xe0";
+const SAVE_AS: &str = "save it as xlsx or CSV";
+
+type Workbook<'a> = Xlsx<Cursor<&'a [u8]>>;
+/// Takes a row with its number, and returns whether to read on.
+type SheetSink<'a> = dyn FnMut(u64, Vec<Cell>) -> Result<bool, AdminError> + 'a;
+
+pub(super) fn is_workbook(signature: &[u8]) -> bool {
+    signature.starts_with(ZIP) || signature.starts_with(COMPOUND_FILE)
+}
+
+/// Reads the one visible sheet that has users. Blocking.
+pub(super) fn read_workbook(file: impl Read, sink: &mut dyn RowSink) -> Result<(), AdminError> {
+    let bytes = read_limited(file, MAX_BYTES).map_err(|error| match error.kind() {
+        ErrorKind::FileTooLarge => too_large(&byte_size(MAX_BYTES)),
+        _ => read_error(error),
+    })?;
+    check_archive(&bytes)?;
+    let mut workbook: Workbook<'_> = Xlsx::new(Cursor::new(bytes.as_slice())).map_err(damaged)?;
+    let (sheet, header_line) = find_sheet(&mut workbook, sink)?;
+    sink.set_format(format!("xlsx, sheet {}", shown(&sheet)));
+    for area in workbook.merge_cells_by_sheet_name(&sheet).map_err(damaged)? {
+        let line = u64::from(area.start.0) + 1;
+        if line > header_line && area.end.0 > area.start.0 {
+            let why = "cells of several rows are merged, and only the first row has the value. Unmerge and fill them";
+            sink.warnings().add(line, why);
+        }
+    }
+    check_formulas(&mut workbook, &sheet, header_line)?;
+    let mut table: Option<Table> = None;
+    read_sheet(&mut workbook, &sheet, &mut |line, cells| {
+        match &mut table {
+            Some(table) => table.push(line, cells, sink)?,
+            None if line < header_line => check_title(line, &cells, sink.warnings()),
+            None => table = Some(Table::new(line, &cells, None, sink.warnings())?),
+        }
+        Ok(true)
+    })
+}
+
+fn too_large(limit: &str) -> AdminError {
+    bad_file(format!("is a workbook beyond the limit of {limit}: save it as CSV"))
+}
+
+/// The errors of the parsers can quote cells.
+fn damaged<E>(_: E) -> AdminError {
+    bad_file(format!("is a damaged or incomplete workbook: open it, and {SAVE_AS}"))
+}
+
+/// Refuses what is no xlsx file, or too large when it is unpacked. An archive can state any size, so each part is unpacked.
+fn check_archive(bytes: &[u8]) -> Result<(), AdminError> {
+    if bytes.starts_with(COMPOUND_FILE) {
+        let why = format!("is an old Excel workbook (.xls), or one with a password: {SAVE_AS}, without a password");
+        return Err(bad_file(why));
+    }
+    let mut archive = ZipArchive::new(Cursor::new(bytes)).map_err(damaged)?;
+    let names = archive.file_names_raw();
+    let names: Vec<_> = names.map(|name| String::from_utf8_lossy(name).to_lowercase()).collect();
+    let has = |end: &str| names.iter().any(|name| name.ends_with(end));
+    if !has("workbook.xml") {
+        return Err(bad_file(if has("content.xml") {
+            format!("is an OpenDocument file (.ods): {SAVE_AS}")
+        } else if has("workbook.bin") {
+            format!("is a binary Excel workbook (.xlsb): {SAVE_AS}")
+        } else if has(".iwa") {
+            format!("is a document of Numbers: {SAVE_AS}")
+        } else {
+            "is a ZIP archive and no workbook: unpack it, and import the file of users".to_owned()
+        }));
+    }
+    let mut rest = MAX_UNPACKED_BYTES;
+    for (index, name) in names.iter().enumerate() {
+        let own = MAX_PART_BYTES.iter().find(|(end, _)| name.ends_with(end));
+        let own = own.filter(|(_, limit)| *limit < rest);
+        let limit = own.map_or(rest, |(_, limit)| *limit);
+        let part = archive.by_index(index).map_err(damaged)?;
+        let size = io::copy(&mut part.take(limit as u64 + 1), &mut io::sink()).map_err(damaged)?;
+        if size > limit as u64 {
+            return Err(too_large(&match own {
+                Some((end, limit)) => format!("{} for its unpacked `{end}`", byte_size(*limit)),
+                None => format!("{} when it is unpacked", byte_size(MAX_UNPACKED_BYTES)),
+            }));
+        }
+        rest -= size as usize;
+    }
+    Ok(())
+}
+
+/// The name of the sheet with users, and the row of its header.
+fn find_sheet(workbook: &mut Workbook<'_>, sink: &mut dyn RowSink) -> Result<(String, u64), AdminError> {
+    let sheets = workbook.sheets_metadata().to_vec();
+    if sheets.len() > MAX_SHEETS {
+        return Err(too_large(&format!("{MAX_SHEETS} sheets")));
+    }
+    let (mut found, mut incomplete, mut others) = (Vec::new(), None, Vec::new());
+    for sheet in sheets.into_iter().filter(|sheet| sheet.typ == SheetType::WorkSheet) {
+        let (mut header_line, mut rows) = (None, 0);
+        read_sheet(workbook, &sheet.name, &mut |line, cells| {
+            rows += 1;
+            if layout_of(&cells).is_complete() {
+                header_line = Some(line);
+            } else if incomplete.is_none() && cells.len() > 1 {
+                incomplete = incomplete_header(line, &cells);
+            }
+            Ok(header_line.is_none() && rows < HEADER_ROWS)
+        })?;
+        match header_line {
+            Some(line) if sheet.visible == SheetVisible::Visible => found.push((sheet.name, line)),
+            _ if rows > 0 => others.push(shown(&sheet.name)),
+            _ => {}
+        }
+    }
+    if found.len() > 1 {
+        let names: Vec<_> = found.iter().take(8).map(|(name, _)| shown(name)).collect();
+        let names = names.join(", ");
+        let why = format!("has users on several sheets ({names}): hide all but one, and import one after another");
+        return Err(bad_file(why));
+    }
+    if !others.is_empty() {
+        let why = format!(
+            "sheets that are hidden or have no header are left out: {}",
+            others.join(", ")
+        );
+        sink.warnings().note(&why);
+    }
+    found
+        .pop()
+        .ok_or_else(|| incomplete.unwrap_or_else(|| bad_file(NO_HEADER)))
+}
+
+/// Libraries save formulas without their results. An empty cell in their place could enable a user.
+fn check_formulas(workbook: &mut Workbook<'_>, name: &str, header_line: u64) -> Result<(), AdminError> {
+    let mut reader = workbook.worksheet_cells_reader(name).map_err(damaged)?;
+    while let Some(cell) = reader.next_cell_with_formula_metadata().map_err(damaged)? {
+        let line = u64::from(cell.pos.0) + 1;
+        if line > header_line && cell.formula.is_some() && cell.value == DataRef::Empty {
+            let why =
+                format!("has a formula without its result in row {line}: open it in a spreadsheet, and {SAVE_AS}");
+            return Err(bad_file(why));
+        }
+    }
+    Ok(())
+}
+
+/// Passes on the rows that have a value. The range that a sheet states for itself plays no part.
+fn read_sheet(workbook: &mut Workbook<'_>, name: &str, sink: &mut SheetSink<'_>) -> Result<(), AdminError> {
+    let mut reader = workbook.worksheet_cells_reader(name).map_err(damaged)?;
+    let (mut row, mut row_line, mut row_bytes) = (Vec::new(), 0, 0);
+    while let Some((found, style)) = reader.next_cell_with_style_id().map_err(damaged)? {
+        let Some(cell) = to_cell(found.get_value(), reader.styles().get(style)) else {
+            continue;
+        };
+        let (line, column) = found.get_position();
+        let (line, column) = (u64::from(line) + 1, column as usize);
+        if line > MAX_ROWS || column >= MAX_COLUMNS {
+            return Err(too_large(&format!("{MAX_ROWS} rows and {MAX_COLUMNS} columns")));
+        }
+        if line < row_line || (line == row_line && column < row.len()) {
+            return Err(damaged(()));
+        }
+        if line > row_line {
+            if !row.is_empty() && !sink(row_line, std::mem::take(&mut row))? {
+                return Ok(());
+            }
+            (row_line, row_bytes) = (line, 0);
+        }
+        row_bytes += cell.text.len();
+        check_row_size(line, row_bytes)?;
+        row.resize_with(column, Cell::default);
+        row.push(cell);
+    }
+    if !row.is_empty() {
+        sink(row_line, row)?;
+    }
+    Ok(())
+}
+
+/// `None` for an empty cell.
+fn to_cell(value: &DataRef<'_>, style: Option<&Style>) -> Option<Cell> {
+    let (text, kind) = match value {
+        DataRef::Empty => return None,
+        DataRef::String(text) => (text.clone(), CellKind::Bare),
+        DataRef::SharedString(text) => ((*text).to_owned(), CellKind::Bare),
+        DataRef::Int(number) => (number.to_string(), CellKind::Number),
+        DataRef::Float(number) => number_text(*number, style),
+        DataRef::Bool(flag) => (flag.to_string(), CellKind::Converted),
+        DataRef::DateTime(time) => {
+            let (year, month, day, hour, minute, second, milli) = time.to_ymd_hms_milli();
+            let text = format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{milli:03}Z");
+            (text, CellKind::Converted)
+        }
+        DataRef::DateTimeIso(text) | DataRef::DurationIso(text) => (text.clone(), CellKind::Converted),
+        DataRef::Error(_) => ("#VALUE!".to_owned(), CellKind::Bare),
+    };
+    (!text.is_empty()).then_some(Cell { text, kind })
+}
+
+/// With the leading zeros that a format such as `00000` shows.
+fn number_text(number: f64, style: Option<&Style>) -> (String, CellKind) {
+    let format = style.and_then(|style| style.number_format.as_ref());
+    let format = format.map_or("", |format| format.format_code.as_str());
+    let width = format.len();
+    if number.abs() >= FIRST_ROUNDED {
+        (number.to_string(), CellKind::Converted)
+    } else if (2..=64).contains(&width) && format.bytes().all(|byte| byte == b'0') && number.fract() == 0.0 {
+        (format!("{number:0width$}"), CellKind::Bare)
+    } else {
+        (number.to_string(), CellKind::Number)
+    }
+}

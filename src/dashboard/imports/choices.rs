@@ -1,0 +1,172 @@
+//! The choices of an import: their form fields, and the options that they mean.
+
+use maud::{Markup, html};
+use serde_json::{Value, json};
+
+use crate::admin::{ImportOptions, ImportPreview, OnConflict, PasswordType};
+use crate::auth::AuthenticatorKey;
+use crate::dashboard::form::FormData;
+use crate::dashboard::ui::{Field, FormErrors, checkbox, folded, radio_buttons, select, text};
+
+const ALGORITHMS: [(&str, &str); 7] = [
+    ("", "As in the settings of the database"),
+    ("sha256", "SHA-256"),
+    ("sha512", "SHA-512"),
+    ("sha", "SHA-1"),
+    ("md5", "MD5"),
+    ("pbkdf2", "PBKDF2"),
+    ("plain", "Not hashed"),
+];
+const SALT_POSITIONS: [(&str, &str); 3] = [
+    ("prefix", "Before the password"),
+    ("suffix", "After the password"),
+    ("disable", "No salt"),
+];
+const HASH_FUNCTIONS: [(&str, &str); 5] = [
+    ("sha256", "SHA-256"),
+    ("sha512", "SHA-512"),
+    ("sha384", "SHA-384"),
+    ("sha224", "SHA-224"),
+    ("sha", "SHA-1"),
+];
+/// The fields of the API, and their controls.
+pub(super) const CONTROLS: [(&str, &str); 5] = [
+    ("algorithm.iterations", "iterations"),
+    ("algorithm.dk_length", "key_length"),
+    ("algorithm.mac_fun", "hash_function"),
+    ("algorithm.salt_position", "salt_position"),
+    ("algorithm", "algorithm"),
+];
+
+pub(super) fn read(owner: &AuthenticatorKey, input: &FormData) -> ImportOptions {
+    // What is no number stays text, so that it gets the error of its field.
+    let number = |name| match input.text(name).trim() {
+        "" => Value::Null,
+        digits => digits.parse::<u64>().map_or_else(|_| digits.into(), Value::from),
+    };
+    let choice = |name| Some(input.text(name)).filter(|value| !value.is_empty());
+    let mut algorithm = match input.text("algorithm") {
+        "" => Value::Null,
+        "pbkdf2" => json!({
+            "name": "pbkdf2", "mac_fun": choice("hash_function"),
+            "iterations": number("iterations"), "dk_length": number("key_length"),
+        }),
+        name => json!({"name": name, "salt_position": choice("salt_position")}),
+    };
+    if let Some(parameters) = algorithm.as_object_mut() {
+        parameters.retain(|_, value| !value.is_null());
+    }
+    ImportOptions {
+        owner: owner.clone(),
+        password_type: match input.text("passwords") {
+            "plain" => Some(PasswordType::Plain),
+            "hash" => Some(PasswordType::Hash),
+            _ => None,
+        },
+        on_conflict: match input.text("on_conflict") {
+            "skip" => OnConflict::Skip,
+            _ => OnConflict::Replace,
+        },
+        all_or_nothing: input.has("all_or_nothing"),
+        dry_run: input.has("check_only"),
+        algorithm: if algorithm.is_null() {
+            String::new()
+        } else {
+            algorithm.to_string()
+        },
+        ..ImportOptions::default()
+    }
+}
+
+/// The algorithm that the form proposes for hashes that name none: the one that has read them, or else one of their length.
+pub(super) fn proposed_algorithm(preview: &ImportPreview) -> String {
+    let used: Value = serde_json::from_str(&preview.algorithm).unwrap_or_default();
+    let name = used.get("name").and_then(Value::as_str).unwrap_or_default();
+    if preview.rows.iter().any(|row| row.hash.starts_with(name)) && label(&ALGORITHMS, name).is_some() {
+        return preview.algorithm.clone();
+    }
+    let name = match preview.bare_hash_length {
+        32 => "md5",
+        40 => "sha",
+        128 => "sha512",
+        _ => "sha256",
+    };
+    json!({"name": name, "salt_position": if preview.has_salt { "prefix" } else { "disable" }}).to_string()
+}
+
+fn label<'a>(choices: &[(&str, &'a str)], value: &str) -> Option<&'a str> {
+    let found = choices.iter().find(|(other, _)| *other == value);
+    found.map(|(_, label)| *label)
+}
+
+/// A parameter of an algorithm in JSON, as text.
+fn parameter(algorithm: &str, name: &str) -> String {
+    let algorithm: Value = serde_json::from_str(algorithm).unwrap_or_default();
+    match algorithm.get(name) {
+        Some(Value::String(text)) => text.clone(),
+        other => other.map(Value::to_string).unwrap_or_default(),
+    }
+}
+
+/// Such as "SHA-256, salt before the password". `None` if the algorithm reads no hashes that do not name it.
+pub(super) fn describe(algorithm: &str) -> Option<String> {
+    let get = |name| parameter(algorithm, name);
+    let name = label(&ALGORITHMS, &get("name"))?;
+    Some(match (get("name").as_str(), get("salt_position").as_str()) {
+        ("pbkdf2", _) => format!(
+            "{name} with {}, {} iterations",
+            label(&HASH_FUNCTIONS, &get("mac_fun"))?,
+            get("iterations")
+        ),
+        ("plain", _) => "plain text".to_owned(),
+        (_, "disable") => format!("{name} without salt"),
+        (_, position) => format!("{name}, salt {}", label(&SALT_POSITIONS, position)?.to_lowercase()),
+    })
+}
+
+pub(super) fn algorithm_fields(algorithm: &str, errors: &FormErrors) -> Markup {
+    let [name, position, function, iterations, length] =
+        ["name", "salt_position", "mac_fun", "iterations", "dk_length"].map(|name| parameter(algorithm, name));
+    let field = |name, label, value| Field::new(name, label).value(value).errors(errors);
+    let position_help = "With the wrong position, the import succeeds and logins fail.";
+    html! {
+        (select(field("algorithm", "Algorithm", &name).help("As set in the program that made the hashes."), &ALGORITHMS))
+        (select(field("salt_position", "Salt position", &position).help(position_help), &SALT_POSITIONS))
+        (folded("PBKDF2", "hash function, iterations, key length", name == "pbkdf2", &html! {
+            (select(field("hash_function", "Hash function", &function), &HASH_FUNCTIONS))
+            (text(field("iterations", "Iterations", &iterations)))
+            (text(field("key_length", "Key length", &length).help("In bytes. Empty: as long as the hash function's result.")))
+        }))
+    }
+}
+
+pub(super) fn password_field(options: &ImportOptions) -> Markup {
+    let value = match options.password_type {
+        None => "",
+        Some(PasswordType::Plain) => "plain",
+        Some(PasswordType::Hash) => "hash",
+    };
+    let choices = [
+        ("", "What its header says"),
+        ("plain", "Passwords"),
+        ("hash", "Hashed passwords"),
+    ];
+    radio_buttons(Field::new("passwords", "The file contains").value(value), &choices)
+}
+
+pub(super) fn conflict_fields(options: &ImportOptions, has_bad_rows: bool) -> Markup {
+    let help = if has_bad_rows {
+        "This file has invalid rows. Clear this to store the valid ones."
+    } else {
+        "Store nothing if a row is invalid."
+    };
+    let value = if options.on_conflict == OnConflict::Skip {
+        "skip"
+    } else {
+        "replace"
+    };
+    html! {
+        (radio_buttons(Field::new("on_conflict", "If a user exists").value(value), &[("replace", "Replace it"), ("skip", "Keep it")]))
+        (checkbox(Field::new("all_or_nothing", "All or nothing").help(help), options.all_or_nothing))
+    }
+}
