@@ -50,6 +50,7 @@ const RULES: &[(&str, Rule, AuditClass)] = &[
     ("Users/Create", AtLeast(Editor), Change),
     ("Users/Update", AtLeast(Editor), Change),
     ("Users/Delete", AtLeast(Editor), Change),
+    ("Users/Restore", AtLeast(Editor), Change),
     ("Users/BatchDelete", AtLeast(Editor), Change),
     ("Users/Import", AtLeast(Editor), Change),
     // An export contains the password hashes.
@@ -163,8 +164,9 @@ impl Guard {
             client_address(request.extensions()),
         );
         let find_caller = |key: &str| self.admin.authenticate(key, address?);
+        let name = |id: &str| self.admin.event_by(id).actor;
         let class = policy(path).map_or(Unrecorded, |(_, class)| class);
-        let (checked, actor) = match authorize(path, headers, find_caller, || self.cluster.ready()) {
+        let (checked, actor) = match authorize(path, headers, find_caller, name, || self.cluster.ready()) {
             Ok(caller) if class == Unrecorded => return pass_on(caller, request, next).await,
             Ok(caller) => (self.check_node(path, class).map_err(Status::from), caller),
             Err(status) => (Err(status), bearer(headers).and_then(find_caller)),
@@ -249,6 +251,7 @@ fn authorize<E: Display>(
     path: &str,
     headers: &HeaderMap,
     find_caller: impl Fn(&str) -> Option<Caller>,
+    name: impl Fn(&str) -> String,
     check_ready: impl Fn() -> Result<(), E>,
 ) -> Result<Option<Caller>, Status> {
     let unknown = || {
@@ -271,7 +274,7 @@ fn authorize<E: Display>(
     match refusal(rule, path, &caller) {
         Some(why) => Err(permission_denied(
             role(caller.role).as_str_name(),
-            format!("operator `{}` {why}", caller.id),
+            format!("the API key `{}` {why}", name(&caller.id)),
         )),
         None => Ok(Some(caller)),
     }
@@ -279,7 +282,7 @@ fn authorize<E: Display>(
 
 /// Why a caller may not use a method. The services check the chain and the authenticator of a request (see [`super::scope`]).
 fn refusal(rule: Rule, path: &str, Caller { role, scope, .. }: &Caller) -> Option<String> {
-    let needs = |needed: Role| format!("has role {role:?}, but `{path}` needs {needed:?}");
+    let needs = |needed: Role| format!("has the role {role:?}, but this needs the role {needed:?}").to_lowercase();
     let is_of = |service: &str| method(path).starts_with(service);
     Some(match rule {
         AtLeast(minimum) if *role < minimum => needs(minimum),
@@ -331,7 +334,7 @@ mod tests {
             headers.insert(AUTHORIZATION, value.parse().unwrap());
         }
         let check_ready = || if is_ready { Ok(()) } else { Err("starting") };
-        authorize(path, &headers, find_caller, check_ready).map_err(|status| {
+        authorize(path, &headers, find_caller, str::to_owned, check_ready).map_err(|status| {
             assert!(status.get_error_details().error_info().is_some(), "{status:?}");
             status.code()
         })

@@ -46,7 +46,7 @@ macro_rules! scoped {
 }
 
 scoped!(
-    User, ListUsersRequest, GetUserRequest, DeleteUserRequest, BatchDeleteUsersRequest, ImportUsersHeader
+    User, ListUsersRequest, GetUserRequest, DeleteUserRequest, RestoreUserRequest, BatchDeleteUsersRequest, ImportUsersHeader
     => |sent, scope| {
         let database = user_database(&sent.chain, &sent.authenticator);
         audit_object(&database, "");

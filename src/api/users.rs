@@ -74,8 +74,19 @@ impl Users for Admin {
         let (caller, request) = in_scope(request)?;
         let options = write_options(caller, &request.request_id, request.if_revision);
         let owner = user_database(&request.chain, &request.authenticator);
-        let revision = self.delete_user(&options, &owner, &request.user_id, false).await?;
+        let revision = self.delete_user(&options, &owner, &request.user_id, true).await?;
         Ok(pb::DeleteUserResponse { revision }.into())
+    }
+
+    async fn restore(&self, request: Request<pb::RestoreUserRequest>) -> RpcResult<pb::User> {
+        let (caller, request) = in_scope(request)?;
+        let options = write_options(caller, &request.request_id, 0);
+        let owner = user_database(&request.chain, &request.authenticator);
+        Ok(message(
+            self.restore_last_deleted_user(&options, &owner, &request.user_id)
+                .await?,
+        )
+        .into())
     }
 
     async fn batch_delete(

@@ -131,7 +131,7 @@ async fn every_method_checks_role_and_scope(cluster: &Cluster) -> Result<()> {
     const WRITES: &str = "Users/Create Users/Update Users/Delete Users/BatchDelete Users/Import Authenticators/Create \
         Authenticators/Update Authenticators/Delete Authenticators/SetEnabled Authenticators/Move Authenticators/Reorder \
         Authenticators/Test Authenticators/ResetMetrics Authenticators/PurgeCache Authenticators/UpdateRules \
-        Authenticators/Restore";
+        Authenticators/Restore Users/Restore";
     create_built_in(&cluster.client(1).await?, json!({"chain": "shop"})).await?;
     for (options, expected) in [
         ("client", &[LOGINS][..]),

@@ -11,7 +11,7 @@ use crate::admin::users::names::stored_user_id_error;
 use crate::admin::users::passwords::NewPassword;
 use crate::auth::{AclRule, AuthenticatorKey, Timestamp};
 use crate::fields::Violation;
-use crate::store::{Reply, UserChange, command};
+use crate::store::{Command, Reply, UserChange, command};
 use crate::wire::pb::v1::BatchDeleteUsersResponse;
 
 /// Users that can be deleted in one request.
@@ -99,6 +99,25 @@ impl Admin {
         let key = owner.user(user_id);
         let command = command::RestoreUser { key, deletion };
         User::from_outcome(options, self.write(options, command).await?)
+    }
+
+    /// The same for the last deletion of this name by the same operator.
+    pub async fn restore_last_deleted_user(
+        &self,
+        options: &WriteOptions,
+        owner: &AuthenticatorKey,
+        user_id: &str,
+    ) -> Result<User, AdminError> {
+        let key = self.find_user_key(owner, user_id).await?;
+        self.ensure_linearizable().await?;
+        let (user_id, can_restore) = (key.user_id.clone(), true);
+        let summary = Command::from(command::DeleteUser { key, can_restore }).summary();
+        let deletion = self
+            .store
+            .changes()
+            .find(|change| change.by == options.by && Some(&change.summary) == summary.as_ref())
+            .ok_or_else(|| AdminError::not_found("deleted user", &user_id))?;
+        self.restore_user(options, owner, &user_id, deletion.revision).await
     }
 
     /// Deletes several users in one write. It is no error if some do not exist.
