@@ -5,6 +5,7 @@ use std::time::Duration;
 use crate::admin::diagnosis::backends::check_backends;
 use crate::admin::diagnosis::nodes::{CLUSTER, check_cluster, check_members, check_node};
 use crate::admin::handle::Admin;
+use crate::auth::NoAuthenticator;
 use crate::cluster::NodeReport;
 use crate::wire::pb::v1::Finding;
 use crate::wire::pb::v1::finding::Severity;
@@ -41,6 +42,12 @@ impl Admin {
         for warning in &health.open_chains {
             let advice = "Enable an authenticator, or run `portcullis settings set --no-authenticator deny`.";
             findings.push(Finding::new(Severity::Warning, "chains", CLUSTER, warning, advice));
+        }
+        if health.open_chains.is_empty() && settings.no_authenticator == NoAuthenticator::Allow {
+            let found =
+                "`no_authenticator` is `allow`: a chain lets every client in once it has no enabled authenticator";
+            let advice = "Run `portcullis settings set --no-authenticator deny`.";
+            findings.push(Finding::new(Severity::Ok, "security", CLUSTER, found, advice));
         }
         if settings.detailed_reasons {
             let found = "clients get the exact reason of a denial, which shows attackers which users exist";
