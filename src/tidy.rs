@@ -38,7 +38,10 @@ const MODULES: &[(&str, &str)] = &[
         "adapters admin api audit auth backends cluster config dashboard disk hash journal login net raft store telemetry wire",
     ),
     // `serve` starts the log before the node; `login` is the client of a SCRAM exchange.
-    ("cli", "admin auth config disk fields hash node telemetry wire"),
+    (
+        "cli",
+        "admin auth config dashboard disk fields hash node telemetry wire",
+    ),
     // Files in `src/`.
     ("lib", ""),
     ("main", "cli"),

@@ -21,6 +21,7 @@ pub mod token_fixtures; // keys and tokens made by other implementations
 pub mod wait; // waiting with a timeout
 
 pub use self::cluster::{Cluster, Options};
+pub use self::process::isolated_command;
 pub use self::wait::{TIMEOUT, wait_at_most, wait_for, wait_for_page};
 
 /// Path of the node binary that Cargo built for this test.

@@ -103,5 +103,10 @@ impl Page {
 /// The name that GitHub gives a heading.
 fn anchor(heading: &str) -> String {
     let is_kept = |c: &char| c.is_alphanumeric() || matches!(c, '-' | '_');
-    heading.to_lowercase().replace(' ', "-").chars().filter(is_kept).collect()
+    heading
+        .to_lowercase()
+        .replace(' ', "-")
+        .chars()
+        .filter(is_kept)
+        .collect()
 }

@@ -11,6 +11,16 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
+/// A command that knows no contexts, keys or running `dev` of the user who runs the tests, and cannot write to their folder.
+pub fn isolated_command(program: &str) -> Command {
+    let mut command = Command::new(program);
+    command.env("XDG_CONFIG_HOME", "/dev/null");
+    for name in ["CONTEXT", "ENDPOINT", "API_KEY", "API_KEY_FILE"] {
+        command.env_remove(format!("PORTCULLIS_{name}"));
+    }
+    command
+}
+
 /// Log lines that a failed test prints.
 const SHOWN_LINES: usize = 60;
 

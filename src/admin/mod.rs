@@ -17,7 +17,7 @@ mod tests;
 mod users;
 
 pub use self::audit::audit_object;
-pub use self::authenticators::chains::{EffectiveChain, chain_or_global};
+pub use self::authenticators::chains::{EffectiveChain, chain_or_global, effective_chain};
 pub use self::authenticators::create::{AuthenticatorDraft, DEFAULT_TIMEOUT};
 pub use self::authenticators::list::{AuthenticatorView, authenticator_key};
 pub use self::authenticators::status::{AuthenticatorStatus, CommonStatus, NodeAuthenticatorStatus, NodeTest};

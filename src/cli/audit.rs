@@ -7,9 +7,14 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 
 use super::history::changed_fields;
+use super::layout::screen;
+use super::names::{resolve_authenticator, resolve_with_versions};
 use super::options::{GlobalOptions, duration};
-use super::output::{Column, OutputFormat, exit_code, list, note, print, printable, time};
+use super::output::{
+    Column, OutputFormat, brief, exit_code, join, list, note, print, print_verbatim, printable, printable_json, time,
+};
 use crate::auth::{Clock as _, GLOBAL_CHAIN, SystemClock, Timestamp};
+use crate::dashboard as words;
 use crate::wire::pb::timestamp;
 use crate::wire::pb::v1::{AuditEvent, AuditFilter, AuditVerification, VerifyAuditRequest};
 
@@ -34,7 +39,10 @@ const COLUMNS: &[Column<AuditEvent>] = &[
             "/",
             &[
                 if is_implied { "" } else { &event.chain },
-                &event.authenticator,
+                match screen().stdout {
+                    Some(_) => words::authenticator(&event.authenticator),
+                    None => &event.authenticator,
+                },
                 &event.name,
             ],
         )
@@ -121,16 +129,13 @@ impl From<SearchOptions> for AuditFilter {
 
 pub(super) async fn run(command: AuditCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
     let mut audit = global.connect_with_timeout(TIMEOUT).await?.audit();
-    let (limit, found) = match command {
-        AuditCommand::List(options) => (
-            options.limit,
-            audit.list(AuditFilter::from(options)).await?.into_inner(),
-        ),
-        AuditCommand::Changes(options) => (
-            options.limit,
-            audit.list_changes(AuditFilter::from(options)).await?.into_inner(),
-        ),
-        AuditCommand::Follow(options) => {
+    let (options, is_changes) = match command {
+        AuditCommand::List(options) => (options, false),
+        AuditCommand::Changes(options) => (options, true),
+        AuditCommand::Follow(mut options) => {
+            if let Some(object) = &mut options.object {
+                resolve_authenticator(global, "", object).await?;
+            }
             let (mut messages, mut silent) = (
                 audit.watch(AuditFilter::from(options)).await?.into_inner(),
                 BTreeMap::new(),
@@ -144,10 +149,11 @@ pub(super) async fn run(command: AuditCommand, global: &GlobalOptions) -> anyhow
                     .for_each(warn_silent);
                 silent = message.silent_nodes;
                 for event in &message.events {
-                    print(&match global.output {
-                        OutputFormat::Json => serde_json::to_string(event)?,
-                        OutputFormat::Table => COLUMNS.iter().map(|(_, cell)| printable(&cell(event)) + "  ").collect(),
-                    })?;
+                    let cells = COLUMNS.iter().map(|(_, cell)| printable(&cell(event)) + "  ");
+                    match global.output {
+                        OutputFormat::Json => print_verbatim(&printable_json(&serde_json::to_string(event)?))?,
+                        OutputFormat::Table => print(&cells.collect::<String>())?,
+                    }
                 }
             }
             return Ok(ExitCode::SUCCESS);
@@ -169,7 +175,22 @@ pub(super) async fn run(command: AuditCommand, global: &GlobalOptions) -> anyhow
             return Ok(exit_code(response.nodes.iter().all(|node| node.problems.is_empty())));
         }
     };
-    global.show(&found, |found| list(COLUMNS, &found.events))?;
+    let limit = options.limit;
+    let mut filter = AuditFilter::from(options);
+    let mut search = async |filter: AuditFilter| match is_changes {
+        true => audit.list_changes(filter).await,
+        false => audit.list(filter).await,
+    };
+    let mut found = search(filter.clone()).await?.into_inner();
+    // The name of a user comes first. Otherwise it can be that of an authenticator.
+    if found.events.is_empty() {
+        let name = filter.object.clone();
+        if resolve_with_versions(global, "", &mut filter.object).await.is_ok() && filter.object != name {
+            found = search(filter).await?.into_inner();
+        }
+    }
+    let wide: &[_] = if is_changes { &["FROM", "OUTCOME"] } else { &["FROM"] };
+    global.show(&found, |found| list(&brief(COLUMNS, wide), &found.events))?;
     found.silent_nodes.iter().for_each(warn_silent);
     if found.events.len() == limit as usize {
         note("There may be older events. Use --limit or --until.");
@@ -181,16 +202,7 @@ fn warn_silent((node, error): (&u64, &String)) {
     note(&format!("warning: the events of node {node} are missing: {error}"));
 }
 
-fn join(separator: &str, parts: &[&str]) -> String {
-    parts
-        .iter()
-        .copied()
-        .filter(|part| !part.is_empty())
-        .collect::<Vec<_>>()
-        .join(separator)
-}
-
-fn moment(text: &str) -> Result<Timestamp, String> {
+pub(super) fn moment(text: &str) -> Result<Timestamp, String> {
     let millis = match (
         text.parse::<jiff::Timestamp>()
             .or_else(|_| crate::text::parse_time(text)),

@@ -15,7 +15,7 @@ Exit codes: 0 allowed, 1 denied, 2 not decided
 
 Examples:
   portcullis authorize --username ann publish sensors/1
-  portcullis authorize --username ann --client-id c1 --listener mosquitto subscribe 'sensors/#'")]
+  portcullis authorize --username ann --client-id c1 subscribe 'sensors/#'")]
 pub(super) struct AuthorizeOptions {
     /// What the client does
     #[arg(value_parser = one_of(["publish", "subscribe"], Action::from_str_name))]

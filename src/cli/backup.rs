@@ -18,9 +18,11 @@ use crate::wire::pb::v1::BackupRequest;
 #[command(after_help = "\
 The node must be stopped. It becomes the only member of a new cluster; the others join it with empty data folders.
 
-Examples:
-  portcullis restore backup.snap --root-key file:root.key   into an empty data folder
-  portcullis restore /var/lib/portcullis                    after the majority is lost for good")]
+From a backup, into an empty data folder:
+  portcullis restore backup.snap --root-key file:root.key
+
+After the majority is lost for good:
+  portcullis restore /var/lib/portcullis")]
 pub(super) struct RestoreOptions {
     /// A backup file, `-` for standard input, or the data folder of a stopped node
     source: PathBuf,

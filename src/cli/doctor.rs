@@ -8,10 +8,13 @@ use serde_json::json;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
+use super::contexts::Target;
 use super::error::describe;
+use super::layout::{hanging, screen};
 use super::nodes::list_nodes;
 use super::options::GlobalOptions;
-use super::output::{Column, OutputFormat, exit_code, list, print, print_json};
+use super::output::{Column, OutputFormat, count, exit_code, list, print, print_json};
+use crate::text::printable;
 use crate::wire::pb::v1::finding::Severity;
 use crate::wire::pb::v1::{DiagnoseRequest, Finding, GetNodeStatusRequest, ListOperatorsRequest, Node, Role};
 use crate::wire::{Client, Connection};
@@ -30,7 +33,7 @@ const COLUMNS: &[Column<Finding>] = &[
 /// Runs all checks. Fails if one of them found a problem.
 pub(super) async fn run(global: &GlobalOptions) -> anyhow::Result<ExitCode> {
     let mut findings = Vec::new();
-    if let Some((client, endpoint)) = check_endpoints(global, &mut findings).await
+    if let Some((client, endpoint)) = check_endpoints(global, global.target()?, &mut findings).await
         && let Err(error) = check_cluster(global, &client, endpoint, &mut findings).await
     {
         let error = describe(&error);
@@ -38,8 +41,8 @@ pub(super) async fn run(global: &GlobalOptions) -> anyhow::Result<ExitCode> {
         let advice = "Solve the problems above and try again.";
         findings.push(Finding::new(Severity::Failure, "nodes", "the cluster", found, advice));
     }
-    let count = |severity| findings.iter().filter(|finding| finding.severity() == severity).count();
-    let (failures, warnings) = (count(Severity::Failure), count(Severity::Warning));
+    let with = |severity| findings.iter().filter(|finding| finding.severity() == severity).count();
+    let (failures, warnings) = (with(Severity::Failure), with(Severity::Warning));
     match global.output {
         OutputFormat::Json => {
             let findings = findings.iter().map(|finding| {
@@ -59,10 +62,35 @@ pub(super) async fn run(global: &GlobalOptions) -> anyhow::Result<ExitCode> {
                 0 => "all is well".to_owned(),
                 _ => format!("failures: {failures}, warnings: {warnings}"),
             };
-            print(&format!("{}\n\n{summary}", list(COLUMNS, &findings)))?;
+            let found = screen()
+                .stdout
+                .map_or_else(|| list(COLUMNS, &findings), |width| problems(&findings, width));
+            print(&format!("{found}\n\n{summary}"))?;
         }
     }
     Ok(exit_code(failures + warnings == 0))
+}
+
+/// A paragraph for each finding that has advice, and the number of the others.
+fn problems(findings: &[Finding], width: usize) -> String {
+    let (passed, shown): (Vec<_>, Vec<_>) = findings
+        .iter()
+        .partition(|finding| finding.severity() == Severity::Ok && finding.advice.is_empty());
+    let paragraph = |finding: &&Finding| {
+        let state = if finding.severity() == Severity::Ok {
+            "note"
+        } else {
+            state(finding)
+        };
+        let found = format!("{}: {}", finding.about, finding.found);
+        let found = hanging(&format!("{state}  "), &printable(&found), width);
+        format!("{found}\n{}\n\n", hanging("      ", &printable(&finding.advice), width))
+    };
+    let paragraphs: String = shown.iter().map(paragraph).collect();
+    format!(
+        "{paragraphs}{} passed; --wide lists all.",
+        count(passed.len() as u64, "check")
+    )
 }
 
 fn state(finding: &Finding) -> &'static str {
@@ -100,9 +128,13 @@ async fn probe(global: &GlobalOptions, endpoint: &str) -> Result<(Client, u64), 
 }
 
 /// Checks each `--endpoint` and the API key. Returns the first endpoint that accepts the key.
-async fn check_endpoints<'a>(global: &'a GlobalOptions, findings: &mut Vec<Finding>) -> Option<(Client, &'a str)> {
+async fn check_endpoints<'a>(
+    global: &GlobalOptions,
+    target: &'a Target,
+    findings: &mut Vec<Finding>,
+) -> Option<(Client, &'a str)> {
     let (mut accepted, mut rejected) = (None, None);
-    for endpoint in &global.endpoint {
+    for endpoint in &target.context.endpoints {
         let found = match probe(global, endpoint).await {
             Ok((client, node)) => {
                 accepted.get_or_insert((client, endpoint.as_str()));
@@ -116,6 +148,10 @@ async fn check_endpoints<'a>(global: &'a GlobalOptions, findings: &mut Vec<Findi
             }
             Err(error) => {
                 let (found, advice) = match &error {
+                    ProbeError::Refused(status) if status.get_details_error_info().is_none() => (
+                        status.message(),
+                        "Use the port of `api.listen` (7600 by default), not that of the dashboard, and check whether it uses http or https.",
+                    ),
                     ProbeError::Refused(status) => (
                         status.message(),
                         "Wait if the node is starting. Otherwise check its log.",
@@ -134,7 +170,7 @@ async fn check_endpoints<'a>(global: &'a GlobalOptions, findings: &mut Vec<Findi
     }
     match (&accepted, rejected) {
         (Some((client, _)), _) => findings.push(accepted_key(client).await),
-        (None, Some(status)) => findings.push(rejected_key(global, &status)),
+        (None, Some(status)) => findings.push(rejected_key(target, &status)),
         (None, None) => {}
     }
     accepted
@@ -172,8 +208,8 @@ async fn accepted_key(client: &Client) -> Finding {
     Finding::ok("key", "the API key", found)
 }
 
-fn rejected_key(global: &GlobalOptions, status: &Status) -> Finding {
-    let (found, advice) = if global.api_key.as_deref().unwrap_or_default().is_empty() && global.api_key_file.is_none() {
+fn rejected_key(target: &Target, status: &Status) -> Finding {
+    let (found, advice) = if target.context.api_key.is_none() {
         (
             "none is given",
             "Set PORTCULLIS_API_KEY to the key of a viewer, editor or admin.",

@@ -5,8 +5,10 @@ use std::process::ExitCode;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 
+use super::confirmation::{Confirmation, RiskyChange};
 use super::options::{GlobalOptions, IfRevision};
 use super::output::{Column, list, time, warn};
+use crate::wire::Client;
 use crate::wire::pb::v1::{
     ChainPart, Difference, ListSettingsVersionsRequest, ListVersionsRequest, ListVersionsResponse, ObjectVersion,
     RestoreRequest, RestoreSettingsRequest,
@@ -59,17 +61,27 @@ pub(super) enum HistoryCommand<T: HistoryTarget> {
         revision: u64,
         #[command(flatten)]
         condition: IfRevision,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
 }
 
+type Object = Option<(String, String, ChainPart)>;
+
 impl<T: HistoryTarget> HistoryCommand<T> {
+    pub(super) const fn target(&mut self) -> &mut T {
+        let (Self::History(target) | Self::Diff { target, .. } | Self::Restore { target, .. }) = self;
+        target
+    }
+
     pub(super) async fn run(self, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
+        let client = global.connect().await?;
         match self {
-            Self::History(target) => global.show(&versions(target, 0, global).await?, |found| {
+            Self::History(target) => global.show(&versions(&client, target.chain_part(), 0).await?, |found| {
                 list(VERSIONS, &found.versions)
             })?,
             Self::Diff { target, from, to } => {
-                let found = versions(target, from, global).await?;
+                let found = versions(&client, target.chain_part(), from).await?;
                 let version = found
                     .versions
                     .iter()
@@ -84,9 +96,13 @@ impl<T: HistoryTarget> HistoryCommand<T> {
                 target,
                 revision,
                 condition: IfRevision { if_revision },
+                confirmation,
             } => {
-                let (client, request_id) = (global.connect().await?, global.request_id());
-                let response = match target.chain_part() {
+                let (object, request_id) = (target.chain_part(), global.request_id());
+                if confirmation.will_ask() && revision > 0 {
+                    confirm_restore(&client, &object, revision, confirmation).await?;
+                }
+                let response = match object {
                     Some((chain, id, part)) => {
                         let request = RestoreRequest {
                             chain,
@@ -119,13 +135,36 @@ impl<T: HistoryTarget> HistoryCommand<T> {
     }
 }
 
-async fn versions(
-    target: impl HistoryTarget,
-    compare_to: u64,
-    global: &GlobalOptions,
-) -> anyhow::Result<ListVersionsResponse> {
-    let client = global.connect().await?;
-    let response = match target.chain_part() {
+/// Asks if the old version opens a chain.
+async fn confirm_restore(
+    client: &Client,
+    object: &Object,
+    revision: u64,
+    confirmation: Confirmation,
+) -> anyhow::Result<()> {
+    let found = versions(client, object.clone(), revision).await?;
+    let brings_back = |field: &str, value: &str| {
+        let mut differences = found.versions.iter().take(1).flat_map(|newest| &newest.differences);
+        differences.any(|difference| difference.field == field && difference.before == value)
+    };
+    match object {
+        Some((chain, id, ChainPart::Authenticator)) if brings_back("enabled", "false") => {
+            confirmation
+                .accept_change(client, RiskyChange::Disable { chain, id })
+                .await
+        }
+        Some((chain, _, ChainPart::Rules)) if brings_back("no_match", "allow") => {
+            confirmation.accept_open_topics(chain)
+        }
+        None if brings_back("no_authenticator", "allow") => {
+            confirmation.accept_change(client, RiskyChange::AllowEmptyChains).await
+        }
+        _ => Ok(()),
+    }
+}
+
+async fn versions(client: &Client, object: Object, compare_to: u64) -> anyhow::Result<ListVersionsResponse> {
+    let response = match object {
         Some((chain, id, part)) => {
             client
                 .authenticators()

@@ -7,12 +7,12 @@ use anyhow::{Context as _, anyhow, bail, ensure};
 use zeroize::Zeroizing;
 
 use super::output::note;
-use crate::text::{self, MAX_KEY_BYTES, MAX_PEM_BYTES, MAX_SETTINGS_BYTES, shown_path};
+use crate::text::{self, MAX_KEY_BYTES, MAX_SETTINGS_BYTES, PemKind, shown_path};
 
 /// Reads a file with certificates or a private key.
-pub(super) fn read_file(file: &Path) -> anyhow::Result<Vec<u8>> {
-    let bytes = text::read_file(file, MAX_PEM_BYTES).with_context(|| cannot_read(file))?;
-    Ok(bytes.to_vec())
+pub(super) fn read_pem(file: &Path, kind: PemKind) -> anyhow::Result<String> {
+    let pem = text::read_pem_file(file, kind).with_context(|| cannot_read(file))?;
+    Ok(pem.to_string())
 }
 
 /// Reads a file with one key or token.

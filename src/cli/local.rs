@@ -16,7 +16,7 @@ use crate::node::control::{ControlRequest, send_request};
 pub(super) struct ConfigFile {
     /// Configuration file of the node [default: /etc/portcullis/portcullis.toml, if it exists]
     #[arg(long, value_name = "FILE")]
-    config: Option<PathBuf>,
+    pub(super) config: Option<PathBuf>,
 }
 
 impl ConfigFile {

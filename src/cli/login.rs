@@ -6,13 +6,15 @@ use clap::Args;
 use zeroize::Zeroizing;
 
 use super::input;
+use super::layout::screen;
+use super::login_result::{explanation, is_decided, reason_name, result};
 use super::options::GlobalOptions;
-use super::output::{fields, list, pairs, span, table, time, yes_no};
+use super::output::table;
 use crate::hash::{ScramClient, ScramHash};
 use crate::wire::Client;
+use crate::wire::pb::v1::permission::Source;
 use crate::wire::pb::v1::{
-    Access, Action, AuthenticateRequest, AuthenticateResponse, Consistency, Decision, ExplainResponse, Permission,
-    Reason, Step,
+    Access, Action, AuthenticateRequest, AuthenticateResponse, Consistency, Decision, Permission,
 };
 
 /// Exit codes of `portcullis login`.
@@ -21,7 +23,7 @@ pub(super) const UNDECIDED: u8 = 2;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Exit codes: 0 allowed, 1 denied, 2 not decided
+Exit codes: 0 allowed, 1 denied, 2 not decided, as when a backend is down
 
 Examples:
   portcullis login --username ann
@@ -159,59 +161,9 @@ async fn log_in_with_scram(
 fn exit_code(response: &AuthenticateResponse) -> ExitCode {
     match response.decision() {
         Decision::Allow => ExitCode::SUCCESS,
-        Decision::Deny => ExitCode::from(DENIED),
-        Decision::Continue | Decision::Unspecified => ExitCode::from(UNDECIDED),
+        _ if is_decided(response) => ExitCode::from(DENIED),
+        _ => ExitCode::from(UNDECIDED),
     }
-}
-
-fn result(response: &AuthenticateResponse) -> String {
-    if let Some(error) = &response.error {
-        return fields([
-            ("decision", "none".to_owned()),
-            ("reason", reason_name(error.reason())),
-            ("error", error.message.clone()),
-            ("node", response.node.clone()),
-        ]);
-    }
-    fields([
-        ("decision", response.decision().as_str_name().to_owned()),
-        ("reason", reason_name(response.reason())),
-        ("authenticator", response.authenticator.clone()),
-        ("superuser", yes_no(response.is_superuser)),
-        ("attributes", pairs(&response.client_attrs)),
-        ("client id", response.client_id_override.clone()),
-        ("expires", time(response.expire_at.as_ref())),
-        ("rules", response.acl.len().to_string()),
-        ("node", response.node.clone()),
-        ("revision", response.revision.to_string()),
-        ("staleness", span(response.staleness.as_ref())),
-    ])
-}
-
-/// Formats what each authenticator did, then the result.
-fn explanation(explained: &ExplainResponse) -> String {
-    let steps = list::<Step>(
-        &[
-            ("AUTHENTICATOR", |step| step.authenticator.clone()),
-            ("VERDICT", |step| step.verdict().as_str_name().to_owned()),
-            ("REASON", |step| reason_name(step.reason())),
-            ("TOOK", |step| span(step.took.as_ref())),
-            ("QUEUE", |step| span(step.queued.as_ref())),
-            ("BACKEND", |step| span(step.backend.as_ref())),
-            ("HASHING", |step| span(step.hashing.as_ref())),
-        ],
-        &explained.steps,
-    );
-    let with_detail = explained.steps.iter().filter(|step| !step.detail.is_empty());
-    let details: Vec<_> = with_detail
-        .map(|step| [step.authenticator.clone(), step.detail.clone()])
-        .collect();
-    let details = match details.as_slice() {
-        [] => String::new(),
-        _ => format!("\n\n{}", table(["AUTHENTICATOR", "DETAIL"], details)),
-    };
-    let decision = explained.decision.clone().unwrap_or_default();
-    format!("{steps}{details}\n\n{}", result(&decision))
 }
 
 pub(super) fn all_allowed(permissions: &[Permission]) -> bool {
@@ -226,7 +178,12 @@ pub(super) fn permission_table(accesses: &[Access], permissions: &[Permission]) 
             access.action().as_str_name().to_ascii_lowercase(),
             access.topic.clone(),
             permission.decision().as_str_name().to_owned(),
-            reason_name(permission.reason()),
+            // On a terminal, the column would be empty or say the same as the next one.
+            match permission.source() {
+                Source::UserStatus => reason_name(permission.reason()),
+                _ if screen().stdout.is_some() => String::new(),
+                _ => reason_name(permission.reason()),
+            },
             permission.source().as_str_name().to_ascii_lowercase().replace('_', " "),
             permission.rule.clone(),
         ]
@@ -234,59 +191,28 @@ pub(super) fn permission_table(accesses: &[Access], permissions: &[Permission]) 
     table(["ACTION", "TOPIC", "DECISION", "REASON", "DECIDED BY", "RULE"], rows)
 }
 
-/// Formats a reason, or nothing if there is none.
-pub(super) fn reason_name(reason: Reason) -> String {
-    match reason {
-        Reason::Unspecified => String::new(),
-        _ => reason.as_str_name().to_owned(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::pb::v1::{Undecided, Verdict};
-
-    #[test]
-    fn an_explanation_shows_the_detail_of_each_step_and_why_there_is_no_decision() {
-        let step = Step {
-            authenticator: "users".into(),
-            verdict: Verdict::Failed.into(),
-            reason: Reason::Overloaded.into(),
-            detail: "No free connection.".into(),
-            ..Step::default()
-        };
-        let error = Undecided {
-            reason: Reason::Overloaded.into(),
-            message: "too many logins".into(),
-            ..Undecided::default()
-        };
-        let text = explanation(&ExplainResponse {
-            decision: Some(AuthenticateResponse {
-                error: Some(error),
-                ..AuthenticateResponse::default()
-            }),
-            steps: vec![step],
-            permissions: Vec::new(),
-        });
-        for end in ["No free connection.", "too many logins"] {
-            assert!(text.lines().any(|line| line.trim().ends_with(end)), "{end}: {text}");
-        }
-    }
+    use crate::wire::pb::v1::Reason;
 
     #[test]
     fn denied_and_undecided_logins_have_different_exit_codes() {
-        for (decision, code) in [
-            (Decision::Allow, 0),
-            (Decision::Deny, 1),
-            (Decision::Continue, 2),
-            (Decision::Unspecified, 2),
+        for (decision, reason, code) in [
+            (Decision::Allow, Reason::Unspecified, 0),
+            (Decision::Deny, Reason::BadUsernameOrPassword, 1),
+            (Decision::Deny, Reason::NoAuthenticator, 1),
+            (Decision::Deny, Reason::BackendUnavailable, 2),
+            (Decision::Deny, Reason::BackendTimeout, 2),
+            (Decision::Continue, Reason::Unspecified, 2),
+            (Decision::Unspecified, Reason::Unspecified, 2),
         ] {
             let response = AuthenticateResponse {
                 decision: decision.into(),
+                reason: reason.into(),
                 ..AuthenticateResponse::default()
             };
-            assert_eq!(exit_code(&response), ExitCode::from(code));
+            assert_eq!(exit_code(&response), ExitCode::from(code), "{reason:?}");
         }
     }
 }

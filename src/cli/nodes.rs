@@ -7,9 +7,11 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::Subcommand;
 
-use super::input::{confirm, read_file};
+use super::confirmation::Confirmation;
+use super::input::{confirm, read_key};
+use super::layout::screen;
 use super::options::{GlobalOptions, duration};
-use super::output::{Column, bytes, fields, list, note, span, yes_no};
+use super::output::{Column, bytes, fields, list, note, span, without, yes_no};
 use super::setup_token;
 use crate::wire::Client;
 use crate::wire::pb::v1::{
@@ -58,17 +60,19 @@ Example:
     /// Replace the key with which a node identifies itself to the others
     RotateIdentity {
         /// Node ID [default: the node at `--endpoint`]
-        #[arg(default_value_t = 0, hide_default_value = true)]
+        #[arg(default_value_t = 0, hide_default_value = true, value_parser = node_id)]
         id: u64,
     },
     /// Make a learner a voter, so that it counts for the quorum
     Promote {
         /// Node ID
+        #[arg(value_parser = node_id)]
         id: u64,
     },
     /// Remove a node from the cluster; its ID cannot be used again
     Remove {
         /// Node ID
+        #[arg(value_parser = node_id)]
         id: u64,
         /// The node or its disk was stolen: also replace the keys of the cluster, and list the secrets to change
         ///
@@ -77,13 +81,13 @@ Example:
         compromised: bool,
     },
     /// Switch to the key of `secrets.root_key`, or to a new one for `auto`
-    RotateRootKey,
+    RotateRootKey(Confirmation),
     /// Print the root key, without which a snapshot cannot be read
     ExportRootKey,
     /// Make another node the leader
     Transfer {
         /// ID of the new leader [default: the voter with the newest log]
-        #[arg(default_value_t = 0, hide_default_value = true)]
+        #[arg(default_value_t = 0, hide_default_value = true, value_parser = node_id)]
         to: u64,
     },
     /// Write a snapshot on the node at `--endpoint`
@@ -105,7 +109,7 @@ pub(super) async fn run(command: ClusterCommand, global: &GlobalOptions) -> anyh
     };
     let client = match command {
         Add { id, peer_address } => return Err(needs_join_token(id, &peer_address)),
-        Init { .. } | RotateIdentity { .. } | Promote { .. } | Snapshot | RotateRootKey | Backup { .. } => {
+        Init { .. } | RotateIdentity { .. } | Promote { .. } | Snapshot | RotateRootKey(_) | Backup { .. } => {
             global.connect_with_timeout(STATE_TIMEOUT).await?
         }
         JoinToken { .. } | Status | ExportRootKey | Finalise | Remove { .. } | Transfer { .. } => {
@@ -115,14 +119,15 @@ pub(super) async fn run(command: ClusterCommand, global: &GlobalOptions) -> anyh
     let mut nodes = client.nodes();
     match command {
         Init { data_dir } => {
-            let init_key = read_file(&data_dir.join("init.key"))
+            let init_key = read_key(&data_dir.join("init.key"))
                 .context("run this on the machine of a new node, and name its data folder with --data-dir")?;
-            let init_key = String::from_utf8_lossy(&init_key).trim().to_owned();
             let created = nodes.init_cluster(InitClusterRequest { init_key }).await?;
             global.show(created.get_ref(), |created| new_cluster(created, client.endpoint()))?;
         }
         Add { id, peer_address } => return Err(needs_join_token(id, &peer_address)),
-        Status => global.show(&list_nodes(&client).await?, node_list)?,
+        Status => global.show(&list_nodes(&client).await?, |nodes| {
+            node_list(nodes, screen().stdout.is_none())
+        })?,
         JoinToken { ttl } => {
             let created = nodes
                 .create_join_token(CreateJoinTokenRequest { ttl: Some(ttl.into()) })
@@ -131,7 +136,7 @@ pub(super) async fn run(command: ClusterCommand, global: &GlobalOptions) -> anyh
             global.show(&created, |created| created.token.clone())?;
             note(&format!(
                 "Valid for {}. Put the token into a file on the new node, and start it:\n  \
-                 portcullis serve --config node.toml --join {} --join-token-file FILE",
+                 portcullis serve --config FILE --join {} --join-token-file FILE",
                 span(created.ttl.as_ref()),
                 created.peer_address
             ));
@@ -150,10 +155,10 @@ pub(super) async fn run(command: ClusterCommand, global: &GlobalOptions) -> anyh
         Finalise => global.show(nodes.finalise(FinaliseRequest {}).await?.get_ref(), |response| {
             format!("The cluster version is {}", response.cluster_version)
         })?,
-        RotateRootKey => {
-            let question = "Existing backups need the present root key, and the nodes delete it. Have you saved it?";
+        RotateRootKey(confirmation) => {
+            let question = "Existing backups need the present root key, and the nodes delete it.\nHave you saved it?";
             anyhow::ensure!(
-                confirm(question)?,
+                confirmation.yes || confirm(question)?,
                 "nothing was changed: run `portcullis cluster export-root-key` first"
             );
             rotate_root_key(global, false).await?;
@@ -186,6 +191,14 @@ pub(super) async fn run(command: ClusterCommand, global: &GlobalOptions) -> anyh
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// The dashboard calls node 2 `n2`.
+fn node_id(text: &str) -> Result<u64, &'static str> {
+    let number = text.strip_prefix('n').unwrap_or(text);
+    number
+        .parse()
+        .map_err(|_| "must be the number of a node, such as 2 or n2")
 }
 
 fn needs_join_token(id: u64, peer_address: &str) -> anyhow::Error {
@@ -225,7 +238,7 @@ pub(super) async fn list_nodes(client: &Client) -> anyhow::Result<ListNodesRespo
     Ok(client.nodes().list_nodes(ListNodesRequest {}).await?.into_inner())
 }
 
-pub(super) fn node_list(response: &ListNodesResponse) -> String {
+pub(super) fn node_list(response: &ListNodesResponse, has_all_columns: bool) -> String {
     let columns: &[Column<Node>] = &[
         ("NODE", |node| node.id.to_string()),
         ("API", |node| node.api_address.clone()),
@@ -250,7 +263,11 @@ pub(super) fn node_list(response: &ListNodesResponse) -> String {
         0 => "no leader".to_owned(),
         id => format!("leader: node {id}"),
     };
-    let nodes = list(columns, &response.nodes);
+    let wide = ["PEER", "TERM", "APPLIED", "STALENESS", "HASHING", "STATE HASH"];
+    let nodes = list(
+        &without(columns, if has_all_columns { &[] } else { &wide }),
+        &response.nodes,
+    );
     format!("cluster {}, {leader}\n{nodes}", response.cluster_id)
 }
 
@@ -316,6 +333,6 @@ mod tests {
             text.contains("API_KEY=pck_a_b\n") && text.ends_with("\npcs_c"),
             "{text}"
         );
-        assert!(text.contains("open http://127.0.0.1:7612/setup "), "{text}");
+        assert!(text.contains("http://127.0.0.1:7612/setup#token=pcs_c\n"), "{text}");
     }
 }

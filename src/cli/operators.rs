@@ -5,17 +5,21 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
+use super::confirmation::Confirmation;
 use super::input;
 use super::local::{self, ConfigFile};
+use super::names::{resolve_authenticator, resolve_operator};
 use super::options::{GlobalOptions, IfRevision, NewPasswordOptions, duration, one_of};
-use super::output::{Column, details, list, time};
+use super::output::{Column, brief, details, list, time};
 use super::setup_token;
+use crate::admin::chain_or_global;
 use crate::auth::{Adapter, Clock as _, SystemClock};
 use crate::fields::parse_duration;
+use crate::wire::Client;
 use crate::wire::pb::v1::{
     Account, CreateAccountRequest, CreateOperatorRequest, CreateOperatorResponse, CreateSetupTokenRequest,
-    DeleteAccountRequest, DeleteOperatorRequest, KeyScope, ListAccountsRequest, ListOperatorsRequest,
-    ListOperatorsResponse, Operator, Role, RotateOperatorRequest, UpdateAccountRequest,
+    DeleteAccountRequest, DeleteOperatorRequest, KeyScope, ListAccountsRequest, ListAccountsResponse,
+    ListOperatorsRequest, ListOperatorsResponse, Operator, Role, RotateOperatorRequest, UpdateAccountRequest,
 };
 
 const PAGE_SIZE: i32 = 1000;
@@ -84,10 +88,13 @@ Example:
         /// Identify a client of the adapters by the fingerprint of its TLS certificate instead of a key
         #[arg(long, value_name = "HEX")]
         certificate_sha256: Option<String>,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// Give an API key a new secret and a new expiry, and print it
+    #[command(after_help = "Example:\n  portcullis operator rotate broker-1 --overlap 1h")]
     Rotate {
-        /// Operator ID
+        /// Name or ID of the operator
         id: String,
         /// How long the old secret still works
         #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = parse_duration)]
@@ -97,9 +104,9 @@ Example:
         expires: Option<Duration>,
     },
     /// Delete an operator and revoke its API key
-    #[command(after_help = "Example:\n  portcullis operator delete 5f3a9c")]
+    #[command(after_help = "Example:\n  portcullis operator delete broker-1")]
     Delete {
-        /// Operator ID, the part of the API key between `pck_` and the next `_`
+        /// Name of the operator, or its ID: the part of the API key between `pck_` and the next `_`
         id: String,
         #[command(flatten)]
         condition: IfRevision,
@@ -144,6 +151,7 @@ pub(super) enum AccountCommand {
 
 #[derive(Args, Debug)]
 #[group(id = "change", required = true, multiple = true, args = ["role", "ask_password", "password_stdin"])]
+#[command(override_usage = "portcullis operator account update [OPTIONS] <NAME>")]
 #[command(after_help = "\
 A new password ends all sessions of the account.
 
@@ -166,33 +174,28 @@ pub(super) async fn run(command: OperatorCommand, global: &GlobalOptions) -> any
         OperatorCommand::Account(command) => run_account(command, global).await?,
         OperatorCommand::FirstKey(config) => local::first_key(&config)?,
         OperatorCommand::Recover(config) => local::recover(config).await?,
-        OperatorCommand::List => {
-            let mut client = global.connect().await?.operators();
-            let mut all = ListOperatorsResponse::default();
-            loop {
-                let request = ListOperatorsRequest {
-                    page_size: PAGE_SIZE,
-                    page_token: all.next_page_token,
-                };
-                let page = client.list(request).await?.into_inner();
-                all.operators.extend(page.operators);
-                all.next_page_token = page.next_page_token;
-                if all.next_page_token.is_empty() {
-                    break;
-                }
-            }
-            global.show(&all, |all| list(OPERATOR_COLUMNS, &all.operators))?;
-        }
+        OperatorCommand::List => global.show(&list_operators(&global.connect().await?).await?, |all| {
+            list(
+                &brief(OPERATOR_COLUMNS, &["CREATED", "CREATED BY", "REVISION"]),
+                &all.operators,
+            )
+        })?,
         OperatorCommand::Create {
             name,
             role,
             expires,
             from,
-            authenticator,
+            mut authenticator,
             chain,
             adapter,
             certificate_sha256,
+            confirmation,
         } => {
+            if let Some(id) = &mut authenticator {
+                resolve_authenticator(global, &chain_or_global(chain.as_deref().unwrap_or_default()), id).await?;
+            }
+            let client = global.connect().await?;
+            confirmation.accept(&same_names(&client, &name).await?)?;
             let request = CreateOperatorRequest {
                 name,
                 role: role.into(),
@@ -207,28 +210,33 @@ pub(super) async fn run(command: OperatorCommand, global: &GlobalOptions) -> any
                 certificate_sha256: certificate_sha256.unwrap_or_default(),
                 request_id: global.request_id(),
             };
-            let client = global.connect().await?;
             global.show(client.operators().create(request).await?.get_ref(), operator_with_key)?;
         }
-        OperatorCommand::Rotate { id, overlap, expires } => {
+        OperatorCommand::Rotate {
+            mut id,
+            overlap,
+            expires,
+        } => {
+            let client = global.connect().await?;
+            resolve_operator(&client, &mut id).await?;
             let request = RotateOperatorRequest {
                 id,
                 overlap: Some(overlap.into()),
                 expires_at: expires.and_then(from_now),
                 request_id: global.request_id(),
             };
-            let client = global.connect().await?;
             global.show(client.operators().rotate(request).await?.get_ref(), operator_with_key)?;
         }
-        OperatorCommand::Delete { id, condition } => {
+        OperatorCommand::Delete { id: name, condition } => {
+            let (client, mut id) = (global.connect().await?, name.clone());
+            resolve_operator(&client, &mut id).await?;
             let request = DeleteOperatorRequest {
-                id: id.clone(),
+                id,
                 if_revision: condition.if_revision,
                 request_id: global.request_id(),
             };
-            let client = global.connect().await?;
             global.show(client.operators().delete(request).await?.get_ref(), |deleted| {
-                format!("Deleted `{id}` (revision {})", deleted.revision)
+                format!("Deleted `{name}` (revision {})", deleted.revision)
             })?;
         }
         OperatorCommand::SetupToken => {
@@ -243,19 +251,54 @@ pub(super) async fn run(command: OperatorCommand, global: &GlobalOptions) -> any
     Ok(ExitCode::SUCCESS)
 }
 
+pub(super) async fn list_operators(client: &Client) -> anyhow::Result<ListOperatorsResponse> {
+    let mut all = ListOperatorsResponse::default();
+    loop {
+        let request = ListOperatorsRequest {
+            page_size: PAGE_SIZE,
+            page_token: all.next_page_token,
+        };
+        let page = client.operators().list(request).await?.into_inner();
+        all.operators.extend(page.operators);
+        all.next_page_token = page.next_page_token;
+        if all.next_page_token.is_empty() {
+            return Ok(all);
+        }
+    }
+}
+
+pub(super) async fn list_accounts(client: &Client) -> anyhow::Result<ListAccountsResponse> {
+    let request = ListAccountsRequest {
+        // A cluster has at most as many accounts.
+        page_size: PAGE_SIZE,
+        ..ListAccountsRequest::default()
+    };
+    Ok(client.operators().list_accounts(request).await?.into_inner())
+}
+
+/// A warning if a key has this name already.
+async fn same_names(client: &Client, name: &str) -> anyhow::Result<Vec<String>> {
+    let all = list_operators(client).await?.operators;
+    let warning = all
+        .iter()
+        .find(|operator| operator.name == name)
+        .map(|Operator { id, .. }| {
+            format!(
+                "The key `{id}` already has the name `{name}`. With a second one, commands need the ID. \
+             To renew the key instead, run `portcullis operator rotate {id}`."
+            )
+        });
+    Ok(warning.into_iter().collect())
+}
+
 async fn run_account(command: AccountCommand, global: &GlobalOptions) -> anyhow::Result<()> {
     match command {
-        AccountCommand::List => {
-            let request = ListAccountsRequest {
-                // A cluster has at most as many accounts.
-                page_size: PAGE_SIZE,
-                ..ListAccountsRequest::default()
-            };
-            let client = global.connect().await?;
-            global.show(client.operators().list_accounts(request).await?.get_ref(), |all| {
-                list(ACCOUNT_COLUMNS, &all.accounts)
-            })
-        }
+        AccountCommand::List => global.show(&list_accounts(&global.connect().await?).await?, |all| {
+            list(
+                &brief(ACCOUNT_COLUMNS, &["CREATED", "CREATED BY", "REVISION"]),
+                &all.accounts,
+            )
+        }),
         AccountCommand::Create {
             name,
             role,

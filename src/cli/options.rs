@@ -1,15 +1,20 @@
 //! Options that several commands share.
 
 use std::path::PathBuf;
+use std::sync::OnceLock;
 use std::time::Duration;
 
-use clap::Args;
+use anyhow::Context as _;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args};
 use serde::Serialize;
 
-use super::input::{password, read_file};
+use super::contexts::{ClusterContext, DEFAULT_ENDPOINT, Target};
+use super::input::{password, read_key, read_pem};
 use super::output::{OutputFormat, note, print, print_json};
 use crate::fields::parse_duration;
+use crate::text::{self, PemKind};
 use crate::wire::{Client, Connection};
 
 /// The chain of all listeners that have none of their own.
@@ -21,19 +26,28 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Options of all commands. It has no `Debug`, so that the API key cannot be printed.
 #[derive(Args)]
-#[command(next_help_heading = "Connection and output")]
 pub(super) struct GlobalOptions {
-    /// gRPC address of a node; separate alternatives with commas
+    /// Saved connection to use [default: the current one]
+    #[arg(
+        long,
+        global = true,
+        value_name = "NAME",
+        env = "PORTCULLIS_CONTEXT",
+        hide_env_values = true
+    )]
+    context: Option<String>,
+    /// gRPC address of a node; separate several with commas
     #[arg(
         long,
         global = true,
         value_name = "URL",
         env = "PORTCULLIS_ENDPOINT",
+        hide_env_values = true,
         value_delimiter = ',',
-        default_value = "http://127.0.0.1:7600"
+        default_value = DEFAULT_ENDPOINT
     )]
-    pub(super) endpoint: Vec<String>,
-    /// API key of an operator; prefer the variable, because other users can see command lines
+    endpoint: Vec<String>,
+    /// API key; other users can see it on a command line
     #[arg(
         long,
         global = true,
@@ -41,11 +55,17 @@ pub(super) struct GlobalOptions {
         env = "PORTCULLIS_API_KEY",
         hide_env_values = true
     )]
-    pub(super) api_key: Option<String>,
+    api_key: Option<String>,
     /// File with the API key, if no key is given
-    #[arg(long, global = true, value_name = "FILE", env = "PORTCULLIS_API_KEY_FILE")]
-    pub(super) api_key_file: Option<PathBuf>,
-    /// CA certificate of the nodes (PEM) [default: the system's CAs]
+    #[arg(
+        long,
+        global = true,
+        value_name = "FILE",
+        env = "PORTCULLIS_API_KEY_FILE",
+        hide_env_values = true
+    )]
+    api_key_file: Option<PathBuf>,
+    /// CA of the nodes (PEM) [default: the system's CAs]
     #[arg(long, global = true, value_name = "FILE")]
     ca: Option<PathBuf>,
     /// Client certificate (PEM)
@@ -54,18 +74,79 @@ pub(super) struct GlobalOptions {
     /// Private key of the client certificate (PEM)
     #[arg(long, global = true, value_name = "FILE", requires = "cert")]
     key: Option<PathBuf>,
-    /// Output format
-    #[arg(long, global = true, value_enum, default_value_t = OutputFormat::Table)]
+    /// `table` or `json`
+    #[arg(
+        short,
+        long,
+        global = true,
+        value_name = "FORMAT",
+        value_enum,
+        default_value_t = OutputFormat::Table,
+        hide_possible_values = true
+    )]
     pub(super) output: OutputFormat,
+    /// Show all columns and details, and wrap no line
+    #[arg(long, global = true)]
+    pub(super) wide: bool,
     /// Timeout of a request, such as 5s or 250ms [default: 10s, longer for slow requests]
     #[arg(long, global = true, value_name = "DURATION", value_parser = duration)]
     timeout: Option<Duration>,
     /// ID of a change; a retry with it is applied once, and another change is refused [default: random]
     #[arg(long, global = true, value_name = "ID")]
     request_id: Option<String>,
+    /// For commands that cannot be meant for a running `dev`.
+    #[arg(skip)]
+    pub(super) ignores_dev: bool,
+    #[arg(skip)]
+    target: OnceLock<Target>,
 }
 
 impl GlobalOptions {
+    /// Forgets the values that a context overrides: the default endpoint, and with `--context` the variables.
+    pub(super) fn apply_precedence(&mut self, matches: &ArgMatches) {
+        let has_context = matches.value_source("context") == Some(ValueSource::CommandLine);
+        let is_overridden = |id| match matches.value_source(id) {
+            Some(ValueSource::CommandLine) => false,
+            Some(ValueSource::EnvVariable) => has_context,
+            _ => true,
+        };
+        if is_overridden("endpoint") {
+            self.endpoint.clear();
+        }
+        self.api_key.take_if(|key| key.is_empty() || is_overridden("api_key"));
+        self.api_key_file.take_if(|_| is_overridden("api_key_file"));
+        self.context.take_if(|name| name.is_empty() && !has_context);
+    }
+
+    /// What flags and variables say about the connection.
+    pub(super) fn given(&self) -> anyhow::Result<ClusterContext> {
+        let pem = |file: &Option<PathBuf>, kind| file.as_deref().map(|file| read_pem(file, kind)).transpose();
+        Ok(ClusterContext {
+            endpoints: self.endpoint.clone(),
+            api_key: match (&self.api_key, &self.api_key_file) {
+                (Some(key), _) => Some(
+                    text::key(key.as_bytes())
+                        .context("cannot read the API key")?
+                        .to_string(),
+                ),
+                (None, Some(file)) => Some(read_key(file)?),
+                (None, None) => None,
+            },
+            ca: pem(&self.ca, PemKind::Certificates)?,
+            cert: pem(&self.cert, PemKind::Certificates)?,
+            key: pem(&self.key, PemKind::PrivateKey)?,
+        })
+    }
+
+    /// The cluster of this command. It is chosen once, so that all requests go to the same one.
+    pub(super) fn target(&self) -> anyhow::Result<&Target> {
+        if let Some(target) = self.target.get() {
+            return Ok(target);
+        }
+        let target = Target::find(self.given()?, self.context.as_deref(), self.ignores_dev)?;
+        Ok(self.target.get_or_init(|| target))
+    }
+
     /// Connects to the first endpoint that accepts.
     pub(super) async fn connect(&self) -> anyhow::Result<Client> {
         self.connect_with_timeout(DEFAULT_TIMEOUT).await
@@ -78,18 +159,15 @@ impl GlobalOptions {
 
     /// Requests have this timeout unless `--timeout` sets another one. If a node is not ready, they are retried until then.
     pub(super) fn connection(&self, timeout: Duration) -> anyhow::Result<Connection> {
-        let identity_pem = match (&self.cert, &self.key) {
-            (Some(cert), Some(key)) => Some((read_file(cert)?, read_file(key)?)),
-            _ => None,
-        };
+        let context = self.target()?.context.clone();
         Ok(Connection {
-            endpoints: self.endpoint.clone(),
-            api_key: match (self.api_key.clone().filter(|key| !key.is_empty()), &self.api_key_file) {
-                (None, Some(file)) => Some(String::from_utf8_lossy(&read_file(file)?).trim().to_owned()),
-                (key, _) => key,
-            },
-            ca_pem: self.ca.as_deref().map(read_file).transpose()?,
-            identity_pem,
+            endpoints: context.endpoints,
+            api_key: context.api_key,
+            ca_pem: context.ca.map(String::into_bytes),
+            identity_pem: context
+                .cert
+                .zip(context.key)
+                .map(|(cert, key)| (cert.into(), key.into())),
             timeout: self.timeout.unwrap_or(timeout),
             on_wait: Some(|reason| note(&format!("waiting: {reason}"))),
         })
@@ -112,7 +190,7 @@ impl GlobalOptions {
 /// The built-in database that a command reads or changes.
 #[derive(Args, Clone, Debug)]
 pub(super) struct DatabaseOptions {
-    /// Authenticator that stores the users
+    /// ID or name of the authenticator that stores the users
     #[arg(long, value_name = "ID", default_value = BUILT_IN_DATABASE)]
     pub(super) authenticator: String,
     /// Chain of the authenticator: `global` or a listener ID

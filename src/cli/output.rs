@@ -1,14 +1,18 @@
 //! Prints responses as tables or JSON, and messages on standard error.
 
-use std::io::{self, IsTerminal as _, Write as _};
+use std::fmt::Write as _;
+use std::io::{self, Write as _};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::ValueEnum;
-use comfy_table::{ContentArrangement, Table, presets};
+use comfy_table::{Table, presets};
 use serde::Serialize;
 use serde_json::Value;
+
+use super::layout::{fit_fields, fit_table, screen, wrap};
+use crate::text;
 
 /// How responses are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -22,8 +26,18 @@ pub(super) enum OutputFormat {
 /// The heading of a column, and the text of an object in it.
 pub(super) type Column<T> = (&'static str, fn(&T) -> String);
 
-/// Prints text and a line break. If the reader has closed the pipe, as `head` does, this is no error.
+/// Prints text for people: without control characters, and wrapped on a terminal.
 pub(super) fn print(text: &str) -> anyhow::Result<()> {
+    print_verbatim(&fitted(text, screen().stdout))
+}
+
+fn fitted(message: &str, width: Option<usize>) -> String {
+    let message = text::printable_lines(message);
+    width.map_or_else(|| message.to_string(), |width| wrap(&message, width))
+}
+
+/// Prints text and a line break. If the reader has closed the pipe, as `head` does, this is no error.
+pub(super) fn print_verbatim(text: &str) -> anyhow::Result<()> {
     let mut out = io::stdout().lock();
     match writeln!(out, "{}", text.trim_end()).and_then(|()| out.flush()) {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
@@ -33,7 +47,22 @@ pub(super) fn print(text: &str) -> anyhow::Result<()> {
 
 /// Prints a gRPC message in its JSON mapping.
 pub(super) fn print_json<M: Serialize>(message: &M) -> anyhow::Result<()> {
-    print(&json(message).context("cannot convert the response to JSON")?)
+    let json = json(message).context("cannot convert the response to JSON")?;
+    print_verbatim(&printable_json(&json))
+}
+
+/// Escapes the characters that JSON allows in strings, but that control a terminal. The value stays the same.
+pub(super) fn printable_json(json: &str) -> String {
+    let mut escaped = String::with_capacity(json.len());
+    for letter in json.chars() {
+        if letter != '\n' && (letter.is_control() || text::is_direction_control(letter)) {
+            // Writing to a string cannot fail.
+            let _ = write!(escaped, "\\u{:04x}", u32::from(letter));
+        } else {
+            escaped.push(letter);
+        }
+    }
+    escaped
 }
 
 fn json<M: Serialize>(message: &M) -> serde_json::Result<String> {
@@ -80,19 +109,34 @@ fn convert_whole_numbers(value: &mut Value) {
     }
 }
 
-/// Prints a message on standard error. Errors are ignored, because there is no other place to report them.
+/// Prints a message for people on standard error.
 pub(super) fn note(text: &str) {
+    note_verbatim(&fitted(text, screen().stderr));
+}
+
+/// Errors are ignored, because there is no other place to report them.
+pub(super) fn note_verbatim(text: &str) {
     drop(writeln!(io::stderr().lock(), "{text}"));
 }
 
 pub(super) fn warn<'a>(warnings: impl IntoIterator<Item = &'a String>) {
     for warning in warnings {
-        note(&format!("warning: {warning}"));
+        note(&format!("warning: {}", text::printable(warning)));
     }
 }
 
 pub(super) fn exit_code(is_success: bool) -> ExitCode {
     ExitCode::from(u8::from(!is_success))
+}
+
+/// The columns for a terminal. Those with the headings `wide` appear only in a pipe and with `--wide`.
+pub(super) fn brief<T>(columns: &[Column<T>], wide: &[&str]) -> Vec<Column<T>> {
+    without(columns, if screen().stdout.is_some() { wide } else { &[] })
+}
+
+pub(super) fn without<T>(columns: &[Column<T>], headings: &[&str]) -> Vec<Column<T>> {
+    let kept = columns.iter().filter(|(heading, _)| !headings.contains(heading));
+    kept.copied().collect()
 }
 
 /// Formats objects as a table.
@@ -113,13 +157,22 @@ pub(super) fn details<T>(columns: &[Column<T>], object: &T) -> String {
     )
 }
 
-/// Formats a table.
+/// Formats a table. In a pipe and with `--wide`, each row is one line.
 pub(super) fn table<R: IntoIterator<Item = String>>(
     headings: impl IntoIterator<Item = impl ToString>,
     rows: impl IntoIterator<Item = R>,
 ) -> String {
-    let mut table = new_table();
-    table.set_header(headings.into_iter().map(|heading| heading.to_string()));
+    let headings: Vec<_> = headings.into_iter().map(|heading| heading.to_string()).collect();
+    if let Some(width) = screen().stdout {
+        let cells = |row: R| {
+            row.into_iter()
+                .map(|cell| text::printable(&cell).into_owned())
+                .collect()
+        };
+        return fit_table(&headings, &rows.into_iter().map(cells).collect::<Vec<_>>(), width);
+    }
+    let mut table = plain_table();
+    table.set_header(headings);
     for row in rows {
         table.add_row(row.into_iter().map(|cell| printable(&cell)));
     }
@@ -128,32 +181,42 @@ pub(super) fn table<R: IntoIterator<Item = String>>(
 
 /// Formats names and values, one pair a line.
 pub(super) fn fields(fields: impl IntoIterator<Item = (impl ToString, String)>) -> String {
-    let mut table = new_table();
+    let fields = fields
+        .into_iter()
+        .map(|(name, value)| (printable(&name.to_string()), printable(&value)));
+    if let Some(width) = screen().stdout {
+        return fit_fields(&fields.collect::<Vec<_>>(), width);
+    }
+    let mut table = plain_table();
     for (name, value) in fields {
-        table.add_row([name.to_string(), printable(&value)]);
+        table.add_row([name, value]);
     }
     table.trim_fmt()
 }
 
-/// Tables have a frame on a terminal only.
-fn new_table() -> Table {
+fn plain_table() -> Table {
     let mut table = Table::new();
-    if io::stdout().is_terminal() {
-        table
-            .load_style(presets::UTF8_FULL_CONDENSED)
-            .set_content_arrangement(ContentArrangement::Dynamic);
-    } else {
-        table.load_style(presets::NOTHING);
-    }
+    table.load_style(presets::NOTHING);
     table
 }
 
-/// Replaces control characters, because a user name could contain commands for the terminal.
-pub(super) fn printable(text: &str) -> String {
-    match text {
+/// The text of a cell. A user name could contain commands for the terminal.
+pub(super) fn printable(cell: &str) -> String {
+    match cell {
         "" => "-".to_owned(),
-        _ => text.replace(char::is_control, "\u{fffd}"),
+        _ => text::printable(cell).into_owned(),
     }
+}
+
+/// Formats a number as `1 user` or `2 users`.
+pub(super) fn count(number: u64, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
+/// Joins the parts that are not empty.
+pub(super) fn join(separator: &str, parts: &[impl AsRef<str>]) -> String {
+    let parts = parts.iter().map(AsRef::as_ref).filter(|part| !part.is_empty());
+    parts.collect::<Vec<_>>().join(separator)
 }
 
 pub(super) fn yes_no(value: bool) -> String {
@@ -220,9 +283,17 @@ mod tests {
     }
 
     #[test]
-    fn a_table_has_no_frame_unless_it_is_on_a_terminal() {
+    fn messages_and_json_cannot_control_the_terminal() {
+        let name = "\u{1b}[2J\u{9b}\u{202e}";
+        assert_eq!(fitted(name, None), "\u{fffd}[2J\u{fffd}\u{fffd}");
+        let printed = printable_json(&json(&name).unwrap());
+        assert!(printed.is_ascii() && serde_json::from_str::<String>(&printed).unwrap() == name);
+    }
+
+    #[test]
+    fn each_field_is_a_line_in_a_pipe() {
         let text = fields([("node", "1".to_owned()), ("role", String::new())]);
-        assert!(text.lines().count() == 2 && !text.contains('│'), "{text}");
+        assert_eq!(text, " node  1\n role  -");
     }
 
     #[test]

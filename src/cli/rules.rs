@@ -7,6 +7,7 @@ use anyhow::anyhow;
 use clap::{Args, Subcommand};
 use pbjson_types::FieldMask;
 
+use super::confirmation::Confirmation;
 use super::history::{HistoryCommand, HistoryTarget};
 use super::input::read_text;
 use super::options::{GLOBAL_CHAIN, GlobalOptions, IfRevision, one_of};
@@ -39,6 +40,7 @@ impl HistoryTarget for ChainName {
 
 #[derive(Args, Debug)]
 #[group(id = "change", required = true, multiple = true, args = ["rules", "file", "no_rules", "no_match"])]
+#[command(override_usage = "portcullis rules set [OPTIONS] [RULE]...")]
 #[command(after_help = "\
 A rule is: allow|deny publish|subscribe|all TOPIC [qos=0,1] [retain=true|false]
 The first matching rule decides. A user's rules come before those of the chain.
@@ -64,6 +66,8 @@ pub(super) struct RuleChanges {
     chain: String,
     #[command(flatten)]
     condition: IfRevision,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 /// The rules of one argument, which can have several lines.
@@ -81,7 +85,12 @@ pub(super) async fn run(mut command: RulesCommand, global: &GlobalOptions) -> an
     let response = match command {
         RulesCommand::Versions(command) => return command.run(global).await,
         RulesCommand::Get(ChainName { chain }) => client.get_rules(GetRulesRequest { chain }).await?,
-        RulesCommand::Set(changes) => client.update_rules(changes.request(global)).await?,
+        RulesCommand::Set(changes) => {
+            if changes.no_match == Some(Decision::Allow) {
+                changes.confirmation.accept_open_topics(&changes.chain)?;
+            }
+            client.update_rules(changes.request(global)).await?
+        }
     };
     if response.get_ref().no_match() == Decision::Allow {
         note("warning: every client may use every topic that no rule denies");

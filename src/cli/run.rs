@@ -1,37 +1,45 @@
 //! Parses the command line and runs the command.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use clap::{CommandFactory as _, Parser, Subcommand};
+use clap::error::ErrorKind;
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::Shell;
 
 use super::audit::{self, AuditCommand};
 use super::authenticators::{self, AuthenticatorCommand};
 use super::authorize::{self, AuthorizeOptions};
 use super::backup::{self, RestoreOptions};
+use super::config::{self, ConfigCommand};
+use super::contexts::{self, ContextCommand};
+use super::denials::{self, DenialOptions};
 use super::dev::{self, DevOptions};
+use super::error::{UsageError, report};
+use super::hints::with_hint;
 use super::local::{self, ConfigFile};
 use super::login::{self, LoginOptions};
 use super::nodes::{self, ClusterCommand};
 use super::operators::{self, OperatorCommand};
 use super::options::{GlobalOptions, duration};
-use super::output::{note, print};
+use super::output::{OutputFormat, note, print_verbatim};
 use super::rules::{self, RulesCommand};
 use super::secrets::{self, SecretsCommand};
 use super::settings::{self, SettingsCommand};
 use super::users::{self, UserCommand};
-use super::{doctor, error, serve, status};
-use crate::config;
+use super::{doctor, help, layout, serve, status};
+
+const INVALID_ARGUMENTS: u8 = 2;
 
 /// A clustered authentication store in which each node answers all logins
 #[derive(Parser)]
 #[command(
     name = "portcullis",
     version,
-    max_term_width = 110,
+    max_term_width = 80,
     after_help = "\
 Examples:
   portcullis dev                   start a test cluster on this machine
@@ -39,7 +47,7 @@ Examples:
   portcullis login --username ann  test a login
   portcullis status                show nodes, authenticators and problems
 
-Set PORTCULLIS_API_KEY to the API key of an operator."
+Commands go to the current context, or else to a running `dev`. Flags and variables take precedence."
 )]
 struct CommandLine {
     #[command(flatten)]
@@ -68,7 +76,7 @@ Exit codes: 0 stopped by a signal, 1 cannot start, 70 failed while running, 78 i
         #[arg(long, value_name = "FILE", requires = "join")]
         join_token_file: Option<PathBuf>,
     },
-    /// Ask the node on this machine whether it answers logins; exit with 0 if it does
+    /// Exit with 0 if the node on this machine answers logins
     Health {
         /// Only ask whether it runs
         #[arg(long)]
@@ -76,14 +84,17 @@ Exit codes: 0 stopped by a signal, 1 cannot start, 70 failed while running, 78 i
         #[command(flatten)]
         config: ConfigFile,
     },
-    /// Start a new cluster from a backup, or from the data folder of a surviving node
+    /// Start a new cluster from a backup or a surviving data folder
     Restore(RestoreOptions),
     /// Create the secrets with which nodes form a cluster
     #[command(subcommand)]
     Secrets(SecretsCommand),
-    /// Explain the configuration file of a node
+    /// Explain and check the configuration file of a node
     #[command(subcommand)]
     Config(ConfigCommand),
+    /// Save how to reach clusters, and choose one
+    #[command(subcommand)]
+    Context(ContextCommand),
     /// Form a cluster, and manage its nodes
     #[command(subcommand)]
     Cluster(ClusterCommand),
@@ -101,6 +112,8 @@ Exit codes: 0 stopped by a signal, 1 cannot start, 70 failed while running, 78 i
     Rules(RulesCommand),
     /// Test the login of a client
     Login(LoginOptions),
+    /// List the clients that were denied recently, and why
+    Denials(DenialOptions),
     /// Test whether a client may publish or subscribe
     Authorize(AuthorizeOptions),
     /// Manage operators, their API keys and dashboard accounts
@@ -133,24 +146,64 @@ Exit codes: 0 stopped by a signal, 1 cannot start, 70 failed while running, 78 i
     },
 }
 
-#[derive(Subcommand)]
-enum ConfigCommand {
-    /// Print a configuration file with all keys, their defaults and explanations
-    Reference,
-}
-
 /// Runs the program and returns its exit code.
 pub fn main() -> ExitCode {
-    let CommandLine { global, command } = CommandLine::parse();
+    let arguments: Vec<_> = std::env::args_os().collect();
+    let CommandLine { mut global, command } = match parse(&arguments) {
+        Ok(line) => line,
+        Err(error) => return refuse(&error, &arguments),
+    };
+    layout::measure_screen(global.wide);
+    global.ignores_dev = matches!(command, RootCommand::Cluster(ClusterCommand::Init { .. }));
     let error_code = match command {
         // 1 means that the login was denied.
         RootCommand::Login(_) | RootCommand::Authorize(_) => login::UNDECIDED,
         _ => 1,
     };
     run(command, &global).unwrap_or_else(|error| {
-        note(&format!("error: {}", error::describe(&error)));
+        report(&error, global.output);
         ExitCode::from(error_code)
     })
+}
+
+fn parse(arguments: &[OsString]) -> Result<CommandLine, clap::Error> {
+    let matches = command().try_get_matches_from(arguments)?;
+    let mut line = CommandLine::from_arg_matches(&matches)?;
+    line.global.apply_precedence(&matches);
+    Ok(line)
+}
+
+/// Prints the help, or why the arguments are invalid.
+fn refuse(error: &clap::Error, arguments: &[OsString]) -> ExitCode {
+    let is_missing_command = error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand;
+    let wants_json = wants_json(arguments);
+    if !error.use_stderr() || is_missing_command && !wants_json {
+        error.exit();
+    }
+    layout::measure_screen(false);
+    let text = error.render().to_string();
+    if wants_json {
+        let cause = text.split("\n\nUsage:").next().unwrap_or_default();
+        let cause = cause.split("\n\nFor more information").next().unwrap_or_default();
+        let cause = if is_missing_command {
+            "a command is missing"
+        } else {
+            cause
+        };
+        let words: Vec<_> = cause.trim_start_matches("error: ").split_whitespace().collect();
+        report(&UsageError(words.join(" ")).into(), OutputFormat::Json);
+    } else {
+        note(text.trim_end());
+    }
+    ExitCode::from(INVALID_ARGUMENTS)
+}
+
+/// For arguments that cannot be parsed.
+fn wants_json(arguments: &[OsString]) -> bool {
+    let is_joined = |one: &OsString| ["--output=json", "-ojson", "-o=json"].iter().any(|form| one == form);
+    let is_pair =
+        |pair: &[OsString]| matches!(pair, [name, value] if (name == "--output" || name == "-o") && value == "json");
+    arguments.iter().any(is_joined) || arguments.windows(2).any(is_pair)
 }
 
 fn run(command: RootCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
@@ -160,28 +213,40 @@ fn run(command: RootCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode>
             config,
             join,
             join_token_file,
-        } => Ok(serve::run(&config, join.zip(join_token_file))),
+        } => Ok(serve::run(&config, join.zip(join_token_file), global.output)),
         RootCommand::Secrets(command) => secrets::run(command),
-        RootCommand::Config(ConfigCommand::Reference) => print(config::REFERENCE).map(|()| ExitCode::SUCCESS),
-        RootCommand::Cluster(command) => block_on(nodes::run(command, global)),
-        RootCommand::Settings(command) => block_on(settings::run(command, global)),
-        RootCommand::Authenticator(command) => block_on(authenticators::run(command, global)),
-        RootCommand::User(command) => block_on(users::run(command, global)),
-        RootCommand::Login(options) => block_on(login::run(options, global)),
-        RootCommand::Operator(command) => block_on(operators::run(command, global)),
-        RootCommand::Rules(command) => block_on(rules::run(command, global)),
-        RootCommand::Authorize(options) => block_on(authorize::run(options, global)),
-        RootCommand::Audit(command) => block_on(audit::run(command, global)),
-        RootCommand::Status { wait } => block_on(status::run(global, wait)),
+        RootCommand::Config(command) => config::run(command, global),
+        RootCommand::Context(command) => contexts::run(command, global),
+        RootCommand::Cluster(command) => call(global, nodes::run(command, global)),
+        RootCommand::Settings(command) => call(global, settings::run(command, global)),
+        RootCommand::Authenticator(command) => call(global, authenticators::run(command, global)),
+        RootCommand::User(command) => call(global, users::run(command, global)),
+        RootCommand::Login(options) => call(global, login::run(options, global)),
+        RootCommand::Denials(options) => call(global, denials::run(options, global)),
+        RootCommand::Operator(command) => call(global, operators::run(command, global)),
+        RootCommand::Rules(command) => call(global, rules::run(command, global)),
+        RootCommand::Authorize(options) => call(global, authorize::run(options, global)),
+        RootCommand::Audit(command) => call(global, audit::run(command, global)),
+        RootCommand::Status { wait } => call(global, status::run(global, wait)),
         RootCommand::Health { live, config } => block_on(local::health(config, live)),
         RootCommand::Restore(options) => block_on(backup::restore(options)),
         RootCommand::Man { folder } => std::fs::create_dir_all(&folder)
-            .and_then(|()| clap_mangen::generate_to(CommandLine::command(), &folder))
+            .and_then(|()| clap_mangen::generate_to(self::command(), &folder))
             .map(|()| ExitCode::SUCCESS)
             .with_context(|| format!("cannot write to `{}`", folder.display())),
         RootCommand::Doctor => block_on(doctor::run(global)),
-        RootCommand::Completion { shell } => print(&completion(shell)).map(|()| ExitCode::SUCCESS),
+        RootCommand::Completion { shell } => print_verbatim(&completion(shell)).map(|()| ExitCode::SUCCESS),
     }
+}
+
+/// Runs a command that calls a cluster. Its error gets a hint.
+fn call(global: &GlobalOptions, command: impl Future<Output = anyhow::Result<ExitCode>>) -> anyhow::Result<ExitCode> {
+    block_on(async {
+        match Box::pin(command).await {
+            Err(error) => Err(with_hint(error, global, None).await),
+            code => code,
+        }
+    })
 }
 
 fn block_on(command: impl Future<Output = anyhow::Result<ExitCode>>) -> anyhow::Result<ExitCode> {
@@ -191,12 +256,12 @@ fn block_on(command: impl Future<Output = anyhow::Result<ExitCode>>) -> anyhow::
 
 /// All commands with their arguments, including the hidden ones.
 pub fn command() -> clap::Command {
-    CommandLine::command()
+    help::arrange(CommandLine::command())
 }
 
 fn completion(shell: Shell) -> String {
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut CommandLine::command(), "portcullis", &mut script);
+    clap_complete::generate(shell, &mut command(), "portcullis", &mut script);
     String::from_utf8_lossy(&script).into_owned()
 }
 
@@ -204,8 +269,56 @@ fn completion(shell: Shell) -> String {
 mod tests {
     use super::*;
 
+    fn parsed(line: &str) -> Result<CommandLine, clap::Error> {
+        parse(&line.split(' ').map(OsString::from).collect::<Vec<_>>())
+    }
+
     fn is_valid(line: &str) -> bool {
-        CommandLine::try_parse_from(line.split(' ')).is_ok()
+        parsed(line).is_ok()
+    }
+
+    #[test]
+    fn every_help_fits_80_columns_and_only_the_root_explains_the_connection() {
+        fn check(command: &mut clap::Command, problems: &mut Vec<String>) {
+            let path = command.get_bin_name().unwrap_or("portcullis").to_owned();
+            let help = format!("{}\n{}", command.render_help(), command.render_long_help());
+            // Wrapping would break an example.
+            let after = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+            let lines = help.lines().chain(after.lines().filter(|line| line.starts_with("  ")));
+            problems.extend(
+                lines
+                    .filter(|line| line.chars().count() > 80)
+                    .map(|line| format!("{path}: {line}")),
+            );
+            assert_eq!(help.contains("--request-id <ID>"), path == "portcullis", "{help}");
+            for child in command.get_subcommands_mut().filter(|child| child.get_name() != "help") {
+                check(child, problems);
+            }
+        }
+        let (mut root, mut problems) = (command(), Vec::new());
+        root.build();
+        check(&mut root, &mut problems);
+        assert!(problems.is_empty(), "{problems:#?}");
+    }
+
+    #[test]
+    fn short_names_work_and_the_own_option_o_still_names_a_file() {
+        let output = |line| parsed(line).unwrap().global.output;
+        assert_eq!(output("portcullis user ls -o json"), OutputFormat::Json);
+        assert_eq!(output("portcullis user export -o json"), OutputFormat::Table);
+        assert_eq!(output("portcullis -o json user export -o a.csv"), OutputFormat::Json);
+        assert_eq!(
+            output("portcullis user template -o a.csv --output json"),
+            OutputFormat::Json
+        );
+        assert!(is_valid("portcullis user add ann") && is_valid("portcullis authenticator rm jwt -y"));
+    }
+
+    #[test]
+    fn an_update_has_a_file_or_single_settings() {
+        let is_valid = |options: &str| is_valid(&format!("portcullis authenticator update jwt{options}"));
+        assert!(is_valid(" -f a") && is_valid(" --set a=b") && is_valid(" --unset a"));
+        assert!(!is_valid("") && !is_valid(" -f a --set a=b"));
     }
 
     #[test]
@@ -221,8 +334,8 @@ mod tests {
             }
             command.get_subcommands().for_each(check);
         }
-        CommandLine::command().debug_assert();
-        check(&CommandLine::command());
+        command().debug_assert();
+        check(&command());
     }
 
     #[test]
@@ -239,8 +352,8 @@ mod tests {
 
     #[test]
     fn several_endpoints_can_be_given() {
-        let endpoints = |line: &str| CommandLine::try_parse_from(line.split(' ')).unwrap().global.endpoint;
-        assert_eq!(endpoints("portcullis status"), ["http://127.0.0.1:7600"]);
+        let endpoints = |line: &str| parsed(line).unwrap().global.given().unwrap().endpoints;
+        assert_eq!(endpoints("portcullis --context a status"), [""; 0]);
         let line = "portcullis --endpoint http://a:1 --endpoint http://b:1 status";
         assert_eq!(endpoints(line), ["http://a:1", "http://b:1"]);
     }

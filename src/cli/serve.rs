@@ -4,20 +4,25 @@ use std::fmt::Display;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use super::error::report;
 use super::local::ConfigFile;
+use super::output::{OutputFormat, note};
 use crate::node::{self, NodeError};
 use crate::telemetry;
 
 /// `EX_CONFIG`: a restart does not help.
-const INVALID_CONFIGURATION: u8 = 78;
+pub(super) const INVALID_CONFIGURATION: u8 = 78;
 /// `EX_SOFTWARE`: the node has run, and a restart may help.
 const NODE_FAILED: u8 = 70;
 
 /// `join` is the address of a member and the file with its token.
-pub(super) fn run(config: &ConfigFile, join: Option<(String, PathBuf)>) -> ExitCode {
+pub(super) fn run(config: &ConfigFile, join: Option<(String, PathBuf)>, format: OutputFormat) -> ExitCode {
     // The log does not run yet.
     let invalid = |error: &dyn Display| {
-        eprintln!("{error}");
+        match format {
+            OutputFormat::Table => note(&error.to_string()),
+            OutputFormat::Json => report(&anyhow::anyhow!("{error}"), format),
+        }
         ExitCode::from(INVALID_CONFIGURATION)
     };
     let mut settings = match config.load() {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::ensure;
 use clap::{ArgAction, Args, Subcommand};
 
+use super::confirmation::{Confirmation, RiskyChange};
 use super::history::{HistoryCommand, HistoryTarget};
 use super::options::{GlobalOptions, IfRevision, duration, one_of};
 use super::output::{Column, details, span, time, warn, yes_no};
@@ -64,14 +65,25 @@ pub(super) struct SetOptions {
     session_lifetime: Option<Duration>,
     #[command(flatten)]
     condition: IfRevision,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 pub(super) async fn run(command: SettingsCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
-    let mut nodes = global.connect().await?.nodes();
+    let client = global.connect().await?;
+    let mut nodes = client.nodes();
     let response = match command {
         SettingsCommand::Versions(command) => return command.run(global).await,
         SettingsCommand::Get => nodes.get_settings(GetSettingsRequest {}).await?,
-        SettingsCommand::Set(options) => nodes.update_settings(options.request(global)?).await?,
+        SettingsCommand::Set(options) => {
+            if options.no_authenticator == Some(NoAuthenticator::Allow) {
+                options
+                    .confirmation
+                    .accept_change(&client, RiskyChange::AllowEmptyChains)
+                    .await?;
+            }
+            nodes.update_settings(options.request(global)?).await?
+        }
     };
     let settings = response.into_inner();
     warn(&settings.warnings);

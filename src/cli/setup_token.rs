@@ -6,25 +6,30 @@ use http::Uri;
 
 /// `dashboard_url` comes from the node that created the token; `endpoint` is the address at which the caller reached that node.
 pub(super) fn instructions(token: &str, dashboard_url: &str, endpoint: &str) -> String {
-    let page = setup_page(dashboard_url, endpoint);
+    let page = setup_page(token, dashboard_url, endpoint);
     format!(
-        "To create the first dashboard account, open {page} and enter this token. It is valid once, for 24 hours:\n{token}"
+        "To create the first dashboard account, open {page}\nIt has this token, which is valid once, for 24 hours:\n{token}"
     )
 }
 
-fn setup_page(dashboard_url: &str, endpoint: &str) -> String {
+/// The token is in the fragment, which a browser sends to no server or proxy.
+pub(super) fn setup_link(token: &str, dashboard_url: &str) -> String {
+    format!("{dashboard_url}/setup#token={token}")
+}
+
+fn setup_page(token: &str, dashboard_url: &str, endpoint: &str) -> String {
     if dashboard_url.is_empty() {
-        return "/setup on another node (this one has no dashboard: see `http.listen` and `dashboard.enabled`)"
-            .to_owned();
+        let why = "this one has no dashboard: see `http.listen` and `dashboard.enabled`";
+        return format!("this page on another node ({why}):\n{}", setup_link(token, ""));
     }
-    let page = format!("{dashboard_url}/setup");
+    let link = setup_link(token, dashboard_url);
     let (host, called) = (host(dashboard_url), host(endpoint));
     if has_address(&host, IpAddr::is_unspecified) {
-        page.replacen(&host, &called, 1)
+        format!("this link:\n{}", link.replacen(&host, &called, 1))
     } else if is_loopback(&host) && !is_loopback(&called) {
-        format!("{page} on that node's machine")
+        format!("this link on that node's machine:\n{link}")
     } else {
-        page
+        format!("this link:\n{link}")
     }
 }
 
@@ -65,15 +70,16 @@ mod tests {
             (
                 "http://127.0.0.1:7602",
                 "https://node1:7600",
-                "http://127.0.0.1:7602/setup on that node's machine",
+                "on that node's machine:\nhttp://127.0.0.1:7602/setup",
             ),
         ] {
-            assert_eq!(setup_page(dashboard_url, endpoint), page);
+            let text = setup_page("pcs_a", dashboard_url, endpoint);
+            assert!(text.ends_with(&format!("{page}#token=pcs_a")), "{text}");
         }
     }
 
     #[test]
     fn a_node_without_a_dashboard_refers_to_another_node() {
-        assert!(setup_page("", "http://127.0.0.1:7600").contains("another node"));
+        assert!(setup_page("pcs_a", "", "http://127.0.0.1:7600").contains("another node"));
     }
 }

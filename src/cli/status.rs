@@ -1,5 +1,6 @@
 //! `portcullis status`: nodes, authenticators and their backends at a glance, with an exit code for scripts.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use tokio::time::{Instant, interval, timeout};
 use super::authenticators::list_all;
 use super::nodes::{list_nodes, node_list};
 use super::options::GlobalOptions;
-use super::output::{OutputFormat, exit_code, note, print, table, warn};
+use super::output::{OutputFormat, exit_code, join, note, print, table, warn};
 use crate::wire::Client;
 use crate::wire::pb::v1::finding::Severity;
 use crate::wire::pb::v1::{
@@ -41,6 +42,30 @@ impl Details {
         })
     }
 
+    /// One status for each authenticator. It names nodes only if they differ.
+    fn summary(&self, members: &ListNodesResponse) -> String {
+        let rows = self.authenticators.iter().map(|(authenticator, status)| {
+            let mut nodes_with = BTreeMap::<_, Vec<_>>::new();
+            for node in &members.nodes {
+                nodes_with
+                    .entry(status_on(node.id, status))
+                    .or_default()
+                    .push(node.id.to_string());
+            }
+            let describe = |(status, nodes): (&String, &Vec<String>)| match nodes_with.len() {
+                2.. if !status.is_empty() => format!("{status} on node {}", nodes.join(", ")),
+                _ => status.clone(),
+            };
+            let statuses: Vec<_> = nodes_with.iter().map(describe).collect();
+            [
+                authenticator.chain.clone(),
+                authenticator.id.clone(),
+                join("; ", &statuses),
+            ]
+        });
+        table(["CHAIN", "AUTHENTICATOR", "STATUS"], rows)
+    }
+
     fn table(&self, members: &ListNodesResponse) -> String {
         let nodes = members.nodes.iter().map(|node| format!("NODE {}", node.id));
         let headings = ["CHAIN", "AUTHENTICATOR"].map(str::to_owned).into_iter().chain(nodes);
@@ -66,7 +91,7 @@ pub(super) async fn run(global: &GlobalOptions, wait: Option<Duration>) -> anyho
             (client, members, None)
         }
     };
-    global.show(&members, node_list)?;
+    global.show(&members, |members| node_list(members, global.wide))?;
     let diagnosis = client.nodes().diagnose(DiagnoseRequest {}).await?;
     let findings = diagnosis.into_inner().findings.into_iter();
     let expiring_keys: Vec<_> = findings.clone().filter(|finding| finding.check == "keys").collect();
@@ -77,7 +102,14 @@ pub(super) async fn run(global: &GlobalOptions, wait: Option<Duration>) -> anyho
             Some(details) => details,
             None => Details::read(&client).await?,
         };
-        print(&format!("\n{}", details.table(&members)))?;
+        let authenticators = match global.wide {
+            _ if details.authenticators.is_empty() => {
+                "There is no authenticator. See `portcullis authenticator create --help`.".to_owned()
+            }
+            true => details.table(&members),
+            false => details.summary(&members),
+        };
+        print(&format!("\n{authenticators}"))?;
         if let Some(Finding { found, .. }) = root_key {
             print(&format!("\nroot key: {found}"))?;
         }

@@ -18,7 +18,7 @@ use crate::text::{MAX_SETTINGS_BYTES, Syntax, other_syntax, read_text_file, with
 pub struct LoadError(pub String);
 
 const VARIABLE_PREFIX: &str = "PORTCULLIS__";
-const DEFAULT_FILE: &str = "/etc/portcullis/portcullis.toml";
+pub const DEFAULT_FILE: &str = "/etc/portcullis/portcullis.toml";
 
 /// Reads a file, or else the default file if it exists. Environment variables take precedence over it.
 pub fn load(file: Option<&Path>) -> Result<Settings, LoadError> {

@@ -4,5 +4,5 @@ mod check;
 mod load;
 mod settings;
 
-pub use self::load::{LoadError, load};
+pub use self::load::{DEFAULT_FILE, LoadError, load};
 pub use self::settings::{NodeSettings, REFERENCE, Settings};

@@ -121,15 +121,12 @@ fn step_row(number: u32, step: &LoginStep, view: Option<&AuthenticatorView>) -> 
 }
 
 fn verdict_pill(verdict: StepVerdict) -> Markup {
-    match verdict {
-        StepVerdict::Allowed => pill(Tone::Ok, "Allowed"),
-        StepVerdict::Denied => pill(Tone::Error, "Denied"),
-        StepVerdict::NotFound => pill(Tone::Off, "Not found"),
-        StepVerdict::Skipped => pill(Tone::Off, "Skipped"),
-        StepVerdict::Failed => pill(Tone::Error, "Error"),
-        StepVerdict::Continues => pill(Tone::Off, "Continues"),
-        StepVerdict::NotReached => pill(Tone::Off, "Not reached"),
-    }
+    let tone = match verdict {
+        StepVerdict::Allowed => Tone::Ok,
+        StepVerdict::Denied | StepVerdict::Failed => Tone::Error,
+        _ => Tone::Off,
+    };
+    pill(tone, words::verdict(verdict))
 }
 
 /// The data that a broker receives about the client.

@@ -52,3 +52,4 @@ mod words;
 pub use self::app_state::AppState;
 pub use self::routes::routes;
 pub use self::settings::Settings;
+pub(crate) use self::words::{authenticator, cause, reason, reason_at, verdict};

@@ -1,9 +1,9 @@
-//! The words that pages show instead of ids, reason codes, paths of settings and error chains.
+//! The words that pages and the command line show instead of ids, reason codes, paths of settings and error chains.
 
 use serde_json::Value;
 
 use crate::admin;
-use crate::auth::{Reason, default_id};
+use crate::auth::{Reason, StepVerdict, default_id};
 
 /// Name, title, description.
 pub(super) static MECHANISMS: &[(&str, &str, &str)] = &[
@@ -21,7 +21,7 @@ pub(super) fn mechanism(name: &str) -> &str {
 }
 
 /// The operator's name for an authenticator, otherwise its product: `PostgreSQL`.
-pub(super) fn authenticator(id: &str) -> &str {
+pub(crate) fn authenticator(id: &str) -> &str {
     let mut kinds = admin::kinds().iter();
     kinds
         .find(|kind| id.ends_with(kind.backend) && default_id(kind.mechanism, kind.backend) == id)
@@ -38,7 +38,7 @@ pub(super) fn capitalized(text: &str) -> String {
         .collect()
 }
 
-pub(super) fn reason(reason: Reason) -> String {
+pub(crate) fn reason(reason: Reason) -> String {
     match reason {
         Reason::BadUsernameOrPassword | Reason::ScramBadProof => "Wrong password",
         Reason::CredentialExpired => "User expired",
@@ -61,8 +61,20 @@ pub(super) fn reason(reason: Reason) -> String {
     .to_owned()
 }
 
+pub(crate) const fn verdict(verdict: StepVerdict) -> &'static str {
+    match verdict {
+        StepVerdict::Allowed => "Allowed",
+        StepVerdict::Denied => "Denied",
+        StepVerdict::NotFound => "Not found",
+        StepVerdict::Skipped => "Skipped",
+        StepVerdict::Failed => "Error",
+        StepVerdict::Continues => "Continues",
+        StepVerdict::NotReached => "Not reached",
+    }
+}
+
 /// A reason that names the backend: `PostgreSQL is down`.
-pub(super) fn reason_at(why: Reason, id: &str) -> String {
+pub(crate) fn reason_at(why: Reason, id: &str) -> String {
     if id.is_empty() {
         reason(why)
     } else {
@@ -71,7 +83,7 @@ pub(super) fn reason_at(why: Reason, id: &str) -> String {
 }
 
 /// The error of a backend.
-pub(super) fn cause(error: &str) -> String {
+pub(crate) fn cause(error: &str) -> String {
     let error = Reason::ALL
         .iter()
         .find_map(|reason| error.strip_prefix(reason.name())?.strip_prefix(": "))

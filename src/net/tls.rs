@@ -79,6 +79,11 @@ impl TlsSettings {
         lists.map_err(|e| error(&self.crl, pem_error(&e)))
     }
 
+    /// Reads the files as a server does at its start.
+    pub fn check(&self) -> Result<(), TlsError> {
+        self.server(false, false).map(drop)
+    }
+
     /// TLS configuration of a server with HTTP/2 and optionally HTTP/1.1. `None` without a certificate.
     pub(super) fn server(
         &self,

@@ -105,6 +105,7 @@ fn run(script: &str, guide: &str) -> Result<String> {
             ("GUIDE", guide),
         ])
         .env("HERE", format!("{ROOT}/cluster-tests/tests/deployment"))
+        .env("XDG_CONFIG_HOME", folder.path().join("config"))
         .current_dir(&folder)
         .stdin(Stdio::null())
         .stdout(Stdio::piped())

@@ -14,10 +14,12 @@ use tokio::process::Command;
 const DEADLINE: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(arguments: &[&str], environment: &[(&str, &str)], input: &str) -> Result<Output> {
-    let mut child = Command::new(node_binary!())
-        .args(arguments)
-        .env_remove("PORTCULLIS_API_KEY")
-        .envs(environment.iter().copied())
+    let mut command = cluster_tests::isolated_command(node_binary!());
+    output_of(command.args(arguments).envs(environment.iter().copied()), input).await
+}
+
+pub(super) async fn output_of(command: &mut Command, input: &str) -> Result<Output> {
+    let mut child = command
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -77,7 +79,7 @@ async fn a_command_waits_for_a_quorum_and_reports_it() -> Result<()> {
     let mut cluster = Cluster::start(node_binary!(), 2).await?;
     cluster.node_mut(2)?.kill().await?;
     let endpoint = format!("http://{}", cluster.node(1)?.api);
-    let mut command = Command::new(node_binary!())
+    let mut command = cluster_tests::isolated_command(node_binary!())
         .args([
             "--endpoint",
             &endpoint,
@@ -420,10 +422,22 @@ async fn a_configuration_error_names_line_and_key() -> Result<()> {
     ] {
         std::fs::write(&file, text)?;
         let path = file.to_str().context("the path is not UTF-8")?;
-        let output = run(&["serve", "--config", path], &[], "").await?;
-        assert!(!output.status.success());
-        let errors = String::from_utf8_lossy(&output.stderr);
-        assert!(errors.contains(key) && errors.contains(line), "{errors}");
+        for command in [&["serve", "--config", path][..], &["config", "check", path]] {
+            let output = run(command, &[], "").await?;
+            let errors = errors(&output);
+            assert_eq!(output.status.code(), Some(78), "{errors}");
+            assert!(errors.contains(key) && errors.contains(line), "{errors}");
+        }
     }
+    let check = [
+        "config",
+        "check",
+        "--config",
+        file.to_str().context("the path is not UTF-8")?,
+    ];
+    std::fs::write(&file, "[api.tls]\ncert = \"missing.pem\"\nkey = \"missing.key\"\n")?;
+    assert!(errors(&run(&check, &[], "").await?).contains("`api.tls`: `missing.pem`"));
+    std::fs::write(&file, "[node]\nid = 1\n")?;
+    assert!(run(&check, &[], "").await?.status.success());
     Ok(())
 }

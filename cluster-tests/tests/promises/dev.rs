@@ -10,12 +10,12 @@ use cluster_tests::ports::PortBlock;
 use cluster_tests::{node_binary, wait_at_most};
 use portcullis::wire::{Client, Connection};
 use rustix::process::{Pid, Signal, kill_process};
-use tokio::process::{Child, Command};
+use tokio::process::Child;
 
 const DEADLINE: Duration = Duration::from_secs(60);
 
 fn start_dev(folder: &Path, base_port: u16, options: &[&str]) -> Result<Child> {
-    Ok(Command::new(node_binary!())
+    Ok(cluster_tests::isolated_command(node_binary!())
         .args(["dev", "--base-port", &base_port.to_string(), "--data-dir"])
         .arg(folder)
         .args(options)

@@ -15,7 +15,7 @@ use portcullis::wire::pb::v1;
 use portcullis::wire::pb::v1::import_users_header::{Format, OnConflict};
 use portcullis::wire::pb::v1::import_users_request::Part;
 use serde_json::{Value, json};
-use tokio::process::{Child, Command};
+use tokio::process::Child;
 
 /// Six batches of slow hashes, so that a fault after the first one interrupts the import.
 const ROWS: u64 = 700;
@@ -53,7 +53,7 @@ fn write_file(folder: &Path) -> Result<PathBuf> {
 }
 
 fn start_import(cluster: &Cluster, nodes: &[u64], file: &Path, options: &[&str]) -> Result<Child> {
-    let mut command = Command::new(node_binary!());
+    let mut command = cluster_tests::isolated_command(node_binary!());
     for node in nodes {
         command.args(["--endpoint", &format!("http://{}", cluster.node(*node)?.api)]);
     }

@@ -61,6 +61,7 @@ mod shutdown;
 mod state_rebuild;
 mod status;
 mod stored_secrets;
+mod terminal;
 mod tokens;
 mod traces;
 mod users;

@@ -9,7 +9,6 @@ use anyhow::{Context as _, Result, ensure};
 use cluster_tests::{Cluster, Options, node_binary, wait_for};
 use serde_json::Value;
 use tokio::io::AsyncWriteExt as _;
-use tokio::process::Command;
 
 pub(crate) fn data(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("data/releases").join(name)
@@ -80,7 +79,7 @@ impl SampleNode {
 
     /// Runs the command line with the address of the node and the admin key.
     pub(crate) async fn run(&self, arguments: &[&str], input: &str) -> Result<Output> {
-        let mut child = Command::new(node_binary!())
+        let mut child = cluster_tests::isolated_command(node_binary!())
             .args(arguments)
             .env("PORTCULLIS_ENDPOINT", format!("http://{}", self.cluster.node(1)?.api))
             .env("PORTCULLIS_API_KEY", &self.admin_key)

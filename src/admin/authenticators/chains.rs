@@ -96,7 +96,8 @@ fn chain_names(all: &[AuthenticatorRecord]) -> Vec<String> {
     names
 }
 
-fn effective_chain(all: &[AuthenticatorRecord], chain: &str, no_authenticator: NoAuthenticator) -> EffectiveChain {
+/// Which of these authenticators decide for the listener of this name.
+pub fn effective_chain(all: &[AuthenticatorRecord], chain: &str, no_authenticator: NoAuthenticator) -> EffectiveChain {
     let deciding = deciding_chain(all, chain);
     if !has_enabled(all, deciding) {
         EffectiveChain::Empty(no_authenticator)

@@ -1,4 +1,4 @@
-//! Creates, updates and tests authenticators that a file describes.
+//! Creates and tests authenticators that a file describes.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -6,18 +6,16 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use clap::Args;
-use pbjson_types::FieldMask;
 
 use super::file::{AuthenticatorFile, require_match};
-use super::tables::{authenticator_details, show, test_results};
-use crate::cli::input::confirm;
+use super::tables::{show, test_results};
+use crate::cli::confirmation::{Confirmation, RiskyChange};
 use crate::cli::options::{GLOBAL_CHAIN, GlobalOptions, IfRevision};
 use crate::cli::output::{exit_code, warn};
 use crate::wire::Client;
 use crate::wire::pb::v1::authenticator_status::Status;
 use crate::wire::pb::v1::{
-    Authenticator, CreateAuthenticatorRequest, GetAuthenticatorRequest, NodeTest, TestAuthenticatorRequest,
-    TestAuthenticatorResponse, UpdateAuthenticatorRequest,
+    Authenticator, CreateAuthenticatorRequest, NodeTest, TestAuthenticatorRequest, TestAuthenticatorResponse,
 };
 
 /// Nodes wait up to 20 s for a backend that is tested.
@@ -25,7 +23,7 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Args, Debug)]
 pub(in crate::cli) struct AuthenticatorId {
-    /// Authenticator ID, such as `password_based:mysql`
+    /// ID or name, such as `password_based:mysql` or `mysql`
     pub(super) id: String,
     /// Chain: `global` or a listener ID
     #[arg(long, default_value = GLOBAL_CHAIN)]
@@ -54,6 +52,7 @@ pub(super) async fn create(
     file: &Path,
     chain: Option<String>,
     no_test: bool,
+    confirmation: Confirmation,
     global: &GlobalOptions,
 ) -> anyhow::Result<()> {
     let mut authenticator = AuthenticatorFile::read(file)?.authenticator;
@@ -63,7 +62,12 @@ pub(super) async fn create(
     }
     let client = global.connect_with_timeout(TEST_TIMEOUT).await?;
     // A disabled authenticator gets no logins, so it need not work yet.
-    if !no_test && authenticator.enabled != Some(false) {
+    if authenticator.enabled == Some(false) {
+        let (chain, id) = (&authenticator.chain, &authenticator.id);
+        confirmation
+            .accept_change(&client, RiskyChange::Disable { chain, id })
+            .await?;
+    } else if !no_test {
         require_success(&client, &authenticator).await?;
     }
     let request = CreateAuthenticatorRequest {
@@ -95,60 +99,7 @@ async fn require_success(client: &Client, authenticator: &Authenticator) -> anyh
     Ok(())
 }
 
-pub(super) async fn update(target: ChangeTarget, file: &Path, global: &GlobalOptions) -> anyhow::Result<()> {
-    let AuthenticatorFile { authenticator, changes } = AuthenticatorFile::read(file)?;
-    ensure!(
-        !changes.is_empty(),
-        "`{}` contains nothing that can be changed",
-        file.display()
-    );
-    let (id, chain) = (target.authenticator.id, target.authenticator.chain);
-    require_match(&[("id", &authenticator.id, &id), ("chain", &authenticator.chain, &chain)])?;
-    let authenticator = Authenticator {
-        chain,
-        id,
-        ..authenticator
-    };
-    let client = global.connect().await?;
-    let confirmed = match authenticator.settings {
-        Some(_) => confirm_new_warnings(&client, &authenticator).await?,
-        None => Vec::new(),
-    };
-    let request = UpdateAuthenticatorRequest {
-        authenticator: Some(authenticator),
-        update_mask: Some(FieldMask { paths: changes }),
-        if_revision: target.condition.if_revision,
-        request_id: global.request_id(),
-    };
-    let updated = client.authenticators().update(request).await?.into_inner();
-    warn(updated.warnings.iter().filter(|warning| !confirmed.contains(warning)));
-    global.show(&updated, authenticator_details)
-}
-
-/// Shows the warnings that an update would add. Fails if the user does not confirm them; otherwise returns them.
-async fn confirm_new_warnings(client: &Client, changed: &Authenticator) -> anyhow::Result<Vec<String>> {
-    let request = GetAuthenticatorRequest {
-        chain: changed.chain.clone(),
-        id: changed.id.clone(),
-    };
-    let stored = client.authenticators().get(request).await?.into_inner();
-    let changed = Authenticator {
-        mechanism: stored.mechanism,
-        backend: stored.backend,
-        timeout: changed.timeout.or(stored.timeout),
-        ..changed.clone()
-    };
-    let mut warnings = request_test(client, changed, true).await?.warnings;
-    warnings.retain(|warning| !stored.warnings.contains(warning));
-    warn(&warnings);
-    ensure!(
-        warnings.is_empty() || confirm("Apply these settings?")?,
-        "cancelled; nothing was changed"
-    );
-    Ok(warnings)
-}
-
-async fn request_test(
+pub(super) async fn request_test(
     client: &Client,
     authenticator: Authenticator,
     warnings_only: bool,

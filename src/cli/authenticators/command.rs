@@ -4,30 +4,44 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::bail;
-use clap::Subcommand;
-use serde_json::Value;
+use clap::{Args, Subcommand};
 
-use super::changes::{AuthenticatorId, ChangeTarget, create, test, update};
-use super::tables::{authenticator_list, backend_list, backend_name, node_outcomes, show, status_list};
+use super::changes::{AuthenticatorId, ChangeTarget, create, test};
+use super::tables::{authenticator_list, node_outcomes, show, status_list};
+use super::types::{show_backends, show_example, show_schema};
+use super::update::{self, UpdateOptions};
+use crate::cli::confirmation::{Confirmation, RiskyChange};
+use crate::cli::hints::near_miss;
 use crate::cli::history::{HistoryCommand, HistoryTarget};
+use crate::cli::input::can_ask;
+use crate::cli::names::{resolve_authenticator, resolve_with_versions};
 use crate::cli::options::{GLOBAL_CHAIN, GlobalOptions};
-use crate::cli::output::{self, exit_code, note, warn};
-use crate::fields;
+use crate::cli::output::{count, exit_code, note, warn};
 use crate::wire::Client;
 use crate::wire::pb::v1::move_authenticator_request::Position;
 use crate::wire::pb::v1::{
-    ChainPart, DeleteAuthenticatorRequest, EveryNodeResponse, GetAuthenticatorRequest, GetAuthenticatorStatusRequest,
-    ListAuthenticatorsRequest, ListAuthenticatorsResponse, ListBackendsRequest, ListBackendsResponse,
+    Authenticator, ChainPart, DeleteAuthenticatorRequest, EveryNodeResponse, GetAuthenticatorRequest,
+    GetAuthenticatorStatusRequest, ListAuthenticatorsRequest, ListAuthenticatorsResponse, ListUsersRequest,
     MoveAuthenticatorRequest, PurgeCacheRequest, ReorderAuthenticatorsRequest, ResetMetricsRequest, SetEnabledRequest,
 };
 
 const FILE_HELP: &str = "\
-The file has the fields of the API or is an authenticator of EMQX:
-  {\"mechanism\": \"password_based\", \"backend\": \"mysql\", \"settings\": {…}}
-`portcullis authenticator schema password_based:mysql` explains the settings.";
+The file has the fields of the API, or is an authenticator of EMQX.
 
-#[derive(Debug, Subcommand)]
+Example:
+  portcullis authenticator example mysql >mysql.json
+  portcullis authenticator test -f mysql.json
+  portcullis authenticator create -f mysql.json";
+
+#[derive(Args)]
+pub(in crate::cli) struct RiskyTarget {
+    #[command(flatten)]
+    target: ChangeTarget,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+#[derive(Subcommand)]
 pub(in crate::cli) enum AuthenticatorCommand {
     /// List authenticators in the order in which logins use them
     List {
@@ -49,31 +63,22 @@ pub(in crate::cli) enum AuthenticatorCommand {
         /// Create it without a test, for example before its server runs
         #[arg(long)]
         no_test: bool,
-    },
-    /// Change an authenticator; fields that the file does not contain keep their values
-    #[command(after_help = "\
-The file has the same format as for `create`.
-
-Example:
-  echo '{\"timeout\": \"10s\"}' | portcullis authenticator update jwt -f -")]
-    Update {
         #[command(flatten)]
-        target: ChangeTarget,
-        /// JSON file; `-` is standard input. If it has settings, they replace all settings
-        #[arg(short, long)]
-        file: PathBuf,
+        confirmation: Confirmation,
     },
+    /// Change single settings of an authenticator, or all of them
+    Update(UpdateOptions),
     /// Delete an authenticator and its users
-    Delete(ChangeTarget),
+    Delete(RiskyTarget),
     /// Enable an authenticator
     Enable(ChangeTarget),
     /// Disable an authenticator, so that logins skip it
-    Disable(ChangeTarget),
+    Disable(RiskyTarget),
     /// Move an authenticator within its chain
     #[command(after_help = "\
 Examples:
   portcullis authenticator move jwt front
-  portcullis authenticator move jwt after:password_based:mysql")]
+  portcullis authenticator move jwt after:mysql")]
     Move {
         #[command(flatten)]
         target: AuthenticatorId,
@@ -82,9 +87,9 @@ Examples:
         position: Position,
     },
     /// Set the order of all authenticators of a chain
-    #[command(after_help = "Example:\n  portcullis authenticator reorder jwt password_based:mysql")]
+    #[command(after_help = "Example:\n  portcullis authenticator reorder jwt mysql")]
     Reorder {
-        /// IDs of all authenticators of the chain, in their new order
+        /// IDs or names of all authenticators of the chain, in their new order
         #[arg(required = true)]
         ids: Vec<String>,
         /// Chain: `global` or a listener ID
@@ -114,11 +119,57 @@ Examples:
     Versions(HistoryCommand<AuthenticatorId>),
     /// List the supported backends
     Backends,
-    /// Print the JSON schema of a backend's settings
+    /// Explain the settings of a backend; in a pipe, as a JSON schema
     Schema {
-        /// Backend from `portcullis authenticator backends`, such as `password_based:mysql`
+        /// Backend from `portcullis authenticator backends`, such as `mysql`
         backend: String,
     },
+    /// Print a file to start from, for `create`
+    #[command(after_help = "Example:\n  portcullis authenticator example postgresql >postgresql.json")]
+    Example {
+        /// Backend from `portcullis authenticator backends`, such as `mysql`
+        #[arg(value_name = "TYPE")]
+        backend: String,
+    },
+}
+
+impl AuthenticatorCommand {
+    /// Replaces the names of authenticators with their ids.
+    async fn resolve_names(&mut self, global: &GlobalOptions) -> anyhow::Result<()> {
+        let (chain, ids) = match self {
+            Self::Versions(command) => {
+                let AuthenticatorId { id, chain } = command.target();
+                return resolve_with_versions(global, chain, id).await;
+            }
+            // A script can delete an id that does not exist. That must not delete another authenticator.
+            Self::Delete(RiskyTarget { confirmation, .. }) if !confirmation.yes && !can_ask() => return Ok(()),
+            Self::Get(one)
+            | Self::Status(one)
+            | Self::ResetMetrics(one)
+            | Self::PurgeCache(one)
+            | Self::Enable(ChangeTarget { authenticator: one, .. }) => (&one.chain, vec![&mut one.id]),
+            Self::Update(UpdateOptions { target, .. })
+            | Self::Delete(RiskyTarget { target, .. })
+            | Self::Disable(RiskyTarget { target, .. }) => {
+                (&target.authenticator.chain, vec![&mut target.authenticator.id])
+            }
+            Self::Move { target, position } => match position {
+                Position::Before(other) | Position::After(other) => (&target.chain, vec![&mut target.id, other]),
+                Position::Front(_) | Position::Rear(_) => (&target.chain, vec![&mut target.id]),
+            },
+            Self::Reorder { ids, chain } => (&*chain, ids.iter_mut().collect()),
+            Self::List { .. }
+            | Self::Create { .. }
+            | Self::Test { .. }
+            | Self::Backends
+            | Self::Schema { .. }
+            | Self::Example { .. } => return Ok(()),
+        };
+        for id in ids {
+            resolve_authenticator(global, chain, id).await?;
+        }
+        Ok(())
+    }
 }
 
 impl HistoryTarget for AuthenticatorId {
@@ -127,24 +178,36 @@ impl HistoryTarget for AuthenticatorId {
     }
 }
 
-pub(in crate::cli) async fn run(command: AuthenticatorCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
+pub(in crate::cli) async fn run(mut command: AuthenticatorCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
     use AuthenticatorCommand::{
-        Backends, Create, Delete, Disable, Enable, Get, List, Move, PurgeCache, Reorder, ResetMetrics, Schema, Status,
-        Test, Update, Versions,
+        Backends, Create, Delete, Disable, Enable, Example, Get, List, Move, PurgeCache, Reorder, ResetMetrics, Schema,
+        Status, Test, Update, Versions,
     };
+    command.resolve_names(global).await?;
     let connect = async || anyhow::Ok(global.connect().await?.authenticators());
     match command {
         List { chain } => show_chain(&list_all(&global.connect().await?, &chain).await?, global)?,
-        Get(AuthenticatorId { id, chain }) => {
-            let request = GetAuthenticatorRequest { chain, id };
-            show(connect().await?.get(request).await?.get_ref(), global)?;
-        }
-        Create { file, chain, no_test } => create(&file, chain, no_test, global).await?,
-        Update { target, file } => update(target, &file, global).await?,
+        Get(AuthenticatorId { id, chain }) => show(&get(&global.connect().await?, &chain, &id).await?, global)?,
+        Create {
+            file,
+            chain,
+            no_test,
+            confirmation,
+        } => create(&file, chain, no_test, confirmation, global).await?,
+        Update(options) => update::run(options, global).await?,
         Versions(command) => return command.run(global).await,
         Delete(target) => delete(target, global).await?,
-        Enable(target) => set_enabled(target, true, global).await?,
-        Disable(target) => set_enabled(target, false, global).await?,
+        Enable(target) => set_enabled(&global.connect().await?, target, true, global).await?,
+        Disable(RiskyTarget { target, confirmation }) => {
+            let (client, AuthenticatorId { id, chain }) = (global.connect().await?, &target.authenticator);
+            if confirmation.will_ask() {
+                get(&client, chain, id).await?;
+                confirmation
+                    .accept_change(&client, RiskyChange::Disable { chain, id })
+                    .await?;
+            }
+            set_enabled(&client, target, false, global).await?;
+        }
         Move { target, position } => {
             let request = MoveAuthenticatorRequest {
                 chain: target.chain,
@@ -175,14 +238,9 @@ pub(in crate::cli) async fn run(command: AuthenticatorCommand, global: &GlobalOp
             let request = PurgeCacheRequest { chain, id };
             return show_outcomes(connect().await?.purge_cache(request).await?.get_ref(), global);
         }
-        Backends => {
-            let backends = connect().await?.list_backends(ListBackendsRequest {}).await?;
-            global.show(backends.get_ref(), backend_list)?;
-        }
-        Schema { backend } => {
-            let backends = connect().await?.list_backends(ListBackendsRequest {}).await?;
-            output::print_json(&schema(backends.get_ref(), &backend)?)?;
-        }
+        Backends => show_backends(global).await?,
+        Schema { backend } => show_schema(&backend, global).await?,
+        Example { backend } => show_example(&backend)?,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -205,24 +263,78 @@ pub(in crate::cli) async fn list_all(client: &Client, chain: &str) -> anyhow::Re
     }
 }
 
-async fn delete(target: ChangeTarget, global: &GlobalOptions) -> anyhow::Result<()> {
-    let AuthenticatorId { id, chain } = target.authenticator;
+pub(super) async fn get(client: &Client, chain: &str, id: &str) -> Result<Authenticator, tonic::Status> {
+    let request = GetAuthenticatorRequest {
+        chain: chain.to_owned(),
+        id: id.to_owned(),
+    };
+    Ok(client.authenticators().get(request).await?.into_inner())
+}
+
+async fn delete(RiskyTarget { target, confirmation }: RiskyTarget, global: &GlobalOptions) -> anyhow::Result<()> {
+    let AuthenticatorId { id, chain } = &target.authenticator;
+    let client = global.connect().await?;
+    if confirmation.will_ask() {
+        let mut consequences = lost_users(&client, chain, id).await?;
+        consequences.extend(
+            confirmation
+                .opened_chains(&client, RiskyChange::Delete { chain, id })
+                .await?,
+        );
+        confirmation.accept(&consequences)?;
+    }
     let request = DeleteAuthenticatorRequest {
-        chain,
+        chain: chain.clone(),
         id: id.clone(),
         if_revision: target.condition.if_revision,
         request_id: global.request_id(),
     };
-    let client = global.connect().await?;
     let deleted = client.authenticators().delete(request).await?.into_inner();
     warn(&deleted.warnings);
     global.show(&deleted, |deleted| match (deleted.existed, deleted.users_deleted) {
-        (true, users) => format!("Deleted `{id}` and {users} users (revision {})", deleted.revision),
+        (true, 0) => format!("Deleted `{id}` (revision {})", deleted.revision),
+        (true, users) => format!(
+            "Deleted `{id}` and {} (revision {})",
+            count(users, "user"),
+            deleted.revision
+        ),
         (false, _) => format!("`{id}` does not exist"),
-    })
+    })?;
+    if !deleted.existed
+        && let Some(hint) = near_miss("authenticator", id, global, None).await
+    {
+        note(&hint);
+    }
+    Ok(())
 }
 
-async fn set_enabled(target: ChangeTarget, enabled: bool, global: &GlobalOptions) -> anyhow::Result<()> {
+/// A warning if the authenticator stores users.
+async fn lost_users(client: &Client, chain: &str, id: &str) -> anyhow::Result<Vec<String>> {
+    match get(client, chain, id).await {
+        Ok(stored) if stored.backend == "built_in_database" => {}
+        Err(status) if status.code() != tonic::Code::NotFound => return Err(status.into()),
+        _ => return Ok(Vec::new()),
+    }
+    let request = ListUsersRequest {
+        chain: chain.to_owned(),
+        authenticator: id.to_owned(),
+        page_size: 1,
+        ..ListUsersRequest::default()
+    };
+    let users = client.users().list(request).await?.into_inner().total_size;
+    let warning = format!(
+        "This deletes `{id}` and its {}. A restore brings back only its settings; `portcullis user export` saves users.",
+        count(users, "user")
+    );
+    Ok((users > 0).then_some(warning).into_iter().collect())
+}
+
+async fn set_enabled(
+    client: &Client,
+    target: ChangeTarget,
+    enabled: bool,
+    global: &GlobalOptions,
+) -> anyhow::Result<()> {
     let request = SetEnabledRequest {
         chain: target.authenticator.chain,
         id: target.authenticator.id,
@@ -230,20 +342,7 @@ async fn set_enabled(target: ChangeTarget, enabled: bool, global: &GlobalOptions
         if_revision: target.condition.if_revision,
         request_id: global.request_id(),
     };
-    let client = global.connect().await?;
     show(client.authenticators().set_enabled(request).await?.get_ref(), global)
-}
-
-fn schema(backends: &ListBackendsResponse, name: &str) -> anyhow::Result<Value> {
-    let backends = &backends.backends;
-    let Some(backend) = backends.iter().find(|backend| backend_name(backend) == name) else {
-        let names: Vec<_> = backends.iter().map(backend_name).collect();
-        let names: Vec<_> = names.iter().map(String::as_str).collect();
-        bail!("backend `{name}` {}", fields::unknown(name, &names));
-    };
-    let mut schema = serde_json::to_value(&backend.settings_schema)?;
-    output::normalize(&mut schema);
-    Ok(schema)
 }
 
 fn show_chain(chain: &ListAuthenticatorsResponse, global: &GlobalOptions) -> anyhow::Result<()> {
@@ -277,23 +376,6 @@ fn position(text: &str) -> Result<Position, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::pb::v1::Backend;
-
-    #[test]
-    fn a_schema_is_found_by_the_name_of_the_backend() {
-        let backend = |mechanism: &str, backend: &str| Backend {
-            mechanism: mechanism.into(),
-            backend: backend.into(),
-            ..Backend::default()
-        };
-        let backends = ListBackendsResponse {
-            backends: vec![backend("password_based", "mysql"), backend("jwt", "")],
-        };
-        assert!(schema(&backends, "password_based:mysql").is_ok());
-        assert!(schema(&backends, "jwt").is_ok());
-        let error = schema(&backends, "password_based:mysq").unwrap_err().to_string();
-        assert!(error.contains("did you mean `password_based:mysql`?"), "{error}");
-    }
 
     #[test]
     fn a_position_can_name_an_id_with_colons() {

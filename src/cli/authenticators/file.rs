@@ -43,6 +43,16 @@ impl AuthenticatorFile {
         Ok(file)
     }
 
+    /// Takes fields that are no settings, such as `timeout`.
+    pub(super) fn from_fields(fields: Map<String, Value>) -> anyhow::Result<Self> {
+        let mut file = Self::default();
+        for (name, value) in fields {
+            let set = file.set(&name, value, &mut None);
+            set.map_err(|error| anyhow::anyhow!("`{name}` {error}"))?;
+        }
+        Ok(file)
+    }
+
     fn set(&mut self, name: &str, value: Value, settings: &mut Option<Map<String, Value>>) -> Result<(), String> {
         let authenticator = &mut self.authenticator;
         let changed = match name {

@@ -3,6 +3,9 @@
 mod changes;
 mod command;
 mod file;
+mod patch;
 mod tables;
+mod types;
+mod update;
 
 pub(super) use self::command::{AuthenticatorCommand, list_all, run};

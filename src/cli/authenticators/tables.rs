@@ -2,8 +2,9 @@
 
 use serde_json::Value;
 
+use crate::cli::layout::screen;
 use crate::cli::options::GlobalOptions;
-use crate::cli::output::{Column, details, list, normalize, span, time, warn, yes_no};
+use crate::cli::output::{Column, brief, details, fields, list, normalize, span, time, warn, yes_no};
 use crate::wire::pb::v1::{
     Authenticator, AuthenticatorStatus, Backend, EveryNodeResponse, Latency, ListAuthenticatorsResponse,
     ListBackendsResponse, Metrics, NodeAuthenticatorStatus, NodeOutcome, NodeTest, TestAuthenticatorResponse,
@@ -28,14 +29,38 @@ const DETAIL_COLUMNS: &[Column<Authenticator>] = &[
 ];
 
 pub(super) fn authenticator_list(response: &ListAuthenticatorsResponse) -> String {
-    list(COLUMNS, &response.authenticators)
+    list(&brief(COLUMNS, &["TIMEOUT", "REVISION"]), &response.authenticators)
 }
 
-pub(super) fn authenticator_details(authenticator: &Authenticator) -> String {
+pub(super) fn settings_of(authenticator: &Authenticator) -> Value {
     let mut settings = serde_json::to_value(authenticator.settings.clone().unwrap_or_default()).unwrap_or_default();
     normalize(&mut settings);
-    let columns = [COLUMNS, DETAIL_COLUMNS].concat();
-    format!("{}\nsettings {settings:#}", details(&columns, authenticator))
+    settings
+}
+
+/// A terminal shows the settings with the keys that `--set` takes.
+pub(super) fn authenticator_details(authenticator: &Authenticator) -> String {
+    let (head, settings) = (
+        details(&[COLUMNS, DETAIL_COLUMNS].concat(), authenticator),
+        settings_of(authenticator),
+    );
+    match screen().stdout {
+        Some(_) => format!("{head}\n\nSettings:\n{}", fields(flatten("", &settings))),
+        None => format!("{head}\nsettings {settings:#}"),
+    }
+}
+
+fn flatten(path: &str, value: &Value) -> Vec<(String, String)> {
+    let inner = |name: &str, value| flatten(format!("{path}.{name}").trim_start_matches('.'), value);
+    match value {
+        Value::Object(fields) => fields.iter().flat_map(|(name, value)| inner(name, value)).collect(),
+        Value::Array(items) => (0..)
+            .zip(items)
+            .flat_map(|(at, item): (usize, _)| inner(&at.to_string(), item))
+            .collect(),
+        Value::String(text) => vec![(path.to_owned(), text.replace(['\n', '\r', '\t'], " "))],
+        other => vec![(path.to_owned(), other.to_string())],
+    }
 }
 
 /// Prints an authenticator and its warnings.
@@ -65,7 +90,10 @@ pub(super) fn status_list(status: &AuthenticatorStatus) -> String {
         ("P99", |node| span(latency(node).p99.as_ref())),
         ("REMARK", |node| node.error.clone()),
     ];
-    list(columns, status.nodes.iter().chain([&total]))
+    list(
+        &brief(columns, &["TOTAL", "P50", "P99"]),
+        status.nodes.iter().chain([&total]),
+    )
 }
 
 fn metrics(node: &NodeAuthenticatorStatus) -> Metrics {
@@ -106,7 +134,7 @@ pub(super) fn backend_list(response: &ListBackendsResponse) -> String {
         ("TITLE", |backend| backend.title.clone()),
         ("SETTINGS", settings),
     ];
-    list(columns, &response.backends)
+    list(&brief(columns, &["SETTINGS"]), &response.backends)
 }
 
 /// Returns the default ID of the backend's authenticators.

@@ -62,6 +62,15 @@ impl DevNode {
         format!("http://{}", self.grpc)
     }
 
+    /// Empty if the configuration file, which the user may have changed, has no dashboard.
+    pub(super) fn dashboard_url(&self) -> String {
+        match crate::config::load(Some(&self.config_file())) {
+            Ok(settings) if settings.http.listen.is_empty() || !settings.dashboard.enabled => String::new(),
+            Ok(settings) if settings.http.tls.is_enabled() => format!("https://{}", self.http),
+            _ => format!("http://{}", self.http),
+        }
+    }
+
     pub(super) fn config_file(&self) -> PathBuf {
         self.folder.join("portcullis.toml")
     }

@@ -8,17 +8,19 @@ use anyhow::{Context as _, bail};
 use clap::Args;
 use tokio::signal::unix::SignalKind;
 
+use super::discovery::{Announcement, DEFAULT_FOLDER, require_stopped};
 use super::files::{DevNode, DevState, Layout};
 use super::processes::Processes;
 use super::setup::{self, DEMO_USER};
-use crate::cli::output::{exit_code, note, print};
-use crate::cli::setup_token;
+use crate::cli::contexts::{Contexts, overriding_variables};
+use crate::cli::output::{count, exit_code, note, print};
+use crate::cli::setup_token::setup_link;
 use crate::node::StopSignals;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-The command creates a user, tests a login on each node and prints how to continue. Start it again with the same folder to \
-continue with the same data. Node n reads its `bootstrap_file` from DIR/node-n/data/bootstrap.
+The command creates a user, tests a login on each node and prints how to continue. While it runs, your other commands find it without any option, unless a context is current. \
+Start it again with the same folder to continue with the same data. Node n reads its `bootstrap_file` from DIR/node-n/data/bootstrap.
 
 Examples:
   portcullis dev
@@ -28,9 +30,9 @@ pub(in crate::cli) struct DevOptions {
     #[arg(long, value_name = "COUNT", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: u16,
     /// Folder for the data of all nodes
-    #[arg(long, value_name = "DIR", default_value = "portcullis-dev")]
+    #[arg(long, alias = "dir", value_name = "DIR", default_value = DEFAULT_FOLDER)]
     data_dir: PathBuf,
-    /// gRPC port of the first node; each node uses three ports, and the next node's are 10 higher
+    /// gRPC port of the first node; each node uses four ports, and the next node's are 10 higher
     #[arg(long, value_name = "PORT", default_value_t = 7600)]
     base_port: u16,
     /// IP address for clients and browsers, without TLS; 0.0.0.0 in a container [default: 127.0.0.1]
@@ -52,18 +54,20 @@ pub(in crate::cli) async fn run(options: DevOptions) -> anyhow::Result<ExitCode>
     if let Some(state) = &stored {
         layout.require_same_nodes(&state.nodes)?;
     }
-    // If the ports are in use, another `dev` may run in this folder, whose files must not change.
+    // If the ports are in use, nodes may still run in this folder, whose files must not change.
+    require_stopped(&layout.folder)?;
     layout.require_free_ports()?;
+    let announcement = Announcement::new(&layout.folder)?;
     DevState::set_ready(&layout.folder, false)?;
     layout.write(stored.is_some())?;
     let program = std::env::current_exe().context("cannot find this program")?;
     let folder = layout.folder.display();
-    note(&format!("Starting {} nodes in {folder}", options.nodes));
+    note(&format!("Starting {} in {folder}", count(options.nodes.into(), "node")));
     let mut processes = Processes::start(&mut layout.nodes, &program)?;
     let mut passed = false;
     let run = async {
         passed = tokio::select! {
-            passed = start_cluster(&layout, stored) => passed?,
+            passed = start_cluster(&layout, stored, &announcement) => passed?,
             message = processes.next_exit() => bail!(message),
         };
         if options.once {
@@ -89,7 +93,7 @@ pub(in crate::cli) async fn run(options: DevOptions) -> anyhow::Result<ExitCode>
 }
 
 /// Brings up the cluster and tests logins. Returns whether the results are as expected.
-async fn start_cluster(layout: &Layout, stored: Option<DevState>) -> anyhow::Result<bool> {
+async fn start_cluster(layout: &Layout, stored: Option<DevState>, announcement: &Announcement) -> anyhow::Result<bool> {
     let mut state = match stored {
         Some(state) => state,
         None => DevState {
@@ -109,45 +113,67 @@ async fn start_cluster(layout: &Layout, stored: Option<DevState>) -> anyhow::Res
 
     let created = setup::create_setup_token(&client).await?;
     (state.setup_token, state.dashboard_url) = (created.setup_token, created.dashboard_url);
+    if state.setup_token.is_empty() {
+        state.dashboard_url = first.dashboard_url();
+    }
     state.write(&layout.folder)?;
     let revision = setup::create_demo_user(&client, &state.demo_password).await?;
     let (results, passed) = setup::test_logins(&state, revision).await;
     DevState::set_ready(&layout.folder, true)?;
     let program = std::env::args().next().unwrap_or_else(|| "portcullis".to_owned());
-    print(&format!("{results}\n\n{}", next_steps(layout, &state, &program)))?;
+    let (options, remark) = how_to_connect(layout, first, announcement);
+    print(&format!(
+        "{results}\n\n{}{remark}",
+        next_steps(layout, &state, &program, &options)
+    ))?;
     if !passed {
         note("A login had an unexpected result: see the table.");
     }
     Ok(passed)
 }
 
-/// Lists the demo user, the keys, and commands to try. `program` is the name with which this program was started.
-fn next_steps(layout: &Layout, state: &DevState, program: &str) -> String {
-    let option = |node: &DevNode| format!(" --endpoint {}", node.endpoint());
-    let all: String = layout.nodes.iter().map(option).collect();
-    let last = layout.nodes.last().map(option).unwrap_or_default();
-    let setup = match layout.nodes.first() {
-        Some(node) if !state.setup_token.is_empty() => {
-            let text = setup_token::instructions(&state.setup_token, &state.dashboard_url, &node.endpoint());
-            format!("\n{text}\n")
-        }
-        _ => String::new(),
+/// The options with which commands reach this cluster, and why they need them.
+fn how_to_connect(layout: &Layout, first: &DevNode, announcement: &Announcement) -> (String, String) {
+    let endpoint = format!(" --endpoint {}", first.endpoint());
+    let mut remark: String = overriding_variables()
+        .map(|name| format!("\n{name} takes precedence over this cluster. Unset it."))
+        .collect();
+    if !announcement.is_linked() {
+        remark += &format!("\nRun them in {}", layout.folder.display());
+    }
+    match Contexts::load().ok().and_then(|saved| saved.current) {
+        Some(name) => (
+            endpoint,
+            format!("\nWithout --endpoint, they go to your current context `{name}`.{remark}"),
+        ),
+        None => (String::new(), remark),
+    }
+}
+
+/// Lists the demo user, the dashboard, and commands to try. `program` is the name with which this program was started.
+fn next_steps(layout: &Layout, state: &DevState, program: &str, options: &str) -> String {
+    let dashboard = match (state.dashboard_url.as_str(), state.setup_token.as_str()) {
+        ("", _) => "The first node has no dashboard.".to_owned(),
+        (url, "") => format!("Dashboard: {url}"),
+        (url, token) => format!(
+            "Dashboard: {url}\nTo create its first account, open this link within 24 hours:\n{}",
+            setup_link(token, url)
+        ),
     };
     format!(
         "\
 User `{DEMO_USER}` has the password {}
 Keys and addresses are in {}
-{setup}
+
+{dashboard}
+
 Commands to try in another terminal:
-  export PORTCULLIS_API_KEY={}
-  {program} status{all}
-  {program} user list{all}
-  {program} user import USERS.csv --type plain{all}
-  {program} login --username {DEMO_USER}{last}
-  {program} login --username {DEMO_USER} --explain --linearizable{last}",
+  {program} status{options}
+  {program} login --username {DEMO_USER}{options}
+  {program} user create ann{options}
+  {program} user import USERS.csv{options}",
         state.demo_password,
         layout.folder.join("dev.json").display(),
-        state.admin_api_key
     )
 }
 
@@ -158,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_next_steps_have_the_key_all_endpoints_and_the_setup_page() {
+    fn the_next_steps_name_the_dashboard_also_when_it_has_an_account() {
         let layout = Layout::new(Path::new("dev"), 2, 7600).unwrap();
         let mut state = DevState {
             nodes: vec![],
@@ -167,14 +193,13 @@ mod tests {
             dashboard_url: "http://127.0.0.1:7602".into(),
             demo_password: "secret".into(),
         };
-        let text = next_steps(&layout, &state, "portcullis");
-        assert!(text.contains("export PORTCULLIS_API_KEY=pck_a_b\n"), "{text}");
-        assert!(text.contains("status --endpoint http://127.0.0.1:7600 --endpoint http://127.0.0.1:7610\n"));
+        let text = next_steps(&layout, &state, "portcullis", "");
+        assert!(text.contains("\nhttp://127.0.0.1:7602/setup#token=pcs_c\n"), "{text}");
+        state.setup_token.clear();
+        let text = next_steps(&layout, &state, "portcullis", "");
         assert!(
-            text.contains("open http://127.0.0.1:7602/setup ") && text.contains("\npcs_c\n"),
+            text.contains("Dashboard: http://127.0.0.1:7602\n") && !text.contains("/setup"),
             "{text}"
         );
-        state.setup_token.clear();
-        assert!(!next_steps(&layout, &state, "portcullis").contains("/setup"));
     }
 }

@@ -8,7 +8,7 @@ use tonic::{Code, Status};
 
 use super::files::{DevNode, DevState, Layout};
 use crate::cli::error::describe;
-use crate::cli::login::reason_name;
+use crate::cli::login_result::reason_name;
 use crate::cli::output::table;
 use crate::wire::pb::v1::{
     AuthenticateRequest, Authenticator, CreateAuthenticatorRequest, CreateSetupTokenRequest, CreateSetupTokenResponse,

@@ -3,15 +3,20 @@
 use std::process::ExitCode;
 
 use clap::{ArgAction, Args, Subcommand};
+use pbjson_types::FieldMask;
 
 use super::delete::{self, DeleteOptions};
 use super::edit::{self, NewUserOptions, UserChanges};
 use super::export::{self, ExportOptions, TemplateOptions};
 use super::import::{self, ImportArgs};
-use crate::cli::options::{DatabaseOptions, GlobalOptions};
-use crate::cli::output::{Column, details, list, pairs, time, yes_no};
+use crate::cli::hints::with_hint;
+use crate::cli::names::resolve_authenticator;
+use crate::cli::options::{DatabaseOptions, GlobalOptions, IfRevision};
+use crate::cli::output::{Column, brief, details, list, pairs, time, yes_no};
 use crate::cli::rules::rule_table;
-use crate::wire::pb::v1::{GetUserRequest, ListUsersRequest, ListUsersResponse, User};
+use crate::wire::pb::v1::{
+    GetUserRequest, ListUsersRequest, ListUsersResponse, RestoreUserRequest, UpdateUserRequest, User,
+};
 
 const COLUMNS: &[Column<User>] = &[
     ("USER", |user| user.user_id.clone()),
@@ -33,18 +38,21 @@ pub(in crate::cli) enum UserCommand {
     /// List users
     List(ListOptions),
     /// Show a user
-    Get {
-        /// User name
-        name: String,
-        #[command(flatten)]
-        database: DatabaseOptions,
-    },
+    Get(UserName),
     /// Create a user; asks for the password
     Create(NewUserOptions),
     /// Change a user
     Update(UserChanges),
+    /// Deny all logins of a user, but keep it
+    Disable(SwitchOptions),
+    /// Let a disabled user log in again
+    Enable(SwitchOptions),
     /// Delete users
     Delete(DeleteOptions),
+    /// Bring back a user that you deleted in the last 30 minutes
+    #[command(after_help = "\
+It needs the API key that deleted the user. Each key keeps its last 8 users, except those that one command deleted together.")]
+    Restore(UserName),
     /// Import users from a CSV, JSON or NDJSON file
     Import(ImportArgs),
     /// Export the users of one database with their password hashes, for `import`
@@ -53,6 +61,22 @@ pub(in crate::cli) enum UserCommand {
     Export(ExportOptions),
     /// Write an example file for `import`
     Template(TemplateOptions),
+}
+
+#[derive(Args, Debug)]
+pub(in crate::cli) struct UserName {
+    /// User name
+    name: String,
+    #[command(flatten)]
+    database: DatabaseOptions,
+}
+
+#[derive(Args, Debug)]
+pub(in crate::cli) struct SwitchOptions {
+    #[command(flatten)]
+    user: UserName,
+    #[command(flatten)]
+    condition: IfRevision,
 }
 
 #[derive(Args, Debug)]
@@ -79,10 +103,37 @@ pub(in crate::cli) struct ListOptions {
     database: DatabaseOptions,
 }
 
-pub(in crate::cli) async fn run(command: UserCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
+impl UserCommand {
+    const fn database(&mut self) -> Option<&mut DatabaseOptions> {
+        Some(match self {
+            Self::List(options) => &mut options.database,
+            Self::Get(user) | Self::Restore(user) => &mut user.database,
+            Self::Disable(options) | Self::Enable(options) => &mut options.user.database,
+            Self::Create(options) => &mut options.database,
+            Self::Update(options) => &mut options.database,
+            Self::Delete(options) => &mut options.database,
+            Self::Import(options) => &mut options.database,
+            Self::Export(options) => &mut options.database,
+            Self::Template(_) => return None,
+        })
+    }
+}
+
+pub(in crate::cli) async fn run(mut command: UserCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
+    if let Some(DatabaseOptions { authenticator, chain }) = command.database() {
+        resolve_authenticator(global, chain, authenticator).await?;
+    }
+    let database = command.database().cloned();
+    match run_resolved(command, global).await {
+        Err(error) => Err(with_hint(error, global, database.as_ref()).await),
+        code => code,
+    }
+}
+
+async fn run_resolved(command: UserCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
     match command {
         UserCommand::List(options) => list_users(options, global).await?,
-        UserCommand::Get { name, database } => {
+        UserCommand::Get(UserName { name, database }) => {
             let request = GetUserRequest {
                 chain: database.chain,
                 authenticator: database.authenticator,
@@ -93,12 +144,50 @@ pub(in crate::cli) async fn run(command: UserCommand, global: &GlobalOptions) ->
         }
         UserCommand::Create(options) => global.show(&edit::create(options, global).await?, user_details)?,
         UserCommand::Update(options) => global.show(&edit::update(options, global).await?, user_details)?,
+        UserCommand::Disable(options) => set_disabled(options, true, global).await?,
+        UserCommand::Enable(options) => set_disabled(options, false, global).await?,
+        UserCommand::Restore(UserName { name, database }) => {
+            let request = RestoreUserRequest {
+                chain: database.chain,
+                authenticator: database.authenticator,
+                user_id: name,
+                request_id: global.request_id(),
+            };
+            let client = global.connect().await?;
+            global.show(client.users().restore(request).await?.get_ref(), |user| {
+                done("Restored", user)
+            })?;
+        }
         UserCommand::Delete(options) => delete::run(options, global).await?,
         UserCommand::Import(options) => return import::run(options, global).await,
         UserCommand::Export(options) => export::export(options, global).await?,
         UserCommand::Template(options) => export::template(options, global).await?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn set_disabled(options: SwitchOptions, disabled: bool, global: &GlobalOptions) -> anyhow::Result<()> {
+    let request = UpdateUserRequest {
+        user: Some(User {
+            chain: options.user.database.chain,
+            authenticator: options.user.database.authenticator,
+            user_id: options.user.name,
+            disabled,
+            ..User::default()
+        }),
+        password: None,
+        update_mask: Some(FieldMask {
+            paths: vec!["disabled".to_owned()],
+        }),
+        if_revision: options.condition.if_revision,
+        request_id: global.request_id(),
+    };
+    let user = global.connect().await?.users().update(request).await?.into_inner();
+    global.show(&user, |user| done(if disabled { "Disabled" } else { "Enabled" }, user))
+}
+
+fn done(action: &str, user: &User) -> String {
+    format!("{action} `{}` (revision {})", user.user_id, user.revision)
 }
 
 async fn list_users(options: ListOptions, global: &GlobalOptions) -> anyhow::Result<()> {
@@ -123,7 +212,7 @@ async fn list_users(options: ListOptions, global: &GlobalOptions) -> anyhow::Res
 }
 
 fn user_list(found: &ListUsersResponse) -> String {
-    let mut text = list(COLUMNS, &found.users);
+    let mut text = list(&brief(COLUMNS, &["ATTRIBUTES", "REVISION"]), &found.users);
     if found.total_size > 0 {
         text += &format!("\n{} of {} users", found.users.len(), found.total_size);
     }

@@ -19,7 +19,8 @@ const MAX_BYTES: usize = 256 << 20;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-A single user must exist. If several are deleted, missing ones are counted.
+A single user must exist, and `portcullis user restore` brings it back for 30 minutes. If several are deleted, missing ones \
+are counted, and none can be restored.
 
 Examples:
   portcullis user delete ann
@@ -35,7 +36,7 @@ pub(in crate::cli) struct DeleteOptions {
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
-    database: DatabaseOptions,
+    pub(super) database: DatabaseOptions,
     #[command(flatten)]
     condition: IfRevision,
 }

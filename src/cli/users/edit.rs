@@ -5,6 +5,7 @@ use clap::{ArgAction, Args};
 use pbjson_types::{FieldMask, Timestamp};
 
 use crate::cli::input;
+use crate::cli::names::resolve_authenticator;
 use crate::cli::options::{DatabaseOptions, GlobalOptions, IfRevision, NewPasswordOptions};
 use crate::cli::rules::rule;
 use crate::wire::pb::v1::{AclRule, CreateUserRequest, NewPassword, UpdateUserRequest, User};
@@ -16,8 +17,8 @@ const SCRAM_DATABASE: &str = "scram:built_in_database";
 Examples:
   portcullis user create ann
   portcullis user create ann --scram --attribute site=berlin
-  portcullis user create ann --hash-stdin --algorithm sha256 --salt 5f3a <hash.txt
-  portcullis user create ann --keys-stdin --authenticator scram:built_in_database <keys.json")]
+  portcullis user create ann --hash-stdin --algorithm sha256 --salt 5f3a <hash
+  portcullis user create ann --keys-stdin --authenticator scram <keys.json")]
 pub(in crate::cli) struct NewUserOptions {
     /// User name, at most 512 bytes
     name: String,
@@ -58,7 +59,7 @@ pub(in crate::cli) struct NewUserOptions {
     #[arg(long = "rule", value_name = "RULE", value_parser = rule)]
     rules: Vec<AclRule>,
     #[command(flatten)]
-    database: DatabaseOptions,
+    pub(super) database: DatabaseOptions,
 }
 
 #[derive(Args, Debug)]
@@ -96,12 +97,15 @@ pub(in crate::cli) struct UserChanges {
     #[arg(long, conflicts_with = "rules")]
     no_rules: bool,
     #[command(flatten)]
-    database: DatabaseOptions,
+    pub(super) database: DatabaseOptions,
     #[command(flatten)]
     condition: IfRevision,
 }
 
-pub(super) async fn create(options: NewUserOptions, global: &GlobalOptions) -> anyhow::Result<User> {
+pub(super) async fn create(mut options: NewUserOptions, global: &GlobalOptions) -> anyhow::Result<User> {
+    for id in &mut options.also_in {
+        resolve_authenticator(global, &options.database.chain, id).await?;
+    }
     let request = CreateUserRequest {
         also_in: options.other_authenticators(),
         password: Some(NewPassword {

@@ -26,7 +26,7 @@ pub(in crate::cli) struct ExportOptions {
     #[command(flatten)]
     output: FileOptions,
     #[command(flatten)]
-    database: DatabaseOptions,
+    pub(super) database: DatabaseOptions,
 }
 
 #[derive(Args, Debug)]

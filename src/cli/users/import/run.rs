@@ -87,7 +87,7 @@ pub(in crate::cli) struct ImportArgs {
     #[arg(long, hide = true, value_name = "ID")]
     import_id: Option<String>,
     #[command(flatten)]
-    database: DatabaseOptions,
+    pub(in crate::cli::users) database: DatabaseOptions,
 }
 
 pub(in crate::cli::users) fn format_parser() -> impl TypedValueParser<Value = Format> {

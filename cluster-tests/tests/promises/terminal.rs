@@ -1,0 +1,337 @@
+//! The command line as people use it: beside `dev`, with contexts, and on a terminal of 80 columns.
+
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use cluster_tests::calls::BUILT_IN;
+use cluster_tests::ports::PortBlock;
+use cluster_tests::{isolated_command, node_binary, wait_at_most, wait_for};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+use tokio::process::Command;
+
+use super::cli::output_of;
+
+const QUESTION: &str = "Continue? [y/N]";
+
+/// A user with a home folder of their own.
+struct Shell<'a>(&'a Path);
+
+impl Shell<'_> {
+    fn command(&self, program: &str) -> Command {
+        let mut command = isolated_command(program);
+        command.env("XDG_CONFIG_HOME", self.0).current_dir(self.0);
+        command
+    }
+
+    /// Runs a command as a script does. Returns standard output and then standard error.
+    async fn script(&self, line: &str, input: &str, code: i32) -> Result<String> {
+        let output = output_of(self.command(node_binary!()).args(line.split(' ')), input).await?;
+        ensure!(output.status.code() == Some(code), "{line}: {output:?}");
+        Ok(String::from_utf8([output.stdout, output.stderr].concat())?)
+    }
+
+    async fn json(&self, line: &str, code: i32) -> Result<Value> {
+        let text = self.script(&format!("{line} -o json"), "", code).await?;
+        let first = serde_json::Deserializer::from_str(&text).into_iter().next();
+        first.context("no output")?.with_context(|| text.clone())
+    }
+
+    /// Runs a command on a pseudo-terminal, and checks that only single words are wider than it.
+    async fn terminal(&self, line: &str, typed: &str, code: i32) -> Result<String> {
+        let shell = format!("stty cols 80 rows 24 && \"$PROGRAM\" {line}");
+        let mut script = self.command("script");
+        script.env("PROGRAM", node_binary!()).env("SHELL", "/bin/sh");
+        let output = output_of(script.args(["-qec", &shell, "/dev/null"]), typed).await?;
+        let text = String::from_utf8(output.stdout)?.replace('\r', "");
+        ensure!(output.status.code() == Some(code), "{line}: {}: {text}", output.status);
+        // The answer is typed ahead, so its line break does not follow the question.
+        let text = text.replace(QUESTION, &format!("{QUESTION}\n"));
+        let fits = |line: &str| line.chars().count() <= 80 || !line.trim().contains(' ');
+        ensure!(text.lines().all(fits), "{line} is too wide:\n{text}");
+        Ok(text)
+    }
+}
+
+#[track_caller]
+fn has(text: &str, part: &str) {
+    assert!(text.contains(part), "`{part}` is missing in:\n{text}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn commands_work_beside_dev_fit_the_terminal_and_ask_before_harm() -> Result<()> {
+    let (home, data, ports) = (tempfile::tempdir()?, tempfile::tempdir()?, PortBlock::reserve()?);
+    let shell = Shell(home.path());
+    let mut dev = shell
+        .command(node_binary!())
+        .args([
+            "dev",
+            "--nodes",
+            "1",
+            "--base-port",
+            &ports.first().to_string(),
+            "--dir",
+        ])
+        .arg(data.path())
+        .stdin(Stdio::null())
+        .kill_on_drop(true)
+        .spawn()?;
+    let state: Value = wait_at_most("dev.json", Duration::from_secs(60), async || {
+        Ok(Some(serde_json::from_slice(&std::fs::read(
+            data.path().join("dev.json"),
+        )?)?))
+    })
+    .await?;
+    // A failed check must not leave the node running, so `dev` gets a signal that it can pass on.
+    let pid = dev.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
+    let stop = StopOnDrop(pid.context("`dev` is not running")?);
+
+    users_are_disabled_restored_and_denied(&shell).await?;
+    names_work_wherever_ids_do(&shell).await?;
+    single_settings_change(&shell).await?;
+    contexts_keep_their_keys_to_themselves(&shell, &state).await?;
+    reports_fit_the_terminal(&shell).await?;
+    harmful_changes_need_a_confirmation(&shell).await?;
+
+    let link = std::fs::read_dir(home.path().join("portcullis/dev"))?.next();
+    let link = link.context("`dev` has no link")??.path();
+    drop(stop);
+    dev.wait().await?;
+    // As after a crash.
+    std::os::unix::fs::symlink(data.path(), link)?;
+    has(&shell.script("--context dev status", "", 1).await?, "does not run");
+    Ok(())
+}
+
+struct StopOnDrop(Pid);
+
+impl Drop for StopOnDrop {
+    fn drop(&mut self) {
+        let _has_ended = kill_process(self.0, Signal::TERM);
+    }
+}
+
+async fn users_are_disabled_restored_and_denied(shell: &Shell<'_>) -> Result<()> {
+    const LOGIN: &str = "login --username annette --password-stdin";
+    shell.script("user add annette --password-stdin", "pw", 0).await?;
+    shell.script("user disable annette", "", 0).await?;
+    has(
+        &shell.script(LOGIN, "pw", 1).await?,
+        "Denied: Wrong password.\ndecision DENY",
+    );
+    has(
+        &shell.script(&format!("{LOGIN} --explain"), "pw", 1).await?,
+        "Denied: User disabled.",
+    );
+    let denial = wait_for("the denial", async || {
+        let denials = shell.json("denials --client annette --reason user-disabled", 0).await?;
+        Ok(denials["denials"][0]["id"].as_str().map(str::to_owned))
+    })
+    .await?;
+    has(
+        &shell.terminal(&format!("denials {denial}"), "", 0).await?,
+        "Built-in database  Denied",
+    );
+    shell.script("user enable annette", "", 0).await?;
+    shell.script("user rm annette", "", 0).await?;
+    shell.script(LOGIN, "pw", 1).await?;
+    shell.script("user restore annette", "", 0).await?;
+    assert_eq!(
+        shell.script(LOGIN, "pw", 0).await?,
+        "Allowed by Built-in database.\ndecision ALLOW\n"
+    );
+    has(&shell.script("user restore demo", "", 1).await?, "30 minutes");
+    Ok(())
+}
+
+async fn names_work_wherever_ids_do(shell: &Shell<'_>) -> Result<()> {
+    assert_eq!(
+        shell.json("authenticator get built_in_database", 0).await?["id"],
+        BUILT_IN
+    );
+    has(
+        &shell.script("authenticator get built_in_databse", "", 1).await?,
+        BUILT_IN,
+    );
+    let error = shell.json("user get anette --authenticator built-in", 1).await?;
+    assert_eq!(
+        [&error["error"]["code"], &error["error"]["hint"]],
+        ["NOT_FOUND", "Did you mean `annette`?"]
+    );
+    assert_eq!(shell.json("user get", 2).await?["error"]["code"], "USAGE");
+    assert!(!shell.script("user get \u{1b}[2J", "", 1).await?.contains('\u{1b}'));
+
+    let created = shell.json("operator create broker --role client", 0).await?;
+    let key = created["apiKey"].as_str().context("no key")?;
+    let endpoint = shell.json("context list", 0).await?["contexts"][0]["endpoints"][0].take();
+    let line = format!(
+        "user list --endpoint {} --api-key {key}",
+        endpoint.as_str().context("no endpoint")?
+    );
+    has(
+        &shell.script(&line, "", 1).await?,
+        "`broker` has the role client, but this needs the role viewer",
+    );
+    assert_eq!(
+        shell.json("operator rotate broker", 0).await?["operator"]["id"],
+        created["operator"]["id"]
+    );
+    has(
+        &shell.script("operator rotate brocker", "", 1).await?,
+        "Did you mean `broker`?",
+    );
+    has(
+        &shell.script("operator create broker --role client", "", 0).await?,
+        "already has the name",
+    );
+    has(&shell.script("operator delete broker", "", 1).await?, "is ambiguous");
+    Ok(())
+}
+
+async fn single_settings_change(shell: &Shell<'_>) -> Result<()> {
+    let mut example: Value = serde_json::from_str(&shell.script("authenticator example postgresql", "", 0).await?)?;
+    // Nothing listens on port 1.
+    example["settings"]["server"] = json!("127.0.0.1:1");
+    shell
+        .script("authenticator create --no-test -f -", &example.to_string(), 0)
+        .await?;
+    let set = "authenticator update postgresql --set pool_size=3 --set password_hash_algorithm.salt_position=suffix";
+    shell.script(&format!("{set} --set timeout=7s"), "", 0).await?;
+    let partial = r#"{"settings": {"pool_size": 4}}"#;
+    shell.script("authenticator update postgresql -f -", partial, 0).await?;
+    let stored = shell.json("authenticator get postgresql", 0).await?;
+    let settings = &stored["settings"];
+    assert_eq!((&stored["timeout"], &settings["pool_size"]), (&json!("7s"), &json!(4)));
+    assert_eq!(
+        [
+            &settings["password"],
+            &settings["password_hash_algorithm"]["salt_position"]
+        ],
+        ["******", "suffix"]
+    );
+    let redirect = "authenticator update postgresql --set server=127.0.0.2:1";
+    has(&shell.script(redirect, "", 1).await?, "Enter the password again");
+    let whole = shell
+        .script("authenticator update postgresql -f -", &example.to_string(), 0)
+        .await?;
+    has(&whole, "reset `pool_size`");
+
+    has(
+        &shell.script("login --username bob --password-stdin", "pw", 2).await?,
+        "Not decided: ",
+    );
+    // A script deletes only the id that it names.
+    has(
+        &shell.script("authenticator delete postgresql", "", 0).await?,
+        "does not exist",
+    );
+    has(
+        &shell.script("authenticator delete postgresql --yes", "", 0).await?,
+        "Deleted",
+    );
+    shell.script("authenticator history postgresql", "", 0).await?;
+    Ok(())
+}
+
+async fn contexts_keep_their_keys_to_themselves(shell: &Shell<'_>, state: &Value) -> Result<()> {
+    let text = |pointer| state.pointer(pointer).and_then(Value::as_str).context("no such field");
+    let (key, grpc, http) = (text("/admin_api_key")?, text("/nodes/0/grpc")?, text("/nodes/0/http")?);
+    let by_name = format!("http://{}", grpc.replace("127.0.0.1", "localhost"));
+    shell
+        .script(
+            &format!("context add web --endpoint http://{http} --api-key-stdin"),
+            key,
+            0,
+        )
+        .await?;
+    has(&shell.script("user list", "", 1).await?, "The dashboard's port");
+    has(
+        &shell.script(&format!("user list --endpoint {by_name}"), "", 1).await?,
+        "UNAUTHENTICATED",
+    );
+    shell
+        .script(
+            &format!("context add local --endpoint {by_name} --api-key-stdin"),
+            key,
+            0,
+        )
+        .await?;
+    shell.script("context use local", "", 0).await?;
+    has(&shell.script("user list", "", 0).await?, "annette");
+    for list in ["context list", "context list -o json"] {
+        let listed = shell.script(list, "", 0).await?;
+        ensure!(listed.contains(&by_name) && !listed.contains(key), "{listed}");
+    }
+    let file = shell.0.join("portcullis/contexts.toml");
+    assert_eq!(std::fs::metadata(&file)?.permissions().mode() & 0o777, 0o600);
+    std::fs::write(&file, "[contexts")?;
+    has(&shell.script("user list", "", 1).await?, "is damaged in line 1");
+    shell
+        .script(&format!("user list --endpoint {by_name} --api-key {key}"), "", 0)
+        .await?;
+    Ok(std::fs::remove_file(file)?)
+}
+
+async fn reports_fit_the_terminal(shell: &Shell<'_>) -> Result<()> {
+    for line in [
+        "user list",
+        "operator list",
+        "audit list",
+        "denials",
+        "authenticator get built-in",
+        "authenticator schema ldap",
+    ] {
+        shell.terminal(line, "", 0).await?;
+    }
+    assert!(!shell.terminal("status --wait 30s", "", 0).await?.contains("STATE HASH"));
+    has(&shell.script("status --wide --wait 30s", "", 0).await?, "STATE HASH");
+    has(
+        &shell.terminal("doctor || true", "", 0).await?,
+        "`no_authenticator` is `allow`",
+    );
+    Ok(())
+}
+
+async fn harmful_changes_need_a_confirmation(shell: &Shell<'_>) -> Result<()> {
+    let refuse = async |line: &str, consequence: &str| {
+        let text = shell.terminal(line, "n\n", 1).await?;
+        for part in [consequence, QUESTION, "nothing was changed"] {
+            has(&text, part);
+        }
+        anyhow::Ok(())
+    };
+    let opens = "Chain `global` will allow every client";
+    refuse("authenticator delete built-in", "and its 2 users").await?;
+    refuse("authenticator disable built-in", opens).await?;
+    refuse("rules set --no-match allow", "every topic").await?;
+    refuse("authenticator update built-in --set enabled=false", opens).await?;
+    std::fs::write(
+        shell.0.join("off.json"),
+        r#"{"mechanism": "scram", "backend": "built_in_database", "enable": false}"#,
+    )?;
+    refuse("authenticator create -f off.json --chain own", "Chain `own` will allow").await?;
+    assert_eq!(
+        shell.json("authenticator list", 0).await?["authenticators"][0]["enabled"],
+        true
+    );
+
+    let off = shell.json("authenticator disable built-in", 0).await?["revision"].take();
+    let allow = shell.json("settings set --session-idle 1h", 0).await?["revision"].take();
+    let [off, allow] = [&off, &allow].map(|revision| revision.as_str().unwrap_or_default());
+    shell.script("settings set --no-authenticator deny", "", 0).await?;
+    refuse("settings set --no-authenticator allow", opens).await?;
+    refuse(&format!("settings restore {allow}"), opens).await?;
+    assert!(
+        !shell
+            .terminal("settings set --no-authenticator allow --yes", "", 0)
+            .await?
+            .contains(QUESTION)
+    );
+    shell.script("authenticator enable built-in", "", 0).await?;
+    refuse(&format!("authenticator restore built-in {off}"), opens).await?;
+    has(&shell.terminal("authenticator rm built-in", "y\n", 0).await?, "Deleted");
+    Ok(())
+}

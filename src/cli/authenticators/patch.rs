@@ -1,0 +1,235 @@
+//! Changes single settings of an authenticator, and keeps the others.
+
+use anyhow::{Context as _, bail, ensure};
+use serde_json::{Map, Value};
+
+/// Fields of an authenticator that are no settings of its backend.
+const COMMON_FIELDS: [&str; 5] = ["enabled", "enable", "precondition", "on_failure", "timeout"];
+/// Selects one of several forms of an object, such as a hash algorithm.
+const TAG: &str = "name";
+
+/// A new value for a nested setting. `null` removes it. No `Debug`, because it can be a secret.
+pub(super) struct Assignment {
+    path: Vec<String>,
+    value: Value,
+}
+
+/// Reads `--set KEY=VALUE` and `--unset KEY`. Returns the common fields and the settings. Errors repeat no value.
+pub(super) fn parse(
+    set: &[String],
+    unset: &[String],
+    schema: &Value,
+) -> anyhow::Result<(Map<String, Value>, Vec<Assignment>)> {
+    let (mut common, mut assignments) = (Map::new(), Vec::new());
+    for text in set {
+        let pair = text.split_once('=').filter(|(key, _)| !key.is_empty());
+        let (key, text) = pair.context("--set takes KEY=VALUE, such as pool_size=4")?;
+        let as_json = || serde_json::from_str::<Value>(text).unwrap_or_else(|_| text.into());
+        if COMMON_FIELDS.contains(&key) {
+            let value = if key.starts_with("enable") {
+                as_json()
+            } else {
+                text.into()
+            };
+            common.insert(key.to_owned(), value);
+        } else {
+            let (path, schema) = locate(key, schema);
+            // A password of digits stays text.
+            let is_text = schema.get("type").is_some_and(|kind| kind == "string");
+            let value = if is_text { text.into() } else { as_json() };
+            assignments.push(Assignment { path, value });
+        }
+    }
+    for key in unset {
+        if key == "precondition" {
+            common.insert(key.clone(), "".into());
+            continue;
+        }
+        let (path, schema) = locate(key, schema);
+        ensure!(!schema.is_null(), "`{key}` is no setting that can be removed");
+        let value = Value::Null;
+        assignments.push(Assignment { path, value });
+    }
+    Ok((common, assignments))
+}
+
+/// The path and the schema of a key. The name of a header or claim can contain dots.
+fn locate<'a>(key: &str, mut schema: &'a Value) -> (Vec<String>, &'a Value) {
+    let (mut path, mut rest) = (Vec::new(), key.strip_prefix("settings.").unwrap_or(key));
+    loop {
+        let is_map = schema.get("additionalProperties").is_some_and(Value::is_object);
+        let (name, tail) = match rest.split_once('.').filter(|_| !is_map) {
+            Some((name, tail)) => (name, Some(tail)),
+            None => (rest, None),
+        };
+        path.push(name.to_owned());
+        schema = child(schema, name);
+        match tail {
+            Some(tail) => rest = tail,
+            None => return (path, schema),
+        }
+    }
+}
+
+/// The schema itself, and its alternatives.
+fn forms(schema: &Value) -> impl Iterator<Item = &Value> {
+    let lists = ["oneOf", "anyOf"]
+        .into_iter()
+        .filter_map(|word| schema.get(word)?.as_array());
+    std::iter::once(schema).chain(lists.flatten())
+}
+
+fn property<'a>(schema: &'a Value, name: &str) -> Option<&'a Value> {
+    schema.get("properties")?.get(name)
+}
+
+fn child<'a>(schema: &'a Value, name: &str) -> &'a Value {
+    let named = forms(schema).find_map(|form| property(form, name));
+    let other = || forms(schema).find_map(|form| form.get("additionalProperties").or_else(|| form.get("items")));
+    named
+        .or_else(|| other().filter(|schema| schema.is_object()))
+        .unwrap_or(&Value::Null)
+}
+
+/// The settings of a partial file. Groups such as `ssl` are merged; other values, such as a body or a filter, are replaced.
+pub(super) fn assignments(settings: &Value, schema: &Value) -> Vec<Assignment> {
+    let is_group = forms(schema).any(|form| form.get("properties").is_some());
+    let Some(fields) = settings.as_object().filter(|_| is_group) else {
+        let (path, value) = (Vec::new(), settings.clone());
+        return vec![Assignment { path, value }];
+    };
+    let mut all = Vec::new();
+    for (name, value) in fields {
+        for mut assignment in assignments(value, child(schema, name)) {
+            assignment.path.insert(0, name.clone());
+            all.push(assignment);
+        }
+    }
+    all
+}
+
+pub(super) fn apply(settings: &mut Value, schema: &Value, mut assignments: Vec<Assignment>) -> anyhow::Result<()> {
+    // A new object or tag removes other values, so it comes first.
+    assignments.sort_by_key(|Assignment { path, .. }| (path.len(), path.last().is_none_or(|name| name != TAG)));
+    for Assignment { path, value } in assignments {
+        assign(settings, schema, &path, value).with_context(|| format!("cannot set `{}`", path.join(".")))?;
+    }
+    Ok(())
+}
+
+fn assign(target: &mut Value, schema: &Value, path: &[String], value: Value) -> anyhow::Result<()> {
+    let Some((name, rest)) = path.split_first() else {
+        *target = value;
+        return Ok(());
+    };
+    if target.is_null() {
+        *target = Map::new().into();
+    }
+    let is_removal = rest.is_empty() && value.is_null();
+    match target {
+        Value::Object(fields) if is_removal => drop(fields.shift_remove(name)),
+        Value::Object(fields) => {
+            if name == TAG {
+                keep_shared_fields(fields, schema, &value);
+            }
+            assign(
+                fields.entry(name).or_insert(Value::Null),
+                child(schema, name),
+                rest,
+                value,
+            )?;
+        }
+        Value::Array(items) => {
+            let count = items.len();
+            let index = name.parse::<usize>().ok().filter(|index| *index < count);
+            let index = index
+                .with_context(|| format!("the list has {count} items, counted from 0. Set it as a whole, in JSON."))?;
+            match items.get_mut(index).filter(|_| !is_removal) {
+                Some(item) => assign(item, child(schema, name), rest, value)?,
+                None => drop(items.remove(index)),
+            }
+        }
+        _ => bail!("the setting has no parts"),
+    }
+    Ok(())
+}
+
+/// With a new tag, only fields stay that mean the same: the salt position of two digests, but not the iterations of Argon2 for PBKDF2.
+fn keep_shared_fields(fields: &mut Map<String, Value>, schema: &Value, tag: &Value) {
+    let form =
+        |tag: &Value| forms(schema).find(|form| property(form, TAG).and_then(|own| own.get("const")) == Some(tag));
+    if let Some((old, new)) = fields.get(TAG).and_then(form).zip(form(tag)) {
+        fields.retain(|name, _| property(old, name) == property(new, name));
+    }
+}
+
+/// The settings that an update has changed although its file does not name them.
+pub(super) fn reset_settings(before: &Value, after: &Value, file: &Value) -> Vec<String> {
+    let before = before.as_object().into_iter().flatten();
+    let reset = before.filter(|(name, value)| file.get(*name).is_none() && after.get(*name) != Some(*value));
+    reset.map(|(name, _)| format!("`{name}`")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn schema(backend: &str) -> &'static Value {
+        &crate::admin::kind("password_based", backend).unwrap().schema
+    }
+
+    fn changed(backend: &str, mut settings: Value, set: &str, unset: &str) -> anyhow::Result<Value> {
+        let words = |text: &str| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
+        let (_, assignments) = parse(&words(set), &words(unset), schema(backend))?;
+        apply(&mut settings, schema(backend), assignments).map(|()| settings)
+    }
+
+    #[test]
+    fn a_value_gets_the_type_of_its_setting_and_the_others_stay() {
+        let stored = json!({"password": "******", "ssl": {"verify": "verify_none"}, "pool_size": 8});
+        let set = "settings.database=2024 ssl.enable=true username=a=b timeout=3s";
+        assert_eq!(
+            changed("postgresql", stored, set, "pool_size").unwrap(),
+            json!({"password": "******", "ssl": {"verify": "verify_none", "enable": true}, "database": "2024", "username": "a=b"})
+        );
+        assert_eq!(
+            changed("http", json!({}), "headers.x.y=1 pool_size=4", "").unwrap(),
+            json!({"headers": {"x.y": "1"}, "pool_size": 4})
+        );
+    }
+
+    #[test]
+    fn another_algorithm_keeps_only_parameters_that_mean_the_same() {
+        let hash = |stored: Value, set| {
+            let stored = json!({ "password_hash_algorithm": stored });
+            changed("mysql", stored, set, "").unwrap()["password_hash_algorithm"].take()
+        };
+        let salted = json!({"name": "sha256", "salt_position": "suffix"});
+        let set = "password_hash_algorithm.name=sha512";
+        assert_eq!(hash(salted, set), json!({"name": "sha512", "salt_position": "suffix"}));
+        let set = "password_hash_algorithm.mac_fun=sha256 password_hash_algorithm.name=pbkdf2";
+        let argon2 = json!({"name": "argon2id", "iterations": 2});
+        assert_eq!(hash(argon2, set), json!({"name": "pbkdf2", "mac_fun": "sha256"}));
+    }
+
+    #[test]
+    fn a_partial_file_merges_groups_and_replaces_other_values() {
+        let mut settings = json!({"ssl": {"enable": true}, "filter": {"username": "a"}, "pool_size": 8});
+        let file = json!({"ssl": {"verify": "verify_none"}, "filter": {"clientid": "b"}, "pool_size": null});
+        apply(&mut settings, schema("mongodb"), assignments(&file, schema("mongodb"))).unwrap();
+        assert_eq!(
+            settings,
+            json!({"ssl": {"enable": true, "verify": "verify_none"}, "filter": {"clientid": "b"}})
+        );
+    }
+
+    #[test]
+    fn mistakes_are_refused_without_the_value() {
+        for (set, unset) in [("hush", ""), ("=hush", ""), ("server.port=hush", ""), ("", "pool_sise")] {
+            let error = changed("mysql", json!({"server": "a"}), set, unset).unwrap_err();
+            assert!(!format!("{error:#}").contains("hush"), "{error:#}");
+        }
+    }
+}

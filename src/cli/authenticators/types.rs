@@ -1,0 +1,203 @@
+//! The types of authenticators: their list, their settings, and an example file for each.
+
+use anyhow::{Context as _, bail};
+use serde_json::{Value, json};
+
+use super::tables::{backend_list, backend_name};
+use crate::admin::{BackendInfo, kinds};
+use crate::auth::default_id;
+use crate::cli::layout::{hanging, screen};
+use crate::cli::names::{Named, find, suggestion};
+use crate::cli::options::GlobalOptions;
+use crate::cli::output::{OutputFormat, join, normalize, note, print, print_json};
+use crate::wire::pb::v1::{Backend, ListBackendsRequest, ListBackendsResponse};
+
+/// Asks the node, which can be of another release. Without a key or a node, this program answers.
+async fn backends(global: &GlobalOptions) -> anyhow::Result<ListBackendsResponse> {
+    if global.target()?.context.api_key.is_some()
+        && let Ok(client) = global.connect().await
+    {
+        let mut client = client.authenticators();
+        return Ok(client.list_backends(ListBackendsRequest {}).await?.into_inner());
+    }
+    let backend = |kind: &BackendInfo| Backend {
+        mechanism: kind.mechanism.to_owned(),
+        backend: kind.backend.to_owned(),
+        title: kind.title.to_owned(),
+        settings_schema: serde_json::from_value(kind.schema.clone()).ok(),
+    };
+    let backends = kinds().iter().map(backend).collect();
+    Ok(ListBackendsResponse { backends })
+}
+
+pub(super) async fn show_backends(global: &GlobalOptions) -> anyhow::Result<()> {
+    global.show(&backends(global).await?, backend_list)
+}
+
+/// The default id of the type with this name. A name that a SCRAM type shares means the type for passwords.
+fn find_type<'a>(name: &str, all: &'a [Named]) -> anyhow::Result<&'a str> {
+    for name in [format!("password_based:{name}").as_str(), name] {
+        if let Some(id) = find(name, all)? {
+            return Ok(id);
+        }
+    }
+    match suggestion(name, all) {
+        Some(meant) => bail!("backend `{name}` is unknown; did you mean `{meant}`?"),
+        None => bail!("backend `{name}` is unknown. `portcullis authenticator backends` lists all."),
+    }
+}
+
+/// Explains the settings on a terminal, and prints their JSON schema otherwise.
+pub(super) async fn show_schema(name: &str, global: &GlobalOptions) -> anyhow::Result<()> {
+    let backends = backends(global).await?.backends;
+    let named: Vec<_> = backends
+        .iter()
+        .map(|one| Named::authenticator(&backend_name(one)))
+        .collect();
+    let id = find_type(name, &named)?;
+    let backend = backends.iter().find(|backend| backend_name(backend) == id);
+    let mut schema = serde_json::to_value(backend.and_then(|backend| backend.settings_schema.as_ref()))?;
+    normalize(&mut schema);
+    let Some(width) = screen().stdout.filter(|_| global.output == OutputFormat::Table) else {
+        return print_json(&schema);
+    };
+    let mut lines = Vec::new();
+    explain_settings("", &schema, width, &mut lines);
+    lines.push(format!(
+        "\nA file to start from: `portcullis authenticator example {name}`\nThe JSON schema: add `--output json`"
+    ));
+    print(&lines.join("\n"))
+}
+
+fn explain_settings(prefix: &str, schema: &Value, width: usize, lines: &mut Vec<String>) {
+    let list = |schema: &Value, name: &str| schema.get(name).and_then(Value::as_array).cloned().unwrap_or_default();
+    let word = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    for (name, setting) in schema
+        .get("properties")
+        .and_then(Value::as_object)
+        .into_iter()
+        .flatten()
+    {
+        if setting.get("deprecated").is_some() {
+            continue;
+        }
+        if setting.get("properties").is_some() && setting.get("additionalProperties") == Some(&json!(false)) {
+            explain_settings(&format!("{prefix}{name}."), setting, width, lines);
+            continue;
+        }
+        let variants = [list(setting, "oneOf"), list(setting, "anyOf")].concat();
+        let variants = variants
+            .iter()
+            .filter_map(|one| one.pointer("/properties/name/const").cloned());
+        let values: Vec<_> = list(setting, "enum")
+            .into_iter()
+            .chain(variants)
+            .map(|value| word(&value))
+            .collect();
+        let facts = [
+            if list(schema, "required").contains(&json!(name)) {
+                "required"
+            } else {
+                ""
+            }
+            .to_owned(),
+            values.join(" | "),
+            setting
+                .get("default")
+                .map_or_else(String::new, |value| format!("default {}", word(value))),
+        ];
+        lines.push(hanging(&format!("{prefix}{name}  "), &join(", ", &facts), width));
+        let help = setting.get("description").or_else(|| setting.get("title"));
+        lines.extend(help.map(|help| hanging("    ", &word(help).replace('\n', " "), width)));
+    }
+}
+
+pub(super) fn show_example(name: &str) -> anyhow::Result<()> {
+    let types = Named::types();
+    let id = find_type(name, &types)?;
+    let kind = kinds()
+        .iter()
+        .find(|kind| default_id(kind.mechanism, kind.backend) == id);
+    print(&format!("{:#}", example(kind.context("the type is unknown")?)))?;
+    if screen().stderr.is_some() {
+        note(&format!(
+            "Edit it in a file, then run `portcullis authenticator create -f FILE`. \
+             `portcullis authenticator schema {name}` explains all settings."
+        ));
+    }
+    Ok(())
+}
+
+/// Placeholders for what only the operator knows, and the values with which the dashboard's form starts.
+fn example(kind: &BackendInfo) -> Value {
+    let database = |port: u16| json!({"server": format!("localhost:{port}"), "database": "mqtt", "username": "portcullis", "password": "change-me"});
+    let placeholders = match (kind.mechanism, kind.backend) {
+        ("password_based", "built_in_database") => {
+            json!({"user_id_type": "username", "password_hash_algorithm": {"name": "argon2id"}})
+        }
+        ("scram", "built_in_database") => json!({"algorithm": "sha256"}),
+        (_, "postgresql") => database(5432),
+        (_, "mysql") => database(3306),
+        (_, "mongodb") => database(27017),
+        (_, "redis") => json!({"server": "localhost:6379", "password": "change-me"}),
+        (_, "ldap") => json!({
+            "server": "localhost:389",
+            "username": "cn=portcullis,dc=example,dc=com",
+            "password": "change-me",
+            "base_dn": "ou=people,dc=example,dc=com",
+            "method": {"type": "bind"},
+        }),
+        (_, "http") => json!({"url": "http://localhost:8080/auth"}),
+        // With a fixed secret, anyone could sign tokens for an example that was created unchanged.
+        ("jwt", _) => json!({"secret": format!("{}{}", uuid::Uuid::new_v4().simple(), uuid::Uuid::new_v4().simple())}),
+        _ => json!({}),
+    };
+    let mut settings = placeholders.as_object().cloned().unwrap_or_default();
+    for (name, value) in kind
+        .schema
+        .get("x-initial")
+        .and_then(Value::as_object)
+        .into_iter()
+        .flatten()
+    {
+        settings.entry(name).or_insert_with(|| value.clone());
+    }
+    if ["postgresql", "mysql", "mongodb", "redis"].contains(&kind.backend) {
+        let hash = json!({"name": "sha256", "salt_position": "prefix"});
+        settings.insert("password_hash_algorithm".to_owned(), hash);
+    }
+    match kind.backend {
+        "" => json!({"mechanism": kind.mechanism, "settings": settings}),
+        backend => json!({"mechanism": kind.mechanism, "backend": backend, "settings": settings}),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_example_of_each_type_is_valid() {
+        for kind in kinds() {
+            let example = example(kind);
+            let checked = crate::backends::check(kind.mechanism, kind.backend, &example["settings"]);
+            assert!(checked.is_ok(), "{example}: {checked:?}");
+        }
+    }
+
+    #[test]
+    fn a_type_is_found_by_its_id_or_name() {
+        let types = Named::types();
+        for (name, id) in [
+            ("password_based:mysql", "password_based:mysql"),
+            ("PostgreSQL", "password_based:postgresql"),
+            ("http", "password_based:http"),
+            ("scram:http", "scram:http"),
+            ("cinfo", "cinfo"),
+        ] {
+            assert_eq!(find_type(name, &types).unwrap(), id);
+        }
+        let error = find_type("password_based:mysq", &types).unwrap_err().to_string();
+        assert!(error.contains("did you mean `password_based:mysql`?"), "{error}");
+    }
+}

@@ -1,0 +1,193 @@
+//! `portcullis authenticator update`
+
+use std::path::PathBuf;
+
+use anyhow::ensure;
+use clap::Args;
+use pbjson_types::FieldMask;
+use serde_json::Value;
+use tonic::{Code, Status};
+
+use super::changes::{ChangeTarget, request_test};
+use super::command::get;
+use super::file::{AuthenticatorFile, require_match};
+use super::patch::{self, Assignment};
+use super::tables::{authenticator_details, settings_of};
+use crate::admin::kind;
+use crate::cli::confirmation::{Confirmation, RiskyChange};
+use crate::cli::options::GlobalOptions;
+use crate::cli::output::{note, warn};
+use crate::wire::Client;
+use crate::wire::pb::v1::{Authenticator, UpdateAuthenticatorRequest};
+
+#[derive(Args)]
+#[command(
+    override_usage = "portcullis authenticator update [OPTIONS] <ID> --set <KEY=VALUE>\n       \
+                      portcullis authenticator update [OPTIONS] <ID> --file <FILE>",
+    after_help = "\
+Secrets keep their values, unless the change can send them to another server. Other users can see a command line, so give a secret \
+in a file.
+
+A file has the format of `create`. Complete settings in it replace all settings, unless you add --merge. Incomplete ones are merged.
+
+Examples:
+  portcullis authenticator update mysql --set pool_size=4 --set timeout=10s
+  portcullis authenticator update ldap --set ssl.enable=true --unset starttls
+  portcullis authenticator update jwt --merge -f changes.json"
+)]
+pub(in crate::cli) struct UpdateOptions {
+    #[command(flatten)]
+    pub(super) target: ChangeTarget,
+    /// Change one field or setting; repeat for more
+    #[arg(long, value_name = "KEY=VALUE")]
+    set: Vec<String>,
+    /// Give a setting its default; repeat for more
+    #[arg(long, value_name = "KEY")]
+    unset: Vec<String>,
+    /// JSON file with the changes; `-` is standard input
+    #[arg(short, long, required = true, conflicts_with_all = ["set", "unset"])]
+    file: Option<PathBuf>,
+    /// Keep all settings that the file does not name
+    #[arg(long)]
+    merge: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+pub(super) async fn run(options: UpdateOptions, global: &GlobalOptions) -> anyhow::Result<()> {
+    let (id, chain) = (&options.target.authenticator.id, &options.target.authenticator.chain);
+    let mut file = AuthenticatorFile::default();
+    if let Some(path) = &options.file {
+        file = AuthenticatorFile::read(path)?;
+        ensure!(
+            !file.changes.is_empty(),
+            "`{}` contains nothing that can be changed",
+            path.display()
+        );
+        require_match(&[
+            ("id", &file.authenticator.id, id),
+            ("chain", &file.authenticator.chain, chain),
+        ])?;
+    }
+    let client = global.connect().await?;
+    let mut plan = Plan {
+        file,
+        if_revision: options.target.condition.if_revision,
+        warnings: Vec::new(),
+        replaced: None,
+    };
+    if options.file.is_none() || plan.file.authenticator.settings.is_some() {
+        let stored = get(&client, chain, id).await?;
+        plan.change_settings(&client, stored, &options).await?;
+    }
+    let AuthenticatorFile { authenticator, changes } = plan.file;
+    if authenticator.enabled == Some(false) {
+        let change = RiskyChange::Disable { chain, id };
+        plan.warnings
+            .extend(options.confirmation.opened_chains(&client, change).await?);
+    }
+    options.confirmation.accept(&plan.warnings)?;
+    let in_file = settings_of(&authenticator);
+    let request = UpdateAuthenticatorRequest {
+        authenticator: Some(Authenticator {
+            chain: chain.clone(),
+            id: id.clone(),
+            ..authenticator
+        }),
+        update_mask: Some(FieldMask { paths: changes }),
+        if_revision: plan.if_revision,
+        request_id: global.request_id(),
+    };
+    let updated = client.authenticators().update(request).await?.into_inner();
+    warn(
+        updated
+            .warnings
+            .iter()
+            .filter(|warning| !plan.warnings.contains(warning)),
+    );
+    if let Some(before) = plan.replaced {
+        let reset = patch::reset_settings(&settings_of(&before), &settings_of(&updated), &in_file);
+        if !reset.is_empty() {
+            note(&format!(
+                "warning: the file has replaced all settings, and reset {}. --merge keeps such settings. \
+                 To go back: `portcullis authenticator restore {id} {} --chain {chain}`",
+                reset.join(", "),
+                before.revision
+            ));
+        }
+    }
+    global.show(&updated, authenticator_details)
+}
+
+/// What an update sends.
+struct Plan {
+    file: AuthenticatorFile,
+    if_revision: u64,
+    /// Those that the stored authenticator does not have.
+    warnings: Vec<String>,
+    /// The stored authenticator, if the file replaces all its settings.
+    replaced: Option<Authenticator>,
+}
+
+impl Plan {
+    async fn change_settings(
+        &mut self,
+        client: &Client,
+        stored: Authenticator,
+        options: &UpdateOptions,
+    ) -> anyhow::Result<()> {
+        let schema = kind(&stored.mechanism, &stored.backend).map_or(&Value::Null, |kind| &kind.schema);
+        let assignments = if options.file.is_none() {
+            let (common, assignments) = patch::parse(&options.set, &options.unset, schema)?;
+            self.file = AuthenticatorFile::from_fields(common)?;
+            if assignments.is_empty() {
+                return Ok(());
+            }
+            self.file.changes.push("settings".to_owned());
+            assignments
+        } else {
+            if !options.merge {
+                match self.check(client, &stored).await {
+                    // They may only be incomplete.
+                    Err(error) if is_invalid(&error) => {}
+                    checked => return checked.map(|()| self.replaced = Some(stored)),
+                }
+            }
+            patch::assignments(&settings_of(&self.file.authenticator), schema)
+        };
+        self.merge(&stored, schema, assignments)?;
+        self.check(client, &stored).await
+    }
+
+    fn merge(&mut self, stored: &Authenticator, schema: &Value, assignments: Vec<Assignment>) -> anyhow::Result<()> {
+        // A newer node can have settings that this program does not know. They stay as they are.
+        let mut settings = settings_of(stored);
+        patch::apply(&mut settings, schema, assignments)?;
+        self.file.authenticator.settings = Some(serde_json::from_value(settings)?);
+        // The other settings come from this revision, so the update must not replace a newer one.
+        if self.if_revision == 0 {
+            self.if_revision = stored.revision;
+        }
+        Ok(())
+    }
+
+    /// Lets the node check the settings, and keeps its new warnings.
+    async fn check(&mut self, client: &Client, stored: &Authenticator) -> anyhow::Result<()> {
+        let changed = Authenticator {
+            chain: stored.chain.clone(),
+            id: stored.id.clone(),
+            mechanism: stored.mechanism.clone(),
+            backend: stored.backend.clone(),
+            timeout: self.file.authenticator.timeout.or(stored.timeout),
+            ..self.file.authenticator.clone()
+        };
+        self.warnings = request_test(client, changed, true).await?.warnings;
+        self.warnings.retain(|warning| !stored.warnings.contains(warning));
+        Ok(())
+    }
+}
+
+fn is_invalid(error: &anyhow::Error) -> bool {
+    let status = error.downcast_ref::<Status>();
+    status.is_some_and(|status| status.code() == Code::InvalidArgument)
+}

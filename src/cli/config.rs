@@ -1,0 +1,74 @@
+//! `portcullis config`
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use anyhow::anyhow;
+use clap::Subcommand;
+use serde_json::json;
+
+use super::error::report;
+use super::local::ConfigFile;
+use super::options::GlobalOptions;
+use super::output::print_verbatim;
+use super::serve::INVALID_CONFIGURATION;
+use crate::config::{self, Settings};
+
+#[derive(Subcommand)]
+pub(super) enum ConfigCommand {
+    /// Print a configuration file with all keys, their defaults and explanations
+    Reference,
+    /// Check a configuration and its TLS files without starting a node
+    #[command(after_help = "\
+As for `serve`, variables such as PORTCULLIS__NODE__ID take precedence.
+
+Exit codes: 0 valid, 78 invalid
+
+Example:
+  portcullis config check node.toml")]
+    Check {
+        /// The same as --config
+        #[arg(conflicts_with = "config")]
+        file: Option<PathBuf>,
+        #[command(flatten)]
+        options: ConfigFile,
+    },
+}
+
+pub(super) fn run(command: ConfigCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
+    let ConfigCommand::Check { file, options } = command else {
+        return print_verbatim(config::REFERENCE).map(|()| ExitCode::SUCCESS);
+    };
+    let file = file.or(options.config);
+    let checked = config::load(file.as_deref()).map_err(anyhow::Error::from);
+    if let Err(error) = checked.and_then(|settings| check_tls(&settings)) {
+        report(&error, global.output);
+        return Ok(ExitCode::from(INVALID_CONFIGURATION));
+    }
+    let file = file.or_else(|| Some(PathBuf::from(config::DEFAULT_FILE)).filter(|file| file.exists()));
+    let file = file.map(|file| file.display().to_string());
+    global.show(&json!({"valid": true, "file": file}), |_| match &file {
+        Some(file) => format!("`{file}` is valid."),
+        None => format!(
+            "`{}` does not exist. The defaults and variables are valid.",
+            config::DEFAULT_FILE
+        ),
+    })?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn check_tls(settings: &Settings) -> anyhow::Result<()> {
+    let sections = [
+        ("api", &settings.api.tls),
+        ("peer", &settings.peer.tls),
+        ("http", &settings.http.tls),
+        ("adapters", &settings.adapters.tls),
+    ];
+    let problems = sections
+        .iter()
+        .filter_map(|(section, tls)| Some(format!("`{section}.tls`: {}", tls.check().err()?)));
+    match problems.collect::<Vec<_>>().join("\n") {
+        problems if problems.is_empty() => Ok(()),
+        problems => Err(anyhow!(problems)),
+    }
+}

@@ -1,0 +1,147 @@
+//! `portcullis denials`
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow};
+use clap::Args;
+use tonic::Code;
+
+use super::audit::moment;
+use super::login_result::{reason_at, reason_name, step_list};
+use super::options::GlobalOptions;
+use super::output::{Column, brief, details, join, list, note, span, time};
+use crate::auth::{self, Clock as _, SystemClock, Timestamp};
+use crate::dashboard as words;
+use crate::fields::unknown;
+use crate::wire::pb::v1::{Denial, ListDenialsRequest, Reason};
+use crate::wire::pb::{millis, timestamp};
+
+const COLUMNS: &[Column<Denial>] = &[
+    ("ID", |denial| denial.id.clone()),
+    ("TIME", |denial| time(denial.time.as_ref())),
+    ("AGO", |denial| {
+        let at = Duration::from_millis(denial.time.map(millis).unwrap_or_default().0);
+        span(Some(
+            &Duration::from_secs(SystemClock.since_epoch().saturating_sub(at).as_secs().max(1)).into(),
+        ))
+    }),
+    ("USER", |denial| match denial.username.as_str() {
+        "" => denial.client_id.clone(),
+        name => name.to_owned(),
+    }),
+    ("COUNT", |denial| denial.count.to_string()),
+    ("WHY", |denial| reason_at(denial.reason(), &denial.authenticator)),
+    ("REASON", |denial| reason_name(denial.reason())),
+    ("AUTHENTICATOR", |denial| denial.authenticator.clone()),
+    ("CHAIN", |denial| denial.chain.clone()),
+    ("LISTENER", |denial| denial.listener.clone()),
+    ("CLIENT ID", |denial| denial.client_id.clone()),
+    ("FROM", |denial| denial.peer_host.clone()),
+    ("FIRST TIME", |denial| time(denial.first_time.as_ref())),
+    ("NODES", |denial| {
+        join(", ", &denial.nodes.iter().map(u64::to_string).collect::<Vec<_>>())
+    }),
+];
+const WIDE: &[&str] = &[
+    "TIME",
+    "REASON",
+    "AUTHENTICATOR",
+    "CHAIN",
+    "LISTENER",
+    "CLIENT ID",
+    "FROM",
+    "FIRST TIME",
+    "NODES",
+];
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Equal denials of one client are one row. The nodes keep them in memory only.
+
+Examples:
+  portcullis denials --since 1h --client ann
+  portcullis denials --reason 'wrong password' --authenticator postgresql")]
+pub(super) struct DenialOptions {
+    /// Show this denial with the result of each authenticator
+    id: Option<String>,
+    /// Only denials since then: an age such as 1h, or a time
+    #[arg(long, value_name = "WHEN", value_parser = moment)]
+    since: Option<Timestamp>,
+    /// Only denials until then
+    #[arg(long, value_name = "WHEN", value_parser = moment)]
+    until: Option<Timestamp>,
+    /// A part of the user name, client ID or address
+    #[arg(long, alias = "username", value_name = "TEXT")]
+    client: Option<String>,
+    /// A reason in words, or its name such as UNKNOWN_USER
+    #[arg(long, value_parser = reason)]
+    reason: Option<Reason>,
+    /// ID or name of the authenticator that denied
+    #[arg(long, value_name = "ID")]
+    authenticator: Option<String>,
+    /// Only denials of this chain
+    #[arg(long)]
+    chain: Option<String>,
+    /// Number of rows, at most 1000
+    #[arg(long, value_name = "COUNT", default_value_t = 50, value_parser = clap::value_parser!(i32).range(1..=1000))]
+    limit: i32,
+}
+
+pub(super) async fn run(options: DenialOptions, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
+    let request = ListDenialsRequest {
+        id: options.id.clone().unwrap_or_default(),
+        since: options.since.map(timestamp),
+        until: options.until.map(timestamp),
+        client: options.client.unwrap_or_default(),
+        reason: options.reason.unwrap_or_default().into(),
+        authenticator: options.authenticator.unwrap_or_default(),
+        chain: options.chain.unwrap_or_default(),
+        page_size: options.limit,
+        ..ListDenialsRequest::default()
+    };
+    let found = match global.connect().await?.denials().list(request).await {
+        Err(status) if status.code() == Code::Unimplemented && status.message().contains("Denials/List") => {
+            return Err(anyhow!(
+                "this node is too old to list denials. Upgrade it, or use its dashboard."
+            ));
+        }
+        found => found?.into_inner(),
+    };
+    if let Some(id) = options.id {
+        let denial = found.denials.first();
+        let denial = denial
+            .with_context(|| format!("denial `{id}` is not known, or no longer. `portcullis denials` lists all."))?;
+        global.show(denial, |denial| match denial.steps.as_slice() {
+            [] => details(COLUMNS, denial),
+            steps => format!("{}\n\n{}", details(COLUMNS, denial), step_list(steps)),
+        })?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    global.show(&found, |found| list(&brief(COLUMNS, WIDE), &found.denials))?;
+    if !found.next_page_token.is_empty() {
+        note("There are older denials. Use --limit or --until.");
+    } else if found.denials.is_empty() && found.known_since.is_some() {
+        note(&format!(
+            "This node knows the denials since {}.",
+            time(found.known_since.as_ref())
+        ));
+    } else {
+        note("`portcullis denials ID` shows the steps of a denial.");
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn reason(text: &str) -> Result<Reason, String> {
+    let matches = |known: &&auth::Reason| {
+        known.name().eq_ignore_ascii_case(&text.replace(['-', ' '], "_"))
+            || words::reason(**known).eq_ignore_ascii_case(text)
+    };
+    let found = auth::Reason::ALL.iter().find(matches);
+    found
+        .and_then(|known| Reason::from_str_name(known.name()))
+        .ok_or_else(|| {
+            let names: Vec<_> = auth::Reason::ALL.iter().map(|known| known.name()).collect();
+            format!("the reason {}", unknown(&text.to_ascii_uppercase(), &names))
+        })
+}

@@ -1,0 +1,145 @@
+//! Adds to an error what to do: the name that was probably meant, or how to reach the cluster.
+
+use tonic::{Code, Status};
+use tonic_types::StatusExt as _;
+
+use super::authenticators::list_all;
+use super::contexts::{Origin, Target};
+use super::error::Hint;
+use super::names::{Named, suggestion};
+use super::operators::{list_accounts, list_operators};
+use super::options::{DatabaseOptions, GlobalOptions};
+use crate::wire::pb::v1::{Authenticator, ListUsersRequest};
+use crate::wire::{Client, ClientError};
+
+/// `database` is where the command has looked for users.
+pub(super) async fn with_hint(
+    error: anyhow::Error,
+    global: &GlobalOptions,
+    database: Option<&DatabaseOptions>,
+) -> anyhow::Error {
+    let is_from_cluster = error.is::<Status>() || error.is::<ClientError>();
+    if error.is::<Hint>() || !is_from_cluster {
+        return error;
+    }
+    let hint = match missing_object(&error) {
+        Some((kind, name)) => near_miss(&kind, &name, global, database).await,
+        None => global.target().ok().and_then(|target| connection_hint(&error, target)),
+    };
+    match hint {
+        Some(hint) => error.context(Hint(hint)),
+        None => error,
+    }
+}
+
+/// The kind and the name of what does not exist.
+fn missing_object(error: &anyhow::Error) -> Option<(String, String)> {
+    let status = error
+        .downcast_ref::<Status>()
+        .filter(|status| status.code() == Code::NotFound)?;
+    let mut metadata = status.get_details_error_info()?.metadata;
+    metadata.remove("kind").zip(metadata.remove("name"))
+}
+
+/// `None` if nothing is similar, or if the key may not list the candidates.
+pub(super) async fn near_miss(
+    kind: &str,
+    name: &str,
+    global: &GlobalOptions,
+    database: Option<&DatabaseOptions>,
+) -> Option<String> {
+    let client = global.connect().await.ok()?;
+    let candidates: Vec<_> = match kind {
+        "authenticator" => {
+            return Some(similar_authenticator(
+                name,
+                &list_all(&client, "").await.ok()?.authenticators,
+            ));
+        }
+        "chain" => {
+            let all = list_all(&client, "").await.ok()?.authenticators;
+            all.into_iter().map(|one| Named::plain(one.chain)).collect()
+        }
+        "operator" => list_operators(&client)
+            .await
+            .ok()?
+            .operators
+            .iter()
+            .map(Named::operator)
+            .collect(),
+        "account" => {
+            let all = list_accounts(&client).await.ok()?.accounts;
+            all.into_iter().map(|account| Named::plain(account.name)).collect()
+        }
+        "user" => similar_users(&client, name, database?).await?,
+        "deleted user" => {
+            let rule = "A user can be restored for 30 minutes, with the key that has deleted it by its name alone. \
+                        Each key keeps its last 8 users.";
+            return Some(rule.to_owned());
+        }
+        _ => return None,
+    };
+    suggestion(name, &candidates).map(|meant| format!("Did you mean `{meant}`?"))
+}
+
+fn similar_authenticator(name: &str, all: &[Authenticator]) -> String {
+    let named = |one: &Authenticator| {
+        let mut named = Named::authenticator(&one.id);
+        named.names.extend([one.backend.clone(), one.mechanism.clone()]);
+        named
+    };
+    let candidates: Vec<_> = all.iter().map(named).collect();
+    let meant = suggestion(name, &candidates).and_then(|id| all.iter().find(|one| one.id == id));
+    match meant {
+        Some(Authenticator { id, chain, .. }) => format!("Did you mean `{id}` of the chain `{chain}`?"),
+        None => "`portcullis authenticator list` shows all.".to_owned(),
+    }
+}
+
+/// Users whose names begin alike. A database can have millions, so this reads a few pages only.
+async fn similar_users(client: &Client, name: &str, database: &DatabaseOptions) -> Option<Vec<Named>> {
+    let (mut users, length) = (Vec::new(), name.chars().count());
+    for prefix_length in [length.saturating_sub(2), length / 2, 0] {
+        let request = ListUsersRequest {
+            chain: database.chain.clone(),
+            authenticator: database.authenticator.clone(),
+            prefix: name.chars().take(prefix_length).collect(),
+            page_size: 200,
+            ..ListUsersRequest::default()
+        };
+        let page = client.users().list(request).await.ok()?.into_inner();
+        users.extend(page.users.into_iter().map(|user| Named::plain(user.user_id)));
+    }
+    Some(users)
+}
+
+fn connection_hint(error: &anyhow::Error, target: &Target) -> Option<String> {
+    let Some(status) = error.downcast_ref::<Status>() else {
+        return match (error.downcast_ref::<ClientError>()?, &target.origin) {
+            (ClientError::Unreachable { .. }, Origin::Default) => {
+                Some("Start `portcullis dev`, or name your cluster with --endpoint or `portcullis context add`.".into())
+            }
+            (_, Origin::Context(name)) => Some(format!("The endpoint comes from the context `{name}`.")),
+            (_, Origin::Dev(folder)) => Some(format!("`portcullis dev` runs in `{}`.", folder.display())),
+            _ => None,
+        };
+    };
+    let is_from_node = status.get_details_error_info().is_some();
+    Some(match (status.code(), &target.origin) {
+        (Code::Unauthenticated, _) if target.is_key_given => {
+            "The key comes from --api-key, PORTCULLIS_API_KEY or a key file. These take precedence over contexts and `dev`.".into()
+        }
+        (Code::Unauthenticated, Origin::Context(name)) => format!(
+            "Set PORTCULLIS_API_KEY, or save the context with a valid key: `portcullis context add {name} --replace …`"
+        ),
+        (Code::Unauthenticated, _) => {
+            "Set PORTCULLIS_API_KEY to the API key of an operator, or save endpoint and key with `portcullis context add`.".into()
+        }
+        (Code::Unknown | Code::Internal | Code::Unimplemented, _) if !is_from_node => format!(
+            "The connection broke, or `{}` is no gRPC port. The dashboard's port (7602 by default) does not work here: \
+             use that of `api.listen` (7600), with https if the node has TLS.",
+            target.context.endpoints.join(",")
+        ),
+        _ => return None,
+    })
+}
