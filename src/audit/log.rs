@@ -20,6 +20,8 @@ const FLUSH_INTERVAL: Duration = Duration::from_millis(200);
 /// Calls without a valid key are summed up for this time, and for this many addresses. Further addresses share one sum.
 const SUM_INTERVAL: Duration = Duration::from_secs(60);
 const MAX_ADDRESSES: usize = 100;
+/// Each address has a sum for each method and reason, up to this many. Further ones share one sum.
+const MAX_SUMS_OF_ADDRESS: usize = 8;
 /// Of texts that a caller chooses.
 const MAX_TEXT_BYTES: usize = 300;
 /// Batches that wait for standard output.
@@ -73,8 +75,8 @@ pub struct AuditLog {
 #[derive(Default)]
 struct EventQueue {
     events: Vec<AuditEvent>,
-    /// Calls without a valid key since the first one of each address, which is recorded at once.
-    sums: BTreeMap<String, (Instant, AuditEvent)>,
+    /// Calls without a valid key by address, since its first one. The first call of each sum is recorded at once, and not counted.
+    sums: BTreeMap<String, (Instant, Vec<AuditEvent>)>,
     status: AuditStatus,
     /// Lost events that the files already mention.
     recorded_losses: u64,
@@ -128,16 +130,23 @@ impl AuditLog {
             if queue.sums.len() >= MAX_ADDRESSES && !queue.sums.contains_key(&event.address) {
                 event.address = "other addresses".to_owned();
             }
-            if let Some((_, sum)) = queue.sums.get_mut(&event.address) {
+            let (_, sums) = queue
+                .sums
+                .entry(event.address.clone())
+                .or_insert_with(|| (self.clock.instant(), Vec::new()));
+            let is_alike =
+                |sum: &AuditEvent, event: &AuditEvent| sum.method == event.method && sum.reason == event.reason;
+            if sums.len() >= MAX_SUMS_OF_ADDRESS && !sums.iter().any(|sum| is_alike(sum, &event)) {
+                (event.method, event.reason) = ("other methods".to_owned(), String::new());
+            }
+            if let Some(sum) = sums.iter_mut().find(|sum| is_alike(sum, &event)) {
                 *sum = AuditEvent {
                     count: sum.count + 1,
                     ..event
                 };
                 return;
             }
-            queue
-                .sums
-                .insert(event.address.clone(), (self.clock.instant(), event.clone()));
+            sums.push(event.clone());
         }
         self.push(&mut queue, event);
     }
@@ -210,7 +219,11 @@ impl AuditLog {
             .sums
             .extract_if(.., |_, (first, _)| now.since(*first) >= age)
             .collect();
-        for (_, (_, sum)) in sums.into_iter().filter(|(_, (_, sum))| sum.count > 0) {
+        for sum in sums
+            .into_iter()
+            .flat_map(|(_, (_, sums))| sums)
+            .filter(|sum| sum.count > 0)
+        {
             self.push(queue, sum);
         }
         let count = queue.status.lost - queue.recorded_losses;
@@ -292,6 +305,35 @@ mod tests {
         assert_eq!(log.status().waiting, 101);
         log.flush(Duration::ZERO);
         assert_eq!((&*newest(&log).address, newest(&log).count), ("other addresses", 1799));
+    }
+
+    #[test]
+    fn a_sum_counts_only_calls_of_its_own_method() {
+        let folder = tempfile::tempdir().unwrap();
+        let log = log_in(folder.path().into());
+        let call = |method: &str| {
+            log.record(AuditEvent {
+                method: method.into(),
+                ..event("", 1)
+            })
+        };
+        (0..16).for_each(|_| call("Nodes/ListNodes"));
+        call("POST /setup");
+        (0..100).for_each(|number| call(&number.to_string()));
+        log.flush(Duration::ZERO);
+        let lines = log.read(AuditQuery::default()).unwrap().0;
+        let events: Vec<_> = lines.iter().filter_map(|line| parse_event(line)).collect();
+        let counts = |method: &str| {
+            events
+                .iter()
+                .filter(|event| event.method == method)
+                .map(|event| event.count)
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(
+            ["POST /setup", "Nodes/ListNodes", "other methods"].map(counts),
+            [vec![0], vec![15, 0], vec![93, 0]]
+        );
     }
 
     #[test]
