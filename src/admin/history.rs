@@ -80,7 +80,29 @@ impl Admin {
             .version_revisions()
             .into_iter()
             .filter_map(|revision| self.store.version(None, revision));
-        versions.map(|version| (version.at, self.event_by(&version.by).actor, version.object))
+        let changed = versions.filter(|version| !self.equals_previous(version));
+        changed.map(|version| (version.at, self.event_by(&version.by).actor, version.object))
+    }
+
+    /// Whether a change has stored settings that were the same before.
+    pub fn changed_nothing(&self, revision: u64) -> bool {
+        self.store
+            .version(None, revision)
+            .is_some_and(|version| self.equals_previous(&version))
+    }
+
+    fn equals_previous(&self, version: &Version) -> bool {
+        let previous = self.store.version(Some(&version.object), version.previous);
+        match (previous.and_then(|previous| previous.content), &version.content) {
+            // Differences leave out empty values, which can differ from the defaults.
+            (Some(VersionContent::Authenticator(old)), Some(VersionContent::Authenticator(new)))
+                if old.settings != new.settings =>
+            {
+                false
+            }
+            (Some(old), Some(new)) => self.values(&old, Role::Admin) == self.values(new, Role::Admin),
+            _ => false,
+        }
     }
 
     /// The object that got a version with this change, if that version is still kept.

@@ -1,7 +1,5 @@
 //! The `Operators` service: API keys, and accounts of the dashboard.
 
-use std::net::IpAddr;
-
 use tonic::Request;
 
 use super::convert::{
@@ -9,8 +7,11 @@ use super::convert::{
     write_options,
 };
 use super::mask::UpdateMask;
-use crate::admin::{AccountPatch, AccountRecord, Admin, AdminError, ListPage, NewOperator, OperatorRecord, Violation};
-use crate::auth::{Adapter, GLOBAL_CHAIN, KeyScope, Secret, Timestamp};
+use crate::admin::{
+    AccountPatch, AccountRecord, Admin, AdminError, ListPage, NewOperator, OperatorRecord, Violation,
+    certificate_fingerprint, key_scope,
+};
+use crate::auth::{Adapter, Secret, Timestamp};
 use crate::wire::pb::v1 as pb;
 use crate::wire::pb::v1::operators_server::Operators;
 
@@ -39,8 +40,8 @@ impl Operators for Admin {
             (given, _) => given,
         };
         let (scope, certificate) = (
-            scope(request.scope.unwrap_or_default(), expires_at)?,
-            fingerprint(&request.certificate_sha256)?,
+            key_scope(request.scope.unwrap_or_default(), expires_at)?,
+            certificate_fingerprint(&request.certificate_sha256)?,
         );
         Ok(with_key(
             self.create_operator(&options, &request.name, role, scope, certificate)
@@ -135,38 +136,6 @@ fn with_key(created: NewOperator) -> pb::CreateOperatorResponse {
 
 fn expiry(sent: Option<pbjson_types::Timestamp>) -> Result<Option<Timestamp>, Violation> {
     sent.map(|at| timestamp_from(&at, "expires_at")).transpose()
-}
-
-fn scope(sent: pb::KeyScope, expires_at: Option<Timestamp>) -> Result<KeyScope, Violation> {
-    let adapter = Adapter::named(&sent.adapter);
-    if adapter.is_none() && !sent.adapter.is_empty() {
-        let names = Adapter::ALL.map(Adapter::name).join(", ");
-        return Err(Violation::new("scope.adapter", format!("must be one of {names}")));
-    }
-    let networks = sent
-        .from
-        .iter()
-        .map(|text| text.parse().or_else(|_| text.parse::<IpAddr>().map(Into::into)));
-    let networks = networks
-        .collect::<Result<_, _>>()
-        .map_err(|_| Violation::new("scope.from", "must be addresses or networks such as 10.0.0.0/8"))?;
-    let [chain, authenticator] =
-        [sent.chain, sent.authenticator].map(|text| Some(text).filter(|text| !text.is_empty()));
-    Ok(KeyScope {
-        chain: chain.or_else(|| authenticator.as_ref().map(|_| GLOBAL_CHAIN.to_owned())),
-        authenticator,
-        networks,
-        expires_at,
-        adapter,
-    })
-}
-
-/// Also accepts the colons that `openssl x509 -fingerprint` prints.
-fn fingerprint(text: &str) -> Result<Option<[u8; 32]>, Violation> {
-    let bytes = (!text.is_empty()).then(|| hex::FromHex::from_hex(text.replace(':', "")));
-    bytes
-        .transpose()
-        .map_err(|_| Violation::new("certificate_sha256", "must have 64 hexadecimal digits"))
 }
 
 fn operator(record: &OperatorRecord) -> pb::Operator {

@@ -65,6 +65,16 @@ impl AuthenticatorDetails {
         load(&app.admin, Role::Viewer, &key).map_err(|_| "This authenticator has been deleted.".to_owned())
     }
 
+    pub(super) fn tabs(&self, current: Tab) -> Markup {
+        html! {
+            nav.tabs aria-label="Authenticator" {
+                @for (tab, page, name) in TABS.into_iter().filter(|(tab, ..)| *tab != Tab::Users || self.view.keeps_users) {
+                    a href=(urls::authenticator(self.key(), page)) aria-current=[(tab == current).then_some("page")] { (name) }
+                }
+            }
+        }
+    }
+
     /// Creates one of its pages. Their controls depend only on the revision.
     pub(super) fn page<'a>(&self, session: &Session, tab: Tab, title: &'a str, body: &Markup) -> DashboardPage<'a> {
         let (record, url) = (&self.view.record, |page| urls::authenticator(self.key(), page));
@@ -75,14 +85,7 @@ impl AuthenticatorDetails {
                 .breadcrumbs([(url(""), self.name()), (url("/users"), "Users")]);
         }
         let why_disabled = session.why_disabled(Role::Editor);
-        let body = html! {
-            nav.tabs aria-label="Authenticator" {
-                @for (other, page, name) in TABS.into_iter().filter(|(tab, ..)| *tab != Tab::Users || self.view.keeps_users) {
-                    a href=(url(page)) aria-current=[(other == tab).then_some("page")] { (name) }
-                }
-            }
-            (body)
-        };
+        let body = html! { (self.tabs(tab)) (body) };
         let items = html! {
             form method="post" action=(url("/reset")) { (Button::new("Reset counters").disabled(why_disabled)) }
             (link_unless(&url("/purge"), "Clear cache…", why_disabled))

@@ -136,7 +136,7 @@ impl AuthenticatorDetails {
         let (_, first) = self.failures().min_by_key(|(_, health)| health.since)?;
         let nodes = node_names(&self.failures().map(|(node, _)| node).collect::<Vec<_>>());
         let place = match self.state() {
-            BackendState::Down | BackendState::Failing => format!("Since {}", format::time(first.since, "%R UTC")),
+            BackendState::Down | BackendState::Failing => format!("Since {}", format::time(first.since, "%R %Z")),
             _ if first.status == ProviderStatus::Failing => format!("Failing on {nodes}"),
             _ => format!("Not reached from {nodes}"),
         };

@@ -6,15 +6,17 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::authenticator_details::Tab;
+use super::change_words::{describe, details, field_names, object_name};
 use super::flash::Flash;
 use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
 use super::request::Session;
-use super::ui::{Button, Field, Tone, banner, empty_state, link, node_name, pill, select, table, text};
+use super::time_range::TimeRange;
+use super::ui::{Button, Field, FormErrors, Tone, banner, empty_state, link, node_name, pill, select, table, text};
 use super::{format, urls, words};
-use crate::admin::{self, Role, VersionedObject};
+use crate::admin::{self, Admin, Role, VersionedObject};
 use crate::audit::{self, AuditEvent, AuditFilter, Difference};
-use crate::auth::{AuthenticatorKey, GLOBAL_CHAIN, Timestamp};
+use crate::auth::{AuthenticatorKey, Timestamp, default_id};
 
 const PAGE_SIZE: u32 = 50;
 
@@ -29,24 +31,73 @@ pub(super) struct ChangeQuery {
 }
 
 impl ChangeQuery {
-    fn filter(&self) -> AuditFilter {
-        let [actor, object, outcome] = [&self.actor, &self.object, &self.outcome].map(|text| text.trim().to_owned());
+    /// Whether the names that the list shows for a change, or its ids, contain the texts of the filter.
+    fn matches(&self, admin: &Admin, event: &AuditEvent) -> bool {
+        let is_among = |wanted: &str, names: &[&str]| {
+            let wanted = wanted.trim().to_lowercase();
+            names.iter().any(|name| name.to_lowercase().contains(&wanted))
+        };
+        let (name, authenticator) = (object_name(admin, event), words::authenticator(&event.authenticator));
+        // Only these details have names.
+        let detail = if ["created API key", "deleted users"].contains(&&*event.action) {
+            &*event.detail
+        } else {
+            ""
+        };
+        let is_object = is_among(&self.object, &[&name, &event.name, authenticator, detail])
+            || [&event.authenticator, &event.chain]
+                .iter()
+                .any(|id| id.eq_ignore_ascii_case(self.object.trim()));
+        is_object && (is_among(&self.actor, &[&event.actor]) || self.actor.trim() == event.key_id)
+    }
+
+    /// The nodes compare whole ids and names, so this replaces the names that pages show.
+    fn audit_filter(&self, admin: &Admin) -> AuditFilter {
+        let (actor, object, keys) = (self.actor.trim(), self.object.trim(), admin.operators());
+        let accounts = admin.accounts();
+        let mut actors = accounts
+            .iter()
+            .map(|account| &*account.name)
+            .chain(keys.iter().map(|key| &*key.name));
+        let stored = admin
+            .authenticators(Role::Viewer, "")
+            .into_iter()
+            .map(|view| view.record.key.id);
+        let mut ids = stored.chain(
+            admin::kinds()
+                .iter()
+                .map(|kind| default_id(kind.mechanism, kind.backend)),
+        );
+        let id = ids.find(|id| words::authenticator(id).eq_ignore_ascii_case(object));
+        let id = id.or_else(|| Some(keys.iter().find(|key| key.name == object)?.id.clone()));
         AuditFilter {
-            actor,
-            object,
-            outcome,
+            actor: actors
+                .find(|name| name.eq_ignore_ascii_case(actor))
+                .unwrap_or(actor)
+                .to_owned(),
+            object: id.unwrap_or_else(|| object.to_owned()),
+            outcome: self.outcome.clone(),
             limit: PAGE_SIZE + 1,
             ..AuditFilter::default()
         }
     }
 
-    /// `next`: the `until` of the next page.
-    fn page(&self, session: &Session, url: &str, list: &Markup, next: Option<u64>) -> Response {
+    /// `found`: the list, and the `until` of the next page.
+    fn page(
+        &self,
+        session: &Session,
+        url: &str,
+        range: &TimeRange,
+        found: Result<(Markup, Option<u64>), FormErrors>,
+    ) -> Response {
         let query = [
             ("actor", &*self.actor),
             ("object", &self.object),
             ("outcome", &self.outcome),
         ];
+        let filtered = urls::with(&urls::with(url, &query), &range.query());
+        let errors = found.as_ref().err().cloned().unwrap_or_default();
+        let (list, next) = found.unwrap_or_default();
         let body = html! {
             @if session.role() == Role::Admin {
                 nav.tabs aria-label="Lists" {
@@ -61,66 +112,52 @@ impl ChangeQuery {
                 @if url != "/changes" {
                     (select(Field::new("outcome", "Result").value(&self.outcome), &[("", "Any"), ("ok", "Done"), ("denied", "Denied"), ("failed", "Failed")]))
                 }
+                (range.fields(&errors))
                 (Button::new("Filter"))
+                @if filtered != url { (link(url, "Show all")) }
+                (TimeRange::help())
             }
-            (list)
-            @if let Some(until) = next {
-                p { (link(&urls::with(&urls::with(url, &query), &[("until", &until.to_string())]), "Older")) }
-            }
+            div.stack.folding { (list) }
+            @if let Some(until) = next { p { (link(&urls::with(&filtered, &[("until", &until.to_string())]), "Older")) } }
         };
-        session
-            .page(DashboardPage::new(Section::Changes, "Changes", body).lead(html! { "Who did what, newest first." }))
+        let page = DashboardPage::new(Section::Changes, "Changes", body).lead(html! { "Who did what, newest first." });
+        session.page(page.refused(!errors.is_empty()))
     }
 }
 
-/// What follows the actor in a sentence: `imported 1,200 users`.
-pub(super) fn describe(event: &AuditEvent) -> String {
-    let authenticator = words::authenticator(&event.authenticator);
-    let text = match event.action.split_once(' ') {
-        Some((verb, "authenticator")) => format!("{verb} {authenticator}"),
-        Some((verb, "users")) if event.count > 0 => format!("{verb} {}", format::count_of(event.count, "user")),
-        Some(_) => format!("{} {}", event.action, event.name),
-        None => format!("{} {authenticator} {}", describe_call(event), event.name),
-    };
-    match event.chain.as_str() {
-        "" | GLOBAL_CHAIN => text.trim_end().to_owned(),
-        chain => format!("{} (chain {chain})", text.trim_end()),
-    }
+/// Imports record no names. This finds those that can have stored a user, if it sees all changes, newest first.
+struct ImportsOfUser<'a> {
+    name: &'a str,
+    /// Its databases, each with the revision of the user's last change.
+    databases: Vec<(AuthenticatorKey, u64)>,
 }
 
-/// Words for common requests that change nothing.
-fn describe_call(event: &AuditEvent) -> &str {
-    let method = event.method.as_str();
-    match method {
-        "POST /login" => "signed in",
-        "POST /logout" => "signed out",
-        "POST /try" => "tried a login",
-        "GET /operators" => "viewed the operators",
-        "GET /changes/events" => "viewed all events",
-        _ if method.starts_with("POST /authenticators/new/") => "submitted a new authenticator",
-        _ if method.ends_with("/settings") && !event.authenticator.is_empty() => "submitted the settings of",
-        _ => method,
+impl<'a> ImportsOfUser<'a> {
+    fn new(admin: &Admin, name: &'a str) -> Self {
+        let views = admin
+            .authenticators(Role::Viewer, "")
+            .into_iter()
+            .filter(|view| view.keeps_users);
+        let databases = views.filter_map(|view| {
+            let revision = admin.local_user(&view.record.key, name).ok()?.revision;
+            Some((view.record.key, revision))
+        });
+        Self {
+            name,
+            databases: databases.collect(),
+        }
     }
-}
 
-/// A few words about what has changed.
-pub(super) fn details(admin: &admin::Admin, event: &AuditEvent) -> String {
-    match event.action.split_once(' ') {
-        _ if !event.detail.is_empty() => words::capitalized(&event.detail),
-        Some((_, "user" | "users")) => words::authenticator(&event.authenticator).to_owned(),
-        Some(("changed", _)) => field_names(&admin.differences_at(event.revision, Role::Viewer)),
-        _ => String::new(),
-    }
-}
-
-fn field_names(differences: &[Difference]) -> String {
-    match differences.len() {
-        count @ 4.. => format!("{count} settings"),
-        _ => differences
-            .iter()
-            .map(|difference| words::field(&difference.field))
-            .collect::<Vec<_>>()
-            .join(" · "),
+    fn includes(&mut self, event: &AuditEvent) -> bool {
+        let is_about = |key: &AuthenticatorKey| key.chain == event.chain && key.id == event.authenticator;
+        if event.action == "created authenticator" || event.action == "created user" && event.name == self.name {
+            self.databases.retain(|(key, _)| !is_about(key));
+        }
+        event.action == "imported users"
+            && self
+                .databases
+                .iter()
+                .any(|(key, last)| is_about(key) && event.revision <= *last)
     }
 }
 
@@ -140,47 +177,95 @@ pub(super) async fn of_authenticator(session: Session, key: AuthenticatorKey) ->
     Ok(session.page(authenticator.page(&session, Tab::Changes, authenticator.name(), &body)))
 }
 
-fn nothing_found() -> Markup {
-    empty_state("Nothing found", "Filters need the whole name.", &html! {})
+/// `GET /changes`.
+pub(super) async fn list(
+    session: Session,
+    Query(query): Query<ChangeQuery>,
+    Query(range): Query<TimeRange>,
+) -> Response {
+    let found = range
+        .read(session.now())
+        .map(|times| change_table(&session, &query, times));
+    query.page(&session, "/changes", &range, found)
 }
 
-/// `GET /changes`.
-pub(super) async fn list(session: Session, Query(query): Query<ChangeQuery>) -> Response {
-    let (admin, filter) = (session.admin(), query.filter());
-    let matches = |event: &AuditEvent| filter.matches(event) && query.until.is_none_or(|until| event.revision <= until);
-    let mut events = admin.change_events(session.role()).filter(matches);
+fn change_table(
+    session: &Session,
+    query: &ChangeQuery,
+    (since, until): (Option<Timestamp>, Option<Timestamp>),
+) -> (Markup, Option<u64>) {
+    let (admin, name) = (session.admin(), query.object.trim());
+    let (mut imports, any_object) = (
+        ImportsOfUser::new(admin, name),
+        ChangeQuery {
+            actor: query.actor.clone(),
+            ..ChangeQuery::default()
+        },
+    );
+    let mut events = admin.change_events(session.role()).filter_map(|event| {
+        let is_import = imports.includes(&event);
+        let is_shown = query.until.is_none_or(|until| event.revision <= until)
+            && since <= Some(event.at())
+            && until.is_none_or(|until| event.at() <= until)
+            && if is_import { &any_object } else { query }.matches(admin, &event)
+            && !admin.changed_nothing(event.revision);
+        is_shown.then_some((event, is_import))
+    });
     let rows = html! {
-        @for event in events.by_ref().take(PAGE_SIZE as usize) {
+        @for (event, is_import) in events.by_ref().take(PAGE_SIZE as usize) {
             tr {
-                td.muted { (format::ago(session.now(), event.at())) }
+                td.muted { (format::moment(session.now(), event.at())) }
                 td { (event.actor) }
-                th scope="row" { a href={ "/changes/" (event.revision) } { (describe(&event)) } }
-                td.muted { (details(admin, &event)) }
+                th scope="row" { a href={ "/changes/" (event.revision) } { (describe(admin, &event)) } }
+                td.muted { (details(admin, &event)) @if is_import { " · can include " (name) } }
             }
         }
     };
     let list = if rows.0.is_empty() {
-        nothing_found()
+        empty_state("No matching changes", "Change or clear the filter.", &html! {})
     } else {
         table("Changes", &["When", "Operator", "Change", "Details"], &rows)
     };
-    query.page(&session, "/changes", &list, events.next().map(|event| event.revision))
+    (list, events.next().map(|(event, _)| event.revision))
 }
 
 /// `GET /changes/events`.
-pub(super) async fn events(session: Session, Query(query): Query<ChangeQuery>) -> Result<Response, PageError> {
+pub(super) async fn events(
+    session: Session,
+    Query(query): Query<ChangeQuery>,
+    Query(range): Query<TimeRange>,
+) -> Result<Response, PageError> {
     session.require(Role::Admin)?;
-    let filter = AuditFilter {
-        until: query.until.map(Timestamp).map(audit::timestamp),
-        ..query.filter()
+    let found = match range.read(session.now()) {
+        Ok(times) => Ok(event_table(&session, &query, times).await),
+        Err(errors) => Err(errors),
     };
-    let found = session.admin().audit_events(&filter).await;
+    Ok(query.page(&session, "/changes/events", &range, found))
+}
+
+async fn event_table(
+    session: &Session,
+    query: &ChangeQuery,
+    (since, until): (Option<Timestamp>, Option<Timestamp>),
+) -> (Markup, Option<u64>) {
+    let admin = session.admin();
+    let filter = AuditFilter {
+        since: since.map(audit::timestamp),
+        until: query.until.map(Timestamp).or(until).map(audit::timestamp),
+        ..query.audit_filter(admin)
+    };
+    let found = admin.audit_events(&filter).await;
     let rows = html! {
         @for event in found.events.iter().take(PAGE_SIZE as usize) {
             tr {
-                td.muted { (format::ago(session.now(), event.at())) }
-                td { (event.actor) }
-                th scope="row" { (describe(event)) @if event.count > 0 { " (" (format::count_of(event.count, "time")) ")" } }
+                td.muted { (format::moment(session.now(), event.at())) }
+                td { @if event.actor.is_empty() { span.muted { "Unknown" } } @else { (event.actor) } }
+                th scope="row" title=(event.method) {
+                    (describe(admin, event))
+                    @if event.count > 0 && event.action.is_empty() {
+                        " (" (format::count_of(event.count, if event.actor.is_empty() { "more time" } else { "time" })) ")"
+                    }
+                }
                 td title=(event.reason) {
                     @match event.outcome.as_str() {
                         audit::OK => (pill(Tone::Ok, "Done")),
@@ -198,19 +283,18 @@ pub(super) async fn events(session: Session, Query(query): Query<ChangeQuery>) -
         @for node in found.silent_nodes.keys() {
             (banner(Tone::Warn, &html! { (node_name(*node)) " does not answer. Its events are missing." }, None))
         }
-        @if rows.0.is_empty() { (nothing_found()) } @else { (table("Events", &["When", "Operator", "Event", "Result", "From", "Node"], &rows)) }
+        @if rows.0.is_empty() { (empty_state("No matching events", "This filter needs whole names.", &html! {})) }
+        @else { (table("Events", &["When", "Operator", "Event", "Result", "From", "Node"], &rows)) }
     };
     // The next page must begin earlier, even if a whole page has the same millisecond.
     let latest = query.until.map_or(u64::MAX, |until| until.saturating_sub(1));
-    Ok(query.page(
-        &session,
-        "/changes/events",
-        &list,
+    (
+        list,
         found
             .events
             .get(PAGE_SIZE as usize)
             .map(|event| event.at().0.min(latest)),
-    ))
+    )
 }
 
 const fn required_role(object: &VersionedObject) -> Role {
@@ -230,7 +314,7 @@ pub(super) async fn show(session: Session, Path(revision): Path<u64>) -> Result<
         .filter(|event| event.revision == revision);
     let object = admin.changed_object(revision);
     let title = match (&event, &object) {
-        (Some(event), _) => format!("{} {}", event.actor, describe(event)),
+        (Some(event), _) => format!("{} {}", event.actor, describe(admin, event)),
         (None, Some(_)) => format!("Revision {revision}"),
         (None, None) => return Err(PageError::expired("This change is no longer kept.")),
     };

@@ -7,13 +7,15 @@ use super::app_state::AppState;
 use super::history::{BUCKET_MS, LoginRates};
 use super::text_direction::is_direction_control;
 use super::ui::table;
-use super::{format, urls, words};
+use super::{format, time_zone, urls, words};
 use crate::admin::VersionedObject;
 use crate::auth::{AuthenticatorKey, Timestamp};
 
 const COLUMNS: u64 = 60;
 const HEIGHT: f64 = 208.0;
 const MAX_MARKS: usize = 20;
+/// Changes that are closer than this part of the chart share one mark.
+const MARKS_APART: u64 = 20;
 /// Name and class of each of the [`LoginRates`].
 pub(super) const RESULTS: [(&str, &str); 4] = [
     ("Allowed", "allowed"),
@@ -83,21 +85,23 @@ impl ChartQuery {
             let to = end.clamp(from, from + width);
             (
                 format::time(Timestamp(from), "%T"),
-                app.history().of(key).between(from, to).per_second(to - from),
+                app.history().of(key).rates_between(from, to),
             )
         };
         let columns: Vec<_> = (0..COLUMNS).map(|index| column(start + index * width)).collect();
         let rows = html! {
             @for (time, rates) in columns.iter().rev().filter(|_| !self.view.is_empty()) {
-                tr { th scope="row" { (time) } @for rate in rates { td.num { (format::number(*rate)) } } }
+                tr { th scope="row" { (time) }
+                    @if let Some(rates) = rates { @for rate in rates { td.num { (format::number(*rate)) } } } @else { td.num.muted colspan="4" { "No data" } }
+                }
             }
         };
         html! {
             div id="chart" {
                 @if self.view.is_empty() {
-                    (plot(&columns, (start, width * COLUMNS), &marks(app, key, start)))
+                    (plot(&columns, (start, width * COLUMNS), &merge_marks(&marks(app, key, start), width * COLUMNS / MARKS_APART)))
                 } @else {
-                    (table("Logins per second", &["Time (UTC)", ">Allowed/s", ">Denied/s", ">Not found/s", ">Errors/s"], &rows))
+                    (table("Logins per second", &[&format!("Time ({})", time_zone::name()), ">Allowed/s", ">Denied/s", ">Not found/s", ">Errors/s"], &rows))
                 }
             }
         }
@@ -121,8 +125,8 @@ fn marks(app: &AppState, key: &AuthenticatorKey, start: u64) -> Vec<(u64, String
     let changes = app
         .admin
         .setting_changes()
-        .take(MAX_MARKS)
-        .take_while(|(at, ..)| at.0 >= start);
+        .take_while(|(at, ..)| at.0 >= start)
+        .take(MAX_MARKS);
     let mark = |(at, by, object): (Timestamp, String, VersionedObject)| {
         let name = match &object {
             VersionedObject::Authenticator(other) if key.id.is_empty() || other == key => {
@@ -137,6 +141,24 @@ fn marks(app: &AppState, key: &AuthenticatorKey, start: u64) -> Vec<(u64, String
     changes.filter_map(mark).collect()
 }
 
+/// Joins each mark with the earlier ones within `distance`.
+fn merge_marks(marks: &[(u64, String)], distance: u64) -> Vec<(u64, String)> {
+    let (mut merged, mut rest) = (Vec::new(), marks);
+    while let Some(((at, text), earlier)) = rest.split_first() {
+        let near = earlier.iter().take_while(|(other, _)| other + distance > *at).count();
+        merged.push((
+            *at,
+            if near > 0 {
+                format!("{text} (+{near})")
+            } else {
+                text.clone()
+            },
+        ));
+        rest = earlier.get(near..).unwrap_or_default();
+    }
+    merged
+}
+
 /// The distance between lines of the axis, and their number: at most four round steps that reach `max`.
 fn axis(max: f64) -> (f64, u8) {
     let unit = 10_f64.powf((max / 4.0).log10().floor());
@@ -148,13 +170,19 @@ fn axis(max: f64) -> (f64, u8) {
     (step, (max / step).ceil() as u8)
 }
 
-fn plot(columns: &[(String, LoginRates)], (start, span): (u64, u64), marks: &[(u64, String)]) -> Markup {
-    let highest = columns.iter().map(|(_, rates)| rates.iter().sum()).fold(0.0, f64::max);
+fn plot(columns: &[(String, Option<LoginRates>)], (start, span): (u64, u64), marks: &[(u64, String)]) -> Markup {
+    let highest = columns
+        .iter()
+        .map(|(_, rates)| rates.iter().flatten().sum())
+        .fold(0.0, f64::max);
+    let unknown = columns.iter().take_while(|(_, rates)| rates.is_none()).count() as f64 * 100.0 / COLUMNS as f64;
     let (step, lines) = axis(highest.max(1.0));
     let mut paths: [String; 5] = Default::default();
     for (index, (_, rates)) in columns.iter().enumerate() {
         // Rare results stay visible.
-        let [allowed, denied, unknown, errors] = rates.map(|rate| (rate / step / f64::from(lines) * HEIGHT).ceil());
+        let [allowed, denied, unknown, errors] = rates
+            .unwrap_or_default()
+            .map(|rate| (rate / step / f64::from(lines) * HEIGHT).ceil());
         let mut y = HEIGHT;
         for (path, height) in paths
             .iter_mut()
@@ -167,10 +195,16 @@ fn plot(columns: &[(String, LoginRates)], (start, span): (u64, u64), marks: &[(u
     }
     let values: Vec<_> = columns
         .iter()
-        .map(|(time, rates)| format!("{time} {}", rates.map(format::number).join(" ")))
+        .map(|(time, rates)| {
+            rates.map_or_else(
+                || time.clone(),
+                |rates| format!("{time} {}", rates.map(format::number).join(" ")),
+            )
+        })
         .collect();
     html! {
         svg.plot role="img" aria-label="Logins per second; the table has the same data" data-values=(values.join(";")) {
+            @if unknown > 0.0 { rect.no-data width={ (format!("{unknown:.1}")) "%" } height=(HEIGHT) {} }
             @for line in 0..=lines {
                 @let y = (HEIGHT - HEIGHT * f64::from(line) / f64::from(lines)).round();
                 line x2="100%" y1=(y) y2=(y) {}
@@ -181,10 +215,11 @@ fn plot(columns: &[(String, LoginRates)], (start, span): (u64, u64), marks: &[(u
             }
             @for tick in 0..=5 {
                 text x={ (tick * 20) "%" } y=(HEIGHT + 20.0) text-anchor=(if tick == 5 { "end" } else { "middle" }) {
-                    (format::time(Timestamp(start + span * tick / 5), if tick == 0 { "%R UTC" } else { "%R" }))
+                    (format::time(Timestamp(start + span * tick / 5), if tick == 0 { "%R %Z" } else { "%R" }))
                 }
             }
-            @if highest == 0.0 { text x="50%" y="40%" text-anchor="middle" { "No logins recorded" } }
+            @if unknown >= 20.0 { text x={ (format!("{:.1}", unknown / 2.0)) "%" } y="40%" text-anchor="middle" { "No data" } }
+            @if highest == 0.0 && unknown <= 75.0 { text x={ (format!("{:.1}", 50.0 + unknown / 2.0)) "%" } y="40%" text-anchor="middle" { "No logins" } }
             @for (index, (at, text)) in marks.iter().enumerate() {
                 @let percent = ((at - start) as f64 * 100.0 / span as f64).min(100.0);
                 @let (x, (dx, anchor)) = (format!("{percent:.1}%"), if percent < 50.0 { (6, "start") } else { (-6, "end") });
@@ -200,6 +235,13 @@ fn plot(columns: &[(String, LoginRates)], (start, span): (u64, u64), marks: &[(u
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn changes_that_are_close_share_a_mark() {
+        let marks = [100, 95, 91, 90, 20].map(|at| (at, "ada".to_owned()));
+        let expected = [(100, "ada (+2)"), (90, "ada"), (20, "ada")].map(|(at, text)| (at, text.to_owned()));
+        assert_eq!(super::merge_marks(&marks, 10), expected);
+    }
+
     #[test]
     fn the_axis_has_round_steps() {
         assert_eq!([1.0, 37.0, 1310.0].map(super::axis), [(0.5, 2), (10.0, 4), (500.0, 3)]);

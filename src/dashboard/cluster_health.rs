@@ -101,7 +101,13 @@ fn staleness(health: &ClusterHealth) -> Markup {
     }
 }
 
-/// The mark in the menu.
+/// The mark beside *Cluster* in the menu.
+pub(super) fn nodes_down(app: &AppState) -> Markup {
+    let count = app.history().nodes_down;
+    html! { span.small id="nodes-down" { @if count > 0 { (pill(Tone::Error, &count.to_string())) span.unseen { " down" } } } }
+}
+
+/// The mark beside *Authenticators* in the menu.
 pub(super) fn backends_down(app: &AppState) -> Markup {
     let count = app.history().backends_down;
     html! { span.small id="down" { @if count > 0 { (pill(Tone::Error, &count.to_string())) span.unseen { " down" } } } }

@@ -70,17 +70,19 @@ fn settings_page(session: &Session, form: &FormData, errors: &FormErrors) -> Res
         @if let Some(why) = why_disabled { (banner(Tone::Info, &html! { "Read-only. " (why) }, None)) }
         form.form method="post" action="/settings" data-guard {
             (hidden("revision", &settings.revision.to_string()))
+            h2 { "Logins" }
             (radio_buttons(
-                field("no_authenticator", "Empty chains", "Result of every login if a chain has no enabled authenticator."),
-                &[("allow", "Allow"), ("deny", "Deny")],
+                field("no_authenticator", "Empty chains", "Applies while a chain has no enabled authenticator."),
+                &[("allow", "Allow every client"), ("deny", "Deny every client")],
             ))
             (checkbox(
                 field("detailed_reasons", "Detailed denial reasons", "Clients learn why they are denied. Attackers can use this to find user names."),
                 form.has("detailed_reasons"),
             ))
-            (text(field("max_staleness", "Maximum staleness", "A node with older data rejects logins.")))
-            (text(field("session_idle", "Idle timeout", "Signs operators out.")))
-            (text(field("session_lifetime", "Session lifetime", "")))
+            (text(field("max_staleness", "Maximum staleness", "How long a node without a quorum still answers logins. From `100ms` to `7d`, such as `5m`.")))
+            h2.next { "Dashboard sessions" }
+            (text(field("session_idle", "Idle timeout", "Signs out an operator who is inactive for this long. From `1m` to `24h`.")))
+            (text(field("session_lifetime", "Session lifetime", "Signs out every operator after this time. From `5m` to `30d`.")))
             div.foot { (Button::primary("Save settings").disabled(why_disabled)) }
         }
         @if settings.revision > 0 {
@@ -92,7 +94,7 @@ fn settings_page(session: &Session, form: &FormData, errors: &FormErrors) -> Res
     };
     session.page(
         DashboardPage::new(Section::Settings, "Settings", body)
-            .lead(html! { "Valid for all nodes." })
+            .lead(html! { "These apply to all nodes at once. Ports, TLS and files are in the configuration of each node." })
             .refused(!errors.is_empty()),
     )
 }

@@ -18,7 +18,7 @@ impl Session {
                 .required()
                 .autocomplete("current-password")
                 .errors(errors)
-                .help("Required for irreversible actions."),
+                .help("Required for sensitive or irreversible actions."),
         )
     }
 

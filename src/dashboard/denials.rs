@@ -1,4 +1,6 @@
-//! Recent denials of all nodes.
+//! The list of the recent denials of all nodes.
+
+use std::collections::BTreeMap;
 
 use axum::extract::Query;
 use axum::response::Response;
@@ -7,97 +9,182 @@ use serde::Deserialize;
 
 use super::app_state::AppState;
 use super::page::{DashboardPage, Section};
+use super::page_error::PageError;
 use super::request::Session;
-use super::ui::{Button, Field, link, node_name, text};
+use super::time_range::TimeRange;
+use super::ui::{Button, Field, FormErrors, empty_state, hidden, link, node_names, select, table, text};
 use super::{format, urls, words};
-use crate::auth::{Denial, DeniedLogin};
+use crate::admin::{ClusterDenial, DenialFilter, Role};
+use crate::auth::{DeniedLogin, GLOBAL_CHAIN, Reason, Timestamp};
 
-const PAGE_SIZE: usize = 100;
+const PAGE_SIZE: i32 = 50;
+/// These only explain why a step was skipped.
+const NO_DENIAL: [Reason; 2] = [Reason::PreconditionFalse, Reason::Disabled];
 
 /// Empty fields match every denial.
-#[derive(Default, PartialEq, Deserialize)]
+#[derive(Default, Deserialize)]
 #[serde(default)]
 pub(super) struct DenialQuery {
     client: String,
     chain: String,
     step: String,
     reason: String,
+    after: String,
 }
 
 impl DenialQuery {
-    fn matches(&self, login: &DeniedLogin) -> bool {
-        let exact = [
-            (&self.chain, &*login.step.chain),
-            (&self.step, &login.step.id),
-            (&self.reason, login.reason.name()),
-        ];
-        exact.iter().all(|(wanted, value)| wanted.is_empty() || wanted == value)
-            && [&login.username, &login.client_id, &login.peer_host]
-                .iter()
-                .any(|name| name.contains(self.client.trim()))
+    /// All reasons that pages show with the same words as the chosen one.
+    fn reasons(&self) -> Vec<Reason> {
+        let all = Reason::ALL.iter().copied();
+        let chosen = all
+            .clone()
+            .find(|reason| reason.name() == self.reason)
+            .map(words::reason);
+        all.filter(|reason| Some(words::reason(*reason)) == chosen).collect()
     }
 
-    pub(super) fn list(&self, app: &AppState, limit: usize) -> Markup {
-        let found: Vec<_> = app
-            .history()
-            .denials
-            .iter()
-            .filter(|(_, denial)| self.matches(&denial.login))
-            .take(limit)
-            .cloned()
+    fn filters(&self, session: &Session, range: &TimeRange, errors: &FormErrors, is_filtered: bool) -> Markup {
+        let all = Reason::ALL.iter().rev().filter(|reason| !NO_DENIAL.contains(reason));
+        let reasons: BTreeMap<_, _> = all.map(|reason| (words::reason(*reason), reason.name())).collect();
+        let reasons: Vec<_> = [("", "Any")]
+            .into_iter()
+            .chain(reasons.iter().map(|(words, name)| (*name, &**words)))
             .collect();
+        let reason = self.reasons().first().map_or("", |reason| reason.name());
+        let views = session.admin().authenticators(Role::Viewer, "");
+        let ids = views
+            .iter()
+            .map(|view| &*view.record.key.id)
+            .chain([&*self.step])
+            .filter(|id| !id.is_empty());
+        let steps: BTreeMap<_, _> = ids.map(|id| (id, words::authenticator(id))).collect();
+        let steps: Vec<_> = [("", "Any")].into_iter().chain(steps).collect();
         html! {
-            ul.rows.denials id="denials" role="list" data-pause {
-                @for (node, Denial { login, at, count, .. }) in &found {
-                    @let name = [&*login.username, &login.client_id].into_iter().find(|name| !name.is_empty());
-                    li {
-                        time.muted { (format::time(*at, "%T")) }
-                        span.cut { strong { (name.unwrap_or("No name")) } @if *count > 1 { span.muted { " ×" (format::count(*count)) } } }
-                        span.cut { (words::reason_at(login.reason, &login.step.id)) }
-                        span.muted { (node_name(*node)) }
-                        span.muted.cut { (login.peer_host) }
-                        @if login.has_real_names { a href=(try_url(login)) { "Try this login" } }
-                    }
-                }
-                @if found.is_empty() { li.muted { "No denials" } }
+            form.filters role="search" action="/denials" {
+                @if !self.chain.is_empty() { (hidden("chain", &self.chain)) }
+                (text(Field::new("client", "Name or address").value(&self.client)))
+                (select(Field::new("reason", "Reason").value(reason), &reasons))
+                (select(Field::new("step", "Authenticator").value(&self.step), &steps))
+                (range.fields(errors))
+                (Button::new("Filter"))
+                @if is_filtered { (link("/denials", "Show all")) }
+                (TimeRange::help())
             }
         }
     }
 }
 
-fn try_url(
-    DeniedLogin {
-        username,
-        client_id,
-        listener,
-        peer_host,
-        step,
-        ..
-    }: &DeniedLogin,
-) -> String {
-    let query = [
-        ("username", &**username),
-        ("client_id", client_id),
-        ("listener", listener),
-        ("peer_host", peer_host),
-    ];
-    urls::with(&urls::with_chain("/try", &step.chain), &query)
+pub(super) fn client_name(login: &DeniedLogin) -> &str {
+    [&*login.username, &login.client_id]
+        .into_iter()
+        .find(|name| !name.is_empty())
+        .unwrap_or("No name")
+}
+
+fn times(count: u64) -> Markup {
+    html! { @if count > 1 { span.muted { " ×" (format::count(count)) } } }
+}
+
+fn nodes(denial: &ClusterDenial) -> String {
+    node_names(&denial.nodes().collect::<Vec<_>>())
+}
+
+/// The newest denials, for the overview.
+pub(super) fn latest(app: &AppState, limit: i32) -> Markup {
+    let found = app
+        .admin
+        .denials(&DenialFilter::default(), limit, "")
+        .map(|page| page.items)
+        .unwrap_or_default();
+    html! {
+        ul.rows.denials id="denials" role="list" data-pause {
+            @for denial in &found {
+                @let login = &denial.login;
+                li {
+                    time.muted { (format::time(denial.last_at, "%T")) }
+                    span.cut { strong { (client_name(login)) } (times(denial.count)) }
+                    span.cut { (words::reason_at(login.reason, &login.step.id)) }
+                    span.muted.cut { (nodes(denial)) }
+                    span.muted.cut { (login.peer_host) }
+                    a href=(urls::denial(&denial.id)) { "Show steps" }
+                }
+            }
+            @if found.is_empty() { li.muted { "No denials since " (format::moment(app.clock.now(), app.admin.denials_known_since())) } }
+        }
+    }
+}
+
+fn row(denial: &ClusterDenial, now: Timestamp) -> Markup {
+    let login = &denial.login;
+    html! {
+        tr {
+            td.muted { (format::moment(now, denial.last_at)) }
+            th scope="row" { a href=(urls::denial(&denial.id)) { (client_name(login)) } (times(denial.count)) }
+            td { (words::reason(login.reason)) }
+            td { (words::authenticator(&login.step.id)) @if login.step.chain != GLOBAL_CHAIN { span.muted { " (chain " (login.step.chain) ")" } } }
+            td.muted data-label="Client ID" { (login.client_id) }
+            td.muted { (login.peer_host) }
+            td.muted { (nodes(denial)) }
+        }
+    }
 }
 
 /// `GET /denials`.
-pub(super) async fn page(session: Session, Query(query): Query<DenialQuery>) -> Response {
-    let body = html! {
-        form.filters role="search" action="/denials" {
-            (text(Field::new("client", "Name or address").value(&query.client)))
-            (Button::new("Search"))
-            @if query != DenialQuery::default() { (link("/denials", "Show all")) }
+pub(super) async fn page(
+    session: Session,
+    Query(query): Query<DenialQuery>,
+    Query(range): Query<TimeRange>,
+) -> Result<Response, PageError> {
+    let (admin, now) = (session.admin(), session.now());
+    let own = [
+        ("client", &*query.client),
+        ("chain", &query.chain),
+        ("step", &query.step),
+        ("reason", &query.reason),
+    ];
+    let url = urls::with(&urls::with("/denials", &own), &range.query());
+    let is_filtered = url != "/denials";
+    let (list, errors) = match range.read(now) {
+        Ok((since, until)) => {
+            let filter = DenialFilter {
+                since,
+                until,
+                client: query.client.clone(),
+                reasons: query.reasons(),
+                authenticator: query.step.clone(),
+                chain: query.chain.clone(),
+                ..DenialFilter::default()
+            };
+            admin.collect_denials();
+            let found = admin.denials(&filter, PAGE_SIZE, &query.after)?;
+            let columns = [
+                "Last denial",
+                "Client",
+                "Reason",
+                "Authenticator",
+                "Client ID",
+                "Address",
+                "Nodes",
+            ];
+            let list = html! {
+                @if !found.items.is_empty() {
+                    div.folding id="denials" { (table("Denials", &columns, &html! { @for denial in &found.items { (row(denial, now)) } })) }
+                } @else if is_filtered {
+                    (empty_state("No matching denials", "Change or clear the filter.", &html! {}))
+                } @else {
+                    (empty_state("No denials", "Denied logins appear here, with the steps that led to them.", &html! {}))
+                }
+                @if !found.next_page_token.is_empty() { p { (link(&urls::with(&url, &[("after", &found.next_page_token)]), "Older")) } }
+            };
+            (list, FormErrors::default())
         }
-        (query.list(&session.context.app, PAGE_SIZE))
+        Err(errors) => (html! {}, errors),
     };
-    let lead = html! { "The last 1,000 clients, at most 50 a second from each node. Times are UTC." };
-    session.page(
-        DashboardPage::new(Section::Overview, "Recent denials", body)
+    let lead = html! { span { "The last 1,000 denied clients, since " (format::moment(now, admin.denials_known_since())) ". The logs of the nodes have older ones." } };
+    let body = html! { (query.filters(&session, &range, &errors, is_filtered)) (list) };
+    Ok(session.page(
+        DashboardPage::new(Section::Denials, "Denials", body)
             .lead(lead)
-            .breadcrumbs([("/", "Overview")]),
-    )
+            .refused(!errors.is_empty()),
+    ))
 }

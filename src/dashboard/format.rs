@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 
+use super::time_zone;
 use crate::auth::Timestamp;
 
 /// Older metrics show their age.
@@ -99,15 +100,19 @@ pub(super) fn bytes(number: u64) -> String {
 
 /// `2027-01-31 12:00:00 UTC`.
 pub(super) fn date_time(at: Timestamp) -> String {
-    time(at, "%F %T UTC")
+    time(at, "%F %T %Z")
 }
 
-/// A time in UTC, in the notation of `strftime`.
+/// A time in the browser's zone, in the notation of `strftime`.
 pub(super) fn time(at: Timestamp, pattern: &str) -> String {
-    jiff_timestamp(at).map_or_else(String::new, |time| time.strftime(pattern).to_string())
+    jiff_timestamp(at).map_or_else(String::new, |time| {
+        time.to_zoned_datetime(time_zone::current())
+            .strftime(pattern)
+            .to_string()
+    })
 }
 
-pub(super) fn rfc3339(time: Timestamp) -> String {
+fn rfc3339(time: Timestamp) -> String {
     jiff_timestamp(time).map_or_else(String::new, |time| time.to_string())
 }
 
@@ -123,6 +128,16 @@ pub(super) fn ago(now: Timestamp, at: Timestamp) -> Markup {
         1..10_080 => format!("{} ago", rounded(age)),
         _ => time(at, "%-d %b %Y"),
     };
+    with_exact_time(at, &text)
+}
+
+/// `12 Nov 18:03:41`, with the year if it is another one.
+pub(super) fn moment(now: Timestamp, at: Timestamp) -> Markup {
+    let is_this_year = time(now, "%Y") == time(at, "%Y");
+    with_exact_time(at, &time(at, if is_this_year { "%-d %b %T" } else { "%-d %b %Y %T" }))
+}
+
+fn with_exact_time(at: Timestamp, text: &str) -> Markup {
     html! { time datetime=(rfc3339(at)) title=(date_time(at)) { (text) } }
 }
 

@@ -1,4 +1,4 @@
-//! Logins of the last 24 hours and recent denials, collected in memory from the reports of all nodes.
+//! Logins of the last 24 hours, collected in memory from the reports of all nodes.
 
 use std::array;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -9,7 +9,7 @@ use tokio::time::MissedTickBehavior;
 
 use super::app_state::AppState;
 use crate::admin::NodeStatus;
-use crate::auth::{AuthenticatorKey, Denial, LoginCounts, MetricsSnapshot, Reason, Timestamp};
+use crate::auth::{AuthenticatorKey, LoginCounts, MetricsSnapshot, Reason, Timestamp};
 
 pub(super) const BUCKET_MS: u64 = 15_000;
 const KEPT: Duration = Duration::from_secs(24 * 3600);
@@ -17,7 +17,6 @@ const KEPT: Duration = Duration::from_secs(24 * 3600);
 const RATE_SAMPLES: usize = 6;
 /// A busy one takes about 0.7 MB.
 const MAX_SERIES: usize = 128;
-const MAX_DENIALS: usize = 1000;
 
 /// [`LoginCounts`] per second.
 pub(super) type LoginRates = [f64; 4];
@@ -51,7 +50,7 @@ impl Sample {
         }
     }
 
-    pub(super) fn per_second(&self, millis: u64) -> LoginRates {
+    fn per_second(&self, millis: u64) -> LoginRates {
         self.counts.map(|count| count as f64 * 1000.0 / millis.max(1) as f64)
     }
 }
@@ -67,11 +66,14 @@ pub(super) struct Series {
     nodes: BTreeMap<u64, VecDeque<Sample>>,
     /// Oldest first; none for times without logins.
     buckets: VecDeque<Sample>,
+    /// The time of the first sample. Earlier logins are not known.
+    since: Option<Timestamp>,
 }
 
 impl Series {
     /// The first sample of a node, and one after a reset, only set the baseline.
     fn record(&mut self, now: Timestamp, node: u64, sample: Sample) {
+        self.since.get_or_insert(now);
         let (samples, at) = (
             self.nodes.entry(node).or_default(),
             Timestamp(now.0 / BUCKET_MS * BUCKET_MS),
@@ -106,6 +108,12 @@ impl Series {
         sums
     }
 
+    /// The rates from `start` until before `end`; `None` if nothing is known about that time.
+    pub(super) fn rates_between(&self, start: u64, end: u64) -> Option<LoginRates> {
+        let known = end.checked_sub(start.max(self.since?.0)).filter(|millis| *millis > 0)?;
+        Some(self.between(start, end).per_second(known.max(1000)))
+    }
+
     /// The logins from `start` until before `end`, in milliseconds since 1970.
     pub(super) fn between(&self, start: u64, end: u64) -> Sample {
         let buckets = self
@@ -127,8 +135,8 @@ pub(super) struct History {
     /// A key without an id is that of a chain, and the empty key that of the cluster.
     series: BTreeMap<AuthenticatorKey, Series>,
     empty: Series,
-    /// With their nodes, newest first.
-    pub(super) denials: Vec<(u64, Denial)>,
+    /// Nodes that answer no logins.
+    pub(super) nodes_down: usize,
     /// Backends that work on no answering node.
     pub(super) backends_down: usize,
 }
@@ -170,10 +178,6 @@ impl History {
                 self.series.entry(key.clone()).or_default().record(now, node.id, sample);
                 reported.insert((key, node.id));
             }
-            self.denials
-                .retain(|(id, old)| *id != node.id || activity.denials.iter().all(|new| new.login != old.login));
-            self.denials
-                .extend(activity.denials.into_iter().map(|denial| (node.id, denial)));
         }
         self.series.retain(|key, series| {
             series.nodes.retain(|node, _| reported.contains(&(key.clone(), *node)));
@@ -184,10 +188,8 @@ impl History {
             {}
             !series.nodes.is_empty()
         });
-        self.denials.retain(|(_, denial)| now < denial.at.plus(KEPT));
-        self.denials
-            .sort_by_key(|(node, denial)| (std::cmp::Reverse(denial.at), *node));
-        self.denials.truncate(MAX_DENIALS);
+        let is_ready = |node: &NodeStatus| node.answered && node.report.as_ref().is_some_and(|report| report.ready);
+        self.nodes_down = nodes.iter().filter(|node| !is_ready(node)).count();
         self.backends_down = is_down.values().filter(|is_down| **is_down).count();
     }
 }
@@ -222,6 +224,12 @@ mod tests {
             );
         }
         assert_eq!(series.between(0, BUCKET_MS).counts, [0, 10, 0, 0]);
+        assert_eq!(
+            series.rates_between(0, 1000),
+            None,
+            "the time before the first sample is not known"
+        );
+        assert_eq!(series.rates_between(60_000, 75_000), Some([0.0; 4]));
         assert_eq!(series.between(BUCKET_MS, u64::MAX).reasons, [(Reason::Locked, 26)]);
         assert_eq!(
             (series.rates(None), series.rates(Some(2))),

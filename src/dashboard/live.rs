@@ -17,10 +17,10 @@ use tokio::time::MissedTickBehavior;
 use tokio_stream::wrappers::WatchStream;
 
 use super::app_state::AppState;
-use super::cluster_health;
 use super::page_error::PageError;
 use super::request::Session;
 use super::text_direction::isolate_controls;
+use super::{cluster_health, time_zone};
 
 const RENDER_INTERVAL: Duration = Duration::from_secs(1);
 /// After two missing events, the page's script reports a lost connection.
@@ -54,6 +54,7 @@ fn render(page: LivePage, topic: &str, app: &AppState) -> Fragments {
         cluster_health::banners(&health),
         cluster_health::deleted_banner(deleted.as_deref()),
         cluster_health::backends_down(app),
+        cluster_health::nodes_down(app),
     ];
     let html = frame
         .into_iter()
@@ -77,9 +78,9 @@ struct Fragments {
     is_writable: bool,
 }
 
-/// Topics with open pages.
+/// Topics with open pages, each with the name of a time zone.
 pub(super) struct Hub {
-    topics: Mutex<HashMap<Topic, Subscription>>,
+    topics: Mutex<HashMap<(Topic, String), Subscription>>,
     pages: Arc<Semaphore>,
     pages_by_account: Mutex<HashMap<String, Arc<Semaphore>>>,
 }
@@ -125,7 +126,8 @@ impl Hub {
     fn subscribe(&self, app: &Arc<AppState>, page: LivePage, topic: &Topic) -> Option<watch::Receiver<Arc<Fragments>>> {
         let mut topics = self.topics.lock().unwrap_or_else(PoisonError::into_inner);
         topics.retain(|_, subscription| subscription.fragments.has_changed().is_ok());
-        if let Some(subscription) = topics.get(topic) {
+        let key = (topic.clone(), time_zone::name());
+        if let Some(subscription) = topics.get(&key) {
             return Some(subscription.subscribe());
         }
         if topics.len() >= MAX_TOPICS {
@@ -138,14 +140,9 @@ impl Hub {
             subscribed: Arc::clone(&subscribed),
         };
         let fragments = subscription.subscribe();
-        tokio::spawn(render_continuously(
-            Arc::clone(app),
-            page,
-            topic.clone(),
-            sender,
-            subscribed,
-        ));
-        topics.insert(topic.clone(), subscription);
+        let rendering = render_continuously(Arc::clone(app), page, topic.clone(), sender, subscribed);
+        tokio::spawn(time_zone::inherit(rendering));
+        topics.insert(key, subscription);
         Some(fragments)
     }
 }

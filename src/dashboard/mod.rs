@@ -1,8 +1,10 @@
 //! The dashboard: web pages, rendered on the server.
 
 mod account;
+mod api_keys;
 mod app_state;
 mod assets;
+mod attribute_lines;
 mod audit;
 mod authenticator_deletion;
 mod authenticator_details;
@@ -13,12 +15,15 @@ mod authenticator_switches;
 mod authenticators;
 mod backend_status;
 mod chain_order;
+mod change_words;
 mod changes;
 mod chart;
 mod cluster;
 mod cluster_health;
 mod cluster_settings;
 mod confirmation;
+mod connect;
+mod denial;
 mod denials;
 mod drafts;
 mod flash;
@@ -42,10 +47,13 @@ mod routes;
 mod settings;
 mod sign_in;
 mod text_direction;
+mod time_range;
+mod time_zone;
 mod try_login;
 mod ui;
 mod urls;
 mod user;
+mod user_export;
 mod users;
 mod words;
 

@@ -1,4 +1,4 @@
-//! Accounts and API keys of operators.
+//! The page *Operators*: accounts, and deleting accounts and API keys.
 
 use axum::extract::Path;
 use axum::response::Response;
@@ -6,18 +6,17 @@ use maud::{Markup, html};
 
 use super::flash::Flash;
 use super::form::FormData;
-use super::format;
 use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
 use super::request::{Session, role_name};
-use super::ui::{
-    Button, Field, FormErrors, Tone, banner, hidden, link, link_unless, password, pill, select, table, text,
-};
-use super::urls;
-use crate::admin::{AccountPatch, AdminError, KEY_WARNING, Role, SecretToken};
-use crate::auth::{KeyScope, Secret};
+use super::ui::{Button, Field, FormErrors, Tone, banner, hidden, link, link_unless, password, select, table, text};
+use super::urls::{self, KeyId};
+use super::words::capitalized;
+use super::{api_keys, format};
+use crate::admin::{AccountPatch, AdminError, Role};
+use crate::auth::Secret;
 
-const ROLES: &[(&str, &str)] = &[
+pub(super) const ROLES: &[(&str, &str)] = &[
     ("client", "Client: checks logins"),
     ("viewer", "Viewer: reads everything"),
     ("editor", "Editor: changes authenticators and users"),
@@ -29,7 +28,7 @@ fn account_roles() -> &'static [(&'static str, &'static str)] {
     ROLES.split_first().map_or(&[], |(_, roles)| roles)
 }
 
-fn parse_role(name: &str) -> Option<Role> {
+pub(super) fn parse_role(name: &str) -> Option<Role> {
     let mut roles = [Role::Client, Role::Viewer, Role::Editor, Role::Admin].into_iter();
     roles.find(|role| role_name(*role) == name)
 }
@@ -37,18 +36,16 @@ fn parse_role(name: &str) -> Option<Role> {
 /// `GET /operators`.
 pub(super) async fn page(session: Session) -> Result<Response, PageError> {
     session.require(Role::Admin)?;
-    Ok(operators_page(&session, None, &FormErrors::default()))
+    Ok(operators_page(&session, &FormData::default(), &FormErrors::default()))
 }
 
-fn operators_page(session: &Session, new_key: Option<&SecretToken>, errors: &FormErrors) -> Response {
+/// `new_key`: the input of the form for a new API key.
+pub(super) fn operators_page(session: &Session, new_key: &FormData, errors: &FormErrors) -> Response {
     let why_disabled = session.why_disabled(Role::Admin);
     let body = html! {
         (errors.summary())
-        @if let Some(key) = new_key {
-            (banner(Tone::Ok, &html! { strong { "This key is shown once: " } code { (key.reveal()) } }, None))
-        }
-        section.stack { h2 { "Accounts" } (accounts(session, why_disabled)) (new_account(errors, why_disabled)) }
-        section.stack { h2 { "API keys" } (keys(session, why_disabled)) (new_key_form(errors, why_disabled)) }
+        section.stack.folding { h2 { "Accounts" } (accounts(session, why_disabled)) (new_account(errors, why_disabled)) }
+        section.stack.folding { h2 { "API keys" } (api_keys::list(session)) (api_keys::new_key_form(session, new_key, errors)) }
     };
     session.page(
         DashboardPage::new(Section::Operators, "Operators", body)
@@ -63,12 +60,12 @@ fn accounts(session: &Session, why_disabled: Option<&str>) -> Markup {
         @for account in admin.accounts() {
             tr {
                 th scope="row" { a href=(urls::account(&account.name, "")) { (account.name) } }
-                td { (role_name(account.role)) }
-                td { (format::ago(session.now(), account.password_changed_at)) }
-                td { (admin.author_name(&account.created_by)) }
+                td { (capitalized(role_name(account.role))) }
+                td.muted data-label="Password changed" { (format::ago(session.now(), account.password_changed_at)) }
+                td.muted data-label="Created by" { (admin.event_by(&account.created_by).actor) }
                 td {
                     @if account.name != session.operator.account.name {
-                        (link_unless(&urls::account(&account.name, "/delete"), &format!("Delete {}…", account.name), why_disabled))
+                        div.actions { (link_unless(&urls::account(&account.name, "/delete"), "Delete…", why_disabled)) }
                     }
                 }
             }
@@ -97,56 +94,6 @@ fn new_account(errors: &FormErrors, why_disabled: Option<&str>) -> Markup {
     }
 }
 
-fn keys(session: &Session, why_disabled: Option<&str>) -> Markup {
-    let admin = session.admin();
-    let rows = html! {
-        @for key in admin.operators() {
-            tr {
-                th scope="row" { code { (key.id) } }
-                td { (key.name) }
-                td {
-                    (role_name(key.role))
-                    @if let Some(chain) = &key.scope.chain { ", chain " (chain) }
-                    @if let Some(adapter) = key.scope.adapter { ", adapter " (adapter.name()) }
-                    @if key.certificate.is_some() { ", by certificate" }
-                    @if let Some(id) = &key.scope.authenticator { ", authenticator " (id) }
-                    @for network in &key.scope.networks { ", from " (network) }
-                }
-                td {
-                    @match key.scope.expires_at {
-                        None => "Never",
-                        Some(end) if end <= session.now() => (pill(Tone::Error, "Expired")),
-                        Some(end) if end <= session.now().plus(KEY_WARNING) => { (format::time(end, "%-d %b %Y")) " " (pill(Tone::Warn, "Soon")) }
-                        Some(end) => (format::time(end, "%-d %b %Y")),
-                    }
-                }
-                td { @if let Some(at) = key.last_used_at { (format::time(at, "%-d %b %Y")) } }
-                td { (format::ago(session.now(), key.created_at)) " by " (admin.author_name(&key.created_by)) }
-                td { (link_unless(&urls::api_key(&key.id), &format!("Delete {}…", key.name), why_disabled)) }
-            }
-        }
-    };
-    table(
-        "API keys",
-        &["Id", "Name", "Role", "Expires", "Last used", "Created", "Actions"],
-        &rows,
-    )
-}
-
-fn new_key_form(errors: &FormErrors, why_disabled: Option<&str>) -> Markup {
-    let is_disabled = why_disabled.is_some();
-    html! {
-        details.folded open[errors.affects("key_name")] {
-            summary { "Add an API key" }
-            form.form method="post" action="/operators/keys" {
-                (text(Field::new("key_name", "Purpose").required().disabled(is_disabled).errors(errors)))
-                (select(Field::new("key_role", "Role").value("client").disabled(is_disabled), ROLES))
-                div { (Button::new("Add key").disabled(why_disabled)) }
-            }
-        }
-    }
-}
-
 /// `POST /operators/accounts`.
 pub(super) async fn add_account(session: Session, input: FormData) -> Result<Response, PageError> {
     session.require(Role::Admin)?;
@@ -158,11 +105,11 @@ pub(super) async fn add_account(session: Session, input: FormData) -> Result<Res
         .await;
     Ok(match created {
         Ok(account) => Flash::new(format!("{} can sign in.", account.name)).redirect("/operators"),
-        Err(error) => operators_page(&session, None, &FormErrors::from(&error)),
+        Err(error) => operators_page(&session, &FormData::default(), &FormErrors::from(&error)),
     })
 }
 
-fn unknown_role() -> PageError {
+pub(super) fn unknown_role() -> PageError {
     PageError::invalid_request("This role does not exist.")
 }
 
@@ -212,26 +159,6 @@ pub(super) async fn update_account(
     }
 }
 
-/// `POST /operators/keys`. Only this response shows the key.
-pub(super) async fn add_key(session: Session, input: FormData) -> Result<Response, PageError> {
-    session.require(Role::Admin)?;
-    let role = parse_role(input.text("key_role")).ok_or_else(unknown_role)?;
-    let name = input.text("key_name").trim();
-    let options = session.write_options();
-    let scope = KeyScope {
-        expires_at: Some(session.admin().default_expiry(&options.by)),
-        ..KeyScope::default()
-    };
-    let created = session.admin().create_operator(&options, name, role, scope, None).await;
-    Ok(match created {
-        Ok(created) => operators_page(&session, created.api_key.as_ref(), &FormErrors::default()),
-        Err(error) => {
-            let errors = FormErrors::from(&error).at_controls(&[("name", "key_name"), ("role", "key_role")]);
-            operators_page(&session, None, &errors)
-        }
-    })
-}
-
 /// A confirmation page for deleting an account or API key.
 struct Deletion {
     name: String,
@@ -263,7 +190,7 @@ impl Deletion {
                 "Programs that use the key " code { (id) } " (" (role_name(key.role)) ", created " (format::ago(session.now(), key.created_at))
                 ") are refused on all nodes."
             },
-            url: urls::api_key(id),
+            url: urls::api_key(id, "/delete"),
             name: key.name.clone(),
         })
     }
@@ -326,17 +253,13 @@ pub(super) async fn delete_account(
 }
 
 /// `GET /operators/keys/{id}/delete`.
-pub(super) async fn confirm_key_deletion(session: Session, Path(id): Path<String>) -> Result<Response, PageError> {
+pub(super) async fn confirm_key_deletion(session: Session, KeyId(id): KeyId) -> Result<Response, PageError> {
     session.require(Role::Admin)?;
     Ok(Deletion::of_key(&session, &id)?.page(&session, &FormErrors::default()))
 }
 
 /// `POST /operators/keys/{id}/delete`.
-pub(super) async fn delete_key(
-    session: Session,
-    Path(id): Path<String>,
-    input: FormData,
-) -> Result<Response, PageError> {
+pub(super) async fn delete_key(session: Session, KeyId(id): KeyId, input: FormData) -> Result<Response, PageError> {
     session.require(Role::Admin)?;
     let (admin, options) = (session.admin(), session.write_options());
     let deletion = Deletion::of_key(&session, &id)?;

@@ -1,7 +1,7 @@
 //! Refuses cross-site requests and adds security headers to every response.
 
 use axum::extract::Request;
-use axum::http::header::{CACHE_CONTROL, HOST, ORIGIN, STRICT_TRANSPORT_SECURITY};
+use axum::http::header::{CACHE_CONTROL, HOST, ORIGIN, REFERRER_POLICY, STRICT_TRANSPORT_SECURITY};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method};
 use axum::middleware::Next;
@@ -38,10 +38,14 @@ pub(super) async fn refuse_cross_site(request: Request, next: Next) -> Response 
 
 pub(super) async fn add_security_headers(request: Request, next: Next) -> Response {
     let is_secure = request.extensions().get::<IsTls>() == Some(&IsTls(true));
+    let has_token = request.uri().path() == "/setup" && request.uri().query().is_some();
     let mut response = next.run(request).await;
     let headers = response.headers_mut();
     for (name, value) in HEADERS {
         headers.insert(HeaderName::from_static(name), HeaderValue::from_static(value));
+    }
+    if has_token {
+        headers.insert(REFERRER_POLICY, HeaderValue::from_static("strict-origin"));
     }
     if is_secure {
         headers.insert(STRICT_TRANSPORT_SECURITY, HeaderValue::from_static("max-age=31536000"));

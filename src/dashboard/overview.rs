@@ -1,25 +1,25 @@
 //! The start page: what is wrong, since when, who is affected, and what changed before.
 
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+
 use axum::extract::Query;
 use axum::response::Response;
 use maud::{Markup, html};
 
 use super::app_state::AppState;
-use super::authenticators::state_hash;
 use super::backend_status::{AuthenticatorDetails, BackendState};
 use super::chart::{self, ChartQuery};
-use super::denials::DenialQuery;
 use super::history::whole_chain;
 use super::live::LiveParts;
 use super::page::{DashboardPage, Section};
 use super::request::Session;
 use super::ui::{Tone, icon_link, link_unless, node_name, pill, section_head};
-use super::{changes, format, urls};
+use super::{change_words, connect, denials, format, urls};
 use crate::admin::{ClusterHealth, NodeStatus, Role};
 use crate::auth::{GLOBAL_CHAIN, ProviderStatus};
 
-const MAX_BACKENDS: usize = 6;
-const MAX_DENIALS: usize = 8;
+const MAX_BACKENDS: usize = 5;
+const MAX_DENIALS: i32 = 8;
 const MAX_CHANGES: usize = 5;
 const SEARCHED_CHANGES: usize = 500;
 
@@ -27,11 +27,12 @@ const SEARCHED_CHANGES: usize = 500;
 pub(super) async fn page(session: Session, Query(query): Query<ChartQuery>) -> Response {
     let app = &session.context.app;
     let mut backends = AuthenticatorDetails::of_chain(&app.admin, "");
-    let state_hash = state_hash(&app.admin, &backends);
+    let state_hash = state_hash(&backends);
     let [headline, nodes, updated, figures, chart, denials, changes] = parts(app, &query, &backends);
     // Only when the page loads, so that no row moves later.
     backends.sort_by_key(AuthenticatorDetails::state);
     let body = html! {
+        (connect::offer(&session))
         div.strip { (nodes) (updated) }
         div.columns {
             section.logins { (figures) (query.controls("/")) (chart) }
@@ -56,13 +57,20 @@ pub(super) async fn page(session: Session, Query(query): Query<ChartQuery>) -> R
     )
 }
 
+/// Live updates change the rows of backends, but add and remove none.
+fn state_hash(backends: &[AuthenticatorDetails]) -> u64 {
+    let mut hash = DefaultHasher::new();
+    backends.iter().for_each(|backend| backend.key().hash(&mut hash));
+    hash.finish()
+}
+
 pub(super) fn live(app: &AppState, topic: &str) -> LiveParts {
     let backends = AuthenticatorDetails::of_chain(&app.admin, "");
     let rows = backends.iter().map(|backend| backend_row(app, backend));
     Ok((
         rows.chain(parts(app, &ChartQuery::from_topic(topic), &backends))
             .collect(),
-        state_hash(&app.admin, &backends),
+        state_hash(&backends),
     ))
 }
 
@@ -85,10 +93,10 @@ fn parts(app: &AppState, query: &ChartQuery, backends: &[AuthenticatorDetails]) 
     [
         html! { p id="headline" data-say=(problem) { (pill(tone, &format!("{problem} {logins}"))) } },
         node_strip(app, &health, &nodes),
-        html! { span.muted id="updated" { "Updated " (format::time(app.clock.now(), "%T UTC")) } },
+        html! { span.muted id="updated" { "Updated " (format::time(app.clock.now(), "%T %Z")) } },
         chart::figures(rates, &html! {}),
         query.render(app, &cluster),
-        DenialQuery::default().list(app, MAX_DENIALS),
+        denials::latest(app, MAX_DENIALS),
         last_changes(app),
     ]
 }
@@ -193,13 +201,16 @@ fn last_changes(app: &AppState) -> Markup {
         one.action.ends_with(" user")
             && (&one.action, &one.actor, &one.authenticator) == (&next.action, &next.actor, &next.authenticator)
     });
+    let series = series
+        .filter_map(<[_]>::split_first)
+        .filter(|(event, _)| !app.admin.changed_nothing(event.revision));
     html! {
         ul.rows id="changes" role="list" data-pause {
-            @for (event, more) in series.filter_map(<[_]>::split_first).take(MAX_CHANGES) {
+            @for (event, more) in series.take(MAX_CHANGES) {
                 li {
-                    a.quiet.cut href={ "/changes/" (event.revision) } { strong { (event.actor) } " " (changes::describe(event)) }
+                    a.quiet.cut href={ "/changes/" (event.revision) } { strong { (event.actor) } " " (change_words::describe(&app.admin, event)) }
                     span.small.muted { (format::ago(app.clock.now(), event.at())) }
-                    span.small.muted.cut { (changes::details(&app.admin, event)) @if !more.is_empty() { " · and " (more.len()) " more" } }
+                    span.small.muted.cut { (change_words::details(&app.admin, event)) @if !more.is_empty() { " · and " (more.len()) " more" } }
                 }
             }
         }

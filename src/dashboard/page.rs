@@ -9,6 +9,7 @@ use super::cluster_health;
 use super::flash::{self, Flash};
 use super::request::{OFF, RequestContext, Session, role_name};
 use super::text_direction::isolate_controls;
+use super::time_zone;
 use super::ui::{Button, Tone, banner, hidden, icon, link, node_name};
 use super::words::capitalized;
 use crate::admin::Role;
@@ -20,10 +21,12 @@ pub(super) enum Section {
     Authenticators,
     Users,
     Try,
+    Denials,
     Cluster,
     Changes,
     Operators,
     Settings,
+    Connect,
     Account,
     Help,
 }
@@ -189,7 +192,7 @@ fn document(context: &RequestContext, title: &str, live: Option<LiveData<'_>>, b
     let live = live.as_ref();
     let page = html! {
         (DOCTYPE)
-        html lang="en" data-theme=(context.theme.as_str()) data-build=(assets.build()) data-keys=[(!context.has_shortcuts).then_some(OFF)] {
+        html lang="en" data-theme=(context.theme.as_str()) data-zone=(time_zone::name()) data-build=(assets.build()) data-keys=[(!context.has_shortcuts).then_some(OFF)] {
             head {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
@@ -212,15 +215,17 @@ fn document(context: &RequestContext, title: &str, live: Option<LiveData<'_>>, b
 }
 
 /// URL, name, icon, section.
-pub(super) static NAVIGATION: [(&str, &str, &str, Section); 9] = [
+pub(super) static NAVIGATION: [(&str, &str, &str, Section); 11] = [
     ("/", "Overview", "overview", Section::Overview),
     ("/authenticators", "Authenticators", "shield", Section::Authenticators),
     ("/users", "Users", "user", Section::Users),
     ("/try", "Try a login", "login", Section::Try),
+    ("/denials", "Denials", "denied", Section::Denials),
     ("/cluster", "Cluster", "cluster", Section::Cluster),
     ("/changes", "Changes", "changes", Section::Changes),
     ("/operators", "Operators", "key", Section::Operators),
     ("/settings", "Settings", "settings", Section::Settings),
+    ("/connect", "Connect a broker", "plug", Section::Connect),
     ("/help", "Help", "help", Section::Help),
 ];
 
@@ -237,6 +242,7 @@ fn sidebar(session: &Session, current: Section) -> Markup {
                     @match session.missing_role(section.required_role()) {
                         None => a href=(url) aria-current=[(section == current).then_some("page")] {
                             (icon(image)) (name) @if section == Section::Authenticators { (cluster_health::backends_down(app)) }
+                            @if section == Section::Cluster { (cluster_health::nodes_down(app)) }
                         },
                         Some(why) => a role="link" aria-disabled="true" title=(why) { (icon(image)) (name) },
                     }

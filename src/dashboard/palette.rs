@@ -16,9 +16,8 @@ const MAX_USERS: i32 = 5;
 const MAX_RESULTS: usize = 12;
 
 /// URL, name and required role of pages that are not in the menu.
-const MORE_PAGES: [(&str, &str, Role); 4] = [
+const MORE_PAGES: [(&str, &str, Role); 3] = [
     ("/authenticators/new", "Add authenticator", Role::Editor),
-    ("/denials", "Recent denials", Role::Viewer),
     ("/permissions", "Permissions", Role::Viewer),
     ("/account", "Your account", Role::Viewer),
 ];
@@ -82,7 +81,7 @@ pub(super) async fn search(session: Session, Query(query): Query<SearchQuery>) -
                 page_size: MAX_USERS,
                 ..UserListRequest::default()
             };
-            let found = admin.local_users(request).await?.users.into_iter();
+            let found = admin.local_users(request, false).await?.users.into_iter();
             users.extend(found.map(|user| {
                 let url = urls::user(&key, &user.key.user_id, "");
                 SearchResult::new(url, user.key.user_id, "user")

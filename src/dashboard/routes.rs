@@ -15,10 +15,10 @@ use super::app_state::AppState;
 use super::flash::redirect;
 use super::page_error::{self, PageError};
 use super::{
-    account, assets, audit, authenticator_deletion, authenticator_details, authenticator_editor as editor,
+    account, api_keys, assets, audit, authenticator_deletion, authenticator_details, authenticator_editor as editor,
     authenticator_overview, authenticator_switches as switches, authenticators, chain_order, changes, cluster,
-    cluster_settings, denials, help, history, imports, live, operators, origin, overview, palette, permissions,
-    read_your_writes, sign_in, try_login, user, users,
+    cluster_settings, connect, denial, denials, help, history, imports, live, operators, origin, overview, palette,
+    permissions, read_your_writes, sign_in, time_zone, try_login, user, user_export, users,
 };
 use crate::tasks::supervise;
 
@@ -31,6 +31,7 @@ const LIVE_PAGES: live::LivePages = &[
     ("authenticator", authenticator_overview::live),
     ("status", authenticator_details::live),
     ("cluster", cluster::live),
+    ("connect", connect::live),
     ("import", imports::live),
 ];
 
@@ -53,6 +54,7 @@ pub fn routes(app: AppState) -> Router {
         .fallback(no_such_page)
         .method_not_allowed_fallback(redirect_to_parent)
         .layer(DefaultBodyLimit::max(MAX_FORM_BYTES))
+        .layer(from_fn(time_zone::use_browser_zone))
         .layer(from_fn_with_state(
             Arc::clone(&app),
             read_your_writes::wait_for_last_write,
@@ -69,6 +71,9 @@ fn general_routes() -> Routes {
     Router::new()
         .route("/", get(overview::page))
         .route("/denials", get(denials::page))
+        .route("/denials/{id}", get(denial::page))
+        .route("/connect", get(connect::programs))
+        .route("/connect/{program}", get(connect::form).post(connect::create_key))
         .route("/login", get(sign_in::form).post(sign_in::sign_in))
         .route("/setup", get(sign_in::setup_form).post(sign_in::set_up))
         .route("/logout", post(sign_in::sign_out))
@@ -121,6 +126,10 @@ fn user_routes(app: &AppState) -> Routes {
             "/authenticators/{id}/users",
             get(users::list).post(users::change_selected),
         )
+        .route(
+            "/authenticators/{id}/export",
+            get(user_export::form).post(user_export::download),
+        )
         .route("/authenticators/{id}/users/new", get(user::new).post(user::create))
         .route("/authenticators/{id}/users/restore", post(user::restore))
         .route("/authenticators/{id}/users/{user}", get(user::edit).post(user::update))
@@ -159,7 +168,8 @@ fn system_routes() -> Routes {
         .route("/operators/accounts", post(operators::add_account))
         .route("/operators/accounts/{name}", one_account)
         .route("/operators/accounts/{name}/delete", delete_account)
-        .route("/operators/keys", post(operators::add_key))
+        .route("/operators/keys", post(api_keys::add))
+        .route("/operators/keys/{id}", get(api_keys::page).post(api_keys::rotate))
         .route("/operators/keys/{id}/delete", delete_key)
         .route("/settings", get(cluster_settings::page).post(cluster_settings::save))
         .route("/account", get(account::page))

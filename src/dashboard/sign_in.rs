@@ -66,12 +66,16 @@ pub(super) async fn sign_in(context: RequestContext, browser: BrowserInfo, input
 
 fn sign_in_page(context: &RequestContext, name: &str, next: &str, error: &str) -> Response {
     let health = context.app.admin.cluster_health();
+    let name_of_cluster = &*context.app.settings.cluster_name;
+    let is_named = !name_of_cluster.is_empty();
     let field = |control, label, autofocus| Field {
         autofocus,
         ..Field::new(control, label).required()
     };
     let body = html! {
-        p.lead { "Portcullis · " (node_name(health.node)) }
+        p.lead {
+            @if is_named { "Portcullis" } @else { "Cluster " (context.app.cluster_name(&health.cluster_id)) } " · " (node_name(health.node))
+        }
         @if let Some(flash) = &context.flash { (banner(Tone::Info, &html! { (flash.text) }, None)) }
         @if context.is_plain_http { (banner(Tone::Warn, &with_code(PLAIN_HTTP), None)) }
         form.form method="post" action="/login" {
@@ -84,7 +88,7 @@ fn sign_in_page(context: &RequestContext, name: &str, next: &str, error: &str) -
     };
     page_without_navigation(
         context,
-        &format!("Sign in to {}", context.app.cluster_name(&health.cluster_id)),
+        &format!("Sign in to {}", if is_named { name_of_cluster } else { "Portcullis" }),
         body,
     )
 }
@@ -149,7 +153,7 @@ fn setup_page(context: &RequestContext, form: &FormData, errors: &FormErrors) ->
         (errors.summary())
         form.form method="post" action="/setup" {
             (text(Field::new("token", "Setup token").value(form.text("token")).required().errors(errors)
-                .help("Printed by `portcullis cluster init`. For a new one, run `portcullis operator setup-token`.")))
+                .help("In the link from `portcullis dev` or `portcullis cluster init`. For a new one, run `portcullis operator setup-token`.")))
             (text(Field::new("username", "Username").value(form.text("username")).autocomplete("username").required().errors(errors)))
             (password(Field::new("password", "Password").autocomplete("new-password").required().errors(errors)
                 .help("At least 12 characters.")))

@@ -1,5 +1,6 @@
 //! Builds and reads the URLs of pages.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, Path, Query};
@@ -36,9 +37,58 @@ impl ChainQuery {
     }
 }
 
-#[derive(Deserialize)]
-struct AuthenticatorPath {
-    id: String,
+/// Stands in a path for a name that is in the query instead.
+const NAME_IN_QUERY: &str = "_";
+/// Browsers remove these segments, also if they are percent-encoded.
+const DOT_SEGMENTS: [&str; 2] = [".", ".."];
+
+/// A kind of object whose name is a segment of its path.
+struct NameSegment {
+    /// The parameter in the route.
+    parameter: &'static str,
+    /// The query parameter for a name that cannot be a segment.
+    query: &'static str,
+    /// Segments that lead to other pages.
+    reserved: &'static [&'static str],
+}
+
+const AUTHENTICATOR: NameSegment = NameSegment {
+    parameter: "id",
+    query: "authenticator_id",
+    reserved: &["new", "order"],
+};
+const USER: NameSegment = NameSegment {
+    parameter: "user",
+    query: "user_id",
+    reserved: &["new", "restore", "import", "imports"],
+};
+const API_KEY: NameSegment = NameSegment {
+    parameter: "id",
+    query: "key_id",
+    reserved: &[],
+};
+
+impl NameSegment {
+    /// The segment, and the query parameter that belongs to it.
+    fn write<'a>(&self, name: &'a str) -> (String, [(&'static str, &'a str); 1]) {
+        if DOT_SEGMENTS.contains(&name) || self.reserved.contains(&name) {
+            (NAME_IN_QUERY.to_owned(), [(self.query, name)])
+        } else {
+            (encode(name), [(self.query, "")])
+        }
+    }
+
+    async fn read(&self, parts: &mut Parts) -> Result<String, Response> {
+        let path = Path::<HashMap<String, String>>::from_request_parts(parts, &()).await;
+        let segment = path
+            .map_err(IntoResponse::into_response)?
+            .0
+            .remove(self.parameter)
+            .unwrap_or_default();
+        let mut query = form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes());
+        let in_query = query.find(|(name, _)| segment == NAME_IN_QUERY && name == self.query);
+        Ok(in_query.map_or(segment, |(_, value)| value.into_owned()))
+    }
 }
 
 /// From a path with `{id}` and the query parameter `chain`.
@@ -46,12 +96,33 @@ impl FromRequestParts<Arc<AppState>> for AuthenticatorKey {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, app: &Arc<AppState>) -> Result<Self, Response> {
-        let path = Path::<AuthenticatorPath>::from_request_parts(parts, app).await;
         let query = Query::<ChainQuery>::from_request_parts(parts, app).await;
         Ok(Self {
-            id: path.map_err(IntoResponse::into_response)?.0.id,
             chain: query.map_err(IntoResponse::into_response)?.name().to_owned(),
+            id: AUTHENTICATOR.read(parts).await?,
         })
+    }
+}
+
+/// From a path with `{user}`.
+pub(super) struct UserName(pub(super) String);
+
+impl FromRequestParts<Arc<AppState>> for UserName {
+    type Rejection = Response;
+
+    async fn from_request_parts(parts: &mut Parts, _: &Arc<AppState>) -> Result<Self, Response> {
+        USER.read(parts).await.map(Self)
+    }
+}
+
+/// From a path with `{id}`.
+pub(super) struct KeyId(pub(super) String);
+
+impl FromRequestParts<Arc<AppState>> for KeyId {
+    type Rejection = Response;
+
+    async fn from_request_parts(parts: &mut Parts, _: &Arc<AppState>) -> Result<Self, Response> {
+        API_KEY.read(parts).await.map(Self)
     }
 }
 
@@ -85,12 +156,17 @@ pub(super) fn new_of_type(chain: &str, mechanism: &str, backend: &str) -> String
 
 /// A page of an authenticator; `page` is empty or starts with a slash.
 pub(super) fn authenticator(key: &AuthenticatorKey, page: &str) -> String {
-    with_chain(&format!("/authenticators/{}{page}", encode(&key.id)), &key.chain)
+    let (segment, query) = AUTHENTICATOR.write(&key.id);
+    with(
+        &with_chain(&format!("/authenticators/{segment}{page}"), &key.chain),
+        &query,
+    )
 }
 
 /// A page of a user; `page` is empty or starts with a slash.
 pub(super) fn user(owner: &AuthenticatorKey, user_id: &str, page: &str) -> String {
-    authenticator(owner, &format!("/users/{}{page}", encode(user_id)))
+    let (segment, query) = USER.write(user_id);
+    with(&authenticator(owner, &format!("/users/{segment}{page}")), &query)
 }
 
 /// A page of an account; `page` is empty or starts with a slash.
@@ -98,9 +174,14 @@ pub(super) fn account(name: &str, page: &str) -> String {
     format!("/operators/accounts/{}{page}", encode(name))
 }
 
-/// The page for deleting an API key.
-pub(super) fn api_key(id: &str) -> String {
-    format!("/operators/keys/{}/delete", encode(id))
+/// A page of an API key; `page` is empty or starts with a slash.
+pub(super) fn api_key(id: &str, page: &str) -> String {
+    let (segment, query) = API_KEY.write(id);
+    with(&format!("/operators/keys/{segment}{page}"), &query)
+}
+
+pub(super) fn denial(id: &str) -> String {
+    format!("/denials/{id}")
 }
 
 /// Adds the query parameters that are not empty.
@@ -120,7 +201,7 @@ pub(super) fn with_chain(url: &str, chain: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{AuthenticatorKey, authenticator, user, with};
+    use super::{AUTHENTICATOR, AuthenticatorKey, USER, authenticator, user, with};
 
     fn key(chain: &str, id: &str) -> AuthenticatorKey {
         AuthenticatorKey {
@@ -135,6 +216,27 @@ mod tests {
         assert_eq!(url, "/authenticators/password_based:mysql/settings");
         let url = authenticator(&key("tcp:a b", "jwt"), "");
         assert_eq!(url, "/authenticators/jwt?chain=tcp:a%20b");
+    }
+
+    #[test]
+    fn a_name_that_would_lead_to_another_page_is_in_the_query() {
+        let url = user(&key("shop", "new"), "..", "/delete");
+        assert_eq!(
+            url,
+            "/authenticators/_/users/_/delete?chain=shop&authenticator_id=new&user_id=.."
+        );
+        for (start, kind) in [
+            ("\"/authenticators/", AUTHENTICATOR),
+            ("\"/authenticators/{id}/users/", USER),
+        ] {
+            let routes = include_str!("routes.rs").split(start).skip(1);
+            for segment in routes.filter_map(|rest| rest.split(['/', '"']).next()) {
+                assert!(
+                    segment.starts_with('{') || kind.reserved.contains(&segment),
+                    "`{segment}` is not reserved"
+                );
+            }
+        }
     }
 
     #[test]

@@ -1,19 +1,20 @@
 //! Creating, changing, deleting and restoring a user.
 
-use axum::extract::Path;
+use std::collections::BTreeMap;
+
 use axum::response::Response;
 use maud::{Markup, html};
-use serde::Deserialize;
 
 use super::authenticator_details::{AuthenticatorDetails, Tab};
 use super::flash::Flash;
-use super::form::{FormData, read_named_lines};
-use super::format;
+use super::form::FormData;
 use super::page_error::PageError;
 use super::permissions::{read_rules, rule_lines, rules_field};
 use super::request::Session;
 use super::ui::{Button, Field, FormErrors, checkbox, hidden, icon_link, link, password, text, textarea};
-use super::urls;
+use super::urls::{self, UserName};
+use super::users::hash_name;
+use super::{attribute_lines, format, time_zone};
 use crate::admin::{AdminError, NewPassword, Role, User, UserDraft, UserPatch};
 use crate::auth::{AuthenticatorKey, Secret, Timestamp};
 
@@ -32,16 +33,11 @@ const CONTROLS_FOR_NEW_USERS: &[(&str, &str)] = &[
     ("password.salt", "salt"),
 ];
 
-#[derive(Deserialize)]
-pub(super) struct UserPath {
-    user: String,
-}
-
 fn form_data(user: &User) -> FormData {
-    let attributes = user.attributes.iter();
-    let attributes: Vec<_> = attributes.map(|(name, value)| format!("{name}: {value}")).collect();
-    let attributes = attributes.join("\n");
-    let expires_at = user.expires_at.map_or_else(String::new, format::rfc3339);
+    let attributes = attribute_lines::write(&user.attributes);
+    let expires_at = user
+        .expires_at
+        .map_or_else(String::new, |end| format::time(end, "%F %T"));
     let rules = rule_lines(&user.acl);
     let mut pairs = vec![
         ("expires_at", &*expires_at),
@@ -55,6 +51,10 @@ fn form_data(user: &User) -> FormData {
 
 /// The fields of both forms.
 fn common_fields(role: Role, form: &FormData, errors: &FormErrors, is_read_only: bool) -> Markup {
+    let expiry_help = format!(
+        "Such as `2027-01-31` or `2027-01-31 18:00`. Time zone: {}.",
+        time_zone::name()
+    );
     let field = |name, label, help| {
         let field = Field::new(name, label).value(form.text(name)).help(help);
         field.disabled(is_read_only).errors(errors)
@@ -62,25 +62,53 @@ fn common_fields(role: Role, form: &FormData, errors: &FormErrors, is_read_only:
     html! {
         (checkbox(field("is_superuser", "Superuser", "Bypasses all permission checks."), form.has("is_superuser")))
         (checkbox(field("disabled", "Disabled", "The user cannot log in."), form.has("disabled")))
-        (text(field("expires_at", "Expires at", "A time such as `2027-01-31T12:00:00Z`.").placeholder("Never")))
+        (text(field("expires_at", "Expires at", &expiry_help).placeholder("Never")))
         @if role >= Role::Editor {
-            (textarea(field("attributes", "Attributes", "Returned with each login. One `name: value` per line.")))
+            (textarea(field("attributes", "Attributes", "Returned with each login. One `name: value` per line; `\"…\"` is a JSON string.")))
         }
         (rules_field(form, errors, is_read_only))
     }
 }
 
 fn read_expiry(input: &FormData, errors: &mut FormErrors) -> Option<Timestamp> {
-    let text = input.text("expires_at").trim();
-    if text.is_empty() {
-        return None;
+    let text =
+        Some(input.text("expires_at").trim()).filter(|text| !text.is_empty() && !text.eq_ignore_ascii_case("never"))?;
+    time_zone::read_time(text)
+        .map_err(|why| errors.add("expires_at", why.to_string()))
+        .ok()
+}
+
+fn read_attributes(input: &FormData, errors: &mut FormErrors) -> BTreeMap<String, String> {
+    attribute_lines::read(input.text("attributes"))
+        .map_err(|why| errors.add("attributes", why))
+        .unwrap_or_default()
+}
+
+/// Leaves out the fields that still have the text of `shown`. So a field that the operator has not touched keeps its exact value.
+fn read_patch(input: &FormData, shown: Option<&FormData>, errors: &mut FormErrors) -> UserPatch {
+    let is_changed = |name| shown.is_none_or(|shown| !shown.text(name).lines().eq(input.text(name).lines()));
+    UserPatch {
+        password: Some(read_password(input)).filter(|new| new.password.is_some()),
+        is_superuser: is_changed("is_superuser").then(|| input.has("is_superuser")),
+        disabled: is_changed("disabled").then(|| input.has("disabled")),
+        expires_at: is_changed("expires_at").then(|| read_expiry(input, errors)),
+        attributes: is_changed("attributes").then(|| read_attributes(input, errors)),
+        acl: is_changed("rules").then(|| read_rules(input, errors)),
     }
-    let time = text.parse::<jiff::Timestamp>().ok();
-    let millis = time.and_then(|time| u64::try_from(time.as_millisecond()).ok());
-    if millis.is_none() {
-        errors.add("expires_at", "is not a time such as 2027-01-31T12:00:00Z");
-    }
-    millis.map(Timestamp)
+}
+
+fn is_empty(patch: &UserPatch) -> bool {
+    matches!(
+        patch,
+        UserPatch {
+            password: None,
+            is_superuser: None,
+            disabled: None,
+            expires_at: None,
+            attributes: None,
+            acl: None
+        }
+    )
 }
 
 fn read_password(input: &FormData) -> NewPassword {
@@ -144,7 +172,7 @@ pub(super) async fn create(session: Session, key: AuthenticatorKey, input: FormD
         is_superuser: input.has("is_superuser"),
         disabled: input.has("disabled"),
         expires_at: read_expiry(&input, &mut errors),
-        attributes: read_named_lines(input.text("attributes"), "attributes", &mut errors),
+        attributes: read_attributes(&input, &mut errors),
         acl: read_rules(&input, &mut errors),
         ..UserDraft::default()
     };
@@ -165,7 +193,7 @@ pub(super) async fn create(session: Session, key: AuthenticatorKey, input: FormD
 pub(super) async fn edit(
     session: Session,
     key: AuthenticatorKey,
-    Path(UserPath { user: user_id }): Path<UserPath>,
+    UserName(user_id): UserName,
 ) -> Result<Response, PageError> {
     let authenticator = session.authenticator(&key)?;
     let user = session
@@ -206,7 +234,7 @@ fn edit_page(
     };
     session.page(
         authenticator
-            .page(session, Tab::Users, name, &body).actions(actions).lead(html! { span { "Hashed with " (user.hash) " · changed " (format::ago(session.now(), user.updated_at)) } })
+            .page(session, Tab::Users, name, &body).actions(actions).lead(html! { span { "Hashed with " (hash_name(user)) " · changed " (format::ago(session.now(), user.updated_at)) } })
             .refused(!errors.is_empty()),
     )
 }
@@ -215,24 +243,27 @@ fn edit_page(
 pub(super) async fn update(
     session: Session,
     key: AuthenticatorKey,
-    Path(UserPath { user: user_id }): Path<UserPath>,
+    UserName(user_id): UserName,
     input: FormData,
 ) -> Result<Response, PageError> {
     session.require(Role::Editor)?;
     let authenticator = session.authenticator(&key)?;
     let (admin, owner) = (session.admin(), authenticator.key());
     let mut errors = FormErrors::default();
-    let patch = UserPatch {
-        password: Some(read_password(&input)).filter(|new| new.password.is_some()),
-        is_superuser: Some(input.has("is_superuser")),
-        disabled: Some(input.has("disabled")),
-        expires_at: Some(read_expiry(&input, &mut errors)),
-        attributes: Some(read_named_lines(input.text("attributes"), "attributes", &mut errors)),
-        acl: Some(read_rules(&input, &mut errors)),
-    };
+    admin
+        .ensure_linearizable()
+        .await
+        .unwrap_or_else(|error| errors = FormErrors::from(&error));
+    let user = admin.local_user(owner, &user_id)?;
+    let shown = (input.number("revision") == Some(user.revision)).then(|| form_data(&user));
+    let patch = read_patch(&input, shown.as_ref(), &mut errors);
     if errors.is_empty() {
         let options = session.write_options_at(input.number("revision"));
-        errors = match admin.update_user(&options, owner, &user_id, patch).await {
+        let saved = match is_empty(&patch) {
+            true => Ok(user),
+            false => admin.update_user(&options, owner, &user_id, patch).await,
+        };
+        errors = match saved {
             Ok(_) => {
                 let flash = Flash::new(format!("{user_id} is saved."));
                 return Ok(flash.redirect(&urls::authenticator(owner, "/users")));
@@ -251,18 +282,27 @@ pub(super) async fn update(
 pub(super) async fn delete(
     session: Session,
     owner: AuthenticatorKey,
-    Path(UserPath { user: user_id }): Path<UserPath>,
+    UserName(user_id): UserName,
 ) -> Result<Response, PageError> {
     session.require(Role::Editor)?;
+    Ok(delete_with_undo(&session, &owner, &user_id)
+        .await?
+        .redirect(&urls::authenticator(&owner, "/users")))
+}
+
+pub(super) async fn delete_with_undo(
+    session: &Session,
+    owner: &AuthenticatorKey,
+    user_id: &str,
+) -> Result<Flash, AdminError> {
     let deletion = session
         .admin()
-        .delete_user(&session.write_options(), &owner, &user_id, true)
+        .delete_user(&session.write_options(), owner, user_id, true)
         .await?;
-    let flash = Flash::new(format!("{user_id} is deleted.")).with_undo(
-        urls::authenticator(&owner, "/users/restore"),
-        &[("user_id", &user_id), ("deletion", &deletion.to_string())],
-    );
-    Ok(flash.redirect(&urls::authenticator(&owner, "/users")))
+    Ok(Flash::new(format!("{user_id} is deleted.")).with_undo(
+        urls::authenticator(owner, "/users/restore"),
+        &[("user_id", user_id), ("deletion", &deletion.to_string())],
+    ))
 }
 
 /// `POST /authenticators/{id}/users/restore`.

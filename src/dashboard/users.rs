@@ -5,6 +5,7 @@ use axum::response::Response;
 use maud::{Markup, html};
 use serde::Deserialize;
 
+use super::authenticator_details::Tab;
 use super::flash::{Flash, redirect};
 use super::form::FormData;
 use super::page::{DashboardPage, Section};
@@ -14,8 +15,7 @@ use super::ui::{
     Button, Field, Tone, banner, checkbox, empty_state, hidden, icon, icon_link, link, link_unless, menu, picker, pill,
     primary_link, text,
 };
-use super::urls;
-use super::{format, words};
+use super::{format, urls, user, words};
 use crate::admin::{Role, User, UserList, UserListRequest, UserPatch};
 use crate::auth::{AuthenticatorKey, GLOBAL_CHAIN, Reason, Timestamp};
 
@@ -41,6 +41,7 @@ pub(super) struct UserListQuery {
     contains: String,
     superuser: String,
     status: String,
+    /// The number of users on the pages before, a dot, and the page token.
     after: String,
     /// Tokens of the previous pages.
     trail: String,
@@ -62,8 +63,26 @@ impl UserListQuery {
                 .find(|(value, ..)| *value == self.status)
                 .and_then(|(.., blocked)| *blocked),
             page_size: PAGE_SIZE,
-            page_token: self.after.clone(),
+            page_token: self.position().1.to_owned(),
         }
+    }
+
+    /// The number of users before this page, and its token.
+    fn position(&self) -> (u64, &str) {
+        let (count, token) = self.after.split_once('.').unwrap_or(("", &self.after));
+        (count.parse::<u32>().unwrap_or(0).into(), token)
+    }
+
+    /// `1–50 of 1,200`. With most filters, only the last page knows the total.
+    fn range(&self, users: &UserList) -> String {
+        let (before, _) = self.position();
+        let last = before + users.users.len() as u64;
+        let total = match users.total_size {
+            _ if users.next_page_token.is_empty() => format!(" of {}", format::count(last)),
+            0 => String::new(),
+            total => format!(" of {}", format::count(total)),
+        };
+        format!("{}–{}{total}", format::count(before + 1), format::count(last))
     }
 
     fn url(&self, list: &str, after: &str, trail: &str) -> String {
@@ -78,7 +97,12 @@ impl UserListQuery {
         urls::with(list, &query)
     }
 
-    fn next(&self, list: &str, after: &str) -> String {
+    fn next(&self, list: &str, users: &UserList) -> String {
+        let after = &format!(
+            "{}.{}",
+            self.position().0 + users.users.len() as u64,
+            users.next_page_token
+        );
         let pages: Vec<_> = self.trail.split(SEPARATOR).chain([&*self.after]).collect();
         let kept = pages
             .get(pages.len().saturating_sub(MAX_PREVIOUS_PAGES)..)
@@ -140,11 +164,12 @@ pub(super) async fn list(
         urls::authenticator(&owner, "/users"),
         session.why_disabled(Role::Editor),
     );
-    let users = admin.local_users(query.request(&owner)).await?;
+    let users = admin.local_users(query.request(&owner), true).await?;
     let inside = urls::with(&url, &[("contains", &query.prefix)]);
     let body = html! {
+        (session.authenticator(&owner)?.tabs(Tab::Users))
         div.stack {
-            (filters(&query, &url, &owner.chain))
+            (filters(&query, &url))
             @if !users.users.is_empty() {
                 (user_table(&session, &owner, &users, &query.url(&url, &query.after, &query.trail)))
             } @else if !users.next_page_token.is_empty() {
@@ -155,8 +180,9 @@ pub(super) async fn list(
                 (empty_state("No matching users", "Change or clear the filter.", &html! { @if !query.prefix.is_empty() { (link(&inside, "Search inside names")) } }))
             }
             nav.actions.pages aria-label="Pages" {
+                @if !users.users.is_empty() { span.muted { (query.range(&users)) } }
                 @if !query.after.is_empty() { (link(&query.previous(&url), "Previous")) }
-                @if !users.next_page_token.is_empty() { (link(&query.next(&url, &users.next_page_token), "Next")) }
+                @if !users.next_page_token.is_empty() { (link(&query.next(&url, &users), "Next")) }
                 @else if !query.after.is_empty() { (link_unless("", "Next", Some("This is the last page."))) }
             }
         }
@@ -167,6 +193,7 @@ pub(super) async fn list(
     let lead = html! { span { (format::count(admin.count_users(&owner))) " in" } " " (picker(&database_name(&owner), &choices)) };
     let actions = html! {
         (icon_link(&urls::authenticator(&owner, "/users/import"), "import", "Import", why_disabled))
+        (icon_link(&urls::authenticator(&owner, "/export"), "export", "Export", session.why_disabled(Role::Admin)))
         @if why_disabled.is_some() { (primary_link("", "Add user", why_disabled)) } @else { (add_user(&owner)) }
     };
     Ok(session.page(
@@ -214,14 +241,15 @@ fn add_user(owner: &AuthenticatorKey) -> Markup {
     }
 }
 
-fn filters(query: &UserListQuery, url: &str, chain: &str) -> Markup {
+fn filters(query: &UserListQuery, url: &str) -> Markup {
+    let (path, own_query) = url.split_once('?').unwrap_or((url, ""));
     let (name, label, value) = match query.contains.as_str() {
         "" => ("prefix", "Username starts with", &query.prefix),
         _ => ("contains", "Username contains", &query.contains),
     };
     html! {
-        form.filters role="search" action=(url.split('?').next().unwrap_or(url)) {
-            @if chain != GLOBAL_CHAIN { (hidden("chain", chain)) }
+        form.filters role="search" action=(path) {
+            @for (name, value) in form_urlencoded::parse(own_query.as_bytes()) { (hidden(&name, &value)) }
             (hidden("status", &query.status))
             div.with-button {
                 input type="text" name=(name) value=(value) aria-label=(label) placeholder=(label) autocomplete="off" spellcheck="false";
@@ -260,6 +288,10 @@ fn user_table(session: &Session, owner: &AuthenticatorKey, users: &UserList, url
     }
 }
 
+pub(super) fn hash_name(user: &User) -> Markup {
+    html! { @if user.has_weak_hash { (pill(Tone::Warn, &format!("{}, weak", user.hash))) } @else { (user.hash) } }
+}
+
 fn row(owner: &AuthenticatorKey, user: &User, now: Timestamp, why_disabled: Option<&str>) -> Markup {
     let name = &user.key.user_id;
     let items = html! {
@@ -277,14 +309,14 @@ fn row(owner: &AuthenticatorKey, user: &User, now: Timestamp, why_disabled: Opti
             }
             td { @if user.is_superuser { "Superuser" } @else if !user.acl.is_empty() { (format::count_of(user.acl.len() as u64, "rule")) } }
             td { @if let Some(end) = user.expires_at { (format::time(end, "%-d %b %Y")) } }
-            td.muted { @if user.has_weak_hash { (pill(Tone::Warn, &format!("{}, weak", user.hash))) } @else { (user.hash) } }
+            td.muted.weak[user.has_weak_hash] { (hash_name(user)) }
             td.muted { (format::ago(now, user.updated_at)) }
             td { (menu(name, &items)) }
         }
     }
 }
 
-/// `POST /authenticators/{id}/users`: disables, enables or deletes the ticked users. A deletion needs a confirmation.
+/// `POST /authenticators/{id}/users`: disables, enables or deletes the ticked users. Deleting several needs a confirmation.
 pub(super) async fn change_selected(
     session: Session,
     owner: AuthenticatorKey,
@@ -304,13 +336,24 @@ pub(super) async fn change_selected(
         _ if names.len() > PAGE_SIZE as usize => {
             return Err(PageError::invalid_request("Select the users of one page."));
         }
-        "delete" if input.has("sure") => drop(admin.delete_users(&options, owner, names).await?),
+        _ if names.is_empty() => return Ok(Flash::warning("Select users first.").redirect(&url)),
+        "delete" if names.len() == 1 => {
+            return Ok(user::delete_with_undo(&session, &owner, input.text("user"))
+                .await?
+                .redirect(&url));
+        }
+        "delete" if input.has("sure") => {
+            let deleted = admin.delete_users(&options, owner, names).await?.deleted;
+            return Ok(Flash::new(format!("{} deleted.", format::count_of(deleted, "user"))).redirect(&url));
+        }
         "delete" => {
             let body = html! {
-                (banner(Tone::Error, &html! { strong { "This cannot be undone: " } (names.join(", ")) }, None))
+                (banner(Tone::Error, &html! { strong { "These users and their passwords are deleted: " } (names.join(", ")) }, None))
+                p { "Undo restores only a user that is deleted alone. To block users and keep them, disable them." }
                 form.actions method="post" action=(url) {
                     @for name in &names { (hidden("user", name)) }
-                    (hidden("sure", "true")) (Button::danger(&format!("Delete {users}")).value("action", action)) (link(&url, "Cancel"))
+                    (hidden("sure", "true")) (Button::danger(&format!("Delete {users}")).value("action", action))
+                    (Button::new("Disable instead").value("action", "disable")) (link(&url, "Cancel"))
                 }
             };
             return Ok(session.page(

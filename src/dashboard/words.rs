@@ -124,6 +124,9 @@ pub(super) fn field(path: &str) -> String {
         ("max_staleness", "Maximum staleness"),
         ("session_idle", "Idle timeout"),
         ("key_name", "Purpose"),
+        ("key_role", "Role"),
+        ("key_expiry", "Expires"),
+        ("key_networks", "Addresses"),
     ];
     let label = known.iter().find(|(name, _)| *name == path).map(|(_, label)| *label);
     let label = label.or_else(|| backend_setting(path.strip_prefix("settings.")?));

@@ -15,6 +15,7 @@ mod escaping; // HTML injection
 mod fixtures; // example data
 mod harness; // the checks of these tests
 mod links; // every page, for every role
+mod lists; // denials, changes and API keys
 mod live_updates;
 mod login_tests; // the page *Try a login*
 mod new_authenticators; // creating and deleting them
@@ -23,5 +24,6 @@ mod page_size;
 mod settings; // changing authenticators
 mod sign_in; // setup, sign-in and sessions
 mod status; // status and metrics of authenticators
+mod user_forms; // unusual names and values, and the export
 mod users; // users and imports
 mod without_javascript;

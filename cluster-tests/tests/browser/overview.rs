@@ -40,10 +40,12 @@ async fn the_overview_leads_from_an_outage_to_a_denied_client_and_to_the_repair(
         ensure!(denials.contains("remote is down n2"), "{denials}");
         ensure!(positions(browser, links).await? == before, "the outage moved a link");
         let chart = browser.driver().find(By::Id("chart")).await?;
+        // Only the last columns have data.
+        let right = chart.rect().await?.width as i64 / 2 - 3;
         browser
             .driver()
             .action_chain()
-            .move_to_element_center(&chart)
+            .move_to_element_with_offset(&chart, right, 0)
             .perform()
             .await?;
         ensure!(
@@ -54,7 +56,9 @@ async fn the_overview_leads_from_an_outage_to_a_denied_client_and_to_the_repair(
         test.open(1, "/authenticators").await?;
         browser.wait_for_text("Not reached: remote is down").await?;
         browser.click_link("Overview").await?;
-        browser.click_link("Try this login").await?;
+        browser.click_link("Show steps").await?;
+        browser.wait_for_text("Not reached").await?;
+        browser.click_link("Try with a password").await?;
         browser.fill("Password or token", "secret").await?;
         browser.submit("Try login").await?;
         browser.click_link("Skip while down").await?;
@@ -71,6 +75,7 @@ async fn the_overview_leads_from_an_outage_to_a_denied_client_and_to_the_repair(
         );
 
         test.cluster.node_mut(3)?.kill().await?;
+        test.browser.find("link", "Cluster 1 down").await?;
         test.browser.wait_for_text("Quorum 2 of 3").await
     })
     .await

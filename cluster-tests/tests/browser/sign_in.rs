@@ -68,7 +68,7 @@ async fn sign_in_returns_to_the_requested_page_and_hides_the_reason_of_a_failure
     test.web_client(Role::Viewer).await?;
     test.browser.allow_in_console("status of 422");
     test.open(1, "/cluster").await?;
-    test.browser.wait_for_path("/login").await?;
+    test.browser.find("heading", "Sign in to Portcullis").await?;
     let mut errors = Vec::new();
     for (name, password) in [("vera", "not the password"), ("unknown", PASSWORD)] {
         sign_in_by_hand(test, name, password).await?;
@@ -321,7 +321,7 @@ async fn the_setup_token_creates_the_first_account_once(test: &mut BrowserTest, 
     let browser = &mut test.browser;
     browser.allow_in_console("status of 422");
     browser.wait_for_path("/setup").await?;
-    let mut fields = [
+    let fields = [
         ("Setup token", "pcs_wrong"),
         ("Username", "ada"),
         ("Password", PASSWORD),
@@ -330,11 +330,28 @@ async fn the_setup_token_creates_the_first_account_once(test: &mut BrowserTest, 
     fill_all(browser, &fields).await?;
     browser.click_button("Create account").await?;
     browser.wait_for_text("There is a problem").await?;
-    fields[0].1 = token;
-    fill_all(browser, &fields).await?;
+    let link = format!("{}#token={token}", browser.driver().current_url().await?);
+    browser.open("about:blank").await?;
+    browser.open(&link).await?;
+    fill_all(browser, &fields[1..]).await?;
+    ensure!(
+        !browser.has("textbox", "Setup token").await?,
+        "the page asks for the token of its link"
+    );
+    ensure!(
+        browser.driver().current_url().await?.fragment().is_none(),
+        "the token stays in the history"
+    );
     browser.click_button("Create account").await?;
     browser.wait_for_path("/").await?;
     browser.wait_for_text(OPEN).await?;
+    browser.click_link("Choose your broker").await?;
+    browser.click_by_prefix("link", "Mosquitto").await?;
+    browser.wait_for_text("No authenticator is on.").await?;
+    browser.wait_for_text("listens only on loopback").await?;
+    browser.submit("Create key").await?;
+    browser.wait_for_text("Topics are checked by 1 rule.").await?;
+    browser.wait_for_text("Waiting for the first login.").await?;
 
     let fields = [
         ("token", token),

@@ -123,7 +123,9 @@ async fn logins_are_shown_for_each_node_and_in_total(test: &mut BrowserTest) -> 
     browser.wait_for_path("/denials").await?;
     let denials = text_on_one_line(browser, "#denials").await?;
     ensure!(
-        denials.contains("ann ×3 Wrong password n2") && !denials.contains("unknown"),
+        denials.contains("ann ×3 Wrong password Built-in database")
+            && denials.ends_with("n2")
+            && !denials.contains("unknown"),
         "{denials}"
     );
     Ok(())

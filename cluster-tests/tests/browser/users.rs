@@ -17,6 +17,7 @@ use sha2::{Digest as _, Sha256};
 use thirtyfour::By;
 
 use super::fixtures::USERS;
+use super::{lists, user_forms};
 
 /// Imports numbered users; every tenth is a superuser.
 async fn import_users(client: &Client, count: usize) -> Result<()> {
@@ -54,7 +55,15 @@ async fn users_are_created_changed_restored_and_searched() -> Result<()> {
         test.part(a_deleted_user_is_restored_with_its_password).await?;
         test.part(users_are_searched_filtered_and_paged).await?;
         test.part(ticked_users_are_disabled_and_deleted).await?;
-        test.part(a_new_user_gets_a_generated_password).await
+        test.part(a_new_user_gets_a_generated_password).await?;
+        test.part(user_forms::every_name_has_its_own_page).await?;
+        test.part(user_forms::saving_a_user_keeps_what_was_not_edited).await?;
+        test.part(user_forms::admins_export_users).await?;
+        test.part(lists::a_denial_shows_its_steps_in_the_zone_of_the_browser)
+            .await?;
+        test.part(lists::changes_are_found_by_time_and_by_the_names_they_show)
+            .await?;
+        test.part(lists::a_key_is_limited_and_rotated).await
     })
     .await
 }
@@ -146,7 +155,10 @@ async fn users_are_searched_filtered_and_paged(test: &mut BrowserTest) -> Result
     test.sign_in(Role::Viewer).await?;
     let browser = &test.browser;
     test.open(1, USERS).await?;
-    browser.wait_for_text("120 in").await?;
+    for text in ["120 in", "1–50 of 120", "sha256, weak"] {
+        browser.wait_for_text(text).await?;
+    }
+    browser.find("navigation", "Authenticator").await?;
     let (mut pages, mut all) = (Vec::<Vec<String>>::new(), BTreeSet::new());
     for step in 0..3 {
         let page = wait_for_names(test, |names| pages.last().is_none_or(|last| last != names)).await?;
@@ -160,6 +172,7 @@ async fn users_are_searched_filtered_and_paged(test: &mut BrowserTest) -> Result
         pages.iter().map(Vec::len).collect::<Vec<_>>() == [50, 50, 20],
         "{pages:?}"
     );
+    browser.wait_for_text("101–120 of 120").await?;
     ensure!(all.len() == 120, "{} different users are shown", all.len());
     ensure!(
         browser.find("link", "Next").await?.is("disabled"),

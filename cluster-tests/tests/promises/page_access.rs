@@ -22,6 +22,8 @@ const FOR_ALL: &[&str] = &[
     "/",
     "/?range=24h&view=table",
     "/denials",
+    "/connect",
+    "/connect/envoy",
     "/changes",
     "/cluster",
     "/settings",
@@ -42,6 +44,7 @@ const FOR_EDITORS: &[&str] = &[
 const FOR_ADMINS: &[&str] = &[
     "/operators",
     "/operators/accounts/ada",
+    "/authenticators/password_based:built_in_database/export",
     "/cluster/nodes/2/remove",
     "/cluster/nodes/2/hand-over",
 ];
@@ -151,7 +154,14 @@ async fn forbidden_changes_are_refused(web_clients: &[(Role, WebClient)]) -> Res
             "{path}: {response:?}"
         );
     }
-    for path in ["/settings", "/operators/keys", "/cluster/snapshot", "/cluster/join"] {
+    for path in [
+        "/settings",
+        "/operators/keys",
+        "/operators/keys/x",
+        "/connect/emqx",
+        "/cluster/snapshot",
+        "/cluster/join",
+    ] {
         let response = web_clients[1].1.post(path, &[]).await?;
         ensure!(response.status == 403, "{path}: {}", response.status);
     }

@@ -37,6 +37,14 @@ impl ClusterDenial {
         self.reported.keys().copied()
     }
 
+    /// The node of the last denial.
+    pub fn last_node(&self) -> u64 {
+        self.reported
+            .iter()
+            .max_by_key(|(_, (at, _))| *at)
+            .map_or(0, |(node, _)| *node)
+    }
+
     /// Sorts the newest first.
     fn position(&self) -> (Reverse<Timestamp>, &str) {
         (Reverse(self.last_at), &self.id)

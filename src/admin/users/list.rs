@@ -11,6 +11,9 @@ use crate::auth::{AclRule, AuthenticatorKey, Reason, Timestamp, UserDirectory as
 use crate::hash;
 use crate::store::{Outcome, Reply, Role, UserQuery};
 
+/// Algorithms that `password_hash_algorithm` offers, but that are fast to guess.
+const FAST_HASHES: [&str; 5] = ["plain", "md5", "sha", "sha256", "sha512"];
+
 /// A user without its password hash.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
@@ -29,6 +32,7 @@ pub struct User {
 
 impl User {
     fn new(key: UserKey, record: &UserRecord) -> Self {
+        let algorithm = hash::algorithm_name(record.password.expose());
         Self {
             key,
             is_superuser: record.is_superuser,
@@ -36,8 +40,8 @@ impl User {
             expires_at: record.expires_at,
             attributes: record.attributes.clone(),
             acl: record.acl.clone(),
-            hash: hash::algorithm_name(record.password.expose()).to_owned(),
-            has_weak_hash: hash::weakness(record.password.expose()).is_some(),
+            hash: algorithm.to_owned(),
+            has_weak_hash: FAST_HASHES.contains(&algorithm) || hash::weakness(record.password.expose()).is_some(),
             revision: record.revision,
             updated_at: record.updated_at,
         }
@@ -88,15 +92,11 @@ impl Admin {
     /// Lists users.
     pub async fn list_users(&self, request: UserListRequest) -> Result<UserList, AdminError> {
         self.ensure_linearizable().await?;
-        self.read_users(request, true).await
+        self.local_users(request, true).await
     }
 
-    /// Lists users as this node has them, without their total number. Needs no quorum.
-    pub async fn local_users(&self, request: UserListRequest) -> Result<UserList, AdminError> {
-        self.read_users(request, false).await
-    }
-
-    async fn read_users(&self, request: UserListRequest, with_total: bool) -> Result<UserList, AdminError> {
+    /// Lists users as this node has them. Needs no quorum. Their total number can take as long as reading them all.
+    pub async fn local_users(&self, request: UserListRequest, with_total: bool) -> Result<UserList, AdminError> {
         let mut violations = Vec::new();
         let limit = page_size(request.page_size, &mut violations);
         let after = name_before(&request.page_token, &mut violations);

@@ -4,6 +4,26 @@ import "./order.mjs";
 
 const here = location.pathname + location.search;
 
+// The server shows and reads times in the zone of this cookie. A reload would lose a message or repeat a form.
+const zone = Intl.DateTimeFormat().resolvedOptions().timeZone;
+const hasZone = () => document.cookie.split("; ").includes(`zone=${zone}`);
+if (!hasZone()) {
+  document.cookie = `zone=${zone}; path=/; samesite=lax`;
+  if (hasZone() && zone !== document.documentElement.dataset.zone && document.querySelector("[data-live]:not([data-answer], :has([data-said]))")) location.reload();
+}
+
+// The setup link has its token in the fragment, which browsers send to no server.
+function readToken() {
+  const [field, token] = [document.getElementById("f-token"), new URLSearchParams(location.hash.slice(1)).get("token")];
+  if (!field || !token) return;
+  field.value = token;
+  field.parentElement.hidden = true;
+  history.replaceState(null, "", location.pathname);
+  document.getElementById("f-username").focus();
+}
+readToken();
+addEventListener("hashchange", readToken);
+
 // After a switch or a move, the same control is under the pointer and has the focus, so that a second click undoes the first.
 const lastSubmit = JSON.parse(sessionStorage.getItem("used") ?? "null");
 sessionStorage.removeItem("used");
@@ -14,8 +34,8 @@ else if (flash) {
   if (lastSubmit?.here === here) {
     scrollTo(0, lastSubmit.top);
     control = [...document.querySelectorAll("button.switch")].find((one) => one.getAttribute("aria-label") === lastSubmit.name);
-    // Messages are at the bottom, unless the control is there.
-    flash.parentElement.classList.toggle("above", control?.getBoundingClientRect().top > innerHeight / 2);
+    // A message must not cover the control or the next one.
+    flash.parentElement.classList.toggle("aside", control?.getBoundingClientRect().bottom + 160 > flash.getBoundingClientRect().top);
   }
   (control && !control.disabled ? control : title)?.focus({ preventScroll: true });
   const message = flash.querySelector(".banner > div").lastChild.textContent;
@@ -63,7 +83,7 @@ if (!location.pathname.startsWith("/login") && !document.querySelector("form[dat
 // Submits a form only once, and marks its button as busy.
 addEventListener("submit", (event) => {
   const button = event.submitter;
-  if (event.defaultPrevented || !button) return;
+  if (event.defaultPrevented || !button || event.target.matches("[data-download]")) return;
   if (event.target.dataset.sent) { event.preventDefault(); return; }
   event.target.dataset.sent = "yes";
   // A reload would lose the response.
@@ -196,7 +216,7 @@ if (chart) {
     const index = Math.max(0, Math.min(Math.floor((clientX - box.left) / box.width * columns.length), columns.length - 1));
     const [time, ...values] = columns[index].split(" ");
     const lines = [...document.querySelectorAll("#figures .key")].map((key, at) => element("p", key.className, key.textContent, element("strong", "", values[at])));
-    column.replaceChildren(element("div", `popover small ${index < columns.length / 2 ? "after" : "before"}`, element("p", "muted", `${time} UTC`), ...lines.reverse()));
+    column.replaceChildren(element("div", `popover small ${index < columns.length / 2 ? "after" : "before"}`, element("p", "muted", time), ...(values.length > 0 ? lines.reverse() : ["No data"])));
     const width = box.width / columns.length;
     Object.assign(column.style, { left: `${box.left + width * index}px`, top: `${box.top}px`, width: `${width}px`, height: `${box.height}px` });
     chart.after(column);

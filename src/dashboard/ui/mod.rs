@@ -1,6 +1,7 @@
 //! Components of pages.
 
 mod button;
+mod copyable;
 mod field;
 mod form_errors;
 mod icon;
@@ -8,6 +9,7 @@ mod status;
 mod text;
 
 pub(super) use self::button::{Button, hidden, icon_link, link, link_unless, menu, picker, primary_link};
+pub(super) use self::copyable::copyable;
 pub(super) use self::field::{Field, checkbox, password, radio_buttons, select, text, textarea};
 pub(super) use self::form_errors::{FormErrors, id_of};
 pub(super) use self::icon::{backend_icon, icon};

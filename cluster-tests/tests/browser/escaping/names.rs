@@ -66,7 +66,12 @@ pub(super) async fn user_pages_escape_names(test: &mut BrowserTest) -> Result<()
     }
     test.open(1, "/").await?;
     wait_for_exact_text(browser, "#denials strong", NAMES[1]).await?;
-    test.open(1, "/changes").await?;
+    for page in ["/changes", "/denials"] {
+        test.open(1, page).await?;
+        check_escaping(browser).await?;
+    }
+    click(browser, "tbody th a", NAMES[1]).await?;
+    wait_for_exact_text(browser, "h1", NAMES[1]).await?;
     check_escaping(browser).await?;
     Ok(())
 }

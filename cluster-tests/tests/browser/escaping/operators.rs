@@ -16,7 +16,7 @@ pub(super) async fn operator_names_and_user_agents_are_escaped(test: &mut Browse
     for name in NAMES {
         let created = create_operator(&client, name, Role::Admin).await?;
         test.open(1, "/operators").await?;
-        wait_for_exact_text(browser, "tbody td", name).await?;
+        wait_for_exact_text(browser, "tbody th", name).await?;
         // Pages show who changed an object.
         let other = test.cluster.client_with_key(1, Some(created.api_key)).await?;
         for enabled in [false, true] {

@@ -4,11 +4,13 @@ use std::fs;
 use std::net::SocketAddr;
 
 use anyhow::{Context as _, Result};
-use cluster_tests::calls::{create_scram_with_user, create_user, set_algorithm, set_rules};
+use cluster_tests::browser::{PASSWORD, WebClient};
+use cluster_tests::calls::{create_scram_with_user, create_user, ensure_account, message, set_algorithm, set_rules};
 use cluster_tests::servers::{ServerProcess, find};
 use cluster_tests::token_fixtures::hs256_token;
 use cluster_tests::wait_for;
 use portcullis::auth::{Clock as _, SystemClock};
+use portcullis::wire::pb::v1::{Role, UpdateRulesRequest};
 use serde_json::json;
 use tokio::process::Command;
 
@@ -49,6 +51,71 @@ async fn start_broker(test: &mut AdapterTest, options: &[&str]) -> Result<(Serve
 fn count_in_log(test: &AdapterTest, broker: SocketAddr, text: &str) -> Result<usize> {
     let log = fs::read_to_string(test.folder.path().join(format!("{}.log", broker.port())))?;
     Ok(log.matches(text).count())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_lines_of_the_dashboard_lead_to_a_first_message() -> Result<()> {
+    let mut test = start_with_plugin().await?;
+    let client = test.cluster.client(1).await?;
+    let no_rules = message::<UpdateRulesRequest>(json!({"rules": {}, "updateMask": {"paths": ["acl"]}}))?;
+    client.authenticators().update_rules(no_rules).await?;
+    ensure_account(&client, "admin", Role::Admin, PASSWORD).await?;
+    let web = WebClient::new(format!("http://{}", test.cluster.node(1)?.http))?
+        .sign_in("admin", PASSWORD)
+        .await?;
+    let between = |text: &str, start: &str, end: &str| {
+        let found = text.split_once(start).and_then(|(_, rest)| rest.split_once(end));
+        found
+            .map(|(part, _)| part.to_owned())
+            .with_context(|| format!("no `{start}` in {text}"))
+    };
+    let address = between(
+        &web.get("/connect/mosquitto").await?.body,
+        "name=\"address\" value=\"",
+        "\"",
+    )?;
+    let fields = [("key_name", "first"), ("address", &address), ("first_rule", "on")];
+    let page = web.post("/connect/mosquitto", &fields).await?.body;
+    let lines = between(&page, "<code id=\"lines-2\">", "</code>")?.replace("/usr/local/lib/mosquitto", ".");
+    let broker = test.ports.take()?;
+    // The default timeout is too short for a busy test machine.
+    let file = format!(
+        "user root\nlistener {} 127.0.0.1\n{lines}plugin_opt_timeout_ms 5000\n",
+        broker.port()
+    );
+    test.write("mosquitto.conf", &file)?;
+    let _mosquitto = test
+        .serve(find("mosquitto", "mosquitto")?, &["-c", "mosquitto.conf"], broker)
+        .await?;
+
+    let topic = between(&page, "data-live=\"", "\"")?;
+    let shows = async |text: &str| {
+        let (mut events, mut received) = (web.open_event_stream(&topic).await?, Vec::new());
+        while !String::from_utf8_lossy(&received).contains(text) {
+            received.extend(events.chunk().await?.context("the stream has ended")?);
+        }
+        anyhow::Ok(())
+    };
+    assert!(
+        publish(broker, (ADA.0, "wrong"), "devices/ada/hello")
+            .await
+            .is_ok_and(|is_accepted| !is_accepted)
+    );
+    shows("ada was denied: Wrong password.").await?;
+    let mut subscriber = Subscriber::start(broker, ADA, "devices/ada/#")
+        .await?
+        .context("cannot subscribe")?;
+    shows("ada has logged in.").await?;
+    publish(broker, ADA, "devices/ada/hello").await?;
+    assert_eq!(subscriber.next_topic().await?, "devices/ada/hello");
+
+    let key = between(&lines, "api_key ", "\n")?;
+    let limited = test.cluster.client_with_key(1, Some(key)).await?;
+    assert!(
+        cluster_tests::calls::login(&limited, ADA.0, ADA.1).await.is_err(),
+        "the key works beyond its adapter"
+    );
+    test.passed()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,0 +1,85 @@
+//! Downloads the users of an authenticator, with their password hashes.
+
+use axum::body::Body;
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::response::{IntoResponse, Response};
+use futures_util::TryStreamExt as _;
+use maud::html;
+use tokio_stream::wrappers::ReceiverStream;
+
+use super::authenticator_details::Tab;
+use super::form::FormData;
+use super::page_error::PageError;
+use super::request::Session;
+use super::ui::{Button, Field, FormErrors, link, radio_buttons};
+use super::{format, urls};
+use crate::admin::{ImportFormat, Role};
+use crate::audit::AuditClass;
+use crate::auth::AuthenticatorKey;
+
+/// `GET /authenticators/{id}/export`.
+pub(super) async fn form(session: Session, owner: AuthenticatorKey) -> Result<Response, PageError> {
+    session.require(Role::Admin)?;
+    export_page(&session, &owner, "csv", &FormErrors::default())
+}
+
+fn export_page(
+    session: &Session,
+    owner: &AuthenticatorKey,
+    chosen: &str,
+    errors: &FormErrors,
+) -> Result<Response, PageError> {
+    let authenticator = session.authenticator(owner)?;
+    let users = format::count_of(session.admin().count_users(owner), "user");
+    let body = html! {
+        (errors.summary())
+        form.form method="post" action=(urls::authenticator(owner, "/export")) data-download {
+            p { "The file contains the password hashes, so keep it secret. An import reads it without loss." }
+            (radio_buttons(Field::new("format", "Format").value(chosen), &[("csv", "CSV"), ("json", "JSON")]))
+            (session.password_confirmation(errors))
+            div.foot {
+                (Button::primary(&format!("Export {users}")).disabled(session.why_disabled(Role::Admin)))
+                (link(&urls::authenticator(owner, "/users"), "Back to users"))
+            }
+        }
+    };
+    let title = format!("Export the users of {}", authenticator.name());
+    Ok(session.page(
+        authenticator
+            .page(session, Tab::Users, &title, &body)
+            .refused(!errors.is_empty()),
+    ))
+}
+
+/// `POST /authenticators/{id}/export`. A later error breaks the connection, so that the browser keeps no partial file.
+pub(super) async fn download(
+    session: Session,
+    owner: AuthenticatorKey,
+    input: FormData,
+) -> Result<Response, PageError> {
+    session.require(Role::Admin)?;
+    let admin = session.admin();
+    admin.require_audit(AuditClass::Sensitive)?;
+    if let Err(errors) = session.confirm(input.text("password")).await {
+        return export_page(&session, &owner, input.text("format"), &errors);
+    }
+    let (format, media_type) = match input.text("format") {
+        "json" => (ImportFormat::Json, "application/json"),
+        _ => (ImportFormat::Csv, "text/csv; charset=utf-8"),
+    };
+    let chunks = admin
+        .export_users(&session.operator.account.name, owner, String::new(), format)
+        .await?;
+    let headers = [
+        (CONTENT_TYPE, media_type.to_owned()),
+        (
+            CONTENT_DISPOSITION,
+            format!("attachment; filename=\"users.{}\"", format.extension()),
+        ),
+    ];
+    Ok((
+        headers,
+        Body::from_stream(ReceiverStream::new(chunks).map_ok(|chunk| chunk.data)),
+    )
+        .into_response())
+}
