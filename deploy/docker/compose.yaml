@@ -72,4 +72,13 @@ services:
     volumes: ["node4:/var/lib/portcullis", "secrets:/run/secrets/portcullis:ro", "./join/token:/run/secrets/token:ro"]
     environment: *environment
 
+  # An example of a broker. It starts only if you name it, and needs a key: see mosquitto.example.conf.
+  mosquitto:
+    <<: *container
+    image: ${PORTCULLIS_MOSQUITTO_IMAGE:-portcullis-mosquitto}
+    profiles: [mosquitto]
+    restart: unless-stopped
+    volumes: ["./mosquitto.conf:/etc/mosquitto/mosquitto.conf:ro"]
+    ports: ["${PORTCULLIS_IP:-127.0.0.1}:1883:1883"]
+
 volumes: { secrets: {}, node1: {}, node2: {}, node3: {}, node4: {} }

@@ -173,6 +173,12 @@ fn the_package_is_installed_upgraded_and_purged_under_systemd() -> Result<()> {
 }
 
 #[test]
+fn the_compose_example_passes_a_message_through_mosquitto() -> Result<()> {
+    let task = Task::read("docs/dashboard.md", "Mosquitto in Docker Compose")?;
+    run(". \"$HERE/mosquitto.sh\"", &task.commands).map(drop)
+}
+
+#[test]
 fn the_kubernetes_pods_form_a_cluster() -> Result<()> {
     run(". \"$HERE/kubernetes.sh\"", "").map(drop)
 }
