@@ -26,7 +26,7 @@ pub(super) static PROGRAMS: [Program; 11] = [
         summary: "2.0 and later, with our plugin",
         steps: &[
             "Build the plugin in the source of Portcullis. The image `portcullis-mosquitto` has it already, and the Debian package has it in `/usr/lib/mosquitto`.",
-            "Add to `mosquitto.conf`, behind a line such as `listener 1883`, and restart Mosquitto.",
+            "Add to `mosquitto.conf`, after a line such as `listener 1883`, and restart Mosquitto.",
         ],
     },
     Program {
@@ -62,7 +62,7 @@ pub(super) static PROGRAMS: [Program; 11] = [
         name: "mosquitto-go-auth",
         adapter: Some(Adapter::GoAuth),
         summary: "If you use this plugin already",
-        steps: &["Add to `mosquitto.conf`, behind the line that loads the plugin, and restart Mosquitto."],
+        steps: &["Add to `mosquitto.conf`, after the line that loads the plugin, and restart Mosquitto."],
     },
     Program {
         name: "nginx",
