@@ -43,6 +43,7 @@ mod load_balancer;
 mod monitoring;
 mod no_lost_writes;
 mod node_identity;
+mod other_programs;
 mod overload;
 mod page_access;
 mod partition;
