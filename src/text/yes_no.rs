@@ -12,8 +12,8 @@ pub fn parse_yes_no(text: &str) -> Option<bool> {
         words.split(' ').any(|word| word.chars().eq(lower_case()))
     };
     match text {
-        "true" => Some(true),
-        "false" => Some(false),
+        "true" | "TRUE" | "True" | "t" | "1" => Some(true),
+        "false" | "FALSE" | "False" | "f" | "0" => Some(false),
         _ if is_in(NO) => Some(false),
         _ => is_in(YES).then_some(true),
     }

@@ -91,6 +91,8 @@ struct BatchReader<'a> {
     options: &'a ImportOptions,
     /// The algorithm for plain passwords.
     algorithm_name: String,
+    /// The algorithm for hashes if it is a digest, such as `sha256`. Most large files have only these.
+    digest_name: Option<String>,
     is_algorithm_slow: bool,
     /// Whether the file has plain passwords so far.
     has_passwords: bool,
@@ -151,6 +153,8 @@ impl<'a> BatchReader<'a> {
         Self {
             options,
             algorithm_name: algorithm_name(&algorithms.of_passwords),
+            digest_name: matches!(algorithms.of_hashes, Algorithm::Digest(_))
+                .then(|| algorithm_name(&algorithms.of_hashes)),
             is_algorithm_slow: !matches!(algorithms.of_passwords, Algorithm::Digest(_)),
             has_passwords: false,
             checker: RowChecker::new(options, algorithms.clone()),
@@ -244,15 +248,22 @@ impl<'a> BatchReader<'a> {
         batch.replaces_earlier_rows |= user.earlier.is_some() || self.checker.is_full();
         batch.bytes += user.size();
         let record = user.record.password.expose();
-        let name = if user.plain_password.is_some() {
-            &self.algorithm_name
-        } else {
-            hash::algorithm_name(record)
+        let scheme = record.strip_prefix('$').and_then(|rest| rest.split_once('$'));
+        let name = match scheme {
+            _ if user.plain_password.is_some() => &self.algorithm_name,
+            // Saves two searches among all formats for each row.
+            Some((name, _)) if self.digest_name.as_deref() == Some(name) => name,
+            _ => {
+                if let Some(weak) = hash::weakness(record) {
+                    *batch.weak_hashes.entry(weak).or_default() += 1;
+                }
+                hash::algorithm_name(record)
+            }
         };
-        if let Some(weak) = hash::weakness(record) {
-            *batch.weak_hashes.entry(weak).or_default() += 1;
+        match batch.hashes.get_mut(name) {
+            Some(count) => *count += 1,
+            None => batch.hashes.extend([(name.to_owned(), 1)]),
         }
-        *batch.hashes.entry(name.to_owned()).or_default() += 1;
         batch.users.push(user);
     }
 
