@@ -53,7 +53,7 @@ pub(in crate::cli) enum UserCommand {
     #[command(after_help = "\
 It needs the API key that deleted the user. Each key keeps its last 8 users, except those that one command deleted together.")]
     Restore(UserName),
-    /// Import users from a CSV, JSON or NDJSON file
+    /// Import users from CSV, xlsx, JSON, or the file of another program
     Import(ImportArgs),
     /// Export the users of one database with their password hashes, for `import`
     ///
