@@ -43,6 +43,8 @@ pub(super) struct Account {
 pub(super) struct StoredPassword {
     pub(super) stored: StoredHash,
     encoded: Secret,
+    /// Whether the algorithm comes from the settings, because the hash does not name one.
+    is_assumed: bool,
 }
 
 impl StoredPassword {
@@ -57,6 +59,7 @@ impl StoredPassword {
             stored: StoredHash::parse(text)
                 .map_err(|error| bad_response(format!("{error}; with the method `bind`, the server checks it")))?,
             encoded: Secret::new(text),
+            is_assumed: false,
         })
     }
 
@@ -72,13 +75,39 @@ impl StoredPassword {
         Ok(Self {
             stored: StoredHash::parse(&encoded).map_err(|error| bad_response(error.to_string()))?,
             encoded: Secret::new(encoded),
+            is_assumed: !names_algorithm(hash),
         })
+    }
+
+    /// How the password is checked, for an explanation. `algorithm` is that of the settings.
+    pub(super) fn explanation(&self, algorithm: &Algorithm) -> String {
+        if !self.is_assumed {
+            return format!("the stored hash is {}", self.stored.description(self.encoded()));
+        }
+        let salt = if self.stored.lacks_salt() {
+            "; the user has no salt"
+        } else {
+            ""
+        };
+        format!("{}{salt}", assumption(algorithm))
     }
 
     /// The hash as text. Must not be logged.
     pub(super) fn encoded(&self) -> &str {
         std::str::from_utf8(self.encoded.expose()).unwrap_or_default()
     }
+}
+
+/// What the settings say about hashes that do not name their algorithm.
+pub(super) fn assumption(algorithm: &Algorithm) -> String {
+    format!("assumed {}, as the settings say", algorithm.description())
+}
+
+/// Whether the password of an account is a hash that does not name its algorithm.
+pub(super) fn has_bare_hash(fields: &Map<String, Value>) -> bool {
+    let hash = PASSWORD_FIELDS.iter().find_map(|name| fields.get(*name));
+    hash.and_then(text_or_number)
+        .is_some_and(|hash| !hash.is_empty() && !names_algorithm(&hash))
 }
 
 impl Account {
@@ -267,6 +296,33 @@ mod tests {
             .collect();
         assert_eq!(attrs, [("n", "7"), ("tns", "acme")]);
         assert_eq!((identity.client_id_override.as_str(), identity.acl.len()), ("c1", 3));
+    }
+
+    #[test]
+    fn an_explanation_names_hash_and_salt_position_and_no_value() {
+        let digest = "5e".repeat(32);
+        let suffix = json!({"name": "sha256", "salt_position": "suffix"});
+        let pbkdf2 = json!({"name": "pbkdf2", "mac_fun": "sha256", "iterations": 7});
+        let bcrypt = "$2b$06$If6bvum7DFjUnE9p2uDeDu0YHzrHM6tf.iqN8.yx.jNN1ILEf7h0i";
+        let assumed = "assumed sha256 with the salt after the password (suffix), as the settings say";
+        for (algorithm, hash, salt, expected) in [
+            (&suffix, &*digest, "pepper", assumed),
+            (&suffix, &*digest, "", &*format!("{assumed}; the user has no salt")),
+            (
+                &pbkdf2,
+                &*digest,
+                "pepper",
+                "assumed pbkdf2 with 7 iterations of sha256, as the settings say",
+            ),
+            (&suffix, bcrypt, "", "the stored hash is bcrypt"),
+        ] {
+            let (algorithm, fields) = (
+                Algorithm::parse(algorithm).unwrap(),
+                json!({"password_hash": hash, "salt": salt}),
+            );
+            let account = Account::read(fields.as_object().unwrap(), &algorithm).unwrap();
+            assert_eq!(account.passwords[0].explanation(&algorithm), expected);
+        }
     }
 
     #[test]

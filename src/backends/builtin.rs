@@ -13,7 +13,7 @@ use crate::auth::{
     AuthenticatorKey, BoxFuture, ClientIdentity, Credentials, Health, Provider, ProviderError, Reason, Rejection,
     Timestamp, UserIdType, UserKey, UserRecord, Verdict,
 };
-use crate::hash::{self, Algorithm, StoredHash};
+use crate::hash::{Algorithm, StoredHash};
 
 impl BackendSettings for BuiltinSettings {
     fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened {
@@ -86,8 +86,8 @@ impl Builtin {
             return Ok(Verdict::ignore(Reason::UnknownUser));
         };
         let encoded = user.password.expose();
-        trace.note(|| format!("user found, password hash {}", hash::algorithm_name(encoded)));
         let stored = PasswordChecker::parse(encoded)?;
+        trace.note(|| format!("user found, password hash {}", stored.description(encoded)));
         let verdict = if self.passwords.verify(&stored, encoded, attempt).await? {
             self.verdict_on(&user, &stored, password)
         } else {

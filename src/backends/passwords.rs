@@ -131,6 +131,11 @@ impl PasswordChecker {
         }
     }
 
+    /// The algorithm of the settings.
+    pub(super) const fn algorithm(&self) -> &Algorithm {
+        &self.settings.password_hash_algorithm
+    }
+
     /// Reads a stored hash.
     pub(super) fn parse(encoded: &str) -> Result<StoredHash, ProviderError> {
         StoredHash::parse(encoded).map_err(provider_error)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
-use super::account::Account;
+use super::account::{Account, assumption, has_bare_hash};
 use super::backend::{Context, Opened};
 use super::passwords::{HashSettings, PasswordAttempt, PasswordChecker};
 use super::resilience::{BackendClient, CachedResult, Lookup, LookupOutput, LookupTimeout, RemoteSettings};
@@ -46,7 +46,12 @@ impl LookupResult {
         };
         let names = fields.keys().map(String::as_str);
         note_found(format_args!("a {kind}"), names, &credentials.trace);
-        let account = Account::read(&fields, algorithm).map_err(|error| error.about(FailureScope::Record))?;
+        let account = Account::read(&fields, algorithm).map_err(|error| {
+            if has_bare_hash(&fields) {
+                credentials.trace.note(|| assumption(algorithm));
+            }
+            error.about(FailureScope::Record)
+        })?;
         Ok(Self::Account(Box::new(account)))
     }
 }
@@ -150,6 +155,7 @@ async fn check(
     }
     let mut verdict = Verdict::deny(Reason::BadUsernameOrPassword);
     for known in &account.passwords {
+        attempt.trace.note(|| known.explanation(passwords.algorithm()));
         if !passwords.verify(&known.stored, known.encoded(), attempt).await? {
             continue;
         }

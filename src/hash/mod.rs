@@ -6,6 +6,7 @@ mod aspnet;
 mod bcrypt;
 mod conversions;
 mod crypt;
+mod description;
 mod digest;
 mod encoding;
 mod error;

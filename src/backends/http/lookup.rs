@@ -16,7 +16,7 @@ use crate::auth::{AuthenticatorKey, Credentials, LoginTrace, ProviderError, Reas
 use crate::backends::account::{bad_response, identity};
 use crate::backends::backend::{BackendSettings, Context, Opened, unavailable};
 use crate::backends::json::{self, JsonError};
-use crate::backends::remote::{LookupResult, RemoteProvider, note_found};
+use crate::backends::remote::{LookupResult, RemoteProvider};
 use crate::backends::resilience::Lookup;
 use crate::backends::template::Placeholder;
 
@@ -68,6 +68,7 @@ impl Lookup for HttpLookup {
         let Some(fields) = read_fields(response, &credentials.trace).await? else {
             return Ok(LookupResult::Decided(Verdict::Allow(Box::default())));
         };
+        credentials.trace.note(|| describe_response(&fields));
         match fields.get("result").map(Value::as_str) {
             None | Some(Some("ignore")) => Ok(LookupResult::Unknown),
             Some(Some("allow")) => Ok(LookupResult::Decided(Verdict::Allow(Box::new(identity(&fields)?)))),
@@ -82,6 +83,25 @@ impl Lookup for HttpLookup {
 
     async fn test(&self) -> Result<(), ProviderError> {
         look_up_test_client(self).await
+    }
+}
+
+/// The server's decision and the names of the other fields, for an explanation.
+fn describe_response(fields: &Map<String, Value>) -> String {
+    let others: Vec<_> = fields
+        .keys()
+        .map(String::as_str)
+        .filter(|name| *name != "result")
+        .collect();
+    let (text, before_names) = match fields.get("result").map(Value::as_str) {
+        Some(Some(result @ ("allow" | "deny" | "ignore"))) => (format!("the server answered `{result}`"), "with"),
+        Some(_) => ("the server answered".to_owned(), "with"),
+        None => ("the response has no `result`".to_owned(), "only"),
+    };
+    if others.is_empty() {
+        text
+    } else {
+        format!("{text}, {before_names} {}", others.join(", "))
     }
 }
 
@@ -283,7 +303,7 @@ fn bearer_challenge(response: &Response) -> Option<String> {
     challenges.find(|challenge| challenge.split(',').any(is_bearer))
 }
 
-/// Reads a JSON object or a form. `None` for status 204. The trace gets the names of the fields.
+/// Reads a JSON object or a form. `None` for status 204.
 pub(in crate::backends) async fn read_fields(
     response: Response,
     trace: &LoginTrace,
@@ -312,7 +332,6 @@ pub(in crate::backends) async fn read_fields(
             JsonError::TooDeep => "the response is nested more than 16 levels deep",
         })
     })?;
-    note_found("a response", fields.keys().map(String::as_str), trace);
     Ok(Some(fields))
 }
 

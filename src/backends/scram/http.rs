@@ -6,6 +6,7 @@ use super::exchange::ScramUser;
 use crate::auth::{Credentials, ProviderError, Reason};
 use crate::backends::account::identity;
 use crate::backends::http::{EncodingError, HttpRequests, look_up_test_client, read_fields};
+use crate::backends::remote::note_found;
 use crate::backends::resilience::{Lookup, LookupOutput};
 use crate::backends::template::Placeholder;
 use crate::hash::{Scram, ScramRecord};
@@ -38,7 +39,10 @@ impl Lookup for KeyLookup {
             Ok(None) | Err(EncodingError(_)) => return Ok(None),
         };
         match read_fields(response, &credentials.trace).await? {
-            Some(fields) => read_user(&fields, self.algorithm),
+            Some(fields) => {
+                note_found("a response", fields.keys().map(String::as_str), &credentials.trace);
+                read_user(&fields, self.algorithm)
+            }
             None => Ok(None),
         }
     }

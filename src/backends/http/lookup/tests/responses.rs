@@ -130,7 +130,7 @@ async fn a_response_can_set_attributes_and_permissions_of_a_client() {
     // The trace has names and no values.
     assert_eq!(
         traced.trace.finish_step(String::new()).0,
-        "Found a response with result, is_superuser, client_attrs, expire_at, clientid_override, acl."
+        "The server answered `allow`, with is_superuser, client_attrs, expire_at, clientid_override, acl."
     );
 }
 
