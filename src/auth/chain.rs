@@ -54,6 +54,7 @@ impl Default for Chain {
 /// Which value of a client is the user ID.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[schemars(extend("x-labels" = {"username": "Username", "clientid": "Client ID"}))]
 pub enum UserIdType {
     #[default]
     Username,

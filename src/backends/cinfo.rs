@@ -28,10 +28,14 @@ const MAX_EXPRESSIONS: usize = 32;
     "x-summary" = "Certificate, address, names",
     "x-basic" = ["checks"],
     "x-initial" = {"checks": [{"is_match": "str_eq(username, 'blocked')", "result": "deny"}]},
+    "examples" = [{"checks": [
+        {"is_match": "str_eq(username, 'blocked')", "result": "deny"},
+        {"is_match": ["str_neq(cert_common_name, '')", "str_eq(cert_common_name, clientid)"], "result": "allow"},
+    ]}],
 ))]
 pub(super) struct ClientInfoSettings {
     /// # Checks
-    /// In their order. If none matches, the next authenticator decides.
+    /// Each has `is_match` with expressions, and a `result`: `allow`, `deny` or `ignore`. If none matches, the next authenticator decides.
     #[serde(deserialize_with = "nested_list")]
     #[schemars(length(min = 1, max = MAX_CHECKS))]
     checks: Vec<Check>,
@@ -48,11 +52,13 @@ struct Check {
     #[serde(skip)]
     expressions: Vec<Precondition>,
     /// # Result
+    /// What happens to a client that matches.
     result: CheckResult,
 }
 
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[schemars(extend("x-labels" = {"allow": "Allow the client", "deny": "Deny the client", "ignore": "Ask the next step"}))]
 enum CheckResult {
     Allow,
     #[default]

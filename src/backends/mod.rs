@@ -10,6 +10,7 @@ mod cinfo;
 mod credential_cache;
 mod draft;
 mod egress;
+mod expected;
 mod expression;
 mod failures;
 mod http;

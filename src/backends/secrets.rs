@@ -19,7 +19,7 @@ const VARIABLE_PREFIX: &str = "PORTCULLIS_SECRET_";
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "String", into = "String")]
 #[schemars(
-    description = "Or `file:NAME` or `env:NAME`, to read it on each node.",
+    description = "The secret itself, or `file:NAME` or `env:NAME` to read it on each node.",
     extend("x-secret" = true, "x-nameable" = true, "x-keeps-secrets" = true)
 )]
 pub(super) enum SecretSource {

@@ -15,6 +15,7 @@ pub(super) const NAMES: [Placeholder; 2] = [Placeholder::Username, Placeholder::
 /// How the name of a client may differ from the stored one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(extend("x-labels" = {"": "Automatic", "exact": "Must be equal", "ignore_case": "Ignore case", "any": "Any that the backend finds"}))]
 pub(super) enum NameMatching {
     #[default]
     Exact,

@@ -21,6 +21,7 @@ use crate::fields::{Fields, KEEPS_SECRETS, Violation, ignored, is_empty, marked}
 use crate::text::{MAX_PEM_BYTES, PemError, PemKind, repair_pem, without_line_end};
 
 /// # TLS
+/// Certificates, and how the server is verified.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 #[schemars(
@@ -36,18 +37,18 @@ pub(super) struct Ssl {
     /// Encrypts the connection to the server.
     pub(super) enable: bool,
     /// # Verify
-    /// `verify_ca` does not check the host name. `verify_none` lets anyone in the network act as the server.
+    /// Without verification, anyone in the network can act as the server.
     pub(super) verify: Verify,
     /// # CA certificates
     /// PEM text, `file:NAME` or `env:NAME`. Default: the system's.
     #[schemars(with = "String")]
     cacertfile: SecretSource,
     /// # Client certificate
-    /// PEM text, `file:NAME` or `env:NAME`.
+    /// If the server asks for one. PEM text, `file:NAME` or `env:NAME`.
     #[schemars(with = "String")]
     certfile: SecretSource,
     /// # Client key
-    /// PEM text, `file:NAME` or `env:NAME`.
+    /// The key of the client certificate. PEM text, `file:NAME` or `env:NAME`.
     keyfile: SecretSource,
     /// # Server name
     /// Sent to the server, and expected in its certificate instead of the host.
@@ -64,6 +65,7 @@ pub(super) struct Ssl {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[expect(clippy::enum_variant_names, reason = "the names are those in the settings")]
+#[schemars(extend("x-labels" = {"verify_peer": "Certificate and host name", "verify_ca": "Certificate only", "verify_none": "Nothing"}))]
 pub(super) enum Verify {
     #[default]
     VerifyPeer,

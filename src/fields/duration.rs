@@ -87,7 +87,7 @@ impl<const MIN: u64, const MAX: u64, const DEFAULT: u64, const UNIT: u64> JsonSc
     }
 
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        json_schema!({"anyOf": [{"type": "number"}, {"type": "string"}], KEEPS_SECRETS: true})
+        json_schema!({"anyOf": [{"type": "number"}, {"type": "string"}], "x-milliseconds": [MIN, MAX], KEEPS_SECRETS: true})
     }
 }
 

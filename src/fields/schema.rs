@@ -3,7 +3,9 @@
 //! The doc comment of a field contains its label (`/// # Pool size`) and its help. Other marks are attributes of the struct.
 //!
 //! Marks for forms: `x-summary` describes the type in a few words. `x-basic` lists the fields that are not folded, in order. `x-initial` has
-//! the values with which a new form starts. `x-when` shows a basic field only while other fields have one of the listed values.
+//! the values with which a new form starts. `x-when` shows a field only while other fields have one of the listed values. `x-section` folds
+//! fields together. `x-labels` has the words for the values of a choice; the empty value is the absent field. `x-expects` lists what the backend
+//! must return. `x-milliseconds` has the bounds of a duration. `examples` has complete settings.
 
 use std::any::TypeId;
 use std::collections::BTreeMap;
@@ -121,13 +123,22 @@ pub fn ignored(names: &'static [&'static str]) -> impl FnMut(&mut Schema) {
 
 /// For `#[schemars(transform = marked("x-lines", &["query"]))]`: sets a mark at these fields.
 pub fn marked(mark: &'static str, names: &'static [&'static str]) -> impl FnMut(&mut Schema) {
+    marked_with(mark, true.into(), names)
+}
+
+/// For `#[schemars(transform = section("Proxy", &["proxy"]))]`: forms fold these fields under a title.
+pub fn section(title: &'static str, names: &'static [&'static str]) -> impl FnMut(&mut Schema) {
+    marked_with("x-section", title.into(), names)
+}
+
+fn marked_with(mark: &'static str, value: Value, names: &'static [&'static str]) -> impl FnMut(&mut Schema) {
     move |schema| {
         let mut properties = schema.get_mut("properties").and_then(Value::as_object_mut);
         for name in names {
             let property = properties.as_mut().and_then(|properties| properties.get_mut(*name));
             debug_assert!(property.is_some(), "`{mark}` names the unknown field `{name}`");
             if let Some(Value::Object(property)) = property {
-                property.insert(mark.to_owned(), true.into());
+                property.insert(mark.to_owned(), value.clone());
             }
         }
     }

@@ -277,7 +277,11 @@ impl JsonSchema for Algorithm {
             };
             named(digest.name(), help, fields::schema::<SaltedDigest>())
         }));
-        json_schema!({"oneOf": alternatives})
+        let labels = json!({
+            "argon2id": "Argon2id", "bcrypt": "bcrypt", "pbkdf2": "PBKDF2", "plain": "Plain text", "md5": "MD5", "sha": "SHA-1",
+            "sha256": "SHA-256", "sha512": "SHA-512",
+        });
+        json_schema!({"oneOf": alternatives, "x-labels": labels})
     }
 }
 

@@ -24,6 +24,7 @@ const SALT_BYTES: RangeInclusive<usize> = 8..=128;
 /// Named parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[schemars(extend("x-labels" = {"": "None", "interactive": "Interactive (12 MiB)", "default": "Default (19 MiB)", "hardened": "Hardened (64 MiB)"}))]
 enum Argon2Preset {
     /// Less memory for each login: 12 MiB, 3 passes (as strong as the default according to OWASP).
     Interactive,
@@ -53,12 +54,15 @@ impl Argon2Preset {
 #[serde(default)]
 pub struct Argon2id {
     /// # Memory (KiB)
+    /// Memory for one hash.
     #[schemars(range(min = *MEMORY_KIB.start(), max = *MEMORY_KIB.end()))]
     pub memory_kib: u32,
     /// # Passes
+    /// How often the memory is filled.
     #[schemars(range(min = *ITERATIONS.start(), max = *ITERATIONS.end()))]
     pub iterations: u32,
     /// # Lanes
+    /// Independent parts of the memory.
     #[schemars(range(min = *PARALLELISM.start(), max = *PARALLELISM.end()))]
     pub parallelism: u32,
 }

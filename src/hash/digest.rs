@@ -18,6 +18,7 @@ pub(super) const MAX_PLAIN: usize = MAX_PASSWORD + MAX_SALT;
 /// The position of the salt in the hashed text.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[schemars(extend("x-labels" = {"prefix": "Before the password (prefix)", "suffix": "After the password (suffix)", "disable": "No salt"}))]
 pub enum SaltPosition {
     /// No salt.
     Disable,
@@ -129,6 +130,7 @@ pub struct SaltedDigest {
     #[serde(skip)]
     pub digest: Digest,
     /// # Salt position
+    /// Where the salt is joined to the password before hashing.
     pub salt_position: SaltPosition,
 }
 

@@ -22,6 +22,7 @@ const ADVISED_DK_LENGTH: u32 = 16;
 /// The hash under the HMAC. EMQX lists md4, md5 and ripemd160 too, but they have not worked there since 5.8.3.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[schemars(extend("x-labels" = {"": "Choose one", "sha": "SHA-1", "sha224": "SHA-224", "sha256": "SHA-256", "sha384": "SHA-384", "sha512": "SHA-512"}))]
 pub enum MacFun {
     Sha,
     Sha224,
@@ -70,8 +71,10 @@ impl MacFun {
 #[schemars(transform = required(&["mac_fun", "iterations"]))]
 pub struct Pbkdf2 {
     /// # Hash function
+    /// The hash under the HMAC.
     pub mac_fun: MacFun,
     /// # Iterations
+    /// How often the HMAC is repeated.
     #[schemars(range(min = *ITERATIONS.start(), max = *ITERATIONS.end()))]
     pub iterations: u32,
     /// # Key length

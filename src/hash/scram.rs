@@ -24,6 +24,7 @@ const STORED_ITERATIONS: RangeInclusive<u32> = 1..=10_000_000;
 /// The hash function of the mechanism.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[schemars(extend("x-labels" = {"sha256": "SCRAM-SHA-256", "sha512": "SCRAM-SHA-512"}))]
 pub enum ScramHash {
     #[default]
     Sha256,
@@ -78,11 +79,11 @@ impl ScramHash {
 #[serde(default)]
 pub struct Scram {
     /// # Algorithm
-    /// Clients then use SCRAM-SHA-256 or SCRAM-SHA-512.
+    /// The method that clients must use.
     #[serde(rename = "algorithm")]
     pub hash: ScramHash,
     /// # Iterations
-    /// For new passwords.
+    /// For new passwords. Keys from an HTTP server must have been made with this number.
     #[serde(rename = "iteration_count")]
     #[schemars(range(min = *ITERATIONS.start(), max = *ITERATIONS.end()))]
     pub iterations: u32,

@@ -14,10 +14,12 @@ use crate::hash::Algorithm;
 #[serde(default)]
 #[schemars(extend(
     "x-summary" = "Users stored in Portcullis",
-    "x-basic" = ["user_id_type"],
+    "x-basic" = ["user_id_type", "password_hash_algorithm"],
+    "examples" = [{"user_id_type": "clientid", "password_hash_algorithm": {"name": "bcrypt", "salt_rounds": 10}}],
 ))]
 pub(in crate::backends) struct BuiltinSettings {
     /// # User ID type
+    /// The value by which a client is looked up.
     pub(super) user_id_type: UserIdType,
     /// # Password hash
     /// For new passwords. A login replaces weaker hashes.
@@ -36,6 +38,7 @@ pub(in crate::backends) struct BuiltinSettings {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[schemars(extend("x-labels" = {"plain": "Passwords", "hash": "Hashes"}))]
 enum BootstrapType {
     #[default]
     Plain,

@@ -98,6 +98,14 @@ fn every_setting_has_a_short_label_and_short_help() {
     }
 }
 
+#[test]
+fn every_kind_has_a_valid_example() {
+    for kind in kinds() {
+        let checked = check(kind.mechanism, kind.backend, &kind.schema["examples"][0]);
+        assert!(checked.is_ok(), "{}: {checked:?}", kind.title);
+    }
+}
+
 fn check_labels(schema: &Value, path: &str, faults: &mut Vec<String>) {
     for alternative in schema["oneOf"].as_array().into_iter().flatten() {
         check_labels(alternative, &format!("{path}({})", alternative["title"]), faults);
@@ -108,6 +116,22 @@ fn check_labels(schema: &Value, path: &str, faults: &mut Vec<String>) {
         let words = field["title"].as_str().unwrap_or_default().split_whitespace().count();
         if !(1..=4).contains(&words) && field.get("const").is_none() {
             faults.push(format!("{path}: the label has {words} words"));
+        }
+        if field["description"].as_str().is_none_or(str::is_empty)
+            && field.get("const").is_none()
+            && !path.contains(".headers.")
+        {
+            faults.push(format!("{path}: the help is missing"));
+        }
+        let named = field["oneOf"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .map(|alternative| &alternative["title"]);
+        for value in field["enum"].as_array().into_iter().flatten().chain(named) {
+            if !field["x-labels"][value.as_str().unwrap()].is_string() {
+                faults.push(format!("{path}: {value} has no label"));
+            }
         }
         if field["description"].as_str().is_some_and(|help| help.len() > 160) {
             faults.push(format!("{path}: the help is too long"));

@@ -32,19 +32,25 @@ const MAX_ERROR_CODE: usize = 40;
 #[serde(default)]
 pub(super) struct OAuth2Settings {
     /// # Enable OAuth 2.0
+    /// Fetches an access token, and sends it as the header `authorization`.
     pub(super) enable: bool,
     /// # Grant type
+    /// How the token is requested.
     grant_type: GrantType,
     /// # Token endpoint
+    /// URL that issues the tokens, such as `https://idp.internal/oauth/token`.
     #[schemars(extend("x-mask" = "query"))]
     pub(super) token_endpoint: String,
     /// # Client ID
+    /// The name of Portcullis at the token endpoint.
     client_id: String,
     /// # Client secret
     client_secret: SecretSource,
     /// # Scope
+    /// Optional. What the token is requested for, separated by spaces, such as `mqtt.read mqtt.login`.
     scope: String,
     /// # Timeout
+    /// How long the token endpoint may take.
     timeout: BoundedDuration<100, 60_000, 5_000>,
     /// # TLS
     #[serde(deserialize_with = "nested")]
@@ -55,6 +61,7 @@ pub(super) struct OAuth2Settings {
 
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(extend("x-labels" = {"client_credentials": "Client credentials"}))]
 enum GrantType {
     #[default]
     ClientCredentials,

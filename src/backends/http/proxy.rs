@@ -13,16 +13,18 @@ use super::client::address_of;
 use crate::backends::address::Address;
 use crate::backends::secrets::SecretSource;
 use crate::backends::ssl::Ssl;
-use crate::fields::{Violation, check_dependent};
+use crate::fields::{Violation, check_dependent, section};
 
 /// The fields that name a proxy.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
+#[schemars(transform = section("Proxy", &["proxy", "proxy_username", "proxy_password"]))]
 pub(in crate::backends) struct ProxySettings {
     /// # Proxy
     /// Optional. Such as `http://proxy.internal:3128`.
     proxy: String,
     /// # Proxy user
+    /// If the proxy asks for a login.
     proxy_username: String,
     /// # Proxy password
     proxy_password: SecretSource,

@@ -14,12 +14,13 @@ use super::oauth2::OAuth2Settings;
 use super::proxy::ProxySettings;
 use super::template::{ENCODED, UrlTemplate};
 use crate::auth::Secret;
+use crate::backends::expected;
 use crate::backends::placeholders::{constant_warning, foreign_warning};
 use crate::backends::resilience::{LookupTimeout, RemoteSettings};
 use crate::backends::secrets::SecretSource;
 use crate::backends::ssl::Ssl;
 use crate::backends::template::{Placeholder, Template, distinct};
-use crate::fields::{BoundedDuration, Fields, KEEPS_SECRETS, Violation, ignored, marked, nested, required};
+use crate::fields::{BoundedDuration, Fields, KEEPS_SECRETS, Violation, ignored, marked, nested, required, section};
 
 /// Headers that follow from the URL and the body.
 const DERIVED: [&str; 2] = ["host", "content-length"];
@@ -34,6 +35,8 @@ const HOP_BY_HOP: [&str; 7] = [
     "upgrade",
 ];
 
+const NOT_TEXT: &str = "must be text in quotes: numbers, lists and nested objects cannot be sent";
+
 pub(super) const FORM: &str = "application/x-www-form-urlencoded";
 
 /// # HTTP server
@@ -43,19 +46,25 @@ pub(super) const FORM: &str = "application/x-www-form-urlencoded";
 #[schemars(
     transform = required(&["method", "url"]),
     transform = marked(KEEPS_SECRETS, &["headers", "body", "secrets"]),
+    transform = section("Connections", &["max_inactive", "request_timeout"]),
     transform = ignored(&["allowed_hosts", "enable_pipelining", "hostname_resolution"]),
 )]
 #[schemars(extend(
     "x-summary" = "Asks your own service",
     "x-basic" = ["url", "method", "headers", "body"],
     "x-initial" = {"method": "post", "body": {"username": "${username}", "password": "${password}"}},
+    "x-expects" = expected::http_response(),
+    "examples" = [{
+        "method": "post", "url": "https://auth.internal/mqtt", "headers": {"authorization": "file:http-authorization"},
+        "body": {"username": "${username}", "password": "${password}"},
+    }],
 ))]
 pub(in crate::backends) struct HttpBackendSettings {
     /// # Method
-    /// With `get`, the fields of the body become parameters of the URL.
+    /// GET sends the fields of the body as parameters of the URL.
     pub(super) method: HttpMethod,
     /// # URL
-    /// Path and query may have placeholders such as `${username}`.
+    /// Begins with `https://` or `http://`. Path and query may have placeholders.
     #[schemars(extend("x-mask" = "query"))]
     pub(super) url: String,
     /// # Health check
@@ -72,7 +81,7 @@ pub(in crate::backends) struct HttpBackendSettings {
     #[serde(skip)]
     pub(super) named_headers: HeaderSources,
     /// # Body
-    /// Values may have placeholders.
+    /// Values are texts, and may have placeholders such as `${username}`.
     #[schemars(extend("additionalProperties" = {"title": "Value", "type": "string", "x-mask": "constants"}))]
     body: Map<String, Value>,
     #[serde(skip)]
@@ -86,12 +95,13 @@ pub(in crate::backends) struct HttpBackendSettings {
     #[serde(skip)]
     secret_values: BTreeMap<String, Secret>,
     /// # Idle timeout
-    /// After which unused connections are closed.
+    /// How long an unused connection stays open.
     pub(super) max_inactive: BoundedDuration<0, 3_600_000, 10_000>,
     /// # OAuth 2.0
     #[serde(deserialize_with = "nested")]
     pub(super) oauth2: OAuth2Settings,
     /// # Request timeout
+    /// How long the server may take for one response.
     pub(in crate::backends) request_timeout: LookupTimeout,
     /// # TLS
     #[serde(deserialize_with = "nested")]
@@ -104,6 +114,7 @@ pub(in crate::backends) struct HttpBackendSettings {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[schemars(extend("x-labels" = {"post": "POST", "get": "GET"}))]
 pub(super) enum HttpMethod {
     #[default]
     Post,
@@ -125,7 +136,7 @@ impl Fields for HttpBackendSettings {
             Err(why) => violations.push(Violation::new("url", why)),
         }
         for (name, value) in &self.body {
-            let text = value.as_str().ok_or_else(|| "must be text".to_owned());
+            let text = value.as_str().ok_or_else(|| NOT_TEXT.to_owned());
             match text.and_then(|text| self.template(text)) {
                 Ok(template) => self.body_templates.push((name.clone(), template)),
                 Err(why) => violations.push(Violation::new(format!("body.{name}"), why)),

@@ -49,15 +49,16 @@ pub(super) struct ClaimSettings {
     /// Accepted values of `aud`.
     audience: Texts,
     /// # Required claims
-    /// Names, or paths such as `realm.roles`.
+    /// Claims that must exist: names, or paths such as `realm.roles`.
     required_claims: Texts,
     /// # Leeway
     /// How far the clocks of issuer and node may differ.
     leeway: BoundedDuration<0, 600_000, 30_000>,
     /// # Maximum age
-    /// Since the token was issued (`iat`).
+    /// Denies tokens that were issued (`iat`) longer ago.
     max_age: Option<BoundedDuration<1_000, 315_360_000_000>>,
     /// # ACL claim name
+    /// The claim with the client's permission rules.
     acl_claim_name: String,
     /// # Disconnect after expire
     /// Ends the connection when the token expires.

@@ -12,6 +12,7 @@ use serde_json::{Map, Value};
 use super::claims::ClaimSettings;
 use super::keys::{KeySet, MAX_TRIED_KEYS, VerificationKey};
 use crate::auth::Secret;
+use crate::backends::expected;
 use crate::backends::http::client::parse_url;
 use crate::backends::http::{HeaderSources, ProxySettings, check_headers, headers_schema};
 use crate::backends::secrets::SecretSource;
@@ -34,47 +35,66 @@ const MIN_STRONG_SECRET: usize = 32;
 )]
 #[schemars(extend(
     "x-summary" = "Secret, public key or JWKS",
-    "x-basic" = ["from", "use_jwks", "endpoint", "algorithm", "secret", "public_key"],
+    "x-basic" = [
+        "from", "use_jwks", "endpoint", "refresh_interval", "algorithm", "secret", "secret_base64_encoded", "public_key",
+        "verify_claims", "issuer", "audience",
+    ],
+    "x-expects" = expected::token(),
+    "examples" = [{
+        "use_jwks": true, "endpoint": "https://idp.internal/.well-known/jwks.json", "audience": "mqtt",
+        "verify_claims": {"sub": "${username}"},
+    }],
     "x-initial" = {"algorithm": "hmac-based"},
     "x-when" = {
         "endpoint": {"use_jwks": [true]},
+        "refresh_interval": {"use_jwks": [true]},
+        "headers": {"use_jwks": [true]},
+        "max_stale": {"use_jwks": [true]},
+        "ssl": {"use_jwks": [true]},
+        "proxy": {"use_jwks": [true]},
+        "proxy_username": {"use_jwks": [true]},
+        "proxy_password": {"use_jwks": [true]},
         "algorithm": {"use_jwks": [false]},
         "secret": {"use_jwks": [false], "algorithm": ["hmac-based"]},
+        "secret_base64_encoded": {"use_jwks": [false], "algorithm": ["hmac-based"]},
         "public_key": {"use_jwks": [false], "algorithm": ["public-key"]},
     },
 ))]
 pub(in crate::backends) struct JwtSettings {
     /// # JWT from
+    /// The field in which clients send the token.
     pub(super) from: TokenField,
     /// # Use a key set
     /// Fetches the keys from the issuer (JWKS).
     pub(super) use_jwks: bool,
     /// # Algorithm
-    /// `hmac-based`: HS256, HS384, HS512. `public-key`: RS, PS, ES and EdDSA.
+    /// A secret verifies HS256, HS384 and HS512. A public key verifies RS, PS, ES and EdDSA.
     pub(super) algorithm: Option<KeyAlgorithm>,
     /// # Secret
-    /// For `hmac-based`. Should have at least 32 bytes.
+    /// Should have at least 32 bytes. Or `file:NAME` or `env:NAME`.
     pub(super) secret: SecretSource,
     /// # Secret is base64
+    /// Decodes the secret before it is used.
     secret_base64_encoded: Option<bool>,
     /// # Public key
-    /// For `public-key`. PEM text of a key or certificate, `file:NAME` or `env:NAME`, or a list of them.
+    /// PEM text of keys or certificates, `file:NAME` or `env:NAME`.
     public_key: Texts,
     #[serde(flatten)]
     pub(super) key_set: KeySetSettings,
     #[serde(flatten)]
     pub(super) claims: ClaimSettings,
     /// # Without a token
-    /// Whether the next authenticator decides.
+    /// What happens to a client that sends no token.
     pub(super) on_missing_jwt: Fallback,
     /// # Unknown signature
-    /// Whether the next authenticator decides.
+    /// What happens to a token that none of the keys has signed.
     pub(super) on_bad_signature: Fallback,
 }
 
 /// The field of a client that has the token.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[schemars(extend("x-labels" = {"password": "Password", "username": "Username"}))]
 pub(super) enum TokenField {
     #[default]
     Password,
@@ -83,6 +103,7 @@ pub(super) enum TokenField {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
+#[schemars(extend("x-labels" = {"": "From the key set", "hmac-based": "Secret (HMAC)", "public-key": "Public key"}))]
 pub(super) enum KeyAlgorithm {
     HmacBased,
     PublicKey,
@@ -91,6 +112,7 @@ pub(super) enum KeyAlgorithm {
 /// What to do with clients that this authenticator cannot judge.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[schemars(extend("x-labels" = {"ignore": "Ask the next step", "deny": "Deny the client"}))]
 pub(super) enum Fallback {
     #[default]
     Ignore,
@@ -107,12 +129,13 @@ pub(super) struct KeySetSettings {
     #[schemars(extend("x-mask" = "query"))]
     pub(super) endpoint: String,
     /// # Headers
+    /// Sent with each request for the key set.
     #[schemars(schema_with = "headers_schema")]
     headers: Map<String, Value>,
     #[serde(skip)]
     pub(super) header_sources: HeaderSources,
     /// # Refresh interval
-    /// Default: 5 minutes.
+    /// How often the keys are fetched. Default: 5 minutes.
     refresh_interval: Option<BoundedDuration<1_000, 86_400_000, 300_000>>,
     /// # Offline time
     /// How long the keys are used while the endpoint fails. Default: 1 hour, but at least 2 refresh intervals.

@@ -6,12 +6,13 @@ use serde::{Deserialize, Serialize};
 use super::names::NameAttribute;
 use super::query::{QueryTemplate, normalize_filter, parse_base, parse_filter};
 use crate::backends::address::ServerAddress;
+use crate::backends::expected;
 use crate::backends::resilience::{LookupTimeout, RemoteSettings};
 use crate::backends::secrets::SecretSource;
 use crate::backends::spelling::NameMatching;
 use crate::backends::ssl::Ssl;
 use crate::backends::template::Template;
-use crate::fields::{Fields, KEEPS_SECRETS, Violation, check_dependent, ignored, marked, nested, required};
+use crate::fields::{Fields, KEEPS_SECRETS, Violation, check_dependent, ignored, marked, nested, required, section};
 
 /// Maximum length of an attribute name, in bytes.
 const MAX_ATTRIBUTE_NAME: usize = 256;
@@ -26,12 +27,26 @@ const MAX_ATTRIBUTE_NAME: usize = 256;
         "filter", "name_matching", "method", "allow_legacy_hashes", "publish_attribute", "subscribe_attribute",
         "all_attribute", "acl_rule_attribute", "acl_ttl_attribute",
     ]),
+    transform = section("Permission attributes", &[
+        "publish_attribute", "subscribe_attribute", "all_attribute", "acl_rule_attribute", "acl_ttl_attribute",
+    ]),
+    transform = section("Connections", &["query_timeout"]),
     transform = ignored(&["request_timeout"]),
 )]
 #[schemars(extend(
     "x-summary" = "Active Directory, OpenLDAP",
     "x-basic" = ["server", "username", "password", "ssl.enable", "base_dn", "filter", "method.type"],
     "x-initial" = {"filter": "(uid=${username})"},
+    "x-when" = {
+        "method.password_attribute": {"method.type": ["hash"]},
+        "method.bind_password": {"method.type": ["bind"]},
+    },
+    "x-expects" = expected::ldap_entry(),
+    "examples" = [{
+        "server": "ldap.internal", "username": "cn=portcullis,dc=example,dc=com", "password": "file:ldap-password",
+        "ssl": {"enable": true}, "base_dn": "ou=devices,dc=example,dc=com", "filter": "(uid=${username})",
+        "method": {"type": "bind"},
+    }],
 ))]
 pub(in crate::backends) struct LdapSettings {
     /// # Server
@@ -61,13 +76,14 @@ pub(in crate::backends) struct LdapSettings {
     #[serde(skip)]
     pub(super) name_attributes: Vec<NameAttribute>,
     /// # Name matching
-    /// How a client's name may differ from the stored one. Default: `exact`.
+    /// How a client's name may differ from the stored one. Without a choice, it must be equal.
     pub(super) name_matching: Option<NameMatching>,
     /// # Method
+    /// How an entry is read.
     #[serde(deserialize_with = "nested")]
     pub(super) method: LdapMethod,
     /// # Legacy hashes
-    /// For the method `hash`: accepts hashes that are too weak for new passwords.
+    /// When hashes are compared: accepts those that are too weak for new passwords.
     #[serde(default = "accept_legacy_hashes")]
     pub(super) allow_legacy_hashes: Option<bool>,
     /// # Publish attribute
@@ -86,6 +102,7 @@ pub(in crate::backends) struct LdapSettings {
     /// Names the attribute with a duration, after which clients with access rules must log in again.
     pub(super) acl_ttl_attribute: String,
     /// # Query timeout
+    /// How long the directory may take for one search.
     pub(super) query_timeout: LookupTimeout,
     #[serde(flatten)]
     pub(super) remote: RemoteSettings,
@@ -96,20 +113,21 @@ pub(in crate::backends) struct LdapSettings {
 #[serde(default)]
 #[schemars(description = "")]
 pub(super) struct LdapMethod {
-    /// # Type
-    /// `hash` compares the hash in the entry. `bind` logs in to the directory as the client.
+    /// # Password check
+    /// Active Directory shows no hashes, so it needs a bind.
     pub(super) r#type: LdapMethodType,
     /// # Password attribute
-    /// For `hash`.
+    /// Has the hash that is compared.
     pub(super) password_attribute: Option<String>,
     /// # Bind password
-    /// For `bind`. Default: `${password}`.
+    /// The password of the bind. Default: `${password}`.
     #[schemars(extend("x-mask" = "constants"))]
     bind_password: String,
     /// `bind_password`, parsed.
     #[serde(skip)]
     pub(super) bind_template: Template,
     /// # Superuser attribute
+    /// Marks superusers.
     pub(super) is_superuser_attribute: String,
     /// # Client ID attribute
     /// Replaces the client's own ID.
@@ -118,6 +136,7 @@ pub(super) struct LdapMethod {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[schemars(extend("x-labels" = {"hash": "Compare the stored hash", "bind": "Bind as the client"}))]
 pub(super) enum LdapMethodType {
     #[default]
     Hash,

@@ -8,36 +8,47 @@ use serde_json::{Map, Value};
 use crate::auth::{ProviderError, Reason};
 use crate::backends::account::{binary, unix_time};
 use crate::backends::json;
-use crate::fields::{KEEPS_SECRETS, Violation, marked};
+use crate::fields::{KEEPS_SECRETS, Violation, marked, section};
 
 /// How deep values may be nested.
 const MAX_DEPTH: usize = 16;
 /// As seconds, this number is after the year 9999. As milliseconds, it is in 1979.
 const MIN_MILLISECONDS: f64 = 3e11;
+const ALL: &[&str] = &[
+    "password_hash_field",
+    "salt_field",
+    "is_superuser_field",
+    "clientid_override_field",
+    "client_attrs_field",
+    "expire_at_field",
+    "acl_field",
+];
 
 /// Names of the fields of a document. An empty name means that the documents have no such field.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[schemars(transform = marked(KEEPS_SECRETS, &[
-    "password_hash_field", "salt_field", "is_superuser_field", "clientid_override_field", "client_attrs_field",
-    "expire_at_field", "acl_field",
-]))]
+#[schemars(transform = marked(KEEPS_SECRETS, ALL), transform = section("Field names", ALL))]
 pub(super) struct DocumentFields {
     /// # Hash field
+    /// Has the password hash.
     password_hash_field: String,
     /// # Salt field
+    /// Has the salt. Empty if there is none.
     salt_field: String,
     /// # Superuser field
+    /// Marks superusers. Empty if there are none.
     is_superuser_field: String,
     /// # Client ID field
     /// Replaces the client's own ID.
     clientid_override_field: String,
     /// # Attributes field
+    /// Has the client's attributes, as an object.
     client_attrs_field: String,
     /// # Expiry field
     /// A date, or seconds or milliseconds since 1970.
     expire_at_field: String,
     /// # ACL field
+    /// Has the client's permission rules.
     acl_field: String,
 }
 

@@ -7,13 +7,14 @@ use serde_json::{Map, Value};
 use super::document::DocumentFields;
 use super::filter;
 use crate::backends::address::{ServerAddress, ServerAddresses};
+use crate::backends::expected;
 use crate::backends::passwords::HashSettings;
 use crate::backends::resilience::{LookupTimeout, RemoteSettings};
 use crate::backends::secrets::SecretSource;
 use crate::backends::spelling::NameMatching;
 use crate::backends::ssl::{Ssl, Verify};
 use crate::fields::{
-    BoundedDuration, Fields, KEEPS_SECRETS, Violation, check_dependent, ignored, marked, nested, required,
+    BoundedDuration, Fields, KEEPS_SECRETS, Violation, check_dependent, ignored, marked, nested, required, section,
 };
 
 /// # MongoDB
@@ -23,11 +24,21 @@ use crate::fields::{
 #[schemars(
     transform = required(&["database", "collection", "filter"]),
     transform = marked(KEEPS_SECRETS, &["r_mode", "collection", "filter", "name_matching", "topology"]),
+    transform = section("Connections", &["r_mode", "srv_record", "query_timeout"]),
     transform = ignored(&["use_legacy_protocol", "w_mode"]),
 )]
 #[schemars(extend(
     "x-summary" = "Finds users with a filter",
-    "x-basic" = ["mongo_type", "server", "servers", "replica_set_name", "database", "username", "password", "ssl.enable", "collection", "filter"],
+    "x-basic" = [
+        "mongo_type", "server", "servers", "replica_set_name", "database", "username", "password", "ssl.enable", "collection",
+        "filter", "password_hash_algorithm",
+    ],
+    "x-expects" = expected::account("Fields"),
+    "examples" = [{
+        "server": "mongodb.internal:27017", "database": "mqtt", "username": "portcullis", "password": "file:mongodb-password",
+        "collection": "users", "filter": {"username": "${username}"},
+        "password_hash_algorithm": {"name": "sha256", "salt_position": "suffix"},
+    }],
     "x-initial" = {"collection": "users", "filter": {"username": "${username}"}},
     "x-when" = {
         "server": {"mongo_type": ["single"]},
@@ -37,30 +48,34 @@ use crate::fields::{
 ))]
 pub(in crate::backends) struct MongoSettings {
     /// # Deployment
+    /// How MongoDB is run.
     pub(super) mongo_type: MongoType,
     /// # Server
-    /// For `single`. Default port: 27017.
+    /// For a single server. Default port: 27017.
     pub(super) server: ServerAddress<27017>,
     /// # Servers
-    /// For `rs` and `sharded`: some of them are enough. Default port: 27017.
+    /// Some members of the replica set, or some routers. Default port: 27017.
     pub(super) servers: ServerAddresses<27017>,
     /// # Replica set
-    /// For `rs`.
+    /// The name of the replica set.
     pub(super) replica_set_name: String,
     /// # Read mode
-    /// `slave_ok` also reads from secondaries, which may lag behind.
+    /// Secondaries may lag behind.
     pub(super) r_mode: ReadMode,
     /// # SRV record
     /// Finds the servers through the DNS name in the first address.
     pub(super) srv_record: bool,
     /// # Database
+    /// The database with the users.
     pub(super) database: String,
     /// # Collection
+    /// One document for each user.
     pub(super) collection: String,
     /// # Authentication database
-    /// Default: `admin`.
+    /// Where MongoDB keeps the user of this connection. Default: `admin`.
     pub(super) auth_source: String,
     /// # User
+    /// Optional. Read-only access is enough.
     pub(super) username: String,
     /// # Password
     pub(super) password: SecretSource,
@@ -68,12 +83,14 @@ pub(in crate::backends) struct MongoSettings {
     /// Finds the document of a client, such as `{"username": "${username}"}`.
     pub(super) filter: Map<String, Value>,
     /// # Name matching
-    /// How a client's name may differ from the stored one. Default: `exact`.
+    /// How a client's name may differ from the stored one. Without a choice, it must be equal.
     pub(super) name_matching: Option<NameMatching>,
     /// # Topology
+    /// How the driver watches the servers.
     #[serde(deserialize_with = "nested")]
     pub(super) topology: Topology,
     /// # Query timeout
+    /// How long MongoDB may take for one query.
     pub(super) query_timeout: LookupTimeout,
     /// # TLS
     #[serde(deserialize_with = "nested")]
@@ -88,6 +105,7 @@ pub(in crate::backends) struct MongoSettings {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[schemars(extend("x-labels" = {"single": "Single server", "rs": "Replica set", "sharded": "Sharded cluster"}))]
 pub(super) enum MongoType {
     #[default]
     Single,
@@ -97,6 +115,7 @@ pub(super) enum MongoType {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(extend("x-labels" = {"master": "Primary only", "slave_ok": "Also secondaries"}))]
 pub(super) enum ReadMode {
     #[default]
     Master,

@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::backends::address::ServerAddress;
+use crate::backends::expected;
 use crate::backends::sql::{Dialect, SqlSettings};
 use crate::fields::{Fields, Violation, required};
 
@@ -14,8 +15,14 @@ use crate::fields::{Fields, Violation, required};
 #[schemars(transform = required(&["server", "username"]))]
 #[schemars(extend(
     "x-summary" = "Finds users with a query",
-    "x-basic" = ["server", "database", "username", "password", "ssl.enable", "query"],
+    "x-basic" = ["server", "database", "username", "password", "ssl.enable", "query", "password_hash_algorithm"],
+    "x-expects" = expected::account("Columns"),
     "x-initial" = {"query": "SELECT password_hash, salt, is_superuser\nFROM mqtt_user\nWHERE username = ${username}\nLIMIT 1"},
+    "examples" = [{
+        "server": "pg.internal:5432", "database": "mqtt", "username": "portcullis", "password": "file:postgresql-password",
+        "query": "SELECT password_hash, salt, is_superuser FROM mqtt_user WHERE username = ${username} LIMIT 1",
+        "password_hash_algorithm": {"name": "sha256", "salt_position": "suffix"},
+    }],
 ))]
 pub(in crate::backends) struct PostgreSqlSettings {
     /// # Server

@@ -5,48 +5,64 @@ use serde::{Deserialize, Serialize};
 
 use super::command::RedisCommand;
 use crate::backends::address::{ServerAddress, ServerAddresses};
+use crate::backends::expected;
 use crate::backends::passwords::HashSettings;
 use crate::backends::resilience::{LookupTimeout, RemoteSettings};
 use crate::backends::secrets::SecretSource;
 use crate::backends::ssl::Ssl;
-use crate::fields::{Fields, KEEPS_SECRETS, Violation, check_dependent, marked, nested, required};
+use crate::fields::{Fields, KEEPS_SECRETS, Violation, check_dependent, marked, nested, required, section};
 
 /// # Redis
 /// Users in one server, behind Sentinel, or in a cluster.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 #[schemars(transform = required(&["cmd"]), transform = marked(KEEPS_SECRETS, &["cmd"]))]
+#[schemars(transform = section("Connections", &["query_timeout"]))]
 #[schemars(extend(
     "x-summary" = "Reads users from hashes",
-    "x-basic" = ["redis_type", "server", "servers", "sentinel", "username", "password", "ssl.enable", "cmd"],
+    "x-basic" = [
+        "redis_type", "server", "servers", "sentinel", "username", "password", "ssl.enable", "cmd", "password_hash_algorithm",
+    ],
+    "x-expects" = expected::account("Fields"),
+    "examples" = [{
+        "server": "redis.internal:6379", "password": "file:redis-password",
+        "cmd": "HMGET mqtt_user:${username} password_hash salt is_superuser",
+        "password_hash_algorithm": {"name": "sha256", "salt_position": "suffix"},
+    }],
     "x-initial" = {"cmd": "HMGET mqtt_user:${username} password_hash salt is_superuser"},
     "x-when" = {
         "server": {"redis_type": ["single"]},
         "servers": {"redis_type": ["sentinel", "cluster"]},
         "sentinel": {"redis_type": ["sentinel"]},
+        "sentinel_username": {"redis_type": ["sentinel"]},
+        "sentinel_password": {"redis_type": ["sentinel"]},
     },
 ))]
 pub(in crate::backends) struct RedisSettings {
     /// # Deployment
+    /// How Redis is run.
     pub(super) redis_type: RedisType,
     /// # Server
-    /// For `single`. Default port: 6379.
+    /// For a single server. Default port: 6379.
     pub(super) server: ServerAddress<6379>,
     /// # Servers
-    /// For `sentinel` and `cluster`: some of them are enough. Default port: 6379.
+    /// Some of the sentinels or of the cluster's nodes. Default port: 6379.
     pub(super) servers: ServerAddresses<6379>,
     /// # Master name
-    /// For `sentinel`.
+    /// The name under which the sentinels know the master.
     pub(super) sentinel: String,
     /// # Sentinel user
+    /// If the sentinels ask for a login.
     pub(super) sentinel_username: String,
     /// # Sentinel password
     pub(super) sentinel_password: SecretSource,
     /// # User
+    /// Optional. Read-only access is enough.
     pub(super) username: String,
     /// # Password
     pub(super) password: SecretSource,
     /// # Database
+    /// The number of the database.
     #[schemars(range(min = 0, max = 65_535))]
     pub(super) database: u32,
     /// # Command
@@ -56,6 +72,7 @@ pub(in crate::backends) struct RedisSettings {
     #[serde(skip)]
     pub(super) command: RedisCommand,
     /// # Query timeout
+    /// How long Redis may take for one command.
     pub(super) query_timeout: LookupTimeout,
     /// # TLS
     #[serde(deserialize_with = "nested")]
@@ -68,6 +85,7 @@ pub(in crate::backends) struct RedisSettings {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[schemars(extend("x-labels" = {"single": "Single server", "sentinel": "Sentinel", "cluster": "Cluster"}))]
 pub(super) enum RedisType {
     #[default]
     Single,

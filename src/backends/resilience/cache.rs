@@ -22,14 +22,16 @@ use crate::fields::{BoundedDuration, Fields};
 #[serde(default)]
 pub(in crate::backends) struct CacheSettings {
     /// # Enable the cache
+    /// Repeated logins then need no lookup.
     pub(super) enable: bool,
     /// # Time to live
+    /// How long a result is used.
     ttl: BoundedDuration<0, 86_400_000, 60_000>,
     /// # Negative time to live
-    /// For clients that the backend does not let in.
+    /// How long a result is used if the backend does not let the client in.
     negative_ttl: BoundedDuration<0, 86_400_000, 5_000>,
     /// # Entries
-    /// On each node.
+    /// Results that each node keeps at most.
     #[schemars(range(min = 1, max = 10_000_000))]
     max_entries: u64,
 }

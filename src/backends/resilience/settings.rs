@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::cache::CacheSettings;
-use crate::fields::{BoundedDuration, KEEPS_SECRETS, ignored, marked, nested};
+use crate::fields::{BoundedDuration, KEEPS_SECRETS, ignored, marked, nested, section};
 
 /// Timeout of one lookup. EMQX calls it `query_timeout` or `request_timeout`, so it is a field of each backend.
 pub(in crate::backends) type LookupTimeout = BoundedDuration<10, 60_000, 5_000>;
@@ -23,6 +23,7 @@ const ALL: &[&str] = &[
 #[serde(default)]
 #[schemars(
     transform = marked(KEEPS_SECRETS, ALL),
+    transform = section("Connections", &["pool_size", "max_waiting", "connect_timeout", "probe_interval"]),
     transform = ignored(&["auto_reconnect"]),
 )]
 pub(in crate::backends) struct RemoteSettings {
@@ -35,12 +36,13 @@ pub(in crate::backends) struct RemoteSettings {
     #[schemars(range(min = 0, max = 65_536))]
     pub(in crate::backends) max_waiting: usize,
     /// # Connect timeout
+    /// How long opening a connection may take.
     pub(in crate::backends) connect_timeout: BoundedDuration<10, 60_000, 15_000>,
     /// # Probe interval
     /// How often each node checks that the backend answers.
     pub(in crate::backends) probe_interval: BoundedDuration<1_000, 3_600_000, 10_000>,
     /// # Missing values
-    /// If a client has no value for a placeholder: use an empty text, or skip this authenticator.
+    /// What happens if a client has no value for a placeholder.
     pub(in crate::backends) on_missing_value: OnMissingValue,
     /// # Cache
     /// Results on each node. Changes in the backend take effect when they expire.
@@ -51,6 +53,7 @@ pub(in crate::backends) struct RemoteSettings {
 /// What to do if a client has no value for a placeholder.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[schemars(extend("x-labels" = {"empty": "Use an empty text", "skip": "Skip this step"}))]
 pub(in crate::backends) enum OnMissingValue {
     #[default]
     Empty,

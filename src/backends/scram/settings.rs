@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::backends::expected;
 use crate::backends::http::HttpBackendSettings;
 use crate::fields::{Fields, KEEPS_SECRETS, Violation, marked};
 use crate::hash::Scram;
@@ -15,6 +16,7 @@ use crate::hash::Scram;
 #[schemars(extend(
     "x-summary" = "Users stored in Portcullis",
     "x-basic" = ["algorithm", "iteration_count"],
+    "examples" = [{"algorithm": "sha256", "iteration_count": 4096}],
 ))]
 pub(in crate::backends) struct ScramSettings {
     #[serde(flatten)]
@@ -32,6 +34,11 @@ pub(in crate::backends) struct ScramSettings {
     "x-summary" = "Asks your own service",
     "x-basic" = ["url", "method", "headers", "body", "algorithm", "iteration_count"],
     "x-initial" = {"method": "post", "body": {"username": "${username}"}},
+    "x-expects" = expected::scram_response(),
+    "examples" = [{
+        "method": "post", "url": "https://auth.internal/scram", "body": {"username": "${username}"},
+        "algorithm": "sha256", "iteration_count": 4096,
+    }],
 ))]
 pub(in crate::backends) struct ScramHttpSettings {
     #[serde(flatten)]

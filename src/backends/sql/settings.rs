@@ -12,7 +12,7 @@ use crate::backends::resilience::{LookupTimeout, RemoteSettings};
 use crate::backends::secrets::SecretSource;
 use crate::backends::spelling::{NAMES, NameMatching};
 use crate::backends::ssl::Ssl;
-use crate::fields::{KEEPS_SECRETS, Violation, marked, nested, required};
+use crate::fields::{KEEPS_SECRETS, Violation, marked, nested, required, section};
 
 /// The fields that all SQL databases share.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
@@ -21,14 +21,16 @@ use crate::fields::{KEEPS_SECRETS, Violation, marked, nested, required};
     transform = required(&["database", "query"]),
     transform = marked("x-lines", &["query"]),
     transform = marked(KEEPS_SECRETS, &["query", "name_matching", "disable_prepared_statements"]),
+    transform = section("Connections", &["disable_prepared_statements", "query_timeout"]),
 )]
 pub(in crate::backends) struct SqlSettings {
     /// # Database
+    /// The database with the table of users.
     pub(in crate::backends) database: String,
     /// # Password
     pub(in crate::backends) password: SecretSource,
     /// # Query
-    /// SELECT with a column `password_hash`. Placeholders such as `${username}` become parameters.
+    /// A SELECT that returns at most one row. Placeholders such as `${username}` become parameters.
     query: String,
     /// The query, once it is checked.
     #[serde(skip)]
@@ -37,12 +39,13 @@ pub(in crate::backends) struct SqlSettings {
     #[serde(skip)]
     pub(super) name_columns: NameColumns,
     /// # Name matching
-    /// How a client's name may differ from the stored one. Default: `exact`.
+    /// How a client's name may differ from the stored one. Without a choice, it must be equal, unless the query ignores case.
     name_matching: Option<NameMatching>,
     /// # No prepared statements
     /// For proxies that do not support them. PgBouncer is detected without it.
     pub(in crate::backends) disable_prepared_statements: bool,
     /// # Query timeout
+    /// How long the database may take for one query.
     pub(in crate::backends) query_timeout: LookupTimeout,
     /// # TLS
     #[serde(deserialize_with = "nested")]

@@ -1,0 +1,65 @@
+//! What each backend must return, for forms and help: a title, and names with their meaning.
+
+use serde_json::{Value, json};
+
+/// What an account or a response can grant a client.
+const GRANTS: [(&str, &str); 5] = [
+    ("is_superuser", "`true` or `1` bypasses all permission checks."),
+    ("expire_at", "When the login ends, in seconds since 1970."),
+    ("acl", "Permission rules, as JSON."),
+    ("client_attrs", "Attributes, as a JSON object."),
+    ("clientid_override", "Replaces the client ID."),
+];
+
+fn list(title: &str, own: &[(&str, &str)], shared: &[(&str, &str)]) -> Value {
+    let names: Vec<_> = own.iter().chain(shared).collect();
+    json!({"title": title, "names": names})
+}
+
+/// A row, a document or a hash of Redis.
+pub(super) fn account(title: &str) -> Value {
+    let own = [
+        (
+            "password_hash",
+            "Required. Hexadecimal, or like `$2b$…` with its algorithm.",
+        ),
+        ("salt", "Needed if the hash does not contain its salt."),
+    ];
+    list(title, &own, &GRANTS)
+}
+
+pub(super) fn http_response() -> Value {
+    let result = "Required: `allow`, `deny`, or `ignore` for the next step. Status 204 means `allow`; 401, 403 and 404 mean `ignore`.";
+    list("Response: JSON, status 200", &[("result", result)], &GRANTS)
+}
+
+pub(super) fn scram_response() -> Value {
+    let own = [
+        ("stored_key", "Required. Hexadecimal. Status 404 means an unknown user."),
+        ("server_key", "Required. Hexadecimal."),
+        ("salt", "Required. Hexadecimal."),
+    ];
+    list("Response: JSON, status 200", &own, &GRANTS)
+}
+
+pub(super) fn token() -> Value {
+    let own = [
+        ("exp", "When the token expires, in seconds since 1970."),
+        ("nbf", "When the token becomes valid, in seconds since 1970."),
+    ];
+    let shared: Vec<_> = GRANTS.into_iter().filter(|(name, _)| *name != "expire_at").collect();
+    list("Optional claims", &own, &shared)
+}
+
+pub(super) fn ldap_entry() -> Value {
+    let own = [
+        (
+            "userPassword",
+            "A hash such as `{SSHA}…`, unless a bind checks the password.",
+        ),
+        ("isSuperuser", "`TRUE` bypasses all permission checks."),
+        ("isEnabled", "`FALSE` denies the client."),
+        ("clientIdOverride", "Replaces the client ID."),
+    ];
+    list("Attributes", &own, &[])
+}
