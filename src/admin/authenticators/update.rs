@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value};
 
+use crate::admin::audit::audit_object;
 use crate::admin::authenticators::chains::chain_or_global;
 use crate::admin::authenticators::create::{check_timeout, merge_setting};
 use crate::admin::authenticators::list::AuthenticatorView;
@@ -34,7 +35,7 @@ pub struct AuthenticatorPatch {
 }
 
 impl Admin {
-    /// Changes an authenticator.
+    /// Changes an authenticator. If nothing would differ, nothing is written or recorded.
     pub async fn update_authenticator(
         &self,
         options: &WriteOptions,
@@ -44,6 +45,11 @@ impl Admin {
         self.ensure_linearizable().await?;
         let before = self.authenticator_record(key)?;
         let (change, has_stored_secrets) = check_patch(&before, patch)?;
+        let is_current = options.if_revision.is_none_or(|revision| revision == before.revision);
+        if is_current && !changes(&before, &change) && !self.is_recorded(&options.request_id) {
+            audit_object(key, "");
+            return Ok(self.authenticator_view(before, Role::Editor));
+        }
         // Secrets were copied from this revision, so the write must not replace a newer one.
         let options = &WriteOptions {
             if_revision: options.if_revision.or(has_stored_secrets.then_some(before.revision)),
@@ -68,6 +74,17 @@ impl Admin {
         let mut view = self.authenticator_from_outcome(options, outcome)?;
         view.warnings.extend(weaker_passwords);
         Ok(view)
+    }
+
+    /// Whether a patch is valid and leaves the authenticator as it is.
+    pub fn is_unchanged_by(&self, key: &AuthenticatorKey, patch: AuthenticatorPatch) -> bool {
+        self.authenticator_record(key)
+            .is_ok_and(|before| check_patch(&before, patch).is_ok_and(|(change, _)| !changes(&before, &change)))
+    }
+
+    /// Whether a change was made with this request id. The store must then compare the two requests.
+    fn is_recorded(&self, request_id: &str) -> bool {
+        !request_id.is_empty() && self.store.changes().any(|change| change.request_id == request_id)
     }
 
     /// Enables or disables an authenticator.
@@ -142,6 +159,24 @@ impl Admin {
             warnings: self.warn_if_open(options, &chain).into_iter().collect(),
         })
     }
+}
+
+fn changes(before: &AuthenticatorRecord, change: &AuthenticatorChange) -> bool {
+    // The order of the fields does not count.
+    let read = |settings: &str| serde_json::from_str::<Value>(settings).ok();
+    change
+        .settings
+        .as_ref()
+        .is_some_and(|settings| read(settings) != read(&before.settings))
+        || change
+            .precondition
+            .as_ref()
+            .is_some_and(|text| *text != before.precondition)
+        || change
+            .on_failure
+            .is_some_and(|on_failure| on_failure != before.on_failure)
+        || change.timeout.is_some_and(|timeout| timeout != before.timeout)
+        || change.enabled.is_some_and(|enabled| enabled != before.enabled)
 }
 
 /// Checks a patch. Returns the change, and whether it contains stored secrets.
