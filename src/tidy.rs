@@ -26,7 +26,7 @@ const MODULES: &[(&str, &str)] = &[
     ("login", "auth backends cluster hash store telemetry"),
     ("api", "admin audit auth cluster fields login net wire"),
     ("adapters", "admin auth backends fields login net"),
-    ("dashboard", "admin audit auth fields net"),
+    ("dashboard", "admin audit auth fields net text"),
     // Only the `Settings` of other modules.
     (
         "config",

@@ -88,6 +88,9 @@ pub(super) async fn delete(session: Session, key: AuthenticatorKey, input: FormD
     }
     let options = session.write_options();
     let deleted = session.admin().delete_authenticator(&options, key.clone()).await?;
-    let (name, users) = (authenticator.name(), count_of(deleted.users_deleted, "user"));
-    Ok(Flash::new(format!("{name} is deleted, with {users}.")).redirect(&urls::chain(&key.chain)))
+    let text = match (authenticator.name(), deleted.users_deleted) {
+        (name, 0) => format!("{name} is deleted."),
+        (name, users) => format!("{name} is deleted, with {}.", count_of(users, "user")),
+    };
+    Ok(Flash::new(text).redirect(&urls::chain(&key.chain)))
 }

@@ -8,7 +8,7 @@ pub(super) use super::backend_status::AuthenticatorDetails;
 use super::live::LiveParts;
 use super::page::{DashboardPage, Section};
 use super::request::Session;
-use super::ui::{Button, link_unless, menu};
+use super::ui::{Button, link_unless, menu, with_code};
 use super::{format, urls};
 use crate::admin::{Admin, AdminError, Role};
 use crate::auth::AuthenticatorKey;
@@ -44,16 +44,22 @@ impl Session {
 
 pub(super) fn live(app: &AppState, topic: &str) -> LiveParts {
     let authenticator = AuthenticatorDetails::from_topic(app, topic)?;
-    Ok((
-        vec![authenticator.status_popover(app.clock.now())],
-        authenticator.view.record.revision,
-    ))
+    Ok((authenticator.head_parts(app).into(), authenticator.view.record.revision))
 }
 
 impl AuthenticatorDetails {
     /// Names contain no slashes.
     pub(super) fn topic(&self) -> String {
         format!("{}/{}", self.key().chain, self.key().id)
+    }
+
+    /// The live parts under the title: the status, and why it fails or else what it is.
+    pub(super) fn head_parts(&self, app: &AppState) -> [Markup; 2] {
+        let about = match self.problem() {
+            Some(problem) => html! { span.problem id="about" { (with_code(&problem)) } },
+            None => html! { span id="about" { (self.summary(&app.admin)) } },
+        };
+        [self.status_popover(app.clock.now()), about]
     }
 
     pub(super) fn from_topic(app: &AppState, topic: &str) -> Result<Self, String> {
@@ -95,9 +101,10 @@ impl AuthenticatorDetails {
             .around_title(self.icon(), html! {})
             .breadcrumbs([(urls::chain(&record.key.chain), "Authenticators")])
             .lead(html! {
-                (self.status_popover(session.now())) " "
+                @let [status, about] = self.head_parts(&session.context.app);
+                (status) " "
                 span {
-                    (self.summary(session.admin())) " · changed by " (session.admin().event_by(&record.updated_by).actor) " "
+                    (about) " · changed by " (session.admin().event_by(&record.updated_by).actor) " "
                     (format::ago(session.now(), record.updated_at))
                 }
             })

@@ -12,6 +12,7 @@ use serde_json::Value;
 use super::app_state::AppState;
 use super::authenticator_details::{AuthenticatorDetails, Tab};
 use super::authenticator_form::{AuthenticatorForm, draft_patch, read_draft, stored_draft};
+use super::authenticator_types::{chain_lead, is_in_use};
 use super::backend_status::{node_line, on_node};
 use super::changes::difference_table;
 use super::drafts::{self, Draft};
@@ -20,34 +21,13 @@ use super::form::FormData;
 use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
 use super::request::Session;
-use super::ui::{Button, FormErrors, Tone, backend_icon, banner, hidden, icon, link, node_names, with_code};
+use super::ui::{Button, FormErrors, Tone, backend_icon, banner, hidden, link, node_names, with_code};
 use super::urls::{self, ChainQuery};
 use super::{format, try_login, words};
 use crate::admin::{
     self, AdminError, AuthenticatorDraft, BackendInfo, EffectiveChain, NodeTest, Role, VersionedObject, WriteOptions,
 };
-use crate::auth::{AuthenticatorKey, OnFailure, default_id};
-
-/// `GET /authenticators/new`.
-pub(super) async fn types(session: Session, Query(query): Query<ChainQuery>) -> Result<Response, PageError> {
-    session.require(Role::Editor)?;
-    let body = html! {
-        div { @for (mechanism, title, description) in words::MECHANISMS {
-            section.types {
-                div { h2 { (title) } p.small.muted { (description) } }
-                div { @for kind in admin::kinds().iter().filter(|kind| kind.mechanism == *mechanism) {
-                    a href=(urls::new_of_type(query.name(), mechanism, kind.backend)) {
-                        (backend_icon(mechanism, kind.backend))
-                        span { strong { (kind.title) } " " span.small.muted { (kind.schema.get("x-summary").and_then(Value::as_str).unwrap_or_default()) } }
-                        (icon("next"))
-                    }
-                } }
-            }
-        } }
-    };
-    let page = DashboardPage::new(Section::Authenticators, "Add authenticator", body);
-    Ok(session.page(page.breadcrumbs([(urls::chain(query.name()), "Authenticators")])))
-}
+use crate::auth::{AuthenticatorKey, OnFailure};
 
 /// The form of `/authenticators/new/{mechanism}/{backend}` or `/authenticators/{id}/settings`.
 pub(super) struct Editor {
@@ -98,7 +78,11 @@ pub(super) async fn submit(editor: Editor, input: FormData) -> Result<Response, 
         editor.stored.as_ref().map(|stored| &stored.view.record),
     );
     let id = stored.map_or(input.text("id").trim(), |record| &record.key.id);
-    let (mut wanted, errors) = read_draft(&input, editor.kind, (&editor.chain, id), before.as_ref(), stored);
+    let (mut wanted, mut errors) = read_draft(&input, editor.kind, (&editor.chain, id), before.as_ref(), stored);
+    // After an unknown outcome, the other authenticator may be this one.
+    if id.is_empty() && input.text("request_id").is_empty() && editor.needs_name() {
+        errors.add("id", "is required, because this chain already has one of this type");
+    }
     // A confirmation and a request id hold only for the draft that the page has shown.
     let is_same = before.is_some_and(|before| before.wanted == wanted);
     if action == "save-off" {
@@ -211,13 +195,12 @@ impl Editor {
         ))
     }
 
-    /// A second authenticator of a type gets a free name.
+    fn needs_name(&self) -> bool {
+        self.stored.is_none() && is_in_use(self.session.admin(), &self.chain, self.kind)
+    }
+
     fn initial_draft(&self) -> AuthenticatorDraft {
-        let is_free = |id: &String| self.session.admin().authenticator_status(&self.key(id)).is_err();
-        let default = default_id(self.kind.mechanism, self.kind.backend);
-        let mut names = (2..).map(|number| format!("{}-{number}", default.trim_start_matches("password_based:")));
         AuthenticatorDraft {
-            id: if is_free(&default) { None } else { names.find(is_free) }.unwrap_or_default(),
             settings: self
                 .kind
                 .schema
@@ -250,6 +233,10 @@ impl Editor {
         if let Some(record) = record.filter(|record| Some(record.revision) > state.draft.base) {
             self.show_conflict(state, record.revision);
             return Ok(None);
+        }
+        if let Some(record) = record.filter(|record| admin.is_unchanged_by(&record.key, draft_patch(&wanted))) {
+            let flash = Flash::new("Nothing has changed, so nothing was saved.");
+            return Ok(Some(flash.redirect(&urls::authenticator(&record.key, ""))));
         }
         if !is_confirmed {
             // Changes go on while the audit files refuse tests.
@@ -351,6 +338,7 @@ impl Editor {
             draft: &state.draft.wanted,
             errors: &state.errors,
             stored: record,
+            needs_name: self.needs_name(),
             is_read_only: why_disabled.is_some(),
         };
         let test = html! {
@@ -391,6 +379,7 @@ impl Editor {
             Some(stored) => stored.page(session, Tab::Settings, stored.name(), &body),
             None => DashboardPage::new(Section::Authenticators, &title, body)
                 .around_title(backend_icon(self.kind.mechanism, self.kind.backend), html! {})
+                .lead(chain_lead(session.admin(), &self.chain))
                 .breadcrumbs([
                     (urls::chain(&self.chain), "Authenticators"),
                     (urls::new_authenticator(&self.chain, ""), "Add authenticator"),

@@ -12,6 +12,7 @@ use super::help;
 use super::ui::{Field, FormErrors, checkbox, folded, select, text, textarea};
 use crate::admin::{AuthenticatorDraft, AuthenticatorPatch, BackendInfo, DEFAULT_TIMEOUT};
 use crate::auth::{AuthenticatorRecord, OnFailure};
+use crate::text::with_line_feeds;
 
 pub(super) struct AuthenticatorForm<'a> {
     pub(super) kind: &'a BackendInfo,
@@ -19,6 +20,8 @@ pub(super) struct AuthenticatorForm<'a> {
     pub(super) errors: &'a FormErrors,
     /// `None` for a new authenticator.
     pub(super) stored: Option<&'a AuthenticatorRecord>,
+    /// Whether the chain has an authenticator of this type, so that a new one needs a name.
+    pub(super) needs_name: bool,
     pub(super) is_read_only: bool,
 }
 
@@ -73,13 +76,11 @@ impl AuthenticatorForm<'_> {
             .into_iter()
             .flatten()
             .filter_map(Value::as_str);
-        let basic: Vec<_> = basic
-            .filter_map(|path| Some((schema.pointer(&format!("/x-when/{path}")), take_field(&mut rest, path)?)))
-            .collect();
+        let basic: Vec<_> = basic.filter_map(|path| take_field(&mut rest, path)).collect();
         let has_folded_error = rest
             .iter()
             .map(|field| &*field.path)
-            .chain(common)
+            .chain(common.into_iter().filter(|name| !self.needs_name || *name != "id"))
             .any(|path| errors.affects(path));
         let hint = format!(
             "{}Timeout {} · {} while down",
@@ -97,10 +98,22 @@ impl AuthenticatorForm<'_> {
         };
         html! {
             (errors.summary())
-            div.fields { @for (condition, field) in basic { div.fields data-when=[condition] { (render_fields(&[field], &values)) } } }
-            (beside)
+            div.fields {
+                @if self.needs_name {
+                    (text(self.name_field(errors).help("This chain already has one of this type. No spaces or slashes.")))
+                }
+                (render_fields(&basic, &values))
+            }
+            div.beside { (beside) (help::expected(self.kind)) }
             (folded("Advanced", &hint, has_folded_error, &advanced))
         }
+    }
+
+    fn name_field<'f>(&'f self, errors: &'f FormErrors) -> Field<'f> {
+        Field::new("id", "Name")
+            .value(&self.draft.id)
+            .errors(errors)
+            .disabled(self.is_read_only)
     }
 
     fn common_fields(&self, errors: &FormErrors) -> Markup {
@@ -115,7 +128,7 @@ impl AuthenticatorForm<'_> {
         let timeout = format::duration(draft.timeout.unwrap_or(DEFAULT_TIMEOUT));
         html! {
             @if self.stored.is_none() {
-                (text(field("id", "Name").value(&draft.id).placeholder(self.kind.title).help("Optional. No spaces or slashes.")))
+                @if !self.needs_name { (text(self.name_field(errors).placeholder(self.kind.title).help("Optional. No spaces or slashes."))) }
                 (checkbox(field("off", "Switched off"), draft.enabled == Some(false)))
             }
             (select(field("on_failure", "While down").value(on_failure), &[("next", "Skip this step"), ("deny", "Deny the client")]))
@@ -149,6 +162,8 @@ pub(super) fn read_draft(
             None
         }
     };
+    let precondition = with_line_feeds(input.text("precondition"));
+    let unchanged = stored.filter(|stored| with_line_feeds(&stored.precondition) == precondition);
     let draft = AuthenticatorDraft {
         chain: chain.to_owned(),
         id: id.to_owned(),
@@ -156,7 +171,9 @@ pub(super) fn read_draft(
         backend: kind.backend.to_owned(),
         enabled: input.has("off").then_some(false),
         settings,
-        precondition: input.text("precondition").trim().to_owned(),
+        precondition: unchanged
+            .map_or(precondition.trim(), |stored| &stored.precondition)
+            .to_owned(),
         on_failure: match input.text("on_failure") {
             "next" => OnFailure::Next,
             "deny" => OnFailure::Deny,

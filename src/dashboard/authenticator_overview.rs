@@ -6,6 +6,7 @@ use maud::{Markup, html};
 
 use super::app_state::AppState;
 use super::authenticator_details::{AuthenticatorDetails, Tab};
+use super::authenticator_form::stored_draft;
 use super::backend_status::on_node;
 use super::chart::{self, ChartQuery};
 use super::flash::Flash;
@@ -13,9 +14,9 @@ use super::history::counts;
 use super::live::LiveParts;
 use super::page_error::PageError;
 use super::request::Session;
-use super::ui::{Tone, banner, node_name, pill, table, with_code};
+use super::ui::{Tone, banner, node_name, node_names, pill, table, with_code};
 use super::{format, urls, words};
-use crate::admin::{NodeResult, Role};
+use crate::admin::{NodeResult, NodeTest, Role};
 use crate::auth::{AuthenticatorKey, MetricsSnapshot};
 
 /// `GET /authenticators/{id}`.
@@ -29,7 +30,10 @@ pub(super) async fn page(
     let body = html! {
         section.logins { (figures(app, &step)) (query.controls(&urls::authenticator(&key, ""))) (query.render(app, &key)) }
         div.columns.wide {
-            div id="by-node" { (table("By node", &["Nodes", ">Allowed/s", ">Denied/s", ">Not found/s", ">Errors/s", ">p99"], &rows)) }
+            div.stack id="by-node" {
+                (table("By node", &["Nodes", ">Allowed", ">Denied", ">Not found", ">Errors", ">p99"], &rows))
+                p.small.muted { "Logins since the node started or the counters were reset, and their present rate." }
+            }
             section {
                 div.section-head { h2 { "Why logins were denied" } span.small.muted { "Last " (query.range().1) } }
                 (reasons(app, &key, &query))
@@ -51,8 +55,8 @@ pub(super) fn live(app: &AppState, topic: &str) -> LiveParts {
         AuthenticatorDetails::from_topic(app, key)?,
     );
     let mut parts = node_rows(app, &step);
+    parts.extend(step.head_parts(app));
     parts.extend([
-        step.status_popover(app.clock.now()),
         figures(app, &step),
         query.render(app, step.key()),
         reasons(app, step.key(), &query),
@@ -66,7 +70,8 @@ fn figures(app: &AppState, step: &AuthenticatorDetails) -> Markup {
             div { dt { "Latency " (name) } dd { (format::number(time.as_secs_f64() * 1e3)) small { " ms" } } }
         }
     };
-    chart::figures(app.history().of(step.key()).rates(None), &latencies)
+    let rates = app.history().of(step.key()).rates(None);
+    chart::figures_with_totals(rates, counts(&step.status.total).map(Some), &latencies)
 }
 
 /// Each row is a live part, because usually only some change.
@@ -78,7 +83,7 @@ fn node_rows(app: &AppState, step: &AuthenticatorDetails) -> Vec<Markup> {
                 th scope="row" { (name) }
                 @if let Some(metrics) = metrics {
                     @for (rate, count) in rates.into_iter().zip(counts(metrics)) {
-                        td.num.muted[rate == 0.0] title={ (format::count(count)) " in all" } { (format::number(rate)) }
+                        td.num.muted[count == 0] { (format::count(count)) " " small { (format::number(rate)) "/s" } }
                     }
                     td.num { (format::latency(metrics.p99)) }
                 } @else { td.num.muted colspan="5" { "No answer" } }
@@ -120,6 +125,30 @@ fn reasons(app: &AppState, key: &AuthenticatorKey, query: &ChartQuery) -> Markup
             @if reasons.is_empty() { li.muted { "No denials" } }
         }
     }
+}
+
+/// `POST /authenticators/{id}/check`: tests the stored settings on all nodes.
+pub(super) async fn check_again(session: Session, key: AuthenticatorKey) -> Result<Response, PageError> {
+    session.require(Role::Editor)?;
+    let step = session.authenticator(&key)?;
+    let (by, draft) = (&session.operator.account.name, stored_draft(&step.view.record));
+    let tests = session.admin().test_authenticator(by, draft).await?;
+    let (failed, passed): (Vec<_>, Vec<_>) = tests
+        .iter()
+        .filter(|test| test.result.is_ok())
+        .partition(|test| test.has_failed());
+    let nodes = |tests: &[&NodeTest]| node_names(&tests.iter().map(|test| test.node).collect::<Vec<_>>());
+    let flash = match failed.first().and_then(|test| test.result.as_ref().ok()) {
+        Some((health, _)) => Flash::warning(format!(
+            "{} still fails on {}. {}.",
+            step.name(),
+            nodes(&failed),
+            words::cause(&health.error).replace('`', "")
+        )),
+        None if passed.is_empty() => Flash::warning("No node has run the check. Try again."),
+        None => Flash::new(format!("{} passes the check on {}.", step.name(), nodes(&passed))),
+    };
+    Ok(flash.redirect(&session.context.page_url))
 }
 
 /// `POST /authenticators/{id}/reset`.

@@ -8,8 +8,10 @@ use maud::{Markup, html};
 
 use super::app_state::AppState;
 use super::authenticator_switches::switch;
+use super::authenticator_types::NEW_CHAIN;
 use super::backend_status::{AuthenticatorDetails, BackendState};
 use super::chain_order::order_form;
+use super::chain_shares::{Share, StepCounts, WHOLE, shares};
 use super::format;
 use super::history::whole_chain;
 use super::live::LiveParts;
@@ -39,13 +41,18 @@ impl ChainParts {
                 .of(key)
                 .between(now.0.saturating_sub(SHARE_MS), u64::MAX)
                 .counts
-                .map(|count| count as f64)
         };
-        let all @ [_, _, not_found, mut errors_left] = counts(&whole);
-        let (total, mut start, mut blocker, mut parts) = (all.iter().sum(), 0.0, None, Vec::new());
-        for step in steps {
-            let (record, [allowed, denied, _, errors]) = (&step.view.record, counts(step.key()));
-            let denies = record.on_failure == OnFailure::Deny;
+        let denies = |step: &AuthenticatorDetails| step.view.record.on_failure == OnFailure::Deny;
+        let asked = steps.iter().map(|step| StepCounts {
+            counts: counts(step.key()),
+            denies_on_failure: denies(step),
+        });
+        let is_open = steps.iter().all(|step| !step.view.record.enabled);
+        let mut shares = shares(&asked.collect::<Vec<_>>(), counts(&whole), is_open);
+        let rest = shares.pop().unwrap_or_default();
+        let (mut start, mut blocker, mut parts) = (0, None, Vec::new());
+        for (step, own) in steps.iter().zip(shares) {
+            let record = &step.view.record;
             // Clients with another method pass the step that is down.
             let blocked_by = blocker.filter(|_| record.enabled && step.status.total.rate == 0.0);
             let note = html! {
@@ -56,38 +63,39 @@ impl ChainParts {
             parts.push([
                 note,
                 step.status_popover(now),
-                share(&step.part_id("share"), start, [allowed, denied, errors], total),
+                share(&step.part_id("share"), start, own),
             ]);
-            let ending_errors = if denies { errors } else { 0.0 };
-            (start, errors_left) = (start + allowed + denied + ending_errors, errors_left - ending_errors);
-            blocker = blocker.or(
-                (denies && record.precondition.is_empty() && step.state() == BackendState::Down).then(|| step.name()),
-            );
+            start += own.iter().sum::<u64>();
+            blocker = blocker.or((denies(step)
+                && record.precondition.is_empty()
+                && step.state() == BackendState::Down)
+                .then(|| step.name()));
         }
         let rate = format::number(app.history().of(&whole).rates(None).iter().sum());
         Self {
             rate: html! { strong id="rate" { (rate) " logins/s" } },
             steps: parts,
-            rest: share("rest", start, [0.0, not_found, errors_left], total),
+            rest: share("rest", start, rest),
         }
     }
 }
 
 /// A bar that begins at `start`, and its numbers: allowed, denied, errors.
-fn share(id: &str, start: f64, counts @ [allowed, denied, _]: [f64; 3], total: f64) -> Markup {
+fn share(id: &str, start: u64, counts @ [allowed, denied, _]: Share) -> Markup {
+    let percent = |part: u64| format::percent(part as f64, WHOLE as f64);
     let parts = ["allowed", "denied", "errors"]
         .into_iter()
         .zip(counts)
-        .filter(|_| counts.iter().any(|count| *count > 0.0));
+        .filter(|_| counts.iter().any(|count| *count > 0));
     html! {
         div.share id=(id) {
             svg aria-hidden="true" {
-                @for ((class, count), before) in parts.clone().zip([0.0, allowed, allowed + denied]) {
-                    @if count > 0.0 { rect class=(class) x=(format::percent(start + before, total)) width=(format::percent(count, total)) height="100%" rx="2" {} }
+                @for ((class, count), before) in parts.clone().zip([0, allowed, allowed + denied]) {
+                    @if count > 0 { rect class=(class) x=(percent(start + before)) width=(percent(count)) height="100%" rx="2" {} }
                 }
             }
             @for (class, count) in parts {
-                span class=(if count > 0.0 { class } else { "muted" }) { (format::percent(count, total)) span.unseen { " " (class) } }
+                span class=(if count > 0 { class } else { "muted" }) { (percent(count)) span.unseen { " " (class) } }
             }
         }
     }
@@ -107,16 +115,24 @@ pub(super) fn live(app: &AppState, chain: &str) -> LiveParts {
 }
 
 /// Hash of the data that the controls depend on. It is equal on all nodes and after a restart.
-pub(super) fn state_hash(admin: &Admin, steps: &[AuthenticatorDetails]) -> u64 {
+fn state_hash(admin: &Admin, steps: &[AuthenticatorDetails]) -> u64 {
     let mut hash = DefaultHasher::new();
     admin.chains().hash(&mut hash);
     steps.iter().for_each(|step| step.view.record.revision.hash(&mut hash));
     hash.finish()
 }
 
-/// The menu beside a title, if there are several chains.
-pub(super) fn chain_picker(admin: &Admin, chain: &str, url: fn(&str) -> String) -> Markup {
-    let choices: Vec<_> = admin.chains().into_iter().map(|name| (url(&name), name)).collect();
+/// The menu beside a title: all chains, and for editors a new one.
+pub(super) fn chain_picker(session: &Session, chain: &str, url: fn(&str) -> String) -> Markup {
+    let mut choices: Vec<_> = session
+        .admin()
+        .chains()
+        .into_iter()
+        .map(|name| (url(&name), name))
+        .collect();
+    if session.missing_role(Role::Editor).is_none() {
+        choices.push((NEW_CHAIN.to_owned(), "New chain…".to_owned()));
+    }
     html! { @if choices.iter().any(|(_, name)| name != chain) { (picker(&format!("Chain {chain}"), &choices)) } }
 }
 
@@ -147,7 +163,7 @@ pub(super) fn list_page(session: &Session, chain: &str, notice: Markup) -> Respo
                     div.share { span { "Share of logins, last 5 min" } span.key.allowed { "Allowed" } span.key.denied { "Denied" } span.key.errors { "Errors" } }
                     span.controls { "On" }
                 }
-                ol role="list" id="chain" data-order="/authenticators/order" {
+                ol role="list" id="chain" {
                     @for (index, (step, parts)) in steps.iter().zip(&parts.steps).enumerate() { (row(step, parts, index, steps.len(), why_disabled)) }
                 }
                 div.step.end { span.place aria-hidden="true" { "✕" } strong.about { (end) } (parts.rest) }
@@ -161,7 +177,7 @@ pub(super) fn list_page(session: &Session, chain: &str, notice: Markup) -> Respo
     };
     session.page(
         DashboardPage::new(Section::Authenticators, "Authenticators", body)
-            .around_title(html! {}, chain_picker(admin, chain, urls::chain))
+            .around_title(html! {}, chain_picker(session, chain, urls::chain))
             .lead(html! { "Each login goes down the list until a step allows or denies it." })
             .actions(actions)
             .notice(notice)

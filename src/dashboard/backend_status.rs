@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 
-use super::ui::{Tone, backend_icon, link, node_count, node_name, node_names, pill, with_code};
+use super::ui::{Button, Tone, backend_icon, link, node_count, node_name, node_names, pill, with_code};
 use super::{format, urls, words};
 use crate::admin::{self, Admin, AuthenticatorStatus, AuthenticatorView, NodeAuthenticatorStatus};
 use crate::auth::{AuthenticatorKey, Health, OnFailure, ProviderStatus, Timestamp};
@@ -29,7 +29,7 @@ pub(super) enum BackendState {
     Off,
 }
 
-/// Nodes report a change at different times. So only a failure or silence counts against a node.
+/// Nodes report a change at different times. So only a failure counts against a node. A silent node says nothing about the backend.
 fn state(is_enabled: bool, nodes: &[Option<ProviderStatus>]) -> BackendState {
     let count = |status| nodes.iter().filter(|node| **node == status).count();
     let failing = count(Some(ProviderStatus::Failing));
@@ -39,7 +39,7 @@ fn state(is_enabled: bool, nodes: &[Option<ProviderStatus>]) -> BackendState {
         0 if failing > 0 => BackendState::Failing,
         0 if down > 0 => BackendState::Down,
         0 => BackendState::Connecting,
-        _ if down + silent > 0 => BackendState::Partial(nodes.len() - down - silent),
+        _ if down > 0 => BackendState::Partial(nodes.len() - down - silent),
         _ => BackendState::Ready,
     }
 }
@@ -116,6 +116,27 @@ impl AuthenticatorDetails {
         }
     }
 
+    /// `Down on all nodes`.
+    fn status_title(&self) -> String {
+        let (word, status) = match self.state() {
+            BackendState::Down => ("Down", ProviderStatus::Disconnected),
+            BackendState::Failing => ("Failing", ProviderStatus::Failing),
+            BackendState::Partial(_) | BackendState::Ready => ("Ready", ProviderStatus::Connected),
+            BackendState::Connecting => ("Connecting", ProviderStatus::Connecting),
+            BackendState::Off => return "Switched off".to_owned(),
+        };
+        let nodes = &self.status.nodes;
+        match nodes
+            .iter()
+            .filter_map(health)
+            .filter(|health| health.status == status)
+            .count()
+        {
+            count if count == nodes.len() => format!("{word} on all nodes"),
+            count => format!("{word} on {}", node_count(count, nodes.len())),
+        }
+    }
+
     pub(super) fn pill(&self) -> Markup {
         let (tone, word) = self.status_word();
         pill(tone, &word)
@@ -173,6 +194,7 @@ impl AuthenticatorDetails {
             details.menu.nodes id=(self.part_id("status")) data-say={ (self.name()) ": " (self.status_word().1) } {
                 summary { (self.pill()) }
                 div.popover {
+                    strong { (self.status_title()) }
                     ul.node-list role="list" {
                         @for node in &self.status.nodes {
                             (node_line(node.node, on_node(health(node)), &health(node).filter(|health| health.since.0 > 0).map(age).unwrap_or_default()))
@@ -181,6 +203,7 @@ impl AuthenticatorDetails {
                     @if self.failures().next().is_some() {
                         p.small.muted { "Logins that reach this step " @if denies { "are denied." } @else { "continue with the next one." } }
                         div.actions.editors {
+                            form method="post" action=(urls::authenticator(self.key(), "/check")) { (Button::new("Check again").value("action", "test")) }
                             (link(&urls::authenticator(self.key(), "/settings"), "Open settings"))
                             @if denies { (link(&urls::authenticator(self.key(), "/skip"), "Skip while down")) }
                         }
@@ -208,6 +231,14 @@ mod tests {
             BackendState::Partial(1)
         );
         assert_eq!(state(true, &[Some(Disconnected), None]), BackendState::Down);
+    }
+
+    #[test]
+    fn a_stopped_node_is_no_problem_of_the_backend() {
+        assert_eq!(
+            state(true, &[Some(Connected), Some(Connected), None]),
+            BackendState::Ready
+        );
     }
 
     #[test]

@@ -1,12 +1,10 @@
 //! Reordering a chain, with and without scripts.
 
-use axum::http::header::ACCEPT;
-use axum::http::{HeaderMap, HeaderName, StatusCode};
+use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
 
-use super::authenticators::{list_page, state_hash};
-use super::backend_status::AuthenticatorDetails;
+use super::authenticators::list_page;
 use super::flash::Flash;
 use super::form::FormData;
 use super::page_error::PageError;
@@ -15,8 +13,6 @@ use super::ui::{Button, Tone, banner, hidden};
 use super::{urls, words};
 use crate::admin::{AdminError, Role};
 
-/// Response header with the new state hash for the page's script.
-const STATE_HASH: HeaderName = HeaderName::from_static("x-version");
 /// Ids contain no spaces.
 const SEPARATOR: &str = " ";
 
@@ -31,8 +27,8 @@ pub(super) fn order_form<'a>(chain: &str, ids: impl Iterator<Item = &'a str>) ->
     }
 }
 
-/// `POST /authenticators/order`: `order` is a complete order, `move` is one move, such as `up ID`.
-pub(super) async fn reorder(session: Session, headers: HeaderMap, input: FormData) -> Result<Response, PageError> {
+/// `POST /authenticators/order`: `order` is a complete order, in which `dragged` has moved. `move` is one move, such as `up ID`.
+pub(super) async fn reorder(session: Session, input: FormData) -> Result<Response, PageError> {
     session.require(Role::Editor)?;
     let (chain, shown, one_move) = (input.text("chain"), split_ids(input.text("was")), input.text("move"));
     let order = if one_move.is_empty() {
@@ -46,10 +42,6 @@ pub(super) async fn reorder(session: Session, headers: HeaderMap, input: FormDat
     let (admin, options) = (session.admin(), session.write_options());
     let reordered = admin.reorder_authenticators(&options, chain, Some(shown), order.clone());
     match reordered.await {
-        Ok(_) if headers.get(ACCEPT).is_some_and(|accept| accept == "application/json") => {
-            let state_hash = state_hash(admin, &AuthenticatorDetails::of_chain(admin, chain)).to_string();
-            Ok((StatusCode::NO_CONTENT, [(STATE_HASH, state_hash)]).into_response())
-        }
         Ok(_) => Ok(redirect_with_undo(&input, &order)),
         Err(AdminError::Invalid(_)) => Ok(conflict_page(&session, &input, &order)),
         Err(error) => Err(error.into()),
@@ -57,11 +49,12 @@ pub(super) async fn reorder(session: Session, headers: HeaderMap, input: FormDat
 }
 
 fn redirect_with_undo(input: &FormData, order: &[String]) -> Response {
-    let text = match input.text("move").split_once(SEPARATOR) {
-        Some((_, id)) => {
-            let index = order.iter().position(|other| other == id).unwrap_or_default();
-            format!("{} is now step {}.", words::authenticator(id), index + 1)
-        }
+    let id = input
+        .text("move")
+        .split_once(SEPARATOR)
+        .map_or(input.text("dragged"), |(_, id)| id);
+    let text = match order.iter().position(|other| other == id) {
+        Some(index) => format!("{} is now step {}.", words::authenticator(id), index + 1),
         None => "Order changed.".to_owned(),
     };
     let (chain, order) = (input.text("chain"), order.join(SEPARATOR));

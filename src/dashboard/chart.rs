@@ -110,10 +110,17 @@ impl ChartQuery {
 
 /// The present rates, which are also the legend.
 pub(super) fn figures(rates: LoginRates, more: &Markup) -> Markup {
+    figures_with_totals(rates, [None; 4], more)
+}
+
+pub(super) fn figures_with_totals(rates: LoginRates, totals: [Option<u64>; 4], more: &Markup) -> Markup {
     html! {
         dl.figures id="figures" {
-            @for ((name, class), rate) in RESULTS.into_iter().zip(rates) {
-                div { dt.key.(class) { (name) } dd { (format::number(rate)) small { "/s" } } }
+            @for (((name, class), rate), total) in RESULTS.into_iter().zip(rates).zip(totals) {
+                div {
+                    dt.key.(class) { (name) } dd { (format::number(rate)) small { "/s" } }
+                    @if let Some(total) = total { dd.total { (format::count(total)) " total" } }
+                }
             }
             (more)
         }

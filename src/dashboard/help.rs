@@ -1,28 +1,71 @@
-//! Help pages: placeholders, preconditions, and the settings of each backend.
+//! Help pages with examples: chains, placeholders, preconditions, permissions, and the settings of each backend.
 
 use axum::extract::Path;
 use axum::response::Response;
 use maud::{Markup, html};
+use serde_json::Value;
 
-use super::form::{FieldKind, FormField, form_fields};
+use super::authenticator_types::summary;
+use super::form::{FieldKind, FormField, form_fields, shown_text};
 use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
 use super::request::Session;
-use super::ui::with_code;
+use super::ui::{backend_icon, icon, with_code};
+use super::words;
 use crate::admin::{self, BackendInfo};
 
 static PLACEHOLDERS: &[(&str, &str)] = &[
-    ("${username}", "Username"),
-    ("${clientid}", "Client ID"),
+    ("${username}", "Username, such as `sensor-17`"),
+    ("${clientid}", "Client ID, such as `sensor-17-a3f9`"),
     ("${password}", "Password. Only for backends that check it themselves"),
-    ("${peerhost}", "IP address"),
-    ("${peerport}", "Port"),
-    ("${cert_common_name}", "Common name of the TLS certificate"),
-    ("${cert_subject}", "Subject of the TLS certificate"),
+    ("${peerhost}", "IP address, such as `192.0.2.7`"),
+    ("${peerport}", "Port, such as `51234`"),
+    (
+        "${cert_common_name}",
+        "Common name of the TLS certificate, such as `sensor-17`",
+    ),
+    (
+        "${cert_subject}",
+        "Subject of the TLS certificate, such as `CN=sensor-17,O=Example`",
+    ),
     ("${cert_pem}", "TLS certificate as PEM"),
-    ("${listener}", "Listener of the broker"),
-    ("${zone}", "MQTT zone"),
+    ("${listener}", "Listener of the broker, such as `tcp:default`"),
+    ("${zone}", "MQTT zone, such as `default`"),
     ("${client_attrs.NAME}", "Client attribute with this name"),
+];
+
+static PRECONDITIONS: &[(&str, &str)] = &[
+    ("str_eq(listener, 'tcp:default')", "Clients of one listener"),
+    ("regex_match(username, '^dev-')", "Usernames that begin with `dev-`"),
+    ("str_neq(cert_common_name, '')", "Clients with a certificate"),
+    ("clientid.startsWith('car-') && zone == 'eu'", "Both must be true"),
+];
+
+static RULES: &[(&str, &str)] = &[
+    (
+        "allow publish devices/${username}/#",
+        "Each client writes below its own name",
+    ),
+    (
+        "allow subscribe news/+ qos=0,1",
+        "One level below `news`, with QoS 0 or 1",
+    ),
+    ("deny all secret/#", "Neither publish nor subscribe"),
+];
+
+static VALUES: &[(&str, &str)] = &[
+    (
+        "250ms  5s  1m30s  12h",
+        "Durations, with the units `ms`, `s`, `m`, `h` and `d`",
+    ),
+    (
+        "file:db-password",
+        "A secret from this file in the folder `backends.secrets_dir` of each node",
+    ),
+    (
+        "env:PORTCULLIS_SECRET_DB",
+        "A secret from this environment variable of each node",
+    ),
 ];
 
 static SHORTCUTS: &[(&str, &str)] = &[
@@ -41,30 +84,62 @@ static SHORTCUTS: &[(&str, &str)] = &[
 /// `GET /help`.
 pub(super) async fn page(session: Session) -> Response {
     let body = html! {
-        section.stack {
-            h2 id="placeholders" { "Placeholders" }
-            p { "You can use data of the client in queries, filters, URLs and request bodies. Values are always escaped or sent separately." }
-            (definitions(PLACEHOLDERS))
-        }
-        section.stack {
-            h2 id="preconditions" { "Preconditions" }
-            p {
-                "An authenticator with a precondition checks only the clients that match it. Use the names above without " code { "${}" } ": "
-                code { "str_eq(listener, 'tcp:default')" } ", " code { "regex_match(username, '^dev-')" } ". "
-                "If a precondition cannot be evaluated, the authenticator fails. “Try a login” shows the error."
+        section.topic {
+            h2 id="chains" { "Chains" }
+            div.stack {
+                p {
+                    "A login goes down its chain until a step allows or denies it. A step that does not know the client passes it to the next. "
+                    "If none knows it, the client is denied. " a href="/try" { "Try a login" } " shows each step."
+                }
+                p { (with_code("All clients use the chain `global`, unless their listener has a chain with its name, such as `tcp:default`.")) }
             }
         }
-        section.stack {
-            h2 { "Authenticator settings" }
-            ul { @for kind in admin::kinds() { li { a href=(url(kind)) { (kind.title) } } } }
+        section.topic {
+            h2 id="brokers" { "Brokers" }
+            p {
+                "A broker or proxy asks Portcullis about each login and topic. It needs an API key and a few lines in its configuration. "
+                a href="/connect" { "Connect a broker" } " makes both."
+            }
         }
-        section.stack { h2 id="keys" { "Keyboard shortcuts" } (definitions(SHORTCUTS)) p.muted.small { "Single-letter shortcuts are off while you type." } }
+        section.types {
+            div { h2 { "Authenticator settings" } p.small.muted { "Each with an example." } }
+            div { @for kind in admin::kinds() {
+                a href=(url(kind)) {
+                    (backend_icon(kind.mechanism, kind.backend))
+                    span { strong { (kind.title) } " " span.small.muted { (summary(kind)) } }
+                    (icon("next"))
+                }
+            } }
+        }
+        (topic("placeholders", "Placeholders", "For queries, filters, URLs and bodies: `WHERE name = ${username}`. Values are always escaped or sent separately. In SQL they need no quotes.", PLACEHOLDERS))
+        (topic("preconditions", "Preconditions", "A step with a precondition checks only the clients that match it. Use the names above without `${}`. If it cannot be evaluated, the step fails.", PRECONDITIONS))
+        (topic("rules", "Permission rules", "One per line. The first match decides: the client's own rules, then those of its chain.", RULES))
+        (topic("values", "Durations and secrets", "", VALUES))
+        (topic("keys", "Keyboard shortcuts", "Single-letter shortcuts are off while you type.", SHORTCUTS))
     };
-    session.page(DashboardPage::new(Section::Help, "Help", body))
+    session.page(DashboardPage::new(Section::Help, "Help", html! { div { (body) } }))
+}
+
+fn topic(id: &str, title: &str, text: &str, examples: &[(&str, &str)]) -> Markup {
+    html! {
+        section.topic { h2 id=(id) { (title) } div.stack { @if !text.is_empty() { p { (with_code(text)) } } (definitions(examples)) } }
+    }
 }
 
 fn definitions(pairs: &[(&str, &str)]) -> Markup {
-    html! { dl.pairs { @for (term, definition) in pairs { dt { code { (term) } } dd { (definition) } } } }
+    html! { dl.terms { @for (term, definition) in pairs { dt { code { (term) } } dd { (with_code(definition)) } } } }
+}
+
+/// The columns or the response that a backend must return, if it has any.
+pub(super) fn expected(kind: &BackendInfo) -> Markup {
+    let title = kind.schema.pointer("/x-expects/title").and_then(Value::as_str);
+    let names = kind.schema.pointer("/x-expects/names").and_then(Value::as_array);
+    let pairs: Vec<_> = names
+        .into_iter()
+        .flatten()
+        .filter_map(|pair| pair.get(0)?.as_str().zip(pair.get(1)?.as_str()))
+        .collect();
+    html! { @if let Some(title) = title { section.topic.expected { h2 { (title) } (definitions(&pairs)) } } }
 }
 
 /// Help page of a backend.
@@ -81,37 +156,114 @@ fn description(kind: &BackendInfo) -> &str {
 pub(super) async fn kind(session: Session, Path(name): Path<String>) -> Result<Response, PageError> {
     let (mechanism, backend) = name.split_once(':').ok_or_else(PageError::no_such_page)?;
     let kind = admin::kind(mechanism, backend).ok_or_else(PageError::no_such_page)?;
+    let example = kind
+        .schema
+        .pointer("/examples/0")
+        .map(|example| serde_json::to_string_pretty(example).unwrap_or_default());
     let body = html! {
-        p { (with_code(description(kind))) }
-        dl.settings { @for field in form_fields(&kind.schema) { (setting_help(&field)) } }
+        div {
+            @if let Some(example) = example {
+                section.topic { div { h2 { "Example" } p.small.muted { "The settings for the command line and the API." } } pre { code { (example) } } }
+            }
+            (expected(kind))
+            section.topic { h2 { "Settings" } dl.settings { @for field in form_fields(&kind.schema) { (setting_help(&field, true)) } } }
+        }
     };
-    Ok(session.page(DashboardPage::new(Section::Help, kind.title, body).breadcrumbs([("/help", "Help")])))
+    let page = DashboardPage::new(Section::Help, kind.title, body)
+        .around_title(backend_icon(kind.mechanism, kind.backend), html! {})
+        .lead(html! { span { (with_code(description(kind))) } });
+    Ok(session.page(page.breadcrumbs([("/help", "Help")])))
 }
 
-/// A setting with its nested settings.
-fn setting_help(field: &FormField) -> Markup {
-    let default = if field.default.is_null() || matches!(field.kind, FieldKind::Group(_)) {
-        String::new()
-    } else {
-        field.default.to_string()
+/// Type, unit, bounds and default of a setting.
+fn facts(field: &FormField) -> String {
+    let kind = match field.kind {
+        FieldKind::Number => "whole number",
+        FieldKind::Duration => "duration",
+        FieldKind::Flag => "`true` or `false`",
+        FieldKind::List => "one text or a list",
+        FieldKind::Map | FieldKind::SecretMap { .. } => "names and values",
+        FieldKind::Secret { .. } => "secret",
+        FieldKind::Json => "JSON",
+        _ => "",
     };
+    let default = shown_text(&field.default, &field.kind);
+    let facts = [
+        field.is_required.then(|| "required".to_owned()),
+        (!kind.is_empty()).then(|| kind.to_owned()),
+        field.bounds.clone(),
+        (!default.is_empty()).then(|| format!("default `{default}`")),
+    ];
+    words::capitalized(&facts.into_iter().flatten().collect::<Vec<_>>().join(" · "))
+}
+
+/// A setting with its values and its nested settings. A parameter of an alternative is not `shown_with_path`.
+fn setting_help(field: &FormField, shown_with_path: bool) -> Markup {
+    let path = field
+        .path
+        .strip_prefix("settings.")
+        .filter(|_| shown_with_path)
+        .unwrap_or(&field.name);
     html! {
-        div {
-            dt {
-                code { strong { (field.path.strip_prefix("settings.").unwrap_or(&field.path)) } }
-                @if !default.is_empty() { span.muted.small { "default " code { (default) } } }
+        div.parameter[!shown_with_path] {
+            dt { strong { (field.title) } " " code.muted { (path) } }
+            dd {
+                p { (with_code(&field.help)) }
+                @if let FieldKind::Choice(choices) = &field.kind {
+                    ul { @for (value, label) in choices.iter().filter(|(value, _)| !value.is_empty()) { li { (label) ": " code { (value) } } } }
+                }
+                p.small.muted { (with_code(&facts(field))) }
             }
-            dd { (field.title) @if !field.help.is_empty() { ". " (with_code(&field.help)) } }
         }
         @match &field.kind {
-            FieldKind::Group(fields) => { @for field in fields { (setting_help(field)) } }
+            FieldKind::Group(fields) => { @for field in fields { (setting_help(field, true)) } }
             FieldKind::OneOf(alternatives) => {
-                @for alternative in alternatives {
-                    div { dt { code { (field.name) " " (alternative.name) } } dd { (with_code(&alternative.help)) } }
-                    @for field in &alternative.fields { (setting_help(field)) }
+                // Neighbours with the same parameters list them once.
+                @for same in alternatives.chunk_by(|one, other| one.fields == other.fields) {
+                    @for alternative in same {
+                        div { dt { (alternative.label) " " code.muted { r#""name": ""# (alternative.name) "\"" } } dd { (with_code(&alternative.help)) } }
+                    }
+                    @for field in same.iter().take(1).flat_map(|alternative| &alternative.fields) { (setting_help(field, false)) }
                 }
             }
             _ => {}
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{PRECONDITIONS, RULES, facts, form_fields, words};
+    use crate::auth::AclRule;
+
+    #[test]
+    fn the_examples_are_valid() {
+        for (text, _) in PRECONDITIONS {
+            assert_eq!(crate::backends::check_precondition(text), Ok(()));
+        }
+        for (text, _) in RULES {
+            assert!(text.parse::<AclRule>().is_ok(), "{text}");
+        }
+    }
+
+    #[test]
+    fn defaults_have_units_and_bounds() {
+        let fields = form_fields(&crate::admin::kind("password_based", "mysql").unwrap().schema);
+        let of = |name: &str| facts(fields.iter().find(|field| field.name == name).unwrap());
+        assert_eq!(of("query_timeout"), "Duration · 10ms to 1m · default `5s`");
+        assert_eq!(of("pool_size"), "Whole number · 1 to 1,024 · default `8`");
+        assert_eq!(of("query"), "Required");
+    }
+
+    #[test]
+    fn messages_name_values_as_the_form_does() {
+        assert_eq!(
+            words::with_labels("`ssl.verify` is `verify_none`"),
+            "“Verify” is “Nothing”"
+        );
+        assert_eq!(
+            words::with_labels("with `verify_ca`, not `deny`"),
+            "with “Certificate only”, not `deny`"
+        );
     }
 }

@@ -62,7 +62,7 @@ fn rules_page(session: &Session, chain: &str, revision: u64, form: &FormData, er
 
     session.page(
         DashboardPage::new(Section::Authenticators, "Permissions", body)
-            .around_title(html! {}, chain_picker(session.admin(), chain, urls::permissions))
+            .around_title(html! {}, chain_picker(session, chain, urls::permissions))
             .breadcrumbs([(urls::chain(chain), "Authenticators")])
             .lead(html! { "For all clients of this chain. Their own rules come first." })
             .refused(!errors.is_empty()),

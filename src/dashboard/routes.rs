@@ -12,6 +12,7 @@ use tower_http::CompressionLevel;
 use tower_http::compression::CompressionLayer;
 
 use super::app_state::AppState;
+use super::authenticator_types as types;
 use super::flash::redirect;
 use super::page_error::{self, PageError};
 use super::{
@@ -87,8 +88,9 @@ fn chain_routes() -> Routes {
     Router::new()
         .route("/authenticators", get(authenticators::list))
         .route("/authenticators/order", post(chain_order::reorder))
-        .route("/authenticators/new", get(editor::types))
+        .route("/authenticators/new", get(types::page))
         .route("/authenticators/new/{mechanism}/{backend}", new)
+        .route("/chains/new", get(types::new_chain).post(types::name_chain))
         .route("/users", get(users::redirect_to_users))
         .route("/permissions", get(permissions::page).post(permissions::save))
         .route("/try", get(try_login::form).post(try_login::submit))
@@ -105,6 +107,7 @@ fn authenticator_routes() -> Routes {
             "/authenticators/{id}/purge",
             get(switches::confirm_clearing_cache).post(authenticator_overview::clear_cache),
         )
+        .route("/authenticators/{id}/check", post(authenticator_overview::check_again))
         .route("/authenticators/{id}/enabled", post(switches::set_enabled))
         .route(
             "/authenticators/{id}/skip",

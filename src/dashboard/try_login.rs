@@ -16,7 +16,8 @@ use super::ui::{
 use super::{login_result, urls, words};
 use crate::admin::{AdminError, NodeLoginTest, Role};
 use crate::auth::{
-    Access, Action, AuthenticatorKey, ClientNames, ClientRules, GLOBAL_CHAIN, LoginTest, PermissionSource, default_id,
+    Access, Action, AuthenticatorKey, ClientNames, ClientRules, GLOBAL_CHAIN, LoginTest, PermissionSource, Reason,
+    default_id,
 };
 
 const METHODS: &[(&str, &str)] = &[
@@ -197,7 +198,7 @@ fn test_page(
         (text(field("peer_host", "IP address")))
         (text(field("cert_common_name", "Certificate common name")))
         (text(field("cert_subject", "Certificate subject")))
-        (textarea(field("client_attrs", "Attributes").help("One `name: value` per line.")))
+        (textarea(field("client_attrs", "Attributes").help("JSON, or one `name: value` per line.")))
     };
     let body = html! {
         @if let Some(draft) = draft { (draft_banner(draft, form.text("draft"))) }
@@ -221,6 +222,9 @@ fn test_page(
             }
             div.stack id="answer" {
                 (errors.summary())
+                @if lacks_password(form, results) {
+                    (banner(Tone::Info, &html! { "This test had no password. The steps that need one were skipped, and may know the user." }, None))
+                }
                 @if !results.is_empty() { (login_result::render(results, &session.admin().authenticators(Role::Viewer, chain))) }
                 @if let Some(permission) = render_permission(session, form, chain, results) { (permission) }
             }
@@ -231,6 +235,15 @@ fn test_page(
             .lead(html! { "Shows what each step would answer. Passwords are not stored, and nothing is counted." })
             .refused(!errors.is_empty()),
     )
+}
+
+/// Whether the login was denied after a step was skipped for the missing password.
+fn lacks_password(form: &FormData, results: &[NodeLoginTest]) -> bool {
+    let denied = results.iter().filter_map(|test| test.result.as_ref().ok());
+    let mut steps = denied
+        .filter(|result| result.outcome.is_err())
+        .flat_map(|result| &result.steps);
+    form.text("password").is_empty() && steps.any(|step| step.reason == Some(Reason::MissingCredential))
 }
 
 fn node_choice(session: &Session, selected: &str) -> Markup {

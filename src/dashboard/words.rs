@@ -101,15 +101,29 @@ pub(crate) fn cause(error: &str) -> String {
     )
 }
 
-/// The label of a setting of any backend, from its path: `ssl.verify`.
-fn backend_setting(path: &str) -> Option<&'static str> {
+/// The schema of a setting of any backend, from its path: `ssl.verify`.
+fn setting_schema(path: &str) -> Option<&'static Value> {
     let find = |schema: &'static Value| {
         path.split('.')
             .try_fold(schema, |schema, name| schema.get("properties")?.get(name))
     };
-    admin::kinds()
-        .iter()
-        .find_map(|kind| find(&kind.schema)?.get("title")?.as_str())
+    admin::kinds().iter().find_map(|kind| find(&kind.schema))
+}
+
+fn backend_setting(path: &str) -> Option<&'static str> {
+    setting_schema(path)?.get("title")?.as_str()
+}
+
+/// The label of a value of this setting, or of one within it.
+fn value_label(schema: &'static Value, value: &str) -> Option<&'static str> {
+    let own = schema.get("x-labels").and_then(|labels| labels.get(value)?.as_str());
+    own.or_else(|| {
+        schema
+            .get("properties")?
+            .as_object()?
+            .values()
+            .find_map(|inner| value_label(inner, value))
+    })
 }
 
 /// The label of a field of a form or a version.
@@ -139,13 +153,23 @@ pub(super) fn field(path: &str) -> String {
     }
 }
 
-/// Replaces the paths of settings in a message with their labels.
+/// Replaces the paths of settings in a message with their labels, and also their values.
 pub(super) fn with_labels(message: &str) -> String {
-    let labels = message
-        .split('`')
-        .skip(1)
-        .step_by(2)
-        .filter_map(|path| Some((path, backend_setting(path)?)));
+    let codes = message.split('`').skip(1).step_by(2).filter(|code| !code.is_empty());
+    let named: Vec<_> = codes.clone().filter_map(setting_schema).collect();
+    let value = |code: &str| {
+        // A plain word such as `deny` can also mean something else.
+        let all = admin::kinds()
+            .iter()
+            .map(|kind| &kind.schema)
+            .filter(|_| code.contains(['_', '-']));
+        named
+            .iter()
+            .copied()
+            .chain(all)
+            .find_map(|schema| value_label(schema, code))
+    };
+    let labels = codes.filter_map(|code| Some((code, backend_setting(code).or_else(|| value(code))?)));
     labels.fold(message.to_owned(), |text, (path, label)| {
         text.replace(&format!("`{path}`"), &format!("“{label}”"))
     })

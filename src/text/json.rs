@@ -70,6 +70,22 @@ pub fn parse_json(text: &str) -> Result<Value, JsonError> {
     })
 }
 
+/// Whether an object in `text` has a name twice, so that the `parsed` text has lost a value.
+pub fn has_repeated_name(text: &str, parsed: &Value) -> bool {
+    fn members(value: &Value) -> usize {
+        match value {
+            Value::Object(object) => object.len() + object.values().map(members).sum::<usize>(),
+            Value::Array(items) => items.iter().map(members).sum(),
+            _ => 0,
+        }
+    }
+    // Without escapes, every other part between quotes is outside the strings. There, each member has one colon.
+    let json = without_comments(&with_line_feeds(text));
+    let json = Zeroizing::new(String::from_utf8_lossy(&json).replace("\\\\", "").replace("\\\"", ""));
+    let colons = json.split('"').step_by(2).map(|part| part.matches(':').count());
+    colons.sum::<usize>() > members(parsed)
+}
+
 /// Replaces comments with spaces, so that all positions stay.
 fn without_comments(text: &str) -> Zeroizing<Vec<u8>> {
     let mut json = Zeroizing::new(Vec::new());

@@ -19,7 +19,7 @@ pub use self::bounded::{
     MAX_KEY_BYTES, MAX_PEM_BYTES, MAX_SETTINGS_BYTES, byte_size, read_file, read_limited, read_text_file,
 };
 pub use self::encoding::{DecodeError, Decoded, Decoder, Encoding, TextReader, decode};
-pub use self::json::{JsonError, Syntax, other_syntax, parse_json};
+pub use self::json::{JsonError, Syntax, has_repeated_name, other_syntax, parse_json};
 pub use self::lines::{lines, with_line_feeds};
 pub use self::pem::{PemError, PemKind, read_pem_file, repair_pem};
 pub use self::printable::{is_direction_control, printable, printable_lines};

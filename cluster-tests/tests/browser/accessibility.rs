@@ -29,6 +29,7 @@ const PAGES: &[(&str, &str)] = &[
     ("/authenticators/new/jwt/none", ""),
     ("/authenticators/new/scram/built_in_database", ""),
     ("/authenticators/new/cinfo/none", ""),
+    ("/chains/new", ""),
     ("/authenticators/password_based:built_in_database", ""),
     (
         "/authenticators/password_based:built_in_database/settings",

@@ -88,11 +88,13 @@ async fn an_authenticator_is_moved_by_dragging(test: &mut BrowserTest) -> Result
         "the order was stored before the drop"
     );
     browser.driver().action_chain().release().perform().await?;
-    browser.wait_for_announcement("third is now 1 of 3. Saved.").await?;
+    browser.wait_for_announcement("third is now step 1.").await?;
     ensure!(stored_order(test).await? == THIRD_FIRST, "the new order was not stored");
     wait_for_order(&other, THIRD_FIRST).await?;
-    browser.reload().await?;
     wait_for_order(browser, THIRD_FIRST).await?;
+    browser.submit("Undo").await?;
+    wait_for_order(browser, INITIAL).await?;
+    ensure!(stored_order(test).await? == INITIAL, "the drag was not undone");
     other.close().await
 }
 
@@ -123,7 +125,7 @@ async fn an_authenticator_is_moved_with_the_keyboard(test: &mut BrowserTest) -> 
         (Key::Enter, "third is lifted. Position 3 of 3."),
         (Key::Up, "Position 2 of 3."),
         (Key::Up, "Position 1 of 3."),
-        (Key::Space, "third is now 1 of 3. Saved."),
+        (Key::Space, "third is now step 1."),
     ])
     .await?;
     ensure!(browser.focused_name().await? == "Move third", "the focus is lost");

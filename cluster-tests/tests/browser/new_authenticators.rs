@@ -5,9 +5,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use anyhow::{Result, ensure};
 use cluster_tests::auth_server::{AuthServer, Reply};
 use cluster_tests::browser::{BrowserTest, PASSWORD, run_browser_test};
-use cluster_tests::calls::{BUILT_IN, create_user, get_authenticator, global_chain};
+use cluster_tests::calls::{BUILT_IN, authenticate, create_user, credentials, get_authenticator, global_chain};
 use cluster_tests::{Options, node_binary, wait_for};
 use portcullis::wire::pb::v1::Role;
+use serde_json::{Value, json};
 
 use super::fixtures::{DATABASE, add_databases, empty_server};
 use crate::fixtures::open_advanced;
@@ -16,6 +17,7 @@ use crate::fixtures::open_advanced;
 async fn the_form_reports_errors_and_keeps_all_input() -> Result<()> {
     run_browser_test(Options::new(node_binary!(), 1), async |test| {
         test.part(a_second_authenticator_of_a_type_needs_a_name).await?;
+        test.part(a_chain_is_created_with_a_body_in_json).await?;
         test.part(form_errors_are_listed_and_keep_all_input).await?;
         test.part(an_expired_draft_is_reported_before_anything_is_stored).await
     })
@@ -46,21 +48,79 @@ async fn a_second_authenticator_of_a_type_needs_a_name(test: &mut BrowserTest) -
     test.sign_in(Role::Editor).await?;
     test.browser.allow_in_console("status of 422");
     let browser = &test.browser;
-    test.open(1, "/authenticators/new/password_based/built_in_database")
-        .await?;
-    open_advanced(browser).await?;
+    test.open(1, "/authenticators/new").await?;
+    browser.find("link", "PostgreSQL Finds users with a query").await?;
+    browser.click_by_prefix("link", "Built-in database In use").await?;
     ensure!(
-        browser.find("textbox", "Name").await?.value == "built_in_database-2",
-        "no free name is proposed"
+        browser.find("textbox", "Name").await?.value.is_empty(),
+        "a name is proposed"
     );
-    browser.fill("Name", "").await?;
     browser.click_button("Create authenticator").await?;
-    browser.wait_for_text("There is a problem").await?;
+    browser
+        .wait_for_text("Name is required, because this chain already has one")
+        .await?;
     browser.fill("Name", "second").await?;
     browser.click_button("Create authenticator").await?;
     browser.wait_for_path("/authenticators").await?;
     browser.wait_for_text("second is added.").await?;
     Ok(())
+}
+
+async fn a_chain_is_created_with_a_body_in_json(test: &mut BrowserTest) -> Result<()> {
+    let server = empty_server().await?;
+    test.sign_in(Role::Editor).await?;
+    test.browser.allow_in_console("status of 422");
+    let browser = &test.browser;
+    test.open(1, "/authenticators").await?;
+    browser.click("DisclosureTriangle", "Chain global").await?;
+    browser.click_link("New chain…").await?;
+    for (name, text) in [
+        ("global", "Listener already has a chain"),
+        ("a b", "Listener must not contain spaces"),
+        ("tcp:cars", "The first authenticator creates the chain tcp:cars"),
+    ] {
+        browser.fill("Listener", name).await?;
+        browser.submit("Choose the first authenticator").await?;
+        browser.wait_for_text(text).await?;
+    }
+    browser.click_by_prefix("link", "HTTP server").await?;
+    browser.wait_for_text("Response: JSON, status 200").await?;
+    browser.fill("URL", &server.url()).await?;
+    browser
+        .fill("Headers", r#"{"x-client": "${clientid}/${username}"}"#)
+        .await?;
+    for (body, text) in [
+        (r#""user": "${username}""#, "Body line 1 has quotes"),
+        (r#"{"user": {"name": "${username}"}}"#, "nested objects cannot be sent"),
+        (
+            r#"{"user": "${username}", "pass": "${password}"}"#,
+            "HTTP server is added.",
+        ),
+    ] {
+        browser.fill("Body", body).await?;
+        browser.submit("Create authenticator").await?;
+        browser.wait_for_text(text).await?;
+    }
+    browser.find("DisclosureTriangle", "Chain tcp:cars").await?;
+    let (client, mut login) = (test.admin_client().await?, credentials("ann", "secret"));
+    login.listener = "tcp:cars".to_owned();
+    let request = wait_for("the login at the server", async || {
+        authenticate(&client, login.clone()).await?;
+        Ok(server
+            .requests()
+            .into_iter()
+            .find(|request| request.header("x-client").ends_with("/ann")))
+    })
+    .await?;
+    let body: Value = serde_json::from_str(&request.text())?;
+    ensure!(
+        body == json!({"user": "ann", "pass": "secret"}),
+        "the server got {body}"
+    );
+
+    test.open(1, "/try?chain=tcp:cars&username=ann").await?;
+    browser.submit("Try login").await?;
+    browser.wait_for_text("Unknown user. The server answered ignore.").await
 }
 
 async fn a_jwt_secret_is_never_shown_again(test: &mut BrowserTest) -> Result<()> {
@@ -71,11 +131,14 @@ async fn a_jwt_secret_is_never_shown_again(test: &mut BrowserTest) -> Result<()>
     browser.click_by_prefix("link", "JWT").await?;
     browser.wait_for_path("/authenticators/new/jwt/none").await?;
 
-    browser.select_option("Algorithm", "hmac-based").await?;
+    browser.select_option("Algorithm", "Secret (HMAC)").await?;
     browser.fill("Secret", SECRET).await?;
+    browser.fill("Claims", "sub: ${username}").await?;
     browser.click_button("Create authenticator").await?;
     browser.wait_for_path("/authenticators").await?;
     browser.wait_for_text("JWT is added.").await?;
+    let settings = serde_json::to_value(get_authenticator(&test.admin_client().await?, "jwt").await?.settings)?;
+    ensure!(settings["verify_claims"] == json!({"sub": "${username}"}), "{settings}");
     for page in ["/authenticators/jwt/settings", "/authenticators/jwt", "/authenticators"] {
         let response = web_client.get(page).await?;
         ensure!(
@@ -155,7 +218,6 @@ async fn new_settings_are_tested_on_every_node_first(test: &mut BrowserTest) -> 
     test.sign_in(Role::Editor).await?;
     let browser = &test.browser;
     test.open(2, "/authenticators/new/password_based/http").await?;
-    browser.select_option("Method", "post").await?;
     browser.fill("URL", &server.url()).await?;
     open_advanced(browser).await?;
     browser.fill("Health check", "/health").await?;
@@ -260,7 +322,6 @@ async fn a_secret_header_is_hidden_and_a_draft_can_be_tested(test: &mut BrowserT
     test.open(1, "/authenticators/new/password_based/http").await?;
     open_advanced(browser).await?;
     browser.fill("Name", "http").await?;
-    browser.select_option("Method", "post").await?;
     browser.fill("URL", &server.url()).await?;
     browser.fill("Headers", &format!("authorization: {SECRET}")).await?;
     browser.fill("Login timeout", "soon").await?;

@@ -2,7 +2,9 @@
 
 use anyhow::{Result, ensure};
 use cluster_tests::browser::{BrowserTest, run_browser_test};
-use cluster_tests::calls::{BUILT_IN, create_user, get_authenticator, is_allowed, update_authenticator};
+use cluster_tests::calls::{
+    BUILT_IN, create_authenticator, create_user, get_authenticator, is_allowed, update_authenticator,
+};
 use cluster_tests::conformance::merge;
 use cluster_tests::{Options, node_binary};
 use portcullis::wire::pb::v1::{self, Role};
@@ -55,9 +57,49 @@ async fn settings_are_tested_and_validated_before_they_are_stored() -> Result<()
         test.part(a_concurrent_edit_is_shown_before_it_is_replaced).await?;
         test.part(a_changed_hash_or_user_name_setting_shows_the_affected_users)
             .await?;
-        test.part(an_invalid_hash_parameter_is_shown_at_its_field).await
+        test.part(an_invalid_hash_parameter_is_shown_at_its_field).await?;
+        test.part(saving_an_unchanged_form_changes_and_records_nothing).await
     })
     .await
+}
+
+async fn saving_an_unchanged_form_changes_and_records_nothing(test: &mut BrowserTest) -> Result<()> {
+    let client = test.admin_client().await?;
+    test.sign_in(Role::Editor).await?;
+    let (server, url) = ("127.0.0.1:1", "http://127.0.0.1:1/");
+    let http = json!({
+        "method": "post", "url": url, "body": {"a: b": " ${username}\n", "q": "\"x\""},
+        "headers": {"user-agent": "\"quoted\"", "authorization": "a secret"}, "ssl": {"versions": ["tlsv1.3"]},
+    });
+    let mongodb = json!({
+        "server": server, "database": "d", "collection": "c", "filter": {"n": "${username}", "age": 3}, "is_superuser_field": "",
+        "password_hash_algorithm": {"name": "pbkdf2", "mac_fun": "sha512", "iterations": 9},
+    });
+    let ldap =
+        json!({"server": server, "username": "cn=a", "password": "p", "base_dn": "dc=a", "method": {"type": "bind"}});
+    let jwt = json!({
+        "use_jwks": true, "endpoint": url, "acl_claim_name": "", "issuer": [" a", "b"],
+        "verify_claims": [{"name": "level", "value": 3}],
+    });
+    for (id, mechanism, backend, settings) in [
+        ("web", "password_based", "http", http),
+        ("documents", "password_based", "mongodb", mongodb),
+        ("directory", "password_based", "ldap", ldap),
+        ("tokens", "jwt", "", jwt),
+    ] {
+        let mut sent = json!({
+            "id": id, "mechanism": mechanism, "backend": backend, "settings": settings, "enabled": false,
+            "precondition": "username == 'a' ||\n username == 'b'",
+        });
+        let created = create_authenticator(&client, sent.clone()).await?;
+        test.open(1, &format!("/authenticators/{id}/settings")).await?;
+        test.browser.submit("Save settings").await?;
+        test.browser.wait_for_text("Nothing has changed").await?;
+        sent["settings"] = settings_of(test, id).await?;
+        let updated = update_authenticator(&client, sent, &["settings"]).await?;
+        ensure!(updated == created, "{created:?} has become {updated:?}");
+    }
+    Ok(())
 }
 
 async fn disabling_the_last_authenticator_needs_a_confirmation(test: &mut BrowserTest) -> Result<()> {
@@ -212,9 +254,8 @@ async fn a_changed_hash_or_user_name_setting_shows_the_affected_users(test: &mut
     test.sign_in(Role::Editor).await?;
     let browser = &test.browser;
     test.open(1, &format!("{DATABASE}/settings")).await?;
-    open_advanced(browser).await?;
-    browser.click("radio", "bcrypt").await?;
-    browser.select_option("User ID type", "clientid").await?;
+    browser.select_option("Password hash", "bcrypt").await?;
+    browser.select_option("User ID type", "Client ID").await?;
     browser.click_button("Save settings").await?;
 
     browser.wait_for_text("3 users will keep their hash").await?;
@@ -238,7 +279,7 @@ async fn an_invalid_hash_parameter_is_shown_at_its_field(test: &mut BrowserTest)
     test.open(1, &format!("{DATABASE}/settings")).await?;
     open_advanced(browser).await?;
     browser.fill("Login timeout", "").await?;
-    browser.click("radio", "bcrypt").await?;
+    browser.select_option("Password hash", "bcrypt").await?;
     browser.fill("Salt rounds", "99").await?;
     browser.click_button("Save settings").await?;
     browser.wait_for_text("There is a problem").await?;

@@ -166,7 +166,7 @@ async fn form_input_survives_a_new_sign_in_without_secrets(test: &mut BrowserTes
     // The chain of a listener: input for one chain must not appear for another.
     test.open(1, PAGE).await?;
     browser.run_script(EXPAND_ALL, vec![]).await?;
-    browser.select_option("Method", "post").await?;
+    browser.select_option("Method", "GET").await?;
     let deny = "Deny the client";
     browser.select_option("While down", deny).await?;
     let encrypted = field("settings.ssl.enable").await?;
@@ -197,7 +197,7 @@ async fn form_input_survives_a_new_sign_in_without_secrets(test: &mut BrowserTes
     }
     open_advanced(browser).await?;
     ensure!(
-        browser.find("combobox", "Method").await?.value == "post"
+        browser.find("combobox", "Method").await?.value == "GET"
             && browser.find("combobox", "While down").await?.value == deny
             && field("settings.ssl.enable").await?.is_selected().await?,
         "the selected options are lost"

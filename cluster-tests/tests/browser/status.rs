@@ -1,12 +1,14 @@
 //! Status and metrics of authenticators.
 
+use std::sync::atomic::{AtomicU32, Ordering};
+
 use anyhow::{Result, ensure};
 use cluster_tests::auth_server::{AuthServer, Reply};
 use cluster_tests::browser::{Browser, BrowserTest, run_browser_test};
-use cluster_tests::calls::{BUILT_IN, create_user, delete_authenticator, login};
+use cluster_tests::calls::{BUILT_IN, create_user, credentials, delete_authenticator, explain, is_allowed, login};
 use cluster_tests::conformance::Server as _;
 use cluster_tests::servers::PostgreSql;
-use cluster_tests::{Options, node_binary, wait_for_page};
+use cluster_tests::{Options, node_binary, wait_for, wait_for_page};
 use portcullis::wire::pb::v1::{self, Role};
 use serde_json::json;
 
@@ -34,7 +36,8 @@ async fn an_outage_of_a_backend_and_its_end_are_shown_without_reloading() -> Res
             "id": "db", "mechanism": "password_based", "backend": "postgresql", "settings": settings,
         } }))?;
         test.admin_client().await?.authenticators().create(request).await?;
-        test.sign_in(Role::Viewer).await?;
+        test.sign_in(Role::Editor).await?;
+        a_wrong_salt_position_is_explained_and_corrected(test, &database).await?;
         test.open(1, "/authenticators").await?;
         let browser = &test.browser;
         wait_for_health(browser, "db", &["●", "Ready"]).await?;
@@ -55,6 +58,22 @@ async fn an_outage_of_a_backend_and_its_end_are_shown_without_reloading() -> Res
             Ok(Some(()))
         })
         .await?;
+        browser.wait_for_text("Down on all nodes").await?;
+        let client = test.admin_client().await?;
+        wait_for_page("the shares of an outage", async || {
+            login(&client, "ann", "secret").await?;
+            let script = "return [...document.querySelectorAll('.share[id] > span')].map((share) => [share.className, parseFloat(share.textContent)])";
+            let shares: Vec<(String, f64)> = serde_json::from_value(browser.run_script(script, vec![]).await?)?;
+            let sum: f64 = shares.iter().map(|(_, share)| share).sum();
+            ensure!(shares.iter().any(|(class, _)| class == "errors") && (sum - 100.0).abs() < 0.01, "{shares:?}");
+            Ok(Some(()))
+        })
+        .await?;
+        browser.submit("Check again").await?;
+        browser.wait_for_text("db still fails on n1, n2, n3. Connection refused.").await?;
+        test.open(1, "/authenticators/db").await?;
+        ensure!(browser.text_of("#about").await?.ends_with("Connection refused."), "the page does not show the cause");
+        test.open(1, "/authenticators").await?;
         // A focused row is not replaced.
         browser.run_script("document.activeElement.blur()", vec![]).await?;
         database.start_again().await?;
@@ -65,11 +84,56 @@ async fn an_outage_of_a_backend_and_its_end_are_shown_without_reloading() -> Res
     .await
 }
 
+async fn a_wrong_salt_position_is_explained_and_corrected(test: &BrowserTest, database: &PostgreSql) -> Result<()> {
+    const ASSUMED: &str = "Assumed sha256 with the salt before the password (prefix)";
+    let row = "INSERT INTO users (username, password_hash, salt) VALUES ('ann', encode(sha256('secretpepper'), 'hex'), 'pepper')";
+    database.execute(row).await?;
+    test.cluster.agree().await?;
+    let (browser, client) = (&test.browser, test.admin_client().await?);
+    wait_for("the explanation", async || {
+        let steps = explain(&client, credentials("ann", "secret")).await?.steps;
+        Ok(steps
+            .iter()
+            .any(|step| step.detail.contains(ASSUMED) && !step.detail.contains("pepper"))
+            .then_some(()))
+    })
+    .await?;
+    let denied = login(&client, "ann", "secret").await?;
+    ensure!(
+        !format!("{denied:?}").contains("sha256"),
+        "a client learns the hash: {denied:?}"
+    );
+    test.open(1, "/try?username=ann").await?;
+    browser.submit("Try login").await?;
+    browser.wait_for_text("This test had no password.").await?;
+    browser.fill("Password or token", "secret").await?;
+    browser.submit("Try login").await?;
+    browser.wait_for_text(ASSUMED).await?;
+
+    test.open(1, "/authenticators/db/settings").await?;
+    browser.wait_for_text("Columns").await?;
+    browser
+        .select_option("Salt position", "After the password (suffix)")
+        .await?;
+    let height = "document.querySelector('.editor > .folded').open = true; return document.body.scrollHeight";
+    let height = browser.run_script(height, vec![]).await?;
+    ensure!(
+        height.as_u64().is_some_and(|pixels| pixels < 2000),
+        "with Advanced, the page is {height} pixels high"
+    );
+    browser.submit("Save settings").await?;
+    browser.wait_for_text("db is saved.").await?;
+    wait_for("the login", async || {
+        Ok(is_allowed(&client, "ann", "secret").await?.then_some(()))
+    })
+    .await
+}
+
 /// Counters of a node's row: allowed, denied, not found.
 async fn counters(test: &BrowserTest, row: &str) -> Result<Vec<String>> {
     let script = "
         const row = [...document.querySelectorAll('#by-node tr')].find((row) => row.cells[0].textContent.endsWith(arguments[0]));
-        return [1, 2, 3].map((cell) => row.cells[cell].title.split(' ')[0])";
+        return [1, 2, 3].map((cell) => row.cells[cell].firstChild.data.trim())";
     Ok(serde_json::from_value(
         test.browser.run_script(script, vec![row.into()]).await?,
     )?)
@@ -96,6 +160,16 @@ async fn logins_are_shown_for_each_node_and_in_total(test: &mut BrowserTest) -> 
         counters(test, "Cluster").await? == ["0", "0", "0"],
         "the counters do not start at 0"
     );
+    // Reasons count only after the dashboard's first sample of a node. A rate shows that it has one.
+    let (second, unknown) = (test.cluster.client(2).await?, AtomicU32::new(0));
+    wait_for("a rate on n2", async || {
+        login(&second, "early", "x").await?;
+        unknown.fetch_add(1, Ordering::SeqCst);
+        let script = "return document.querySelector('#on-2').cells[3].querySelector('small')?.textContent ?? '0/s'";
+        Ok((test.browser.run_script(script, vec![]).await? != "0/s").then_some(()))
+    })
+    .await?;
+    let [on_second, in_total] = [0, 2].map(|more| (unknown.load(Ordering::SeqCst) + more).to_string());
     for (node, name, password, times) in [(1, "ann", "secret", 4), (2, "ann", "wrong", 3), (3, "unknown", "x", 2)] {
         let client = test.cluster.client(node).await?;
         for _ in 0..times {
@@ -104,9 +178,9 @@ async fn logins_are_shown_for_each_node_and_in_total(test: &mut BrowserTest) -> 
     }
     for (row, expected) in [
         ("n1", ["4", "0", "0"]),
-        ("n2", ["0", "3", "0"]),
+        ("n2", ["0", "3", &*on_second]),
         ("n3", ["0", "0", "2"]),
-        ("Cluster", ["4", "3", "2"]),
+        ("Cluster", ["4", "3", &*in_total]),
     ] {
         wait_for_page(&format!("the counters of {row}"), async || {
             let shown = counters(test, row).await?;
@@ -116,6 +190,17 @@ async fn logins_are_shown_for_each_node_and_in_total(test: &mut BrowserTest) -> 
         .await?;
     }
     let browser = &test.browser;
+    let totals = text_on_one_line(browser, "#figures").await?;
+    ensure!(
+        [
+            "4 total Denied",
+            "3 total Not found",
+            &format!("{in_total} total Errors")
+        ]
+        .iter()
+        .all(|text| totals.contains(text)),
+        "{totals}"
+    );
     browser
         .find("image", "Logins per second; the table has the same data")
         .await?;
@@ -142,7 +227,16 @@ async fn a_stopped_node_is_listed_and_its_rate_expires(test: &mut BrowserTest) -
         login(&client, "unknown", "x").await?;
     }
     test.cluster.node_mut(stopped)?.kill().await?;
-    wait_for_health(&test.browser, BUILT_IN, &["▲", "2 of 3 nodes"]).await?;
+    wait_for_page("the stopped node in the status", async || {
+        let script = "return document.querySelector('#chain .health').textContent";
+        let shown = test.browser.run_script(script, vec![]).await?.to_string();
+        ensure!(
+            shown.contains("● ReadyReady on 2 of 3 nodes") && shown.contains("No answer"),
+            "{shown}"
+        );
+        Ok(Some(()))
+    })
+    .await?;
     wait_for_page("the rate of two nodes", async || {
         let shown = test.browser.text_of("#rate").await?;
         ensure!(shown == "0 logins/s", "the rate is {shown}");

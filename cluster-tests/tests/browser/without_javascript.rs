@@ -9,7 +9,7 @@ use cluster_tests::{Options, node_binary};
 use portcullis::wire::pb::v1::Role;
 
 use super::fixtures::USERS;
-use crate::fixtures::{choose_in_menu, open_advanced};
+use crate::fixtures::choose_in_menu;
 
 /// A button that only works with JavaScript.
 const SEARCH: &str = "Search Ctrl K";
@@ -32,8 +32,9 @@ async fn the_dashboard_works_without_javascript() -> Result<()> {
         browser.click_link("Add authenticator").await?;
 
         browser.click_by_prefix("link", "Built-in database").await?;
-        open_advanced(browser).await?;
         browser.fill("Name", "second").await?;
+        browser.select_option("Password hash", "bcrypt").await?;
+        browser.fill("Salt rounds", "11").await?;
         browser.click_button("Create authenticator").await?;
         browser.wait_for_text("second is added.").await?;
 

@@ -37,6 +37,7 @@ const FOR_EDITORS: &[&str] = &[
     "/authenticators/password_based:built_in_database/skip",
     "/authenticators/new/password_based/redis",
     "/authenticators/new/jwt/none",
+    "/chains/new",
     "/authenticators/password_based:built_in_database/delete",
     "/authenticators/password_based:built_in_database/users/new",
     "/authenticators/password_based:built_in_database/users/import",

@@ -83,6 +83,18 @@ impl Admin {
         self.authenticator_from_outcome(options, outcome)
     }
 
+    /// Checks the name for a chain that does not exist yet. Its first authenticator creates it.
+    pub fn check_new_chain(&self, name: &str) -> Result<(), AdminError> {
+        let mut violations = Vec::new();
+        check_name("chain", name, &mut violations);
+        if name.is_empty() {
+            violations.push(Violation::new("chain", "is required"));
+        } else if self.chains().iter().any(|chain| chain == name) {
+            violations.push(Violation::new("chain", "already has a chain"));
+        }
+        AdminError::unless_empty(violations)
+    }
+
     /// Checks whether the draft can be stored.
     pub fn check_authenticator(&self, draft: AuthenticatorDraft) -> Result<(), AdminError> {
         self.record_of_draft(draft).map(drop)

@@ -106,8 +106,6 @@ function close() { source?.close(); source = undefined; }
 
 // The latest state hash, and whether the node accepts changes. The page's controls need both.
 const latest = { state: page.state, writable: page.writable };
-// After a script has applied the change to the page itself.
-export const setState = (state) => { page.state = latest.state = state; };
 
 // Operations during which the page must not reload.
 export const busy = new Set();

@@ -1,5 +1,5 @@
 // Reorders a chain with pointer or keyboard.
-import { announce, busy, reloadIfOutdated, setState } from "./live.mjs";
+import { announce, busy, reloadIfOutdated } from "./live.mjs";
 
 const list = document.getElementById("chain");
 const rows = () => [...list.children];
@@ -40,46 +40,32 @@ function release(isCancelled) {
   lifted = undefined;
 }
 
-async function drop() {
-  const { grip, row, before } = lifted;
-  const previous = before.map((one) => one.dataset.id).join(" ");
+// Submits the form like the buttons do, so that the next page offers Undo or shows the error.
+function drop() {
+  const { row, before } = lifted;
   const order = ids().join(" ");
   release(false);
-  if (previous === order) { done(); return; }
+  if (before.map((one) => one.dataset.id).join(" ") === order) { done(); return; }
   const form = document.getElementById("order");
-  const body = new URLSearchParams({ chain: form.elements.chain.value, was: form.elements.was.value, order });
-  let response;
-  try {
-    response = await fetch(list.dataset.order, { method: "POST", body, headers: { accept: "application/json" } });
-  } catch { response = undefined; }
-  if (response?.status === 204) {
-    setState(response.headers.get("x-version"));
-    form.elements.was.value = order;
-    rows().forEach((one, at, all) => {
-      one.querySelector(".place").textContent = at + 1;
-      for (const button of one.querySelectorAll("[name=move]")) {
-        button.disabled = at === (/^(up|top) /.test(button.value) ? 0 : all.length - 1);
-        button.removeAttribute("title");
-      }
-    });
-    announce(`${nameOf(row)} is now ${ids().indexOf(row.dataset.id) + 1} of ${rows().length}. Saved.`);
-    grip.focus();
-    done();
-    return;
-  }
-  list.append(...before);
-  // Submits the same request as a form, so that the server can show the error.
-  const input = document.createElement("input");
-  input.type = "hidden";
-  input.name = "order";
-  input.value = order;
-  form.append(input);
+  for (const [name, value] of [["order", order], ["dragged", row.dataset.id]]) form.append(Object.assign(document.createElement("input"), { type: "hidden", name, value }));
+  sessionStorage.setItem("dragged", JSON.stringify({ id: row.dataset.id, top: scrollY }));
+  list.inert = true;
   form.submit();
 }
 
 function done() { busy.delete("order"); reloadIfOutdated(); }
 
+const dragged = JSON.parse(sessionStorage.getItem("dragged") ?? "null");
+sessionStorage.removeItem("dragged");
+
 if (list) {
+  // After the page's own script has set the focus.
+  if (dragged) addEventListener("DOMContentLoaded", () => {
+    scrollTo(0, dragged.top);
+    rows().find((row) => row.dataset.id === dragged.id)?.querySelector(".grip").focus({ preventScroll: true });
+  });
+  // The browser's history can bring back the page as it was during the request.
+  addEventListener("pageshow", () => { if (list.inert) location.reload(); });
   for (const grip of list.querySelectorAll(".grip")) {
     grip.hidden = false;
     grip.addEventListener("keydown", (event) => {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use axum::body::Bytes;
 use axum::extract::{FromRequest, Request};
 
+use super::objects::read_object;
 use crate::dashboard::page_error::PageError;
 use crate::dashboard::ui::FormErrors;
 
@@ -38,6 +39,14 @@ impl FormData {
         self.0.iter().any(|(other, _)| other == name)
     }
 
+    /// Whether the form has sent a control of this group.
+    pub(super) fn has_within(&self, group: &str) -> bool {
+        let is_within = |name: &str| name.strip_prefix(group).is_some_and(|rest| rest.starts_with('.'));
+        self.0
+            .iter()
+            .any(|(name, _)| is_within(name) && !name.ends_with(".remove"))
+    }
+
     pub(crate) fn number(&self, name: &str) -> Option<u64> {
         self.text(name).parse().ok()
     }
@@ -54,27 +63,11 @@ impl<S: Send + Sync> FromRequest<S> for FormData {
     }
 }
 
-/// Parses lines with `name: value`. Empty lines are skipped.
-pub(super) fn named_lines(text: &str) -> impl Iterator<Item = Result<(&str, &str), String>> {
-    let lines = text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty());
-    lines.map(|(at, line)| {
-        let pair = line.split_once(':').map(|(name, value)| (name.trim(), value.trim()));
-        pair.ok_or_else(|| format!("line {} is not `name: value`", at + 1))
-    })
-}
-
-/// Reads all lines of a field.
+/// Reads a field with names and texts: JSON, or lines with `name: value`.
 pub(crate) fn read_named_lines(text: &str, field: &str, errors: &mut FormErrors) -> BTreeMap<String, String> {
-    let mut texts = BTreeMap::new();
-    for pair in named_lines(text) {
-        match pair {
-            Ok((name, value)) => {
-                texts.insert(name.to_owned(), value.to_owned());
-            }
-            Err(why) => errors.add(field, why),
-        }
-    }
-    texts
+    let texts = read_object(text)
+        .and_then(|object| serde_json::from_value(object).map_err(|_| "must have only texts as values".to_owned()));
+    texts.map_err(|why| errors.add(field, why)).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -82,11 +75,14 @@ mod tests {
     use super::{FormErrors, read_named_lines};
 
     #[test]
-    fn lines_without_a_name_are_errors() {
+    fn names_and_texts_are_lines_or_json() {
         let mut errors = FormErrors::default();
-        let texts = read_named_lines("a: 1\n\n b :2: 3 \nc\n", "attributes", &mut errors);
-        let texts: Vec<_> = texts.iter().map(|(name, text)| (&**name, &**text)).collect();
-        assert_eq!(texts, [("a", "1"), ("b", "2: 3")]);
-        assert_eq!(errors.field("attributes"), Some("line 4 is not `name: value`"));
+        for text in ["a: 1\n\n b : 2: 3 \n", r#"{"a": "1", "b": "2: 3"}"#] {
+            let texts = read_named_lines(text, "attributes", &mut errors);
+            let texts: Vec<_> = texts.iter().map(|(name, text)| (&**name, &**text)).collect();
+            assert_eq!(texts, [("a", "1"), ("b", "2: 3")]);
+        }
+        read_named_lines(r#"{"a": 1}"#, "attributes", &mut errors);
+        assert_eq!(errors.field("attributes"), Some("must have only texts as values"));
     }
 }

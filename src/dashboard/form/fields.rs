@@ -1,6 +1,10 @@
 //! The fields of a form, made from the schema of an authenticator's settings.
 
+use std::time::Duration;
+
 use serde_json::{Map, Value};
+
+use crate::dashboard::format;
 
 /// A field of a form.
 #[derive(Clone, Debug, PartialEq)]
@@ -12,6 +16,13 @@ pub(crate) struct FormField {
     pub(crate) help: String,
     pub(crate) kind: FieldKind,
     pub(crate) default: Value,
+    pub(crate) is_required: bool,
+    /// The bounds of a number or a duration: `1 to 1,024`.
+    pub(crate) bounds: Option<String>,
+    /// The title under which it is folded with others; empty if it is not.
+    pub(crate) section: String,
+    /// The values that other fields must have, as JSON for the page's script.
+    pub(crate) condition: Option<String>,
 }
 
 /// What a field holds.
@@ -29,8 +40,9 @@ pub(crate) enum FieldKind {
     Duration,
     /// One text, or several lines of them.
     List,
-    Choice(Vec<String>),
-    /// Lines with `name: value`.
+    /// Values with their labels. The empty value is the absent field.
+    Choice(Vec<(String, String)>),
+    /// A JSON object, or lines with `name: value`.
     Map,
     /// The same with secret values, except those with these names.
     SecretMap {
@@ -45,13 +57,26 @@ pub(crate) enum FieldKind {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Alternative {
     pub(crate) name: String,
+    pub(crate) label: String,
     pub(crate) help: String,
     pub(crate) fields: Vec<FormField>,
 }
 
 /// The fields for all settings that have an effect.
 pub(crate) fn form_fields(schema: &Value) -> Vec<FormField> {
-    properties(schema, "settings")
+    let mut fields = properties(schema, "settings");
+    add_conditions(&mut fields, schema.get("x-when").unwrap_or(&Value::Null));
+    fields
+}
+
+fn add_conditions(fields: &mut [FormField], conditions: &Value) {
+    for field in fields {
+        let path = field.path.strip_prefix("settings.").unwrap_or_default();
+        field.condition = conditions.get(path).map(Value::to_string);
+        if let FieldKind::Group(inner) = &mut field.kind {
+            add_conditions(inner, conditions);
+        }
+    }
 }
 
 /// Removes a field, also from a group. `path` is relative to the settings: `ssl.enable`.
@@ -67,10 +92,14 @@ pub(crate) fn take_field(fields: &mut Vec<FormField>, path: &str) -> Option<Form
 fn properties(schema: &Value, path: &str) -> Vec<FormField> {
     let properties = schema.get("properties").and_then(Value::as_object);
     let fields = properties.into_iter().flatten();
-    fields.filter_map(|(name, schema)| field(name, path, schema)).collect()
+    let required = schema.get("required").and_then(Value::as_array);
+    let is_required = |name: &str| required.is_some_and(|names| names.iter().any(|other| other == name));
+    fields
+        .filter_map(|(name, schema)| field(name, path, schema, is_required(name)))
+        .collect()
 }
 
-fn field(name: &str, parent: &str, schema: &Value) -> Option<FormField> {
+fn field(name: &str, parent: &str, schema: &Value, is_required: bool) -> Option<FormField> {
     if is_marked(schema, "deprecated") {
         return None;
     }
@@ -82,19 +111,39 @@ fn field(name: &str, parent: &str, schema: &Value) -> Option<FormField> {
         help: text(schema, "description"),
         kind: kind(schema, &path)?,
         default: schema.get("default").cloned().unwrap_or_default(),
-
+        is_required,
+        bounds: bounds(schema),
+        section: text(schema, "x-section"),
+        condition: None,
         path,
     })
+}
+
+fn bounds(schema: &Value) -> Option<String> {
+    let number = |pointer: &str| schema.pointer(pointer).and_then(Value::as_u64);
+    let duration = |millis| format::duration(Duration::from_millis(millis));
+    let (min, max) = match number("/x-milliseconds/0").zip(number("/x-milliseconds/1")) {
+        Some((min, max)) => (duration(min), duration(max)),
+        None => (format::count(number("/minimum")?), format::count(number("/maximum")?)),
+    };
+    Some(format!("{min} to {max}"))
+}
+
+fn label(schema: &Value, value: &str) -> String {
+    let label = schema.get("x-labels").and_then(|labels| labels.get(value)?.as_str());
+    label.unwrap_or(value).to_owned()
 }
 
 fn kind(schema: &Value, path: &str) -> Option<FieldKind> {
     let list = |name: &str| schema.get(name).and_then(Value::as_array);
     if let Some(words) = list("enum") {
-        let words = words.iter().filter_map(Value::as_str);
-        return Some(FieldKind::Choice(words.map(str::to_owned).collect()));
+        let absent = schema.get("x-labels").and_then(|labels| labels.get("")).map(|_| "");
+        let values = absent.into_iter().chain(words.iter().filter_map(Value::as_str));
+        let choices = values.map(|value| (value.to_owned(), label(schema, value)));
+        return Some(FieldKind::Choice(choices.collect()));
     }
     if let Some(alternatives) = list("oneOf") {
-        let alternatives = alternatives.iter().map(|schema| alternative(schema, path));
+        let alternatives = alternatives.iter().map(|one| alternative(one, schema, path));
         return Some(FieldKind::OneOf(alternatives.collect()));
     }
     if let Some(alternatives) = list("anyOf") {
@@ -138,15 +187,17 @@ fn any_of(alternatives: &[Value]) -> FieldKind {
     match types.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
         ["number", "string"] => FieldKind::Duration,
         ["string", "array"] if has_texts => FieldKind::List,
+        ["object", "array"] => FieldKind::Map,
         _ => FieldKind::Json,
     }
 }
 
-fn alternative(schema: &Value, path: &str) -> Alternative {
+fn alternative(schema: &Value, parent: &Value, path: &str) -> Alternative {
     let mut fields = properties(schema, path);
     fields.retain(|field| field.name != "name");
     Alternative {
         name: text(schema, "title"),
+        label: label(parent, &text(schema, "title")),
         help: text(schema, "description"),
         fields,
     }
@@ -221,8 +272,8 @@ mod tests {
                 FieldKind::List,
             ),
             (
-                json!({"enum": ["x", "y"]}),
-                FieldKind::Choice(vec!["x".into(), "y".into()]),
+                json!({"enum": ["x"], "x-labels": {"": "None", "x": "Ex"}}),
+                FieldKind::Choice(vec![(String::new(), "None".into()), ("x".into(), "Ex".into())]),
             ),
             (json!({"type": "object", "additionalProperties": text}), FieldKind::Map),
             (headers, FieldKind::SecretMap { public }),

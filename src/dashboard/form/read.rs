@@ -2,13 +2,15 @@
 
 use serde_json::{Map, Number, Value};
 
-use super::data::{FormData, named_lines};
+use super::data::FormData;
 use super::fields::{FieldKind, FormField};
+use super::objects::{read_json, read_object, valid_lines};
 use super::render::shown_text;
 use crate::admin::HIDDEN;
 use crate::dashboard::ui::FormErrors;
+use crate::text::with_line_feeds;
 
-/// Returns the settings. Secrets that were left empty come from `before`, the settings that the form has shown.
+/// Returns the settings. Unchanged fields, and secrets that were left empty, come from `before`, the settings that the form has shown.
 pub(crate) fn read_settings(
     fields: &[FormField],
     input: &FormData,
@@ -39,7 +41,8 @@ fn require_secrets_in(fields: &[FormField], parent: &str, input: &FormData, erro
                 }
             }
             FieldKind::SecretMap { .. } => {
-                let hidden = named_lines(text).flatten().filter(|(_, value)| *value == HIDDEN);
+                let object = object_or_empty(read_object(text).ok().as_ref());
+                let hidden = object.iter().filter(|(_, value)| *value == HIDDEN);
                 for (name, _) in hidden.filter(|(name, _)| was_in_draft(&format!("{control}.{name}"))) {
                     errors.add(&control, format!("`{name}` {EXPIRED}"));
                 }
@@ -57,6 +60,11 @@ struct SettingsReader<'a> {
 impl SettingsReader<'_> {
     fn object(&mut self, fields: &[FormField], parent: &str, before: &Map<String, Value>) -> Map<String, Value> {
         let mut object = Map::new();
+        if self.input.has_within(parent) {
+            // Settings without effect have no control.
+            let has_control = |name: &str| fields.iter().any(|field| field.name == name);
+            object.extend(before.clone().into_iter().filter(|(name, _)| !has_control(name)));
+        }
         for field in fields {
             let control = format!("{parent}.{}", field.name);
             if let Some(value) = self.value(field, &control, before.get(&field.name)) {
@@ -69,6 +77,11 @@ impl SettingsReader<'_> {
     fn value(&mut self, field: &FormField, control: &str, before: Option<&Value>) -> Option<Value> {
         let text = self.input.text(control).replace("\r\n", "\n");
         let trimmed = text.trim();
+        let is_shown = |value: &Value| {
+            let shown = shown_text(value, &field.kind);
+            // Browsers change line ends, and remove them in fields with one line.
+            text == with_line_feeds(&shown) || field.kind == FieldKind::Text && text == shown.replace(['\r', '\n'], "")
+        };
         match &field.kind {
             FieldKind::Flag => {
                 let is_on = self.input.has(control);
@@ -87,16 +100,20 @@ impl SettingsReader<'_> {
                 Some(Value::Object(object))
             }
             // Some defaults are allowed only with other settings, so they must not count as given.
-            _ if trimmed.is_empty() || text == shown_text(&field.default, &field.kind) => None,
+            _ if is_shown(&field.default) => None,
+            _ if self.input.has(control) && before.is_some_and(is_shown) => before.cloned(),
+            // An empty name of a column or a claim means that there is none.
+            FieldKind::Text if self.input.has(control) && field.default.is_string() => Some(trimmed.into()),
+            _ if trimmed.is_empty() => None,
             FieldKind::Text | FieldKind::Choice(_) => Some(trimmed.into()),
             FieldKind::Lines => Some(text.trim_end_matches('\n').into()),
             FieldKind::Number | FieldKind::Duration => {
                 Some(number(trimmed).map_or_else(|| trimmed.into(), Value::Number))
             }
             FieldKind::List => Some(list(trimmed)),
-            FieldKind::Map => Some(self.map(field, trimmed, None)),
-            FieldKind::SecretMap { .. } => Some(self.map(field, trimmed, Some(&object_or_empty(before)))),
-            FieldKind::Json => self.json(field, trimmed),
+            FieldKind::Map => self.valid(field, &text, read_object(&text)),
+            FieldKind::SecretMap { .. } => Some(self.secret_map(field, &text, object_or_empty(before))),
+            FieldKind::Json => self.valid(field, &text, read_json(&text)),
         }
     }
 
@@ -109,30 +126,25 @@ impl SettingsReader<'_> {
             .cloned()
     }
 
-    /// `before` has the values that the form has hidden, if they are secret.
-    fn map(&mut self, field: &FormField, text: &str, before: Option<&Map<String, Value>>) -> Value {
-        let mut map = Map::new();
-        for line in named_lines(text) {
-            match line {
-                Ok((name, value)) => {
-                    let kept = before.and_then(|before| before.get(name)).filter(|_| value == HIDDEN);
-                    map.insert(name.to_owned(), kept.cloned().unwrap_or_else(|| value.into()));
-                }
-                // The text is not shown again, because it could contain a secret.
-                Err(why) if before.is_some() => self.errors.add(&field.path, why),
-                Err(why) => self.errors.add_with_input(&field.path, why, text),
+    /// `before` has the values that the form has hidden.
+    fn secret_map(&mut self, field: &FormField, text: &str, before: Map<String, Value>) -> Value {
+        let mut map = read_object(text).unwrap_or_else(|why| {
+            // The text is not shown again, because it could contain a secret.
+            self.errors.add(&field.path, why);
+            let valid = valid_lines(text).map(|(name, value)| (name.to_owned(), Value::from(value)));
+            Value::Object(before.clone().into_iter().chain(valid).collect())
+        });
+        for (name, value) in map.as_object_mut().into_iter().flatten() {
+            if let Some(kept) = before.get(name).filter(|_| *value == HIDDEN) {
+                value.clone_from(kept);
             }
         }
-        Value::Object(map)
+        map
     }
 
-    fn json(&mut self, field: &FormField, text: &str) -> Option<Value> {
-        let value = serde_json::from_str(text);
-        value
-            .map_err(|error| {
-                let why = format!("is not JSON (line {}, column {})", error.line(), error.column());
-                self.errors.add_with_input(&field.path, why, text);
-            })
+    /// Invalid text is shown again.
+    fn valid(&mut self, field: &FormField, text: &str, read: Result<Value, String>) -> Option<Value> {
+        read.map_err(|why| self.errors.add_with_input(&field.path, why, text))
             .ok()
     }
 }
@@ -289,8 +301,37 @@ mod tests {
             &[("settings.headers", "a: b\nnonsense"), ("settings.checks", "[")],
             json!({}),
         );
-        assert_eq!(errors.field("settings.headers"), Some("line 2 is not `name: value`"));
-        assert!(errors.field("settings.checks").unwrap().contains("is not JSON"));
+        assert!(
+            errors
+                .field("settings.headers")
+                .unwrap()
+                .starts_with("line 2 is not `name: value`")
+        );
+        assert!(errors.field("settings.checks").unwrap().contains("is not valid JSON"));
+    }
+
+    #[test]
+    fn headers_can_be_json_and_an_error_keeps_the_stored_ones() {
+        let before = json!({"secret_headers": {"kept": "one"}});
+        let (read, _) = settings(
+            &[("settings.secret_headers", r#"{"kept": "******", "b": "two"}"#)],
+            before.clone(),
+        );
+        assert_eq!(read, json!({"secret_headers": {"kept": "one", "b": "two"}}));
+        let (read, errors) = settings(&[("settings.secret_headers", r#"{"kept": "******""#)], before.clone());
+        assert!(!errors.is_empty());
+        assert_eq!(read, before);
+    }
+
+    #[test]
+    fn fields_that_are_sent_as_they_were_shown_keep_their_values() {
+        let before = json!({"server": " a\nb ", "issuer": ["c\r\nd"], "ssl": {"versions": ["tlsv1.3"]}});
+        let shown = [
+            ("settings.server", " ab "),
+            ("settings.issuer", "c\r\nd"),
+            ("settings.ssl.key", ""),
+        ];
+        assert_eq!(settings(&shown, before.clone()).0, before);
     }
 
     #[test]

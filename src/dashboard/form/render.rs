@@ -1,11 +1,20 @@
 //! Renders the fields of a form with their values.
 
+use std::time::Duration;
+
 use maud::{Markup, html};
 use serde_json::{Map, Value};
 
 use super::fields::{Alternative, FieldKind, FormField};
+use super::objects::{as_json, as_lines};
 use crate::admin::HIDDEN;
-use crate::dashboard::ui::{Field, FormErrors, checkbox, hidden, id_of, password, select, text, textarea, with_code};
+use crate::dashboard::format;
+use crate::dashboard::ui::{
+    Field, FormErrors, checkbox, folded, hidden, id_of, password, select, text, textarea, with_code,
+};
+
+/// An alternative with more parameters has them folded.
+const MAX_OPEN_PARAMETERS: usize = 3;
 
 /// The values that a form shows.
 pub(crate) struct FormValues<'a> {
@@ -38,7 +47,7 @@ impl FieldValue<'_> {
 }
 
 pub(crate) fn render_fields(fields: &[FormField], values: &FormValues<'_>) -> Markup {
-    let render = |field: &FormField| {
+    with_sections(fields, values.errors, &|field| {
         let mut names = field.path.split('.').skip(1);
         let first = names.next().unwrap_or_default();
         let value = FieldValue {
@@ -51,8 +60,37 @@ pub(crate) fn render_fields(fields: &[FormField], values: &FormValues<'_>) -> Ma
             names.fold(value, FieldValue::child),
             values,
         )
-    };
-    html! { @for field in fields { (render(field)) } }
+    })
+}
+
+/// Single fields first, then the folded groups and sections.
+fn with_sections(fields: &[FormField], errors: &FormErrors, render: &dyn Fn(&FormField) -> Markup) -> Markup {
+    let mut sections: Vec<(&str, Vec<&FormField>)> = Vec::new();
+    for field in fields.iter().filter(|field| !field.section.is_empty()) {
+        match sections.iter_mut().find(|(title, _)| *title == field.section) {
+            Some((_, members)) => members.push(field),
+            None => sections.push((&field.section, vec![field])),
+        }
+    }
+    let (groups, single): (Vec<_>, Vec<_>) = fields
+        .iter()
+        .filter(|field| field.section.is_empty())
+        .partition(|field| matches!(field.kind, FieldKind::Group(_)));
+    html! {
+        @for field in single.into_iter().chain(groups) { (only_if(field.condition.as_deref(), render(field))) }
+        @for (title, members) in sections {
+            @let has_error = members.iter().any(|field| errors.affects(&field.path));
+            @let condition = members.first().and_then(|field| field.condition.as_deref());
+            (only_if(condition, folded(title, "", has_error, &html! { @for field in &members { (render(field)) } })))
+        }
+    }
+}
+
+fn only_if(condition: Option<&str>, content: Markup) -> Markup {
+    match condition {
+        Some(condition) => html! { div.fields data-when=(condition) { (content) } },
+        None => content,
+    }
 }
 
 fn render_field(field: &FormField, parent: &str, value: FieldValue<'_>, values: &FormValues<'_>) -> Markup {
@@ -60,7 +98,7 @@ fn render_field(field: &FormField, parent: &str, value: FieldValue<'_>, values: 
     let current = value.current.unwrap_or(&field.default);
     let invalid = values.errors.invalid_input(&control).map(str::to_owned);
     let shown = invalid.unwrap_or_else(|| shown_text(current, &field.kind));
-    let help = help(field);
+    let help = help(field, &shown);
     let base = Field {
         error: values.errors.field(&control),
         disabled: values.is_read_only,
@@ -68,7 +106,8 @@ fn render_field(field: &FormField, parent: &str, value: FieldValue<'_>, values: 
     };
     match &field.kind {
         FieldKind::Text | FieldKind::Number | FieldKind::Duration => text(base),
-        FieldKind::Lines | FieldKind::List | FieldKind::Map | FieldKind::Json => textarea(base),
+        FieldKind::Lines | FieldKind::Map | FieldKind::Json => textarea(base),
+        FieldKind::List => html! { div.short { (textarea(base)) } },
         FieldKind::SecretMap { .. } => html! {
             (textarea(base.secret()))
             @for name in current.as_object().into_iter().flat_map(Map::keys) {
@@ -76,73 +115,73 @@ fn render_field(field: &FormField, parent: &str, value: FieldValue<'_>, values: 
             }
         },
         FieldKind::Flag => checkbox(base, current.as_bool() == Some(true)),
-        FieldKind::Choice(words) => choice(base, words, &field.default),
+        FieldKind::Choice(choices) => {
+            let choices: Vec<_> = choices
+                .iter()
+                .map(|(value, label)| (value.as_str(), label.as_str()))
+                .collect();
+            select(base, &choices)
+        }
         FieldKind::Secret { has_lines } => secret(base, value, *has_lines),
         FieldKind::Group(fields) => {
-            let value = FieldValue {
-                current: Some(current),
-                ..value
+            let render = |field: &FormField| render_field(field, &control, value.child(&field.name), values);
+            let content = html! {
+                @if let Some(error) = base.error { p.error id=(id_of(&control)) tabindex="-1" { "✕ " (with_code(error)) } }
+                (with_sections(fields, values.errors, &render))
             };
-            let fields =
-                html! { @for field in fields { (render_field(field, &control, value.child(&field.name), values)) } };
-            fieldset(field, &control, "", values, &fields)
+            folded(&field.title, &field.help, values.errors.affects(&control), &content)
         }
-        FieldKind::OneOf(alternatives) => {
-            let alternatives = one_of(alternatives, &control, current, values);
-            fieldset(field, &control, "alternatives", values, &alternatives)
-        }
+        FieldKind::OneOf(alternatives) => one_of(base, alternatives, current, values),
     }
 }
 
-fn help(field: &FormField) -> String {
+fn help(field: &FormField, shown: &str) -> String {
     let format = match field.kind {
         FieldKind::List => "One per line.",
-        FieldKind::Map => "One `name: value` per line.",
-        FieldKind::SecretMap { .. } => "One `name: value` per line. Leave `******` to keep a value.",
+        FieldKind::Map => "JSON, or one `name: value` per line.",
+        FieldKind::SecretMap { .. } if shown.contains(HIDDEN) => {
+            "JSON, or one `name: value` per line. Leave `******` to keep a value."
+        }
+        FieldKind::SecretMap { .. } => "JSON, or one `name: value` per line.",
         FieldKind::Json => "JSON.",
+        FieldKind::Duration if shown.is_empty() => "With a unit, such as `30s` or `5m`.",
         _ => return field.help.clone(),
     };
     format!("{} {format}", field.help).trim_start().to_owned()
 }
 
 /// The text of a control with this value.
-pub(super) fn shown_text(value: &Value, kind: &FieldKind) -> String {
+pub(crate) fn shown_text(value: &Value, kind: &FieldKind) -> String {
     match (kind, value) {
-        (_, Value::Null) | (FieldKind::Secret { .. } | FieldKind::Group(_) | FieldKind::OneOf(_), _) => String::new(),
+        (_, Value::Null) | (FieldKind::Secret { .. } | FieldKind::Group(_), _) => String::new(),
+        (FieldKind::OneOf(_), value) => value.get("name").and_then(Value::as_str).unwrap_or_default().to_owned(),
         (FieldKind::List, Value::Array(items)) => {
             let texts: Vec<_> = items.iter().filter_map(Value::as_str).collect();
             let has_lines = texts.iter().any(|text| text.contains('\n'));
             texts.join(if has_lines { "\n\n" } else { "\n" })
         }
-        (FieldKind::Map, Value::Object(map)) => lines(map, |_| true),
         (FieldKind::SecretMap { public }, Value::Object(map)) => {
-            lines(map, |name| public.iter().any(|one| one == name))
+            let mask = |(name, value): (&String, &Value)| {
+                (
+                    name.clone(),
+                    if public.contains(name) {
+                        value.clone()
+                    } else {
+                        Value::from(HIDDEN)
+                    },
+                )
+            };
+            as_lines(&Value::Object(map.iter().map(mask).collect()))
         }
-        (FieldKind::Duration, Value::Number(seconds)) => format!("{seconds}s"),
-        (FieldKind::Json, value) => serde_json::to_string_pretty(value).unwrap_or_default(),
+        (FieldKind::SecretMap { .. }, _) => String::new(),
+        (FieldKind::Duration, Value::Number(seconds)) => seconds.as_u64().map_or_else(
+            || format!("{seconds}s"),
+            |seconds| format::duration(Duration::from_secs(seconds)),
+        ),
+        (FieldKind::Map | FieldKind::Json, value) => as_json(value),
         (_, Value::String(text)) => text.clone(),
         (_, value) => value.to_string(),
     }
-}
-
-fn lines(map: &Map<String, Value>, is_public: impl Fn(&str) -> bool) -> String {
-    let line = |(name, value): (&String, &Value)| {
-        let value = if is_public(name) {
-            value.as_str().unwrap_or_default()
-        } else {
-            HIDDEN
-        };
-        format!("{name}: {value}")
-    };
-    map.iter().map(line).collect::<Vec<_>>().join("\n")
-}
-
-fn choice(field: Field<'_>, words: &[String], default: &Value) -> Markup {
-    let mut choices: Vec<(&str, &str)> = words.iter().map(|word| (word.as_str(), word.as_str())).collect();
-    if default.is_null() {
-        choices.insert(0, ("", "–"));
-    }
-    select(field, &choices)
 }
 
 /// Shows only whether a secret is set.
@@ -175,39 +214,25 @@ fn new_secret(control: &str) -> Markup {
     hidden(&format!("{control}.typed"), "on")
 }
 
-fn fieldset(field: &FormField, control: &str, class: &str, values: &FormValues<'_>, content: &Markup) -> Markup {
-    let (id, error) = (id_of(control), values.errors.field(control));
-    let error_id = format!("{id}-error");
+/// A list, followed by the parameters of each alternative. The stylesheet hides those that are not chosen.
+fn one_of(list: Field<'_>, alternatives: &[Alternative], value: &Value, values: &FormValues<'_>) -> Markup {
+    let choices: Vec<_> = alternatives.iter().map(|one| (&*one.name, &*one.label)).collect();
     html! {
-        fieldset class=[Some(class).filter(|class| !class.is_empty())] id=(id) tabindex=[error.map(|_| "-1")]
-            aria-invalid=[error.map(|_| "true")] aria-describedby=[error.map(|_| &error_id)] {
-            legend { (field.title) }
-            @if !field.help.is_empty() { p.small.muted { (with_code(&field.help)) } }
-            @if let Some(error) = error { p.error id=(error_id) { "✕ " (with_code(error)) } }
-            (content)
-        }
-    }
-}
-
-fn one_of(alternatives: &[Alternative], control: &str, value: &Value, values: &FormValues<'_>) -> Markup {
-    let (id, chosen) = (id_of(control), value.get("name").and_then(Value::as_str));
-    html! {
-        @for (index, Alternative { name, help, fields }) in alternatives.iter().enumerate() {
-            @let is_chosen = chosen == Some(name);
-            div.alternative {
-                div.field.check {
-                    input type="radio" id={ (id) "-" (index) } name=(control) value=(name) checked[is_chosen]
-                        disabled[values.is_read_only] aria-describedby={ (id) "-" (index) "-help" };
-                    label for={ (id) "-" (index) } { (name) }
-                    span.help id={ (id) "-" (index) "-help" } { (with_code(help)) }
-                }
-                @if !fields.is_empty() {
-                    div.parameters.fields {
-                        @for field in fields {
-                            @let current = value.get(&field.name).filter(|_| is_chosen);
-                            (render_field(field, &format!("{control}.{name}"), FieldValue { current, stored: None }, values))
-                        }
+        div.fields.alternatives {
+            (select(list, &choices))
+            @for Alternative { name, help, fields, .. } in alternatives {
+                @let parent = format!("{}.{name}", list.name);
+                @let parameters = html! {
+                    @for field in fields {
+                        @let current = value.get(&field.name).filter(|_| list.value == name);
+                        (render_field(field, &parent, FieldValue { current, stored: None }, values))
                     }
+                };
+                div.fields {
+                    p.help.indent { (with_code(help)) }
+                    @if fields.len() > MAX_OPEN_PARAMETERS {
+                        (folded("Parameters", "", values.errors.affects(&parent), &parameters))
+                    } @else { (parameters) }
                 }
             }
         }
@@ -318,6 +343,24 @@ mod tests {
         };
         assert_eq!(marks(".typed"), ["settings.password.typed", "settings.headers.b.typed"]);
         assert_eq!(marks(".remove"), ["settings.token.remove"]);
+    }
+
+    #[test]
+    fn a_new_form_has_no_secret_and_no_raw_value() {
+        for kind in crate::admin::kinds() {
+            let page = page(&kind.schema, &json!({}), &FormErrors::default());
+            for text in [
+                "Leave empty to keep it",
+                ".remove",
+                ".typed",
+                ">verify_",
+                ">hmac-based<",
+                ">rs<",
+                ">–<",
+            ] {
+                assert!(!page.contains(text), "{}: {text}", kind.title);
+            }
+        }
     }
 
     #[test]

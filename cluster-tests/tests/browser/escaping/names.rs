@@ -144,7 +144,7 @@ pub(super) async fn confirmations_escape_names(test: &mut BrowserTest) -> Result
         let page = browser.path().await?;
         for (name, password, response) in [
             ("another", PASSWORD, "is not the name of this authenticator"),
-            (*id, PASSWORD, "with 0 users."),
+            (*id, PASSWORD, " is deleted."),
         ] {
             insert(browser, "Type its name", name).await?;
             // The password is not requested again within a few minutes.
@@ -154,7 +154,7 @@ pub(super) async fn confirmations_escape_names(test: &mut BrowserTest) -> Result
             browser.click_button("Delete").await?;
             browser.wait_for_text(response).await?;
         }
-        wait_for_message(browser, &format!("{id} is deleted, with 0 users.")).await?;
+        wait_for_message(browser, &format!("{id} is deleted.")).await?;
         test.open(1, &page).await?;
         wait_for_text_in(
             browser,
