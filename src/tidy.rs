@@ -89,7 +89,6 @@ const CRATES: &[(&str, &str)] = &[
     ("comfy_table", "cli"),
     ("etcetera", "cli"),
     ("terminal_size", "cli"),
-    ("textwrap", "cli"),
     ("indicatif", "cli"),
     ("rpassword", "cli"),
     ("anyhow", "cli"),

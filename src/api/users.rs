@@ -74,7 +74,7 @@ impl Users for Admin {
         let (caller, request) = in_scope(request)?;
         let options = write_options(caller, &request.request_id, request.if_revision);
         let owner = user_database(&request.chain, &request.authenticator);
-        let revision = self.delete_user(&options, &owner, &request.user_id, true).await?;
+        let revision = self.delete_user(&options, &owner, &request.user_id).await?;
         Ok(pb::DeleteUserResponse { revision }.into())
     }
 

@@ -14,7 +14,7 @@ use super::output::{
     Column, OutputFormat, brief, exit_code, join, list, note, print, print_verbatim, printable, printable_json, time,
 };
 use crate::auth::{Clock as _, GLOBAL_CHAIN, SystemClock, Timestamp};
-use crate::dashboard as words;
+use crate::dashboard::words;
 use crate::wire::pb::timestamp;
 use crate::wire::pb::v1::{AuditEvent, AuditFilter, AuditVerification, VerifyAuditRequest};
 

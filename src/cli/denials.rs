@@ -12,7 +12,7 @@ use super::login_result::{reason_at, reason_name, step_list};
 use super::options::GlobalOptions;
 use super::output::{Column, brief, details, join, list, note, span, time};
 use crate::auth::{self, Clock as _, SystemClock, Timestamp};
-use crate::dashboard as words;
+use crate::dashboard::words;
 use crate::fields::unknown;
 use crate::wire::pb::v1::{Denial, ListDenialsRequest, Reason};
 use crate::wire::pb::{millis, timestamp};

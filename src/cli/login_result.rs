@@ -3,7 +3,7 @@
 use super::layout::screen;
 use super::output::{count, fields, join, list, pairs, span, table, time, yes_no};
 use crate::auth::{self, StepVerdict};
-use crate::dashboard as words;
+use crate::dashboard::words;
 use crate::text::printable;
 use crate::wire::pb::v1::{AuthenticateResponse, Decision, ExplainResponse, Reason, Step, Verdict};
 

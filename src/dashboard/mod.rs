@@ -57,9 +57,8 @@ mod urls;
 mod user;
 mod user_export;
 mod users;
-mod words;
+pub(crate) mod words;
 
 pub use self::app_state::AppState;
 pub use self::routes::routes;
 pub use self::settings::Settings;
-pub(crate) use self::words::{authenticator, cause, reason, reason_at, verdict};

@@ -297,7 +297,7 @@ pub(super) async fn delete_with_undo(
 ) -> Result<Flash, AdminError> {
     let deletion = session
         .admin()
-        .delete_user(&session.write_options(), owner, user_id, true)
+        .delete_user(&session.write_options(), owner, user_id)
         .await?;
     Ok(Flash::new(format!("{user_id} is deleted.")).with_undo(
         urls::authenticator(owner, "/users/restore"),

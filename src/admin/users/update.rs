@@ -75,16 +75,15 @@ impl Admin {
         User::from_outcome(options, self.write_with_passwords(options, command, &plain).await?)
     }
 
-    /// Deletes a user. Returns the revision. With `can_restore`, the same operator can undo it for half an hour.
+    /// Deletes a user. Returns the revision. The same operator can undo it for half an hour.
     pub async fn delete_user(
         &self,
         options: &WriteOptions,
         owner: &AuthenticatorKey,
         user_id: &str,
-        can_restore: bool,
     ) -> Result<u64, AdminError> {
         let key = self.find_user_key(owner, user_id).await?;
-        let command = command::DeleteUser { key, can_restore };
+        let command = command::DeleteUser { key, can_restore: true };
         Ok(self.write(options, command).await?.revision)
     }
 
