@@ -104,14 +104,14 @@ async fn an_authenticator_is_moved_with_the_keyboard(test: &mut BrowserTest) -> 
     let grip = browser.find("button", "Move third").await?;
     ensure!(grip.description.contains("Press space to lift"), "{grip:?}");
     grip.element().focus().await?;
-    let steps = |keys: [(Key, &'static str); 4]| async move {
+    let steps = |keys: Vec<(Key, &'static str)>| async move {
         for (key, announcement) in keys {
             browser.type_keys(key + "").await?;
             browser.wait_for_announcement(announcement).await?;
         }
         anyhow::Ok(())
     };
-    steps([
+    steps(vec![
         (Key::Space, "third is lifted. Position 3 of 3."),
         (Key::Up, "Position 2 of 3."),
         (Key::Home, "Position 1 of 3."),
@@ -121,13 +121,17 @@ async fn an_authenticator_is_moved_with_the_keyboard(test: &mut BrowserTest) -> 
     wait_for_order(browser, INITIAL).await?;
     ensure!(stored_order(test).await? == INITIAL, "a cancelled move was stored");
     ensure!(browser.focused_name().await? == "Move third", "the focus is lost");
-    steps([
+    steps(vec![
         (Key::Enter, "third is lifted. Position 3 of 3."),
         (Key::Up, "Position 2 of 3."),
         (Key::Up, "Position 1 of 3."),
-        (Key::Space, "third is now step 1."),
     ])
     .await?;
+    // chromedriver repeats a command during which a page loads, and a second space would lift the row again.
+    let drop_once = "const grip = document.activeElement; \
+        if (grip.getAttribute('aria-pressed') === 'true') grip.dispatchEvent(new KeyboardEvent('keydown', { key: ' ' }))";
+    browser.run_script(drop_once, vec![]).await?;
+    browser.wait_for_announcement("third is now step 1.").await?;
     ensure!(browser.focused_name().await? == "Move third", "the focus is lost");
     ensure!(
         !browser.find("button", "Move third").await?.is("pressed"),

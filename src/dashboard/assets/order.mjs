@@ -72,6 +72,7 @@ if (list) {
       const keys = { ArrowUp: () => position() - 2, ArrowDown: () => position(), Home: () => 0, End: () => rows().length };
       if (event.key === " " || event.key === "Enter") {
         event.preventDefault();
+        if (event.repeat) return;
         if (lifted) drop(); else lift(grip, "keyboard");
       } else if (lifted && event.key === "Escape") { event.preventDefault(); release(true); done(); }
       else if (lifted && keys[event.key]) { event.preventDefault(); move(keys[event.key]()); }
