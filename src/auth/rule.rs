@@ -237,6 +237,10 @@ fn foreign_syntax(topic: &str) -> Option<&'static str> {
         Some("a rule has one topic, so write one rule for each topic of the list")
     } else if topic.ends_with(QUOTES) || topic.split('/').any(|level| level.starts_with(QUOTES)) {
         Some("remove the quotes; only a topic with spaces needs them, as double quotes around all of it")
+    } else if topic.ends_with(';') {
+        Some("remove the `;` after the topic")
+    } else if topic.contains(['\u{ad}', '\u{200b}', '\u{2060}', '\u{feff}']) {
+        Some("the topic has an invisible character, so type it again")
     } else if topic.contains('*') || topic.rsplit(['/', '.']).next() == Some(">") {
         Some("the only wildcards are `+` for one level and `#` for all further levels")
     } else if has_level(has_short_placeholder_inside) {

@@ -131,6 +131,8 @@ fn mistakes_in_a_rule_are_named() {
         ("deny all 'a/b'", "quotes"),
         ("deny all 'a/#'", "quotes"),
         ("deny all a/'%u'/b", "quotes"),
+        ("deny all a/b;", "`;`"),
+        ("deny all a/\u{200b}b", "invisible"),
         ("deny all a/*", "wildcards"),
         ("deny all a.>", "wildcards"),
         ("deny all a/b,a/c", "one rule for each"),
