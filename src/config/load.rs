@@ -97,6 +97,10 @@ fn syntax_advice(text: &str, line: usize) -> &'static str {
         ". Use straight quotes."
     } else if faulty.contains('\u{a0}') {
         ". Replace the no-break space in this line."
+    } else if faulty.contains(":\\") {
+        ". Put a path with backslashes in single quotes."
+    } else if faulty.contains('\u{feff}') {
+        ". Remove the invisible byte order mark in this line."
     } else if faulty.starts_with("```") {
         ". Remove the fence of Markdown."
     } else {
@@ -338,6 +342,8 @@ mod tests {
             ("[secrets]\nroot_key = \"7654321", "node.toml:2: "),
             ("[node]\nid = \"7654321\"", "expected u64"),
             ("[api]\nlisten = \"https://ann:7654321@host\"", "must be host:port"),
+            ("[node]\ndata_dir = \"C:\\Users\\7654321\"", "single quotes"),
+            ("[node]\n\u{feff}[api]", "byte order mark"),
             ("secrets:\n  root_key: 7654321", "must be TOML"),
         ] {
             let error = error(text, &[]);

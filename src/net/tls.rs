@@ -110,7 +110,13 @@ impl TlsSettings {
         };
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|e| error(&self.key, pem_error(&e)))?;
         let chain = certificates(&cert, &self.cert)?;
-        let mut config = config.with_single_cert(chain, key).map_err(|e| error(&self.cert, e))?;
+        let mut config = config.with_single_cert(chain, key).map_err(|e| match e {
+            rustls::Error::InconsistentKeys(_) => {
+                error(&self.key, "it is not the key of the first certificate in `cert`")
+            }
+            rustls::Error::General(_) => error(&self.key, "it is not a usable RSA, ECDSA or Ed25519 key"),
+            other => error(&self.cert, other),
+        })?;
         config.alpn_protocols.push(HTTP_2.to_vec());
         if has_http_1 {
             config.alpn_protocols.push(HTTP_1.to_vec());
@@ -242,6 +248,25 @@ mod tests {
             error.starts_with("`****** (a secret in place of a file name)`: "),
             "{error}"
         );
+    }
+
+    #[test]
+    fn a_wrong_key_is_named_and_not_its_certificate() {
+        let folder = tempfile::tempdir().unwrap();
+        let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+        let settings = TlsSettings {
+            cert: folder.path().join("node.pem"),
+            key: folder.path().join("node.key"),
+            ..TlsSettings::default()
+        };
+        fs::write(&settings.cert, own.cert.pem()).unwrap();
+        let other = rcgen::KeyPair::generate().unwrap().serialize_pem();
+        let damaged = format!("-----BEGIN {0}-----\nAAAA\n-----END {0}-----\n", "PRIVATE KEY");
+        for (key, expected) in [(other, "not the key of"), (damaged, "not a usable")] {
+            fs::write(&settings.key, key).unwrap();
+            let error = settings.check().unwrap_err().to_string();
+            assert!(error.contains("node.key") && error.contains(expected), "{error}");
+        }
     }
 
     #[test]
