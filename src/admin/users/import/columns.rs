@@ -61,7 +61,10 @@ const OTHER_NAMES: [&str; 7] = [
 ];
 /// Parts of the names of columns that may restrict a user, or change what a hash means.
 const RESTRICTING: &str = "disab enabl activ expir lock bann suspen revok delet archiv status state valid until \
-    denied deny allow permi restrict topic acl algo aktiv sperr ablauf gültig";
+    denied deny allow permi restrict topic acl algo enddate endsat notafter notbefore lifetime terminat mountpoint \
+    aktiv sperr ablauf gültig";
+/// What templates write after the name of a column. Other text in brackets can change its meaning.
+const HINTS: [&str; 6] = ["(required)", "(optional)", "(yes/no)", "(y/n)", "(true/false)", "(utc)"];
 /// Columns that may grant more than a user gets without them.
 const GRANTING: [&str; 7] = ["admin", "isadmin", "administrator", "root", "role", "roles", "rolsuper"];
 
@@ -105,8 +108,17 @@ impl Column {
 /// A name in lower case, without spaces and the marks that only separate or decorate its words.
 pub(super) fn simplified(name: &str) -> String {
     let is_kept = |letter: &char| !letter.is_whitespace() && !"_-.*?`\u{feff}\u{200b}".contains(*letter);
-    let letters = name.chars().take(MAX_NAME_CHARS).filter(is_kept);
-    letters.flat_map(char::to_lowercase).collect()
+    // A byte order mark that a program has read as Windows-1252, and saved again.
+    let letters = name
+        .trim_start_matches("ï»¿")
+        .chars()
+        .take(MAX_NAME_CHARS)
+        .filter(is_kept);
+    let mut simple: String = letters.flat_map(char::to_lowercase).collect();
+    if let Some(bare) = HINTS.iter().find_map(|hint| simple.strip_suffix(*hint)) {
+        simple.truncate(bare.len());
+    }
+    simple
 }
 
 /// What each column of a header means.

@@ -4,13 +4,14 @@ use std::io::BufRead;
 
 use super::lines::LineReader;
 use super::sink::{RowSink, bad_file, bad_row};
-use super::table::{Cell, CellKind, HEADER_ROWS, NO_HEADER, Table, check_title, incomplete_header, layout_of};
+use super::table::{
+    Cell, CellKind, HEADER_ROWS, NO_HEADER, SEPARATORS, Table, check_title, incomplete_header, layout_of,
+    unseparated_header,
+};
 use crate::admin::error::AdminError;
 use crate::admin::users::file::is_comment;
 use crate::fields::Violation;
 use crate::text::lines;
-
-const SEPARATORS: [(char, &str); 4] = [(',', "commas"), (';', "semicolons"), ('\t', "tabs"), ('|', "bars")];
 
 /// Where the header of a file is.
 #[derive(Clone, Copy)]
@@ -57,8 +58,14 @@ pub(super) fn find_header(start: &str) -> Option<CsvHeader> {
 /// Why a text in which [`find_header`] finds nothing cannot be read.
 pub(super) fn missing_header(start: &str) -> AdminError {
     let mut first_lines = candidates(start).filter(|(_, cells)| cells.len() > 1).take(3);
-    let incomplete = first_lines.find_map(|(header, cells)| incomplete_header(header.line, &cells));
-    incomplete.unwrap_or_else(|| bad_file(NO_HEADER))
+    let mut uncommented = (1..)
+        .zip(lines(start))
+        .take(HEADER_ROWS)
+        .filter(|(_, text)| !is_comment(text));
+    uncommented
+        .find_map(|(line, text)| unseparated_header(line, text))
+        .or_else(|| first_lines.find_map(|(header, cells)| incomplete_header(header.line, &cells)))
+        .unwrap_or_else(|| bad_file(NO_HEADER))
 }
 
 /// Reads a whole file. Blocking.

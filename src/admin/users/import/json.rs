@@ -21,7 +21,7 @@ pub(super) enum JsonShape {
     Array,
     /// Nothing, as `jq` and `mongoexport --pretty` write them.
     Objects,
-    /// An array that is the first member of an object. It begins after so many bytes.
+    /// An array that is a member of an object. It begins after so many bytes.
     Member(usize),
 }
 
@@ -100,6 +100,13 @@ impl ObjectReader {
                 column.set(&mut row, value);
             }
         }
+        let is_nested = |value: &Value| value.is_object() || value.is_array();
+        let has_columns = is_nested(&row.user_id) && (is_nested(&row.password) || is_nested(&row.password_hash));
+        if has_columns || (self.layout.faults.is_empty() && self.layout.name_position().is_none()) {
+            let why =
+                r#"is missing or no text: write one object for each user, such as {"user_id": "ann", "password": "…"}"#;
+            return sink.row(line, Err(bad_row(line, "", &[Violation::new("user_id", why)])));
+        }
         let has_spaces = |value: &Value| value.as_str().is_some_and(|text| text.trim().len() < text.len());
         if has_spaces(&row.user_id) || has_spaces(&row.password) {
             sink.warnings()
@@ -159,7 +166,7 @@ pub(super) fn read_json(file: &mut dyn BufRead, shape: JsonShape, sink: &mut dyn
         return Err(bad_file("is not complete JSON: its end is missing"));
     }
     if splitter.has_other_members {
-        let why = "only the first list of the JSON object is read; its other members are left out";
+        let why = "only the first list of users in the JSON object is read; its other members are left out";
         sink.warnings().note(why);
     }
     Ok(())

@@ -2,6 +2,8 @@
 
 use std::io::{BufRead, Cursor, Read as _};
 
+use serde::de::IgnoredAny;
+
 use super::delimited::{CsvHeader, find_header, missing_header, read_csv};
 use super::json::{JsonShape, begins_with_user, read_json, read_json_lines};
 use super::lines::{LimitedFile, read_error};
@@ -170,18 +172,29 @@ impl FileStart {
     }
 }
 
-/// The text from the array on, if it begins like `{"users": [{`.
+/// The text from the array on, if it is like `{"count": 2, "users": [{`. The first member need not show that it has users.
 fn first_array(content: &str) -> Option<&str> {
-    let member = content.strip_prefix('{')?;
-    let mut name = serde_json::Deserializer::from_str(member).into_iter::<String>();
-    name.next()?.ok().filter(|name| name != "acl")?;
-    let array = member
-        .get(name.byte_offset()..)?
-        .trim_start()
-        .strip_prefix(':')?
-        .trim_start();
-    let is_of_objects = array.strip_prefix('[')?.trim_start().starts_with(['{', ']']);
-    is_of_objects.then_some(array)
+    let first = split_member(content.strip_prefix('{')?)?;
+    let members = std::iter::successors(Some(first.clone()), |(_, value)| {
+        let mut skipped = serde_json::Deserializer::from_str(value).into_iter::<IgnoredAny>();
+        skipped.next()?.ok()?;
+        split_member(value.get(skipped.byte_offset()..)?.trim_start().strip_prefix(',')?)
+    });
+    let mut values = members.map(|(_, value)| value);
+    let of_users = values.find(|value| value.strip_prefix('[').is_some_and(begins_with_user));
+    of_users.or_else(|| {
+        let (name, array) = first;
+        let is_of_objects = array.strip_prefix('[')?.trim_start().starts_with(['{', ']']);
+        (is_of_objects && name != "acl").then_some(array)
+    })
+}
+
+/// The name of the member that a text begins with, and the text from its value on.
+fn split_member(text: &str) -> Option<(String, &str)> {
+    let mut names = serde_json::Deserializer::from_str(text).into_iter::<String>();
+    let name = names.next()?.ok()?;
+    let value = text.get(names.byte_offset()..)?.trim_start().strip_prefix(':')?;
+    Some((name, value.trim_start()))
 }
 
 fn pass_on(entry: ForeignEntry, sink: &mut dyn RowSink) -> Result<(), AdminError> {

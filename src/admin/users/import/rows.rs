@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::options::{Algorithms, ImportOptions, PasswordType};
 use super::sink::{FileRow, Warnings, bad_row};
-use super::suspects::{HashLikeness, check_text, hash_likeness};
+use super::suspects::{HashLikeness, check_text, hash_likeness, is_placeholder};
 use super::values::{attributes, enabled, flag, is_missing, number, rules, text, time};
 use crate::admin::error::AdminError;
 use crate::admin::rules::{check_rules, rule_bytes};
@@ -206,7 +206,17 @@ impl RowChecker {
                     ..self.hash_of(line, row, "password", faults)
                 };
             }
-            (_, HashLikeness::None) => {}
+            (_, HashLikeness::None) if row.is_plain || !row.password.as_str().is_some_and(is_placeholder) => {}
+            (None, HashLikeness::None) => {
+                let why = "looks like the mark of a missing or hidden password: enter the password, \
+                    or choose the type `plain` if it is one";
+                faults.push(Violation::new("password", why));
+            }
+            (Some(PasswordType::Plain), HashLikeness::None) => {
+                let why = "a password looks like the mark of a missing or hidden one, and is taken as a password. \
+                    Others can guess it: if it is such a mark, delete this user";
+                self.warnings.add(line, why);
+            }
             (Some(PasswordType::Plain), HashLikeness::Certain) => {
                 let why = "is a hash and no password: name the column `password_hash`, or choose the type `hash`";
                 faults.push(Violation::new("password", why));

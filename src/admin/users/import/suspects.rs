@@ -8,6 +8,7 @@ const FORMULA_ERRORS: [&str; 16] = [
     "#NAME?", "#VALUE!", "#REF!", "#DIV/0!", "#N/A", "#NUM!", "#NULL!", "#SPILL!", "#CALC!", "#ERROR!", "#WERT!",
     "#BEZUG!", "#NV", "#ZAHL!", "Err:501", "Err:509",
 ];
+const QUOTES: [char; 7] = ['\'', '`', '‘', '’', '„', '“', '”'];
 const MONTHS: [&str; 12] = [
     "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
 ];
@@ -22,11 +23,49 @@ pub(super) fn is_null(text: &str) -> bool {
     matches!(text, "NULL" | "null" | "\\N" | "[NULL]" | "(null)" | "<null>")
 }
 
+/// What programs and people write for a password that is missing, hidden or locked. Others could guess it.
+pub(super) fn is_placeholder(text: &str) -> bool {
+    const WORDS: [&str; 8] = ["none", "nan", "na", "n/a", "undefined", "redacted", "hidden", "masked"];
+    let word = text.trim_matches(['[', ']', '<', '>']);
+    let is_mask = !text.is_empty() && text.chars().all(|letter| "*•●!-".contains(letter));
+    // Django marks a user without a password in this way.
+    let random = text.strip_prefix('!').filter(|rest| rest.len() == 40);
+    is_mask
+        || WORDS.iter().any(|known| known.eq_ignore_ascii_case(word))
+        || random.is_some_and(|rest| rest.bytes().all(|byte| byte.is_ascii_alphanumeric()))
+}
+
+/// Whether a text begins like a comment of INI files, SQL, C or batch files. Unlike `#`, these marks are too rare to decide.
+pub(super) fn may_be_comment(text: &str) -> bool {
+    matches!(
+        text.as_bytes(),
+        [b';', ..] | [b'-', b'-', ..] | [b'/', b'*', ..] | [b'R', b'E', b'M', b' ', ..]
+    )
+}
+
+/// The label of the row in which a spreadsheet counts the others.
+pub(super) fn is_total(text: &str) -> bool {
+    matches!(
+        text.trim_end_matches(':'),
+        "Total" | "TOTAL" | "Grand Total" | "Sum" | "Count" | "Summe" | "Gesamt" | "Ergebnis" | "Anzahl"
+    )
+}
+
 /// Warns about a name, a plain password or a salt that a program has probably changed.
 pub(super) fn check_text(line: u64, text: &str, warnings: &mut Warnings) {
     if is_rounded(text) || is_short_date(text) {
         let why = "a spreadsheet seems to have changed a name, password or salt into a rounded number or a date. \
             It is taken as it is: format the column as text, enter the values again, and repeat the import";
+        warnings.add(line, why);
+    }
+    if text.starts_with(QUOTES) && text.ends_with(QUOTES) {
+        let why = "a name, password or salt has quotes around it, which are kept. \
+            If they are no part of it, remove them and repeat the import";
+        warnings.add(line, why);
+    }
+    if text.as_bytes().windows(3).any(|part| part == b" # ") {
+        let why = "a name, password or salt contains ` # `, which is kept. \
+            If it begins a comment, move that to its own line and repeat the import";
         warnings.add(line, why);
     }
     if text.as_bytes().iter().any(|byte| !matches!(byte, b' '..=b'~')) && has_hidden_characters(text) {
@@ -83,12 +122,27 @@ pub(super) fn hash_likeness(text: &str) -> HashLikeness {
     if marked_password(text).is_some() || (names_algorithm(text) && StoredHash::parse(text).is_ok()) {
         return HashLikeness::Certain;
     }
-    // MySQL writes `*` before a digest.
-    let digits = text.strip_prefix('*').unwrap_or(text);
-    let is_digest = [32, 40, 56, 64, 96, 128].contains(&digits.len()) && digits.bytes().all(|b| b.is_ascii_hexdigit());
-    if is_digest || is_hash(text) {
+    // `passwd -l` writes `!` before a hash, and Python `b'…'` around it.
+    let inner = text
+        .strip_prefix("b'")
+        .unwrap_or(text)
+        .trim_matches(['!', '\'', '"', ' ']);
+    if has_hexadecimal_digest(text) || is_base64_digest(inner) || is_hash(inner) {
         HashLikeness::Possible
     } else {
         HashLikeness::None
     }
+}
+
+/// Programs write marks such as `*`, `\x` or `md5` before a digest, and a salt before or after it.
+fn has_hexadecimal_digest(text: &str) -> bool {
+    let mut runs = text.as_bytes().split(|byte| !byte.is_ascii_hexdigit());
+    runs.any(|digits| digits.len() >= 32)
+}
+
+/// SHA-1, SHA-256 or SHA-512. MD5 is left out: it has the length of most generated passwords.
+fn is_base64_digest(text: &str) -> bool {
+    let digits = text.trim_end_matches('=');
+    let is_digit = |byte: u8| byte.is_ascii_alphanumeric() || b"+/".contains(&byte);
+    matches!((digits.len(), text.len()), (27, 28) | (43, 44) | (86, 88)) && digits.bytes().all(is_digit)
 }

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::columns::{Column, Layout, simplified};
 use super::sink::{FileRow, RowSink, Warnings, bad_file, bad_row};
-use super::suspects::{is_formula_error, is_null};
+use super::suspects::{is_formula_error, is_null, is_total, may_be_comment};
 use crate::admin::error::AdminError;
 use crate::admin::users::file::{ESCAPED_NAME, EXPORT_HEADER, is_comment, is_formula};
 use crate::fields::Violation;
@@ -13,6 +13,8 @@ use crate::wire::pb::v1::BadRow;
 /// Rows at the beginning of a table in which the header is looked for.
 pub(super) const HEADER_ROWS: usize = 50;
 pub(super) const NO_HEADER: &str = "has no header: add a first line that names the columns, such as `user_id,password`";
+const LIKE_COMMENT: &str = "begins like a comment: delete the row, or put its first value in quotes";
+pub(super) const SEPARATORS: [(char, &str); 4] = [(',', "commas"), (';', "semicolons"), ('\t', "tabs"), ('|', "bars")];
 
 #[derive(Clone, Default)]
 pub(super) struct Cell {
@@ -70,6 +72,21 @@ pub(super) fn incomplete_header(line: u64, cells: &[Cell]) -> Option<AdminError>
     Some(bad_file(format!(
         "has a header in line {line} without a column for {why}"
     )))
+}
+
+/// The error for a line that names the columns, but cannot be split into cells.
+pub(super) fn unseparated_header(line: u64, text: &str) -> Option<AdminError> {
+    let words = text.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
+    let words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
+    let layout = Layout::new(&words);
+    // A title can have such words too, among others.
+    let is_header = layout.is_complete() && layout.columns.iter().flatten().count() * 3 > words.len() * 2;
+    is_header.then(|| {
+        bad_file(format!(
+            "has a header in line {line} whose names are not in separate cells. Save it as CSV: \
+            only commas, only semicolons or only tabs between the values, and no quotes around a whole line"
+        ))
+    })
 }
 
 /// Warns if a row above the header could be a user.
@@ -140,7 +157,7 @@ impl Table {
         let text = first.text.trim_start();
         if first.kind == CellKind::Quoted || !is_comment(text) || is_formula_error(text) {
             self.is_past_marks |= first.text.as_str() >= "0";
-            return Ok(true);
+            return self.check_remark(cells).map(|()| true);
         }
         if cells.iter().skip(1).all(Cell::is_blank) {
             return Ok(false);
@@ -154,11 +171,29 @@ impl Table {
             return Ok(true);
         }
         if fits && self.layout.name_position() != Some(0) {
-            return Err("begins like a comment: delete the row, or put its first value in quotes");
+            return Err(LIKE_COMMENT);
         }
         let why = "a row that begins with `#` or `//` is left out as a comment. If that is its name, put it in quotes";
         warnings.add(line, why);
         Ok(false)
+    }
+
+    /// Refuses a row that is more likely a remark or a sum than a user.
+    fn check_remark(&self, cells: &[Cell]) -> Result<(), &'static str> {
+        let Some((first, others)) = cells.split_first() else {
+            return Ok(());
+        };
+        let is_password = self.layout.position(Column::is_password) == Some(0);
+        let is_count = |cell: &Cell| cell.text.trim().bytes().all(|byte| byte.is_ascii_digit());
+        if first.kind == CellKind::Quoted || self.is_export || is_password {
+            Ok(())
+        } else if may_be_comment(first.text.trim_start()) {
+            Err(LIKE_COMMENT)
+        } else if is_total(first.text.trim()) && others.iter().all(is_count) {
+            Err("looks like a row of totals: delete the row, or put its first value in quotes")
+        } else {
+            Ok(())
+        }
     }
 
     /// Whether the row is a user and not the header of a file that was appended, or why that is unclear.
@@ -204,9 +239,19 @@ impl Table {
     /// A separator in a value without quotes shifts the cells, and a cut file loses some.
     fn check_width(&self, cells: &[Cell]) -> Result<(), String> {
         let columns = &self.layout.columns;
-        let ends_in_password = columns.last() == Some(&Some(Column::Password));
+        // No check would notice the rest of a password in a column that is left out.
+        let may_split_password = || {
+            let next = self
+                .layout
+                .position(|column| column == Column::Password)
+                .map(|at| at + 1);
+            next.is_some_and(|next| match (columns.get(next), cells.get(next)) {
+                (Some(column), Some(cell)) => column.is_none() && !cell.is_blank(),
+                _ => true,
+            })
+        };
         let fits = match cells.get(columns.len()..) {
-            Some(extra) => extra.is_empty() || (!ends_in_password && extra.iter().all(Cell::is_blank)),
+            Some(extra) => extra.is_empty() || (!may_split_password() && extra.iter().all(Cell::is_blank)),
             None => columns.iter().skip(cells.len()).all(Option::is_none),
         };
         if fits || self.separator.is_none() {
@@ -225,6 +270,14 @@ impl Table {
     }
 
     fn read(&self, line: u64, mut cells: Vec<Cell>, warnings: &mut Warnings) -> Result<FileRow, BadRow> {
+        // Such a cell has the password too, so it must not be reported as the name.
+        if let Some((first, others)) = cells.split_first()
+            && others.iter().all(Cell::is_blank)
+            && SEPARATORS.iter().any(|(separator, _)| first.text.contains(*separator))
+        {
+            let why = "has all its values in one cell: separate them as the header does";
+            return Err(bad_row(line, "", &[Violation::new("", why)]));
+        }
         self.check_width(&cells)
             .map_err(|why| bad_row(line, "", &[Violation::new("", why)]))?;
         let columns = &self.layout.columns;
@@ -343,6 +396,8 @@ fn is_decoration(cells: &[Cell]) -> bool {
     };
     match cells {
         [only] if is_footer(only.text.trim()) => true,
+        // The line `sep=;` of an appended file.
+        [first, last] if first.text.trim_start_matches('\u{feff}') == "sep=" && last.is_blank() => true,
         _ => cells.iter().all(is_rule),
     }
 }

@@ -7,8 +7,10 @@ use zip::ZipArchive;
 
 use super::columns::shown;
 use super::lines::{check_row_size, read_error};
-use super::sink::{RowSink, bad_file};
-use super::table::{Cell, CellKind, HEADER_ROWS, NO_HEADER, Table, check_title, incomplete_header, layout_of};
+use super::sink::{RowSink, Warnings, bad_file};
+use super::table::{
+    Cell, CellKind, HEADER_ROWS, NO_HEADER, Table, check_title, incomplete_header, layout_of, unseparated_header,
+};
 use crate::admin::error::AdminError;
 use crate::text::{byte_size, read_limited};
 
@@ -59,7 +61,7 @@ pub(super) fn read_workbook(file: impl Read, sink: &mut dyn RowSink) -> Result<(
             sink.warnings().add(line, why);
         }
     }
-    check_formulas(&mut workbook, &sheet, header_line)?;
+    check_formulas(&mut workbook, &sheet, header_line, sink.warnings())?;
     let mut table: Option<Table> = None;
     read_sheet(&mut workbook, &sheet, &mut |line, cells| {
         match &mut table {
@@ -132,8 +134,11 @@ fn find_sheet(workbook: &mut Workbook<'_>, sink: &mut dyn RowSink) -> Result<(St
             rows += 1;
             if layout_of(&cells).is_complete() {
                 header_line = Some(line);
-            } else if incomplete.is_none() && cells.len() > 1 {
-                incomplete = incomplete_header(line, &cells);
+            } else if incomplete.is_none() {
+                incomplete = match cells.as_slice() {
+                    [only] => unseparated_header(line, &only.text),
+                    _ => incomplete_header(line, &cells),
+                };
             }
             Ok(header_line.is_none() && rows < HEADER_ROWS)
         })?;
@@ -162,15 +167,33 @@ fn find_sheet(workbook: &mut Workbook<'_>, sink: &mut dyn RowSink) -> Result<(St
 }
 
 /// Libraries save formulas without their results. An empty cell in their place could enable a user.
-fn check_formulas(workbook: &mut Workbook<'_>, name: &str, header_line: u64) -> Result<(), AdminError> {
+fn check_formulas(
+    workbook: &mut Workbook<'_>,
+    name: &str,
+    header_line: u64,
+    warnings: &mut Warnings,
+) -> Result<(), AdminError> {
+    let (mut has_zero, mut has_other_result) = (false, false);
     let mut reader = workbook.worksheet_cells_reader(name).map_err(damaged)?;
     while let Some(cell) = reader.next_cell_with_formula_metadata().map_err(damaged)? {
         let line = u64::from(cell.pos.0) + 1;
-        if line > header_line && cell.formula.is_some() && cell.value == DataRef::Empty {
+        if line <= header_line || cell.formula.is_none() {
+            continue;
+        }
+        if cell.value == DataRef::Empty {
             let why =
                 format!("has a formula without its result in row {line}: open it in a spreadsheet, and {SAVE_AS}");
             return Err(bad_file(why));
         }
+        let is_zero = cell.value == DataRef::Float(0.0) || cell.value == DataRef::Int(0);
+        has_zero |= is_zero;
+        has_other_result |= !is_zero;
+    }
+    if has_zero && !has_other_result {
+        warnings.note(
+            "all formulas have the result 0, which programs such as XlsxWriter save instead of computing them. \
+            If that is wrong, recalculate the workbook in a spreadsheet, save it, and repeat the import",
+        );
     }
     Ok(())
 }

@@ -43,6 +43,9 @@ fn an_ordinary_table_gives_the_users_of_a_clean_one() {
         (format!("# user_id,password\n{CLEAN}"), ""),
         (format!("```csv\n{CLEAN}```\n"), ""),
         (with("user_id,password,is_superuser", "User Name,Passwort*,isSuperuser"), ""),
+        (with("password,is_superuser", "Password (required),Superuser (yes/no)"), ""),
+        (format!("ï»¿{CLEAN}"), ""),
+        (with(",", ";").replace("\njü", "\nsep=;\njü"), ""),
         (with("user_id", "E-Mail"), "taken from the column `E-Mail`"),
         (with("\n", ",\r\n"), ""),
         (with("\n", ",Remarks\n"), "unknown columns are left out: `Remarks`"),
@@ -100,6 +103,10 @@ fn json_is_read_by_its_content_whatever_its_name() {
         (
             format!("{ann}\n{jurgen}").replace("{\"", "{\"_id\": {\"$oid\": \"1\"}, \""),
             "`_id`",
+        ),
+        (
+            format!(r#"{{"count": 2, "errors": [], "meta": {{"page": [1]}}, "data": [ {ann}, {jurgen}]}}"#),
+            "",
         ),
         (CLEAN.to_owned(), ""),
     ] {
@@ -174,6 +181,86 @@ fn an_unclear_row_is_refused_with_its_cause() {
 }
 
 #[test]
+fn a_hash_or_a_placeholder_does_not_become_a_password_unasked() {
+    let (digits, base64) = ("ab".repeat(16), "Zy+/".repeat(10));
+    let hashes = format!("md5{digits} \\x{digits} 0x0100{digits} {digits}:salt {base64}Zy0= !{BCRYPT} b'{BCRYPT}'");
+    let marks = format!("None nan <NA> N/A ******** [REDACTED] ! - !{}", "Zy".repeat(20));
+    for (passwords, cause) in [(hashes, "looks like a hash"), (marks, "missing or hidden")] {
+        for password in passwords.split(' ') {
+            let text = format!("user_id,password\nann,{password}\n");
+            let rows = read(CSV, None, &text);
+            let is_refused = matches!(rows.bad()[..], [(2, "password", reason)] if reason.contains(cause));
+            assert!(is_refused, "{password}: {:?}", rows.bad());
+            let rows = read(CSV, PLAIN, &text);
+            assert!(
+                rows.passwords() == [("ann", password)] && rows.warns(cause),
+                "{password}"
+            );
+        }
+    }
+    for password in [
+        "nancy",
+        "-x-",
+        "!secret",
+        "Zy+/Zy+/Zy+/Zy+/Zy+/Zw==",
+        "3f2a9c1e-7b4d-4e8a-9c3f-5d6e7a8b9c0d",
+    ] {
+        let rows = read(CSV, None, format!("user_id,password\nann,{password}\n"));
+        assert_eq!((rows.passwords(), rows.warnings.len()), (vec![("ann", password)], 0));
+    }
+}
+
+#[test]
+fn a_row_that_is_no_whole_user_is_refused_without_its_password() {
+    for (row, cause) in [
+        ("; old,hunter2,", "comment"),
+        ("-- old,hunter2,", "comment"),
+        ("/* old,hunter2,*/", "comment"),
+        ("REM old,hunter2,", "comment"),
+        ("Total,2,", "totals"),
+        ("ann,hun,ter2,", "in quotes"),
+        ("ann;hunter2", "one cell"),
+        ("\"ann,hunter2\",,", "one cell"),
+    ] {
+        let rows = read(CSV, None, format!("user_id,password,note\n{row}\n"));
+        let is_refused = matches!(&rows.bad[..], [bad] if bad.user_id.is_empty() && bad.reason.contains(cause));
+        assert!(is_refused && rows.users.is_empty(), "{row}: {:?}", rows.bad());
+    }
+    let rows = read(
+        CSV,
+        None,
+        "user_id,password,note\n\"--a\",x,\n\"Total\",2,\nTotal,x,,\n",
+    );
+    assert_eq!(rows.passwords(), [("--a", "x"), ("Total", "2"), ("Total", "x")]);
+}
+
+#[test]
+fn another_layout_is_refused_with_the_one_that_is_read() {
+    for header in [
+        "user_id  password",
+        "\"user_id,password\"",
+        "user_id,password;;",
+        "│ user │ password │",
+    ] {
+        let error = error_of(CSV, format!("{header}\nann x\n"));
+        assert!(
+            error.contains("line 1 whose names are not in separate cells"),
+            "{error}"
+        );
+    }
+    assert!(error_of(CSV, "User and password list\nann,x\n").contains("has no header"));
+    for text in [
+        r#"{"user_id": {"0": "ann"}, "password": {"0": "x"}}"#,
+        r#"{"ann": "x"}"#,
+        r#"[{"pk": 1, "fields": {"username": "ann", "password": "x"}}]"#,
+    ] {
+        let rows = read(JSON, None, text);
+        let is_refused = matches!(rows.bad()[..], [(1, "user_id", reason)] if reason.contains("for each user"));
+        assert!(is_refused, "{text}: {:?}", rows.bad());
+    }
+}
+
+#[test]
 fn a_doubtful_value_is_stored_with_a_warning() {
     let digest = "ab".repeat(32);
     for (row, expected, warning) in [
@@ -182,6 +269,10 @@ fn a_doubtful_value_is_stored_with_a_warning() {
         ("8.61234E+14,x", ("8.61234E+14", "x"), "spreadsheet"),
         ("ann,1-Mar", ("ann", "1-Mar"), "spreadsheet"),
         ("'=1+1,x", ("'=1+1", "x"), "apostrophe"),
+        ("“ann”,x", ("“ann”", "x"), "quotes around it"),
+        ("ann,'x'", ("ann", "'x'"), "quotes around it"),
+        ("ann,x # boss", ("ann", "x # boss"), "comment"),
+        ("ann,None", ("ann", "None"), "missing or hidden"),
         ("ann\u{200b},x", ("ann\u{200b}", "x"), "invisible"),
         ("ann,x\0", ("ann", "x\0"), "invisible"),
         ("jÃ¼rgen,x", ("jÃ¼rgen", "x"), "damaged letter"),
@@ -235,6 +326,8 @@ fn columns_that_restrict_are_never_left_out_and_those_that_may_grant_are() {
         "is_deleted",
         "Account status",
         "not_valid_after",
+        "End date",
+        "not_after",
     ] {
         let error = error_of(CSV, format!("user_id,password,{name}\n"));
         assert!(error.contains(&format!("`{name}` is unknown")), "{error}");

@@ -23,9 +23,10 @@ fn archive(parts: &[(String, String)]) -> Vec<u8> {
     archive.finish().unwrap().into_inner()
 }
 
-/// Each sheet is its state and its rows. A cell is text, a formula, a number, or `STYLE:NUMBER`.
+/// Each sheet is its state and its rows. A cell is text, a formula, a number, `STYLE:NUMBER` or `FORMULA:RESULT`.
 fn workbook(sheets: &[(&str, &str)]) -> Vec<u8> {
     let cell = |text: &str| match text.split_once(':').unwrap_or(("0", text)) {
+        (formula, result) if formula.starts_with('=') => format!("<c><f>{}</f><v>{result}</v></c>", &formula[1..]),
         (style, number) if number.parse::<f64>().is_ok() => format!(r#"<c s="{style}"><v>{number}</v></c>"#),
         _ if text.starts_with('=') => format!("<c><f>{}</f><v></v></c>", &text[1..]),
         _ => format!(r#"<c t="inlineStr"><is><t>{text}</t></is></c>"#),
@@ -86,6 +87,13 @@ fn numbers_and_dates_are_read_as_they_are_shown_or_refused() {
 }
 
 #[test]
+fn formulas_that_were_never_computed_cause_a_warning() {
+    let warns = |rows: &str| read(CSV, None, workbook(&[("visible", rows)])).warns("the result 0");
+    assert!(warns("user,pass,disabled\nann,x,=A1:0"));
+    assert!(!warns("user,pass,disabled\nann,x,=A1:0\nbob,x,=A2:1"));
+}
+
+#[test]
 fn other_workbooks_are_named_and_large_ones_refused() {
     let of = |name: &str, bytes| archive(&[(name.to_owned(), " ".repeat(bytes))]);
     let whole = workbook(&[("visible", USERS)]);
@@ -95,6 +103,7 @@ fn other_workbooks_are_named_and_large_ones_refused() {
             workbook(&[("visible", "user,pass,disabled\nann,x,=A1")]),
             "without its result in row 2",
         ),
+        (workbook(&[("visible", "user;pass\nann;x")]), "not in separate cells"),
         (of("users.csv", 1), "ZIP archive"),
         (b"\xd0\xcf\x11\xe0".to_vec(), ".xls"),
         (whole[..whole.len() / 2].to_vec(), "damaged"),
