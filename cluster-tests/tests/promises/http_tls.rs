@@ -138,7 +138,7 @@ async fn an_unusable_certificate_stops_the_start_and_is_named() -> Result<()> {
     cluster.start_all()?;
     let status = cluster.node_mut(1)?.exited(Duration::from_secs(30)).await?;
     ensure!(!status.success(), "{status}");
-    let expected = format!("cannot use `http.tls`: `{}`: ", cert.display());
+    let expected = format!("cannot use `http.tls`: `{}`: it is not the key", key.display());
     wait_for("the reason", async || {
         Ok(cluster.node(1)?.log().contains(&expected).then_some(()))
     })
