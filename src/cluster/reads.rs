@@ -108,9 +108,11 @@ impl Cluster {
 impl Inner {
     pub(super) fn freshness(&self) -> Freshness {
         let now = self.clock.instant().since(self.started);
+        // Before the revision: a confirmation that arrives in between would not hold for it.
+        let staleness = self.confirmed_at.staleness(now);
         Freshness {
             revision: *self.applied.borrow(),
-            staleness: self.confirmed_at.staleness(now),
+            staleness,
         }
     }
 
