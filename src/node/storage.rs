@@ -187,7 +187,15 @@ pub(super) fn change_node_id(data: &Path, id: u64) -> std::io::Result<()> {
 
 /// Creates a folder that only its owner can read, because it contains password hashes.
 pub(super) fn create_private_folder(folder: &Path) -> std::io::Result<()> {
+    let is_missing = |path: &&Path| !path.as_os_str().is_empty() && !path.exists();
+    let created: Vec<_> = folder.ancestors().take_while(is_missing).collect();
     fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+    // Until its parent is synced, a power cut can take a new folder away, with all that was synced in it.
+    for path in created {
+        if let Err(error) = fs::File::open(path.join("..")).and_then(|parent| parent.sync_all()) {
+            tracing::warn!(folder = %path.display(), %error, "new folder not synced");
+        }
+    }
     if let Err(error) = fs::set_permissions(folder, fs::Permissions::from_mode(0o700)) {
         // A mounted volume can belong to another user.
         tracing::warn!(folder = %folder.display(), %error, "folder not made private");
