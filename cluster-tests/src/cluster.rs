@@ -76,17 +76,7 @@ impl Options {
     /// Starts the nodes, forms the cluster and creates the built-in authenticator.
     pub async fn start(self) -> Result<Cluster> {
         let (cluster, _) = self.start_without_authenticators().await?;
-        let client = cluster.client(cluster.first_id()).await?;
-        // On a busy machine, a new cluster can lose its quorum for a moment.
-        let request = v1::CreateAuthenticatorRequest {
-            request_id: "built-in".to_owned(),
-            ..calls::built_in_request(json!({}))?
-        };
-        wait_for("the built-in authenticator", async || {
-            Ok(Some(client.authenticators().create(request.clone()).await?))
-        })
-        .await?;
-        cluster.agree().await?;
+        cluster.create_built_in().await?;
         Ok(cluster)
     }
 
@@ -302,6 +292,21 @@ impl Cluster {
             ))
         })
         .await
+    }
+
+    /// Creates the built-in authenticator, and waits until all nodes have it.
+    pub async fn create_built_in(&self) -> Result<()> {
+        let client = self.client(self.first_id()).await?;
+        // On a busy machine, a new cluster can lose its quorum for a moment.
+        let request = v1::CreateAuthenticatorRequest {
+            request_id: "built-in".to_owned(),
+            ..calls::built_in_request(json!({}))?
+        };
+        wait_for("the built-in authenticator", async || {
+            Ok(Some(client.authenticators().create(request.clone()).await?))
+        })
+        .await?;
+        self.agree().await.map(drop)
     }
 
     // ---- clients

@@ -2,12 +2,12 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::Result;
 use tempfile::TempDir;
 
 use crate::process::Node;
+use crate::shim;
 
 const SOURCE: &str = include_str!("shim/disk_fault.c");
 
@@ -23,16 +23,7 @@ impl JournalFault {
         let fault = Self {
             folder: tempfile::Builder::new().prefix("disk-fault-").tempdir()?,
         };
-        let source = fault.path("disk_fault.c");
-        fs::write(&source, SOURCE)?;
-        let compiled = Command::new("cc")
-            .args(["-shared", "-fPIC", "-O1", "-o"])
-            .arg(fault.library())
-            .arg(&source)
-            .arg("-ldl")
-            .status()
-            .context("cannot run `cc`; on Debian: apt-get install gcc libc6-dev")?;
-        ensure!(compiled.success(), "`cc` failed: {compiled}");
+        shim::compile(SOURCE, &fault.library())?;
         Ok(fault)
     }
 

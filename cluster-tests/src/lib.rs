@@ -13,9 +13,11 @@ pub mod load; // background writes during faults
 pub mod manual; // the pages of the manual
 pub mod other_version; // requests of a node with another version
 pub mod ports; // free ports
+pub mod power_cut; // a disk that drops what was not synced
 pub mod process; // one node process
 pub mod proxy; // a TCP proxy with faults
 pub mod servers; // databases and directories for backends
+mod shim; // compiles the preloaded libraries
 pub mod small_disk; // a small disk to fill
 pub mod token_fixtures; // keys and tokens made by other implementations
 pub mod wait; // waiting with a timeout
