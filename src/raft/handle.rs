@@ -183,6 +183,10 @@ impl Handle {
 
     /// The entry that a node must have applied before a linearizable read. A majority confirms that this node still leads.
     pub async fn read_index(&self, timeout: Duration) -> Result<u64, ProposeError> {
+        #[cfg(feature = "planted-faults")]
+        if std::env::var("PLANTED_FAULT").is_ok_and(|fault| fault == "read-without-quorum") {
+            return Ok(self.status().applied_index);
+        }
         // A lease would be faster but unsafe: a voter that has restarted may have helped to elect another leader.
         let raft = self.node.raft.clone();
         let confirm = async move { raft.get_read_log_id(ReadPolicy::ReadIndex).await };

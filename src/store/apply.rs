@@ -41,7 +41,13 @@ fn command(
         return Ok(Outcome { revision, reply });
     }
     let mut tx = Transaction::new(view, changes, revision, envelope);
-    let mut outcome = match requests.recall(&tx)? {
+    let first = requests.recall(&tx)?;
+    #[cfg(feature = "planted-faults")]
+    let first = first.filter(|_| {
+        let is_planted = std::env::var("PLANTED_FAULT").is_ok_and(|fault| fault == "apply-twice");
+        !(is_planted && matches!(envelope.command, super::Command::UpdateUser(_)))
+    });
+    let mut outcome = match first {
         Some(first) if is_other_change(&tx, &first, &envelope.command)? => Outcome {
             revision,
             reply: Reply::Refused(Refusal::reused_request_id(first.revision)),

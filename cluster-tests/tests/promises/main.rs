@@ -33,6 +33,7 @@ mod export_round_trip;
 mod formation;
 mod forwarding;
 mod full_disk;
+mod history;
 mod http_tls;
 mod import;
 mod interrupted_import;

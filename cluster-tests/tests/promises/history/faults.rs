@@ -1,0 +1,260 @@
+//! A cluster on simulated disks, its faults, and the checks of what a power cut leaves.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use cluster_tests::other_version::{peer_node, peers_as};
+use cluster_tests::power_cut::SimulatedDisk;
+use cluster_tests::{Cluster, Options, TIMEOUT, calls, proxy, wait_at_most, wait_for};
+use fastrand::Rng;
+use portcullis::journal::{Journal, JournalContents};
+use portcullis::raft::{decode, encode};
+use portcullis::wire::Transport as _;
+use portcullis::wire::pb::v1;
+
+use super::clients::Clients;
+use super::operation::Violation;
+
+/// For what must happen once all faults have ended.
+pub(super) const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
+/// A fault ends after this time even without progress: this test is not about availability.
+const LONGEST_FAULT: Duration = Duration::from_secs(20);
+/// Acknowledged writes before each fault, and during it.
+const WRITES: u64 = 12;
+/// The type of a vote request between nodes.
+const VOTE_MESSAGE: u32 = 2;
+
+/// openraft's vote: the term, the candidate, and whether a quorum has granted it.
+type Vote = (u64, u64, bool);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    Kill,
+    Freeze,
+    Isolate,
+    /// The node hears the others, but they do not hear it.
+    DropSent,
+    DropReceived,
+    PowerCut,
+    /// All nodes lose power at once.
+    Blackout,
+}
+
+impl Fault {
+    /// What a long run draws from. Half of it are power cuts.
+    pub(super) const MIX: [Self; 10] = [
+        Self::Kill,
+        Self::Freeze,
+        Self::Isolate,
+        Self::DropSent,
+        Self::DropReceived,
+        Self::PowerCut,
+        Self::PowerCut,
+        Self::Blackout,
+        Self::Blackout,
+        Self::Blackout,
+    ];
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Step {
+    pub fault: Fault,
+    pub hits_leader: bool,
+    /// With a seed, a power cut leaves a random half of the unsynced blocks.
+    pub surviving_blocks: Option<u64>,
+}
+
+pub(super) struct FaultyCluster {
+    pub cluster: Cluster,
+    disks: BTreeMap<u64, SimulatedDisk>,
+}
+
+impl FaultyCluster {
+    pub(super) async fn start(program: &Path, planted_fault: Option<&str>) -> Result<Self> {
+        // Without a reserve file, which the simulated disk would copy.
+        let options = Options::new(program, 3).set("node", "min_free_bytes", 0);
+        let (mut cluster, mut disks) = (options.with_small_snapshots().prepare().await?, BTreeMap::new());
+        for id in cluster.ids() {
+            let node = cluster.node_mut(id)?;
+            let disk = SimulatedDisk::build(node.data_dir())?;
+            for (name, value) in disk.environment() {
+                node.set_environment(name, &value);
+            }
+            node.set_environment("PLANTED_FAULT", Path::new(planted_fault.unwrap_or_default()));
+            disks.insert(id, disk);
+        }
+        cluster.start_all()?;
+        cluster.initialize().await?;
+        cluster.ready().await?;
+        cluster.create_built_in().await?;
+        Ok(Self { cluster, disks })
+    }
+
+    /// Begins a fault, and ends it when the other nodes have made progress. Returns whether the clients have noticed it.
+    pub(super) async fn inject(&mut self, step: Step, clients: &Clients) -> Result<bool> {
+        wait_for_writes(clients, WRITES).await?;
+        let node = if step.hits_leader {
+            self.cluster.leader().await?
+        } else {
+            self.cluster.follower().await?
+        };
+        // The moment after an acknowledgement is the worst one for a fault.
+        wait_for_writes(clients, 1).await?;
+        let failures = clients.look(|recording| recording.failures.get(&node).copied());
+        eprintln!("{:.4} s: node {node}, {step:?}", clients.now().as_secs_f64());
+        self.begin(step, node, clients).await?;
+
+        let writes = match step.fault {
+            Fault::Blackout => 0,
+            _ => clients.look(|recording| recording.acknowledged_writes) + WRITES,
+        };
+        let progress = clients.wait("progress during the fault", LONGEST_FAULT, |recording| {
+            recording.acknowledged_writes >= writes && recording.failures.get(&node).copied() > failures
+        });
+        if let Err(error) = progress.await {
+            eprintln!("{error}");
+        }
+        let is_noticed = clients.look(|recording| recording.failures.get(&node).copied()) > failures;
+
+        self.cluster.heal();
+        self.cluster.start_all()?;
+        self.cluster.node(node)?.resume()?;
+        self.recover().await?;
+        Ok(is_noticed)
+    }
+
+    async fn begin(&mut self, step: Step, node: u64, clients: &Clients) -> Result<()> {
+        let others = self.cluster.others(node);
+        match step.fault {
+            Fault::Kill => {
+                self.cluster.node_mut(node)?.kill().await?;
+                self.disks[&node].keep_all()?;
+            }
+            Fault::Freeze => self.cluster.node(node)?.pause()?,
+            Fault::Isolate => self.cluster.isolate(node, proxy::Fault::Silence),
+            Fault::DropSent => others.iter().try_for_each(|to| self.cluster.cut_one_way(node, *to))?,
+            Fault::DropReceived => others
+                .iter()
+                .try_for_each(|from| self.cluster.cut_one_way(*from, node))?,
+            Fault::PowerCut => self.cut_power(&[node], step.surviving_blocks).await?,
+            Fault::Blackout => {
+                self.cut_power(&self.cluster.ids(), step.surviving_blocks).await?;
+                self.check_majority_has(clients.look(|recording| recording.revision))?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn cut_power(&mut self, nodes: &[u64], surviving_blocks: Option<u64>) -> Result<()> {
+        // Killing takes a moment, in which the other nodes must not go on.
+        nodes.iter().try_for_each(|id| self.cluster.node(*id)?.pause())?;
+        let mut rng = surviving_blocks.map(Rng::with_seed);
+        for id in nodes {
+            self.cluster.node_mut(*id)?.kill().await?;
+            self.disks[id].cut_power(&mut || rng.as_mut().is_some_and(Rng::bool))?;
+        }
+        Ok(())
+    }
+
+    /// The history alone can miss a lost write, because the next write to its user hides it.
+    fn check_majority_has(&self, acknowledged: u64) -> Result<()> {
+        let mut ends = Vec::new();
+        for id in self.cluster.ids() {
+            let (contents, first_index) = self.read_journal(id)?;
+            ends.push(contents.last.map_or(first_index, |(index, _)| index + 1));
+        }
+        if ends.iter().filter(|end| **end >= acknowledged).count() * 2 <= ends.len() {
+            bail!(Violation(format!(
+                "revision {acknowledged} was acknowledged, but after a power cut the journals end at {ends:?}"
+            )));
+        }
+        Ok(())
+    }
+
+    /// The contents of the journal of a stopped node, and its first index.
+    fn read_journal(&self, id: u64) -> Result<(JournalContents, u64)> {
+        let journal = Journal::open_copy(&self.cluster.node(id)?.journal_dir());
+        let journal = journal.map_err(|error| Violation(format!("node {id} has lost its journal: {error}")))?;
+        let read = (journal.contents()?, journal.first_index());
+        journal.close();
+        Ok(read)
+    }
+
+    /// Waits until all nodes are ready. A node that has lost entries learns that from the others.
+    async fn recover(&self) -> Result<()> {
+        for id in self.cluster.ids() {
+            let status = wait_at_most(&format!("node {id} to recover"), RECOVERY_TIMEOUT, async || {
+                let status = calls::status(&self.cluster.try_client(id).await?).await?;
+                ensure!(status.ready || has_lost_entries(&status), "{}", status.error);
+                Ok(Some(status))
+            })
+            .await?;
+            if has_lost_entries(&status) {
+                bail!(Violation(format!("node {id} has lost entries: {}", status.error)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Asks a node for its vote, and cuts its power as soon as it has granted it. In an election, the first entry of the new leader
+    /// would sync the vote too. Stops all nodes.
+    pub(super) async fn check_vote_survives(&mut self) -> Result<()> {
+        let voter = self.cluster.leader().await?;
+        let others = self.cluster.others(voter);
+        let (candidate, to) = (others[0], peer_node(&self.cluster, voter)?);
+        let identity = self.cluster.node(candidate)?.data_dir().join("identity");
+        let peers = wait_for("the id of the cluster", async || {
+            Ok(Some(peers_as(&self.cluster, candidate, &identity).await?))
+        })
+        .await?;
+        for id in others {
+            self.cluster.node_mut(id)?.kill().await?;
+        }
+        let term = u64::from(u32::MAX);
+        let (vote, last_entry, is_transfer): (Vote, _, _) =
+            ((term, candidate, false), (term - 1, candidate, term), true);
+        let request = encode(&(vote, Some(last_entry), is_transfer))?;
+        wait_for("a vote", async || {
+            let response = peers.send(&to, VOTE_MESSAGE, request.clone(), TIMEOUT).await?;
+            let (_, is_granted): (Vote, bool) = decode(&response)?;
+            Ok(is_granted.then_some(()))
+        })
+        .await?;
+        self.cut_power(&[voter], None).await?;
+        let stored: Vote = decode(&self.read_journal(voter)?.0.vote.context("the journal has no vote")?)?;
+        if stored != vote {
+            bail!(Violation(format!(
+                "node {voter} has granted the vote {vote:?}, but after a power cut it has {stored:?}"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Stops the nodes without printing their logs. Fails if one has panicked, except in sled: a node rebuilds a damaged state.
+    pub(super) async fn stop(mut self) -> Result<()> {
+        for id in self.cluster.ids() {
+            self.cluster.node_mut(id)?.kill().await?;
+            let log = self.cluster.node(id)?.log();
+            let mut panics = log.lines().filter(|line| line.contains("panicked at"));
+            if let Some(line) = panics.find(|line| !line.contains("/sled-")) {
+                bail!("node {id}: {line}");
+            }
+        }
+        self.cluster.passed()
+    }
+}
+
+fn has_lost_entries(status: &v1::Node) -> bool {
+    let signs = ["this node had acknowledged", "has lost acknowledged writes"];
+    signs.iter().any(|sign| status.error.contains(sign))
+}
+
+async fn wait_for_writes(clients: &Clients, count: u64) -> Result<()> {
+    let wanted = clients.look(|recording| recording.acknowledged_writes) + count;
+    let written = clients.wait("acknowledged writes", RECOVERY_TIMEOUT, |recording| {
+        recording.acknowledged_writes >= wanted
+    });
+    written.await
+}
