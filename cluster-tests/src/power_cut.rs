@@ -5,6 +5,7 @@
 //! - A folder goes back to its entries at its last sync: later creations, renames and deletions are undone. This includes the entry
 //!   of the data folder in its parent.
 //! - A sync that the cut interrupts leaves its first blocks. The caller can let other blocks survive too.
+//! - Syncs of the journal are slow, so that a cut can show an acknowledgement that did not wait for its sync.
 //!
 //! Not simulated: `O_SYNC`, `msync` and `syncfs`, which count as no sync; a part of the unsynced changes of a folder; torn or damaged
 //! blocks; links and permissions. What a process finds at its start counts as synced, even if a killed process wrote it.

@@ -9,6 +9,7 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <pthread.h>
+#include <semaphore.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -19,10 +20,16 @@
 
 #define BLOCK 4096
 #define CHUNK (16 * BLOCK)
+/* A sync of the journal takes longer than a response needs to reach its client. So a cut can fall between a response that is sent
+ * too early and the end of its sync. */
+#define JOURNAL_SYNC_MICROS 30000
+/* The same for the planted fault, which must be found on a busy machine too. */
+#define LATE_SYNC_MICROS 150000
 
 static int images = -1;
-/* The planted fault: a sync of the journal returns early, and its data reaches the disk only with the next one. */
+/* The planted fault: a sync of the journal returns at once, and ends in the background. The next one waits for that. */
 static int journal_is_late;
+static sem_t late_sync_ended;
 
 static int checked(int result, const char *what) {
     if (result < 0) {
@@ -76,21 +83,31 @@ static void copy(int from, int to) {
     }
 }
 
-static void save_file(int fd, ino_t inode, int is_late) {
+static void save_file(int fd, ino_t inode, const char *suffix) {
     /* `fd` may not be open for reading. */
     int file = checked(open(link_to(fd).text, O_RDONLY | O_CLOEXEC), "open a file");
-    int image = checked(open_image(inode, "", 0), "open an image");
+    int image = checked(open_image(inode, suffix, 0), "open an image");
     while (flock(image, LOCK_EX) < 0) checked(errno == EINTR ? 0 : -1, "lock an image");
-    if (is_late) {
-        int pending = checked(open_image(inode, ".late", 0), "open an image");
-        if (lseek(pending, 0, SEEK_END) > 0) copy(pending, image);
-        copy(file, pending);
-        close(pending);
-    } else {
-        copy(file, image);
-    }
+    copy(file, image);
     close(image);
     close(file);
+}
+
+static void *end_late_sync(void *inode) {
+    usleep(LATE_SYNC_MICROS);
+    int pending = checked(open_image((uintptr_t)inode, ".late", 0), "open an image");
+    save_file(pending, (uintptr_t)inode, "");
+    close(pending);
+    sem_post(&late_sync_ended);
+    return NULL;
+}
+
+static void begin_late_sync(int fd, ino_t inode) {
+    pthread_t thread;
+    while (sem_wait(&late_sync_ended) < 0) checked(errno == EINTR ? 0 : -1, "wait for a sync");
+    save_file(fd, inode, ".late");
+    checked(-pthread_create(&thread, NULL, end_late_sync, (void *)(uintptr_t)inode), "start a thread");
+    pthread_detach(thread);
 }
 
 static void save_folder(int fd, ino_t inode, int with_contents) {
@@ -108,7 +125,7 @@ static void save_folder(int fd, ino_t inode, int with_contents) {
             track(child, found.st_ino);
             checked(dprintf(list, "%c %ju %s\n", is_folder ? 'd' : 'f', (uintmax_t)found.st_ino, entry->d_name), "write a list");
             if (with_contents && is_folder) save_folder(child, found.st_ino, 1);
-            if (with_contents && !is_folder) save_file(child, found.st_ino, 0);
+            if (with_contents && !is_folder) save_file(child, found.st_ino, "");
         }
         close(child);
     }
@@ -133,8 +150,11 @@ static int sync_and_save(const char *call, int fd) {
         pthread_mutex_lock(&folders);
         save_folder(fd, synced.st_ino, 0);
         pthread_mutex_unlock(&folders);
+    } else if (journal_is_late && is_journal(fd)) {
+        begin_late_sync(fd, synced.st_ino);
     } else {
-        save_file(fd, synced.st_ino, journal_is_late && is_journal(fd));
+        if (is_journal(fd)) usleep(JOURNAL_SYNC_MICROS);
+        save_file(fd, synced.st_ino, "");
     }
     return 0;
 }
@@ -148,6 +168,7 @@ __attribute__((constructor)) static void start(void) {
     struct stat found;
     if (folder == NULL || root_path == NULL) return;
     journal_is_late = fault != NULL && strcmp(fault, "acknowledge-before-sync") == 0;
+    sem_init(&late_sync_ended, 0, 1);
     images = checked(open(folder, O_PATH | O_CLOEXEC), "open POWER_CUT_IMAGES");
     /* A child process continues with the images of its parent. */
     if (faccessat(images, "root", F_OK, 0) == 0) return;
