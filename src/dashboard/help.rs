@@ -256,7 +256,11 @@ mod tests {
     }
 
     #[test]
-    fn messages_name_values_as_the_form_does() {
+    fn messages_name_settings_and_values_as_the_form_does() {
+        assert_eq!(
+            words::field("settings.password_hash_algorithm.pbkdf2.mac_fun"),
+            "Password hash, pbkdf2, Hash function"
+        );
         assert_eq!(
             words::with_labels("`ssl.verify` is `verify_none`"),
             "“Verify” is “Nothing”"

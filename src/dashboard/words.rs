@@ -103,10 +103,13 @@ pub(crate) fn cause(error: &str) -> String {
 
 /// The schema of a setting of any backend, from its path: `ssl.verify`.
 fn setting_schema(path: &str) -> Option<&'static Value> {
-    let find = |schema: &'static Value| {
-        path.split('.')
-            .try_fold(schema, |schema, name| schema.get("properties")?.get(name))
+    let child = |schema: &'static Value, name: &str| match schema.get("oneOf").and_then(Value::as_array) {
+        Some(alternatives) => alternatives
+            .iter()
+            .find(|one| one.get("title").is_some_and(|title| title == name)),
+        None => schema.get("properties")?.get(name),
     };
+    let find = |schema: &'static Value| path.split('.').try_fold(schema, child);
     admin::kinds().iter().find_map(|kind| find(&kind.schema))
 }
 
