@@ -413,7 +413,7 @@ fn defaults_are_filled_in_and_every_violation_is_named() {
         })
     );
     let faults = check(json!({
-        "bootstrap_file": "x.txt",
+        "bootstrap_file": "../x.txt",
         "bootstrap_type": "secret",
         "user_id_type": "email",
         "password_hash_algorithm": {"name": "pbkdf2", "mac_fun": "sha256", "iterations": 0},
