@@ -7,9 +7,7 @@ use std::time::Duration;
 use anyhow::Result;
 use cluster_tests::auth_server::{AuthServer, Reply};
 use cluster_tests::browser::{BrowserTest, Viewport, run_browser_test};
-use cluster_tests::calls::{
-    create_authenticator, create_built_in, create_user, credentials, set_algorithm, update_authenticator,
-};
+use cluster_tests::calls::{create_authenticator, create_built_in, create_user, credentials, set_algorithm};
 use cluster_tests::{Options, wait_at_most};
 use portcullis::wire::pb::v1::Role;
 use serde_json::json;
@@ -43,10 +41,10 @@ async fn take() -> Result<()> {
         pictures(test, "sign-in", "/login", "").await?;
         test.sign_in(Role::Admin).await?;
         pictures(test, "overview-new", "/", "").await?;
-        let _server = create_example_data(test).await?;
+        let mut server = create_example_data(test).await?;
         tokio::select! {
         result = log_in_forever(test) => result?,
-        result = visit_pages(test, Duration::from_mins(minutes)) => result?,
+        result = visit_pages(test, &mut server, Duration::from_mins(minutes)) => result?,
         }
         test.cluster.node_mut(3)?.kill().await?;
         test.open(1, "/").await?;
@@ -64,7 +62,7 @@ async fn take() -> Result<()> {
     .await
 }
 
-async fn visit_pages(test: &BrowserTest, span: Duration) -> Result<()> {
+async fn visit_pages(test: &BrowserTest, server: &mut AuthServer, span: Duration) -> Result<()> {
     let started = std::time::Instant::now();
     let wait = async |time| {
         wait_at_most("logins for the chart", span, async || {
@@ -74,13 +72,7 @@ async fn visit_pages(test: &BrowserTest, span: Duration) -> Result<()> {
     };
     wait(span * 3 / 4).await?;
     pictures(test, "overview-healthy", "/", "").await?;
-    let settings = json!({ "method": "post", "url": "http://127.0.0.1:1", "body": { "username": "${username}", "password": "${password}" } });
-    update_authenticator(
-        &test.admin_client().await?,
-        json!({ "id": "password_based:http", "settings": settings }),
-        &["settings"],
-    )
-    .await?;
+    server.stop().await;
     wait(span).await?;
     let postgresql = "/authenticators/new/password_based/postgresql";
     for (name, page, button) in [
@@ -102,6 +94,7 @@ async fn visit_pages(test: &BrowserTest, span: Duration) -> Result<()> {
         ("operators", "/operators", ""),
         ("settings", "/settings", ""),
         ("account", "/account", ""),
+        ("connect", "/connect", ""),
         ("help", "/help", ""),
         ("denials", "/denials", ""),
         ("try", "/try?username=gateway-03", "Try login"),
