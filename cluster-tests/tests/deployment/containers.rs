@@ -19,6 +19,7 @@ const INSTALL: &str = "docs/install.md";
 const OPERATE: &str = "docs/operate.md";
 const BACKUP: &str = "docs/backup.md";
 const OPERATORS: &str = "docs/operators.md";
+const MOSQUITTO: &str = "Mosquitto in Docker Compose";
 const PACKAGE: &str = "Debian package";
 /// Its commands need an API server.
 const KUBERNETES: &str = "Kubernetes";
@@ -127,7 +128,7 @@ fn no_section_with_commands_is_left_out() -> Result<()> {
         for block in Page::read(page)?.blocks.iter().filter(|block| block.language == "sh") {
             let title = block.section.as_str();
             ensure!(
-                titles.contains(&title) || [PACKAGE, KUBERNETES].contains(&title),
+                titles.contains(&title) || [MOSQUITTO, PACKAGE, KUBERNETES].contains(&title),
                 "{page}: add `{title}` to `STORY`"
             );
         }
@@ -174,7 +175,7 @@ fn the_package_is_installed_upgraded_and_purged_under_systemd() -> Result<()> {
 
 #[test]
 fn the_compose_example_passes_a_message_through_mosquitto() -> Result<()> {
-    let task = Task::read("docs/dashboard.md", "Mosquitto in Docker Compose")?;
+    let task = Task::read(INSTALL, MOSQUITTO)?;
     run(". \"$HERE/mosquitto.sh\"", &task.commands).map(drop)
 }
 

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Runs the example of `docs/dashboard.md`, which is in GUIDE, with images of this build.
+# Runs the example of `docs/install.md`, which is in GUIDE, with images of this build.
 export PORTCULLIS_MOSQUITTO_IMAGE=$NAME-mosquitto
 trap 'clean_up; docker rmi "$PORTCULLIS_MOSQUITTO_IMAGE" >/dev/null' EXIT
 prepare_compose
