@@ -46,12 +46,13 @@ impl Exposition {
         samples.push_str(&format!("{metric}{suffix}{labels} {value}\n"));
     }
 
-    /// `descriptions` has a line for each metric: its name, type and help text.
+    /// `descriptions` has a line for each metric: its name with labels, type and help text.
     pub(super) fn text(&self, descriptions: &str) -> String {
         let describe = |(name, samples): (&&str, &String)| {
-            let description = descriptions
-                .lines()
-                .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+            let description = descriptions.lines().find_map(|line| {
+                let (series, description) = line.split_once(' ')?;
+                (series.split('{').next() == Some(*name)).then_some(description)
+            });
             let (kind, help) = description.unwrap_or_default().split_once(' ').unwrap_or_default();
             format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{samples}")
         };
@@ -83,7 +84,7 @@ took_count 3
 # TYPE up gauge
 up{id="a\"b\\\n"} 1
 "#;
-        let descriptions = "took histogram How long.\nup gauge Whether it works.";
+        let descriptions = "took histogram How long.\nup{id} gauge Whether it works.";
         assert_eq!(exposition.text(descriptions), expected);
     }
 }

@@ -22,38 +22,38 @@ use crate::net::Connections;
 use crate::store::Store;
 use crate::tasks;
 
-/// Name, type and help text of each metric.
-const DESCRIPTIONS: &str = "\
+/// Name with labels, type and help text of each metric.
+pub const DESCRIPTIONS: &str = "\
 portcullis_api_key_expiry_timestamp_seconds gauge When the first API key expires or has expired.
 portcullis_audit_events_lost_total counter Audit events that were dropped because too many were waiting.
 portcullis_audit_failing gauge Whether this node cannot write its audit files.
-portcullis_authenticator_duration_seconds histogram Duration of authenticator decisions.
-portcullis_authenticator_reasons_total counter Denials and failures of authenticators by reason.
-portcullis_authenticator_results_total counter Decisions of authenticators: success, failed, nomatch (unknown client) or failure.
-portcullis_authorizations_total counter Decisions about topics.
-portcullis_backend_failing gauge Whether the logins of an enabled authenticator fail although this node reaches its backend.
-portcullis_backend_logins gauge Logins that the backend is checking (asking) and that wait for it (waiting).
-portcullis_backend_up gauge Whether this node can use the backend of an enabled authenticator.
-portcullis_build_info gauge Version of this node.
-portcullis_cache_entries gauge Approximate number of cached backend results.
-portcullis_cache_lookups_total counter Lookups in the cache of backend results.
-portcullis_certificate_expiry_timestamp_seconds gauge When the certificate of a port expires.
-portcullis_certificate_reload_failing gauge Whether the certificate files of a port have changed and are invalid.
-portcullis_clock_offset_seconds gauge How far the clock of a member is ahead of this node's, in seconds.
+portcullis_authenticator_duration_seconds{chain,authenticator} histogram Duration of authenticator decisions.
+portcullis_authenticator_reasons_total{chain,authenticator,reason} counter Denials and failures of authenticators by reason.
+portcullis_authenticator_results_total{chain,authenticator,result} counter Decisions of authenticators: success, failed, nomatch (unknown client) or failure.
+portcullis_authorizations_total{decision} counter Decisions about topics.
+portcullis_backend_failing{chain,authenticator} gauge Whether the logins of an enabled authenticator fail although this node reaches its backend.
+portcullis_backend_logins{chain,authenticator,state} gauge Logins that the backend is checking (asking) and that wait for it (waiting).
+portcullis_backend_up{chain,authenticator} gauge Whether this node can use the backend of an enabled authenticator.
+portcullis_build_info{version} gauge Version of this node.
+portcullis_cache_entries{chain,authenticator} gauge Approximate number of cached backend results.
+portcullis_cache_lookups_total{chain,authenticator,result} counter Lookups in the cache of backend results.
+portcullis_certificate_expiry_timestamp_seconds{port} gauge When the certificate of a port expires.
+portcullis_certificate_reload_failing{port} gauge Whether the certificate files of a port have changed and are invalid.
+portcullis_clock_offset_seconds{peer} gauge How far the clock of a member is ahead of this node's, in seconds.
 portcullis_cluster_version gauge The version at which the cluster was last finalised.
-portcullis_connections gauge Open connections.
-portcullis_connections_limited_total counter New connections that met a limit: of their address, of the port, or of open files.
+portcullis_connections{port} gauge Open connections.
+portcullis_connections_limited_total{port,limit} counter New connections that met a limit: of their address, of the port, or of open files.
 portcullis_decision_duration_seconds histogram Duration of logins.
-portcullis_decisions_total counter Logins by decision and exact reason. An exchange of several messages counts once.
+portcullis_decisions_total{decision,reason} counter Logins by decision and exact reason. An exchange of several messages counts once.
 portcullis_disk_bytes gauge Disk space used by state and journal, in bytes.
 portcullis_disk_free_bytes gauge Free space on the disk of the data folder, in bytes.
 portcullis_disk_low gauge Whether new data is refused because the disk is almost full.
-portcullis_hash_jobs gauge Passwords that are being hashed (running) and that wait for a thread (waiting).
-portcullis_hash_jobs_total counter Passwords that were hashed or verified (done) and refused because of overload (refused).
+portcullis_hash_jobs{state} gauge Passwords that are being hashed (running) and that wait for a thread (waiting).
+portcullis_hash_jobs_total{result} counter Passwords that were hashed or verified (done) and refused because of overload (refused).
 portcullis_hash_threads gauge Threads that hash passwords.
 portcullis_last_backup_timestamp_seconds gauge When this node last sent a complete backup; 0 if it never has.
 portcullis_log_lines_dropped_total counter Log lines dropped because standard error was not read fast enough.
-portcullis_node_info gauge The id of this node.
+portcullis_node_info{node} gauge The id of this node.
 portcullis_raft_applied_index gauge Index of the last log entry applied by this node.
 portcullis_raft_last_log_index gauge Index of the last entry in the log of this node.
 portcullis_raft_leader gauge Whether this node is the leader and has a quorum.
@@ -63,12 +63,12 @@ portcullis_raft_term gauge Raft term.
 portcullis_raft_voter gauge Whether this node votes.
 portcullis_raft_voters gauge Voters of the cluster.
 portcullis_ready gauge Whether this node answers logins.
-portcullis_rehashes_total counter Password hashes replaced by stronger ones (done) and postponed to the next login (dropped).
-portcullis_remembered gauge Verified passwords, and clients with rules from their login, in the memory of this node.
+portcullis_rehashes_total{result} counter Password hashes replaced by stronger ones (done) and postponed to the next login (dropped).
+portcullis_remembered{kind} gauge Verified passwords, and clients with rules from their login, in the memory of this node.
 portcullis_sealed gauge Whether this node lacks the root key.
 portcullis_snapshot_failing gauge Whether the last snapshot failed.
 portcullis_staleness_seconds gauge Maximum age of the data on this node, in seconds.
-portcullis_task_failures_total counter Background tasks that panicked or ended with an error, and were restarted.
+portcullis_task_failures_total{task} counter Background tasks that panicked or ended with an error, and were restarted.
 portcullis_uptime_seconds gauge Time since the start of this node, in seconds.
 portcullis_users gauge Users in the built-in databases.
 process_cpu_seconds_total counter User and system CPU time, in seconds.

@@ -41,6 +41,7 @@ mod join;
 mod journal_faults;
 mod linearizable;
 mod load_balancer;
+mod manual;
 mod monitoring;
 mod no_lost_writes;
 mod node_identity;

@@ -5,6 +5,7 @@ use std::process::Stdio;
 use anyhow::{Context as _, Result, ensure};
 use cluster_tests::calls::{create_user, login};
 use cluster_tests::{Cluster, Options, node_binary, wait_for};
+use portcullis::telemetry::METRICS;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::process::Command;
@@ -64,6 +65,17 @@ async fn metrics_are_valid_and_match_the_logins() -> Result<()> {
         "portcullis_hash_jobs",
     ] {
         ensure!(body.contains(name), "no `{name}` in\n{body}");
+    }
+    let values = regex::Regex::new(r#"="[^"]*"| [^ ]*$"#)?;
+    for sample in body
+        .lines()
+        .filter(|line| line.contains('{') && !line.contains("_duration_"))
+    {
+        let series = values.replace_all(sample, "");
+        ensure!(
+            METRICS.contains(&format!("{series} ")),
+            "the description of `{sample}` has other labels"
+        );
     }
     let mut promtool = Command::new("promtool")
         .args(["check", "metrics"])

@@ -217,3 +217,16 @@ fn int2hexstr(args: &Arguments) -> Result<Value, String> {
     let sign = if number < 0 { "-" } else { "" };
     Ok(format!("{sign}{:X}", number.unsigned_abs()).into())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::FUNCTIONS;
+
+    #[test]
+    fn the_manual_has_every_function() {
+        let page = include_str!("../../../docs/preconditions.md");
+        for (name, ..) in FUNCTIONS.iter().filter(|(name, ..)| *name != "_+_") {
+            assert!(page.contains(&format!("`{name}(")), "{name}");
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! The generated pages are current. With `RENEW_MANUAL=1`, these tests write them.
+
+use std::fs;
+
+use anyhow::{Context as _, Result, ensure};
+use clap::{Arg, Command};
+use cluster_tests::manual::in_repository;
+use portcullis::telemetry::METRICS;
+
+/// People write the part of a page before this line.
+const MARK: &str = "<!-- The rest of this page is generated. src/README.md says how to renew it. -->\n";
+
+fn check(page: &str, generated: &str) -> Result<()> {
+    let path = in_repository(page);
+    let text = fs::read_to_string(&path)?;
+    let (head, _) = text.split_once(MARK).with_context(|| format!("{page} has no mark"))?;
+    let current = format!("{head}{MARK}{generated}");
+    if std::env::var_os("RENEW_MANUAL").is_some() {
+        return Ok(fs::write(path, current)?);
+    }
+    ensure!(
+        text == current,
+        "{page} is outdated: run `RENEW_MANUAL=1 cargo test -p cluster-tests --test promises manual::references`"
+    );
+    Ok(())
+}
+
+/// The head of a Markdown table, after an empty line.
+pub(super) fn head(cells: &[&str]) -> String {
+    format!("\n{}|{}\n", row(cells), "---|".repeat(cells.len()))
+}
+
+pub(super) fn row(cells: &[&str]) -> String {
+    let cells = cells.iter().map(|cell| cell.replace('|', "\\|").replace('\n', " "));
+    format!("| {} |\n", cells.collect::<Vec<_>>().join(" | "))
+}
+
+/// Names as code, separated by commas.
+pub(super) fn code_list(names: impl IntoIterator<Item = impl std::fmt::Display>) -> String {
+    let names = names.into_iter().map(|name| format!("`{name}`"));
+    names.collect::<Vec<_>>().join(", ")
+}
+
+#[test]
+fn the_settings_are_current() -> Result<()> {
+    check("docs/settings.md", &super::settings::tables())
+}
+
+#[test]
+fn the_metrics_are_current() -> Result<()> {
+    let mut table = head(&["Metric", "Labels", "Type", "Meaning"]);
+    for line in METRICS.lines() {
+        let [series, kind, help] = line.splitn(3, ' ').collect::<Vec<_>>()[..] else {
+            anyhow::bail!("`{line}` is no description");
+        };
+        let mut names = series.split_terminator(['{', ',', '}']);
+        table += &row(&[&code_list(names.next()), &code_list(names), kind, help]);
+    }
+    check("docs/metrics.md", &table)
+}
+
+#[test]
+fn the_commands_are_current() -> Result<()> {
+    let program = portcullis::cli::command();
+    let (groups, single): (Vec<_>, Vec<_>) = subcommands(&program).partition(|command| command.has_subcommands());
+    let columns = head(&["Command", "Purpose", "Options"]);
+    let mut page = columns.clone();
+    page.extend(single.into_iter().map(|command| command_rows("", command)));
+    for group in groups {
+        page += &format!("\n## {}\n{columns}{}", group.get_name(), command_rows("", group));
+    }
+    check("docs/commands.md", &page)
+}
+
+fn subcommands(command: &Command) -> impl Iterator<Item = &Command> {
+    command.get_subcommands().filter(|command| !command.is_hide_set())
+}
+
+fn command_rows(parents: &str, command: &Command) -> String {
+    let name = format!("{parents}{}", command.get_name());
+    if command.has_subcommands() {
+        let parents = format!("{name} ");
+        return subcommands(command)
+            .map(|child| command_rows(&parents, child))
+            .collect();
+    }
+    let arguments = || command.get_arguments().filter(|argument| !argument.is_hide_set());
+    let values: String = arguments()
+        .filter(|argument| argument.is_positional())
+        .map(value)
+        .collect();
+    let options = arguments().filter_map(Arg::get_long).map(|long| format!("--{long}"));
+    let purpose = command.get_about().map(ToString::to_string).unwrap_or_default();
+    row(&[&format!("`{name}{values}`"), &purpose, &code_list(options)])
+}
+
+/// A positional argument, after a space.
+fn value(argument: &Arg) -> String {
+    let name = argument.get_value_names().and_then(<[_]>::first);
+    let name = name.map_or_else(|| argument.get_id().as_str().to_uppercase(), ToString::to_string);
+    let more = match argument.get_action() {
+        clap::ArgAction::Append => "...",
+        _ => "",
+    };
+    match argument.is_required_set() {
+        true => format!(" {name}{more}"),
+        false => format!(" [{name}{more}]"),
+    }
+}
