@@ -4,6 +4,7 @@ use axum::extract::Query;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
+use serde_json::Value;
 
 use super::drafts::{self, Draft, back_to_form};
 use super::form::{FormData, read_named_lines};
@@ -14,10 +15,10 @@ use super::ui::{
     Button, Field, FormErrors, Tone, banner, folded, hidden, node_name, password, pill, select, text, textarea,
 };
 use super::{login_result, urls, words};
-use crate::admin::{AdminError, NodeLoginTest, Role};
+use crate::admin::{AdminError, AuthenticatorView, NodeLoginTest, Role};
 use crate::auth::{
-    Access, Action, AuthenticatorKey, ClientNames, ClientRules, GLOBAL_CHAIN, LoginTest, PermissionSource, Reason,
-    default_id,
+    Access, Action, AuthenticatorKey, ClientNames, ClientRules, GLOBAL_CHAIN, LoginTest, LoginTestResult,
+    PermissionSource, Reason, default_id,
 };
 
 const METHODS: &[(&str, &str)] = &[
@@ -188,6 +189,7 @@ fn test_page(
         .map(|draft| &draft.wanted.chain)
         .or(chains.iter().find(|name| *name == listener(form)))
         .map_or(GLOBAL_CHAIN, String::as_str);
+    let steps = session.admin().authenticators(Role::Viewer, chain);
     let has_more = MORE_FIELDS
         .iter()
         .chain(&["way"])
@@ -224,8 +226,10 @@ fn test_page(
                 (errors.summary())
                 @if lacks_password(form, results) {
                     (banner(Tone::Info, &html! { "This test had no password. The steps that need one were skipped, and may know the user." }, None))
+                    (login_result::render(&without_password(session, form, &steps, results), &steps))
+                } @else {
+                    (login_result::render(results, &steps))
                 }
-                @if !results.is_empty() { (login_result::render(results, &session.admin().authenticators(Role::Viewer, chain))) }
                 @if let Some(permission) = render_permission(session, form, chain, results) { (permission) }
             }
         }
@@ -244,6 +248,40 @@ fn lacks_password(form: &FormData, results: &[NodeLoginTest]) -> bool {
         .filter(|result| result.outcome.is_err())
         .flat_map(|result| &result.steps);
     form.text("password").is_empty() && steps.any(|step| step.reason == Some(Reason::MissingCredential))
+}
+
+/// The results of a test without a password. They call no user unknown that a skipped step may know, and say which built-in databases have it.
+fn without_password(
+    session: &Session,
+    form: &FormData,
+    steps: &[AuthenticatorView],
+    results: &[NodeLoginTest],
+) -> Vec<NodeLoginTest> {
+    let has_user = |id: &str| {
+        let view = steps.iter().find(|view| view.keeps_users && view.record.key.id == id)?;
+        let settings: Value = serde_json::from_str(&view.record.settings).ok()?;
+        let is_client_id = settings.get("user_id_type").is_some_and(|kind| kind == "clientid");
+        let name = form.text(if is_client_id { "client_id" } else { "username" });
+        (!name.is_empty()).then(|| session.admin().local_user(&view.record.key, name).is_ok())
+    };
+    let explain = |mut result: LoginTestResult| {
+        if result.outcome == Err(Reason::UnknownUser) {
+            result.outcome = Err(Reason::MissingCredential);
+        }
+        for step in &mut result.steps {
+            if step.reason == Some(Reason::MissingCredential)
+                && let Some(exists) = has_user(&step.authenticator)
+            {
+                step.detail = if exists { "The user exists" } else { "No such user" }.into();
+            }
+        }
+        result
+    };
+    let explained = results.iter().map(|test| NodeLoginTest {
+        node: test.node,
+        result: test.result.clone().map(explain),
+    });
+    explained.collect()
 }
 
 fn node_choice(session: &Session, selected: &str) -> Markup {

@@ -17,7 +17,7 @@ use portcullis::wire::Client;
 use portcullis::wire::pb::v1::{self, Role};
 use serde_json::{Value, json};
 
-use super::fixtures::{add_http, unreachable_server};
+use super::fixtures::{add_http, empty_server, unreachable_server};
 use crate::fixtures::{BUILT_IN_NAME, EXPAND_ALL};
 
 const JWT: &str = "jwt";
@@ -167,7 +167,22 @@ async fn a_login_test_shows_each_result_with_reason_and_time(test: &mut BrowserT
             "the user name is lost"
         );
     }
-    for id in ["off", "other-listener", "unreachable", "deciding", "last"] {
+    for id in ["off", "other-listener", "unreachable"] {
+        delete_authenticator(&client, id).await?;
+    }
+
+    let ignoring = empty_server().await?;
+    add_http(&client, "http", &ignoring.url()).await?;
+    let without_password = [
+        (BUILT_IN_NAME, "Skipped", "Missing credential. No such user."),
+        ("deciding", "Skipped", "Missing credential. The user exists."),
+        ("last", "Skipped", "Missing credential. No such user."),
+        ("http", "Not found", "Unknown user"),
+    ];
+    test.cluster.agree().await?;
+    test_login(test, "n1 (this one)", "ann", "", BY_PASSWORD).await?;
+    check_result(&test.browser, "✕ Denied Missing credential.", &without_password).await?;
+    for id in ["deciding", "last", "http"] {
         delete_authenticator(&client, id).await?;
     }
     Ok(())
