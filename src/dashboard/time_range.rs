@@ -91,6 +91,7 @@ fn period(text: &str, now: Timestamp, after: Option<Timestamp>) -> Result<(Times
         let time = Timestamp(now.0.saturating_sub(u64::try_from(age.as_millis()).unwrap_or(u64::MAX)));
         return Ok((time, time));
     } else {
+        let text = with_year(text, now);
         time_zone::read_time(&text.replace("today", &day(now, 0)).replace("yesterday", &day(now, -1)))?
     };
     let next = match text.matches(':').count() {
@@ -99,6 +100,18 @@ fn period(text: &str, now: Timestamp, after: Option<Timestamp>) -> Result<(Times
         _ => first.plus(Duration::from_secs(1)),
     };
     Ok((first, Timestamp(next.0.saturating_sub(1))))
+}
+
+/// Completes a time as lists show it in this year: `12 Nov 18:03:41`.
+fn with_year(text: &str, now: Timestamp) -> String {
+    let words: Vec<_> = text.split_whitespace().collect();
+    let (date, clock) = words.split_at(words.iter().take_while(|word| !word.contains(':')).count());
+    match date {
+        [day, month] | [month, day] if day.len() <= 2 && month.chars().all(char::is_alphabetic) => {
+            format!("{day} {month} {} {}", format::time(now, "%Y"), clock.join(" "))
+        }
+        _ => text.to_owned(),
+    }
 }
 
 #[cfg(test)]
@@ -127,6 +140,8 @@ mod tests {
             ("2h", "30 minutes ago", "30. 07:30:00|30. 09:00:00"),
             ("Yesterday", "today", "29. 00:00:00|30. 23:59:59"),
             ("yesterday 18:00", "", "29. 18:00:00|"),
+            ("28 Mar 16:24:52", "28 Mar 16:25:03", "28. 16:24:52|28. 16:25:03"),
+            ("27 Mar", "March 28", "27. 00:00:00|28. 23:59:59"),
             ("28.03.2031", "2031-03-28", "28. 00:00:00|28. 23:59:59"),
         ] {
             assert_eq!(read(from, to).unwrap(), expected, "{from} to {to}");
