@@ -150,6 +150,9 @@ impl<const PORT: u16> From<ServerAddresses<PORT>> for Texts {
 
 fn parse(text: &str, default_port: u16) -> Result<Address, String> {
     let wrong = || format!("must be `host` or `host:port`, not `{}`", shown_address(text));
+    if text.contains("://") {
+        return Err("must be `host` or `host:port`, not a URL. Its other parts have their own settings".to_owned());
+    }
     let (host, port) = match text.strip_prefix('[') {
         Some(rest) => {
             let (host, after) = rest.split_once(']').ok_or_else(wrong)?;
@@ -257,6 +260,8 @@ mod tests {
         ] {
             assert!(refused(json!(text)).contains("must be `host` or `host:port`"), "{text}");
         }
+        let url = refused(json!("mysql://ann:hunter2@db/mqtt"));
+        assert!(url.contains("not a URL") && !url.contains("hunter2"), "{url}");
         refused(json!([]));
         refused(json!(["a", 1]));
     }

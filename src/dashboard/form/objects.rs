@@ -14,8 +14,15 @@ pub(super) fn read_json(text: &str) -> Result<Value, String> {
         Err(JsonError::OtherSyntax(Syntax::Hocon | Syntax::Yaml)) => {
             Err(r#"is not valid JSON: write names and texts in double quotes, such as `{"name": "value"}`"#.to_owned())
         }
+        Err(error) if has_bare_placeholder(text) => Err(format!("{error}. Put placeholders in double quotes")),
         Err(error) => Err(error.to_string()),
     }
+}
+
+fn has_bare_placeholder(text: &str) -> bool {
+    text.split("\":")
+        .skip(1)
+        .any(|value| value.trim_start().starts_with("${"))
 }
 
 /// Reads either form. Lines that can mean several things are refused.
@@ -108,7 +115,7 @@ mod tests {
             (r#"{a: "hunter2"}"#, "key must be a string"),
             ("{'a': 'hunter2'}", "double quote"),
             ("{“a”: “hunter2”}", "double quote"),
-            (r#"{"a": ${hunter2}}"#, "not valid JSON"),
+            (r#"{"a": ${hunter2}}"#, "placeholders in double quotes"),
             (r#"{"a": "hunter2"} {"b": "c"}"#, "not valid JSON"),
             (r#"{"a": "hunter2", /* again */ "\u0061": "b"}"#, "a name twice"),
             ("a: hunter2\na: b", "line 2 repeats"),
