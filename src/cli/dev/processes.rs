@@ -37,11 +37,17 @@ impl Processes {
         self.0.is_empty()
     }
 
-    /// Waits until a node stops by itself, and returns a message with the end of its log. There must be a running node.
+    /// Waits until a node stops by itself, and returns a message, after a failure with the end of its log. There must be a running node.
     pub(super) async fn next_exit(&mut self) -> String {
         let exits = self.0.iter_mut().map(|(_, child)| Box::pin(child.wait()));
         let (status, index, _) = select_all(exits).await;
         let (node, _) = self.0.remove(index);
+        if status.as_ref().is_ok_and(std::process::ExitStatus::success) {
+            return format!(
+                "node {} was stopped. It runs again with the next start of `dev`.",
+                node.id
+            );
+        }
         let status = status.map_or_else(|error| error.to_string(), |status| status.to_string());
         format!(
             "node {} has stopped ({status}). The end of `{}`:{}",
@@ -124,6 +130,17 @@ mod tests {
             "{message}"
         );
         assert!(processes.is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_stopped_node_is_reported_without_its_log() {
+        let folder = tempfile::tempdir().unwrap();
+        let (mut processes, _) = start_script(folder.path(), "echo stopping");
+        let message = timeout(Duration::from_secs(20), processes.next_exit()).await.unwrap();
+        assert!(
+            message.starts_with("node 1 was stopped.") && !message.contains('\n'),
+            "{message}"
+        );
     }
 
     #[tokio::test]
