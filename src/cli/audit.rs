@@ -14,6 +14,7 @@ use super::output::{
     Column, OutputFormat, brief, exit_code, join, list, note, print, print_verbatim, printable, printable_json, time,
 };
 use crate::auth::{Clock as _, GLOBAL_CHAIN, SystemClock, Timestamp};
+use crate::dashboard::change_words::describe_call;
 use crate::dashboard::words;
 use crate::wire::pb::timestamp;
 use crate::wire::pb::v1::{AuditEvent, AuditFilter, AuditVerification, VerifyAuditRequest};
@@ -25,13 +26,10 @@ const COLUMNS: &[Column<AuditEvent>] = &[
     ("TIME", |event| time(event.time.as_ref())),
     ("ACTOR", |event| event.actor.clone()),
     ("FROM", |event| join(" ", &[&event.address, &event.interface])),
-    ("EVENT", |event| {
-        if event.action.is_empty() {
-            &event.method
-        } else {
-            &event.action
-        }
-        .clone()
+    ("EVENT", |event| match (event.action.as_str(), screen().stdout) {
+        ("", Some(_)) => describe_call(&event.method),
+        ("", None) => event.method.clone(),
+        (action, _) => action.to_owned(),
     }),
     ("OBJECT", |event| {
         let is_implied = event.chain == GLOBAL_CHAIN && !event.authenticator.is_empty();

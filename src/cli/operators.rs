@@ -7,14 +7,16 @@ use clap::{Args, Subcommand};
 
 use super::confirmation::Confirmation;
 use super::input;
+use super::layout::screen;
 use super::local::{self, ConfigFile};
 use super::names::{resolve_authenticator, resolve_operator};
 use super::options::{GlobalOptions, IfRevision, NewPasswordOptions, duration, one_of};
-use super::output::{Column, brief, details, list, time};
+use super::output::{Column, brief, details, list, note, time};
 use super::setup_token;
 use crate::admin::chain_or_global;
 use crate::auth::{Adapter, Clock as _, SystemClock};
 use crate::fields::parse_duration;
+use crate::text::{TimeError, parse_time};
 use crate::wire::Client;
 use crate::wire::pb::v1::{
     Account, CreateAccountRequest, CreateOperatorRequest, CreateOperatorResponse, CreateSetupTokenRequest,
@@ -70,9 +72,9 @@ Example:
         /// What the operator may do
         #[arg(long, value_parser = one_of(["client", "viewer", "editor", "admin"], Role::from_str_name))]
         role: Role,
-        /// How long the key works, such as 90d, or `never` [default: 365d]
-        #[arg(long, value_name = "DURATION", value_parser = lifetime)]
-        expires: Option<Duration>,
+        /// How long the key works, such as 90d, or until a date such as 2027-01-31; or `never` [default: 365d]
+        #[arg(long, value_name = "DURATION", value_parser = expiry_or_never)]
+        expires: Option<Expiry>,
         /// Accept the key only from this address or network, such as 10.0.0.0/8; repeat for more
         #[arg(long, value_name = "NETWORK")]
         from: Vec<String>,
@@ -99,9 +101,9 @@ Example:
         /// How long the old secret still works
         #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = parse_duration)]
         overlap: Duration,
-        /// How long the new secret works, unless the key never expires [default: 365d]
-        #[arg(long, value_name = "DURATION", value_parser = duration)]
-        expires: Option<Duration>,
+        /// How long the new secret works, or until which date, unless the key never expires [default: 365d]
+        #[arg(long, value_name = "DURATION", value_parser = expiry)]
+        expires: Option<Expiry>,
     },
     /// Delete an operator and revoke its API key
     #[command(after_help = "Example:\n  portcullis operator delete broker-1")]
@@ -199,8 +201,8 @@ pub(super) async fn run(command: OperatorCommand, global: &GlobalOptions) -> any
             let request = CreateOperatorRequest {
                 name,
                 role: role.into(),
-                expires_at: expires.and_then(from_now),
-                never_expires: expires == Some(Duration::MAX),
+                expires_at: expires.and_then(Expiry::time),
+                never_expires: expires == Some(Expiry::Never),
                 scope: Some(KeyScope {
                     from,
                     authenticator: authenticator.unwrap_or_default(),
@@ -222,10 +224,16 @@ pub(super) async fn run(command: OperatorCommand, global: &GlobalOptions) -> any
             let request = RotateOperatorRequest {
                 id,
                 overlap: Some(overlap.into()),
-                expires_at: expires.and_then(from_now),
+                expires_at: expires.and_then(Expiry::time),
                 request_id: global.request_id(),
             };
             global.show(client.operators().rotate(request).await?.get_ref(), operator_with_key)?;
+            if screen().stderr.is_some() && !overlap.is_zero() {
+                note(&format!(
+                    "\nThe old key works until {}.",
+                    time(from_now(overlap).as_ref())
+                ));
+            }
         }
         OperatorCommand::Delete { id: name, condition } => {
             let (client, mut id) = (global.connect().await?, name.clone());
@@ -339,12 +347,41 @@ async fn run_account(command: AccountCommand, global: &GlobalOptions) -> anyhow:
     }
 }
 
-/// `never` is the longest duration.
-fn lifetime(text: &str) -> Result<Duration, String> {
+/// When an API key stops working.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Expiry {
+    After(Duration),
+    /// Seconds since 1970.
+    At(i64),
+    Never,
+}
+
+impl Expiry {
+    fn time(self) -> Option<pbjson_types::Timestamp> {
+        match self {
+            Self::After(lifetime) => from_now(lifetime),
+            Self::At(seconds) => Some(pbjson_types::Timestamp { seconds, nanos: 0 }),
+            Self::Never => None,
+        }
+    }
+}
+
+fn expiry(text: &str) -> Result<Expiry, String> {
+    if parse_duration(text).is_ok() {
+        return duration(text).map(Expiry::After);
+    }
+    match parse_time(text) {
+        Ok(time) => Ok(Expiry::At(time.as_second())),
+        Err(TimeError::Unknown) => Err("must be a duration such as 90d, or a date such as 2027-01-31".to_owned()),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+fn expiry_or_never(text: &str) -> Result<Expiry, String> {
     if text == "never" {
-        Ok(Duration::MAX)
+        Ok(Expiry::Never)
     } else {
-        duration(text)
+        expiry(text)
     }
 }
 

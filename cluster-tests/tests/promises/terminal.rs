@@ -276,16 +276,24 @@ async fn contexts_keep_their_keys_to_themselves(shell: &Shell<'_>, state: &Value
 }
 
 async fn reports_fit_the_terminal(shell: &Shell<'_>) -> Result<()> {
-    for line in [
-        "user list",
-        "operator list",
-        "audit list",
-        "denials",
-        "authenticator get built-in",
-        "authenticator schema ldap",
+    for (line, part) in [
+        ("user list", "annette"),
+        ("operator list", "broker"),
+        (
+            "operator create dated --role client --expires 2099-01-31",
+            "2099-01-31T00:00:00Z",
+        ),
+        ("operator rotate dated --expires 1.2.2099", "The old key works until"),
+        ("audit list", "viewed the operators"),
+        ("denials", "annette"),
+        ("authenticator get built-in", "user_id_type"),
+        ("authenticator status built-in", "ALLOWED  DENIED  NOT FOUND  ERRORS"),
+        ("authenticator schema ldap", "query_timeout  default 5s"),
     ] {
-        shell.terminal(line, "", 0).await?;
+        has(&shell.terminal(line, "", 0).await?, part);
     }
+    has(&shell.script("audit list", "", 0).await?, "Operators/List");
+    has(&shell.script("authenticator status built-in", "", 0).await?, "NOMATCH");
     assert!(!shell.terminal("status --wait 30s", "", 0).await?.contains("STATE HASH"));
     has(&shell.script("status --wide --wait 30s", "", 0).await?, "STATE HASH");
     has(

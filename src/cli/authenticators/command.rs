@@ -82,7 +82,7 @@ Examples:
     Move {
         #[command(flatten)]
         target: AuthenticatorId,
-        /// New position: `front`, `rear`, `before:ID` or `after:ID`
+        /// New position: `front` (or `top`), `rear` (or `bottom`), `before:ID` or `after:ID`
         #[arg(value_parser = position)]
         position: Position,
     },
@@ -365,8 +365,8 @@ fn show_outcomes(response: &EveryNodeResponse, global: &GlobalOptions) -> anyhow
 fn position(text: &str) -> Result<Position, String> {
     // An ID can contain colons, too.
     match (text, text.split_once(':')) {
-        ("front", _) => Ok(Position::Front(true)),
-        ("rear", _) => Ok(Position::Rear(true)),
+        ("front" | "top", _) => Ok(Position::Front(true)),
+        ("rear" | "bottom", _) => Ok(Position::Rear(true)),
         (_, Some(("before", id))) if !id.is_empty() => Ok(Position::Before(id.to_owned())),
         (_, Some(("after", id))) if !id.is_empty() => Ok(Position::After(id.to_owned())),
         _ => Err("must be front, rear, before:ID or after:ID".to_owned()),
@@ -382,6 +382,7 @@ mod tests {
         let after = position("after:password_based:built_in_database").unwrap();
         assert_eq!(after, Position::After("password_based:built_in_database".into()));
         assert_eq!(position("front").unwrap(), Position::Front(true));
+        assert_eq!(position("bottom").unwrap(), Position::Rear(true));
         for wrong in ["before:", "middle", ""] {
             assert!(position(wrong).is_err(), "{wrong}");
         }

@@ -33,6 +33,9 @@ pub(super) fn parse(
             };
             common.insert(key.to_owned(), value);
         } else {
+            if let Some(group) = group_of(key, schema) {
+                bail!("`{key}` is part of `{group}`. Use --set {group}.{key}=VALUE");
+            }
             let (path, schema) = locate(key, schema);
             // A password of digits stays text.
             let is_text = schema.get("type").is_some_and(|kind| kind == "string");
@@ -71,6 +74,19 @@ fn locate<'a>(key: &str, mut schema: &'a Value) -> (Vec<String>, &'a Value) {
     }
 }
 
+/// The group that has a setting of this name, unless the name is a setting itself.
+fn group_of<'a>(key: &str, schema: &'a Value) -> Option<&'a str> {
+    let groups = schema
+        .get("properties")?
+        .as_object()
+        .filter(|all| !all.contains_key(key))?;
+    let has_key = |group: &Value| forms(group).any(|form| property(form, key).is_some());
+    groups
+        .iter()
+        .find(|(_, group)| has_key(group))
+        .map(|(name, _)| name.as_str())
+}
+
 /// The schema itself, and its alternatives.
 fn forms(schema: &Value) -> impl Iterator<Item = &Value> {
     let lists = ["oneOf", "anyOf"]
@@ -83,7 +99,7 @@ fn property<'a>(schema: &'a Value, name: &str) -> Option<&'a Value> {
     schema.get("properties")?.get(name)
 }
 
-fn child<'a>(schema: &'a Value, name: &str) -> &'a Value {
+pub(super) fn child<'a>(schema: &'a Value, name: &str) -> &'a Value {
     let named = forms(schema).find_map(|form| property(form, name));
     let other = || forms(schema).find_map(|form| form.get("additionalProperties").or_else(|| form.get("items")));
     named
@@ -222,6 +238,17 @@ mod tests {
         assert_eq!(
             settings,
             json!({"ssl": {"enable": true, "verify": "verify_none"}, "filter": {"clientid": "b"}})
+        );
+    }
+
+    #[test]
+    fn a_setting_without_its_group_gets_its_whole_key() {
+        let error = changed("mysql", json!({}), "salt_position=suffix", "")
+            .unwrap_err()
+            .to_string();
+        assert!(
+            error.contains("--set password_hash_algorithm.salt_position=VALUE"),
+            "{error}"
         );
     }
 

@@ -2,6 +2,8 @@
 
 use serde_json::Value;
 
+use super::patch::child;
+use crate::admin::kind;
 use crate::cli::layout::screen;
 use crate::cli::options::GlobalOptions;
 use crate::cli::output::{Column, brief, details, fields, list, normalize, span, time, warn, yes_no};
@@ -44,22 +46,37 @@ pub(super) fn authenticator_details(authenticator: &Authenticator) -> String {
         details(&[COLUMNS, DETAIL_COLUMNS].concat(), authenticator),
         settings_of(authenticator),
     );
+    let schema = kind(&authenticator.mechanism, &authenticator.backend).map_or(&Value::Null, |kind| &kind.schema);
     match screen().stdout {
-        Some(_) => format!("{head}\n\nSettings:\n{}", fields(flatten("", &settings))),
+        Some(_) => format!("{head}\n\nSettings:\n{}", fields(flatten("", &settings, schema))),
         None => format!("{head}\nsettings {settings:#}"),
     }
 }
 
-fn flatten(path: &str, value: &Value) -> Vec<(String, String)> {
-    let inner = |name: &str, value| flatten(format!("{path}.{name}").trim_start_matches('.'), value);
+/// The value of a setting as `--set` takes it. A duration is a number of seconds, and gets its unit.
+pub(super) fn shown_value(value: &Value, schema: &Value) -> String {
+    match value {
+        Value::String(text) => text.replace(['\n', '\r', '\t'], " "),
+        Value::Number(seconds) if schema.get("x-milliseconds").is_some() => format!("{seconds}s"),
+        other => other.to_string(),
+    }
+}
+
+fn flatten(path: &str, value: &Value, schema: &Value) -> Vec<(String, String)> {
+    let inner = |name: &str, value| {
+        flatten(
+            format!("{path}.{name}").trim_start_matches('.'),
+            value,
+            child(schema, name),
+        )
+    };
     match value {
         Value::Object(fields) => fields.iter().flat_map(|(name, value)| inner(name, value)).collect(),
         Value::Array(items) => (0..)
             .zip(items)
             .flat_map(|(at, item): (usize, _)| inner(&at.to_string(), item))
             .collect(),
-        Value::String(text) => vec![(path.to_owned(), text.replace(['\n', '\r', '\t'], " "))],
-        other => vec![(path.to_owned(), other.to_string())],
+        other => vec![(path.to_owned(), shown_value(other, schema))],
     }
 }
 
@@ -77,14 +94,19 @@ pub(super) fn status_list(status: &AuthenticatorStatus) -> String {
         metrics: status.total.clone(),
         ..NodeAuthenticatorStatus::default()
     };
+    // Scripts know the names of the API; people read those of the dashboard.
+    let [allowed, denied, not_found, errors] = match screen().stdout {
+        Some(_) => ["ALLOWED", "DENIED", "NOT FOUND", "ERRORS"],
+        None => ["SUCCESS", "FAILED", "NOMATCH", "FAILURES"],
+    };
     let columns: &[Column<NodeAuthenticatorStatus>] = &[
         ("NODE", |node| node.node.clone()),
         ("STATUS", |node| node.status().as_str_name().to_owned()),
         ("TOTAL", |node| metrics(node).total.to_string()),
-        ("SUCCESS", |node| metrics(node).success.to_string()),
-        ("FAILED", |node| metrics(node).failed.to_string()),
-        ("NOMATCH", |node| metrics(node).nomatch.to_string()),
-        ("FAILURES", |node| metrics(node).failures.to_string()),
+        (allowed, |node| metrics(node).success.to_string()),
+        (denied, |node| metrics(node).failed.to_string()),
+        (not_found, |node| metrics(node).nomatch.to_string()),
+        (errors, |node| metrics(node).failures.to_string()),
         ("RATE/S", |node| format!("{:.1}", metrics(node).rate)),
         ("P50", |node| span(latency(node).p50.as_ref())),
         ("P99", |node| span(latency(node).p99.as_ref())),

@@ -3,7 +3,7 @@
 use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
 
-use super::tables::{backend_list, backend_name};
+use super::tables::{backend_list, backend_name, shown_value};
 use crate::admin::{BackendInfo, kinds};
 use crate::auth::default_id;
 use crate::cli::layout::{hanging, screen};
@@ -36,6 +36,12 @@ pub(super) async fn show_backends(global: &GlobalOptions) -> anyhow::Result<()> 
 
 /// The default id of the type with this name. A name that a SCRAM type shares means the type for passwords.
 fn find_type<'a>(name: &str, all: &'a [Named]) -> anyhow::Result<&'a str> {
+    let name = match name.to_lowercase().as_str() {
+        "postgres" => "postgresql",
+        "mariadb" => "mysql",
+        "mongo" => "mongodb",
+        _ => name,
+    };
     for name in [format!("password_based:{name}").as_str(), name] {
         if let Some(id) = find(name, all)? {
             return Ok(id);
@@ -104,7 +110,7 @@ fn explain_settings(prefix: &str, schema: &Value, width: usize, lines: &mut Vec<
             values.join(" | "),
             setting
                 .get("default")
-                .map_or_else(String::new, |value| format!("default {}", word(value))),
+                .map_or_else(String::new, |value| format!("default {}", shown_value(value, setting))),
         ];
         lines.push(hanging(&format!("{prefix}{name}  "), &join(", ", &facts), width));
         let help = setting.get("description").or_else(|| setting.get("title"));
@@ -191,6 +197,7 @@ mod tests {
         for (name, id) in [
             ("password_based:mysql", "password_based:mysql"),
             ("PostgreSQL", "password_based:postgresql"),
+            ("MariaDB", "password_based:mysql"),
             ("http", "password_based:http"),
             ("scram:http", "scram:http"),
             ("cinfo", "cinfo"),
