@@ -21,7 +21,7 @@ pub(super) fn rule_lines(rules: &[AclRule]) -> String {
 
 pub(super) fn rules_field(form: &FormData, errors: &FormErrors, is_read_only: bool) -> Markup {
     let field = Field::new("rules", "Permission rules").value(form.text("rules"));
-    let help = "One per line, such as `allow publish devices/${username}/#`: `allow` or `deny`, then `publish`, `subscribe` or `all`, \
+    let help = "One per line, such as `allow publish devices/${username}/#`. Write `allow` or `deny`, then `publish`, `subscribe` or `all`, \
                 then the topic. The first match decides. Lines that begin with `#` are not saved.";
     textarea(field.help(help).disabled(is_read_only).errors(errors))
 }
