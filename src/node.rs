@@ -320,8 +320,8 @@ impl Node {
             let listener = listeners.peer.into_std().and_then(TcpListener::from_std);
             let listener = listener.map_err(start_error("cannot listen for peers"))?;
             let (cluster, shutdown) = (self.cluster.clone(), self.shutdown.clone());
-            api::peer_server(listener, connections.clone(), cluster, shutdown)
-                .map_err(start_error("cannot serve the peers"))?
+            let server = crate::cluster::peer_server(listener, connections.clone(), cluster, shutdown);
+            Box::pin(server.map_err(start_error("cannot serve the peers"))?) as api::Serving
         };
         if let Some(listener) = listeners.adapters {
             let server = Adapters::port(&settings.adapters, listener, parts.admin.clone(), parts.login.clone())

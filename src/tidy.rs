@@ -1,6 +1,8 @@
-//! Checks the structure of the crate: which module may use which module and crate, and the shape of each file.
+//! Checks the structure inside the crates: which module may use which module and library, and the shape of each file.
 //!
 //! Only product code is checked. Tests may use every module.
+
+mod limits;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,8 +18,9 @@ const MODULES: &[(&str, &str)] = &[
     ("net", "disk"),
     ("store", "auth disk"),
     ("journal", ""),
-    ("backends", "auth fields hash net"),
-    ("wire", "auth net"),
+    ("backends", "auth fields hash"),
+    ("client", "auth"),
+    ("wire", "net"),
     ("audit", "auth store wire"),
     ("raft", "disk net store journal wire"),
     ("cluster", "auth disk journal net raft store wire"),
@@ -45,6 +48,14 @@ const MODULES: &[(&str, &str)] = &[
     // Files in `src/`.
     ("lib", ""),
     ("main", "cli"),
+];
+
+/// The crates that hold several of these modules.
+const NESTED: &[(&str, &str)] = &[
+    ("model", "auth fields hash tasks text"),
+    ("store", "disk journal"),
+    ("cluster", "net raft wire"),
+    ("server", "adapters admin api audit login telemetry"),
 ];
 
 /// Crates that only these modules may use, so that engines stay replaceable and the domain does no I/O.
@@ -78,8 +89,8 @@ const CRATES: &[(&str, &str)] = &[
     ("cel", "backends"),
     ("regex", "backends"),
     // `cli` prints what a `tonic::Status` says.
-    ("tonic", "adapters api cli cluster net telemetry wire"),
-    ("tonic_types", "api cli wire"),
+    ("tonic", "adapters api cli client cluster net telemetry wire"),
+    ("tonic_types", "api cli client"),
     ("tonic_health", "api"),
     ("tonic_reflection", "api"),
     ("clap", "cli"),
@@ -92,7 +103,7 @@ const CRATES: &[(&str, &str)] = &[
     ("indicatif", "cli"),
     ("rpassword", "cli"),
     ("anyhow", "cli"),
-    ("axum", "adapters api dashboard net telemetry"),
+    ("axum", "adapters api cluster dashboard net telemetry"),
     ("maud", "dashboard"),
     ("cookie", "dashboard"),
     ("brotli", "dashboard"),
@@ -148,7 +159,7 @@ fn check(path: &str, text: &str) -> Vec<String> {
     if path.split(['/', '.']).any(|part| ["tests", "tidy"].contains(&part)) {
         return violations;
     }
-    let module = path.split(['/', '.']).next().unwrap();
+    let module = module_of(path);
     let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
     for (number, line) in (1..).zip(code.lines()) {
         let line = line.split("//").next().unwrap();
@@ -161,7 +172,9 @@ fn check(path: &str, text: &str) -> Vec<String> {
         for used in line.split(|c: char| !c.is_alphanumeric() && c != '_' && c != ':') {
             let is_allowed = match used.trim_start_matches("::").split("::").collect::<Vec<_>>()[..] {
                 ["crate" | "portcullis", "text" | "tasks", ..] => true,
-                ["crate" | "portcullis", used, ..] => used == module || words(MODULES, module).contains(&used),
+                ["crate" | "portcullis", used, ..] => {
+                    used == module || words(MODULES, module).contains(&used) || is_own_item(module, used)
+                }
                 [used, _, ..] => !CRATES.iter().any(|(name, _)| *name == used) || words(CRATES, used).contains(&module),
                 _ => true,
             };
@@ -173,6 +186,21 @@ fn check(path: &str, text: &str) -> Vec<String> {
     violations
 }
 
+/// The innermost folder or file of the first two that [`MODULES`] lists. Otherwise the crate.
+fn module_of(path: &str) -> &str {
+    let mut parts = path.split(['/', '.']);
+    let (first, second) = (parts.next().unwrap(), parts.next().unwrap());
+    let is_nested = NESTED.iter().any(|(owner, _)| *owner == first) && words(NESTED, first).contains(&second);
+    if is_nested { second } else { first }
+}
+
+/// The files at the top of a crate name each other without a module in between.
+fn is_own_item(module: &str, used: &str) -> bool {
+    ["backends", "client", "cluster", "dashboard", "store"].contains(&module)
+        && !used.is_empty()
+        && !MODULES.iter().any(|(name, _)| *name == used)
+}
+
 /// The second column of a table, for a name in the first one.
 fn words(table: &[(&str, &'static str)], name: &str) -> Vec<&'static str> {
     let row = table.iter().find(|(first, _)| *first == name);
@@ -182,15 +210,21 @@ fn words(table: &[(&str, &'static str)], name: &str) -> Vec<&'static str> {
 #[test]
 fn forbidden_modules_and_crates_are_found() {
     for (path, code, violations) in [
-        ("auth/a.rs", "use crate::store::Store;", 1),
-        ("auth/a.rs", "use crate::{auth::Reason, store::Store};", 1),
-        ("auth/a.rs", "fn f(_: crate::auth::Reason, _: ::sled::Db) {}", 1),
+        ("model/auth/a.rs", "use crate::store::Store;", 1),
+        ("model/auth/a.rs", "use crate::{auth::Reason, store::Store};", 1),
+        ("model/auth/a.rs", "fn f(_: crate::auth::Reason, _: ::sled::Db) {}", 1),
         ("unknown/a.rs", "use crate::auth::Reason;", 1),
+        ("store/journal/a.rs", "use crate::key::META;", 1),
+        ("store/a.rs", "use crate::key::META;", 0),
         ("store/a.rs", "use sled::Db; use crate::auth::Reason; // crate::cli", 0),
-        ("auth/a.rs", "#[cfg(test)]\nmod tests {\n    use crate::cli::x;\n}", 0),
-        ("auth/chain/tests.rs", "use crate::cli::x;", 0),
-        ("auth/mod.rs", "mod a;\npub use self::a::{X, Y};", 0),
-        ("auth/mod.rs", "mod a;\nimpl X {}", 1),
+        (
+            "model/auth/a.rs",
+            "#[cfg(test)]\nmod tests {\n    use crate::cli::x;\n}",
+            0,
+        ),
+        ("model/auth/chain/tests.rs", "use crate::cli::x;", 0),
+        ("model/auth/mod.rs", "mod a;\npub use self::a::{X, Y};", 0),
+        ("model/auth/mod.rs", "mod a;\nimpl X {}", 1),
     ] {
         let found = check(path, &format!("//! Example.\n{code}"));
         assert_eq!(found.len(), violations, "{path}: {code}: {found:?}");

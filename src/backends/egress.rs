@@ -132,7 +132,7 @@ mod tests {
     #[test]
     fn metadata_services_and_own_ports_are_denied() {
         let denied = DeniedAddresses {
-            networks: crate::backends::Settings::default().deny_addresses,
+            networks: crate::Settings::default().deny_addresses,
             own: vec!["0.0.0.0:7601".parse().unwrap()],
         };
         for address in [

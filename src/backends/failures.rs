@@ -140,7 +140,7 @@ impl Streak {
 mod tests {
     use super::*;
     use crate::auth::TestClock;
-    use crate::backends::testing::key;
+    use crate::testing::key;
 
     const UP: Health = Health::connected(Timestamp(0));
 

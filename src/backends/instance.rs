@@ -301,7 +301,7 @@ mod tests {
 
     use super::*;
     use crate::auth::TestClock;
-    use crate::backends::testing::key;
+    use crate::testing::key;
 
     /// Allows every client, or never answers and then reports a reason. Stores how much time queues and hashes had.
     struct TestProvider {

@@ -85,7 +85,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::backends::testing::record;
+    use crate::testing::record;
 
     #[test]
     fn a_backend_gets_most_of_the_callers_time_and_never_less_than_half_a_second() {

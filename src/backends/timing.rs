@@ -269,7 +269,7 @@ mod tests {
 
     use super::*;
     use crate::auth::TestClock;
-    use crate::backends::testing::context;
+    use crate::testing::context;
 
     const NAMES: u32 = 1000;
 

@@ -11,11 +11,8 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::{
-    Cluster, ClusterError, Hashing, ImportReport, NodeAddresses, NodeRequest, NodeResponse, NodeServices, NodeStatus,
-    ReadRequirement, Settings, TokenAuthor,
-};
-use crate::auth::{AuthenticatorKey, AuthenticatorReport, BoxFuture, Reason, SystemClock};
+use super::{Cluster, ClusterError, NoServices, NodeAddresses, NodeStatus, ReadRequirement, Settings, TokenAuthor};
+use crate::auth::{AuthenticatorKey, Reason, SystemClock};
 use crate::disk::Disk;
 use crate::journal::Journal;
 use crate::raft;
@@ -25,39 +22,6 @@ use crate::wire::pb::peer::v1::{Caller, ReportRequest};
 
 /// How long a test waits for what must happen. Much longer than it takes on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(30);
-
-/// Has no authenticators, and refuses all requests.
-pub(crate) struct NoServices;
-
-impl NodeServices for NoServices {
-    fn activity(&self) -> crate::auth::LoginActivity {
-        Default::default()
-    }
-
-    fn audit(&self) -> crate::wire::pb::peer::v1::AuditStatus {
-        Default::default()
-    }
-
-    fn has_caches(&self) -> bool {
-        true
-    }
-
-    fn authenticators(&self) -> Vec<AuthenticatorReport> {
-        Vec::new()
-    }
-
-    fn imports(&self) -> Vec<ImportReport> {
-        Vec::new()
-    }
-
-    fn hashing(&self) -> Hashing {
-        Hashing::default()
-    }
-
-    fn execute(&self, request: NodeRequest) -> BoxFuture<'_, Result<NodeResponse, String>> {
-        Box::pin(std::future::ready(Err(format!("{request:?}"))))
-    }
-}
 
 struct TestNode {
     cluster: Cluster,
@@ -112,7 +76,7 @@ impl TestNode {
             clock,
             services,
         );
-        let serve = crate::api::peer_server(
+        let serve = super::peer_server(
             listener,
             crate::net::Connections::up_to(100),
             cluster.clone(),

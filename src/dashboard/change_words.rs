@@ -141,7 +141,7 @@ const CALLS: &[(&str, &str)] = &[
     ("LostEvents", "lost events"),
 ];
 
-pub(crate) fn describe_call(method: &str) -> String {
+pub fn describe_call(method: &str) -> String {
     let matches = |pattern: &str| {
         pattern.split('/').count() == method.split('/').count()
             && pattern

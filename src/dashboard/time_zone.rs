@@ -63,7 +63,7 @@ pub(super) fn within<T>(name: &str, run: impl FnOnce() -> T) -> T {
 #[cfg(test)]
 mod tests {
     use super::{read_time, within};
-    use crate::dashboard::format;
+    use crate::format;
 
     #[test]
     fn times_are_read_and_shown_in_the_zone_of_the_browser() {

@@ -21,7 +21,7 @@ pub(super) fn mechanism(name: &str) -> &str {
 }
 
 /// The operator's name for an authenticator, otherwise its product: `PostgreSQL`.
-pub(crate) fn authenticator(id: &str) -> &str {
+pub fn authenticator(id: &str) -> &str {
     let mut kinds = admin::kinds().iter();
     kinds
         .find(|kind| id.ends_with(kind.backend) && default_id(kind.mechanism, kind.backend) == id)
@@ -38,7 +38,7 @@ pub(super) fn capitalized(text: &str) -> String {
         .collect()
 }
 
-pub(crate) fn reason(reason: Reason) -> String {
+pub fn reason(reason: Reason) -> String {
     match reason {
         Reason::BadUsernameOrPassword | Reason::ScramBadProof => "Wrong password",
         Reason::CredentialExpired => "User expired",
@@ -61,7 +61,7 @@ pub(crate) fn reason(reason: Reason) -> String {
     .to_owned()
 }
 
-pub(crate) const fn verdict(verdict: StepVerdict) -> &'static str {
+pub const fn verdict(verdict: StepVerdict) -> &'static str {
     match verdict {
         StepVerdict::Allowed => "Allowed",
         StepVerdict::Denied => "Denied",
@@ -74,7 +74,7 @@ pub(crate) const fn verdict(verdict: StepVerdict) -> &'static str {
 }
 
 /// A reason that names the backend: `PostgreSQL is down`.
-pub(crate) fn reason_at(why: Reason, id: &str) -> String {
+pub fn reason_at(why: Reason, id: &str) -> String {
     if id.is_empty() {
         reason(why)
     } else {
@@ -83,7 +83,7 @@ pub(crate) fn reason_at(why: Reason, id: &str) -> String {
 }
 
 /// The error of a backend.
-pub(crate) fn cause(error: &str) -> String {
+pub fn cause(error: &str) -> String {
     let error = Reason::ALL
         .iter()
         .find_map(|reason| error.strip_prefix(reason.name())?.strip_prefix(": "))

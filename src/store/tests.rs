@@ -197,7 +197,7 @@ fn import(on_conflict: OnConflict, rows: &[(&str, &str)]) -> Command {
 }
 
 fn create_operator(id: &str, role: Role) -> Command {
-    Command::from(command::CreateOperator(Box::new(crate::store::OperatorRecord::new(
+    Command::from(command::CreateOperator(Box::new(crate::OperatorRecord::new(
         id,
         &format!("{id}'s key"),
         role,

@@ -17,7 +17,7 @@ use crate::hash::Algorithm;
     "x-basic" = ["user_id_type", "password_hash_algorithm"],
     "examples" = [{"user_id_type": "clientid", "password_hash_algorithm": {"name": "bcrypt", "salt_rounds": 10}}],
 ))]
-pub(in crate::backends) struct BuiltinSettings {
+pub(crate) struct BuiltinSettings {
     /// # User ID type
     /// The value by which a client is looked up.
     pub(super) user_id_type: UserIdType,
@@ -97,7 +97,7 @@ mod tests {
     use serde_json::json;
 
     use super::Bootstrap;
-    use crate::backends::check;
+    use crate::check;
 
     #[test]
     fn a_file_name_that_no_node_can_use_is_refused() {

@@ -12,9 +12,9 @@ use crate::auth::{
     AuthenticatorKey, AuthenticatorRecord, Credentials, OnFailure, PasswordRecord, Provider, ProviderError, Reason,
     Rehasher, Secret, TestClock, Timestamp, UserDirectory, UserKey, UserRecord, Verdict,
 };
-use crate::backends::testing::context;
-use crate::backends::{Context, check};
 use crate::hash::{Algorithm, Hasher, Settings, StoredHash};
+use crate::testing::context;
+use crate::{Context, check};
 
 /// Users of the authenticator `main` in `global`.
 #[derive(Default)]

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{check, is_remote, kinds, warnings};
-use crate::backends::testing::record;
+use crate::testing::record;
 
 /// EMQX's configuration objects, as its documentation and API show them.
 const EMQX: &str = r#"[

@@ -22,10 +22,10 @@ thread_local! {
 }
 
 /// The work that one or more evaluations may do together.
-pub(in crate::backends) struct Budget(Cell<usize>);
+pub(crate) struct Budget(Cell<usize>);
 
 impl Budget {
-    pub(in crate::backends) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(Cell::new(MAX_WORK))
     }
 

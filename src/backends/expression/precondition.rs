@@ -31,7 +31,7 @@ const MAX_DEPTH: usize = 32;
 const BACKSLASH: &str = "\u{fdd0}";
 
 /// A compiled precondition.
-pub(in crate::backends) struct Precondition {
+pub(crate) struct Precondition {
     text: String,
     expression: IdedExpr,
     /// The functions that the expression calls.
@@ -40,7 +40,7 @@ pub(in crate::backends) struct Precondition {
 
 impl Precondition {
     /// Compiles an expression. The error says what is wrong, and where.
-    pub(in crate::backends) fn compile(text: &str) -> Result<Self, String> {
+    pub(crate) fn compile(text: &str) -> Result<Self, String> {
         let (expression, functions) = compile(text)?;
         Ok(Self {
             text: text.to_owned(),
@@ -50,12 +50,12 @@ impl Precondition {
     }
 
     /// Whether the result is `true`, as a boolean or as EMQX's string. The error contains no property of the client.
-    pub(in crate::backends) fn holds(&self, credentials: &Credentials) -> Result<bool, String> {
+    pub(crate) fn holds(&self, credentials: &Credentials) -> Result<bool, String> {
         self.holds_within(credentials, &Budget::new())
     }
 
     /// Like [`Self::holds`], for several preconditions that share a budget.
-    pub(in crate::backends) fn holds_within(&self, credentials: &Credentials, budget: &Budget) -> Result<bool, String> {
+    pub(crate) fn holds_within(&self, credentials: &Credentials, budget: &Budget) -> Result<bool, String> {
         let variables = ClientVariables(credentials);
         let result = budget.run(|| {
             let mut context = self.functions.new_inner_scope();

@@ -18,19 +18,19 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use super::proxy::ProxySettings;
+use crate::address::Address;
 use crate::auth::{ProviderError, Reason};
-use crate::backends::address::Address;
-use crate::backends::egress;
-use crate::backends::ssl::Ssl;
-use crate::net::deepest_cause;
+use crate::egress;
+use crate::ssl::Ssl;
+use crate::text::deepest_cause;
 
-pub(in crate::backends) const JSON: &str = "application/json";
+pub(crate) const JSON: &str = "application/json";
 /// A cancelled request does not close an HTTP/2 connection. So a ping tests a connection that has requests and is silent for this long.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A client of one server.
-pub(in crate::backends) struct HttpClient {
+pub(crate) struct HttpClient {
     client: Client,
     url: Url,
     headers: HeaderMap,
@@ -38,7 +38,7 @@ pub(in crate::backends) struct HttpClient {
 
 impl HttpClient {
     /// `configure` sets timeouts. Redirects are off by default. Reads files, so it must not run on an async thread.
-    pub(in crate::backends) fn new(
+    pub(crate) fn new(
         mut url: Url,
         mut headers: HeaderMap,
         (ssl, proxy): (&Ssl, &ProxySettings),
@@ -80,7 +80,7 @@ impl HttpClient {
         })
     }
 
-    pub(in crate::backends) fn request(&self, method: Method) -> RequestBuilder {
+    pub(crate) fn request(&self, method: Method) -> RequestBuilder {
         self.request_to(method, &self.url)
     }
 
@@ -143,7 +143,7 @@ impl Resolve for Route {
 }
 
 /// Describes an error for operators, without URL and headers, which can contain client data.
-pub(in crate::backends) fn describe(error: reqwest::Error) -> String {
+pub(crate) fn describe(error: reqwest::Error) -> String {
     let cause = deepest_cause(&error.without_url());
     // The library does not export the type of this error.
     match cause.strip_prefix("tunnel error: ") {
@@ -153,7 +153,7 @@ pub(in crate::backends) fn describe(error: reqwest::Error) -> String {
 }
 
 /// Parses a URL. Credentials in it are refused, because only headers are hidden.
-pub(in crate::backends) fn parse_url(text: &str) -> Result<Url, String> {
+pub(crate) fn parse_url(text: &str) -> Result<Url, String> {
     match Url::parse(text) {
         Ok(url) if !matches!(url.scheme(), "http" | "https") || !url.has_host() => {
             Err("must begin with https:// or http://".to_owned())
@@ -166,7 +166,7 @@ pub(in crate::backends) fn parse_url(text: &str) -> Result<Url, String> {
     }
 }
 
-pub(in crate::backends) fn is_json(headers: &HeaderMap) -> bool {
+pub(crate) fn is_json(headers: &HeaderMap) -> bool {
     let media_type = media_type(headers);
     media_type == JSON || media_type.starts_with("application/") && media_type.ends_with("+json")
 }
@@ -180,14 +180,14 @@ pub(super) fn media_type(headers: &HeaderMap) -> String {
 
 /// Why a response cannot be read.
 #[derive(Debug, thiserror::Error)]
-pub(in crate::backends) enum BodyError {
+pub(crate) enum BodyError {
     #[error("the response is longer than {0} bytes")]
     TooLong(usize),
     #[error("{}", deepest_cause(.0))]
     Broken(reqwest::Error),
 }
 
-pub(in crate::backends) async fn read_body(mut response: Response, max_length: usize) -> Result<Vec<u8>, BodyError> {
+pub(crate) async fn read_body(mut response: Response, max_length: usize) -> Result<Vec<u8>, BodyError> {
     let broken = |error: reqwest::Error| BodyError::Broken(error.without_url());
     let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(broken)? {

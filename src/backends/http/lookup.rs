@@ -12,13 +12,13 @@ use super::oauth2::TokenEndpoint;
 use super::settings::{BodyFormat, FORM, HttpBackendSettings, HttpMethod, resolve_headers};
 use super::template::{EncodingError, UrlTemplate, render_form, render_header, render_json};
 use super::tokens::TokenSource;
+use crate::account::{bad_response, identity};
 use crate::auth::{AuthenticatorKey, Credentials, LoginTrace, ProviderError, Reason, Rejection, Secret, Verdict};
-use crate::backends::account::{bad_response, identity};
-use crate::backends::backend::{BackendSettings, Context, Opened, unavailable};
-use crate::backends::json::{self, JsonError};
-use crate::backends::remote::{LookupResult, RemoteProvider};
-use crate::backends::resilience::Lookup;
-use crate::backends::template::Placeholder;
+use crate::backend::{BackendSettings, Context, Opened, unavailable};
+use crate::json::{self, JsonError};
+use crate::remote::{LookupResult, RemoteProvider};
+use crate::resilience::Lookup;
+use crate::template::Placeholder;
 
 /// Maximum length of a response, in bytes.
 const MAX_RESPONSE: usize = 64 << 10;
@@ -106,7 +106,7 @@ fn describe_response(fields: &Map<String, Value>) -> String {
 }
 
 /// Asks the server about a client that it cannot know. Any decision passes.
-pub(in crate::backends) async fn look_up_test_client(lookup: &impl Lookup) -> Result<(), ProviderError> {
+pub(crate) async fn look_up_test_client(lookup: &impl Lookup) -> Result<(), ProviderError> {
     let name = || TEST_CLIENT.to_owned();
     let attributes = lookup.inputs().into_iter().filter_map(|input| match input {
         Placeholder::ClientAttr(attribute) => Some((attribute, name())),
@@ -131,7 +131,7 @@ pub(in crate::backends) async fn look_up_test_client(lookup: &impl Lookup) -> Re
     })
 }
 
-pub(in crate::backends) struct HttpRequests {
+pub(crate) struct HttpRequests {
     client: HttpClient,
     settings: HttpBackendSettings,
     url: UrlTemplate,
@@ -141,7 +141,7 @@ pub(in crate::backends) struct HttpRequests {
 
 impl HttpRequests {
     /// Reads files, so it must not run on an async thread. Does not connect.
-    pub(in crate::backends) fn new(settings: HttpBackendSettings, context: &Context) -> Result<Self, ProviderError> {
+    pub(crate) fn new(settings: HttpBackendSettings, context: &Context) -> Result<Self, ProviderError> {
         Self::open(settings, &context.secrets_dir).map_err(unavailable)
     }
 
@@ -187,7 +187,7 @@ impl HttpRequests {
     }
 
     /// Checks connection and access token without sending a login.
-    pub(in crate::backends) async fn probe(&self) -> Result<(), ProviderError> {
+    pub(crate) async fn probe(&self) -> Result<(), ProviderError> {
         if let Some(tokens) = &self.tokens {
             tokens.authorization().await?;
         }
@@ -195,12 +195,12 @@ impl HttpRequests {
     }
 
     /// Placeholders of the request.
-    pub(in crate::backends) fn inputs(&self) -> Vec<Placeholder> {
+    pub(crate) fn inputs(&self) -> Vec<Placeholder> {
         self.settings.inputs(&self.url)
     }
 
     /// Sends a request about a client. `None` if the server does not know it. The inner error is caused by its values.
-    pub(in crate::backends) async fn send(
+    pub(crate) async fn send(
         &self,
         credentials: &Credentials,
     ) -> Result<Result<Option<Response>, EncodingError>, ProviderError> {
@@ -304,7 +304,7 @@ fn bearer_challenge(response: &Response) -> Option<String> {
 }
 
 /// Reads a JSON object or a form. `None` for status 204.
-pub(in crate::backends) async fn read_fields(
+pub(crate) async fn read_fields(
     response: Response,
     trace: &LoginTrace,
 ) -> Result<Option<Map<String, Value>>, ProviderError> {

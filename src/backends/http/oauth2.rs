@@ -16,10 +16,10 @@ use super::proxy::{ProxySettings, basic_authorization};
 use super::settings::FORM;
 use super::template::ENCODED;
 use crate::auth::Secret;
-use crate::backends::json;
-use crate::backends::secrets::SecretSource;
-use crate::backends::ssl::Ssl;
 use crate::fields::{BoundedDuration, Fields, Violation, nested};
+use crate::json;
+use crate::secrets::SecretSource;
+use crate::ssl::Ssl;
 
 /// Maximum length of a response, in bytes.
 const MAX_RESPONSE: usize = 64 << 10;

@@ -10,16 +10,16 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::client::address_of;
-use crate::backends::address::Address;
-use crate::backends::secrets::SecretSource;
-use crate::backends::ssl::Ssl;
+use crate::address::Address;
 use crate::fields::{Violation, check_dependent, section};
+use crate::secrets::SecretSource;
+use crate::ssl::Ssl;
 
 /// The fields that name a proxy.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 #[schemars(transform = section("Proxy", &["proxy", "proxy_username", "proxy_password"]))]
-pub(in crate::backends) struct ProxySettings {
+pub(crate) struct ProxySettings {
     /// # Proxy
     /// Optional. Such as `http://proxy.internal:3128`.
     proxy: String,
@@ -31,12 +31,12 @@ pub(in crate::backends) struct ProxySettings {
 }
 
 impl ProxySettings {
-    pub(in crate::backends) fn is_set(&self) -> bool {
+    pub(crate) fn is_set(&self) -> bool {
         !self.proxy.is_empty()
     }
 
     /// `ssl` has the TLS settings for the server behind the proxy.
-    pub(in crate::backends) fn check(&self, ssl: &Ssl, violations: &mut Vec<Violation>) {
+    pub(crate) fn check(&self, ssl: &Ssl, violations: &mut Vec<Violation>) {
         let (has_user, has_password) = (!self.proxy_username.is_empty(), !self.proxy_password.is_empty());
         let fields = [
             ("proxy_username", has_user, self.is_set() && (has_user || has_password)),

@@ -14,13 +14,13 @@ use super::oauth2::OAuth2Settings;
 use super::proxy::ProxySettings;
 use super::template::{ENCODED, UrlTemplate};
 use crate::auth::Secret;
-use crate::backends::expected;
-use crate::backends::placeholders::{constant_warning, foreign_warning};
-use crate::backends::resilience::{LookupTimeout, RemoteSettings};
-use crate::backends::secrets::SecretSource;
-use crate::backends::ssl::Ssl;
-use crate::backends::template::{Placeholder, Template, distinct};
+use crate::expected;
 use crate::fields::{BoundedDuration, Fields, KEEPS_SECRETS, Violation, ignored, marked, nested, required, section};
+use crate::placeholders::{constant_warning, foreign_warning};
+use crate::resilience::{LookupTimeout, RemoteSettings};
+use crate::secrets::SecretSource;
+use crate::ssl::Ssl;
+use crate::template::{Placeholder, Template, distinct};
 
 /// Headers that follow from the URL and the body.
 const DERIVED: [&str; 2] = ["host", "content-length"];
@@ -59,7 +59,7 @@ pub(super) const FORM: &str = "application/x-www-form-urlencoded";
         "body": {"username": "${username}", "password": "${password}"},
     }],
 ))]
-pub(in crate::backends) struct HttpBackendSettings {
+pub(crate) struct HttpBackendSettings {
     /// # Method
     /// GET sends the fields of the body as parameters of the URL.
     pub(super) method: HttpMethod,
@@ -102,14 +102,14 @@ pub(in crate::backends) struct HttpBackendSettings {
     pub(super) oauth2: OAuth2Settings,
     /// # Request timeout
     /// How long the server may take for one response.
-    pub(in crate::backends) request_timeout: LookupTimeout,
+    pub(crate) request_timeout: LookupTimeout,
     /// # TLS
     #[serde(deserialize_with = "nested")]
     pub(super) ssl: Ssl,
     #[serde(flatten)]
     pub(super) proxy: ProxySettings,
     #[serde(flatten)]
-    pub(in crate::backends) remote: RemoteSettings,
+    pub(crate) remote: RemoteSettings,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -280,14 +280,11 @@ impl HttpBackendSettings {
 }
 
 /// Headers whose values may be named secrets.
-pub(in crate::backends) type HeaderSources = Vec<(HeaderName, SecretSource)>;
+pub(crate) type HeaderSources = Vec<(HeaderName, SecretSource)>;
 
 /// Checks headers and removes those without effect. Names become lower-case, so that masked values from forms match the stored
 /// ones.
-pub(in crate::backends) fn check_headers(
-    headers: &mut Map<String, Value>,
-    violations: &mut Vec<Violation>,
-) -> HeaderSources {
+pub(crate) fn check_headers(headers: &mut Map<String, Value>, violations: &mut Vec<Violation>) -> HeaderSources {
     let mut sources = Vec::new();
     for (name, value) in std::mem::take(headers) {
         match check_header(&name, &value) {
@@ -316,7 +313,7 @@ fn check_header(name: &str, value: &Value) -> Result<Option<(HeaderName, SecretS
 }
 
 /// The current headers with their secrets. Reads files, so it must not run on an async thread.
-pub(in crate::backends) fn resolve_headers(sources: &HeaderSources, secrets_dir: &Path) -> Result<HeaderMap, String> {
+pub(crate) fn resolve_headers(sources: &HeaderSources, secrets_dir: &Path) -> Result<HeaderMap, String> {
     let mut headers = HeaderMap::new();
     for (name, source) in sources {
         let mut value = HeaderValue::from_bytes(source.resolve(secrets_dir)?.expose().trim_ascii())
@@ -328,7 +325,7 @@ pub(in crate::backends) fn resolve_headers(sources: &HeaderSources, secrets_dir:
 }
 
 /// Values are secret, except those of a few well-known headers.
-pub(in crate::backends) fn headers_schema(generator: &mut SchemaGenerator) -> Schema {
+pub(crate) fn headers_schema(generator: &mut SchemaGenerator) -> Schema {
     let mut others = generator.subschema_for::<SecretSource>();
     others.insert("title".to_owned(), "Header".into());
     let public = ["Accept", "Cache-Control", "Content-Type", "User-Agent"];

@@ -7,14 +7,14 @@ use serde_json::{Map, Value};
 
 use super::client::parse_url;
 use crate::auth::Credentials;
-use crate::backends::template::Template;
+use crate::template::Template;
 
 /// All except unreserved characters (RFC 3986).
 pub(super) const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// A client value that the request cannot contain. No valid user has such a value.
 #[derive(Debug)]
-pub(in crate::backends) struct EncodingError(pub(in crate::backends) String);
+pub(crate) struct EncodingError(pub(crate) String);
 
 /// A URL with placeholders in path and query. Clients cannot choose the server.
 #[derive(Clone)]
@@ -141,7 +141,7 @@ mod tests {
 
     use super::{UrlTemplate, render_form, render_header, render_json};
     use crate::auth::{Credentials, Secret};
-    use crate::backends::template::Template;
+    use crate::template::Template;
 
     fn template(text: &str) -> Template {
         Template::parse(text, |_| true).unwrap()

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::oauth2::TokenEndpoint;
 use crate::auth::ProviderError;
-use crate::backends::backend::unavailable;
+use crate::backend::unavailable;
 
 /// When a token without `expires_in` is renewed.
 const DEFAULT_RENEWAL: Duration = Duration::from_secs(15);

@@ -59,7 +59,7 @@ pub(super) fn path_of(folder: &Path, key: &AuthenticatorKey) -> PathBuf {
 }
 
 /// Deletes the files of deleted authenticators. Blocking.
-pub(in crate::backends) fn remove_unused_files(folder: &Path, existing: &[AuthenticatorKey]) -> io::Result<()> {
+pub(crate) fn remove_unused_files(folder: &Path, existing: &[AuthenticatorKey]) -> io::Result<()> {
     let used: BTreeSet<_> = existing.iter().map(|key| path_of(folder, key)).collect();
     for entry in fs::read_dir(folder)? {
         let entry = entry?;

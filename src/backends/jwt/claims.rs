@@ -7,12 +7,12 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Number, Value};
 
+use crate::account::{client_attrs, is_true};
+use crate::acl;
 use crate::auth::{ClientIdentity, Credentials, Reason, Rejection, Timestamp};
-use crate::backends::account::{client_attrs, is_true};
-use crate::backends::acl;
-use crate::backends::placeholders::foreign_warning;
-use crate::backends::template::{Placeholder, Template};
 use crate::fields::{BoundedDuration, KEEPS_SECRETS, Texts, Violation, marked};
+use crate::placeholders::foreign_warning;
+use crate::template::{Placeholder, Template};
 
 /// End of the year 9999. Later times are usually milliseconds by mistake, and would make a token valid forever.
 const MAX_SECONDS: f64 = 253_402_300_799.0;

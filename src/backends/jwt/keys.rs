@@ -15,7 +15,7 @@ use rustls::pki_types::{CertificateDer, TrustAnchor};
 use serde_json::Value;
 
 use super::token::SignedToken;
-use crate::backends::json;
+use crate::json;
 use crate::text::{PemKind, repair_pem};
 
 /// Maximum number of keys to try for one token.

@@ -18,13 +18,13 @@ use super::keys::{JwkSet, KeySet, SignatureCheck};
 use super::misses::{Miss, Misses};
 use super::settings::KeySetSettings;
 use super::token::SignedToken;
+use crate::Context;
 use crate::auth::{AuthenticatorKey, Clock, FailureScope, Health, Instant, ProviderError, ProviderStatus};
-use crate::backends::Context;
-use crate::backends::backend::unavailable;
-use crate::backends::http::client::{self, BodyError, HttpClient};
-use crate::backends::http::resolve_headers;
-use crate::backends::timeouts::WaitBudget;
+use crate::backend::unavailable;
+use crate::http::client::{self, BodyError, HttpClient};
+use crate::http::resolve_headers;
 use crate::tasks::supervise;
+use crate::timeouts::WaitBudget;
 
 /// Longest time that a login waits for a fetch.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(2);

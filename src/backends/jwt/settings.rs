@@ -12,14 +12,14 @@ use serde_json::{Map, Value};
 use super::claims::ClaimSettings;
 use super::keys::{KeySet, MAX_TRIED_KEYS, VerificationKey};
 use crate::auth::Secret;
-use crate::backends::expected;
-use crate::backends::http::client::parse_url;
-use crate::backends::http::{HeaderSources, ProxySettings, check_headers, headers_schema};
-use crate::backends::secrets::SecretSource;
-use crate::backends::ssl::Ssl;
+use crate::expected;
 use crate::fields::{
     BoundedDuration, Fields, KEEPS_SECRETS, Texts, Violation, check_dependent, ignored, marked, nested,
 };
+use crate::http::client::parse_url;
+use crate::http::{HeaderSources, ProxySettings, check_headers, headers_schema};
+use crate::secrets::SecretSource;
+use crate::ssl::Ssl;
 use crate::text::{self, MAX_KEY_BYTES, MAX_PEM_BYTES, PemKind};
 
 /// Length of an HS256 signature. Shorter secrets can be guessed from any token.
@@ -60,7 +60,7 @@ const MIN_STRONG_SECRET: usize = 32;
         "public_key": {"use_jwks": [false], "algorithm": ["public-key"]},
     },
 ))]
-pub(in crate::backends) struct JwtSettings {
+pub(crate) struct JwtSettings {
     /// # JWT from
     /// The field in which clients send the token.
     pub(super) from: TokenField,

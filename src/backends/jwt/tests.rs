@@ -24,9 +24,9 @@ use super::JwtSettings;
 use crate::auth::{
     AuthenticatorKey, ClientIdentity, Credentials, Provider, ProviderError, Reason, Secret, TestClock, Verdict,
 };
-use crate::backends::backend::BackendSettings as _;
-use crate::backends::testing::context;
+use crate::backend::BackendSettings as _;
 use crate::fields;
+use crate::testing::context;
 
 /// 2023-11-14T22:13:20Z.
 const NOW: u64 = 1_700_000_000;

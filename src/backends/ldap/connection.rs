@@ -8,11 +8,11 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use super::entry::LdapEntry;
 use super::query::LdapQuery;
+use crate::address::Address;
 use crate::auth::{ProviderError, Reason};
-use crate::backends::address::Address;
-use crate::backends::pool::QueryError;
-use crate::backends::ssl::{TlsClient, in_words};
-use crate::net::deepest_cause;
+use crate::pool::QueryError;
+use crate::ssl::{TlsClient, in_words};
+use crate::text::deepest_cause;
 
 /// Maximum length of a response, in bytes.
 const MAX_MESSAGE: usize = 256 << 10;

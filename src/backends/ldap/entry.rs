@@ -5,10 +5,10 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use super::settings::LdapSettings;
+use crate::account::{Account, StoredPassword, bad_response, is_true};
 use crate::auth::{AclRule, ClientIdentity, ProviderError, Reason, Rejection, Timestamp};
-use crate::backends::account::{Account, StoredPassword, bad_response, is_true};
-use crate::backends::{acl, json};
 use crate::fields::parse_duration;
+use crate::{acl, json};
 
 /// Attribute that disables a user, as in EMQX.
 pub(super) const IS_ENABLED: &str = "isEnabled";
@@ -170,7 +170,7 @@ fn expiry(lifetime: &str, now: Timestamp) -> Result<Timestamp, ProviderError> {
 mod tests {
     use super::LdapEntry;
     use crate::auth::{ClientIdentity, ProviderError, Reason, Timestamp};
-    use crate::backends::ldap::settings::LdapSettings;
+    use crate::ldap::settings::LdapSettings;
 
     fn entry(attributes: &[(&str, &[&str])]) -> LdapEntry {
         let bytes = |values: &[&str]| values.iter().map(|value| value.as_bytes().to_vec()).collect();

@@ -11,17 +11,17 @@ use super::entry::{IS_ENABLED, LdapEntry};
 use super::locks::{self, LOCKOUT_DURATION, POLICY};
 use super::query::{LdapQuery, name_parts};
 use super::settings::{LdapMethodType, LdapSettings};
+use crate::account::bad_response;
+use crate::address::Address;
 use crate::auth::{AuthenticatorKey, Clock, Credentials, ProviderError, Reason, Rejection, Secret, Verdict};
-use crate::backends::account::bad_response;
-use crate::backends::address::Address;
-use crate::backends::backend::{BackendSettings, Context, Opened, unavailable};
-use crate::backends::passwords::HashSettings;
-use crate::backends::placeholders::{constant_warning, foreign_warning};
-use crate::backends::pool::{ConnectionPool, Connector, QueryError};
-use crate::backends::remote::{LookupResult, RemoteProvider, note_found};
-use crate::backends::resilience::Lookup;
-use crate::backends::spelling::NAMES;
-use crate::backends::template::{Placeholder, Template, distinct};
+use crate::backend::{BackendSettings, Context, Opened, unavailable};
+use crate::passwords::HashSettings;
+use crate::placeholders::{constant_warning, foreign_warning};
+use crate::pool::{ConnectionPool, Connector, QueryError};
+use crate::remote::{LookupResult, RemoteProvider, note_found};
+use crate::resilience::Lookup;
+use crate::spelling::NAMES;
+use crate::template::{Placeholder, Template, distinct};
 
 /// Results of a bind that concern the account, besides `invalidCredentials`: 389 DS, FreeIPA and eDirectory answer `constraintViolation`
 /// and `unwillingToPerform` for locked accounts; others `inappropriateAuthentication` or `insufficientAccessRights`.

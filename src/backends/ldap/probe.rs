@@ -6,8 +6,8 @@ use super::connection::{NO_SUCH_OBJECT, SUCCESS};
 use super::entry::LdapEntry;
 use super::lookup::LdapLookup;
 use super::query::LdapQuery;
+use crate::account::bad_response;
 use crate::auth::ProviderError;
-use crate::backends::account::bad_response;
 
 impl LdapLookup {
     /// Runs the search for an unknown user, and checks that the constant part of the base exists.

@@ -9,7 +9,7 @@ use ldap3::{dn_escape, ldap_escape};
 use regex::Regex;
 
 use crate::auth::Credentials;
-use crate::backends::template::{Placeholder, Template};
+use crate::template::{Placeholder, Template};
 
 /// Maximum length of a template, in bytes.
 const MAX_LENGTH: usize = 4096;

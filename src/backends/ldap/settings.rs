@@ -5,14 +5,14 @@ use serde::{Deserialize, Serialize};
 
 use super::names::NameAttribute;
 use super::query::{QueryTemplate, normalize_filter, parse_base, parse_filter};
-use crate::backends::address::ServerAddress;
-use crate::backends::expected;
-use crate::backends::resilience::{LookupTimeout, RemoteSettings};
-use crate::backends::secrets::SecretSource;
-use crate::backends::spelling::NameMatching;
-use crate::backends::ssl::Ssl;
-use crate::backends::template::Template;
+use crate::address::ServerAddress;
+use crate::expected;
 use crate::fields::{Fields, KEEPS_SECRETS, Violation, check_dependent, ignored, marked, nested, required, section};
+use crate::resilience::{LookupTimeout, RemoteSettings};
+use crate::secrets::SecretSource;
+use crate::spelling::NameMatching;
+use crate::ssl::Ssl;
+use crate::template::Template;
 
 /// Maximum length of an attribute name, in bytes.
 const MAX_ATTRIBUTE_NAME: usize = 256;
@@ -48,7 +48,7 @@ const MAX_ATTRIBUTE_NAME: usize = 256;
         "method": {"type": "bind"},
     }],
 ))]
-pub(in crate::backends) struct LdapSettings {
+pub(crate) struct LdapSettings {
     /// # Server
     /// Default port: 389, or 636 with TLS.
     pub(super) server: ServerAddress<0>,

@@ -13,12 +13,12 @@ use tokio::net::TcpListener;
 use super::lookup::LdapLookup;
 use super::settings::LdapSettings;
 use crate::auth::{Credentials, ProviderError, Reason, Secret, TestClock, Verdict};
-use crate::backends::remote::LookupResult;
-use crate::backends::resilience::{Lookup as _, LookupOutput as _};
-use crate::backends::template::Placeholder;
-use crate::backends::testing::{context, record};
-use crate::backends::warnings;
 use crate::fields::{read, to_json};
+use crate::remote::LookupResult;
+use crate::resilience::{Lookup as _, LookupOutput as _};
+use crate::template::Placeholder;
+use crate::testing::{context, record};
+use crate::warnings;
 
 fn settings(more: &Value) -> Value {
     let mut settings = json!({

@@ -5,10 +5,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use crate::account::{binary, unix_time};
 use crate::auth::{ProviderError, Reason};
-use crate::backends::account::{binary, unix_time};
-use crate::backends::json;
 use crate::fields::{KEEPS_SECRETS, Violation, marked, section};
+use crate::json;
 
 /// How deep values may be nested.
 const MAX_DEPTH: usize = 16;
@@ -67,7 +67,7 @@ impl Default for DocumentFields {
 }
 
 impl DocumentFields {
-    /// Fields of a user (see [`crate::backends::account`]), and their paths in documents.
+    /// Fields of a user (see [`crate::account`]), and their paths in documents.
     fn paths(&self) -> [(&'static str, &str); 7] {
         [
             ("password_hash", &self.password_hash_field),

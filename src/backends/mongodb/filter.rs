@@ -7,10 +7,10 @@ use mongodb::bson::{Bson, Document};
 use serde_json::{Map, Number, Value};
 
 use crate::auth::Credentials;
-use crate::backends::json;
-use crate::backends::spelling::NAMES;
-use crate::backends::template::{Placeholder, Template, TemplatePart, distinct};
 use crate::fields::Violation;
+use crate::json;
+use crate::spelling::NAMES;
+use crate::template::{Placeholder, Template, TemplatePart, distinct};
 
 /// Allowed operators. Others run code or read several documents.
 const OPERATORS: [&str; 18] = [

@@ -18,17 +18,17 @@ use tokio::time::{Instant, timeout};
 use super::document::texts;
 use super::filter;
 use super::settings::{MongoSettings, MongoType, ReadMode};
+use crate::account::bad_response;
 use crate::auth::{AuthenticatorKey, Credentials, ProviderError, Reason, Secret};
-use crate::backends::account::bad_response;
-use crate::backends::backend::{BackendSettings, Context, Opened, unavailable};
-use crate::backends::egress;
-use crate::backends::placeholders::{constant_warning, foreign_warning};
-use crate::backends::pool::MAX_CONNECTION_AGE;
-use crate::backends::remote::{LookupResult, RemoteProvider};
-use crate::backends::resilience::Lookup;
-use crate::backends::spelling::StoredName;
-use crate::backends::ssl::{Ssl, in_words};
-use crate::backends::template::Placeholder;
+use crate::backend::{BackendSettings, Context, Opened, unavailable};
+use crate::egress;
+use crate::placeholders::{constant_warning, foreign_warning};
+use crate::pool::MAX_CONNECTION_AGE;
+use crate::remote::{LookupResult, RemoteProvider};
+use crate::resilience::Lookup;
+use crate::spelling::StoredName;
+use crate::ssl::{Ssl, in_words};
+use crate::template::Placeholder;
 
 /// Errors that affect all logins: the server is not ready or refuses access.
 const UNAVAILABLE: [i32; 21] = [

@@ -6,16 +6,16 @@ use serde_json::{Map, Value};
 
 use super::document::DocumentFields;
 use super::filter;
-use crate::backends::address::{ServerAddress, ServerAddresses};
-use crate::backends::expected;
-use crate::backends::passwords::HashSettings;
-use crate::backends::resilience::{LookupTimeout, RemoteSettings};
-use crate::backends::secrets::SecretSource;
-use crate::backends::spelling::NameMatching;
-use crate::backends::ssl::{Ssl, Verify};
+use crate::address::{ServerAddress, ServerAddresses};
+use crate::expected;
 use crate::fields::{
     BoundedDuration, Fields, KEEPS_SECRETS, Violation, check_dependent, ignored, marked, nested, required, section,
 };
+use crate::passwords::HashSettings;
+use crate::resilience::{LookupTimeout, RemoteSettings};
+use crate::secrets::SecretSource;
+use crate::spelling::NameMatching;
+use crate::ssl::{Ssl, Verify};
 
 /// # MongoDB
 /// Users in one server, a replica set, or a sharded cluster.
@@ -46,7 +46,7 @@ use crate::fields::{
         "replica_set_name": {"mongo_type": ["rs"]},
     },
 ))]
-pub(in crate::backends) struct MongoSettings {
+pub(crate) struct MongoSettings {
     /// # Deployment
     /// How MongoDB is run.
     pub(super) mongo_type: MongoType,

@@ -12,16 +12,16 @@ use serde_json::{Map, Value};
 use super::settings::MySqlSettings;
 use super::tls;
 use super::value::{is_readable, to_json};
+use crate::address::{Address, TCP_KEEPALIVE, first_reachable};
 use crate::auth::{AuthenticatorKey, ProviderError};
-use crate::backends::address::{Address, TCP_KEEPALIVE, first_reachable};
-use crate::backends::backend::{BackendSettings, Context, Opened, unavailable};
-use crate::backends::pool::QueryError;
-use crate::backends::sql::{
+use crate::backend::{BackendSettings, Context, Opened, unavailable};
+use crate::pool::QueryError;
+use crate::sql::{
     self, PreparedStatement, Purpose, SqlColumn, SqlDriver, SqlRows, SqlSettings, bad_response, read_row,
     server_message, time_literal,
 };
-use crate::backends::ssl::TlsClient;
-use crate::net::deepest_cause;
+use crate::ssl::TlsClient;
+use crate::text::deepest_cause;
 
 /// Maximum packet size in bytes.
 const MAX_PACKET: usize = 4 << 20;

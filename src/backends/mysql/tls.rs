@@ -10,9 +10,9 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, co
 use tokio::net::{TcpStream, UnixListener, UnixStream};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::backends::address::Address;
-use crate::backends::ssl::{TlsClient, in_words};
-use crate::net::deepest_cause;
+use crate::address::Address;
+use crate::ssl::{TlsClient, in_words};
+use crate::text::deepest_cause;
 
 /// Longest packet during the login, in bytes.
 const MAX_LOGIN_PACKET: usize = 64 << 10;

@@ -5,9 +5,9 @@ use mysql_async::Value as RawValue;
 use mysql_async::consts::ColumnType;
 use serde_json::Value;
 
-use crate::backends::account::binary;
-use crate::backends::json;
-use crate::backends::sql::{decimal, integer};
+use crate::account::binary;
+use crate::json;
+use crate::sql::{decimal, integer};
 
 /// Converts a value. The error continues the sentence "the column …".
 pub(super) fn to_json(kind: ColumnType, value: RawValue) -> Result<Value, String> {

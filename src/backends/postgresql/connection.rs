@@ -19,11 +19,11 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::settings::PostgreSqlSettings;
 use super::value::is_readable;
-use crate::backends::Context;
-use crate::backends::address::Address;
-use crate::backends::sql::{SqlColumn, SqlSettings};
-use crate::backends::ssl::in_words;
-use crate::net::deepest_cause;
+use crate::Context;
+use crate::address::Address;
+use crate::sql::{SqlColumn, SqlSettings};
+use crate::ssl::in_words;
+use crate::text::deepest_cause;
 
 /// How long a dropped connection may take to send its last message.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -16,13 +16,13 @@ use super::connection::{PostgreSqlConnection, PostgreSqlServer, columns_of};
 use super::settings::PostgreSqlSettings;
 use super::value::to_json;
 use crate::auth::{AuthenticatorKey, ProviderError, Reason};
-use crate::backends::backend::{BackendSettings, Context, Opened, unavailable};
-use crate::backends::pool::QueryError;
-use crate::backends::sql::{
+use crate::backend::{BackendSettings, Context, Opened, unavailable};
+use crate::pool::QueryError;
+use crate::sql::{
     self, PreparedStatement, Purpose, SqlDriver, SqlRows, SqlSettings, bad_response, is_name_column, read_row,
     server_message, time_literal,
 };
-use crate::net::deepest_cause;
+use crate::text::deepest_cause;
 
 /// Errors caused by client values that do not fit the parameter's type: too long, out of range, invalid date or
 /// characters. No user has such a value. All other errors are caused by the query.

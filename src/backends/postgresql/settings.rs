@@ -3,10 +3,10 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::backends::address::ServerAddress;
-use crate::backends::expected;
-use crate::backends::sql::{Dialect, SqlSettings};
+use crate::address::ServerAddress;
+use crate::expected;
 use crate::fields::{Fields, Violation, required};
+use crate::sql::{Dialect, SqlSettings};
 
 /// # PostgreSQL
 /// Users in PostgreSQL.
@@ -24,7 +24,7 @@ use crate::fields::{Fields, Violation, required};
         "password_hash_algorithm": {"name": "sha256", "salt_position": "suffix"},
     }],
 ))]
-pub(in crate::backends) struct PostgreSqlSettings {
+pub(crate) struct PostgreSqlSettings {
     /// # Server
     pub(super) server: ServerAddress<5432>,
     /// # User

@@ -7,9 +7,9 @@ use jiff::civil::date;
 use serde_json::Value;
 use tokio_postgres::types::{FromSql, Kind, Type};
 
-use crate::backends::account::{binary, unix_time};
-use crate::backends::json;
-use crate::backends::sql::decimal;
+use crate::account::{binary, unix_time};
+use crate::json;
+use crate::sql::decimal;
 
 /// Seconds between 1970 and PostgreSQL's epoch (2000).
 const EPOCH: i64 = 946_684_800;

@@ -15,7 +15,7 @@ use crate::auth::{
     AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, AuthenticatorReport, Chain, Credentials, LoginOutcome,
     NoAuthenticator, OnFailure, ProviderStatus, Reason, Secret, TestClock, Timestamp,
 };
-use crate::backends::testing::context;
+use crate::testing::context;
 
 /// Stored authenticators, and the number of their changes.
 struct StoredAuthenticators(Mutex<(Vec<AuthenticatorRecord>, u64)>);

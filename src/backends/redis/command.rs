@@ -2,9 +2,9 @@
 
 use redis::Cmd;
 
+use crate::account::FIELDS;
 use crate::auth::Credentials;
-use crate::backends::account::FIELDS;
-use crate::backends::template::{Placeholder, Template, distinct};
+use crate::template::{Placeholder, Template, distinct};
 
 /// Supported commands.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -13,11 +13,11 @@ use tokio_util::either::Either;
 
 use super::reply::message;
 use super::settings::{RedisSettings, RedisType};
+use crate::Context;
+use crate::address::Address;
 use crate::auth::{ProviderError, Reason, Secret};
-use crate::backends::Context;
-use crate::backends::address::Address;
-use crate::backends::pool::{Connector, QueryError};
-use crate::backends::ssl::{TlsClient, in_words};
+use crate::pool::{Connector, QueryError};
+use crate::ssl::{TlsClient, in_words};
 
 /// Maximum size of a reply in bytes.
 const MAX_REPLY: usize = 512 << 10;

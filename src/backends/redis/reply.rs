@@ -4,10 +4,10 @@ use redis::{ServerError, Value as Reply};
 use serde_json::{Map, Value};
 
 use super::command::{RedisCommand, RedisVerb, user_field};
+use crate::account::binary;
 use crate::auth::{ProviderError, Reason};
-use crate::backends::account::binary;
-use crate::backends::json;
 use crate::hash::{Algorithm, Digest, is_hash, names_algorithm};
+use crate::json;
 
 impl RedisCommand {
     /// Reads the fields of a user from a reply; `None` if there is no such user.

@@ -15,14 +15,14 @@ use super::connection::RedisConnector;
 use super::reply::provider_error;
 use super::settings::{RedisSettings, RedisType};
 use super::shard::RedisShard;
+use crate::address::Address;
 use crate::auth::{AuthenticatorKey, Credentials, ProviderError, Reason};
-use crate::backends::address::Address;
-use crate::backends::backend::{BackendSettings, Context, Opened, unavailable};
-use crate::backends::placeholders::{constant_warning, foreign_warning};
-use crate::backends::pool::ConnectionPool;
-use crate::backends::remote::{LookupResult, RemoteProvider};
-use crate::backends::resilience::Lookup;
-use crate::backends::template::Placeholder;
+use crate::backend::{BackendSettings, Context, Opened, unavailable};
+use crate::placeholders::{constant_warning, foreign_warning};
+use crate::pool::ConnectionPool;
+use crate::remote::{LookupResult, RemoteProvider};
+use crate::resilience::Lookup;
+use crate::template::Placeholder;
 
 const CLUSTER_SLOTS: u16 = 16384;
 /// Maximum number of servers that a command is sent to.
@@ -387,8 +387,8 @@ mod tests {
 
     use super::{Address, Lookup as _, MIN_REFRESH_INTERVAL, RedisServers, cluster_slots, redirection, slot_of};
     use crate::auth::{Credentials, Reason, TestClock};
-    use crate::backends::testing::context;
     use crate::fields::read;
+    use crate::testing::context;
 
     #[tokio::test]
     async fn logins_of_a_server_that_is_down_do_not_flood_the_others() {

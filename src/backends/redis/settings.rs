@@ -4,13 +4,13 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::command::RedisCommand;
-use crate::backends::address::{ServerAddress, ServerAddresses};
-use crate::backends::expected;
-use crate::backends::passwords::HashSettings;
-use crate::backends::resilience::{LookupTimeout, RemoteSettings};
-use crate::backends::secrets::SecretSource;
-use crate::backends::ssl::Ssl;
+use crate::address::{ServerAddress, ServerAddresses};
+use crate::expected;
 use crate::fields::{Fields, KEEPS_SECRETS, Violation, check_dependent, marked, nested, required, section};
+use crate::passwords::HashSettings;
+use crate::resilience::{LookupTimeout, RemoteSettings};
+use crate::secrets::SecretSource;
+use crate::ssl::Ssl;
 
 /// # Redis
 /// Users in one server, behind Sentinel, or in a cluster.
@@ -38,7 +38,7 @@ use crate::fields::{Fields, KEEPS_SECRETS, Violation, check_dependent, marked, n
         "sentinel_password": {"redis_type": ["sentinel"]},
     },
 ))]
-pub(in crate::backends) struct RedisSettings {
+pub(crate) struct RedisSettings {
     /// # Deployment
     /// How Redis is run.
     pub(super) redis_type: RedisType,

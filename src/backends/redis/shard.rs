@@ -11,11 +11,11 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::connection::RedisConnector;
 use super::settings::{RedisSettings, RedisType};
+use crate::address::Address;
 use crate::auth::ProviderError;
-use crate::backends::address::Address;
-use crate::backends::backend::unavailable;
-use crate::backends::pool::ConnectionPool;
+use crate::backend::unavailable;
 use crate::hash;
+use crate::pool::ConnectionPool;
 
 /// A server that owes a reply for this long is frozen, unless the query timeout is shorter.
 const MAX_SILENCE: Duration = Duration::from_secs(1);

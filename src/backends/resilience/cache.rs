@@ -13,14 +13,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::auth::{CacheUsage, Credentials, ProviderError};
-use crate::backends::backend::unavailable;
-use crate::backends::template::Placeholder;
+use crate::backend::unavailable;
 use crate::fields::{BoundedDuration, Fields};
+use crate::template::Placeholder;
 
 /// How long results are cached, and how many.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-pub(in crate::backends) struct CacheSettings {
+pub(crate) struct CacheSettings {
     /// # Enable the cache
     /// Repeated logins then need no lookup.
     pub(super) enable: bool,
@@ -49,7 +49,7 @@ impl Default for CacheSettings {
 
 impl Fields for CacheSettings {}
 
-pub(in crate::backends) trait LookupOutput: Send + Sync + 'static {
+pub(crate) trait LookupOutput: Send + Sync + 'static {
     /// Whether the client cannot log in. Such outputs are cached for a shorter time.
     fn is_negative(&self) -> bool;
 }
@@ -66,10 +66,10 @@ impl<T: LookupOutput> Expiry<Vec<u8>, Arc<T>> for CacheSettings {
 }
 
 /// The output of a lookup.
-pub(in crate::backends) struct CachedResult<T> {
-    pub(in crate::backends) output: Arc<T>,
+pub(crate) struct CachedResult<T> {
+    pub(crate) output: Arc<T>,
     /// Whether it comes from the cache, and may be outdated.
-    pub(in crate::backends) is_cached: bool,
+    pub(crate) is_cached: bool,
 }
 
 /// The cache of one authenticator.

@@ -13,13 +13,13 @@ use super::breaker::Breaker;
 use super::cache::{CachedResult, LookupCache, LookupOutput, with_jitter};
 use super::limiter::Limiter;
 use super::settings::{LookupTimeout, OnMissingValue, RemoteSettings};
+use crate::Context;
 use crate::auth::{AuthenticatorKey, BackendUsage, Credentials, Health, Phase, ProviderError, ProviderStatus, Reason};
-use crate::backends::Context;
-use crate::backends::backend::unavailable;
-use crate::backends::template::Placeholder;
-use crate::backends::timeouts::WaitBudget;
+use crate::backend::unavailable;
 use crate::hash;
 use crate::tasks::supervise;
+use crate::template::Placeholder;
+use crate::timeouts::WaitBudget;
 
 /// Interval of probes while the backend is unavailable.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -30,7 +30,7 @@ const SHORT_WAIT: Duration = Duration::from_secs(2);
 
 /// Looks clients up in a backend. [`BackendClient`] drops lookups that take too long. The connection of a dropped lookup must be closed, or
 /// its late response would be taken for that of the next lookup.
-pub(in crate::backends) trait Lookup: Send + Sync + 'static {
+pub(crate) trait Lookup: Send + Sync + 'static {
     type Output: LookupOutput;
 
     /// The placeholders of the settings. The output depends on no other values of a client.
@@ -54,7 +54,7 @@ pub(in crate::backends) trait Lookup: Send + Sync + 'static {
 }
 
 /// Client of one backend. Dropping it stops its probes.
-pub(in crate::backends) struct BackendClient<L: Lookup> {
+pub(crate) struct BackendClient<L: Lookup> {
     backend: Arc<SharedBackend<L>>,
     limiter: Limiter,
     /// For lookups that may outlast their login: half of the pool.
@@ -100,7 +100,7 @@ fn no_response(reason: Reason, since: Instant) -> ProviderError {
 
 impl<L: Lookup> BackendClient<L> {
     /// Starts to probe the backend. Must be called within a runtime.
-    pub(in crate::backends) fn open(
+    pub(crate) fn open(
         key: &AuthenticatorKey,
         lookup: L,
         (settings, timeout): (&RemoteSettings, LookupTimeout),
@@ -134,16 +134,13 @@ impl<L: Lookup> BackendClient<L> {
     }
 
     /// A placeholder for which the client has no value, if the settings say to skip such clients.
-    pub(in crate::backends) fn missing_value(&self, credentials: &Credentials) -> Option<&Placeholder> {
+    pub(crate) fn missing_value(&self, credentials: &Credentials) -> Option<&Placeholder> {
         let mut inputs = self.inputs.iter().filter(|_| self.skip_if_missing);
         inputs.find(|input| input.value(credentials).is_none())
     }
 
     /// Looks a client up, or returns the cached result.
-    pub(in crate::backends) async fn look_up(
-        &self,
-        credentials: &Credentials,
-    ) -> Result<CachedResult<L::Output>, ProviderError> {
+    pub(crate) async fn look_up(&self, credentials: &Credentials) -> Result<CachedResult<L::Output>, ProviderError> {
         let lookup = self.look_up_uncached(credentials);
         let Some(cache) = &self.cache else {
             return Ok(CachedResult {
@@ -159,10 +156,7 @@ impl<L: Lookup> BackendClient<L> {
     }
 
     /// Looks a client up again, because its cached result may be outdated.
-    pub(in crate::backends) async fn refresh(
-        &self,
-        credentials: &Credentials,
-    ) -> Result<CachedResult<L::Output>, ProviderError> {
+    pub(crate) async fn refresh(&self, credentials: &Credentials) -> Result<CachedResult<L::Output>, ProviderError> {
         if let Some(cache) = &self.cache {
             cache.remove(credentials).await;
         }
@@ -228,27 +222,27 @@ impl<L: Lookup> BackendClient<L> {
     }
 
     /// A hash of all inputs except the password.
-    pub(in crate::backends) fn lookup_key(&self, credentials: &Credentials) -> u64 {
+    pub(crate) fn lookup_key(&self, credentials: &Credentials) -> u64 {
         let others = self.inputs.iter().filter(|input| **input != Placeholder::Password);
         let others: Vec<_> = others.map(|input| input.value(credentials)).collect();
         self.hasher.hash_one(others)
     }
 
     /// Identifies a client. `None` if the lookup uses none of its values.
-    pub(in crate::backends) fn client_key(&self, credentials: &Credentials) -> Option<u64> {
+    pub(crate) fn client_key(&self, credentials: &Credentials) -> Option<u64> {
         let has_identity = self.inputs.iter().any(|input| *input != Placeholder::Password);
         has_identity.then(|| self.client_id(credentials))
     }
 
-    pub(in crate::backends) async fn test(&self) -> Result<(), ProviderError> {
+    pub(crate) async fn test(&self) -> Result<(), ProviderError> {
         self.backend.lookup.test().await
     }
 
-    pub(in crate::backends) fn health(&self) -> Health {
+    pub(crate) fn health(&self) -> Health {
         self.backend.breaker.health()
     }
 
-    pub(in crate::backends) fn usage(&self) -> BackendUsage {
+    pub(crate) fn usage(&self) -> BackendUsage {
         let (running, waiting) = self.limiter.usage();
         BackendUsage {
             asking: running as u64,
@@ -257,7 +251,7 @@ impl<L: Lookup> BackendClient<L> {
         }
     }
 
-    pub(in crate::backends) fn purge(&self) {
+    pub(crate) fn purge(&self) {
         if let Some(cache) = &self.cache {
             cache.clear();
         }
@@ -309,8 +303,8 @@ mod tests {
 
     use super::{BackendClient, Lookup, LookupOutput, LookupTimeout, RemoteSettings, WaitBudget, hash};
     use crate::auth::{Credentials, ProviderError, Reason, TestClock};
-    use crate::backends::template::Placeholder;
-    use crate::backends::testing::{context, key};
+    use crate::template::Placeholder;
+    use crate::testing::{context, key};
 
     /// The default timeout of a lookup.
     const TIMEOUT: Duration = Duration::from_secs(5);

@@ -7,7 +7,7 @@ use super::cache::CacheSettings;
 use crate::fields::{BoundedDuration, KEEPS_SECRETS, ignored, marked, nested, section};
 
 /// Timeout of one lookup. EMQX calls it `query_timeout` or `request_timeout`, so it is a field of each backend.
-pub(in crate::backends) type LookupTimeout = BoundedDuration<10, 60_000, 5_000>;
+pub(crate) type LookupTimeout = BoundedDuration<10, 60_000, 5_000>;
 
 const ALL: &[&str] = &[
     "pool_size",
@@ -26,35 +26,35 @@ const ALL: &[&str] = &[
     transform = section("Connections", &["pool_size", "max_waiting", "connect_timeout", "probe_interval"]),
     transform = ignored(&["auto_reconnect"]),
 )]
-pub(in crate::backends) struct RemoteSettings {
+pub(crate) struct RemoteSettings {
     /// # Pool size
     /// Lookups that each node runs at once.
     #[schemars(range(min = 1, max = 1024))]
-    pub(in crate::backends) pool_size: usize,
+    pub(crate) pool_size: usize,
     /// # Queue length
     /// Lookups that may wait on each node. Further logins fail at once.
     #[schemars(range(min = 0, max = 65_536))]
-    pub(in crate::backends) max_waiting: usize,
+    pub(crate) max_waiting: usize,
     /// # Connect timeout
     /// How long opening a connection may take.
-    pub(in crate::backends) connect_timeout: BoundedDuration<10, 60_000, 15_000>,
+    pub(crate) connect_timeout: BoundedDuration<10, 60_000, 15_000>,
     /// # Probe interval
     /// How often each node checks that the backend answers.
-    pub(in crate::backends) probe_interval: BoundedDuration<1_000, 3_600_000, 10_000>,
+    pub(crate) probe_interval: BoundedDuration<1_000, 3_600_000, 10_000>,
     /// # Missing values
     /// What happens if a client has no value for a placeholder.
-    pub(in crate::backends) on_missing_value: OnMissingValue,
+    pub(crate) on_missing_value: OnMissingValue,
     /// # Cache
     /// Results on each node. Changes in the backend take effect when they expire.
     #[serde(deserialize_with = "nested")]
-    pub(in crate::backends) cache: CacheSettings,
+    pub(crate) cache: CacheSettings,
 }
 
 /// What to do if a client has no value for a placeholder.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 #[schemars(extend("x-labels" = {"empty": "Use an empty text", "skip": "Skip this step"}))]
-pub(in crate::backends) enum OnMissingValue {
+pub(crate) enum OnMissingValue {
     #[default]
     Empty,
     Skip,

@@ -3,13 +3,13 @@
 use serde_json::{Map, Value};
 
 use super::exchange::ScramUser;
+use crate::account::identity;
 use crate::auth::{Credentials, ProviderError, Reason};
-use crate::backends::account::identity;
-use crate::backends::http::{EncodingError, HttpRequests, look_up_test_client, read_fields};
-use crate::backends::remote::note_found;
-use crate::backends::resilience::{Lookup, LookupOutput};
-use crate::backends::template::Placeholder;
 use crate::hash::{Scram, ScramRecord};
+use crate::http::{EncodingError, HttpRequests, look_up_test_client, read_fields};
+use crate::remote::note_found;
+use crate::resilience::{Lookup, LookupOutput};
+use crate::template::Placeholder;
 
 const KEY_FIELDS: [&str; 3] = ["salt", "stored_key", "server_key"];
 

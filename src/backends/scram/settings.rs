@@ -3,10 +3,10 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::backends::expected;
-use crate::backends::http::HttpBackendSettings;
+use crate::expected;
 use crate::fields::{Fields, KEEPS_SECRETS, Violation, marked};
 use crate::hash::Scram;
+use crate::http::HttpBackendSettings;
 
 /// # SCRAM, built-in database
 /// Users in this cluster. Their passwords are not sent over the network.
@@ -18,7 +18,7 @@ use crate::hash::Scram;
     "x-basic" = ["algorithm", "iteration_count"],
     "examples" = [{"algorithm": "sha256", "iteration_count": 4096}],
 ))]
-pub(in crate::backends) struct ScramSettings {
+pub(crate) struct ScramSettings {
     #[serde(flatten)]
     pub(super) scram: Scram,
     /// # Bind user name
@@ -40,7 +40,7 @@ pub(in crate::backends) struct ScramSettings {
         "algorithm": "sha256", "iteration_count": 4096,
     }],
 ))]
-pub(in crate::backends) struct ScramHttpSettings {
+pub(crate) struct ScramHttpSettings {
     #[serde(flatten)]
     pub(super) user: ScramSettings,
     #[serde(flatten)]

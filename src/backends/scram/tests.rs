@@ -16,7 +16,7 @@ use crate::auth::{
     Challenge, ClientIdentity, Credentials, Provider, ProviderError, ProviderStatus, Reason, Rejection, Timestamp,
     Verdict,
 };
-use crate::backends::check;
+use crate::check;
 use crate::hash::{Scram, ScramHash, scram_client_proof};
 
 type Answer = Result<Verdict, ProviderError>;

@@ -6,16 +6,16 @@ use jiff::civil::DateTime;
 
 use super::row::{SqlColumn, SqlRows, bad_response, check_columns, check_password_column, local_time};
 use super::settings::SqlSettings;
+use crate::account::unix_time;
 use crate::auth::{AuthenticatorKey, Credentials, ProviderError};
-use crate::backends::account::unix_time;
-use crate::backends::backend::{Context, Opened};
-use crate::backends::pool::{ConnectionPool, Connector, QueryError};
-use crate::backends::remote::{LookupResult, RemoteProvider};
-use crate::backends::resilience::Lookup;
-use crate::backends::template::{Placeholder, distinct};
+use crate::backend::{Context, Opened};
+use crate::pool::{ConnectionPool, Connector, QueryError};
+use crate::remote::{LookupResult, RemoteProvider};
+use crate::resilience::Lookup;
+use crate::template::{Placeholder, distinct};
 
 /// The driver of one database, with the settings of one authenticator.
-pub(in crate::backends) trait SqlDriver: Send + Sync + 'static {
+pub(crate) trait SqlDriver: Send + Sync + 'static {
     /// Dropping it closes it, even during a query.
     type Connection: Send + 'static;
     type Statement: Send + Sync;
@@ -56,7 +56,7 @@ pub(in crate::backends) trait SqlDriver: Send + Sync + 'static {
 
 /// Why a query runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::backends) enum Purpose {
+pub(crate) enum Purpose {
     Login,
     /// All values are empty.
     Probe,
@@ -64,20 +64,20 @@ pub(in crate::backends) enum Purpose {
 
 impl Purpose {
     /// Whether an error only says that the empty values of a probe fit no user: it is about data, or a procedure has raised it.
-    pub(in crate::backends) fn expects(self, sql_state: &str, values: &[String]) -> bool {
+    pub(crate) fn expects(self, sql_state: &str, values: &[String]) -> bool {
         let mut classes = ["02", "21", "22", "23", "45", "P0"].into_iter();
         self == Self::Probe && !values.is_empty() && classes.any(|class| sql_state.starts_with(class))
     }
 }
 
-pub(in crate::backends) struct PreparedStatement<S> {
-    pub(in crate::backends) statement: S,
+pub(crate) struct PreparedStatement<S> {
+    pub(crate) statement: S,
     /// Number of parameters that the database sees.
-    pub(in crate::backends) parameters: usize,
-    pub(in crate::backends) columns: Vec<SqlColumn>,
+    pub(crate) parameters: usize,
+    pub(crate) columns: Vec<SqlColumn>,
 }
 
-pub(in crate::backends) fn open<D: SqlDriver>(key: &AuthenticatorKey, driver: D, context: &Context) -> Opened {
+pub(crate) fn open<D: SqlDriver>(key: &AuthenticatorKey, driver: D, context: &Context) -> Opened {
     let SqlSettings {
         remote,
         hashes,

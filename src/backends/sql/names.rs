@@ -1,4 +1,4 @@
-//! Makes a query return the stored name of the client, so that its spelling can be checked (see [`crate::backends::spelling`]).
+//! Makes a query return the stored name of the client, so that its spelling can be checked (see [`crate::spelling`]).
 //!
 //! Each comparison such as `login = ${username}` in the outer `WHERE` adds a column, which has the value of `login` if the comparison is
 //! true. The query finds the same rows as before.
@@ -7,8 +7,8 @@ use serde_json::{Map, Value};
 
 use super::tokens::{Dialect, SqlToken, SqlTokenKind};
 use crate::auth::Credentials;
-use crate::backends::spelling::{NAMES, StoredName};
-use crate::backends::template::Placeholder;
+use crate::spelling::{NAMES, StoredName};
+use crate::template::Placeholder;
 
 /// The added columns have this name and a number.
 const COLUMN_PREFIX: &str = "portcullis_name_";
@@ -123,7 +123,7 @@ impl NameColumns {
 }
 
 /// Whether a column of a result has a stored name.
-pub(in crate::backends) fn is_name_column(column: &str) -> bool {
+pub(crate) fn is_name_column(column: &str) -> bool {
     column.starts_with(COLUMN_PREFIX) || matches!(column, "username" | "clientid")
 }
 

@@ -4,39 +4,36 @@ use jiff::civil::DateTime;
 use serde_json::{Map, Value};
 
 use super::names::is_name_column;
+use crate::account::{FIELDS, PASSWORD_FIELDS};
 use crate::auth::{ProviderError, Reason};
-use crate::backends::account::{FIELDS, PASSWORD_FIELDS};
-use crate::backends::pool::QueryError;
+use crate::pool::QueryError;
 
 /// Further rows are read and discarded up to this number, so that the connection can be used again.
 const MAX_ROWS: usize = 16;
 
 /// Result of a query.
 #[derive(Default)]
-pub(in crate::backends) struct SqlRows {
+pub(crate) struct SqlRows {
     /// The first row, or why it cannot be read.
     pub(super) first: Option<Result<Map<String, Value>, ProviderError>>,
     pub(super) count: usize,
     /// Whether the connection has unread rows.
-    pub(in crate::backends) has_more: bool,
+    pub(crate) has_more: bool,
     /// Only for probes, and empty if the driver does not know them.
-    pub(in crate::backends) columns: Vec<SqlColumn>,
+    pub(crate) columns: Vec<SqlColumn>,
 }
 
 /// A column of a result.
 #[derive(Clone)]
-pub(in crate::backends) struct SqlColumn {
-    pub(in crate::backends) name: String,
+pub(crate) struct SqlColumn {
+    pub(crate) name: String,
     /// The name of its type, if no value of that type can be read.
-    pub(in crate::backends) unreadable_type: Option<String>,
+    pub(crate) unreadable_type: Option<String>,
 }
 
 impl SqlRows {
     /// Adds a row. Returns whether the next one should be read.
-    pub(in crate::backends) fn add(
-        &mut self,
-        read: impl FnOnce() -> Result<Map<String, Value>, ProviderError>,
-    ) -> bool {
+    pub(crate) fn add(&mut self, read: impl FnOnce() -> Result<Map<String, Value>, ProviderError>) -> bool {
         self.first.get_or_insert_with(read);
         self.count += 1;
         self.has_more = self.count == MAX_ROWS;
@@ -45,7 +42,7 @@ impl SqlRows {
 }
 
 /// Reads the columns of an account and its names. A driver converts a value only if it is needed, or says why it cannot.
-pub(in crate::backends) fn read_row<'r>(
+pub(crate) fn read_row<'r>(
     columns: impl Iterator<Item = (&'r str, impl FnOnce() -> Result<Value, String>)>,
 ) -> Result<Map<String, Value>, ProviderError> {
     let mut row = Map::new();
@@ -84,7 +81,7 @@ pub(super) fn check_password_column(row: &Map<String, Value>) -> Result<(), Quer
 }
 
 /// An error after which the connection can be used again.
-pub(in crate::backends) fn bad_response(why: impl Into<String>) -> QueryError {
+pub(crate) fn bad_response(why: impl Into<String>) -> QueryError {
     QueryError::Failed(provider_error(why))
 }
 
@@ -93,7 +90,7 @@ fn provider_error(why: impl Into<String>) -> ProviderError {
 }
 
 /// The message of a server, unless it may contain the values of a client.
-pub(in crate::backends) fn server_message(sql_state: &str, message: &str, values: &[String]) -> String {
+pub(crate) fn server_message(sql_state: &str, message: &str, values: &[String]) -> String {
     // Values in messages can be shortened or escaped, so messages about data are hidden completely.
     let is_about_data = sql_state.starts_with("22") || sql_state.starts_with("23");
     let has_value = values
@@ -107,13 +104,13 @@ pub(in crate::backends) fn server_message(sql_state: &str, message: &str, values
 }
 
 /// Reads an integer.
-pub(in crate::backends) fn integer(text: &str) -> Option<Value> {
+pub(crate) fn integer(text: &str) -> Option<Value> {
     let signed = text.parse::<i64>().ok().map(Value::from);
     signed.or_else(|| text.parse::<u64>().ok().map(Value::from))
 }
 
 /// Whole decimal numbers become integers, if they are not too long. Others stay text.
-pub(in crate::backends) fn decimal(text: &str) -> Value {
+pub(crate) fn decimal(text: &str) -> Value {
     let text = match text.split_once('.') {
         Some((whole, fraction)) if fraction.bytes().all(|digit| digit == b'0') => whole,
         _ => text,
@@ -128,7 +125,7 @@ pub(super) fn local_time(value: &Value) -> Option<DateTime> {
 }
 
 /// A time in quotes, as all SQL databases read it.
-pub(in crate::backends) fn time_literal(time: DateTime) -> String {
+pub(crate) fn time_literal(time: DateTime) -> String {
     time.strftime("'%Y-%m-%d %H:%M:%S'").to_string()
 }
 

@@ -6,13 +6,13 @@ use serde::{Deserialize, Serialize};
 use super::names::NameColumns;
 use super::statement::Statement;
 use super::tokens::Dialect;
-use crate::backends::passwords::HashSettings;
-use crate::backends::placeholders::{constant_warning, foreign_warning};
-use crate::backends::resilience::{LookupTimeout, RemoteSettings};
-use crate::backends::secrets::SecretSource;
-use crate::backends::spelling::{NAMES, NameMatching};
-use crate::backends::ssl::Ssl;
 use crate::fields::{KEEPS_SECRETS, Violation, marked, nested, required, section};
+use crate::passwords::HashSettings;
+use crate::placeholders::{constant_warning, foreign_warning};
+use crate::resilience::{LookupTimeout, RemoteSettings};
+use crate::secrets::SecretSource;
+use crate::spelling::{NAMES, NameMatching};
+use crate::ssl::Ssl;
 
 /// The fields that all SQL databases share.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
@@ -23,18 +23,18 @@ use crate::fields::{KEEPS_SECRETS, Violation, marked, nested, required, section}
     transform = marked(KEEPS_SECRETS, &["query", "name_matching", "disable_prepared_statements"]),
     transform = section("Connections", &["disable_prepared_statements", "query_timeout"]),
 )]
-pub(in crate::backends) struct SqlSettings {
+pub(crate) struct SqlSettings {
     /// # Database
     /// The database with the table of users.
-    pub(in crate::backends) database: String,
+    pub(crate) database: String,
     /// # Password
-    pub(in crate::backends) password: SecretSource,
+    pub(crate) password: SecretSource,
     /// # Query
     /// A SELECT that returns at most one row. Placeholders such as `${username}` become parameters.
     query: String,
     /// The query, once it is checked.
     #[serde(skip)]
-    pub(in crate::backends) statement: Statement,
+    pub(crate) statement: Statement,
     /// The columns that `statement` has in addition to `query`.
     #[serde(skip)]
     pub(super) name_columns: NameColumns,
@@ -43,13 +43,13 @@ pub(in crate::backends) struct SqlSettings {
     name_matching: Option<NameMatching>,
     /// # No prepared statements
     /// For proxies that do not support them. PgBouncer is detected without it.
-    pub(in crate::backends) disable_prepared_statements: bool,
+    pub(crate) disable_prepared_statements: bool,
     /// # Query timeout
     /// How long the database may take for one query.
-    pub(in crate::backends) query_timeout: LookupTimeout,
+    pub(crate) query_timeout: LookupTimeout,
     /// # TLS
     #[serde(deserialize_with = "nested")]
-    pub(in crate::backends) ssl: Ssl,
+    pub(crate) ssl: Ssl,
     #[serde(flatten)]
     pub(super) hashes: HashSettings,
     #[serde(flatten)]
@@ -57,7 +57,7 @@ pub(in crate::backends) struct SqlSettings {
 }
 
 impl SqlSettings {
-    pub(in crate::backends) fn check_query(&mut self, dialect: Dialect, violations: &mut Vec<Violation>) {
+    pub(crate) fn check_query(&mut self, dialect: Dialect, violations: &mut Vec<Violation>) {
         match Statement::parse(&self.query, dialect) {
             Ok(statement) => self.statement = statement,
             Err(why) => return violations.push(Violation::new("query", why)),
@@ -77,7 +77,7 @@ impl SqlSettings {
         })
     }
 
-    pub(in crate::backends) fn warnings(&self) -> Vec<String> {
+    pub(crate) fn warnings(&self) -> Vec<String> {
         let mut warnings = [self.hashes.warnings(), self.ssl.warnings("ssl", self.ssl.enable)].concat();
         let foreign = foreign_warning("query", &self.statement.code);
         warnings.extend(foreign.or_else(|| constant_warning("query", self.statement.placeholders())));

@@ -2,11 +2,11 @@
 
 use super::tokens::{Dialect, SqlTokenKind};
 use crate::auth::Credentials;
-use crate::backends::template::{Placeholder, Template, TemplatePart};
+use crate::template::{Placeholder, Template, TemplatePart};
 
 /// A statement with its placeholders.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::backends) struct Statement {
+pub(crate) struct Statement {
     /// Text before, between and after the parameters.
     pieces: Vec<String>,
     placeholders: Vec<Placeholder>,
@@ -18,7 +18,7 @@ pub(in crate::backends) struct Statement {
 impl Statement {
     /// Parses a template. A quoted placeholder (`'${username}'`) becomes a parameter without quotes. Quotes that contain
     /// other text too are refused, because nothing can be bound there. Comments stay as they are.
-    pub(in crate::backends) fn parse(text: &str, dialect: Dialect) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str, dialect: Dialect) -> Result<Self, String> {
         // Checks the limits.
         Template::parse(text, |_| true)?;
         let (mut statement, mut piece) = (Self::default(), String::new());
@@ -54,17 +54,17 @@ impl Statement {
     }
 
     /// The statement with parameter markers.
-    pub(in crate::backends) fn text(&self) -> &str {
+    pub(crate) fn text(&self) -> &str {
         &self.text
     }
 
     /// Placeholders in order.
-    pub(in crate::backends) fn placeholders(&self) -> &[Placeholder] {
+    pub(crate) fn placeholders(&self) -> &[Placeholder] {
         &self.placeholders
     }
 
     /// The statement with custom text for each parameter (counted from 1).
-    pub(in crate::backends) fn with_parameters(&self, parameter: impl Fn(usize) -> String) -> String {
+    pub(crate) fn with_parameters(&self, parameter: impl Fn(usize) -> String) -> String {
         let mut text = String::new();
         for (number, piece) in self.pieces.iter().enumerate() {
             if number > 0 {
@@ -76,7 +76,7 @@ impl Statement {
     }
 
     /// Values of a client; missing ones are empty. `None` if one is not UTF-8, so that no user matches.
-    pub(in crate::backends) fn values(&self, credentials: &Credentials) -> Option<Vec<String>> {
+    pub(crate) fn values(&self, credentials: &Credentials) -> Option<Vec<String>> {
         let value = |placeholder: &Placeholder| {
             let value = placeholder.value(credentials).unwrap_or_default();
             String::from_utf8(value.into_owned()).ok()

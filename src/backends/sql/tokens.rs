@@ -1,10 +1,10 @@
 //! Splits a query template into words, quotes, comments and placeholders.
 
-use crate::backends::template::{Placeholder, Template, TemplatePart};
+use crate::template::{Placeholder, Template, TemplatePart};
 
 /// SQL dialect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::backends) enum Dialect {
+pub(crate) enum Dialect {
     /// PostgreSQL: `$1`, `E'…'`, dollar quotes and nested comments.
     PostgreSql,
     /// MySQL: `?`, `#` comments, and backslash escapes in quotes.

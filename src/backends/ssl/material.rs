@@ -17,25 +17,25 @@ use tokio_rustls::client::TlsStream;
 
 use super::verifier::{BackendVerifier, public_key};
 use super::{Verify, certificate};
-use crate::net::pem_error;
+use crate::text::pem_error;
 
 /// Certificates and key, as this node has read them. All texts are PEM.
 #[derive(Clone)]
-pub(in crate::backends) struct Material {
+pub(crate) struct Material {
     pub(super) verify: Verify,
     /// Expected in the server's certificate; empty: the host of the address.
     pub(super) server_name: String,
     /// Trusted CA certificates; empty: the system's.
     pub(super) authorities: String,
     /// Certificate of the client; empty: none.
-    pub(in crate::backends) certificate: String,
-    pub(in crate::backends) key: String,
+    pub(crate) certificate: String,
+    pub(crate) key: String,
 }
 
 impl Material {
     /// For drivers that use rustls. They must connect with [`Self::valid_server_name`], if there is one. May read the system's CA
     /// certificates: must not be called on async threads.
-    pub(in crate::backends) fn client_config(&self) -> Result<ClientConfig, String> {
+    pub(crate) fn client_config(&self) -> Result<ClientConfig, String> {
         let provider = Arc::new(aws_lc_rs::default_provider());
         let config = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
@@ -50,7 +50,7 @@ impl Material {
     }
 
     /// The name to send instead of the host.
-    pub(in crate::backends) fn valid_server_name(&self) -> Option<&str> {
+    pub(crate) fn valid_server_name(&self) -> Option<&str> {
         Some(self.server_name.as_str()).filter(|name| ServerName::try_from(*name).is_ok())
     }
 
@@ -99,7 +99,7 @@ impl Material {
     }
 
     /// Trusted CA certificates, for drivers that accept only PEM. Must not be called on async threads.
-    pub(in crate::backends) fn trusted_pem(&self) -> Result<String, String> {
+    pub(crate) fn trusted_pem(&self) -> Result<String, String> {
         let mut pem = String::new();
         for certificate in self.trusted()? {
             let text = STANDARD.encode(certificate);
@@ -128,7 +128,7 @@ impl Material {
     }
 
     /// Sets up an HTTP client.
-    pub(in crate::backends) fn apply(&self, client: ClientBuilder) -> reqwest::Result<ClientBuilder> {
+    pub(crate) fn apply(&self, client: ClientBuilder) -> reqwest::Result<ClientBuilder> {
         let trusts_anyone = self.verify == Verify::VerifyNone;
         // If the certificates cannot be used, reqwest says why.
         if (trusts_anyone || !self.authorities.is_empty())
@@ -157,7 +157,7 @@ fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
 
 /// Starts TLS on the connections of one backend.
 #[derive(Clone)]
-pub(in crate::backends) struct TlsClient {
+pub(crate) struct TlsClient {
     connector: TlsConnector,
     server_name: Option<String>,
 }
@@ -170,7 +170,7 @@ impl TlsClient {
         })
     }
 
-    pub(in crate::backends) async fn connect<S>(&self, host: &str, stream: S) -> io::Result<TlsStream<S>>
+    pub(crate) async fn connect<S>(&self, host: &str, stream: S) -> io::Result<TlsStream<S>>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {

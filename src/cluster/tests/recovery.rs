@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::auth::{KeyRing as _, PasswordRecord};
-use crate::cluster::key_ring::random_key;
+use crate::key_ring::random_key;
 use crate::store::{AccountChange, Envelope, NewAccount, OperatorRecord, WrappedKeys};
 
 async fn new_node(id: u64) -> TestNode {

@@ -3,13 +3,13 @@
 use maud::{Markup, html};
 
 use crate::admin::denial_id;
-use crate::dashboard::app_state::AppState;
-use crate::dashboard::live::LiveParts;
-use crate::dashboard::ui::{Tone, node_name, pill};
-use crate::dashboard::{format, urls, words};
+use crate::app_state::AppState;
+use crate::live::LiveParts;
+use crate::ui::{Tone, node_name, pill};
+use crate::{format, urls, words};
 
 /// `broker` is the id of its API key, or `nats`.
-pub(in crate::dashboard) fn live(app: &AppState, broker: &str) -> LiveParts {
+pub(crate) fn live(app: &AppState, broker: &str) -> LiveParts {
     Ok((vec![status(app, broker)], 0))
 }
 

@@ -11,14 +11,12 @@ use super::first_login;
 use super::programs::{KEY_PLACEHOLDER, PROGRAMS, Program};
 use crate::admin::{Admin, AdminError, NewOperator, Role};
 use crate::auth::{AclRule, Adapter, GLOBAL_CHAIN, KeyScope};
-use crate::dashboard::form::FormData;
-use crate::dashboard::page::{DashboardPage, Section};
-use crate::dashboard::page_error::PageError;
-use crate::dashboard::request::Session;
-use crate::dashboard::ui::{
-    Button, Field, FormErrors, Tone, banner, checkbox, copyable, icon, pill, select, text, with_code,
-};
-use crate::dashboard::{format, urls};
+use crate::form::FormData;
+use crate::page::{DashboardPage, Section};
+use crate::page_error::PageError;
+use crate::request::Session;
+use crate::ui::{Button, Field, FormErrors, Tone, banner, checkbox, copyable, icon, pill, select, text, with_code};
+use crate::{format, urls};
 
 const FIRST_RULE: &str = "allow all devices/${username}/#";
 const PORT_IS_OFF: &str = "No node has opened the port for brokers. Set `adapters.listen` in the configuration of the nodes, and restart them.";
@@ -36,7 +34,7 @@ fn has_no_broker(admin: &Admin) -> bool {
 }
 
 /// For the overview of a new cluster.
-pub(in crate::dashboard) fn offer(session: &Session) -> Markup {
+pub(crate) fn offer(session: &Session) -> Markup {
     html! {
         @if session.role() == Role::Admin && has_no_broker(session.admin()) {
             div.offer {
@@ -48,7 +46,7 @@ pub(in crate::dashboard) fn offer(session: &Session) -> Markup {
 }
 
 /// `GET /connect`.
-pub(in crate::dashboard) async fn programs(session: Session) -> Response {
+pub(crate) async fn programs(session: Session) -> Response {
     let body = html! {
         div {
             @for (title, about, is_broker) in [("Brokers", "Logins and topics.", true), ("Proxies and RADIUS", "Logins only.", false)] {
@@ -283,7 +281,7 @@ impl<'a> Guide<'a> {
 }
 
 /// `GET /connect/{program}`. With `?key=ID`, it shows the first login of that key.
-pub(in crate::dashboard) async fn form(
+pub(crate) async fn form(
     session: Session,
     Path(slug): Path<String>,
     headers: HeaderMap,
@@ -298,7 +296,7 @@ pub(in crate::dashboard) async fn form(
 }
 
 /// `POST /connect/{program}`. Only this response shows the key.
-pub(in crate::dashboard) async fn create_key(
+pub(crate) async fn create_key(
     session: Session,
     Path(slug): Path<String>,
     headers: HeaderMap,

@@ -7,8 +7,8 @@ use super::fields::{FieldKind, FormField};
 use super::objects::{read_json, read_object, valid_lines};
 use super::render::shown_text;
 use crate::admin::HIDDEN;
-use crate::dashboard::ui::FormErrors;
 use crate::text::with_line_feeds;
+use crate::ui::FormErrors;
 
 /// Returns the settings. Unchanged fields, and secrets that were left empty, come from `before`, the settings that the form has shown.
 pub(crate) fn read_settings(
@@ -175,7 +175,7 @@ mod tests {
     use serde_json::{Map, Value, json};
 
     use super::{FormData, FormErrors, read_settings, require_draft_secrets};
-    use crate::dashboard::form::form_fields;
+    use crate::form::form_fields;
 
     fn schema() -> Value {
         json!({"properties": {

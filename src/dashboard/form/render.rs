@@ -8,10 +8,8 @@ use serde_json::{Map, Value};
 use super::fields::{Alternative, FieldKind, FormField};
 use super::objects::{as_json, as_lines};
 use crate::admin::HIDDEN;
-use crate::dashboard::format;
-use crate::dashboard::ui::{
-    Field, FormErrors, checkbox, folded, hidden, id_of, password, select, text, textarea, with_code,
-};
+use crate::format;
+use crate::ui::{Field, FormErrors, checkbox, folded, hidden, id_of, password, select, text, textarea, with_code};
 
 /// An alternative with more parameters has them folded.
 const MAX_OPEN_PARAMETERS: usize = 3;
@@ -244,7 +242,7 @@ mod tests {
     use serde_json::{Map, Value, json};
 
     use super::{FormErrors, FormValues, render_fields};
-    use crate::dashboard::form::form_fields;
+    use crate::form::form_fields;
 
     fn page(schema: &Value, settings: &Value, errors: &FormErrors) -> String {
         page_over(schema, settings, &Value::Null, errors)

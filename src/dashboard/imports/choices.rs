@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 
 use crate::admin::{ImportOptions, ImportPreview, OnConflict, PasswordType};
 use crate::auth::AuthenticatorKey;
-use crate::dashboard::form::FormData;
-use crate::dashboard::ui::{Field, FormErrors, checkbox, folded, radio_buttons, select, text};
+use crate::form::FormData;
+use crate::ui::{Field, FormErrors, checkbox, folded, radio_buttons, select, text};
 
 const ALGORITHMS: [(&str, &str); 7] = [
     ("", "As in the settings of the database"),

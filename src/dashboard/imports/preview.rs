@@ -4,8 +4,8 @@ use maud::{Markup, html};
 
 use super::choices::describe;
 use crate::admin::ImportPreview;
-use crate::dashboard::format::count;
-use crate::dashboard::ui::{table, with_code};
+use crate::format::count;
+use crate::ui::{table, with_code};
 
 const COLUMNS: [&str; 8] = [
     "Line",

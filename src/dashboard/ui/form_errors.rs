@@ -4,7 +4,7 @@ use maud::{Markup, html};
 
 use super::text::with_code;
 use crate::admin::AdminError;
-use crate::dashboard::words;
+use crate::words;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FormErrors {

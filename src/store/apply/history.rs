@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::store::command::Command;
-use crate::store::error::StoreError;
-use crate::store::history::{ChangeRecord, Version, VersionContent, VersionedObject};
-use crate::store::reply::Reply;
-use crate::store::requests::import_of;
-use crate::store::transaction::Transaction;
-use crate::store::{key, value};
+use crate::command::Command;
+use crate::error::StoreError;
+use crate::history::{ChangeRecord, Version, VersionContent, VersionedObject};
+use crate::reply::Reply;
+use crate::requests::import_of;
+use crate::transaction::Transaction;
+use crate::{key, value};
 
 const MAX_CHANGES: u64 = 10_000;
 /// A batch of an import is added to the record of that import, if it is among this many.

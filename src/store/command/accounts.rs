@@ -3,15 +3,15 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, operators, sessions};
-use crate::store::error::StoreError;
-use crate::store::history::{ChangeSummary, named, role_detail};
-use crate::store::key;
-use crate::store::operators::{
+use crate::error::StoreError;
+use crate::history::{ChangeSummary, named, role_detail};
+use crate::key;
+use crate::operators::{
     AccountChange, AccountRecord, NewAccount, NewSession, OperatorRecord, Role, SecretHash, SetupTokenRecord,
     account_name_error,
 };
-use crate::store::reply::{Refusal, Reply};
-use crate::store::transaction::{ApplyError, Transaction};
+use crate::reply::{Refusal, Reply};
+use crate::transaction::{ApplyError, Transaction};
 
 /// Commands about sessions and admins read all accounts.
 const MAX_ACCOUNTS: usize = 1000;

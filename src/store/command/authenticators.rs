@@ -8,12 +8,12 @@ use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, check_name};
 use crate::auth::{AuthenticatorKey, AuthenticatorRecord, OnFailure};
-use crate::store::error::StoreError;
-use crate::store::history::{ChangeSummary, VersionedObject};
-use crate::store::operators::Role;
-use crate::store::reply::{Refusal, Reply, shortened};
-use crate::store::transaction::{ApplyError, Transaction};
-use crate::store::{key, secrets};
+use crate::error::StoreError;
+use crate::history::{ChangeSummary, VersionedObject};
+use crate::operators::Role;
+use crate::reply::{Refusal, Reply, shortened};
+use crate::transaction::{ApplyError, Transaction};
+use crate::{key, secrets};
 
 /// Ids that a refusal lists. It only counts the rest.
 const MAX_LISTED: usize = 10;

@@ -6,13 +6,13 @@ use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets};
 use crate::auth::{ClusterKey, ClusterSettings, NoAuthenticator, SealingKey, SharedKeys};
-use crate::store::cipher::WrappedKeys;
-use crate::store::error::StoreError;
-use crate::store::history::{ChangeSummary, VersionedObject};
-use crate::store::operators::Role;
-use crate::store::reply::{Refusal, Reply};
-use crate::store::transaction::Transaction;
-use crate::store::{key, value};
+use crate::cipher::WrappedKeys;
+use crate::error::StoreError;
+use crate::history::{ChangeSummary, VersionedObject};
+use crate::operators::Role;
+use crate::reply::{Refusal, Reply};
+use crate::transaction::Transaction;
+use crate::{key, value};
 
 /// The newest key encrypts. The older ones decrypt exchanges that began before a rotation.
 const SEALING_KEYS: usize = 3;
@@ -30,8 +30,8 @@ pub struct SettingsChange {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RewrittenRecord {
     pub key: Vec<u8>,
-    pub(in crate::store) old_hash: u64,
-    pub(in crate::store) new: Vec<u8>,
+    pub(crate) old_hash: u64,
+    pub(crate) new: Vec<u8>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

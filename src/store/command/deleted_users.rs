@@ -6,13 +6,13 @@ use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, users};
 use crate::auth::{Timestamp, UserKey, UserRecord};
-use crate::store::error::StoreError;
-use crate::store::history::ChangeSummary;
-use crate::store::operators::Role;
-use crate::store::reply::{Refusal, Reply};
-use crate::store::transaction::Transaction;
-use crate::store::value::{self, MAX_VALUE};
-use crate::store::{key, key::DELETED_USERS};
+use crate::error::StoreError;
+use crate::history::ChangeSummary;
+use crate::operators::Role;
+use crate::reply::{Refusal, Reply};
+use crate::transaction::Transaction;
+use crate::value::{self, MAX_VALUE};
+use crate::{key, key::DELETED_USERS};
 
 const KEPT_FOR: Duration = Duration::from_secs(30 * 60);
 /// Beyond this the oldest is dropped: first among those of one operator, then among all.
@@ -93,7 +93,7 @@ impl Definition for RestoreUser {
 }
 
 /// To be called with every command.
-pub(in crate::store) fn drop_expired(tx: &mut Transaction<'_>) -> Result<(), StoreError> {
+pub(crate) fn drop_expired(tx: &mut Transaction<'_>) -> Result<(), StoreError> {
     for key in tx.keys_with(&[DELETED_USERS])? {
         let deleted_at = Timestamp(key::number(&key).unwrap_or_default());
         if deleted_at.plus(KEPT_FOR) > tx.at {

@@ -7,14 +7,14 @@ use serde::{Deserialize, Serialize};
 use super::users::{NewUser, check_authenticator, record};
 use super::{ApplyResult, Definition, Secrets, check_name};
 use crate::auth::{AuthenticatorKey, UserRecord};
-use crate::store::error::StoreError;
-use crate::store::history::ChangeSummary;
-use crate::store::key;
-use crate::store::operators::Role;
-use crate::store::reply::{Refusal, Reply};
-use crate::store::requests::{RememberedRequest, import_of};
-use crate::store::secrets::SecretField;
-use crate::store::transaction::{ApplyError, Transaction};
+use crate::error::StoreError;
+use crate::history::ChangeSummary;
+use crate::key;
+use crate::operators::Role;
+use crate::reply::{Refusal, Reply};
+use crate::requests::{RememberedRequest, import_of};
+use crate::secrets::SecretField;
+use crate::transaction::{ApplyError, Transaction};
 
 /// Bootstrap files that are remembered for an authenticator.
 const MAX_SOURCES: usize = 16;

@@ -5,12 +5,12 @@ use serde::{Deserialize, Serialize};
 use super::rules::check_chain;
 use super::{ApplyResult, Definition, Secrets, check_name};
 use crate::auth::{KeyScope, Timestamp};
-use crate::store::error::StoreError;
-use crate::store::history::{ChangeSummary, role_detail};
-use crate::store::key;
-use crate::store::operators::{AccountRecord, OperatorRecord, Role, SecretHash};
-use crate::store::reply::{Refusal, Reply};
-use crate::store::transaction::Transaction;
+use crate::error::StoreError;
+use crate::history::{ChangeSummary, role_detail};
+use crate::key;
+use crate::operators::{AccountRecord, OperatorRecord, Role, SecretHash};
+use crate::reply::{Refusal, Reply};
+use crate::transaction::Transaction;
 
 /// Creates an API key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

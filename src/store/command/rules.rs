@@ -4,12 +4,12 @@ use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets};
 use crate::auth::{AclRule, ChainRules, GLOBAL_CHAIN};
-use crate::store::error::StoreError;
-use crate::store::history::{ChangeSummary, VersionedObject};
-use crate::store::key;
-use crate::store::operators::Role;
-use crate::store::reply::{Refusal, Reply};
-use crate::store::transaction::Transaction;
+use crate::error::StoreError;
+use crate::history::{ChangeSummary, VersionedObject};
+use crate::key;
+use crate::operators::Role;
+use crate::reply::{Refusal, Reply};
+use crate::transaction::Transaction;
 
 /// Changes the permission rules of a chain. `None` keeps a value.
 ///

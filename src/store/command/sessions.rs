@@ -6,12 +6,12 @@ use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, check_note};
 use crate::auth::ClusterSettings;
-use crate::store::error::StoreError;
-use crate::store::history::ChangeSummary;
-use crate::store::key;
-use crate::store::operators::{AccountRecord, NewSession, Role, SecretHash, SessionRecord, session_id};
-use crate::store::reply::{Refusal, Reply};
-use crate::store::transaction::Transaction;
+use crate::error::StoreError;
+use crate::history::ChangeSummary;
+use crate::key;
+use crate::operators::{AccountRecord, NewSession, Role, SecretHash, SessionRecord, session_id};
+use crate::reply::{Refusal, Reply};
+use crate::transaction::Transaction;
 
 /// Beyond this the oldest session of the account ends.
 const MAX_OF_ONE_ACCOUNT: usize = 20;

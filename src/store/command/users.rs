@@ -6,12 +6,12 @@ use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, check_name, deleted_users};
 use crate::auth::{AclRule, AuthenticatorKey, PasswordRecord, Timestamp, UserKey, UserRecord};
-use crate::store::error::StoreError;
-use crate::store::history::{ChangeSummary, named};
-use crate::store::key;
-use crate::store::operators::Role;
-use crate::store::reply::{Refusal, Reply, shortened};
-use crate::store::transaction::{ApplyError, Transaction};
+use crate::error::StoreError;
+use crate::history::{ChangeSummary, named};
+use crate::key;
+use crate::operators::Role;
+use crate::reply::{Refusal, Reply, shortened};
+use crate::transaction::{ApplyError, Transaction};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewUser {
@@ -329,6 +329,6 @@ pub(super) fn stored(tx: &Transaction<'_>, key: &UserKey) -> Result<Option<Reply
     Ok(user.map(|user| Reply::User { key, user }))
 }
 
-pub(in crate::store) fn to_key(user: &UserKey) -> Vec<u8> {
+pub(crate) fn to_key(user: &UserKey) -> Vec<u8> {
     key::user(&user.chain, &user.authenticator, &user.user_id)
 }

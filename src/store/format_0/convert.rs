@@ -6,14 +6,14 @@ use bytes::Bytes;
 
 use super::{log, snapshot};
 use crate::auth::{ClusterKey, Timestamp};
-use crate::store::cipher::{ClusterKeys, OpenKeys, WrappedKeys};
-use crate::store::error::StoreError;
-use crate::store::handle::{Settings, Store};
-use crate::store::secrets::replace_secret;
-use crate::store::snapshot_file::{SnapshotHeader, SnapshotReader, SnapshotWriter};
-use crate::store::transaction::Changes;
-use crate::store::view::AppliedState;
-use crate::store::{key, value};
+use crate::cipher::{ClusterKeys, OpenKeys, WrappedKeys};
+use crate::error::StoreError;
+use crate::handle::{Settings, Store};
+use crate::secrets::replace_secret;
+use crate::snapshot_file::{SnapshotHeader, SnapshotReader, SnapshotWriter};
+use crate::transaction::Changes;
+use crate::view::AppliedState;
+use crate::{key, value};
 
 /// Tables that only the replay of the log has needed or filled.
 const DROPPED_TABLES: [u8; 4] = [key::REQUESTS, key::SESSIONS, key::CHANGES, key::HISTORY];

@@ -9,15 +9,13 @@ use super::records::OldUser;
 use crate::auth::{
     AuthenticatorKey, AuthenticatorRecord, NoAuthenticator, OnFailure, PasswordRecord, Timestamp, UserKey,
 };
-use crate::store::command::{
+use crate::command::{
     self, AuthenticatorChange, Command, NewUser, OnConflict, PasswordUpgrade, Position, SettingsChange, UserChange,
 };
-use crate::store::entry::{CommittedEntry, Envelope, Payload, WriteOptions};
-use crate::store::error::StoreError;
-use crate::store::operators::{
-    AccountChange, NewAccount, NewSession, OperatorRecord, Role, SecretHash, SetupTokenRecord,
-};
-use crate::store::value;
+use crate::entry::{CommittedEntry, Envelope, Payload, WriteOptions};
+use crate::error::StoreError;
+use crate::operators::{AccountChange, NewAccount, NewSession, OperatorRecord, Role, SecretHash, SetupTokenRecord};
+use crate::value;
 
 /// The layout of openraft 0.10.0-alpha.37.
 #[derive(Serialize, Deserialize)]

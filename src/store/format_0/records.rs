@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 
 use crate::auth::{ClusterSettings, NoAuthenticator, PasswordRecord, Timestamp, UserRecord};
-use crate::store::command::NewUser;
-use crate::store::error::StoreError;
-use crate::store::operators::{OperatorRecord, Role, SecretHash};
-use crate::store::reply::{Outcome, Reply};
-use crate::store::{key, value};
+use crate::command::NewUser;
+use crate::error::StoreError;
+use crate::operators::{OperatorRecord, Role, SecretHash};
+use crate::reply::{Outcome, Reply};
+use crate::{key, value};
 
 /// The layout of the settings since they have the times of sessions.
 const SECOND_SETTINGS: u8 = 2;

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use serde::Deserialize;
 
 use super::records;
-use crate::store::error::StoreError;
-use crate::store::transaction::Changes;
+use crate::error::StoreError;
+use crate::transaction::Changes;
 
 /// The last byte of the magic number.
 pub const SNAPSHOT_VERSION: u8 = 1;

@@ -1,7 +1,7 @@
 //! Recorded changes and versions.
 
 use super::*;
-use crate::store::{VersionedObject, import_request_id};
+use crate::{VersionedObject, import_request_id};
 
 #[test]
 fn only_applied_changes_are_recorded_and_an_import_is_one() {
@@ -88,7 +88,7 @@ fn changes_and_versions_are_bounded() {
             .len()
     };
     let fill = |id: &str| {
-        let change = crate::store::AuthenticatorChange {
+        let change = crate::AuthenticatorChange {
             settings: Some("x".repeat(16_000)),
             ..Default::default()
         };

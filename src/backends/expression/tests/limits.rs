@@ -2,7 +2,7 @@
 
 use super::{ada, assert_refused, compile};
 use crate::auth::Credentials;
-use crate::backends::expression::call::{Budget, MAX_WORK};
+use crate::expression::call::{Budget, MAX_WORK};
 
 #[test]
 fn long_and_deep_expressions_are_refused() {

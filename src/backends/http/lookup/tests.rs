@@ -16,11 +16,11 @@ use tempfile::TempDir;
 use tokio::time::Instant;
 
 use crate::auth::{Credentials, Health, Provider, ProviderError, ProviderStatus, Secret, TestClock, Verdict};
-use crate::backends::backend::BackendSettings as _;
-use crate::backends::http::HttpBackendSettings;
-use crate::backends::testing::auth_server::{AuthServer, Reply, Request};
-use crate::backends::testing::{context, key, says};
+use crate::backend::BackendSettings as _;
 use crate::fields::{read, to_json};
+use crate::http::HttpBackendSettings;
+use crate::testing::auth_server::{AuthServer, Reply, Request};
+use crate::testing::{context, key, says};
 
 /// Long, so that the tests also pass on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -7,7 +7,7 @@ use aws_lc_rs::signature::{
 use super::super::keys::{JwkSet, VerificationKey};
 use super::other_libraries::library_tokens;
 use super::*;
-use crate::backends::testing::authority::Authority;
+use crate::testing::authority::Authority;
 
 fn jwk(kid: &str) -> Value {
     let set: Value = serde_json::from_str(&library_tokens().set(&[kid])).unwrap();

@@ -14,8 +14,8 @@ use super::jwks_server::{JwksResponse, JwksServer};
 use super::other_libraries::{LibraryTokens, library_tokens};
 use super::*;
 use crate::auth::{Health, ProviderStatus};
-use crate::backends::testing::auth_server::{AuthServer, Reply};
-use crate::backends::testing::in_words;
+use crate::testing::auth_server::{AuthServer, Reply};
+use crate::testing::in_words;
 
 const DEADLINE: Duration = Duration::from_secs(20);
 const UNKNOWN: &str = "ignore TOKEN_UNKNOWN_KEY";

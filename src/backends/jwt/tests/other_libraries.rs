@@ -6,7 +6,10 @@ use super::*;
 pub(super) struct LibraryTokens(Value);
 
 pub(super) fn library_tokens() -> LibraryTokens {
-    let text = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/cluster-tests/data/tokens.json"));
+    let text = include_str!(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../cluster-tests/data/tokens.json"
+    ));
     LibraryTokens(serde_json::from_str(text).unwrap())
 }
 
@@ -74,7 +77,7 @@ async fn tokens_of_two_other_libraries_are_accepted() {
 async fn the_signatures_in_the_rfcs_are_valid() {
     let text = include_str!(concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/cluster-tests/data/jws-vectors.json"
+        "/../../cluster-tests/data/jws-vectors.json"
     ));
     let vectors: Vec<Value> = serde_json::from_str(text).unwrap();
     let mut seen = 0;

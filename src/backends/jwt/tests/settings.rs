@@ -2,7 +2,7 @@
 
 use super::other_libraries::library_tokens;
 use super::*;
-use crate::backends::{check, kinds};
+use crate::{check, kinds};
 
 fn faults(settings: &Value) -> Vec<String> {
     let faults = check("jwt", "", settings).unwrap_err();

@@ -5,7 +5,7 @@ use super::key_sets::health_when;
 use super::other_libraries::library_tokens;
 use super::*;
 use crate::auth::ProviderStatus;
-use crate::backends::testing::authority::{Authority, CertifiedKey};
+use crate::testing::authority::{Authority, CertifiedKey};
 
 fn set() -> JwksResponse {
     JwksResponse::Set(library_tokens().set(&["rsa"]), "1")

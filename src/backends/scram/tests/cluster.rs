@@ -5,15 +5,15 @@ use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
 
+use crate::Context;
 use crate::auth::{
     AuthenticatorKey, Clock, ClusterKey, KeyRing, PasswordRecord, Provider, Rehasher, SealingKey, Secret, SharedKeys,
     TestClock, Timestamp, UserDirectory, UserKey, UserRecord,
 };
-use crate::backends::Context;
-use crate::backends::backend::BackendSettings as _;
-use crate::backends::scram::ScramSettings;
+use crate::backend::BackendSettings as _;
 use crate::fields::read;
 use crate::hash::{Algorithm, Hasher, Settings};
+use crate::scram::ScramSettings;
 
 /// Users of the authenticator `scram` in `global`, and the keys of the cluster.
 pub(super) struct InMemoryCluster {
@@ -124,7 +124,7 @@ impl InMemoryCluster {
             cache_dir: std::path::PathBuf::new(),
             secret_hosts: Arc::default(),
             secrets_dir: std::path::PathBuf::new(),
-            credential_cache: Arc::new(crate::backends::CredentialCache::new(
+            credential_cache: Arc::new(crate::CredentialCache::new(
                 &Settings::default(),
                 self.clone(),
                 Arc::new(TestClock::default()),

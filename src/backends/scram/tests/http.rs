@@ -4,11 +4,11 @@ use serde_json::Value;
 
 use super::cluster::InMemoryCluster;
 use super::*;
-use crate::backends::backend::BackendSettings as _;
-use crate::backends::scram::ScramHttpSettings;
-use crate::backends::testing;
-use crate::backends::testing::auth_server::{AuthServer, Reply, Request};
+use crate::backend::BackendSettings as _;
 use crate::fields::read;
+use crate::scram::ScramHttpSettings;
+use crate::testing;
+use crate::testing::auth_server::{AuthServer, Reply, Request};
 
 /// Those of `user` with the password `pencil`, salt and iterations as in RFC 7677.
 fn keys_of_user() -> Value {

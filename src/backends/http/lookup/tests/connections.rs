@@ -12,7 +12,7 @@ use tokio::sync::{Notify, mpsc};
 use tokio_rustls::TlsAcceptor;
 
 use super::*;
-use crate::backends::testing::authority::Authority;
+use crate::testing::authority::Authority;
 
 /// An HTTP/2 server that allows every client. After a notification, its open connections stay open and silent.
 async fn http2_server(authority: &Authority) -> (String, Arc<Notify>) {

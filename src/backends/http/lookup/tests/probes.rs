@@ -5,7 +5,7 @@ use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
 use super::*;
-use crate::backends::testing::authority::Authority;
+use crate::testing::authority::Authority;
 
 #[tokio::test]
 async fn a_probe_opens_a_connection_and_sends_no_login() {

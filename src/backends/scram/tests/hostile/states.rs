@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::auth::{ClusterKey, SharedKeys};
-use crate::backends::scram::tests::cluster::InMemoryCluster;
+use crate::scram::tests::cluster::InMemoryCluster;
 
 const FOREIGN: &str = "the exchange is from another cluster, or was modified";
 const UNKNOWN_KEY: &str = "the exchange was encrypted with a deleted key";

@@ -1,0 +1,62 @@
+//! Kinds of authenticators: their settings, and how they check clients.
+
+mod account;
+mod acl;
+mod address;
+mod backend;
+mod builtin;
+mod catalog;
+mod cinfo;
+mod credential_cache;
+mod draft;
+mod egress;
+mod expected;
+mod expression;
+mod failures;
+mod http;
+mod instance;
+mod json;
+mod jwt;
+mod ldap;
+mod mask;
+mod mongodb;
+mod mysql;
+mod passwords;
+mod placeholders;
+mod pool;
+mod postgresql;
+mod reconcile;
+mod redis;
+mod remote;
+mod resilience;
+mod scram;
+mod secrets;
+mod settings;
+mod spelling;
+mod sql;
+mod ssl;
+mod template;
+mod testing;
+mod timeouts;
+mod timing;
+
+use portcullis_model::{auth, fields, hash, tasks, text};
+
+pub use self::acl::{rules as read_rules, rules_to_json};
+pub use self::backend::Context;
+pub use self::builtin::{Bootstrap, bootstrap_of};
+pub use self::catalog::{
+    BackendInfo, check, check_precondition, is_remote, kind, kinds, password_algorithm, warnings, weaker_passwords,
+};
+pub use self::credential_cache::CredentialCache;
+pub use self::egress::receivers;
+#[cfg(fuzzing)]
+pub use self::jwt::{check_token, check_token_parts};
+pub use self::mask::{HIDDEN, mask_constants, mask_query};
+pub use self::reconcile::Reconciler;
+#[cfg(fuzzing)]
+pub use self::scram::rewrite_scram_message;
+pub use self::secrets::{named_secrets, names_a_secret};
+pub use self::settings::Settings;
+pub use self::timing::with_dummy_hash;
+pub use crate::fields::Violation;

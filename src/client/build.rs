@@ -1,0 +1,66 @@
+//! Compiles the protos without protoc: messages, services, descriptors for reflection, and the proto's JSON mapping.
+
+use std::{env, error::Error, fs, path::PathBuf};
+
+use prost_build::Config;
+
+const ROOT: &str = "../../proto";
+
+const PROTOS: &[&str] = &[
+    "portcullis/v1/login.proto",
+    "portcullis/v1/authenticators.proto",
+    "portcullis/v1/users.proto",
+    "portcullis/v1/operators.proto",
+    "portcullis/v1/nodes.proto",
+    "portcullis/v1/audit.proto",
+    "portcullis/v1/denials.proto",
+    "portcullis/peer/v1/peer.proto",
+];
+
+/// Messages that carry a password, a hash or a key: `pb.rs` implements a `Debug` for them that hides all fields.
+const SECRET_MESSAGES: &[&str] = &[
+    ".portcullis.v1.AuthenticateRequest",
+    ".portcullis.v1.NewPassword",
+    ".portcullis.v1.ImportUsersRequest",
+    ".portcullis.v1.ExportUsersResponse",
+    ".portcullis.v1.CreateOperatorResponse",
+    ".portcullis.v1.CreateAccountRequest",
+    ".portcullis.v1.UpdateAccountRequest",
+    ".portcullis.v1.CreateSetupTokenResponse",
+    ".portcullis.v1.InitClusterResponse",
+    ".portcullis.v1.InitClusterRequest",
+    ".portcullis.v1.JoinToken",
+    ".portcullis.v1.RootKey",
+    ".portcullis.v1.Authenticator",
+    ".portcullis.peer.v1.RaftRequest",
+    ".portcullis.peer.v1.SnapshotChunk",
+    ".portcullis.peer.v1.LeaderRequest",
+    ".portcullis.peer.v1.NodeRequest",
+];
+
+fn main() -> Result<(), Box<dyn Error>> {
+    println!("cargo:rerun-if-changed={ROOT}");
+    let out = PathBuf::from(env::var("OUT_DIR")?);
+    let descriptors = protox::compile(PROTOS, [ROOT])?;
+    let encoded = {
+        use prost::Message as _;
+        descriptors.encode_to_vec()
+    };
+    fs::write(out.join("descriptors.bin"), &encoded)?;
+
+    let mut config = Config::new();
+    config.btree_map(["."]).bytes(["."]);
+    config.extern_path(".google.protobuf", "::pbjson_types");
+    config.skip_debug(SECRET_MESSAGES.iter().copied());
+    // `skip_debug` also skips the types inside a message.
+    config.type_attribute(".portcullis.v1.Authenticator.OnFailure", "#[derive(Debug)]");
+    tonic_prost_build::configure()
+        .compile_well_known_types(true)
+        .compile_fds_with_config(descriptors, config)?;
+
+    pbjson_build::Builder::new()
+        .register_descriptors(&encoded)?
+        .btree_map(["."])
+        .build(&[".portcullis.v1"])?;
+    Ok(())
+}

@@ -1,0 +1,288 @@
+//! The client of the public API: endpoints, API key, TLS, deadline, retries.
+
+use std::fmt;
+use std::time::Duration;
+
+use tonic::metadata::{Ascii, MetadataValue};
+use tonic::service::interceptor::InterceptedService;
+use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
+
+use super::pb::v1::audit_client::AuditClient;
+use super::pb::v1::authenticators_client::AuthenticatorsClient;
+use super::pb::v1::denials_client::DenialsClient;
+use super::pb::v1::login_client::LoginClient;
+use super::pb::v1::nodes_client::NodesClient;
+use super::pb::v1::operators_client::OperatorsClient;
+use super::pb::v1::users_client::UsersClient;
+use super::retry::Retry;
+use crate::text::deepest_cause;
+use crate::text::{self, PemKind, repair_pem, shown_address};
+
+/// Shows the audit log that a call comes from the command line.
+pub const CLI_AGENT: &str = "portcullis-cli";
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How to connect to a cluster.
+#[derive(Clone, Default)]
+pub struct Connection {
+    /// `http://host:port` or `https://host:port`. The first one that accepts a connection is used.
+    pub endpoints: Vec<String>,
+    /// `pck_…`
+    pub api_key: Option<String>,
+    /// Certificate of the trusted authority; `None`: the authorities of the system.
+    pub ca_pem: Option<Vec<u8>>,
+    pub identity_pem: Option<(Vec<u8>, Vec<u8>)>,
+    /// Deadline of each call; zero: ten seconds.
+    pub timeout: Duration,
+    /// If set, a call that a node cannot answer yet is retried until its deadline. The function gets the reason if that takes longer than a
+    /// second. Writes to `Users` and `Authenticators` then need a request id.
+    pub on_wait: Option<fn(&str)>,
+}
+
+/// Hides the keys.
+impl fmt::Debug for Connection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Connection")
+            .field("endpoints", &self.endpoints)
+            .field("timeout", &self.timeout)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Why there is no connection.
+#[derive(Debug, thiserror::Error)]
+pub enum ClientError {
+    /// An endpoint, the API key or a certificate is invalid.
+    #[error("{what}: {why}")]
+    Invalid { what: String, why: String },
+    /// No endpoint accepts a connection. This is the error of the last one.
+    #[error("cannot connect to `{endpoint}`: {why}")]
+    Unreachable { endpoint: String, why: String },
+}
+
+/// Adds the API key and the deadline to every call.
+#[derive(Clone)]
+pub struct Credentialed {
+    bearer: Option<MetadataValue<Ascii>>,
+    timeout: Duration,
+}
+
+impl Credentialed {
+    fn new(connection: &Connection) -> Result<Self, ClientError> {
+        let bearer = connection.api_key.as_deref().map(bearer).transpose()?;
+        let timeout = if connection.timeout.is_zero() {
+            DEFAULT_TIMEOUT
+        } else {
+            connection.timeout
+        };
+        Ok(Self { bearer, timeout })
+    }
+}
+
+fn bearer(api_key: &str) -> Result<MetadataValue<Ascii>, ClientError> {
+    // The error does not contain the key.
+    let api_key = text::key(api_key.as_bytes()).map_err(|error| invalid("API key", &format!("it {error}")))?;
+    let mut value = MetadataValue::try_from(format!("Bearer {}", api_key.as_str()))
+        .map_err(|_| invalid("API key", "it contains invalid characters"))?;
+    value.set_sensitive(true);
+    Ok(value)
+}
+
+impl tonic::service::Interceptor for Credentialed {
+    fn call(&mut self, mut request: tonic::Request<()>) -> Result<tonic::Request<()>, tonic::Status> {
+        if let Some(bearer) = &self.bearer {
+            request.metadata_mut().insert("authorization", bearer.clone());
+        }
+        // Some calls set their own deadline, such as a long import.
+        if request.metadata().get("grpc-timeout").is_none() {
+            request.set_timeout(self.timeout);
+        }
+        Ok(request)
+    }
+}
+
+type Service = InterceptedService<Retry, Credentialed>;
+
+#[derive(Clone)]
+pub struct Client {
+    service: Service,
+    endpoint: String,
+}
+
+impl Client {
+    /// Connects to the first endpoint that accepts a connection.
+    pub async fn connect(connection: &Connection) -> Result<Self, ClientError> {
+        let credentialed = Credentialed::new(connection)?;
+        let mut last = invalid("endpoints", "the list is empty");
+        for url in &connection.endpoints {
+            match endpoint(connection, url)?.connect().await {
+                Ok(channel) => {
+                    let retry = Retry {
+                        channel,
+                        timeout: credentialed.timeout,
+                        on_wait: connection.on_wait,
+                    };
+                    return Ok(Self {
+                        service: InterceptedService::new(retry, credentialed),
+                        endpoint: url.clone(),
+                    });
+                }
+                Err(e) => {
+                    last = ClientError::Unreachable {
+                        endpoint: shown_address(url).to_owned(),
+                        why: deepest_cause(&e),
+                    }
+                }
+            }
+        }
+        Err(last)
+    }
+
+    pub fn endpoint(&self) -> &str {
+        &self.endpoint
+    }
+
+    pub fn login(&self) -> LoginClient<Service> {
+        LoginClient::new(self.service.clone())
+    }
+
+    pub fn users(&self) -> UsersClient<Service> {
+        UsersClient::new(self.service.clone())
+    }
+
+    pub fn authenticators(&self) -> AuthenticatorsClient<Service> {
+        AuthenticatorsClient::new(self.service.clone())
+    }
+
+    pub fn operators(&self) -> OperatorsClient<Service> {
+        OperatorsClient::new(self.service.clone())
+    }
+
+    pub fn audit(&self) -> AuditClient<Service> {
+        AuditClient::new(self.service.clone()).max_decoding_message_size(64 << 20)
+    }
+
+    pub fn denials(&self) -> DenialsClient<Service> {
+        DenialsClient::new(self.service.clone()).max_decoding_message_size(64 << 20)
+    }
+
+    pub fn nodes(&self) -> NodesClient<Service> {
+        NodesClient::new(self.service.clone())
+    }
+}
+
+fn endpoint(connection: &Connection, url: &str) -> Result<Endpoint, ClientError> {
+    let name = format!("endpoint `{}`", shown_address(url));
+    let invalid_url = |e: tonic::transport::Error| invalid(&name, &deepest_cause(&e));
+    let endpoint = Endpoint::from_shared(url.to_owned())
+        .map_err(invalid_url)?
+        .user_agent(CLI_AGENT)
+        .map_err(invalid_url)?
+        .connect_timeout(CONNECT_TIMEOUT)
+        .tcp_nodelay(true);
+    match endpoint.uri().scheme_str() {
+        Some("http") => Ok(endpoint),
+        Some("https") => endpoint.tls_config(tls(connection)?).map_err(invalid_url),
+        _ => Err(invalid(&name, "it must begin with `http://` or `https://`")),
+    }
+}
+
+fn tls(connection: &Connection) -> Result<ClientTlsConfig, ClientError> {
+    let pem = |what: &str, bytes: &[u8], kind: PemKind| {
+        repair_pem(bytes, kind).map_err(|error| invalid(what, &format!("it {error}")))
+    };
+    let config = match &connection.ca_pem {
+        Some(ca) => {
+            let ca = pem("CA certificate", ca, PemKind::Certificates)?;
+            ClientTlsConfig::new().ca_certificate(Certificate::from_pem(ca.as_str()))
+        }
+        None => ClientTlsConfig::new().with_native_roots(),
+    };
+    let Some((cert, key)) = &connection.identity_pem else {
+        return Ok(config);
+    };
+    let cert = pem("client certificate", cert, PemKind::Certificates)?;
+    let key = pem("client key", key, PemKind::PrivateKey)?;
+    Ok(config.identity(Identity::from_pem(cert.as_str(), key.as_str())))
+}
+
+fn invalid(what: &str, why: &str) -> ClientError {
+    ClientError::Invalid {
+        what: what.to_owned(),
+        why: why.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tonic::service::Interceptor as _;
+
+    use super::{Client, ClientError, Connection, Credentialed};
+
+    fn connection(endpoints: &[&str]) -> Connection {
+        Connection {
+            endpoints: endpoints.iter().map(|&e| e.to_owned()).collect(),
+            api_key: Some("pck_a_hush".into()),
+            timeout: Duration::from_secs(2),
+            ..Connection::default()
+        }
+    }
+
+    #[test]
+    fn every_call_has_the_api_key_and_a_deadline() {
+        let mut credentialed = Credentialed::new(&connection(&[])).unwrap();
+        let request = credentialed.call(tonic::Request::new(())).unwrap();
+        assert_eq!(request.metadata().get("authorization").unwrap(), "Bearer pck_a_hush");
+        assert!(request.metadata().contains_key("grpc-timeout"));
+    }
+
+    #[test]
+    fn the_api_key_is_never_printed() {
+        let connection = connection(&[]);
+        let mut credentialed = Credentialed::new(&connection).unwrap();
+        let request = credentialed.call(tonic::Request::new(())).unwrap();
+        assert!(!format!("{connection:?} {request:?}").contains("hush"));
+    }
+
+    #[tokio::test]
+    async fn the_second_endpoint_is_used_when_the_first_is_down() {
+        let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let dead = format!("http://{}", closed.local_addr().unwrap());
+        drop(closed);
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let alive = format!("http://{}", listener.local_addr().unwrap());
+        assert!(Client::connect(&connection(&[&dead, &alive])).await.is_ok());
+        let error = Client::connect(&connection(&[&dead])).await.err().unwrap();
+        assert!(
+            matches!(&error, ClientError::Unreachable { endpoint, .. } if *endpoint == dead),
+            "{error}"
+        );
+    }
+
+    #[tokio::test]
+    async fn an_endpoint_without_a_scheme_is_named_in_the_error() {
+        let error = Client::connect(&connection(&["127.0.0.1:7600"])).await.err().unwrap();
+        assert!(error.to_string().contains("`127.0.0.1:7600`"), "{error}");
+    }
+
+    #[test]
+    fn keys_and_certificates_are_read_as_editors_save_them() {
+        assert_eq!(super::bearer("\u{feff}pck_a_hush \r\n").unwrap(), "Bearer pck_a_hush");
+        let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+        let saved = |pem: String| format!("\u{feff}{}", pem.replace('\n', " ")).into_bytes();
+        let mut connection = Connection {
+            ca_pem: Some(saved(own.cert.pem())),
+            identity_pem: Some((saved(own.cert.pem()), saved(own.signing_key.serialize_pem()))),
+            ..Connection::default()
+        };
+        assert!(super::endpoint(&connection, "https://localhost").is_ok());
+        connection.ca_pem = Some(own.cert.der().to_vec());
+        let error = super::endpoint(&connection, "https://localhost").unwrap_err();
+        assert!(error.to_string().starts_with("CA certificate: it is DER"), "{error}");
+        let error = super::endpoint(&connection, "grpc://ann:hush@localhost").unwrap_err();
+        assert!(!error.to_string().contains("hush"), "{error}");
+    }
+}

@@ -1,0 +1,11 @@
+//! gRPC as a caller sees it: the generated code and the client.
+
+pub mod pb;
+
+mod client;
+mod retry;
+
+use portcullis_model::{auth, text};
+
+pub use self::client::{CLI_AGENT, Client, ClientError, Connection};
+pub use self::retry::CLIENT_STREAMS;

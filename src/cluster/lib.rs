@@ -1,0 +1,55 @@
+//! The nodes as one cluster: formation, membership, writes through the leader, freshness of reads, and the status of all nodes.
+
+// The futures of the gRPC services nest deeper than the default allows.
+#![recursion_limit = "256"]
+
+mod broadcast;
+mod caller;
+mod disk_space;
+mod error;
+mod forward;
+mod handle;
+mod init;
+mod initial_nodes;
+mod join;
+mod join_secrets;
+mod key_ring;
+mod key_rotation;
+mod membership;
+pub mod net;
+mod no_services;
+mod own_member;
+mod peer_port;
+pub mod raft;
+mod readiness;
+mod reads;
+mod reports;
+pub mod request;
+mod revocation;
+mod root_keys;
+mod service;
+mod settings;
+#[cfg(test)]
+mod tests;
+pub mod wire;
+
+use portcullis_model::{auth, tasks, text};
+use portcullis_store::{self as store, disk, journal};
+
+pub use self::init::FIRST_ADMIN_KEY_FILE;
+pub use crate::wire::pb::peer::v1::{CacheCursor, ImportRepetition, ImportReport, ImportState, NodeReport};
+pub use crate::wire::pb::v1::{Hashing, NodeRole};
+
+pub use self::broadcast::NodeServices;
+pub use self::error::{ClusterError, ReadError};
+pub use self::forward::FirstAttempt;
+pub use self::handle::{Cluster, NodeAddresses};
+pub use self::join::JoinOutcome;
+pub use self::join_secrets::{JoinSecrets, TokenAuthor};
+pub use self::no_services::NoServices;
+pub use self::peer_port::peer_server;
+pub use self::reads::{Freshness, ReadRequirement};
+pub use self::reports::NodeStatus;
+pub use self::request::{NodeRequest, NodeResponse, TypedRequest};
+pub use self::root_keys::{RootKeys, SecretsSettings};
+pub use self::settings::Settings;

@@ -1,0 +1,20 @@
+//! Networking for all servers and clients: TLS, listeners, connection limits and the HTTP server.
+
+mod connections;
+mod http;
+mod listen;
+mod peer_tls;
+mod reload;
+mod tls;
+mod verifier;
+
+pub use self::connections::{CertificateStatus, ConnectionLimits, ConnectionTrust, Connections};
+pub use self::http::{
+    BodyDeadline, ClientCertificate, ConnectionEnd, HttpSettings, IsTls, Port, PortLimits, PortTls, RequestBody,
+    client_address, grpc_timeout, limit_request_body,
+};
+pub use self::listen::listen;
+pub use self::peer_tls::{NodeCertificate, NodeKey, PeerTls};
+pub use self::reload::ReloadTimer;
+pub use self::tls::{TlsError, TlsSettings, repaired_client, trusting_client};
+pub use crate::text::{deepest_cause, pem_error};

@@ -1,0 +1,45 @@
+//! The domain: credentials, chains of authenticators, verdicts and reasons. No I/O, no async runtime.
+
+mod activity;
+mod authenticator;
+mod chain;
+mod clock;
+mod login_test;
+mod metrics;
+mod permissions;
+mod provider;
+mod reason;
+mod rule;
+mod scope;
+mod secrets;
+mod settings;
+mod shared_cache;
+mod status;
+mod testing;
+mod topic;
+mod trace;
+mod user;
+
+pub use self::activity::{Denial, DeniedLogin, FirstLogin, LoginActivity, LoginCounts};
+pub use self::authenticator::{
+    AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, GLOBAL_CHAIN, OnFailure, default_id,
+};
+pub use self::chain::{Chain, Decision, Link, LiveChains, LoginOutcome, LoginStep, StepVerdict, UserIdType};
+pub use self::clock::{Clock, Instant, SystemClock, Timestamp};
+pub use self::login_test::{LoginTest, LoginTestResult};
+pub use self::metrics::{LoginMetrics, LoginResult, MetricsSnapshot};
+pub use self::permissions::{ChainRules, ClientRules, Grant, Permission, PermissionSource};
+pub use self::provider::{
+    BoxFuture, Challenge, ClientIdentity, Credentials, FailureScope, Provider, ProviderError, Rejection, Verdict,
+};
+pub use self::reason::Reason;
+pub use self::rule::{Access, AclRule, Action, ClientNames};
+pub use self::scope::{Adapter, KeyScope};
+pub use self::secrets::{ClusterKey, KeyRing, SealingKey, Secret, SharedKeys, without_token};
+pub use self::settings::{ClusterSettings, NoAuthenticator};
+pub use self::shared_cache::{CachePage, CachePages, CacheTag, SharedCache};
+pub use self::status::{AuthenticatorReport, BackendUsage, CacheUsage, Health, ProviderStatus};
+pub use self::testing::TestClock;
+pub use self::topic::{covers, overlaps};
+pub use self::trace::{LoginTrace, Phase, PhaseTimer, StepTimes};
+pub use self::user::{PasswordRecord, Rehasher, UserDirectory, UserKey, UserRecord};

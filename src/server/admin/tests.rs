@@ -1,0 +1,202 @@
+//! Tests of accounts, sessions, setup and bootstrap files on a cluster of one node, with a test clock.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::json;
+use tempfile::TempDir;
+
+use crate::admin::handle::MAX_LOGIN_TESTS;
+use crate::admin::operators::rate_limit::LimitKey;
+use crate::admin::{
+    AccountPatch, Admin, AdminError, AuthenticatorDraft, Bootstrapper, BrowserInfo, Role, SecretToken, SignInError,
+    UnavailableReason, WriteOptions,
+};
+use crate::auth::{Clock, LoginTest, Secret, TestClock};
+use crate::cluster::NoServices;
+use crate::cluster::{Cluster, NodeAddresses};
+use crate::disk::Disk;
+use crate::hash::{self, Hasher};
+use crate::journal::Journal;
+use crate::raft;
+use crate::store::Store;
+use crate::wire::Peers;
+use crate::wire::pb::peer::v1::Caller;
+
+mod accounts;
+mod keys;
+mod tasks;
+
+const TIMEOUT: Duration = Duration::from_secs(20);
+const BEGIN: u64 = 1_700_000_000_000;
+
+struct TestNode {
+    admin: Admin,
+    cluster: Cluster,
+    raft: raft::Handle,
+    hasher: Hasher,
+    clock: Arc<TestClock>,
+
+    _dir: TempDir,
+}
+
+impl TestNode {
+    async fn without_cluster() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let journal = Journal::open(&dir.path().join("journal"), 1, &Default::default()).unwrap();
+        let incarnation = journal.identity().incarnation;
+        let (store, _) = Store::open(&dir.path().join("store"), incarnation, None, &Default::default()).unwrap();
+        let caller = Caller {
+            from_id: 1,
+            from_incarnation: incarnation,
+            ..Caller::default()
+        };
+        let peers = Peers::new(
+            caller,
+            Arc::new(crate::net::PeerTls::open(dir.path(), &Default::default()).unwrap()),
+            HashMap::new(),
+        );
+        let (settings, snapshots) = (raft::Settings::default(), dir.path().join("snapshots"));
+        let (disk, state) = (Disk::open(dir.path(), 0), store.clone());
+        let raft = raft::Handle::start(&settings, journal, state, snapshots, disk, peers.clone());
+        let raft = raft.await.unwrap();
+        let clock = Arc::new(TestClock::at(BEGIN));
+        let time: Arc<dyn Clock> = Arc::<TestClock>::clone(&clock);
+
+        let addresses = NodeAddresses {
+            peer: "peer".into(),
+            api: "api".into(),
+            http: "http".into(),
+        };
+        let services = Arc::new(NoServices);
+        let roots = crate::cluster::RootKeys::open(&Default::default(), dir.path(), store.clone()).unwrap();
+        let audit = crate::audit::AuditLog::new(
+            &Default::default(),
+            dir.path().join("audit"),
+            1,
+            time.clone(),
+            Box::new(|| None),
+        );
+        let cluster = Cluster::start(
+            (Default::default(), roots),
+            Default::default(),
+            addresses,
+            raft.clone(),
+            peers,
+            Arc::clone(&time),
+            services,
+        );
+        let hasher = Hasher::new(&hash::Settings::default());
+        let first_admin = super::FirstAdmin::prepare(dir.path(), "".as_ref(), true).unwrap();
+        Self {
+            hasher: hasher.clone(),
+            admin: Admin::new(
+                cluster.clone(),
+                store,
+                hasher,
+                time,
+                (Arc::default(), audit),
+                first_admin,
+                "",
+            ),
+            cluster,
+            raft,
+            clock,
+            _dir: dir,
+        }
+    }
+
+    /// Also returns the setup token.
+    async fn start() -> (Self, String) {
+        let node = Self::without_cluster().await;
+        let created = node
+            .admin
+            .init_cluster(node.admin.first_admin.init_key.as_ref().unwrap())
+            .await
+            .unwrap();
+        let mut ready = node.cluster.watch_ready();
+        let waited = tokio::time::timeout(TIMEOUT, ready.wait_for(|ready| *ready)).await;
+        waited.unwrap_or_else(|_| panic!("{:?}", node.cluster.ready())).unwrap();
+        (node, created.setup_token)
+    }
+
+    /// Also returns the session cookie of the admin ann.
+    async fn with_ann() -> (Self, SecretToken) {
+        let (node, token) = Self::start().await;
+        let cookie = node
+            .admin
+            .set_up(&token, "ann", secret(PASSWORD), browser())
+            .await
+            .unwrap();
+        (node, cookie)
+    }
+
+    async fn sign_in(&self, name: &str, password: &str) -> Result<SecretToken, SignInError> {
+        self.admin.sign_in(name, secret(password), browser()).await
+    }
+
+    async fn create_account(&self, name: &str, role: Role) {
+        let options = options();
+        let made = self.admin.create_account(&options, name, role, secret(PASSWORD));
+        made.await.unwrap();
+    }
+
+    fn is_open(&self, cookie: &SecretToken) -> bool {
+        self.admin.session(cookie.reveal()).is_some()
+    }
+
+    /// Stops consensus, so that there is no quorum.
+    async fn stop_raft(&self) {
+        self.raft.shutdown().await;
+    }
+}
+
+const PASSWORD: &str = "correct horse battery";
+const OTHER_PASSWORD: &str = "staple of a battery";
+
+fn secret(text: &str) -> Secret {
+    Secret::new(text)
+}
+
+fn options() -> WriteOptions {
+    WriteOptions::system()
+}
+
+fn browser() -> BrowserInfo {
+    BrowserInfo {
+        address: "10.0.0.1".into(),
+        agent: "a browser".into(),
+    }
+}
+
+fn fields_at_fault<T: std::fmt::Debug>(outcome: Result<T, AdminError>) -> Vec<String> {
+    match outcome {
+        Err(AdminError::Invalid(violations)) => violations.into_iter().map(|violation| violation.field).collect(),
+        other => panic!("{other:?}"),
+    }
+}
+
+fn is_precondition<T>(outcome: Result<T, AdminError>) -> bool {
+    matches!(outcome, Err(AdminError::Precondition(_)))
+}
+#[tokio::test(flavor = "multi_thread")]
+async fn a_missing_bootstrap_file_is_imported_once_it_exists() {
+    let (node, _) = TestNode::start().await;
+    let settings = json!({"password_hash_algorithm": {"name": "sha256"}, "bootstrap_file": "users.csv"});
+    let draft = AuthenticatorDraft {
+        mechanism: "password_based".into(),
+        backend: "built_in_database".into(),
+        settings: settings.as_object().cloned().unwrap(),
+        ..AuthenticatorDraft::default()
+    };
+    let created = node.admin.create_authenticator(&options(), draft).await.unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let mut bootstrapper = Bootstrapper::new(node.admin.clone(), folder.path().to_owned());
+    for _ in 0..2 {
+        assert!(!bootstrapper.import_all().await, "it does not try again");
+    }
+    std::fs::write(folder.path().join("users.csv"), "user_id,password\nann,x\n").unwrap();
+    assert!(bootstrapper.import_all().await);
+    assert_eq!(node.admin.count_users(&created.record.key), 1);
+}

@@ -1,0 +1,486 @@
+//! The `Authenticators` service.
+
+use tonic::Request;
+
+use super::convert::{
+    RpcResult, duration_from, json_to_struct, known_timestamp, required, struct_to_json, write_options,
+};
+use super::mask::UpdateMask;
+use super::scope::in_scope;
+use crate::admin::{
+    Admin, AdminError, AuthenticatorDraft, AuthenticatorPatch, AuthenticatorStatus, AuthenticatorView, BackendInfo,
+    CommonStatus, ListPage, NodeAuthenticatorStatus, NodeResult, NodeTest, Position, VersionedObject, Violation,
+    authenticator_key, chain_or_global, kinds,
+};
+use crate::auth::{ChainRules, MetricsSnapshot, OnFailure, ProviderStatus};
+use crate::wire::pb::v1 as pb;
+use crate::wire::pb::v1::authenticator::OnFailure as PbOnFailure;
+use crate::wire::pb::v1::authenticator_status::Status as PbStatus;
+use crate::wire::pb::v1::authenticators_server::Authenticators;
+use crate::wire::pb::v1::move_authenticator_request::Position as PbPosition;
+
+const UPDATABLE: [&str; 5] = ["settings", "precondition", "on_failure", "timeout", "enabled"];
+
+#[tonic::async_trait]
+impl Authenticators for Admin {
+    async fn list(&self, request: Request<pb::ListAuthenticatorsRequest>) -> RpcResult<pb::ListAuthenticatorsResponse> {
+        let (caller, request) = in_scope(request)?;
+        self.ensure_linearizable().await?;
+        let views = self.authenticators(caller.role, &request.chain);
+        let page = ListPage::new(views, request.page_size, &request.page_token)?;
+        Ok(list(page.items, page.next_page_token).into())
+    }
+
+    async fn get(&self, request: Request<pb::GetAuthenticatorRequest>) -> RpcResult<pb::Authenticator> {
+        let (caller, request) = in_scope(request)?;
+        let key = authenticator_key(&request.chain, &request.id)?;
+        self.ensure_linearizable().await?;
+        Ok(authenticator(self.authenticator(caller.role, &key)?).into())
+    }
+
+    async fn create(&self, request: Request<pb::CreateAuthenticatorRequest>) -> RpcResult<pb::Authenticator> {
+        let (caller, request) = in_scope(request)?;
+        let options = write_options(caller, &request.request_id, 0);
+        let draft = draft(required(request.authenticator, "authenticator").map_err(AdminError::from)?);
+        Ok(authenticator(self.create_authenticator(&options, draft).await?).into())
+    }
+
+    async fn update(&self, request: Request<pb::UpdateAuthenticatorRequest>) -> RpcResult<pb::Authenticator> {
+        let (caller, request) = in_scope(request)?;
+        let options = write_options(caller, &request.request_id, request.if_revision);
+        let sent = required(request.authenticator, "authenticator").map_err(AdminError::from)?;
+        let key = authenticator_key(&sent.chain, &sent.id)?;
+        let patch = patch(sent, &request.update_mask.unwrap_or_default().paths);
+        Ok(authenticator(self.update_authenticator(&options, &key, patch).await?).into())
+    }
+
+    async fn delete(
+        &self,
+        request: Request<pb::DeleteAuthenticatorRequest>,
+    ) -> RpcResult<pb::DeleteAuthenticatorResponse> {
+        let (caller, request) = in_scope(request)?;
+        let options = write_options(caller, &request.request_id, request.if_revision);
+        let key = authenticator_key(&request.chain, &request.id)?;
+        Ok(self.delete_authenticator(&options, key).await?.into())
+    }
+
+    async fn list_versions(&self, request: Request<pb::ListVersionsRequest>) -> RpcResult<pb::ListVersionsResponse> {
+        let (caller, request) = in_scope(request)?;
+        let object = chain_part(&request.chain, &request.id, request.part())?;
+        self.ensure_linearizable().await?;
+        let versions = self.versions(caller.role, &object, Some(request.compare_to).filter(|to| *to != 0))?;
+        Ok(pb::ListVersionsResponse { versions }.into())
+    }
+
+    async fn restore(&self, request: Request<pb::RestoreRequest>) -> RpcResult<pb::RestoreResponse> {
+        let (caller, request) = in_scope(request)?;
+        let options = write_options(caller, &request.request_id, request.if_revision);
+        let object = chain_part(&request.chain, &request.id, request.part())?;
+        Ok(self.restore_version(&options, object, request.revision).await?.into())
+    }
+
+    async fn get_rules(&self, request: Request<pb::GetRulesRequest>) -> RpcResult<pb::ChainRules> {
+        let chain = chain_or_global(&in_scope(request)?.1.chain);
+        self.ensure_linearizable().await?;
+        Ok(chain_rules(&*self.chain_rules(&chain)?, chain).into())
+    }
+
+    async fn update_rules(&self, request: Request<pb::UpdateRulesRequest>) -> RpcResult<pb::ChainRules> {
+        let (caller, request) = in_scope(request)?;
+        let options = write_options(caller, &request.request_id, request.if_revision);
+        let (sent, paths) = (
+            required(request.rules, "rules").map_err(AdminError::from)?,
+            request.update_mask.unwrap_or_default().paths,
+        );
+        let mut mask = UpdateMask::new(&paths, &["acl", "no_match"]);
+        let allows = match pb::Decision::try_from(sent.no_match) {
+            Ok(pb::Decision::Unspecified) => None,
+            Ok(pb::Decision::Allow) => Some(Ok(true)),
+            Ok(pb::Decision::Deny) => Some(Ok(false)),
+            _ => Some(Err(Violation::new("no_match", "must be ALLOW or DENY"))),
+        };
+        let allows = mask.replaced("no_match", allows);
+        let acl = mask.changed("acl", sent.acl.into_iter().map(Into::into).collect());
+        AdminError::unless_empty(mask.violations)?;
+        let chain = chain_or_global(&sent.chain);
+        let rules = self.update_chain_rules(&options, &chain, acl, allows).await?;
+        Ok(chain_rules(&rules, chain).into())
+    }
+
+    async fn set_enabled(&self, request: Request<pb::SetEnabledRequest>) -> RpcResult<pb::Authenticator> {
+        let (caller, request) = in_scope(request)?;
+        let options = write_options(caller, &request.request_id, request.if_revision);
+        let key = authenticator_key(&request.chain, &request.id)?;
+        let view = self.set_authenticator_enabled(&options, &key, request.enabled);
+        Ok(authenticator(view.await?).into())
+    }
+
+    async fn r#move(
+        &self,
+        request: Request<pb::MoveAuthenticatorRequest>,
+    ) -> RpcResult<pb::ListAuthenticatorsResponse> {
+        let (caller, request) = in_scope(request)?;
+        let options = write_options(caller, &request.request_id, 0);
+        let key = authenticator_key(&request.chain, &request.id)?;
+        let chain = self
+            .move_authenticator(&options, key, position(request.position).map_err(AdminError::from)?)
+            .await?;
+        Ok(list(chain, String::new()).into())
+    }
+
+    async fn reorder(
+        &self,
+        request: Request<pb::ReorderAuthenticatorsRequest>,
+    ) -> RpcResult<pb::ListAuthenticatorsResponse> {
+        let (caller, request) = in_scope(request)?;
+        let options = write_options(caller, &request.request_id, 0);
+        let chain = self
+            .reorder_authenticators(&options, &request.chain, None, request.ids)
+            .await?;
+        Ok(list(chain, String::new()).into())
+    }
+
+    async fn test(&self, request: Request<pb::TestAuthenticatorRequest>) -> RpcResult<pb::TestAuthenticatorResponse> {
+        let (caller, request) = in_scope(request)?;
+        let draft = draft(required(request.authenticator, "authenticator").map_err(AdminError::from)?);
+        let nodes = if request.warnings_only {
+            self.check_authenticator(draft.clone())?;
+            Vec::new()
+        } else {
+            Box::pin(self.test_authenticator(&caller.id, draft.clone())).await?
+        };
+        let response = pb::TestAuthenticatorResponse {
+            nodes: nodes.into_iter().map(node_test).collect(),
+            warnings: self.draft_warnings(draft),
+        };
+        Ok(response.into())
+    }
+
+    async fn reset_metrics(&self, request: Request<pb::ResetMetricsRequest>) -> RpcResult<pb::EveryNodeResponse> {
+        let (_, request) = in_scope(request)?;
+        let nodes = self
+            .reset_metrics(authenticator_key(&request.chain, &request.id)?)
+            .await?;
+        Ok(every_node(nodes).into())
+    }
+
+    async fn purge_cache(&self, request: Request<pb::PurgeCacheRequest>) -> RpcResult<pb::EveryNodeResponse> {
+        let (_, request) = in_scope(request)?;
+        let nodes = self
+            .purge_cache(authenticator_key(&request.chain, &request.id)?)
+            .await?;
+        Ok(every_node(nodes).into())
+    }
+
+    async fn get_status(
+        &self,
+        request: Request<pb::GetAuthenticatorStatusRequest>,
+    ) -> RpcResult<pb::AuthenticatorStatus> {
+        let (_, request) = in_scope(request)?;
+        let status = self.authenticator_status(&authenticator_key(&request.chain, &request.id)?)?;
+        Ok(authenticator_status(status).into())
+    }
+
+    async fn list_backends(&self, _request: Request<pb::ListBackendsRequest>) -> RpcResult<pb::ListBackendsResponse> {
+        let backends = kinds().iter().map(backend).collect();
+        Ok(pb::ListBackendsResponse { backends }.into())
+    }
+}
+
+fn chain_part(chain: &str, id: &str, part: pb::ChainPart) -> Result<VersionedObject, AdminError> {
+    match part {
+        pb::ChainPart::Authenticator => authenticator_key(chain, id).map(VersionedObject::Authenticator),
+        // Otherwise a key that is limited to this authenticator could change the whole chain.
+        _ if !id.is_empty() => Err(AdminError::invalid("id", "must be empty for the order and the rules")),
+        pb::ChainPart::Order => Ok(VersionedObject::Order(chain_or_global(chain))),
+        pb::ChainPart::Rules => Ok(VersionedObject::Rules(chain_or_global(chain))),
+    }
+}
+
+fn list(views: Vec<AuthenticatorView>, next_page_token: String) -> pb::ListAuthenticatorsResponse {
+    pb::ListAuthenticatorsResponse {
+        authenticators: views.into_iter().map(authenticator).collect(),
+        next_page_token,
+    }
+}
+
+fn authenticator(view: AuthenticatorView) -> pb::Authenticator {
+    let AuthenticatorView { record, warnings, .. } = view;
+    let on_failure = match record.on_failure {
+        OnFailure::Next => PbOnFailure::Next,
+        OnFailure::Deny => PbOnFailure::Deny,
+    };
+    pb::Authenticator {
+        chain: record.key.chain,
+        id: record.key.id,
+        mechanism: record.mechanism,
+        backend: record.backend,
+        enabled: Some(record.enabled),
+        settings: Some(json_to_struct(
+            serde_json::from_str(&record.settings).unwrap_or_default(),
+        )),
+        precondition: record.precondition,
+        on_failure: on_failure.into(),
+        timeout: Some(record.timeout.into()),
+        revision: record.revision,
+        updated_at: known_timestamp(record.updated_at),
+        updated_by: record.updated_by,
+        warnings,
+    }
+}
+
+fn draft(sent: pb::Authenticator) -> AuthenticatorDraft {
+    let mut faults = Vec::new();
+    let timeout = sent.timeout.map(|timeout| duration_from(timeout, "timeout"));
+    let on_failure = on_failure(sent.on_failure).map_err(|violation| faults.push(violation));
+    let timeout = timeout.transpose().map_err(|violation| faults.push(violation));
+    AuthenticatorDraft {
+        chain: sent.chain,
+        id: sent.id,
+        mechanism: sent.mechanism,
+        backend: sent.backend,
+        enabled: sent.enabled,
+        settings: sent.settings.map(struct_to_json).unwrap_or_default(),
+        precondition: sent.precondition,
+        on_failure: on_failure.unwrap_or_default(),
+        timeout: timeout.unwrap_or_default(),
+        faults,
+    }
+}
+
+fn patch(sent: pb::Authenticator, paths: &[String]) -> AuthenticatorPatch {
+    let mut mask = UpdateMask::new(paths, &UPDATABLE);
+    let timeout = sent.timeout.map(|timeout| duration_from(timeout, "timeout"));
+    // A mask can select the value `UNSPECIFIED`, which means the default.
+    let on_failure = mask.changed("on_failure", sent.on_failure).map(on_failure);
+    AuthenticatorPatch {
+        on_failure: on_failure.and_then(|value| mask.replaced("on_failure", Some(value))),
+        timeout: mask.replaced("timeout", timeout),
+        settings: mask.replaced("settings", sent.settings.map(struct_to_json).map(Ok)),
+        enabled: mask.replaced("enabled", sent.enabled.map(Ok)),
+        precondition: mask.changed("precondition", sent.precondition),
+        mechanism: sent.mechanism,
+        backend: sent.backend,
+        faults: mask.violations,
+    }
+}
+
+fn on_failure(sent: i32) -> Result<OnFailure, Violation> {
+    match PbOnFailure::try_from(sent) {
+        Ok(PbOnFailure::Next) => Ok(OnFailure::Next),
+        Ok(PbOnFailure::Deny) => Ok(OnFailure::Deny),
+        Ok(PbOnFailure::Unspecified) => Ok(OnFailure::default()),
+        Err(_) => Err(Violation::new("on_failure", "must be NEXT or DENY")),
+    }
+}
+
+fn position(sent: Option<PbPosition>) -> Result<Position, Violation> {
+    match sent {
+        Some(PbPosition::Front(true)) => Ok(Position::Front),
+        Some(PbPosition::Rear(true)) => Ok(Position::Rear),
+        Some(PbPosition::Before(id)) => Ok(Position::Before(id)),
+        Some(PbPosition::After(id)) => Ok(Position::After(id)),
+        Some(PbPosition::Front(false) | PbPosition::Rear(false)) | None => {
+            Err(Violation::new("position", "must be front, rear, before or after"))
+        }
+    }
+}
+
+fn backend(info: &BackendInfo) -> pb::Backend {
+    let schema = info.schema.as_object().cloned().unwrap_or_default();
+    pb::Backend {
+        mechanism: info.mechanism.to_owned(),
+        backend: info.backend.to_owned(),
+        title: info.title.to_owned(),
+        settings_schema: Some(json_to_struct(schema)),
+    }
+}
+
+fn authenticator_status(status: AuthenticatorStatus) -> pb::AuthenticatorStatus {
+    let common = match status.status {
+        CommonStatus::Unknown => PbStatus::Unspecified,
+        CommonStatus::Same(status) => provider_status(status),
+        CommonStatus::Inconsistent => PbStatus::Inconsistent,
+    };
+    pb::AuthenticatorStatus {
+        status: common.into(),
+        nodes: status.nodes.into_iter().map(node_status).collect(),
+        total: Some(metrics(&status.total)),
+    }
+}
+
+fn node_status(node: NodeAuthenticatorStatus) -> pb::NodeAuthenticatorStatus {
+    let health = node.health.as_ref();
+    let status = health.map_or(PbStatus::Unspecified, |health| provider_status(health.status));
+    let error = health
+        .filter(|_| node.answered)
+        .map_or(node.error, |health| health.error.clone());
+    pb::NodeAuthenticatorStatus {
+        node: node.node.to_string(),
+        status: status.into(),
+        error,
+        since: health.and_then(|health| known_timestamp(health.since)),
+        metrics: Some(metrics(&node.figures)),
+        age: node.age.map(Into::into),
+        answered: node.answered,
+        last_success: health.and_then(|health| health.last_success).and_then(known_timestamp),
+        probed_at: health.and_then(|health| health.probed_at).and_then(known_timestamp),
+        asking: node.usage.asking,
+        waiting: node.usage.waiting,
+        cache: node.usage.cache.map(|cache| pb::Cache {
+            entries: cache.entries,
+            hits: cache.hits,
+            misses: cache.misses,
+        }),
+    }
+}
+
+const fn provider_status(status: ProviderStatus) -> PbStatus {
+    match status {
+        ProviderStatus::Connected => PbStatus::Connected,
+        ProviderStatus::Connecting => PbStatus::Connecting,
+        ProviderStatus::Disconnected => PbStatus::Disconnected,
+        ProviderStatus::Disabled => PbStatus::Disabled,
+        ProviderStatus::Failing => PbStatus::Failing,
+    }
+}
+
+fn metrics(snapshot: &MetricsSnapshot) -> pb::Metrics {
+    let reasons = snapshot.reasons.iter();
+    pb::Metrics {
+        total: snapshot.total,
+        success: snapshot.success,
+        failed: snapshot.failed,
+        nomatch: snapshot.nomatch,
+        failures: snapshot.failures,
+        rate: snapshot.rate,
+        rate_last5m: snapshot.rate_last5m,
+        rate_max: snapshot.rate_max,
+        latency: Some(pb::Latency {
+            p50: Some(snapshot.p50.into()),
+            p99: Some(snapshot.p99.into()),
+            max: Some(snapshot.max.into()),
+        }),
+        reasons: reasons
+            .map(|(reason, count)| (reason.name().to_owned(), *count))
+            .collect(),
+    }
+}
+
+fn node_test(test: NodeTest) -> pb::NodeTest {
+    let node = test.node.to_string();
+    match test.result {
+        Ok((health, took)) => pb::NodeTest {
+            node,
+            answered: true,
+            status: provider_status(health.status).into(),
+            error: health.error,
+            took: Some(took.into()),
+        },
+        Err(error) => pb::NodeTest {
+            node,
+            error,
+            ..pb::NodeTest::default()
+        },
+    }
+}
+
+fn every_node(nodes: Vec<NodeResult<()>>) -> pb::EveryNodeResponse {
+    let outcome = |NodeResult { node, result }: NodeResult<()>| pb::NodeOutcome {
+        node: node.to_string(),
+        done: result.is_ok(),
+        error: result.err().unwrap_or_default(),
+    };
+    pb::EveryNodeResponse {
+        nodes: nodes.into_iter().map(outcome).collect(),
+    }
+}
+
+fn chain_rules(rules: &ChainRules, chain: String) -> pb::ChainRules {
+    let no_match = if rules.allows_no_match {
+        pb::Decision::Allow
+    } else {
+        pb::Decision::Deny
+    };
+    pb::ChainRules {
+        chain,
+        acl: rules.acl.iter().cloned().map(Into::into).collect(),
+        no_match: no_match.into(),
+        revision: rules.revision,
+        updated_at: known_timestamp(rules.updated_at),
+        updated_by: rules.updated_by.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_position_must_be_set() {
+        let before = Some(PbPosition::Before("jwt".into()));
+        assert_eq!(position(before), Ok(Position::Before("jwt".into())));
+        assert!(position(Some(PbPosition::Front(false))).is_err());
+        assert!(position(None).is_err());
+    }
+
+    fn patch_of(sent: pb::Authenticator, paths: &[&str]) -> AuthenticatorPatch {
+        let paths: Vec<_> = paths.iter().map(|path| (*path).to_owned()).collect();
+        patch(sent, &paths)
+    }
+
+    fn fields(violations: &[Violation]) -> Vec<&str> {
+        violations.iter().map(|found| found.field.as_str()).collect()
+    }
+
+    #[test]
+    fn an_authenticator_is_disabled_with_and_without_a_mask() {
+        let off = pb::Authenticator {
+            enabled: Some(false),
+            ..Default::default()
+        };
+        for paths in [&["enabled"][..], &[]] {
+            let patch = patch_of(off.clone(), paths);
+            assert_eq!(
+                (patch.enabled, patch.settings, patch.on_failure),
+                (Some(false), None, None)
+            );
+        }
+    }
+
+    #[test]
+    fn a_failed_authenticator_is_skipped_by_default() {
+        assert_eq!(draft(pb::Authenticator::default()).on_failure, OnFailure::Next);
+        let patch = patch_of(pb::Authenticator::default(), &["on_failure", "precondition"]);
+        assert_eq!(patch.on_failure, Some(OnFailure::Next));
+        assert_eq!(patch.precondition.as_deref(), Some(""));
+    }
+
+    #[test]
+    fn a_mask_cannot_name_constant_fields() {
+        let patch = patch_of(
+            pb::Authenticator::default(),
+            &["id", "chain", "mechanism", "backend", "revision"],
+        );
+        assert_eq!(fields(&patch.faults), ["update_mask"; 5]);
+    }
+
+    #[test]
+    fn fields_that_cannot_be_cleared_must_be_given() {
+        let patch = patch_of(pb::Authenticator::default(), &["timeout", "settings", "enabled"]);
+        assert_eq!(fields(&patch.faults), ["timeout", "settings", "enabled"]);
+        assert_eq!((patch.timeout, patch.settings, patch.enabled), (None, None, None));
+    }
+
+    #[test]
+    fn all_invalid_fields_are_reported_at_once() {
+        let wrong = pb::Authenticator {
+            on_failure: 7,
+            timeout: Some(pbjson_types::Duration { seconds: -1, nanos: 0 }),
+            ..Default::default()
+        };
+        assert_eq!(fields(&draft(wrong.clone()).faults), ["on_failure", "timeout"]);
+        let patch = patch_of(wrong, &["timeout", "on_failure", "setings"]);
+        assert_eq!(fields(&patch.faults), ["update_mask", "on_failure", "timeout"]);
+    }
+}

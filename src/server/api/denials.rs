@@ -1,0 +1,68 @@
+//! The `Denials` service.
+
+use tonic::Request;
+
+use super::convert::{RpcResult, timestamp, timestamp_from};
+use super::login::{reason, step};
+use super::scope::in_scope;
+use crate::admin::{Admin, AdminError, ClusterDenial, DenialFilter};
+use crate::auth::Reason;
+use crate::wire::pb::v1 as pb;
+use crate::wire::pb::v1::denials_server::Denials;
+
+#[tonic::async_trait]
+impl Denials for Admin {
+    async fn list(&self, request: Request<pb::ListDenialsRequest>) -> RpcResult<pb::ListDenialsResponse> {
+        let (_, request) = in_scope(request)?;
+        let wanted = Reason::ALL
+            .iter()
+            .copied()
+            .find(|known| i32::from(reason(*known)) == request.reason);
+        if wanted.is_none() && request.reason != 0 {
+            return Err(AdminError::invalid("reason", "is not known").into());
+        }
+        let filter = DenialFilter {
+            since: request
+                .since
+                .map(|at| timestamp_from(&at, "since"))
+                .transpose()
+                .map_err(AdminError::from)?,
+            until: request
+                .until
+                .map(|at| timestamp_from(&at, "until"))
+                .transpose()
+                .map_err(AdminError::from)?,
+            client: request.client,
+            reasons: wanted.into_iter().collect(),
+            authenticator: request.authenticator,
+            chain: request.chain,
+            id: request.id,
+        };
+        self.collect_denials();
+        let page = self.denials(&filter, request.page_size, &request.page_token)?;
+        let response = pb::ListDenialsResponse {
+            denials: page.items.into_iter().map(denial).collect(),
+            next_page_token: page.next_page_token,
+            known_since: Some(timestamp(self.denials_known_since())),
+        };
+        Ok(response.into())
+    }
+}
+
+fn denial(denial: ClusterDenial) -> pb::Denial {
+    pb::Denial {
+        time: Some(timestamp(denial.last_at)),
+        first_time: Some(timestamp(denial.first_at)),
+        nodes: denial.nodes().collect(),
+        count: denial.count,
+        steps: denial.steps.iter().cloned().map(step).collect(),
+        id: denial.id,
+        username: denial.login.username,
+        client_id: denial.login.client_id,
+        listener: denial.login.listener,
+        peer_host: denial.login.peer_host,
+        chain: denial.login.step.chain,
+        authenticator: denial.login.step.id,
+        reason: reason(denial.login.reason).into(),
+    }
+}

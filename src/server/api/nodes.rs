@@ -1,0 +1,339 @@
+//! The `Nodes` service: nodes, membership and the settings of the cluster.
+
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use tonic::Request;
+
+use super::convert::{RpcResult, duration_from, known_timestamp, required, with_caller, write_options};
+use super::guard::while_key_works;
+use super::mask::UpdateMask;
+use super::user_files::ResponseStream;
+use crate::admin::{Admin, AdminError, SettingsChange, SettingsView, VersionedObject, Violation};
+use crate::auth::NoAuthenticator;
+use crate::cluster::{NodeReport, NodeStatus};
+use crate::wire::pb::v1 as pb;
+use crate::wire::pb::v1::cluster_settings::NoAuthenticator as PbNoAuthenticator;
+use crate::wire::pb::v1::nodes_server::Nodes;
+
+const UPDATABLE: [&str; 5] = [
+    "no_authenticator",
+    "detailed_reasons",
+    "max_staleness",
+    "session_idle",
+    "session_lifetime",
+];
+
+#[tonic::async_trait]
+impl Nodes for Admin {
+    async fn init_cluster(&self, request: Request<pb::InitClusterRequest>) -> RpcResult<pb::InitClusterResponse> {
+        Ok(self.init_cluster(&request.get_ref().init_key).await?.into())
+    }
+
+    async fn list_nodes(&self, _request: Request<pb::ListNodesRequest>) -> RpcResult<pb::ListNodesResponse> {
+        let list = self.list_nodes();
+        let nodes = list.nodes.into_iter();
+        let response = pb::ListNodesResponse {
+            cluster_id: list.cluster_id,
+            leader: list.leader,
+            nodes: nodes.map(|status| node(status, list.leader_log_index)).collect(),
+        };
+        Ok(response.into())
+    }
+
+    async fn get_node_status(&self, request: Request<pb::GetNodeStatusRequest>) -> RpcResult<pb::Node> {
+        let (status, leader_log_index) = self.node_status(request.into_inner().id)?;
+        Ok(node(status, leader_log_index).into())
+    }
+
+    async fn diagnose(&self, _request: Request<pb::DiagnoseRequest>) -> RpcResult<pb::DiagnoseResponse> {
+        let findings = self.diagnose();
+        Ok(pb::DiagnoseResponse { findings }.into())
+    }
+
+    async fn create_join_token(&self, request: Request<pb::CreateJoinTokenRequest>) -> RpcResult<pb::JoinToken> {
+        let (caller, request) = with_caller(request)?;
+        let ttl = request
+            .ttl
+            .map(|ttl| duration_from(ttl, "ttl"))
+            .transpose()
+            .map_err(AdminError::from)?;
+        Ok(self.create_join_token_with_key(&caller, ttl).await?.into())
+    }
+
+    async fn add_node(&self, _request: Request<pb::AddNodeRequest>) -> RpcResult<pb::MembershipResponse> {
+        let why = "a new node needs a join token: call `Nodes.CreateJoinToken`, and start the node with \
+                   `portcullis serve --join ADDRESS --join-token-file FILE`";
+        Err(AdminError::Precondition(why.into()).into())
+    }
+
+    async fn rotate_identity(
+        &self,
+        request: Request<pb::RotateIdentityRequest>,
+    ) -> RpcResult<pb::RotateIdentityResponse> {
+        let id = self.rotate_identity(request.get_ref().id).await?;
+        Ok(pb::RotateIdentityResponse { id }.into())
+    }
+
+    async fn promote_node(&self, request: Request<pb::PromoteNodeRequest>) -> RpcResult<pb::MembershipResponse> {
+        Ok(self.promote_node(request.into_inner().id).await?.into())
+    }
+
+    async fn remove_node(&self, request: Request<pb::RemoveNodeRequest>) -> RpcResult<pb::MembershipResponse> {
+        let (caller, request) = with_caller(request)?;
+        let options = write_options(caller, "", 0);
+        if request.compromised {
+            return Ok(self.remove_compromised_node(&options, request.id).await?.into());
+        }
+        Ok(self.remove_node(&options, request.id).await?.into())
+    }
+
+    async fn transfer_leadership(
+        &self,
+        request: Request<pb::TransferLeadershipRequest>,
+    ) -> RpcResult<pb::TransferLeadershipResponse> {
+        let leader = self.transfer_leadership(request.into_inner().to).await?;
+        Ok(pb::TransferLeadershipResponse { leader }.into())
+    }
+
+    async fn take_snapshot(&self, _request: Request<pb::TakeSnapshotRequest>) -> RpcResult<pb::TakeSnapshotResponse> {
+        let (index, bytes) = self.take_snapshot().await?;
+        Ok(pb::TakeSnapshotResponse { index, bytes }.into())
+    }
+
+    type BackupStream = ResponseStream<pb::BackupResponse>;
+
+    async fn backup(&self, request: Request<pb::BackupRequest>) -> RpcResult<Self::BackupStream> {
+        let (caller, _) = with_caller(request)?;
+        Ok(while_key_works(self, &caller, self.backup().await?.err_into())
+            .boxed()
+            .into())
+    }
+
+    async fn finalise(&self, request: Request<pb::FinaliseRequest>) -> RpcResult<pb::FinaliseResponse> {
+        let (caller, _) = with_caller(request)?;
+        let cluster_version = self.finalise(&write_options(caller, "", 0)).await?;
+        Ok(pb::FinaliseResponse { cluster_version }.into())
+    }
+
+    async fn rotate_root_key(
+        &self,
+        request: Request<pb::RotateRootKeyRequest>,
+    ) -> RpcResult<pb::RotateRootKeyResponse> {
+        let (caller, request) = with_caller(request)?;
+        Ok(self.rotate_root_key(&caller.id, request.compromised).await?.into())
+    }
+
+    async fn export_root_key(&self, _request: Request<pb::ExportRootKeyRequest>) -> RpcResult<pb::RootKey> {
+        Ok(self.export_root_key().await?.into())
+    }
+
+    async fn list_settings_versions(
+        &self,
+        request: Request<pb::ListSettingsVersionsRequest>,
+    ) -> RpcResult<pb::ListVersionsResponse> {
+        let (caller, request) = with_caller(request)?;
+        self.ensure_linearizable().await?;
+        let versions = self.versions(
+            caller.role,
+            &VersionedObject::Settings,
+            Some(request.compare_to).filter(|to| *to != 0),
+        )?;
+        Ok(pb::ListVersionsResponse { versions }.into())
+    }
+
+    async fn restore_settings(&self, request: Request<pb::RestoreSettingsRequest>) -> RpcResult<pb::RestoreResponse> {
+        let (caller, request) = with_caller(request)?;
+        let options = write_options(caller, &request.request_id, request.if_revision);
+        Ok(self
+            .restore_version(&options, VersionedObject::Settings, request.revision)
+            .await?
+            .into())
+    }
+
+    async fn get_settings(&self, _request: Request<pb::GetSettingsRequest>) -> RpcResult<pb::ClusterSettings> {
+        self.ensure_linearizable().await?;
+        Ok(settings(self.settings()).into())
+    }
+
+    async fn update_settings(&self, request: Request<pb::UpdateSettingsRequest>) -> RpcResult<pb::ClusterSettings> {
+        let (caller, request) = with_caller(request)?;
+        let options = write_options(caller, &request.request_id, request.if_revision);
+        let (change, violations) = change(
+            &required(request.settings, "settings").map_err(AdminError::from)?,
+            &request.update_mask,
+        );
+        Ok(settings(self.update_settings(&options, change, violations).await?).into())
+    }
+}
+
+fn node(status: NodeStatus, leader_log_index: u64) -> pb::Node {
+    let node = pb::Node {
+        id: status.id,
+        peer_address: status.member.peer_address,
+        api_address: status.member.api_address,
+        voter: status.voter,
+        answered: status.answered,
+        age: status.age.map(Into::into),
+        error: status.error,
+        clock_offset: status.clock_offset_ms.map(signed_duration),
+        ..Default::default()
+    };
+    match status.report {
+        Some(report) => with_report(node, report, leader_log_index),
+        None => node,
+    }
+}
+
+fn with_report(node: pb::Node, report: NodeReport, leader_log_index: u64) -> pb::Node {
+    pb::Node {
+        error: if node.answered { report.not_ready } else { node.error },
+        role: report.role,
+        joining: report.joining,
+        // An old report does not prove that the node is still ready.
+        ready: report.ready && node.answered,
+        term: report.term,
+        leader: report.leader,
+        last_log_index: report.last_log_index,
+        applied_index: report.applied_index,
+        snapshot_index: report.snapshot_index,
+        purged_index: report.purged_index,
+        lag: leader_log_index.saturating_sub(report.applied_index),
+        staleness: report.staleness_ms.map(|millis| Duration::from_millis(millis).into()),
+        version: report.version,
+        uptime: Some(Duration::from_millis(report.uptime_ms).into()),
+        state_hash: format!("{:016x}", report.state_hash),
+        users: report.users,
+        disk_bytes: report.disk_bytes,
+        hash_queue: report.hashing.as_ref().map_or(0, |hashing| hashing.waiting),
+        hashing: report.hashing,
+        disk_free_bytes: report.disk_free_bytes,
+        max_files: report.max_files,
+        http_address: report.http_address,
+        disk_low: report.disk_low,
+        snapshot_error: report.snapshot_error,
+        ..node
+    }
+}
+
+/// Seconds and nanoseconds of a negative duration are both negative.
+fn signed_duration(millis: i64) -> pbjson_types::Duration {
+    pbjson_types::Duration {
+        seconds: millis / 1000,
+        nanos: i32::try_from(millis % 1000 * 1_000_000).unwrap_or(0),
+    }
+}
+
+fn settings(view: SettingsView) -> pb::ClusterSettings {
+    let SettingsView { settings, warnings } = view;
+    let no_authenticator = match settings.no_authenticator {
+        NoAuthenticator::Allow => PbNoAuthenticator::Allow,
+        NoAuthenticator::Deny => PbNoAuthenticator::Deny,
+    };
+    pb::ClusterSettings {
+        no_authenticator: no_authenticator.into(),
+        detailed_reasons: Some(settings.detailed_reasons),
+        max_staleness: Some(settings.max_staleness.into()),
+        session_idle: Some(settings.session_idle.into()),
+        session_lifetime: Some(settings.session_lifetime.into()),
+        revision: settings.revision,
+        updated_at: known_timestamp(settings.updated_at),
+        updated_by: settings.updated_by.clone(),
+        warnings,
+    }
+}
+
+fn change(sent: &pb::ClusterSettings, paths: &[String]) -> (SettingsChange, Vec<Violation>) {
+    let mut mask = UpdateMask::new(paths, &UPDATABLE);
+    let no_authenticator = match PbNoAuthenticator::try_from(sent.no_authenticator) {
+        Ok(PbNoAuthenticator::Unspecified) => None,
+        Ok(PbNoAuthenticator::Allow) => Some(Ok(NoAuthenticator::Allow)),
+        Ok(PbNoAuthenticator::Deny) => Some(Ok(NoAuthenticator::Deny)),
+        Err(_) => Some(Err(Violation::new("no_authenticator", "must be ALLOW or DENY"))),
+    };
+    let no_authenticator = mask.replaced("no_authenticator", no_authenticator);
+    let detailed_reasons = mask.replaced("detailed_reasons", sent.detailed_reasons.map(Ok));
+    let mut duration = |field: &str, sent: Option<pbjson_types::Duration>| {
+        mask.replaced(field, sent.map(|sent| duration_from(sent, field)))
+    };
+    let change = SettingsChange {
+        no_authenticator,
+        detailed_reasons,
+        max_staleness: duration("max_staleness", sent.max_staleness),
+        session_idle: duration("session_idle", sent.session_idle),
+        session_lifetime: duration("session_lifetime", sent.session_lifetime),
+    };
+    (change, mask.violations)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn status(answered: bool) -> NodeStatus {
+        let report = NodeReport {
+            id: 2,
+            ready: true,
+            role: pb::NodeRole::Follower.into(),
+            applied_index: 40,
+            ..NodeReport::default()
+        };
+        NodeStatus {
+            id: 2,
+            member: Default::default(),
+            voter: true,
+            answered,
+            report: Some(report),
+            authenticators: Vec::new(),
+            age: Some(Duration::from_secs(3)),
+            error: String::new(),
+            clock_offset_ms: Some(-1500),
+        }
+    }
+
+    #[test]
+    fn a_node_shows_how_far_it_is_behind_the_leader() {
+        let node = node(status(true), 50);
+        assert_eq!((node.lag, node.role(), node.ready), (10, pb::NodeRole::Follower, true));
+        let offset = node.clock_offset.unwrap();
+        assert_eq!((offset.seconds, offset.nanos), (-1, -500_000_000));
+    }
+
+    #[test]
+    fn a_node_that_does_not_answer_is_not_ready() {
+        let node = node(status(false), 50);
+        assert_eq!((node.answered, node.ready, node.applied_index), (false, false, 40));
+    }
+
+    #[test]
+    fn settings_that_are_not_set_stay_as_they_are() {
+        let only_staleness = pb::ClusterSettings {
+            max_staleness: Some(Duration::from_secs(9).into()),
+            ..Default::default()
+        };
+        let expected = SettingsChange {
+            max_staleness: Some(Duration::from_secs(9)),
+            ..SettingsChange::default()
+        };
+        assert_eq!(change(&only_staleness, &[]), (expected, vec![]));
+        assert_eq!(change(&pb::ClusterSettings::default(), &[]), Default::default());
+    }
+
+    #[test]
+    fn missing_and_invalid_settings_are_all_reported() {
+        let paths = ["no_authenticator", "detailed_reasons", "max_staleness", "max_stalenes"].map(str::to_owned);
+        let fields = |sent: &pb::ClusterSettings| {
+            let violations = change(sent, &paths).1;
+            violations.into_iter().map(|found| found.field).collect::<Vec<_>>()
+        };
+        let expected = ["update_mask", "no_authenticator", "detailed_reasons", "max_staleness"];
+        assert_eq!(fields(&pb::ClusterSettings::default()), expected);
+        let wrong = pb::ClusterSettings {
+            no_authenticator: 9,
+            detailed_reasons: Some(true),
+            max_staleness: Some(pbjson_types::Duration { seconds: -1, nanos: 0 }),
+            ..Default::default()
+        };
+        assert_eq!(fields(&wrong), ["update_mask", "no_authenticator", "max_staleness"]);
+    }
+}

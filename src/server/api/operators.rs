@@ -1,0 +1,208 @@
+//! The `Operators` service: API keys, and accounts of the dashboard.
+
+use tonic::Request;
+
+use super::convert::{
+    RpcResult, duration_from, known_timestamp, required, role, role_from, timestamp, timestamp_from, with_caller,
+    write_options,
+};
+use super::mask::UpdateMask;
+use crate::admin::{
+    AccountPatch, AccountRecord, Admin, AdminError, ListPage, NewOperator, OperatorRecord, Violation,
+    certificate_fingerprint, key_scope,
+};
+use crate::auth::{Adapter, Secret, Timestamp};
+use crate::wire::pb::v1 as pb;
+use crate::wire::pb::v1::operators_server::Operators;
+
+const UPDATABLE: [&str; 2] = ["role", "password"];
+
+#[tonic::async_trait]
+impl Operators for Admin {
+    async fn list(&self, request: Request<pb::ListOperatorsRequest>) -> RpcResult<pb::ListOperatorsResponse> {
+        let request = request.into_inner();
+        self.ensure_linearizable().await?;
+        let page = ListPage::new(self.operators(), request.page_size, &request.page_token)?;
+        let response = pb::ListOperatorsResponse {
+            operators: page.items.iter().map(|record| operator(record)).collect(),
+            next_page_token: page.next_page_token,
+        };
+        Ok(response.into())
+    }
+
+    async fn create(&self, request: Request<pb::CreateOperatorRequest>) -> RpcResult<pb::CreateOperatorResponse> {
+        let (caller, request) = with_caller(request)?;
+        let options = write_options(caller, &request.request_id, 0);
+        let role = role_from(request.role).map_err(AdminError::from)?;
+        let expires_at = match (
+            expiry(request.expires_at).map_err(AdminError::from)?,
+            request.never_expires,
+        ) {
+            (Some(_), true) => return Err(AdminError::invalid("never_expires", "contradicts `expires_at`").into()),
+            (None, false) => Some(self.default_expiry(&options.by)),
+            (given, _) => given,
+        };
+        let (scope, certificate) = (
+            key_scope(request.scope.unwrap_or_default(), expires_at)?,
+            certificate_fingerprint(&request.certificate_sha256)?,
+        );
+        Ok(with_key(
+            self.create_operator(&options, &request.name, role, scope, certificate)
+                .await?,
+        )
+        .into())
+    }
+
+    async fn rotate(&self, request: Request<pb::RotateOperatorRequest>) -> RpcResult<pb::CreateOperatorResponse> {
+        let (caller, request) = with_caller(request)?;
+        let options = write_options(caller, &request.request_id, 0);
+        let overlap = duration_from(request.overlap.unwrap_or_default(), "overlap").map_err(AdminError::from)?;
+        Ok(with_key(
+            self.rotate_operator(
+                &options,
+                &request.id,
+                overlap,
+                expiry(request.expires_at).map_err(AdminError::from)?,
+            )
+            .await?,
+        )
+        .into())
+    }
+
+    async fn delete(&self, request: Request<pb::DeleteOperatorRequest>) -> RpcResult<pb::DeleteOperatorResponse> {
+        let (caller, request) = with_caller(request)?;
+        let options = write_options(caller, &request.request_id, request.if_revision);
+        let revision = self.delete_operator(&options, &request.id).await?;
+        Ok(pb::DeleteOperatorResponse { revision }.into())
+    }
+
+    async fn list_accounts(&self, request: Request<pb::ListAccountsRequest>) -> RpcResult<pb::ListAccountsResponse> {
+        let request = request.into_inner();
+        self.ensure_linearizable().await?;
+        let page = ListPage::new(self.accounts(), request.page_size, &request.page_token)?;
+        let response = pb::ListAccountsResponse {
+            accounts: page.items.iter().map(|record| account(self, record)).collect(),
+            next_page_token: page.next_page_token,
+        };
+        Ok(response.into())
+    }
+
+    async fn create_account(&self, request: Request<pb::CreateAccountRequest>) -> RpcResult<pb::Account> {
+        let (caller, request) = with_caller(request)?;
+        let options = write_options(caller, &request.request_id, 0);
+        let sent = required(request.account, "account").map_err(AdminError::from)?;
+        let (role, password) = (
+            role_from(sent.role).map_err(AdminError::from)?,
+            Secret::new(request.password),
+        );
+        let created = self.create_account(&options, &sent.name, role, password).await?;
+        Ok(account(self, &created).into())
+    }
+
+    async fn update_account(&self, request: Request<pb::UpdateAccountRequest>) -> RpcResult<pb::Account> {
+        let (caller, request) = with_caller(request)?;
+        let options = write_options(caller, &request.request_id, request.if_revision);
+        let sent = required(request.account, "account").map_err(AdminError::from)?;
+        let mut mask = UpdateMask::new(&request.update_mask, &UPDATABLE);
+        let patch = account_patch(&mut mask, sent.role, request.password);
+        AdminError::unless_empty(mask.violations)?;
+        let updated = self.update_account(&options, &sent.name, patch).await?;
+        Ok(account(self, &updated).into())
+    }
+
+    async fn delete_account(&self, request: Request<pb::DeleteAccountRequest>) -> RpcResult<pb::DeleteAccountResponse> {
+        let (caller, request) = with_caller(request)?;
+        let options = write_options(caller, &request.request_id, request.if_revision);
+        let revision = self.delete_account(&options, &request.name).await?;
+        Ok(pb::DeleteAccountResponse { revision }.into())
+    }
+
+    async fn create_setup_token(
+        &self,
+        request: Request<pb::CreateSetupTokenRequest>,
+    ) -> RpcResult<pb::CreateSetupTokenResponse> {
+        let (caller, _) = with_caller(request)?;
+        let token = self.create_setup_token(&write_options(caller, "", 0)).await?;
+        let response = pb::CreateSetupTokenResponse {
+            setup_token: token.reveal().to_owned(),
+            dashboard_url: self.dashboard_url().to_owned(),
+        };
+        Ok(response.into())
+    }
+}
+
+fn account_patch(mask: &mut UpdateMask<'_>, role: i32, password: Option<String>) -> AccountPatch {
+    AccountPatch {
+        role: mask.replaced("role", (role != 0).then(|| role_from(role))),
+        password: mask.replaced("password", password.map(|password| Ok(Secret::new(password)))),
+    }
+}
+
+fn with_key(created: NewOperator) -> pb::CreateOperatorResponse {
+    pb::CreateOperatorResponse {
+        operator: Some(operator(&created.operator)),
+        api_key: created.api_key.map(|key| key.reveal().to_owned()).unwrap_or_default(),
+    }
+}
+
+fn expiry(sent: Option<pbjson_types::Timestamp>) -> Result<Option<Timestamp>, Violation> {
+    sent.map(|at| timestamp_from(&at, "expires_at")).transpose()
+}
+
+fn operator(record: &OperatorRecord) -> pb::Operator {
+    pb::Operator {
+        id: record.id.clone(),
+        last_used_at: record.last_used_at.map(timestamp),
+        expires_at: record.scope.expires_at.map(timestamp),
+        scope: Some(pb::KeyScope {
+            authenticator: record.scope.authenticator.clone().unwrap_or_default(),
+            from: record.scope.networks.iter().map(ToString::to_string).collect(),
+            chain: record.scope.chain.clone().unwrap_or_default(),
+            adapter: record.scope.adapter.map_or("", Adapter::name).to_owned(),
+        }),
+        certificate_sha256: record.certificate.map(hex::encode).unwrap_or_default(),
+        name: record.name.clone(),
+        role: role(record.role).into(),
+        revision: record.revision,
+        created_at: known_timestamp(record.created_at),
+        created_by: record.created_by.clone(),
+    }
+}
+
+fn account(admin: &Admin, record: &AccountRecord) -> pb::Account {
+    pb::Account {
+        name: record.name.clone(),
+        role: role(record.role).into(),
+        revision: record.revision,
+        created_at: known_timestamp(record.created_at),
+        created_by: record.created_by.clone(),
+        password_changed_at: known_timestamp(record.password_changed_at),
+        sessions: u32::try_from(admin.sessions_of(&record.name).len()).unwrap_or(u32::MAX),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admin::Role;
+
+    fn patch(role: i32, password: Option<&str>, paths: &[&str]) -> Result<(Option<Role>, bool), usize> {
+        let paths: Vec<_> = paths.iter().map(|path| (*path).to_owned()).collect();
+        let mut mask = UpdateMask::new(&paths, &UPDATABLE);
+        let patch = account_patch(&mut mask, role, password.map(str::to_owned));
+        match mask.violations.len() {
+            0 => Ok((patch.role, patch.password.is_some())),
+            count => Err(count),
+        }
+    }
+
+    #[test]
+    fn an_account_update_changes_what_is_set_or_what_the_mask_names() {
+        assert_eq!(patch(2, Some("x"), &[]), Ok((Some(Role::Viewer), true)));
+        assert_eq!(patch(0, None, &[]), Ok((None, false)));
+        assert_eq!(patch(2, Some("x"), &["role"]), Ok((Some(Role::Viewer), false)));
+        for named in ["role", "password", "name"] {
+            assert_eq!(patch(0, None, &[named]), Err(1), "{named}");
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! The gRPC server for clients and operators.
+
+use std::future::Future;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+
+use axum::middleware::from_fn;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
+use tonic_health::ServingStatus;
+use tonic_health::server::HealthReporter;
+
+use super::Settings;
+use super::guard::{Guard, PUBLIC_REQUEST_BYTES};
+use super::login::LoginApi;
+use crate::admin::Admin;
+use crate::login::LoginService;
+use crate::net::{ConnectionLimits, Connections, Port, PortLimits, PortTls, TlsError};
+use crate::tasks::supervise;
+use crate::wire::pb::DESCRIPTORS;
+use crate::wire::pb::v1::audit_server::{self, AuditServer};
+use crate::wire::pb::v1::authenticators_server::{self, AuthenticatorsServer};
+use crate::wire::pb::v1::denials_server::{self, DenialsServer};
+use crate::wire::pb::v1::login_server::{self, LoginServer};
+use crate::wire::pb::v1::nodes_server::{self, NodesServer};
+use crate::wire::pb::v1::operators_server::{self, OperatorsServer};
+use crate::wire::pb::v1::users_server::{self, UsersServer};
+
+const PUBLIC_SERVICES: &[&str] = &[
+    login_server::SERVICE_NAME,
+    users_server::SERVICE_NAME,
+    authenticators_server::SERVICE_NAME,
+    operators_server::SERVICE_NAME,
+    nodes_server::SERVICE_NAME,
+    audit_server::SERVICE_NAME,
+    denials_server::SERVICE_NAME,
+];
+
+#[derive(Debug, thiserror::Error)]
+pub enum ServeError {
+    #[error("TLS: {0}")]
+    Tls(#[from] TlsError),
+    #[error("reflection: {0}")]
+    Reflection(#[from] tonic_reflection::server::Error),
+}
+
+/// A running server. It ends at shutdown.
+pub type Serving = Pin<Box<dyn Future<Output = io::Result<()>> + Send>>;
+
+pub struct PublicParts {
+    pub admin: Admin,
+    pub login: Arc<LoginService>,
+    pub shutdown: CancellationToken,
+}
+
+/// Serves clients and operators. All calls pass the [`Guard`].
+pub fn public_server(
+    settings: &Settings,
+    listener: TcpListener,
+    connections: Connections,
+    parts: PublicParts,
+) -> Result<Serving, ServeError> {
+    let PublicParts { admin, login, shutdown } = parts;
+    let cluster = login.cluster.clone();
+    let (health, health_service) = tonic_health::server::health_reporter();
+    let max = settings.max_message_bytes;
+    let guard = Guard {
+        admin: admin.clone(),
+        cluster: cluster.clone(),
+    };
+    let routes = Routes::default()
+        .add_service(LoginServer::new(LoginApi::new(login, admin.clone(), settings)).max_decoding_message_size(max))
+        .add_service(UsersServer::new(admin.clone()).max_decoding_message_size(max))
+        .add_service(AuthenticatorsServer::new(admin.clone()).max_decoding_message_size(max))
+        .add_service(OperatorsServer::new(admin.clone()).max_decoding_message_size(max))
+        .add_service(AuditServer::new(admin.clone()).max_decoding_message_size(max))
+        .add_service(DenialsServer::new(admin.clone()).max_decoding_message_size(max))
+        .add_service(NodesServer::new(admin).max_decoding_message_size(max))
+        .add_service(health_service.max_decoding_message_size(PUBLIC_REQUEST_BYTES))
+        .add_service(reflection().build_v1()?.max_decoding_message_size(PUBLIC_REQUEST_BYTES))
+        .add_service(
+            reflection()
+                .build_v1alpha()?
+                .max_decoding_message_size(PUBLIC_REQUEST_BYTES),
+        );
+    let port = Port {
+        name: "api",
+        listener,
+        tls: PortTls::Files(settings.tls.clone()),
+        routes: routes
+            .into_axum_router()
+            .layer(from_fn(move |request, next| guard.clone().check(request, next))),
+        routes_over_limit: None,
+        limits: PortLimits {
+            connections: ConnectionLimits {
+                per_address: settings.max_connections_per_address,
+                ..PortLimits::GRPC.connections
+            },
+            max_streams: settings.max_streams,
+            ..PortLimits::GRPC
+        },
+    };
+    let serving = port.serve(connections, shutdown.clone())?;
+    Ok(Box::pin(async move {
+        // The reporter starts with SERVING, so this must come before the first call.
+        set_health(&health, false).await;
+        let state = (health, cluster.watch_ready(), shutdown);
+        tokio::spawn(supervise("grpc-health", state, |(health, ready, shutdown)| {
+            follow_readiness(health, ready, shutdown)
+        }));
+        serving.await
+    }))
+}
+
+/// Describes the public services, but not those between nodes.
+fn reflection() -> tonic_reflection::server::Builder<'static> {
+    let builder = tonic_reflection::server::Builder::configure()
+        .register_encoded_file_descriptor_set(DESCRIPTORS)
+        .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+        .with_service_name(tonic_health::pb::health_server::SERVICE_NAME);
+    PUBLIC_SERVICES
+        .iter()
+        .fold(builder, |builder, name| builder.with_service_name(*name))
+}
+
+/// Reports SERVING while this node can decide logins, until shutdown.
+async fn follow_readiness(health: HealthReporter, mut ready: watch::Receiver<bool>, shutdown: CancellationToken) {
+    loop {
+        let now = *ready.borrow_and_update();
+        set_health(&health, now).await;
+        tokio::select! {
+            changed = ready.changed() => if changed.is_err() { break },
+            () = shutdown.cancelled() => break,
+        }
+    }
+    set_health(&health, false).await;
+}
+
+/// Sets the status of each service and of the whole server, which has an empty name.
+async fn set_health(health: &HealthReporter, serving: bool) {
+    let status = if serving {
+        ServingStatus::Serving
+    } else {
+        ServingStatus::NotServing
+    };
+    for name in std::iter::once("").chain(PUBLIC_SERVICES.iter().copied()) {
+        health.set_service_status(name, status).await;
+    }
+}

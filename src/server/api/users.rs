@@ -1,0 +1,237 @@
+//! The `Users` service: users of the built-in databases.
+
+use tonic::{Request, Status, Streaming};
+
+use super::convert::{RpcResult, known_timestamp, required, timestamp, timestamp_from, with_caller, write_options};
+use super::mask::UpdateMask;
+use super::scope::in_scope;
+use super::user_files::{self, ResponseStream};
+use crate::admin::{
+    Admin, AdminError, NewPassword, User, UserDraft, UserListRequest, UserPatch, Violation, user_database,
+};
+use crate::auth::Secret;
+use crate::wire::pb::v1 as pb;
+use crate::wire::pb::v1::users_server::Users;
+
+const UPDATABLE: [&str; 6] = [
+    "is_superuser",
+    "disabled",
+    "expires_at",
+    "attributes",
+    "acl",
+    "password",
+];
+
+#[tonic::async_trait]
+impl Users for Admin {
+    async fn list(&self, request: Request<pb::ListUsersRequest>) -> RpcResult<pb::ListUsersResponse> {
+        let (caller, request) = in_scope(request)?;
+        let list = self.list_users(UserListRequest {
+            owner: user_database(&request.chain, &request.authenticator),
+            prefix: request.prefix,
+            contains: request.contains,
+            is_superuser: request.is_superuser,
+            blocked: None,
+            page_size: request.page_size,
+            page_token: request.page_token,
+        });
+        let list = list.await?;
+        let response = pb::ListUsersResponse {
+            users: list
+                .users
+                .into_iter()
+                .map(|user| message(user.seen_by(caller.role)))
+                .collect(),
+            next_page_token: list.next_page_token,
+            total_size: list.total_size,
+        };
+        Ok(response.into())
+    }
+
+    async fn get(&self, request: Request<pb::GetUserRequest>) -> RpcResult<pb::User> {
+        let (caller, request) = in_scope(request)?;
+        let owner = user_database(&request.chain, &request.authenticator);
+        Ok(message(self.get_user(&owner, &request.user_id).await?.seen_by(caller.role)).into())
+    }
+
+    async fn create(&self, request: Request<pb::CreateUserRequest>) -> RpcResult<pb::User> {
+        let (caller, request) = in_scope(request)?;
+        let options = write_options(caller, &request.request_id, 0);
+        Ok(message(
+            self.create_user(&options, draft(request).map_err(AdminError::from)?)
+                .await?,
+        )
+        .into())
+    }
+
+    async fn update(&self, request: Request<pb::UpdateUserRequest>) -> RpcResult<pb::User> {
+        let (caller, request) = in_scope(request)?;
+        let options = write_options(caller, &request.request_id, request.if_revision);
+        let user = required(request.user, "user").map_err(AdminError::from)?;
+        let (owner, user_id) = (user_database(&user.chain, &user.authenticator), user.user_id.clone());
+        let patch = patch(user, request.password, &request.update_mask.unwrap_or_default().paths)?;
+        let user = self.update_user(&options, &owner, &user_id, patch).await?;
+        Ok(message(user).into())
+    }
+
+    async fn delete(&self, request: Request<pb::DeleteUserRequest>) -> RpcResult<pb::DeleteUserResponse> {
+        let (caller, request) = in_scope(request)?;
+        let options = write_options(caller, &request.request_id, request.if_revision);
+        let owner = user_database(&request.chain, &request.authenticator);
+        let revision = self.delete_user(&options, &owner, &request.user_id).await?;
+        Ok(pb::DeleteUserResponse { revision }.into())
+    }
+
+    async fn restore(&self, request: Request<pb::RestoreUserRequest>) -> RpcResult<pb::User> {
+        let (caller, request) = in_scope(request)?;
+        let options = write_options(caller, &request.request_id, 0);
+        let owner = user_database(&request.chain, &request.authenticator);
+        Ok(message(
+            self.restore_last_deleted_user(&options, &owner, &request.user_id)
+                .await?,
+        )
+        .into())
+    }
+
+    async fn batch_delete(
+        &self,
+        request: Request<pb::BatchDeleteUsersRequest>,
+    ) -> RpcResult<pb::BatchDeleteUsersResponse> {
+        let (caller, request) = in_scope(request)?;
+        let options = write_options(caller, &request.request_id, 0);
+        let owner = user_database(&request.chain, &request.authenticator);
+        Ok(self.delete_users(&options, owner, request.user_ids).await?.into())
+    }
+
+    type ExportStream = ResponseStream<pb::ExportUsersResponse>;
+
+    async fn export(&self, request: Request<pb::ExportUsersRequest>) -> RpcResult<Self::ExportStream> {
+        let (caller, request) = with_caller(request)?;
+        Ok(user_files::export(self, &caller, request).await?.into())
+    }
+
+    async fn get_import_template(
+        &self,
+        request: Request<pb::GetImportTemplateRequest>,
+    ) -> RpcResult<pb::ImportTemplate> {
+        Ok(user_files::template(self, request.get_ref())?.into())
+    }
+
+    type ImportStream = ResponseStream<pb::ImportUsersProgress>;
+
+    async fn import(&self, request: Request<Streaming<pb::ImportUsersRequest>>) -> RpcResult<Self::ImportStream> {
+        let (caller, stream) = with_caller(request)?;
+        Ok(user_files::import(self, &caller, stream).await?.into())
+    }
+}
+
+fn message(user: User) -> pb::User {
+    pb::User {
+        chain: user.key.chain,
+        authenticator: user.key.authenticator,
+        user_id: user.key.user_id,
+        is_superuser: user.is_superuser,
+        disabled: user.disabled,
+        expires_at: user.expires_at.map(timestamp),
+        attributes: user.attributes,
+        acl: user.acl.into_iter().map(Into::into).collect(),
+        hash: user.hash,
+        revision: user.revision,
+        updated_at: known_timestamp(user.updated_at),
+    }
+}
+
+fn draft(request: pb::CreateUserRequest) -> Result<UserDraft, Violation> {
+    let user = required(request.user, "user")?;
+    let expires_at = user
+        .expires_at
+        .map(|at| timestamp_from(&at, "expires_at"))
+        .transpose()?;
+    Ok(UserDraft {
+        owner: user_database(&user.chain, &user.authenticator),
+        also_in: request.also_in,
+        user_id: user.user_id,
+        password: new_password(request.password.unwrap_or_default()),
+        is_superuser: user.is_superuser,
+        disabled: user.disabled,
+        expires_at,
+        attributes: user.attributes,
+        acl: user.acl.into_iter().map(Into::into).collect(),
+    })
+}
+
+fn patch(user: pb::User, password: Option<pb::NewPassword>, paths: &[String]) -> Result<UserPatch, Status> {
+    let mut mask = UpdateMask::new(paths, &UPDATABLE);
+    let expires_at = user.expires_at.map(|at| timestamp_from(&at, "expires_at"));
+    let expires_at = expires_at
+        .transpose()
+        .map_err(|violation| mask.violations.push(violation));
+    let patch = UserPatch {
+        is_superuser: mask.changed("is_superuser", user.is_superuser),
+        disabled: mask.changed("disabled", user.disabled),
+        expires_at: mask.changed("expires_at", expires_at.unwrap_or_default()),
+        attributes: mask.changed("attributes", user.attributes),
+        acl: mask.changed("acl", user.acl.into_iter().map(Into::into).collect()),
+        password: mask
+            .changed("password", password)
+            .map(|password| new_password(password.unwrap_or_default())),
+    };
+    AdminError::unless_empty(mask.violations)?;
+    Ok(patch)
+}
+
+fn new_password(sent: pb::NewPassword) -> NewPassword {
+    let given = |text: String| Some(text).filter(|text| !text.is_empty()).map(Secret::new);
+    NewPassword {
+        password: sent.password.map(Secret::new),
+        password_hash: given(sent.password_hash),
+        salt: sent.salt,
+        iterations: Some(sent.iterations).filter(|iterations| *iterations != 0),
+        stored_key: given(sent.stored_key),
+        server_key: given(sent.server_key),
+        algorithm: sent.algorithm,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{patch, pb};
+
+    #[test]
+    fn a_mask_clears_fields_that_are_not_set() {
+        let paths = ["is_superuser", "expires_at"].map(str::to_owned);
+        let patch = patch(
+            pb::User {
+                disabled: true,
+                ..Default::default()
+            },
+            None,
+            &paths,
+        )
+        .unwrap();
+        assert_eq!((patch.is_superuser, patch.expires_at), (Some(false), Some(None)));
+        assert_eq!((patch.disabled, patch.password.is_some()), (None, false));
+    }
+
+    #[test]
+    fn an_update_without_a_mask_changes_the_fields_that_are_set() {
+        let password = pb::NewPassword {
+            password: Some("x".into()),
+            ..Default::default()
+        };
+        let patch = patch(
+            pb::User {
+                disabled: true,
+                ..Default::default()
+            },
+            Some(password),
+            &[],
+        )
+        .unwrap();
+        assert_eq!(
+            (patch.disabled, patch.is_superuser, patch.expires_at),
+            (Some(true), None, None)
+        );
+        assert!(patch.password.is_some());
+    }
+}

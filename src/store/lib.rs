@@ -1,0 +1,53 @@
+//! The applied state: users, authenticators, operators, settings. In memory, and kept on disk by sled. Also the journal.
+
+mod apply;
+mod blocks;
+mod cipher;
+pub mod command;
+mod data_dir;
+mod database;
+pub mod disk;
+mod entry;
+mod error;
+pub mod format_0;
+mod handle;
+mod history;
+pub mod journal;
+mod key;
+mod operators;
+mod pending_snapshot;
+mod reply;
+mod requests;
+mod secrets;
+mod snapshot_file;
+#[cfg(test)]
+mod tests;
+mod transaction;
+mod user_list;
+mod value;
+mod version;
+mod view;
+mod writer;
+
+use portcullis_model::{auth, text};
+
+pub use self::cipher::{ClusterKeys, OpenKeys, WrappedKeys};
+pub use self::command::{
+    AuthenticatorChange, Command, ImportCounts, NewUser, OnConflict, PasswordUpgrade, Position, SettingsChange,
+    UserChange,
+};
+pub use self::entry::{CommittedEntry, Envelope, Origin, Payload, WriteOptions};
+pub use self::error::StoreError;
+pub use self::handle::{JournalFacts, LoadedSnapshot, Settings, Store};
+pub use self::history::{ChangeRecord, ChangeSummary, Version, VersionContent, VersionedObject};
+pub use self::operators::{
+    AccountChange, AccountRecord, NewAccount, NewSession, OperatorRecord, Role, SecretHash, SessionRecord,
+    SetupTokenRecord, account_name_error,
+};
+pub use self::pending_snapshot::PendingSnapshot;
+pub use self::reply::{Outcome, Refusal, Reply};
+pub use self::requests::import_request_id;
+pub use self::snapshot_file::{SNAPSHOT_FORMAT, SnapshotHeader, snapshot_format};
+pub use self::user_list::{UserPage, UserQuery};
+pub use self::version::{NEWEST_VERSION, check_version};
+pub use self::view::AppliedState;
