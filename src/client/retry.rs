@@ -137,12 +137,12 @@ mod tests {
     use tonic_types::{ErrorDetails, StatusExt as _};
 
     use super::{CLIENT_STREAMS, REPORTED_WAIT, retry_after};
-    use crate::wire::pb::DESCRIPTORS;
-    use crate::wire::pb::v1::login_server::{Login, LoginServer};
-    use crate::wire::pb::v1::{
+    use crate::pb::DESCRIPTORS;
+    use crate::pb::v1::login_server::{Login, LoginServer};
+    use crate::pb::v1::{
         AuthenticateRequest, AuthenticateResponse, AuthorizeRequest, AuthorizeResponse, ExplainResponse,
     };
-    use crate::wire::{Client, Connection};
+    use crate::{Client, Connection};
 
     const TIMEOUT: Duration = Duration::from_secs(60);
 

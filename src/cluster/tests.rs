@@ -11,7 +11,9 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::{Cluster, ClusterError, NoServices, NodeAddresses, NodeStatus, ReadRequirement, Settings, TokenAuthor};
+use super::{
+    Cluster, ClusterError, NoServices, NodeAddresses, NodeRequest, NodeStatus, ReadRequirement, Settings, TokenAuthor,
+};
 use crate::auth::{AuthenticatorKey, Reason, SystemClock};
 use crate::disk::Disk;
 use crate::journal::Journal;

@@ -6,6 +6,7 @@ use cookie::time::Duration;
 use cookie::{Cookie, SameSite};
 use maud::{Markup, html};
 
+use super::cluster_health::HealthWords as _;
 use super::confirmation::password_errors;
 use super::flash::{self, Flash};
 use super::form::FormData;

@@ -12,11 +12,12 @@ use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{Button, Field, FormErrors, Tone, banner, link, text};
 use super::urls;
+use super::urls::KeyInUrl;
 use crate::admin::{EffectiveChain, Role};
-use crate::auth::{AuthenticatorKey, NoAuthenticator};
+use crate::auth::NoAuthenticator;
 
 /// `GET /authenticators/{id}/delete`.
-pub(super) async fn confirm(session: Session, key: AuthenticatorKey) -> Result<Response, PageError> {
+pub(super) async fn confirm(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
     session.require(Role::Editor)?;
     let authenticator = session.authenticator(&key)?;
     Ok(confirmation_page(&session, &authenticator, &FormErrors::default()))
@@ -74,7 +75,7 @@ fn effect_on_logins(session: &Session, authenticator: &AuthenticatorDetails) -> 
 }
 
 /// `POST /authenticators/{id}/delete`.
-pub(super) async fn delete(session: Session, key: AuthenticatorKey, input: FormData) -> Result<Response, PageError> {
+pub(super) async fn delete(session: Session, KeyInUrl(key): KeyInUrl, input: FormData) -> Result<Response, PageError> {
     session.require(Role::Editor)?;
     let authenticator = session.authenticator(&key)?;
     let key = authenticator.key();

@@ -15,6 +15,7 @@ use super::live::LiveParts;
 use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{Tone, banner, node_name, node_names, pill, table, with_code};
+use super::urls::KeyInUrl;
 use super::{format, urls, words};
 use crate::admin::{NodeResult, NodeTest, Role};
 use crate::auth::{AuthenticatorKey, MetricsSnapshot};
@@ -22,7 +23,7 @@ use crate::auth::{AuthenticatorKey, MetricsSnapshot};
 /// `GET /authenticators/{id}`.
 pub(super) async fn page(
     session: Session,
-    key: AuthenticatorKey,
+    KeyInUrl(key): KeyInUrl,
     Query(query): Query<ChartQuery>,
 ) -> Result<Response, PageError> {
     let (app, step) = (&session.context.app, session.authenticator(&key)?);
@@ -128,7 +129,7 @@ fn reasons(app: &AppState, key: &AuthenticatorKey, query: &ChartQuery) -> Markup
 }
 
 /// `POST /authenticators/{id}/check`: tests the stored settings on all nodes.
-pub(super) async fn check_again(session: Session, key: AuthenticatorKey) -> Result<Response, PageError> {
+pub(super) async fn check_again(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
     session.require(Role::Editor)?;
     let step = session.authenticator(&key)?;
     let (by, draft) = (&session.operator.account.name, stored_draft(&step.view.record));
@@ -152,14 +153,14 @@ pub(super) async fn check_again(session: Session, key: AuthenticatorKey) -> Resu
 }
 
 /// `POST /authenticators/{id}/reset`.
-pub(super) async fn reset_counters(session: Session, key: AuthenticatorKey) -> Result<Response, PageError> {
+pub(super) async fn reset_counters(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
     session.require(Role::Editor)?;
     let outcomes = session.admin().reset_metrics(key.clone()).await?;
     Ok(Flash::new(summarize("Counters reset", &outcomes)).redirect(&urls::authenticator(&key, "")))
 }
 
 /// `POST /authenticators/{id}/purge`.
-pub(super) async fn clear_cache(session: Session, key: AuthenticatorKey) -> Result<Response, PageError> {
+pub(super) async fn clear_cache(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
     session.require(Role::Editor)?;
     let outcomes = session.admin().purge_cache(key.clone()).await?;
     Ok(Flash::new(summarize("Cache cleared", &outcomes)).redirect(&urls::authenticator(&key, "")))

@@ -10,6 +10,7 @@ use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{Button, Tone, banner, hidden, link};
+use super::urls::KeyInUrl;
 use super::{urls, words};
 use crate::admin::{AuthenticatorPatch, EffectiveChain, Role};
 use crate::auth::{AuthenticatorKey, NoAuthenticator, OnFailure};
@@ -27,7 +28,7 @@ pub(super) fn switch(authenticator: &AuthenticatorDetails, why_disabled: Option<
 /// `POST /authenticators/{id}/enabled`: changes no other setting, even from an old page.
 pub(super) async fn set_enabled(
     session: Session,
-    key: AuthenticatorKey,
+    KeyInUrl(key): KeyInUrl,
     input: FormData,
 ) -> Result<Response, PageError> {
     session.require(Role::Editor)?;
@@ -91,7 +92,7 @@ fn confirm_disabling(session: &Session, key: &AuthenticatorKey, name: &str, resu
 }
 
 /// `GET /authenticators/{id}/skip`.
-pub(super) async fn confirm_skipping(session: Session, key: AuthenticatorKey) -> Result<Response, PageError> {
+pub(super) async fn confirm_skipping(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
     session.require(Role::Editor)?;
     let title = format!("Skip {} while it is down?", session.authenticator(&key)?.name());
     let body = html! {
@@ -107,7 +108,7 @@ pub(super) async fn confirm_skipping(session: Session, key: AuthenticatorKey) ->
 }
 
 /// `GET /authenticators/{id}/purge`.
-pub(super) async fn confirm_clearing_cache(session: Session, key: AuthenticatorKey) -> Result<Response, PageError> {
+pub(super) async fn confirm_clearing_cache(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
     session.require(Role::Editor)?;
     let title = format!("Clear the cache of {}?", session.authenticator(&key)?.name());
     let body = html! {
@@ -123,7 +124,7 @@ pub(super) async fn confirm_clearing_cache(session: Session, key: AuthenticatorK
 }
 
 /// `POST /authenticators/{id}/skip`.
-pub(super) async fn skip(session: Session, key: AuthenticatorKey) -> Result<Response, PageError> {
+pub(super) async fn skip(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
     session.require(Role::Editor)?;
     let patch = AuthenticatorPatch {
         on_failure: Some(OnFailure::Next),

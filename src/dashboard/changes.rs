@@ -13,6 +13,7 @@ use super::page_error::PageError;
 use super::request::Session;
 use super::time_range::TimeRange;
 use super::ui::{Button, Field, FormErrors, Tone, banner, empty_state, link, node_name, pill, select, table, text};
+use super::urls::KeyInUrl;
 use super::{format, urls, words};
 use crate::admin::{self, Admin, Role, VersionedObject};
 use crate::audit::{self, AuditEvent, AuditFilter, Difference};
@@ -171,7 +172,7 @@ pub(super) fn difference_table(differences: &[Difference]) -> Markup {
 }
 
 /// `GET /authenticators/{id}/changes`.
-pub(super) async fn of_authenticator(session: Session, key: AuthenticatorKey) -> Result<Response, PageError> {
+pub(super) async fn of_authenticator(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
     let authenticator = session.authenticator(&key)?;
     let body = versions(&session, &VersionedObject::Authenticator(key), None)?;
     Ok(session.page(authenticator.page(&session, Tab::Changes, authenticator.name(), &body)))

@@ -8,6 +8,7 @@ use axum::response::Response;
 use maud::{Markup, html};
 
 use super::app_state::AppState;
+use super::cluster_health::HealthWords as _;
 
 use super::flash::Flash;
 use super::form::FormData;

@@ -13,9 +13,17 @@ use crate::admin::ClusterHealth;
 /// Older data causes a banner.
 const MAX_STALENESS: Duration = Duration::from_secs(5);
 
-impl ClusterHealth {
+/// What pages say about the health of the cluster.
+pub(super) trait HealthWords {
     /// `Quorum 3 of 3 can lose 1 node`.
-    pub(super) fn quorum_line(&self) -> Markup {
+    fn quorum_line(&self) -> Markup;
+
+    /// Why nothing can be changed on this node.
+    fn why_read_only(&self) -> Option<&'static str>;
+}
+
+impl HealthWords for ClusterHealth {
+    fn quorum_line(&self) -> Markup {
         let (tone, note) = match self.quorum.can_lose() {
             _ if !self.has_quorum() => (Tone::Error, "no changes possible".to_owned()),
             0 => (Tone::Warn, "can lose no node".to_owned()),
@@ -24,8 +32,7 @@ impl ClusterHealth {
         html! { (pill(tone, &format!("Quorum {} of {}", self.quorum.answering, self.quorum.voters))) " " span.muted { (note) } }
     }
 
-    /// Why nothing can be changed on this node.
-    pub(super) fn why_read_only(&self) -> Option<&'static str> {
+    fn why_read_only(&self) -> Option<&'static str> {
         if self.cluster_id.is_empty() {
             Some("There is no cluster yet.")
         } else if !self.has_quorum() {
@@ -115,6 +122,7 @@ pub(super) fn backends_down(app: &AppState) -> Markup {
 
 #[cfg(test)]
 mod tests {
+    use super::HealthWords as _;
     use super::{ClusterHealth, Duration, banners, deleted_banner};
     use crate::admin::Quorum;
 

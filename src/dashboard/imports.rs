@@ -24,6 +24,7 @@ use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{Button, FormErrors, Tone, banner, folded, link, node_name, table, with_code};
 use super::urls;
+use super::urls::KeyInUrl;
 use super::words::capitalized;
 use crate::admin::{
     AdminError, ImportFormat, ImportOptions, ImportPreview, ImportState, NodeImport, PasswordType, Role, RowEstimate,
@@ -49,7 +50,7 @@ pub(super) struct ImportPath {
 }
 
 /// `GET /authenticators/{id}/users/import`.
-pub(super) async fn new(session: Session, key: AuthenticatorKey) -> Result<Response, PageError> {
+pub(super) async fn new(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
     session.require(Role::Editor)?;
     let authenticator = session.authenticator(&key)?;
     let options = ImportOptions {
@@ -111,7 +112,7 @@ pub(super) struct TemplateQuery {
 /// `GET /authenticators/{id}/users/import/template.csv`.
 pub(super) async fn template(
     session: Session,
-    key: AuthenticatorKey,
+    KeyInUrl(key): KeyInUrl,
     Query(template): Query<TemplateQuery>,
 ) -> Result<Response, PageError> {
     let (admin, passwords) = (session.admin(), password_type(&template.kind));
@@ -138,7 +139,7 @@ fn password_type(name: &str) -> PasswordType {
 /// `POST /authenticators/{id}/users/import`.
 pub(super) async fn upload(
     session: Session,
-    key: AuthenticatorKey,
+    KeyInUrl(key): KeyInUrl,
     Extension(deadline): Extension<BodyDeadline>,
     mut form: Multipart,
 ) -> Result<Response, PageError> {
@@ -198,7 +199,7 @@ fn check(session: &Session, options: &ImportOptions) -> Result<FormErrors, PageE
 /// `POST …/imports/{import}`: imports or checks the same file again.
 pub(super) async fn repeat(
     session: Session,
-    key: AuthenticatorKey,
+    KeyInUrl(key): KeyInUrl,
     Path(ImportPath { import }): Path<ImportPath>,
     input: FormData,
 ) -> Result<Response, PageError> {
@@ -275,7 +276,7 @@ fn find(session: &Session, owner: &AuthenticatorKey, id: &str) -> Result<NodeImp
 /// `GET /authenticators/{id}/users/imports/{import}`.
 pub(super) async fn show(
     session: Session,
-    key: AuthenticatorKey,
+    KeyInUrl(key): KeyInUrl,
     Path(ImportPath { import }): Path<ImportPath>,
 ) -> Result<Response, PageError> {
     let import = find(&session, &key, &import)?;
@@ -433,7 +434,7 @@ fn parse_rows(rows: &[u8]) -> impl Iterator<Item = csv::StringRecord> {
 /// `GET …/imports/{import}/rejected.csv`.
 pub(super) async fn download_rejected(
     session: Session,
-    key: AuthenticatorKey,
+    KeyInUrl(key): KeyInUrl,
     Path(ImportPath { import }): Path<ImportPath>,
 ) -> Result<Response, PageError> {
     let import = find(&session, &key, &import)?;
@@ -457,7 +458,7 @@ fn for_spreadsheets(rows: &[u8]) -> Vec<u8> {
 /// `POST …/imports/{import}/stop`.
 pub(super) async fn stop(
     session: Session,
-    key: AuthenticatorKey,
+    KeyInUrl(key): KeyInUrl,
     Path(ImportPath { import }): Path<ImportPath>,
 ) -> Result<Response, PageError> {
     session.require(Role::Editor)?;

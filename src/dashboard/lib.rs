@@ -8,7 +8,6 @@ mod api_keys;
 mod app_state;
 mod assets;
 mod attribute_lines;
-mod audit;
 mod authenticator_deletion;
 mod authenticator_details;
 mod authenticator_editor;
@@ -43,6 +42,7 @@ mod operators;
 mod origin;
 mod overview;
 mod page;
+mod page_audit;
 mod page_error;
 mod palette;
 mod permissions;
@@ -63,7 +63,7 @@ mod users;
 pub mod words;
 
 use portcullis_cluster::net;
-use portcullis_model::{auth, fields, text};
+use portcullis_model::{auth, fields, tasks, text};
 use portcullis_server::{admin, audit};
 #[cfg(test)]
 use {portcullis_backends as backends, portcullis_cluster::wire};

@@ -17,6 +17,7 @@ use tokio::time::MissedTickBehavior;
 use tokio_stream::wrappers::WatchStream;
 
 use super::app_state::AppState;
+use super::cluster_health::HealthWords as _;
 use super::page_error::PageError;
 use super::request::Session;
 use super::text_direction::isolate_controls;

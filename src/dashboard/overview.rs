@@ -9,6 +9,7 @@ use maud::{Markup, html};
 use super::app_state::AppState;
 use super::backend_status::{AuthenticatorDetails, BackendState};
 use super::chart::{self, ChartQuery};
+use super::cluster_health::HealthWords as _;
 use super::history::whole_chain;
 use super::live::LiveParts;
 use super::page::{DashboardPage, Section};

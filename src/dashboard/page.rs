@@ -6,6 +6,7 @@ use axum::response::{IntoResponse, Response};
 use maud::{DOCTYPE, Markup, html};
 
 use super::cluster_health;
+use super::cluster_health::HealthWords as _;
 use super::flash::{self, Flash};
 use super::request::{OFF, RequestContext, Session, role_name};
 use super::text_direction::isolate_controls;

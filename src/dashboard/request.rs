@@ -11,6 +11,7 @@ use axum::response::{IntoResponse, Response};
 use cookie::Cookie;
 
 use super::app_state::AppState;
+use super::cluster_health::HealthWords as _;
 use super::flash::{self, Flash, redirect};
 use super::origin::{is_plain_http, is_write};
 use super::page_error::PageError;

@@ -16,10 +16,10 @@ use super::authenticator_types as types;
 use super::flash::redirect;
 use super::page_error::{self, PageError};
 use super::{
-    account, api_keys, assets, audit, authenticator_deletion, authenticator_details, authenticator_editor as editor,
+    account, api_keys, assets, authenticator_deletion, authenticator_details, authenticator_editor as editor,
     authenticator_overview, authenticator_switches as switches, authenticators, chain_order, changes, cluster,
-    cluster_settings, connect, denial, denials, help, history, imports, live, operators, origin, overview, palette,
-    permissions, read_your_writes, sign_in, time_zone, try_login, user, user_export, users,
+    cluster_settings, connect, denial, denials, help, history, imports, live, operators, origin, overview, page_audit,
+    palette, permissions, read_your_writes, sign_in, time_zone, try_login, user, user_export, users,
 };
 use crate::tasks::supervise;
 
@@ -61,7 +61,7 @@ pub fn routes(app: AppState) -> Router {
             read_your_writes::wait_for_last_write,
         ))
         .layer(from_fn(origin::refuse_cross_site))
-        .layer(from_fn_with_state(Arc::clone(&app), audit::record))
+        .layer(from_fn_with_state(Arc::clone(&app), page_audit::record))
         .layer(from_fn_with_state(Arc::clone(&app), page_error::render_errors))
         .layer(from_fn(origin::add_security_headers))
         .layer(CompressionLayer::new().quality(CompressionLevel::Precise(COMPRESSION_LEVEL)))

@@ -41,7 +41,7 @@ pub(super) async fn form(context: RequestContext, Query(query): Query<SignInQuer
 }
 
 /// `POST /login`.
-pub(super) async fn sign_in(context: RequestContext, browser: BrowserInfo, input: FormData) -> Response {
+pub(super) async fn sign_in(context: RequestContext, Browser(browser): Browser, input: FormData) -> Response {
     let (name, next) = (input.text("username").trim(), input.text("next"));
     let secret = Secret::new(input.text("password"));
     let (status, error) = match context.app.admin.sign_in(name, secret, browser).await {
@@ -109,7 +109,7 @@ pub(super) async fn setup_form(context: RequestContext, Query(query): Query<Setu
 }
 
 /// `POST /setup`.
-pub(super) async fn set_up(context: RequestContext, browser: BrowserInfo, input: FormData) -> Response {
+pub(super) async fn set_up(context: RequestContext, Browser(browser): Browser, input: FormData) -> Response {
     let admin = &context.app.admin;
     if !admin.setup_is_open() {
         return redirect("/login");
@@ -195,16 +195,18 @@ fn local_page(next: &str) -> &str {
 }
 
 /// For the list of sessions.
-impl FromRequestParts<Arc<AppState>> for BrowserInfo {
+pub(super) struct Browser(BrowserInfo);
+
+impl FromRequestParts<Arc<AppState>> for Browser {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, _: &Arc<AppState>) -> Result<Self, Infallible> {
         let peer = parts.extensions.get::<ConnectInfo<SocketAddr>>();
         let agent = parts.headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok());
-        Ok(Self {
+        Ok(Self(BrowserInfo {
             address: peer.map_or_else(String::new, |peer| peer.0.ip().to_string()),
             agent: agent.unwrap_or_default().to_owned(),
-        })
+        }))
     }
 }
 

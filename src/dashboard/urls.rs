@@ -92,15 +92,17 @@ impl NameSegment {
 }
 
 /// From a path with `{id}` and the query parameter `chain`.
-impl FromRequestParts<Arc<AppState>> for AuthenticatorKey {
+pub(super) struct KeyInUrl(pub AuthenticatorKey);
+
+impl FromRequestParts<Arc<AppState>> for KeyInUrl {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, app: &Arc<AppState>) -> Result<Self, Response> {
         let query = Query::<ChainQuery>::from_request_parts(parts, app).await;
-        Ok(Self {
+        Ok(Self(AuthenticatorKey {
             chain: query.map_err(IntoResponse::into_response)?.name().to_owned(),
             id: AUTHENTICATOR.read(parts).await?,
-        })
+        }))
     }
 }
 

@@ -12,6 +12,7 @@ use super::page_error::PageError;
 use super::permissions::{read_rules, rule_lines, rules_field};
 use super::request::Session;
 use super::ui::{Button, Field, FormErrors, checkbox, hidden, icon_link, link, password, text, textarea};
+use super::urls::KeyInUrl;
 use super::urls::{self, UserName};
 use super::users::hash_name;
 use super::{attribute_lines, format, time_zone};
@@ -122,7 +123,7 @@ fn read_password(input: &FormData) -> NewPassword {
 }
 
 /// `GET /authenticators/{id}/users/new`.
-pub(super) async fn new(session: Session, key: AuthenticatorKey) -> Result<Response, PageError> {
+pub(super) async fn new(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
     session.require(Role::Editor)?;
     let authenticator = session.authenticator(&key)?;
     let (form, errors) = (FormData::default(), FormErrors::default());
@@ -160,7 +161,7 @@ fn new_page(session: &Session, authenticator: &AuthenticatorDetails, form: &Form
 }
 
 /// `POST /authenticators/{id}/users/new`.
-pub(super) async fn create(session: Session, key: AuthenticatorKey, input: FormData) -> Result<Response, PageError> {
+pub(super) async fn create(session: Session, KeyInUrl(key): KeyInUrl, input: FormData) -> Result<Response, PageError> {
     session.require(Role::Editor)?;
     let authenticator = session.authenticator(&key)?;
     let owner = authenticator.key();
@@ -192,7 +193,7 @@ pub(super) async fn create(session: Session, key: AuthenticatorKey, input: FormD
 /// `GET /authenticators/{id}/users/{user}`.
 pub(super) async fn edit(
     session: Session,
-    key: AuthenticatorKey,
+    KeyInUrl(key): KeyInUrl,
     UserName(user_id): UserName,
 ) -> Result<Response, PageError> {
     let authenticator = session.authenticator(&key)?;
@@ -242,7 +243,7 @@ fn edit_page(
 /// `POST /authenticators/{id}/users/{user}`.
 pub(super) async fn update(
     session: Session,
-    key: AuthenticatorKey,
+    KeyInUrl(key): KeyInUrl,
     UserName(user_id): UserName,
     input: FormData,
 ) -> Result<Response, PageError> {
@@ -281,7 +282,7 @@ pub(super) async fn update(
 /// `POST /authenticators/{id}/users/{user}/delete`, with undo.
 pub(super) async fn delete(
     session: Session,
-    owner: AuthenticatorKey,
+    KeyInUrl(owner): KeyInUrl,
     UserName(user_id): UserName,
 ) -> Result<Response, PageError> {
     session.require(Role::Editor)?;
@@ -306,7 +307,11 @@ pub(super) async fn delete_with_undo(
 }
 
 /// `POST /authenticators/{id}/users/restore`.
-pub(super) async fn restore(session: Session, owner: AuthenticatorKey, input: FormData) -> Result<Response, PageError> {
+pub(super) async fn restore(
+    session: Session,
+    KeyInUrl(owner): KeyInUrl,
+    input: FormData,
+) -> Result<Response, PageError> {
     session.require(Role::Editor)?;
     let user_id = input.text("user_id");
     let deletion = input.number("deletion").unwrap_or_default();

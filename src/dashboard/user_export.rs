@@ -12,13 +12,14 @@ use super::form::FormData;
 use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{Button, Field, FormErrors, link, radio_buttons};
+use super::urls::KeyInUrl;
 use super::{format, urls};
 use crate::admin::{ImportFormat, Role};
 use crate::audit::AuditClass;
 use crate::auth::AuthenticatorKey;
 
 /// `GET /authenticators/{id}/export`.
-pub(super) async fn form(session: Session, owner: AuthenticatorKey) -> Result<Response, PageError> {
+pub(super) async fn form(session: Session, KeyInUrl(owner): KeyInUrl) -> Result<Response, PageError> {
     session.require(Role::Admin)?;
     export_page(&session, &owner, "csv", &FormErrors::default())
 }
@@ -54,7 +55,7 @@ fn export_page(
 /// `POST /authenticators/{id}/export`. A later error breaks the connection, so that the browser keeps no partial file.
 pub(super) async fn download(
     session: Session,
-    owner: AuthenticatorKey,
+    KeyInUrl(owner): KeyInUrl,
     input: FormData,
 ) -> Result<Response, PageError> {
     session.require(Role::Admin)?;

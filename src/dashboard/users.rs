@@ -15,6 +15,7 @@ use super::ui::{
     Button, Field, Tone, banner, checkbox, empty_state, hidden, icon, icon_link, link, link_unless, menu, picker, pill,
     primary_link, text,
 };
+use super::urls::KeyInUrl;
 use super::{format, urls, user, words};
 use crate::admin::{Role, User, UserList, UserListRequest, UserPatch};
 use crate::auth::{AuthenticatorKey, GLOBAL_CHAIN, Reason, Timestamp};
@@ -156,7 +157,7 @@ pub(super) async fn redirect_to_users(session: Session) -> Response {
 /// `GET /authenticators/{id}/users`.
 pub(super) async fn list(
     session: Session,
-    owner: AuthenticatorKey,
+    KeyInUrl(owner): KeyInUrl,
     Query(query): Query<UserListQuery>,
 ) -> Result<Response, PageError> {
     let (admin, url, why_disabled) = (
@@ -319,7 +320,7 @@ fn row(owner: &AuthenticatorKey, user: &User, now: Timestamp, why_disabled: Opti
 /// `POST /authenticators/{id}/users`: disables, enables or deletes the ticked users. Deleting several needs a confirmation.
 pub(super) async fn change_selected(
     session: Session,
-    owner: AuthenticatorKey,
+    KeyInUrl(owner): KeyInUrl,
     Query(query): Query<UserListQuery>,
     input: FormData,
 ) -> Result<Response, PageError> {

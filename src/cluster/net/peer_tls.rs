@@ -20,10 +20,10 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use zeroize::Zeroizing;
 
-use super::pem::pem_error;
 use super::tls::{HTTP_2, TlsSettings};
 use super::verifier::KeyVerifier;
 use crate::disk::{read_or_create, write_private};
+use crate::text::pem_error;
 
 /// The certificate and key in use. Those of `peer.tls` are copied, because a node needs its old key to announce a new one.
 const CURRENT: &str = "current.pem";

@@ -12,9 +12,9 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use serde::{Deserialize, Serialize};
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
 
-use super::cause::deepest_cause;
-use super::pem::pem_error;
 use super::verifier::KeyVerifier;
+use crate::text::deepest_cause;
+use crate::text::pem_error;
 use crate::text::{PemKind, read_pem_file, shown_path};
 
 /// Timeout of TLS handshakes.

@@ -43,8 +43,8 @@ impl Operators for Admin {
             (given, _) => given,
         };
         let (scope, certificate) = (
-            key_scope(request.scope.unwrap_or_default(), expires_at)?,
-            certificate_fingerprint(&request.certificate_sha256)?,
+            key_scope(request.scope.unwrap_or_default(), expires_at).map_err(AdminError::from)?,
+            certificate_fingerprint(&request.certificate_sha256).map_err(AdminError::from)?,
         );
         Ok(with_key(
             self.create_operator(&options, &request.name, role, scope, certificate)
