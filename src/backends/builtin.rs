@@ -75,11 +75,7 @@ impl Builtin {
             return Ok(Verdict::ignore(Reason::MissingCredential));
         };
         let (password, trace) = (password.expose(), &credentials.trace);
-        let attempt = PasswordAttempt {
-            user: user_id.as_bytes(),
-            password,
-            trace,
-        };
+        let attempt = PasswordAttempt::new(user_id.as_bytes(), credentials);
         let Some(user) = self.context.users.user(&self.key.chain, &self.key.id, user_id) else {
             trace.note(|| "user not found".to_owned());
             self.passwords.dummy_verify(None, attempt).await?;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
 use tokio::sync::{Mutex, OwnedMutexGuard};
-use tokio::time::timeout_at;
+use tokio::time::{Instant, timeout_at};
 
 use crate::auth::{CacheTag, Clock, ClusterKey, KeyRing, SharedCache};
 use crate::hash::{self, HashError};
@@ -71,6 +71,7 @@ impl CredentialCache {
         user: [&[u8]; 2],
         stored: &str,
         password: &[u8],
+        deadline: Option<Instant>,
         hash: impl FnOnce(Option<PendingCheck>) -> F,
     ) -> Result<bool, HashError> {
         let keys = self.keys.shared_keys().filter(|_| !self.ttl.is_zero());
@@ -88,7 +89,7 @@ impl CredentialCache {
             .recent
             .get_or_insert(attempt, Arc::default(), now.plus(RECENT_TTL.min(self.ttl)), now);
         // If a login ends before its hash has started, the next one that waits runs its own hash.
-        let result = match hash::deadline() {
+        let result = match deadline {
             Some(deadline) => timeout_at(deadline, result.lock_owned())
                 .await
                 .map_err(|_| HashError::TimedOut)?,
@@ -167,7 +168,7 @@ mod tests {
                 Ok(stored == password)
             };
             assert_eq!(
-                self.cache.check(ANN, stored, password.as_bytes(), hash).await,
+                self.cache.check(ANN, stored, password.as_bytes(), None, hash).await,
                 Ok(stored == password)
             );
         }
@@ -204,7 +205,7 @@ mod tests {
             drop(pending);
             Err(HashError::Overloaded)
         };
-        let (first, ()) = join(cache.cache.check(ANN, "a", b"a", refused), cache.check("a", "a")).await;
+        let (first, ()) = join(cache.cache.check(ANN, "a", b"a", None, refused), cache.check("a", "a")).await;
         assert!(first.is_err());
     }
 
@@ -215,7 +216,7 @@ mod tests {
             running.set(pending);
             std::future::ready(Err(HashError::TimedOut))
         };
-        assert!(cache.cache.check(ANN, "a", b"a", slow).await.is_err());
+        assert!(cache.cache.check(ANN, "a", b"a", None, slow).await.is_err());
         let ends = async {
             tokio::task::yield_now().await;
             running.take().unwrap().complete(true);

@@ -19,13 +19,11 @@ use super::egress::check_secret_hosts;
 use super::expression::Precondition;
 use super::failures::FailedClients;
 use super::secrets::NamedSecrets;
-use super::timeouts::WaitBudget;
 use crate::auth::{
     AuthenticatorKey, AuthenticatorRecord, BackendUsage, BoxFuture, ClientIdentity, Credentials, Health, Provider,
-    ProviderError, ProviderStatus, Reason, Timestamp, Verdict,
+    ProviderError, ProviderStatus, Reason, StepLimit, Timestamp, Verdict,
 };
 use crate::fields::Violation;
-use crate::hash;
 
 /// How long a login waits until the authenticator is open.
 const OPENING_TIMEOUT: Duration = Duration::from_secs(5);
@@ -89,7 +87,7 @@ impl OpenAuthenticator {
         let mut pending = PendingLogin {
             authenticator: self,
             credentials,
-            deadline: hash::deadline(),
+            deadline: credentials.deadline.callers().map(Instant::from_std),
         };
         let result = self.decide(credentials, followers).await;
         pending.deadline.take();
@@ -124,10 +122,12 @@ impl OpenAuthenticator {
             }
         }
         let margin = OVERLOAD_MARGIN.min(self.timeout / 10);
-        let now = Instant::now();
-        let budget = WaitBudget::new(now, hash::deadline(), followers);
-        let deadline = now + self.timeout.saturating_sub(margin);
-        let decision = hash::with_deadline(deadline, budget.apply(self.provider.authenticate(credentials)));
+        credentials.deadline.begin_step(StepLimit {
+            started: Instant::now().into_std(),
+            timeout: self.timeout.saturating_sub(margin),
+            followers,
+        });
+        let decision = self.provider.authenticate(credentials);
         timeout(self.timeout, decision).await.unwrap_or_else(|_| {
             let detail = format!("no decision within {:?}", self.timeout);
             Err(ProviderError::new(self.provider.timeout_reason(), detail))
@@ -300,7 +300,7 @@ mod tests {
     use std::future::pending;
 
     use super::*;
-    use crate::auth::TestClock;
+    use crate::auth::{Deadline, TestClock};
     use crate::testing::key;
 
     /// Allows every client, or never answers and then reports a reason. Stores how much time queues and hashes had.
@@ -310,9 +310,12 @@ mod tests {
     }
 
     impl Provider for TestProvider {
-        fn authenticate<'a>(&'a self, _credentials: &'a Credentials) -> BoxFuture<'a, Result<Verdict, ProviderError>> {
+        fn authenticate<'a>(&'a self, credentials: &'a Credentials) -> BoxFuture<'a, Result<Verdict, ProviderError>> {
             Box::pin(async {
-                *self.time_left.lock().unwrap() = hash::deadline().map(|deadline| deadline - Instant::now());
+                *self.time_left.lock().unwrap() = credentials
+                    .deadline
+                    .of_work()
+                    .map(|end| end - Instant::now().into_std());
                 match self.silent {
                     Some(_) => pending().await,
                     None => Ok(Verdict::Allow(Box::default())),
@@ -364,8 +367,11 @@ mod tests {
         // Only the wait for a backend leaves time for them.
         instance.set_followers(3);
         for (callers, expected) in [(100, 100), (9000, 230)] {
-            let deadline = Instant::now() + Duration::from_millis(callers);
-            let answer = hash::with_deadline(deadline, instance.authenticate(&Credentials::default())).await;
+            let credentials = Credentials {
+                deadline: Deadline::at(Instant::now().into_std() + Duration::from_millis(callers)),
+                ..Credentials::default()
+            };
+            let answer = instance.authenticate(&credentials).await;
             assert_eq!(answer, Ok(Verdict::Allow(Box::default())));
             let time_left = *provider.time_left.lock().unwrap();
             assert_eq!(time_left, Some(Duration::from_millis(expected)));
@@ -381,13 +387,13 @@ mod tests {
             let (instance, _) = instance(silent, precondition);
             for name in ["ann", "bob", "cid", "dan", "eve"] {
                 assert_eq!(instance.health().status, ProviderStatus::Connected);
+                let wait = Duration::from_millis(100);
                 let credentials = Credentials {
                     username: name.to_owned(),
+                    deadline: Deadline::at(Instant::now().into_std() + wait),
                     ..Credentials::default()
                 };
-                let wait = Duration::from_millis(100);
-                let login = timeout(wait, instance.authenticate(&credentials));
-                let _failed = hash::with_deadline(Instant::now() + wait, login).await;
+                let _failed = timeout(wait, instance.authenticate(&credentials)).await;
             }
             let health = instance.health();
             assert_eq!(health.status, ProviderStatus::Failing);

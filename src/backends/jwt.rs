@@ -22,6 +22,7 @@ pub(super) use self::settings::JwtSettings;
 use self::settings::{Fallback, TokenField};
 use self::token::{SignedToken, TokenError};
 use super::backend::{BackendSettings, Context, Opened, unavailable};
+use super::timeouts::WaitBudget;
 use crate::auth::{
     AuthenticatorKey, BoxFuture, Clock, Credentials, Health, Phase, Provider, ProviderError, Reason, Rejection,
     Timestamp, Verdict,
@@ -87,7 +88,7 @@ impl JwtAuthenticator {
             KeySource::Settings(keys) => keys.check(&token),
             KeySource::Remote(keys) => {
                 let _timer = credentials.trace.time(Phase::Backend);
-                keys.check(&token).await?
+                keys.check(&token, WaitBudget::of(credentials)).await?
             }
         };
         Ok(match check {

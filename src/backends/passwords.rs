@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
 use super::backend::Context;
 use super::credential_cache::{CredentialCache, PendingCheck};
 use super::timing::DummyHashes;
-use crate::auth::{AuthenticatorKey, LoginTrace, Phase, ProviderError, Reason, Rejection};
+use crate::auth::{AuthenticatorKey, Credentials, Deadline, LoginTrace, Phase, ProviderError, Reason, Rejection};
 use crate::fields::{KEEPS_SECRETS, marked};
 use crate::hash::{self, Algorithm, HashError, Hasher, PasswordCheck, SaltedDigest, StoredHash};
 
@@ -58,6 +59,18 @@ pub(super) struct PasswordAttempt<'a> {
     pub(super) user: &'a [u8],
     pub(super) password: &'a [u8],
     pub(super) trace: &'a LoginTrace,
+    pub(super) deadline: &'a Deadline,
+}
+
+impl<'a> PasswordAttempt<'a> {
+    pub(super) fn new(user: &'a [u8], credentials: &'a Credentials) -> Self {
+        Self {
+            user,
+            password: credentials.password.as_ref().map_or(b"", |password| password.expose()),
+            trace: &credentials.trace,
+            deadline: &credentials.deadline,
+        }
+    }
 }
 
 /// Computes the hashes of one authenticator, unless the credential cache knows the result.
@@ -85,7 +98,10 @@ impl CachingHasher {
         encoded: &str,
         attempt: PasswordAttempt<'_>,
     ) -> Result<bool, ProviderError> {
-        let PasswordAttempt { user, password, trace } = attempt;
+        let PasswordAttempt {
+            user, password, trace, ..
+        } = attempt;
+        let deadline = attempt.deadline.of_work().map(Instant::from_std);
         let hash = |pending: Option<PendingCheck>| async move {
             let report = move |is_correct: bool| {
                 if let Some(pending) = pending {
@@ -93,7 +109,10 @@ impl CachingHasher {
                 }
             };
             let hashing = trace.time(Phase::Hashing);
-            let PasswordCheck { is_correct, waited } = self.hasher.verify_and_report(stored, password, report).await?;
+            let PasswordCheck { is_correct, waited } = self
+                .hasher
+                .verify_and_report(stored, password, deadline, report)
+                .await?;
             hashing.end_with_queue(waited);
             Ok::<_, HashError>(is_correct)
         };
@@ -101,7 +120,11 @@ impl CachingHasher {
         let checked = if stored.is_cheap() || trace.is_recording() {
             hash(None).await
         } else {
-            Box::pin(self.cache.check([self.id.as_bytes(), user], encoded, password, hash)).await
+            Box::pin(
+                self.cache
+                    .check([self.id.as_bytes(), user], encoded, password, deadline, hash),
+            )
+            .await
         };
         checked.map_err(provider_error)
     }

@@ -115,11 +115,8 @@ impl<L: Lookup<Output = LookupResult>> RemoteProvider<L> {
         found: &CachedResult<LookupResult>,
         credentials: &Credentials,
     ) -> Result<Verdict, ProviderError> {
-        let attempt = PasswordAttempt {
-            user: &self.client.lookup_key(credentials).to_le_bytes(),
-            password: credentials.password.as_ref().map_or(b"", |password| password.expose()),
-            trace: &credentials.trace,
-        };
+        let user = self.client.lookup_key(credentials).to_le_bytes();
+        let attempt = PasswordAttempt::new(&user, credentials);
         let verdict = match (&*found.output, &self.passwords) {
             (LookupResult::Decided(verdict), _) => verdict.clone(),
             (LookupResult::Unknown | LookupResult::Account(_), None) => Verdict::ignore(Reason::UnknownUser),

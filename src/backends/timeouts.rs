@@ -1,6 +1,5 @@
 //! How the timeouts of a caller, an authenticator and a lookup nest.
 
-use std::future::Future;
 use std::time::Duration;
 
 use serde::Deserialize as _;
@@ -8,16 +7,12 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::resilience::{LookupTimeout, RemoteSettings};
-use crate::auth::AuthenticatorRecord;
+use crate::auth::{AuthenticatorRecord, Credentials};
 
 /// A backend gets at least this long. Otherwise a short deadline would get a client past a backend that works.
 const MIN_WAIT: Duration = Duration::from_millis(500);
 /// A backend gets this many times as long as each authenticator after it.
 const WEIGHT: u32 = 3;
-
-tokio::task_local! {
-    static BUDGET: WaitBudget;
-}
 
 /// How long a login may wait for a backend. It does not limit password hashes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -29,7 +24,7 @@ pub(super) struct WaitBudget {
 
 impl WaitBudget {
     /// `followers` is the number of authenticators that are asked if this one fails.
-    pub(super) fn new(now: Instant, callers_deadline: Option<Instant>, followers: u32) -> Self {
+    fn new(now: Instant, callers_deadline: Option<Instant>, followers: u32) -> Self {
         let left = callers_deadline.filter(|_| followers > 0).map(|end| end - now);
         Self {
             callers_deadline,
@@ -37,13 +32,13 @@ impl WaitBudget {
         }
     }
 
-    /// Runs a future for which [`Self::current`] returns this budget.
-    pub(super) fn apply<F: Future>(self, future: F) -> impl Future<Output = F::Output> {
-        BUDGET.scope(self, future)
-    }
-
-    pub(super) fn current() -> Self {
-        BUDGET.try_with(|budget| *budget).unwrap_or_default()
+    /// The budget of the authenticator that is being asked.
+    pub(super) fn of(credentials: &Credentials) -> Self {
+        let callers = credentials.deadline.callers().map(Instant::from_std);
+        let step = credentials.deadline.step();
+        step.map_or_else(Self::default, |step| {
+            Self::new(step.started.into(), callers, step.followers)
+        })
     }
 
     /// When the login must go on to the next authenticator. A backend that is known not to respond gets no minimum.

@@ -21,10 +21,10 @@ use tokio::task::spawn_blocking;
 use super::backend::Context;
 use super::passwords::{CachingHasher, PasswordAttempt};
 use crate::auth::{
-    AuthenticatorKey, Clock, Credentials, Decision, Instant, KeyRing, LoginOutcome, LoginTrace, ProviderError, Reason,
+    AuthenticatorKey, Clock, Credentials, Deadline, Decision, Instant, KeyRing, LoginOutcome, ProviderError, Reason,
     StepVerdict, UserDirectory,
 };
-use crate::hash::{self, Algorithm, StoredHash};
+use crate::hash::{Algorithm, StoredHash};
 
 /// Users in the sample of one authenticator.
 const SAMPLE_SIZE: usize = 256;
@@ -46,12 +46,11 @@ pub async fn with_dummy_hash(
     let with_plan = async { (decision.await, PLAN.with(RefCell::take)) };
     let (mut decision, plan) = PLAN.scope(RefCell::default(), with_plan).await;
     let is_denied = matches!(decision.outcome, LoginOutcome::Deny(reason) if !reason.is_failure());
-    let password = credentials.password.as_ref();
-    let Some(password) = password.filter(|_| is_denied && !plan.asked.is_empty()) else {
+    if !is_denied || credentials.password.is_none() || plan.asked.is_empty() {
         return decision;
-    };
+    }
     let started = clock.instant();
-    let hashed = Box::pin(plan.run(password.expose(), &credentials.trace)).await;
+    let hashed = Box::pin(plan.run(PasswordAttempt::new(&plan.user, credentials))).await;
     // The hash counts for the first authenticator that could have known the user, and fails as that of a real user would.
     let mut steps = decision.steps.iter_mut();
     let Some(step) = steps.find(|step| step.reason.map(Reason::coarse) == Some(Reason::BadUsernameOrPassword)) else {
@@ -82,17 +81,20 @@ struct DummyPlan {
 }
 
 impl DummyPlan {
-    fn add(&mut self, dummies: &Arc<DummyHashes>, stored: Option<&StoredHash>, user: &[u8]) {
+    fn add(&mut self, dummies: &Arc<DummyHashes>, stored: Option<&StoredHash>, attempt: PasswordAttempt<'_>) {
         if self.asked.is_empty() {
-            self.user = user.to_vec();
-            self.time_limit = hash::deadline().map(|end| end.saturating_duration_since(tokio::time::Instant::now()));
+            self.user = attempt.user.to_vec();
+            self.time_limit = attempt
+                .deadline
+                .of_work()
+                .map(|end| end.saturating_duration_since(now()));
         }
         self.asked.push(Arc::clone(dummies));
         self.knows_user |= stored.is_some();
         self.has_slow_hash |= stored.is_some_and(|own| !own.is_cheap());
     }
 
-    async fn run(self, password: &[u8], trace: &LoginTrace) -> Result<(), ProviderError> {
+    async fn run(&self, attempt: PasswordAttempt<'_>) -> Result<(), ProviderError> {
         // Also without a dummy, because this takes time too.
         for dummies in &self.asked {
             dummies.read_sample().await;
@@ -100,15 +102,11 @@ impl DummyPlan {
         let (Some(first), Some(dummy)) = (self.asked.first(), self.dummy()) else {
             return Ok(());
         };
-        let user = &self.user;
-        let check = first
-            .hasher
-            .check(&dummy, "dummy", PasswordAttempt { user, password, trace });
-        let checked = match self.time_limit {
-            Some(limit) => hash::with_deadline(tokio::time::Instant::now() + limit, check).await,
-            None => check.await,
-        };
-        checked.map(drop)
+        let own_end = self.time_limit.map(|limit| now() + limit);
+        let end = own_end.into_iter().chain(attempt.deadline.callers()).min();
+        let deadline = &end.map_or_else(Deadline::default, Deadline::at);
+        let attempt = PasswordAttempt { deadline, ..attempt };
+        first.hasher.check(&dummy, "dummy", attempt).await.map(drop)
     }
 
     /// The slow hash that the login still needs.
@@ -195,14 +193,14 @@ impl DummyHashes {
         attempt: PasswordAttempt<'_>,
     ) -> Result<(), ProviderError> {
         if PLAN
-            .try_with(|plan| plan.borrow_mut().add(self, stored, attempt.user))
+            .try_with(|plan| plan.borrow_mut().add(self, stored, attempt))
             .is_ok()
         {
             return Ok(());
         }
         let mut plan = DummyPlan::default();
-        plan.add(self, stored, attempt.user);
-        Box::pin(plan.run(attempt.password, attempt.trace)).await
+        plan.add(self, stored, attempt);
+        Box::pin(plan.run(attempt)).await
     }
 
     /// The same on all nodes, and unknown to clients.
@@ -256,6 +254,11 @@ impl DummyHashes {
     }
 }
 
+/// The time by which deadlines are measured.
+fn now() -> std::time::Instant {
+    tokio::time::Instant::now().into_std()
+}
+
 /// The same in every process.
 fn digest(value: impl Hash) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
@@ -294,7 +297,11 @@ mod tests {
     fn dummy(chain: &[&Arc<DummyHashes>], own: Option<&StoredHash>, name: u32) -> Option<StoredHash> {
         let mut plan = DummyPlan::default();
         for dummies in chain {
-            plan.add(dummies, own, &name.to_le_bytes());
+            plan.add(
+                dummies,
+                own,
+                PasswordAttempt::new(&name.to_le_bytes(), &Credentials::default()),
+            );
         }
         plan.dummy()
     }

@@ -95,7 +95,11 @@ impl RemoteKeys {
     }
 
     /// Checks a signature. Waits briefly for newer keys if the current ones do not verify it.
-    pub(super) async fn check(&self, token: &SignedToken<'_>) -> Result<SignatureCheck, ProviderError> {
+    pub(super) async fn check(
+        &self,
+        token: &SignedToken<'_>,
+        budget: WaitBudget,
+    ) -> Result<SignatureCheck, ProviderError> {
         let before = self.check_now(token);
         if let Some((check, _)) = before
             // Shared secrets are never published.
@@ -115,9 +119,7 @@ impl RemoteKeys {
             .note(token.key_id.as_deref(), fetches, self.clock.instant());
         let is_new_id = !miss.was_sought && before.is_some_and(|(_, is_unknown_id)| is_unknown_id);
         let limit = tokio::time::Instant::now() + LOGIN_TIMEOUT;
-        let limit = WaitBudget::current()
-            .end(|| is_down)
-            .map_or(limit, |end| end.min(limit));
+        let limit = budget.end(|| is_down).map_or(limit, |end| end.min(limit));
         // After the limit, the current keys decide.
         let _ = timeout_at(limit, self.wait_for_keys(token, miss, is_new_id)).await;
         let was_sought = miss.was_sought || self.state.borrow().succeeded >= miss.fetch;

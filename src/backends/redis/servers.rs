@@ -142,7 +142,7 @@ impl RedisServers {
             .filter(|_| self.is_cluster())
             .map(|server| self.pool(server))
             .collect();
-        try_join_all(shards.iter().map(|shard| shard.run(&commands)))
+        try_join_all(shards.iter().map(|shard| shard.run(&commands, None)))
             .await
             .map(drop)
     }
@@ -158,7 +158,7 @@ impl RedisServers {
             let pool = self.pool(&server);
             let reply = tokio::select! {
                 biased;
-                reply = pool.run(&commands) => reply,
+                reply = pool.run(&commands, credentials.deadline.of_work().map(Into::into)) => reply,
                 () = self.wait_for_takeover(slot, &server) => Err(unavailable(format!("{server}: no reply"))),
             };
             let next = match &reply {

@@ -14,7 +14,6 @@ use super::settings::{RedisSettings, RedisType};
 use crate::address::Address;
 use crate::auth::ProviderError;
 use crate::backend::unavailable;
-use crate::hash;
 use crate::pool::ConnectionPool;
 
 /// A server that owes a reply for this long is frozen, unless the query timeout is shorter.
@@ -45,7 +44,7 @@ impl RedisShard {
     }
 
     /// Sends commands. While the server is frozen, only those that have a place wait for it; they notice when it is back.
-    pub(super) async fn run(&self, commands: &Vec<Cmd>) -> Result<Reply, ProviderError> {
+    pub(super) async fn run(&self, commands: &Vec<Cmd>, deadline: Option<Instant>) -> Result<Reply, ProviderError> {
         let Some(places) = &self.places else {
             return self.pool.run(commands).await;
         };
@@ -59,7 +58,7 @@ impl RedisShard {
         };
         self.silent_since().get_or_insert_with(Instant::now);
         // Fails before the lookup times out, because timeouts would open the circuit breaker for the whole cluster.
-        let left = hash::deadline().map_or(self.query_timeout, |end| end.saturating_duration_since(started));
+        let left = deadline.map_or(self.query_timeout, |end| end.saturating_duration_since(started));
         let frozen = async {
             let _elapsed = timeout_at(started + left.min(self.query_timeout) * 3 / 4, pending::<()>()).await;
             loop {

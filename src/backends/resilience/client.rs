@@ -14,9 +14,10 @@ use super::cache::{CachedResult, LookupCache, LookupOutput, with_jitter};
 use super::limiter::Limiter;
 use super::settings::{LookupTimeout, OnMissingValue, RemoteSettings};
 use crate::Context;
-use crate::auth::{AuthenticatorKey, BackendUsage, Credentials, Health, Phase, ProviderError, ProviderStatus, Reason};
+use crate::auth::{
+    AuthenticatorKey, BackendUsage, Credentials, Deadline, Health, Phase, ProviderError, ProviderStatus, Reason,
+};
 use crate::backend::unavailable;
-use crate::hash;
 use crate::tasks::supervise;
 use crate::template::Placeholder;
 use crate::timeouts::WaitBudget;
@@ -170,7 +171,10 @@ impl<L: Lookup> BackendClient<L> {
         let started = Instant::now();
         let deadline = started + self.backend.lookup_timeout;
         // The queue ends before the authenticator's timeout, so that the login is undecided and not passed on to the next authenticator.
-        let queue_deadline = hash::deadline().map_or(deadline, |end| end.min(deadline));
+        let queue_deadline = credentials
+            .deadline
+            .of_work()
+            .map_or(deadline, |end| deadline.min(end.into()));
         let queued = credentials.trace.time(Phase::Queued);
         let permit = timeout_at(queue_deadline, self.limiter.acquire(client)).await;
         let permit = permit.map_err(|_| {
@@ -179,7 +183,7 @@ impl<L: Lookup> BackendClient<L> {
         })??;
         drop(queued);
         let _asking = credentials.trace.time(Phase::Backend);
-        let (now, budget) = (Instant::now(), WaitBudget::current());
+        let (now, budget) = (Instant::now(), WaitBudget::of(credentials));
         let share_end = budget.end(|| breaker.is_silent_for(client));
         let within_share = |end: Instant| share_end.map_or(end, |share_end| share_end.min(end));
         // If the queue took most of the time, this node is overloaded; the backend is not at fault.
@@ -198,7 +202,8 @@ impl<L: Lookup> BackendClient<L> {
                 .ask((client, credentials), end, Reason::BackendTimeout)
                 .await;
         };
-        let (backend, credentials) = (Arc::clone(&self.backend), credentials.clone());
+        let (backend, mut credentials) = (Arc::clone(&self.backend), credentials.clone());
+        credentials.deadline = Deadline::default();
         let task = tokio::spawn(async move {
             let _places = (permit, place);
             backend
@@ -301,8 +306,8 @@ mod tests {
     use futures_util::future::join_all;
     use tokio::time::Instant;
 
-    use super::{BackendClient, Lookup, LookupOutput, LookupTimeout, RemoteSettings, WaitBudget, hash};
-    use crate::auth::{Credentials, ProviderError, Reason, TestClock};
+    use super::{BackendClient, Lookup, LookupOutput, LookupTimeout, RemoteSettings};
+    use crate::auth::{Credentials, Deadline, ProviderError, Reason, StepLimit, TestClock};
     use crate::template::Placeholder;
     use crate::testing::{context, key};
 
@@ -347,8 +352,13 @@ mod tests {
     }
 
     async fn error_of(client: &BackendClient<Silent>, username: &str) -> ProviderError {
+        error_by(client, username, Deadline::default()).await
+    }
+
+    async fn error_by(client: &BackendClient<Silent>, username: &str, deadline: Deadline) -> ProviderError {
         let credentials = Credentials {
             username: username.to_owned(),
+            deadline,
             ..Credentials::default()
         };
         client.look_up(&credentials).await.err().unwrap()
@@ -370,9 +380,18 @@ mod tests {
 
     /// The error of a login with this deadline and one more authenticator. `None` if the deadline passes.
     async fn reason_within(client: &BackendClient<Silent>, username: &str, wait: Duration) -> Option<Reason> {
-        let budget = WaitBudget::new(Instant::now(), Some(Instant::now() + wait), 1);
-        let error = tokio::time::timeout(wait, budget.apply(error_of(client, username))).await;
-        error.ok().map(|error| error.reason)
+        let started = Instant::now().into_std();
+        let deadline = Deadline::at(started + wait);
+        deadline.begin_step(StepLimit {
+            started,
+            timeout: 2 * TIMEOUT,
+            followers: 1,
+        });
+        let error = tokio::time::timeout(wait, error_by(client, username, deadline)).await;
+        // A login that is undecided at its deadline has not passed the backend either.
+        let is_late = Instant::now().into_std() >= started + wait;
+        let reason = error.ok().map(|error| error.reason);
+        reason.filter(|reason| !(is_late && reason.is_undecided()))
     }
 
     #[tokio::test(start_paused = true)]
@@ -418,7 +437,7 @@ mod tests {
         let (_, client) = silent(1, 1);
         let started = Instant::now();
         let queued = async {
-            let error = hash::with_deadline(started + TIMEOUT / 4, error_of(&client, "bob")).await;
+            let error = error_by(&client, "bob", Deadline::at((started + TIMEOUT / 4).into_std())).await;
             (error.reason, started.elapsed())
         };
         let (_, queued) = tokio::join!(error_of(&client, "ann"), queued);

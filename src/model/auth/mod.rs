@@ -4,6 +4,7 @@ mod activity;
 mod authenticator;
 mod chain;
 mod clock;
+mod deadline;
 mod login_test;
 mod metrics;
 mod permissions;
@@ -26,6 +27,7 @@ pub use self::authenticator::{
 };
 pub use self::chain::{Chain, Decision, Link, LiveChains, LoginOutcome, LoginStep, StepVerdict, UserIdType};
 pub use self::clock::{Clock, Instant, SystemClock, Timestamp};
+pub use self::deadline::{Deadline, StepLimit};
 pub use self::login_test::{LoginTest, LoginTestResult};
 pub use self::metrics::{LoginMetrics, LoginResult, MetricsSnapshot};
 pub use self::permissions::{ChainRules, ClientRules, Grant, Permission, PermissionSource};

@@ -7,6 +7,7 @@ use std::pin::Pin;
 use serde::{Deserialize, Serialize};
 
 use super::clock::Timestamp;
+use super::deadline::Deadline;
 use super::reason::Reason;
 use super::rule::{AclRule, ClientNames};
 use super::secrets::Secret;
@@ -44,6 +45,9 @@ pub struct Credentials {
     pub client_attrs: BTreeMap<String, String>,
     /// Records the login if an operator wants an explanation.
     pub trace: LoginTrace,
+    /// The client has logged in with this name before. Its password is hashed before those of unknown clients.
+    pub is_known: bool,
+    pub deadline: Deadline,
 }
 
 impl Credentials {

@@ -46,22 +46,6 @@ pub struct HashStats {
     pub wait_max: Duration,
 }
 
-tokio::task_local! {
-    static DEADLINE: Instant;
-}
-
-/// Runs a future with a deadline for its work on this node. Hashes that cannot be completed before it fail as overload. Of nested
-/// deadlines, the earliest applies.
-pub async fn with_deadline<F: Future>(limit: Instant, future: F) -> F::Output {
-    let earliest = deadline().map_or(limit, |outer| outer.min(limit));
-    DEADLINE.scope(earliest, future).await
-}
-
-/// The deadline for the current task's work on this node.
-pub fn deadline() -> Option<Instant> {
-    DEADLINE.try_with(|deadline| *deadline).ok()
-}
-
 /// The result of a password check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PasswordCheck {
@@ -136,7 +120,9 @@ impl Hasher {
         if dummy.is_cheap() {
             return algorithm.hash(password, &mut Vec::new());
         }
-        let (hash, _) = self.run(dummy.memory_kib(), new_hash(algorithm, password)).await?;
+        let (hash, _) = self
+            .run(dummy.memory_kib(), None, new_hash(algorithm, password))
+            .await?;
         Ok(hash)
     }
 
@@ -152,14 +138,16 @@ impl Hasher {
 
     /// Checks a password against a stored hash.
     pub async fn verify(&self, stored: &StoredHash, password: &[u8]) -> Result<PasswordCheck, HashError> {
-        self.verify_and_report(stored, password, |_| {}).await
+        self.verify_and_report(stored, password, None, |_| {}).await
     }
 
-    /// Like [`Self::verify`]. `report` gets the result of a hash that has started, even if the caller no longer waits.
+    /// Like [`Self::verify`]. A hash that cannot end before the deadline fails as overload.
+    /// `report` gets the result of a hash that has started, even if the caller no longer waits.
     pub async fn verify_and_report(
         &self,
         stored: &StoredHash,
         password: &[u8],
+        deadline: Option<Instant>,
         report: impl FnOnce(bool) + Send + 'static,
     ) -> Result<PasswordCheck, HashError> {
         let report = move |is_correct: &bool| report(*is_correct);
@@ -170,7 +158,7 @@ impl Hasher {
             )
         } else {
             let (stored, password) = (stored.clone(), Zeroizing::new(password.to_vec()));
-            self.run(stored.memory_kib(), move |memory| {
+            self.run(stored.memory_kib(), deadline, move |memory| {
                 stored.verify(&password, memory).inspect(report)
             })
             .await?
@@ -190,11 +178,11 @@ impl Hasher {
     async fn run<T: Send + 'static>(
         &self,
         kib: u32,
+        deadline: Option<Instant>,
         hash: impl FnOnce(&mut Vec<Block>) -> Result<T, HashError> + Send + 'static,
     ) -> Result<(T, Duration), HashError> {
         self.check_memory(kib)?;
         let started = Instant::now();
-        let deadline = deadline();
         let permit = match self.try_acquire(kib) {
             Some(permit) => Ok(permit),
             None => self.wait(kib, deadline).await,

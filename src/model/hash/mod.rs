@@ -32,7 +32,7 @@ pub use self::algorithm::Algorithm;
 pub use self::digest::{Digest, SaltedDigest};
 pub use self::error::HashError;
 pub use self::formats::{algorithm_name, is_hash, marked_password, names_algorithm, weakness};
-pub use self::hasher::{HashStats, Hasher, PasswordCheck, deadline, with_deadline};
+pub use self::hasher::{HashStats, Hasher, PasswordCheck};
 pub use self::saslprep::{prepare_scram_password, saslprep};
 pub use self::scram::{Scram, ScramHash, ScramRecord};
 pub use self::scram_client::{ScramClient, ScramProof, scram_client_proof};

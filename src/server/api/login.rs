@@ -188,6 +188,7 @@ fn login_request(request: v1::AuthenticateRequest, timeout: Duration, call: Call
             zone: request.zone,
             client_attrs: request.client_attrs,
             trace: LoginTrace::default(),
+            ..Credentials::default()
         },
         requirement: ReadRequirement {
             linearizable: request.consistency == v1::Consistency::Linearizable as i32,

@@ -7,7 +7,8 @@ use tokio::time::Instant;
 
 use super::service::ask_chain;
 use crate::auth::{
-    Chain, Clock, Credentials, Decision, LoginOutcome, LoginTest, LoginTestResult, LoginTrace, NoAuthenticator, Reason,
+    Chain, Clock, Credentials, Deadline, Decision, LoginOutcome, LoginTest, LoginTestResult, LoginTrace,
+    NoAuthenticator, Reason,
 };
 use crate::backends::Reconciler;
 use crate::hash::{ScramClient, ScramHash};
@@ -60,10 +61,12 @@ impl TestClient<'_> {
     async fn send(&self, credentials: Credentials) -> Decision {
         let credentials = Credentials {
             trace: LoginTrace::recording(Arc::clone(self.clock)),
+            // The operator waits for the result.
+            is_known: true,
+            deadline: Deadline::at((Instant::now() + self.limit).into_std()),
             ..credentials
         };
-        let deadline = Instant::now() + self.limit;
-        ask_chain(self.chain, &credentials, self.no_authenticator, &**self.clock, deadline).await
+        ask_chain(self.chain, &credentials, self.no_authenticator, &**self.clock).await
     }
 
     /// Runs a SCRAM exchange. Returns its decision, and a warning if the server did not prove that it knows the user.

@@ -8,12 +8,12 @@ use tokio::time::{Instant, sleep_until};
 use super::caches::LoginCaches;
 use super::log::LoginLog;
 use crate::auth::{
-    self, Access, Chain, ClientIdentity, ClientRules, Clock, Credentials, Decision, LoginMetrics, LoginOutcome,
-    LoginResult, LoginStep, LoginTrace, NoAuthenticator, Permission, Reason,
+    self, Access, Chain, ClientIdentity, ClientRules, Clock, Credentials, Deadline, Decision, LoginMetrics,
+    LoginOutcome, LoginResult, LoginStep, LoginTrace, NoAuthenticator, Permission, Reason,
 };
 use crate::backends::{Reconciler, Violation, with_dummy_hash};
 use crate::cluster::{Cluster, Freshness, ReadRequirement};
-use crate::hash::{self, Hasher};
+use crate::hash::Hasher;
 use crate::store::Store;
 use crate::telemetry::{AuthorizationCounts, LoginSpan, Traces};
 
@@ -198,12 +198,13 @@ impl LoginService {
 
     async fn decide(&self, request: &mut LoginRequest) -> Result<Decided, LoginError> {
         let deadline = Instant::now() + request.timeout.min(MAX_TIMEOUT);
+        request.credentials.deadline = Deadline::at(deadline.into_std());
         let (chain, freshness) = self.admit(request).await?;
         let credentials = &request.credentials;
         // Read after the chain: if the last authenticator was just deleted, this setting is what the operator chose for that.
         let settings = self.store.settings();
         let chain_started = self.clock.instant();
-        let decision = ask_chain(&chain, credentials, settings.no_authenticator, &*self.clock, deadline).await;
+        let decision = ask_chain(&chain, credentials, settings.no_authenticator, &*self.clock).await;
         if !credentials.trace.is_recording() {
             self.count_and_log(credentials, &decision, chain_started);
             let broker = request.broker.as_deref();
@@ -252,16 +253,21 @@ fn share(logins: usize, streams: usize) -> usize {
     (logins / streams.max(1)).max(MIN_SHARE.min(logins)).max(1)
 }
 
-/// Asks a chain until the deadline, which also limits queues and password hashes.
+/// Asks a chain until the deadline of the credentials.
 pub(super) async fn ask_chain(
     chain: &Chain,
     credentials: &Credentials,
     no_authenticator: NoAuthenticator,
     clock: &dyn Clock,
-    deadline: Instant,
 ) -> Decision {
-    let decision = chain.decide(credentials, no_authenticator, clock, sleep_until(deadline));
-    hash::with_deadline(deadline, with_dummy_hash(credentials, clock, decision)).await
+    let timer = async {
+        match credentials.deadline.callers() {
+            Some(deadline) => sleep_until(deadline.into()).await,
+            None => std::future::pending().await,
+        }
+    };
+    let decision = chain.decide(credentials, no_authenticator, clock, timer);
+    with_dummy_hash(credentials, clock, decision).await
 }
 
 impl LoginResponse {

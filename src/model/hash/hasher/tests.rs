@@ -10,9 +10,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::{
-    Algorithm, Block, HashError, HashStats, Hasher, Ordering, PasswordCheck, Settings, StoredHash, nanos, with_deadline,
-};
+use super::{Algorithm, Block, HashError, HashStats, Hasher, Ordering, PasswordCheck, Settings, StoredHash, nanos};
 
 /// With a MiB of memory.
 fn pool(threads: usize, queue: usize, queue_timeout_ms: u64) -> Hasher {
@@ -31,8 +29,16 @@ async fn run<T: Send + 'static>(
     kib: u32,
     hash: impl FnOnce() -> Result<T, HashError> + Send + 'static,
 ) -> Result<T, HashError> {
-    let (result, _) = pool.run(kib, |_: &mut Vec<Block>| hash()).await?;
+    let (result, _) = pool.run(kib, None, |_: &mut Vec<Block>| hash()).await?;
     Ok(result)
+}
+
+async fn run_until(
+    pool: &Hasher,
+    deadline: Instant,
+    hash: impl FnOnce() -> Result<(), HashError> + Send + 'static,
+) -> Result<(), HashError> {
+    pool.run(0, Some(deadline), |_| hash()).await.map(drop)
 }
 
 /// A hash that runs until the test releases it.
@@ -124,11 +130,11 @@ async fn hashes_that_would_miss_their_deadline_are_refused() {
     let mut queued = Vec::new();
     for count in 1..=2 {
         let pool = pool.clone();
-        let job = async move { with_deadline(deadline, run(&pool, 0, || Ok(()))).await };
+        let job = async move { run_until(&pool, deadline, || Ok(())).await };
         queued.push((count, tokio::spawn(job)));
     }
     waiting(&pool, 2).await;
-    let refused = soon(with_deadline(deadline, run(&pool, 0, || Ok(())))).await;
+    let refused = soon(run_until(&pool, deadline, || Ok(()))).await;
     assert_eq!(refused, Err(HashError::Overloaded));
     running.end().await;
     for (count, job) in queued {
@@ -141,11 +147,11 @@ async fn hashes_that_would_miss_their_deadline_are_refused() {
 async fn a_hash_does_not_start_after_its_deadline() {
     let pool = pool(1, 8, 60_000);
     let (begin, begun) = mpsc::channel();
-    let late = run(&pool, 0, move || {
+    let late = run_until(&pool, Instant::now(), move || {
         begin.send(()).unwrap();
         Ok(())
     });
-    assert_eq!(with_deadline(Instant::now(), late).await, Err(HashError::Overloaded));
+    assert_eq!(late.await, Err(HashError::Overloaded));
     assert!(begun.recv().is_err());
     until(|| pool.stats().running == 0).await;
     assert_eq!((pool.stats().done, pool.stats().refused), (0, 1));
@@ -161,10 +167,7 @@ async fn a_hash_that_misses_its_deadline_keeps_its_thread() {
         let _ = released.recv();
         Ok(())
     };
-    let mut job = pin!(with_deadline(
-        Instant::now() + Duration::from_secs(3600),
-        run(&pool, 0, work)
-    ));
+    let mut job = pin!(run_until(&pool, Instant::now() + Duration::from_secs(3600), work));
     assert!(futures_util::poll!(&mut job).is_pending());
     begun.recv().unwrap();
     tokio::time::pause();

@@ -1,0 +1,60 @@
+//! How long a login may take: the deadline of its caller, and within that the time of the authenticator that is being asked.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+/// The time limits of one login. By default there are none.
+#[derive(Debug, Default)]
+pub struct Deadline {
+    callers: Option<Instant>,
+    /// Behind a lock, because the authenticators of a chain share the credentials.
+    step: Mutex<Option<StepLimit>>,
+}
+
+/// The time of one authenticator.
+#[derive(Clone, Copy, Debug)]
+pub struct StepLimit {
+    pub started: Instant,
+    /// Queues and hashes give up after this time.
+    pub timeout: Duration,
+    /// How many authenticators are asked if this one fails.
+    pub followers: u32,
+}
+
+impl Deadline {
+    pub const fn at(callers: Instant) -> Self {
+        Self {
+            callers: Some(callers),
+            step: Mutex::new(None),
+        }
+    }
+
+    /// When the caller stops waiting.
+    pub const fn callers(&self) -> Option<Instant> {
+        self.callers
+    }
+
+    /// Replaces the limit of the previous authenticator.
+    pub fn begin_step(&self, limit: StepLimit) {
+        *self.step.lock().unwrap_or_else(PoisonError::into_inner) = Some(limit);
+    }
+
+    pub fn step(&self) -> Option<StepLimit> {
+        *self.step.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// When queues and hashes on this node give up: the earlier of both limits.
+    pub fn of_work(&self) -> Option<Instant> {
+        let step = self.step().map(|step| step.started + step.timeout);
+        self.callers.into_iter().chain(step).min()
+    }
+}
+
+impl Clone for Deadline {
+    fn clone(&self) -> Self {
+        Self {
+            callers: self.callers,
+            step: Mutex::new(self.step()),
+        }
+    }
+}
