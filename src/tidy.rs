@@ -22,7 +22,7 @@ const MODULES: &[(&str, &str)] = &[
     ("client", "auth"),
     ("wire", "net"),
     ("audit", "auth store wire"),
-    ("raft", "disk net store journal wire"),
+    ("raft", "auth disk net store journal wire"),
     ("cluster", "auth disk journal net raft store wire"),
     ("admin", "audit auth backends cluster disk fields hash store wire"),
     ("telemetry", "auth backends cluster net store"),
@@ -64,6 +64,7 @@ const CRATES: &[(&str, &str)] = &[
     ("json_comments", "text"),
     ("calamine", "admin"),
     ("zip", "admin"),
+    ("serde_cbor_2", "auth"),
     ("sled", "store"),
     ("zstd", "store"),
     ("redb", "journal"),
@@ -197,7 +198,6 @@ fn module_of(path: &str) -> &str {
 /// The files at the top of a crate name each other without a module in between.
 fn is_own_item(module: &str, used: &str) -> bool {
     ["backends", "client", "cluster", "dashboard", "store"].contains(&module)
-        && !used.is_empty()
         && !MODULES.iter().any(|(name, _)| *name == used)
 }
 

@@ -8,7 +8,8 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
-use crate::raft::{decode, encode};
+use crate::auth::encoding::{self, EncodingError};
+use crate::raft::decode;
 use crate::store::{Command, Envelope, NEWEST_VERSION, Outcome, WriteOptions, command};
 use crate::wire::pb::peer::v1::leader_request::Request;
 use crate::wire::pb::peer::v1::leader_response::Response;
@@ -52,7 +53,7 @@ impl Cluster {
             self.inner.open_keys()?;
             return Err(ClusterError::NotReady("it cannot encrypt secrets yet".to_owned()));
         };
-        let envelope = encode(&self.inner.envelope(options, command))?;
+        let envelope = self.inner.encode(&self.inner.envelope(options, command))?;
         let timeout = self.inner.settings.write_timeout();
         match self.inner.forward_to_leader(Request::Write(envelope), timeout).await? {
             Response::Written(written) => {
@@ -65,6 +66,14 @@ impl Cluster {
 }
 
 impl Inner {
+    /// Encodes in the newest format that all nodes read.
+    pub(super) fn encode<T: Serialize>(&self, value: &T) -> Result<Bytes, ClusterError> {
+        let encoded = encoding::encode(self.store.cluster_version(), value);
+        encoded
+            .map(Bytes::from)
+            .map_err(|error| ClusterError::refused(error.to_string()))
+    }
+
     pub(super) fn envelope(&self, options: WriteOptions, command: Command) -> Envelope {
         Envelope {
             at: self.clock.now(),
@@ -194,7 +203,7 @@ impl Inner {
                     _ => None,
                 };
                 // A node of release 0.1.0 reads the outcome, and ignores what follows.
-                Ok(Response::Written(encode(&(outcome, first))?))
+                Ok(Response::Written(self.encode(&(outcome, first))?))
             }
             Request::Membership(MembershipChange { change: Some(change) }) => {
                 let leader = self.change_membership(change, timeout).await?;
@@ -207,9 +216,7 @@ impl Inner {
 
     fn check_cluster_version(&self, command: &Command) -> Result<(), ClusterError> {
         if command.since() > self.store.cluster_version() {
-            return Err(ClusterError::refused(
-                "this change needs a newer cluster version: upgrade all nodes, then run `portcullis cluster finalise`",
-            ));
+            return Err(ClusterError::refused(EncodingError::NeedsNewerVersion.to_string()));
         }
         let Command::SetClusterVersion(command::SetClusterVersion(version)) = *command else {
             return Ok(());

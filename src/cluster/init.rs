@@ -6,11 +6,14 @@ use tokio::time::{Instant, timeout};
 
 use super::error::ClusterError;
 use super::handle::Cluster;
-use crate::store::{Command, Reply, SettingsChange, WriteOptions, command};
+use crate::store::{Command, NEWEST_VERSION, Reply, SettingsChange, WriteOptions, command};
 
 /// In the data folder of the founder, unless `admin.first_key_file` is set.
 pub const FIRST_ADMIN_KEY_FILE: &str = "first-admin.key";
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the founder waits until all members have reported their versions.
+const VERSIONS_TIMEOUT: Duration = Duration::from_secs(10);
+const VERSIONS_RETRY: Duration = Duration::from_millis(25);
 
 impl Cluster {
     /// Returns when this node is ready. A node without a cluster first forms one of its own. Can be repeated after a failure.
@@ -22,6 +25,7 @@ impl Cluster {
         if !inner.raft.journal().has_log() {
             inner.form(Vec::new()).await?;
         }
+        self.start_at_newest_version().await?;
         // Before the first admin, because the nodes answer logins from then on.
         if inner.settings.no_authenticator != inner.store.settings().no_authenticator {
             let change = SettingsChange {
@@ -40,6 +44,26 @@ impl Cluster {
         )
         .await
         .is_err();
+        Ok(())
+    }
+
+    /// If a member runs an older release or stays silent, the cluster starts at version 1, and `doctor` says when to finalise it.
+    async fn start_at_newest_version(&self) -> Result<(), ClusterError> {
+        let (end, mut retries) = (Instant::now() + VERSIONS_TIMEOUT, tokio::time::interval(VERSIONS_RETRY));
+        while self.inner.store.cluster_version() < NEWEST_VERSION {
+            retries.tick().await;
+            match self
+                .write_after_election(command::SetClusterVersion(NEWEST_VERSION).into())
+                .await
+            {
+                Err(ClusterError::Refused(_)) if Instant::now() < end => {}
+                Err(ClusterError::Refused(why)) => {
+                    tracing::warn!(why, "cluster starts at an older version");
+                    break;
+                }
+                written => return written,
+            }
+        }
         Ok(())
     }
 

@@ -8,7 +8,7 @@ use tokio::time::MissedTickBehavior;
 use super::error::ClusterError;
 use super::forward::unknown_response;
 use super::handle::{Cluster, Inner};
-use crate::raft::{Member, Membership, VoterChange, encode};
+use crate::raft::{Member, Membership, VoterChange};
 use crate::store::{Reply, WriteOptions, command};
 use crate::wire::pb::peer::v1::leader_request::Request;
 use crate::wire::pb::peer::v1::leader_response::Response;
@@ -242,7 +242,7 @@ impl Inner {
             ..WriteOptions::by(by)
         };
         let envelope = self.envelope(options, command::RetireNode { id, incarnation }.into());
-        match self.propose(encode(&envelope)?, timeout).await?.reply {
+        match self.propose(self.encode(&envelope)?, timeout).await?.reply {
             Reply::Refused(why) => Err(ClusterError::Refused(why.to_string())),
             _ => Ok(()),
         }

@@ -200,6 +200,10 @@ pub(super) async fn keep_reporting(inner: Weak<Inner>) {
         let Some(inner) = inner.upgrade() else { return };
         inner.send_report().await;
         inner.leave_low_disk().await;
+        // The founder waits for the versions of the others.
+        if inner.cluster_id.get().is_none() || !inner.store.has_operators() {
+            ticks.reset_after(REPORT_INTERVAL / 10);
+        }
     }
 }
 

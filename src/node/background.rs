@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
-use super::control;
+use super::{control, format};
 use crate::adapters::NatsCallout;
 use crate::admin::{Admin, Bootstrapper, RehashWorker};
 use crate::audit::AuditLog;
@@ -51,6 +51,10 @@ pub(super) fn start(
     set.spawn(supervise("key-use", admin.clone(), Admin::keep_recording_key_use));
     set.spawn(supervise("denials", admin.clone(), Admin::keep_collecting_denials));
     set.spawn(supervise("own-member", cluster.clone(), Cluster::maintain_membership));
+    let state = (settings.node.data_dir.clone(), login.store.clone());
+    set.spawn(supervise("format-file", state, |(folder, store)| {
+        format::keep_marking(folder, store)
+    }));
     let state = (settings.node.data_dir.clone(), admin.clone(), cluster.clone());
     set.spawn(supervise("control-socket", state, |(folder, admin, cluster)| {
         control::serve(folder, admin, cluster)

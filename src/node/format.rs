@@ -3,14 +3,18 @@
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use tokio::task::spawn_blocking;
 
 use crate::disk::write_private;
 use crate::journal::{Journal, JournalError};
-use crate::store::{SNAPSHOT_FORMAT, format_0, snapshot_format};
+use crate::store::{NEWEST_VERSION, SNAPSHOT_FORMAT, Store, format_0, snapshot_format};
 
 pub(super) const FORMAT_FILE: &str = "FORMAT";
-/// The format that this release reads and writes.
-const FORMAT: u32 = 1;
+/// The newest format that this release reads and writes. A folder has the format of its cluster's version.
+const FORMAT: u32 = NEWEST_VERSION;
+const MARKER_INTERVAL: Duration = Duration::from_millis(200);
 /// The start of the log shows its format.
 const EXAMINED_BYTES: usize = 64 << 10;
 
@@ -22,35 +26,54 @@ pub(super) enum FolderFormat {
     Current,
 }
 
-/// Whether the folder has the file `FORMAT`. Fails if it names another format than that of this release.
-pub(super) fn check_marker(data: &Path) -> Result<bool, String> {
+/// The format in the file `FORMAT`, if the folder has one. Fails if this release does not know it.
+pub(super) fn check_marker(data: &Path) -> Result<Option<u32>, String> {
     let path = data.join(FORMAT_FILE);
     let text = match fs::read(&path) {
         Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(format!("cannot read `{}`: {error}", path.display())),
     };
     let data = data.display();
     match text.trim_start_matches('\u{feff}').trim().parse::<u32>() {
-        Ok(FORMAT) => Ok(true),
+        Ok(known @ 1..=FORMAT) => Ok(Some(known)),
         Ok(newer) if newer > FORMAT => Err(format!(
             "the data folder `{data}` has format {newer}, from a newer release. This release knows format {FORMAT}, and has changed \
              nothing. Install the newer release"
         )),
         _ => Err(format!(
-            "the data folder `{data}` has an unknown format: its file `{FORMAT_FILE}` does not contain `{FORMAT}`. Nothing was \
+            "the data folder `{data}` has an unknown format: its file `{FORMAT_FILE}` does not contain a number from 1 to {FORMAT}. Nothing was \
              changed. Install the release that wrote the folder"
         )),
     }
 }
 
-pub(super) fn write_marker(data: &Path) -> std::io::Result<()> {
-    write_private(&data.join(FORMAT_FILE), format!("{FORMAT}\n").as_bytes())
+/// Names the format of this state, unless the file names a newer one: after a crash, the state can be behind its log.
+pub(super) fn write_marker(data: &Path, store: &Store) -> std::io::Result<()> {
+    let format = store.cluster_version();
+    if check_marker(data).map_err(std::io::Error::other)? >= Some(format) {
+        return Ok(());
+    }
+    write_private(&data.join(FORMAT_FILE), format!("{format}\n").as_bytes())
+}
+
+/// Renews the file when the cluster is finalised, so that an older release refuses the folder before it opens anything.
+pub(super) async fn keep_marking(data: PathBuf, store: Store) {
+    let (mut ticks, mut marked) = (tokio::time::interval(MARKER_INTERVAL), 0);
+    while marked < FORMAT {
+        ticks.tick().await;
+        let (data, store, version) = (data.clone(), store.clone(), store.cluster_version());
+        // On a full disk it is tried again. An older release refuses the content too.
+        if marked < version && matches!(spawn_blocking(move || write_marker(&data, &store)).await, Ok(Ok(()))) {
+            marked = version;
+        }
+    }
+    std::future::pending().await
 }
 
 /// Fails if this release cannot read the folder, not even for a restore.
 pub(super) fn recognise(data: &Path) -> Result<FolderFormat, String> {
-    let is_marked = check_marker(data)?;
+    let is_marked = check_marker(data)?.is_some();
     let snapshots = snapshots(data)?;
     let has = |wanted| snapshots.iter().any(|(_, version)| *version == wanted);
     let (format, version) = if is_marked || has(SNAPSHOT_FORMAT) {

@@ -23,7 +23,7 @@ use crate::cluster::{RootKeys, SecretsSettings};
 use crate::config::Settings;
 use crate::disk::write_private;
 use crate::raft::{self, Member};
-use crate::store::{Envelope, NEWEST_VERSION, SNAPSHOT_FORMAT, Store, WriteOptions, check_version, command};
+use crate::store::{Envelope, SNAPSHOT_FORMAT, Store, WriteOptions, command};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
@@ -116,7 +116,6 @@ impl PendingRestore {
         if store.applied().index == 0 {
             return Err("it has no data of a cluster: it is not the data folder of a member".into());
         }
-        check_version(store.cluster_version(), NEWEST_VERSION)?;
         provide_root_key(&settings, &store, key_source).await?;
         let description = format!(
             "cluster {old_cluster}, revision {}, users: {}",

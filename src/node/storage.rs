@@ -12,7 +12,7 @@ use crate::disk::{Disk, read_or_create, write_private};
 use crate::journal::{Journal, JournalError};
 use crate::net::PeerTls;
 use crate::raft;
-use crate::store::{JournalFacts, NEWEST_VERSION, Store, StoreError, check_version};
+use crate::store::{JournalFacts, Store, StoreError};
 
 pub(super) const ID_FILE: &str = "identity/node-id";
 /// The prefix of the folder in which a restore builds its files.
@@ -62,7 +62,6 @@ impl Storage {
             StoreError::Mismatch(why) => NodeError::Start(with_way_out(&why, data)),
             _ => start_error("cannot open the store")(error),
         })?;
-        check_version(store.cluster_version(), NEWEST_VERSION).map_err(NodeError::Start)?;
         if let Some(reason) = damage {
             let revision = store.applied().index;
             let from = if snapshot.is_some() {
@@ -73,9 +72,7 @@ impl Storage {
             tracing::warn!(reason, revision, from, "store rebuilt");
         }
         // A full disk must not prevent the start. Without the file, the folder is recognised by its content.
-        if !data.join(FORMAT_FILE).exists()
-            && let Err(error) = format::write_marker(data)
-        {
+        if let Err(error) = format::write_marker(data, &store) {
             tracing::warn!(file = FORMAT_FILE, %error, "file not written");
         }
         Ok(Self {

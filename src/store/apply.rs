@@ -40,7 +40,7 @@ fn command(
         let reply = Reply::Refused(refusal);
         return Ok(Outcome { revision, reply });
     }
-    let mut tx = Transaction::new(view, changes, revision, envelope);
+    let mut tx = Transaction::new(view, changes, revision, envelope)?;
     let first = requests.recall(&tx)?;
     #[cfg(feature = "planted-faults")]
     let first = first.filter(|_| {

@@ -1,79 +1,228 @@
-//! How the large tables are stored in sled: several neighbours share one value, a block, because sled's cost grows with the number
-//! of values.
+//! The large tables, in memory as in sled: several neighbours share one value, a block. That saves memory, and sled's cost grows with
+//! the number of values.
 //!
-//! A block holds the records from its own key up to the key of the next block. They all have the same [`key::block_prefix`], which is
-//! also the key of their first block.
+//! A block holds the records from its own key up to the key of the next block. They all have the same [`block_prefix`](super::key::block_prefix), which is
+//! also the key of their first block. Its value is a list of names and records in format 1; a name is the key without that prefix.
 
 use std::collections::BTreeMap;
+use std::iter::Peekable;
 use std::ops::Bound;
+use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use serde_bytes::Bytes;
-use sled::{Db, IVec};
+use sled::IVec;
 
-use super::database::Database;
+use super::database::Writes;
 use super::error::StoreError;
-use super::transaction::Changes;
-use super::{key, value};
+use super::value;
 
 /// A larger block is split into pieces …
 const MAX_BLOCK: usize = 2 << 10;
 /// … of about this size. Half a dozen users in a block load four times as fast as single ones; more would make changes slower.
 const PIECE: usize = 1 << 10;
 
-/// Users read at a time. Writes wait for it, so it takes about a millisecond.
-const USERS_AT_A_TIME: usize = 500;
-
 /// A key with its value.
 pub(super) type KeyValue = (Vec<u8>, Vec<u8>);
 
-/// The changes of the blocks that contain the changed records. Other records are not in blocks.
-pub(super) fn to_blocks(db: &Db, changes: &Changes) -> Result<Changes, StoreError> {
-    let mut writes = Changes::new();
-    let mut changes = changes.iter().peekable();
-    while let Some(&(key, new)) = changes.peek() {
-        let Some(prefix) = key::block_prefix(key) else {
-            writes.insert(key.clone(), new.clone());
-            changes.next();
-            continue;
-        };
-        let (begin, block) = match block_at(db, prefix, key)? {
-            Some((begin, block)) => (begin, Some(block)),
-            None => (prefix.into(), None),
-        };
-        let behind = (Bound::Excluded(begin.as_ref()), Bound::Unbounded);
-        let end = db.range::<&[u8], _>(behind).keys().next().transpose()?;
-        let stored = block.as_deref().map(names_and_values).transpose()?;
-        let mut records: BTreeMap<_, _> = stored.unwrap_or_default().into_iter().collect();
-        let is_inside = |key: &[u8]| key.starts_with(prefix) && end.as_ref().is_none_or(|end| key < end.as_ref());
-        while let Some((key, new)) = changes.next_if(|(key, _)| is_inside(key)) {
-            let name = key.get(prefix.len()..).unwrap_or_default();
-            match new {
-                Some(value) => records.insert(name, value),
-                None => records.remove(name),
-            };
-        }
-        write_block(prefix, &begin, &records, &mut writes)?;
-    }
-    Ok(writes)
+/// A key with its new value; `None` deletes it.
+pub(super) type Change<'a> = (&'a [u8], Option<&'a [u8]>);
+
+/// The part of a record's key behind the block's prefix, and the value.
+type NameAndValue<'a> = (&'a [u8], &'a [u8]);
+
+/// The records that share a prefix.
+#[derive(Clone, Default)]
+pub(super) struct Table {
+    /// By the name at which they begin.
+    blocks: BTreeMap<IVec, IVec>,
+    records: u64,
 }
 
-fn write_block(
-    prefix: &[u8],
-    begin: &[u8],
-    records: &BTreeMap<&[u8], &[u8]>,
-    writes: &mut Changes,
-) -> Result<(), StoreError> {
+impl Table {
+    /// The block that a name belongs in, with the name at which it begins.
+    fn block_at(&self, name: &[u8]) -> Option<(&IVec, &IVec)> {
+        let up_to = (Bound::Unbounded, Bound::Included(name));
+        self.blocks.range::<[u8], _>(up_to).next_back()
+    }
+
+    /// Where the block after that of a name begins.
+    fn end_of(&self, name: &[u8]) -> Option<&IVec> {
+        let behind = (Bound::Excluded(name), Bound::Unbounded);
+        self.blocks.range::<[u8], _>(behind).next().map(|(begin, _)| begin)
+    }
+
+    pub(super) fn records(&self) -> impl Iterator<Item = NameAndValue<'_>> {
+        self.blocks.values().flat_map(|block| records_of(block))
+    }
+}
+
+/// Tables by their prefix. A copy shares the blocks.
+pub(super) type Tables = BTreeMap<Box<[u8]>, Table>;
+
+/// All large tables. Only one thread may change them.
+#[derive(Default)]
+pub(super) struct BlockTables(RwLock<Tables>);
+
+impl BlockTables {
+    /// Adds a block that sled has stored, and shows its records to `visit`.
+    pub(super) fn load(
+        &mut self,
+        prefix: &[u8],
+        begin: &[u8],
+        block: IVec,
+        mut visit: impl FnMut(&[u8], &[u8]),
+    ) -> Result<(), StoreError> {
+        let (mut key, count) = (prefix.to_vec(), value::decode::<Vec<NameAndValue<'_>>>(&block)?.len());
+        for (name, record) in records_of(&block) {
+            key.truncate(prefix.len());
+            key.extend_from_slice(name);
+            visit(&key, record);
+        }
+        let tables = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let table = tables.entry(prefix.into()).or_default();
+        table.records += count as u64;
+        table.blocks.insert(name_in(prefix, begin).into(), block);
+        Ok(())
+    }
+
+    /// Calls `read` with the bytes of a record, or with `None` if it does not exist.
+    pub(super) fn read<T>(&self, prefix: &[u8], key: &[u8], read: impl FnOnce(Option<&[u8]>) -> T) -> T {
+        let (tables, name) = (self.tables(), name_in(prefix, key));
+        let block = tables.get(prefix).and_then(|table| table.block_at(name));
+        let found = block.and_then(|(_, block)| records_of(block).find(|(other, _)| *other == name));
+        read(found.map(|(_, record)| record))
+    }
+
+    /// Makes the next changes that belong in one block. They are sorted by key. Adds what sled must store to `writes`, and shows each
+    /// change with the old value to `visit`.
+    pub(super) fn change_block<'a>(
+        &self,
+        prefix: &[u8],
+        changes: &mut Peekable<impl Iterator<Item = Change<'a>>>,
+        writes: &mut Writes,
+        mut visit: impl FnMut(Change<'_>, Option<&[u8]>),
+    ) -> Result<(), StoreError> {
+        let Some(&(first, _)) = changes.peek() else {
+            return Ok(());
+        };
+        // The new blocks are built without a lock, so that logins go on.
+        let (begin, old, end) = {
+            let (tables, name) = (self.tables(), name_in(prefix, first));
+            let table = tables.get(prefix);
+            let found = table.and_then(|table| table.block_at(name));
+            let (begin, old) = found
+                .map(|(begin, old)| (begin.clone(), old.clone()))
+                .unwrap_or_default();
+            (begin, old, table.and_then(|table| table.end_of(name)).cloned())
+        };
+        let is_inside = |key: &[u8]| {
+            let name = key.strip_prefix(prefix);
+            name.is_some_and(|name| end.as_ref().is_none_or(|end| name < end.as_ref()))
+        };
+        let (mut old_records, mut records, mut growth) = (records_of(&old).peekable(), Vec::new(), 0);
+        while let Some((key, new)) = changes.next_if(|(key, _)| is_inside(key)) {
+            let name = name_in(prefix, key);
+            records.extend(std::iter::from_fn(|| old_records.next_if(|(other, _)| *other < name)));
+            let replaced = old_records.next_if(|(other, _)| *other == name);
+            visit((key, new), replaced.map(|(_, record)| record));
+            growth += i64::from(new.is_some()) - i64::from(replaced.is_some());
+            records.extend(new.map(|record| (name, record)));
+        }
+        records.extend(old_records);
+        let blocks = split(&begin, &records)?;
+        if blocks.is_empty() {
+            writes.push(([prefix, begin.as_ref()].concat(), None));
+        }
+        let stored = |(begin, block): &(IVec, IVec)| ([prefix, begin.as_ref()].concat(), Some(block.clone()));
+        writes.extend(blocks.iter().map(stored));
+
+        let mut tables = self.tables_mut();
+        let table = tables.entry(prefix.into()).or_default();
+        table.records = table.records.saturating_add_signed(growth);
+        if blocks.is_empty() {
+            table.blocks.remove(&begin);
+        }
+        table.blocks.extend(blocks);
+        if table.blocks.is_empty() {
+            tables.remove(prefix);
+        }
+        Ok(())
+    }
+
+    /// The records of a table in order, beginning with the key `from`. Other writes can happen between two steps of the iterator, but a
+    /// record that exists all the time is returned exactly once.
+    pub(super) fn records_from<'a>(
+        &'a self,
+        prefix: &'a [u8],
+        from: &[u8],
+    ) -> impl Iterator<Item = KeyValue> + use<'a> {
+        let mut next = match from.strip_prefix(prefix) {
+            Some(name) => Some(IVec::from(name)),
+            None => (from < prefix).then(IVec::default),
+        };
+        let blocks = std::iter::from_fn(move || {
+            let (from, tables) = (next.take()?, self.tables());
+            let table = tables.get(prefix)?;
+            next = table.end_of(&from).cloned();
+            let block = table
+                .block_at(&from)
+                .map(|(_, block)| block.clone())
+                .unwrap_or_default();
+            drop(tables);
+            let records = records_of(&block).filter(|(name, _)| *name >= from.as_ref());
+            let records = records.map(|(name, record)| ([prefix, name].concat(), record.to_vec()));
+            Some(records.collect::<Vec<_>>())
+        });
+        blocks.flatten()
+    }
+
+    pub(super) fn last_key(&self, prefix: &[u8]) -> Option<Vec<u8>> {
+        let tables = self.tables();
+        let (name, _) = records_of(tables.get(prefix)?.blocks.last_key_value()?.1).last()?;
+        Some([prefix, name].concat())
+    }
+
+    /// The number of records whose table has a prefix that begins with `start`.
+    pub(super) fn count(&self, start: &[u8]) -> u64 {
+        let tables = self.tables();
+        let later = tables.range::<[u8], _>((Bound::Included(start), Bound::Unbounded));
+        let tables = later.take_while(|(prefix, _)| prefix.starts_with(start));
+        tables.map(|(_, table)| table.records).sum()
+    }
+
+    /// Takes about 20 ms for a million users.
+    pub(super) fn copy(&self) -> Tables {
+        self.tables().clone()
+    }
+
+    fn tables(&self) -> RwLockReadGuard<'_, Tables> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn tables_mut(&self) -> RwLockWriteGuard<'_, Tables> {
+        self.0.write().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn name_in<'k>(prefix: &[u8], key: &'k [u8]) -> &'k [u8] {
+    key.get(prefix.len()..).unwrap_or_default()
+}
+
+/// The blocks for these records, with the names at which they begin.
+fn split(begin: &IVec, records: &[NameAndValue<'_>]) -> Result<Vec<(IVec, IVec)>, StoreError> {
     let size: usize = records.iter().map(|(name, value)| name.len() + value.len()).sum();
     let limit = if size > MAX_BLOCK {
         size / size.div_ceil(PIECE)
     } else {
         usize::MAX
     };
-    let (mut begin, mut piece, mut length) = (begin.to_vec(), Vec::new(), 0);
-    for (&name, &value) in records {
+    let (mut blocks, mut begin, mut piece, mut length) = (Vec::new(), begin.clone(), Vec::new(), 0);
+    for &(name, value) in records {
         if length >= limit {
-            let next = [prefix, name].concat();
-            writes.insert(std::mem::replace(&mut begin, next), Some(value::encode(&piece)?));
+            blocks.push((
+                std::mem::replace(&mut begin, name.into()),
+                value::encode(&piece)?.into(),
+            ));
             piece.clear();
             length = 0;
         }
@@ -81,73 +230,19 @@ fn write_block(
         // Without `Bytes`, serde would copy each byte on its own.
         piece.push((Bytes::new(name), Bytes::new(value)));
     }
-    let last = (!piece.is_empty()).then(|| value::encode(&piece)).transpose()?;
-    writes.insert(begin, last);
-    Ok(())
+    if !piece.is_empty() {
+        blocks.push((begin, value::encode(&piece)?.into()));
+    }
+    Ok(blocks)
 }
 
-/// The records in a value of sled, under their own keys and in order. A value that is no block is one record.
-pub(super) fn records_in(key: &[u8], stored: &[u8]) -> Result<Vec<KeyValue>, StoreError> {
-    let Some(prefix) = key::block_prefix(key) else {
-        return Ok(vec![(key.to_vec(), stored.to_vec())]);
-    };
-    let records = names_and_values(stored)?.into_iter();
-    Ok(records
-        .map(|(name, value)| ([prefix, name].concat(), value.to_vec()))
-        .collect())
-}
-
-/// The users of an authenticator, beginning with `from`. Other writes can happen between two steps of the iterator, but a user
-/// that exists all the time is returned exactly once.
-pub(super) fn users_from<'a>(
-    database: &'a Database,
-    owner: &'a [u8],
-    from: Vec<u8>,
-) -> impl Iterator<Item = Result<KeyValue, StoreError>> + 'a {
-    let (mut next, mut ready) = (Some(from), Vec::new().into_iter());
+/// Reads a block without allocating. Blocks are checked when they are loaded.
+fn records_of(block: &[u8]) -> impl Iterator<Item = NameAndValue<'_>> {
+    let after_head = postcard::take_from_bytes::<(u8, usize)>(block);
+    let mut rest = after_head.map(|(_, rest)| rest).unwrap_or_default();
     std::iter::from_fn(move || {
-        if let Some(user) = ready.next() {
-            return Some(Ok(user));
-        }
-        match read_users(database, owner, &next.take()?) {
-            Ok(users) => {
-                if users.len() >= USERS_AT_A_TIME {
-                    // The smallest key behind the last one.
-                    next = users.last().map(|(key, _)| [key.as_slice(), &[0]].concat());
-                }
-                ready = users.into_iter();
-                ready.next().map(Ok)
-            }
-            Err(error) => Some(Err(error)),
-        }
+        let record;
+        (record, rest) = postcard::take_from_bytes(rest).ok()?;
+        Some(record)
     })
-}
-
-fn read_users(database: &Database, owner: &[u8], from: &[u8]) -> Result<Vec<KeyValue>, StoreError> {
-    database.read(|db| {
-        let mut users = Vec::new();
-        let begin = block_at(db, owner, from)?.map_or_else(|| from.into(), |(key, _)| key);
-        for block in db.range(begin..) {
-            let (key, block) = block?;
-            if !key.starts_with(owner) || users.len() >= USERS_AT_A_TIME {
-                break;
-            }
-            let inside = records_in(&key, &block)?.into_iter();
-            users.extend(inside.filter(|(key, _)| key.as_slice() >= from));
-        }
-        Ok(users)
-    })
-}
-
-/// The last block with this prefix that begins at or before a key.
-fn block_at(db: &Db, prefix: &[u8], key: &[u8]) -> Result<Option<(IVec, IVec)>, StoreError> {
-    let last = db.range(..=key).next_back().transpose()?;
-    Ok(last.filter(|(begin, _)| begin.starts_with(prefix)))
-}
-
-/// The part of a record's key behind the block's prefix, and the value.
-type NameAndValue<'a> = (&'a [u8], &'a [u8]);
-
-fn names_and_values(block: &[u8]) -> Result<Vec<NameAndValue<'_>>, StoreError> {
-    value::decode(block)
 }

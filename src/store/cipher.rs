@@ -7,10 +7,8 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use crate::auth::{ClusterKey, SharedKeys, Timestamp};
+use crate::auth::{ClusterKey, SEALED_PREFIX, SharedKeys, Timestamp};
 
-/// Followed by the id of the data key, a colon, and nonce, ciphertext and tag in base64.
-const PREFIX: &str = "sealed:1:";
 const RING_PLACE: &[u8] = b"key ring";
 
 /// The keys of a cluster. Only [`WrappedKeys`] are stored.
@@ -76,7 +74,7 @@ impl OpenKeys {
         let ciphers = keys
             .data
             .iter()
-            .map(|(id, key)| Some((format!("{PREFIX}{id}:"), Cipher::new(key)?)));
+            .map(|(id, key)| Some((format!("{SEALED_PREFIX}{id}:"), Cipher::new(key)?)));
         Some(Self {
             ciphers: ciphers.collect::<Option<_>>()?,
             wrapped,

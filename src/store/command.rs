@@ -16,8 +16,8 @@ pub use self::authenticators::{AuthenticatorChange, Position};
 pub use self::cluster::{RewrittenRecord, SettingsChange};
 pub(super) use self::deleted_users::drop_expired;
 pub use self::import::{ImportCounts, OnConflict};
+pub use self::users::PasswordUpgrade;
 pub(super) use self::users::to_key as user_place;
-pub use self::users::{NewUser, PasswordUpgrade, UserChange};
 use super::entry::WriteOptions;
 use super::error::StoreError;
 use super::history::{ChangeSummary, VersionedObject};
@@ -25,6 +25,7 @@ use super::operators::Role;
 use super::reply::{Refusal, Reply};
 use super::secrets::SecretField;
 use super::transaction::{ApplyError, Transaction};
+pub use crate::auth::{NewUser, UserChange};
 
 /// In bytes.
 const MAX_NAME: usize = 1024;
@@ -49,6 +50,9 @@ trait Definition: Sized {
     /// Whether it is accepted when disks are almost full: deletions, changes that can take rights away, and what operators need to
     /// sign in for them.
     const IS_ALLOWED_ON_LOW_DISK: bool = false;
+
+    /// Whether applying it takes only microseconds, whatever the state holds.
+    const IS_QUICK: bool = false;
 
     /// For a role that depends on the values or on the author.
     fn required_role(&self, _by: &str) -> Option<Role> {
@@ -108,6 +112,10 @@ macro_rules! commands {
                 match self { $($(#[$condition])* Self::$name(_) => $name::IS_ALLOWED_ON_LOW_DISK,)* }
             }
 
+            pub const fn is_quick(&self) -> bool {
+                match self { $($(#[$condition])* Self::$name(_) => $name::IS_QUICK,)* }
+            }
+
             /// `None` for all writes of the nodes.
             pub fn required_role(&self, options: &WriteOptions) -> Option<Role> {
                 if options.by == WriteOptions::system().by {
@@ -144,7 +152,7 @@ macro_rules! commands {
     };
 }
 
-// The log identifies a command by its position, so a new one goes to the end.
+// The log identifies a command by its position in format 1, and by its name in format 2. A new one goes to the end.
 commands! {
     users::CreateUsers,
     users::UpdateUser,

@@ -1,14 +1,19 @@
 //! A sled database in a folder of its own. An installed snapshot becomes a new database.
 
 use std::fs::{self, File};
+use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
+use sled::IVec;
+
 use super::error::StoreError;
-use super::transaction::Changes;
+
+/// Keys of sled with their new values; `None` deletes one.
+pub(super) type Writes = Vec<(Vec<u8>, Option<IVec>)>;
 
 /// sled's threads release a closed folder a moment later. Opening is retried for up to two seconds.
 const LOCK_RETRIES: u32 = 100;
@@ -35,14 +40,18 @@ impl Database {
         })
     }
 
-    /// Runs one short read. Closing and writing wait for it.
+    /// Runs one short read. Closing waits for it.
     pub(super) fn read<T>(&self, read: impl FnOnce(&sled::Db) -> Result<T, StoreError>) -> Result<T, StoreError> {
         let sled = self.sled.read().unwrap_or_else(PoisonError::into_inner);
         read(sled.as_ref().ok_or_else(StoreError::closed)?)
     }
 
-    /// Writes all changes as one batch. The lock hides half-written batches, which sled itself shows to readers.
-    pub(super) fn write(&self, changes: Changes) -> Result<(), StoreError> {
+    pub(super) fn check_open(&self) -> Result<(), StoreError> {
+        self.read(|_| Ok(()))
+    }
+
+    /// Writes all changes as one batch.
+    pub(super) fn write(&self, changes: impl IntoIterator<Item = (Vec<u8>, Option<IVec>)>) -> Result<(), StoreError> {
         let mut batch = sled::Batch::default();
         for (key, new) in changes {
             match new {
@@ -50,15 +59,23 @@ impl Database {
                 None => batch.remove(key),
             }
         }
-        let sled = self.sled.write().unwrap_or_else(PoisonError::into_inner);
-        Ok(sled.as_ref().ok_or_else(StoreError::closed)?.apply_batch(batch)?)
+        self.read(|sled| Ok(sled.apply_batch(batch)?))
     }
 
     /// Makes everything written so far durable. sled's `flush` does not reach the disk: it ends in `sync_file_range`.
     pub(super) fn sync(&self) -> Result<(), StoreError> {
         self.read(|sled| Ok(sled.flush()?))?;
-        File::open(self.folder.join("db"))
-            .and_then(|file| file.sync_data())
+        let sync = |path: &Path| match File::open(path) {
+            // sled has replaced it with a newer one.
+            Err(error) if error.kind() == io::ErrorKind::NotFound && path.parent() != Some(&self.folder) => Ok(()),
+            file => file?.sync_all(),
+        };
+        // sled keeps large pages in files of their own, and never syncs them.
+        let blobs = self.folder.join("blobs");
+        fs::read_dir(&blobs)
+            .and_then(|mut files| files.try_for_each(|file| sync(&file?.path())))
+            .and_then(|()| sync(&blobs))
+            .and_then(|()| sync(&self.folder.join("db")))
             .map_err(StoreError::io("sync the database"))
     }
 

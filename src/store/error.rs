@@ -11,6 +11,9 @@ pub enum StoreError {
     Damaged { what: String, why: String },
     #[error("store: {0} has a format that this release does not know: install the release that wrote it")]
     UnknownFormat(String),
+    /// The cluster has a version that this program does not know.
+    #[error("{0}")]
+    TooNew(String),
     /// The state and the journal do not fit together, and the state may be the last copy of the data.
     #[error("store: {0}")]
     Mismatch(String),
@@ -40,7 +43,7 @@ impl StoreError {
         use io::ErrorKind as Kind;
         match self {
             Self::Damaged { .. } => true,
-            Self::UnknownFormat(_) | Self::Mismatch(_) => false,
+            Self::UnknownFormat(_) | Self::TooNew(_) | Self::Mismatch(_) => false,
             Self::Io { source, .. } => matches!(
                 source.kind(),
                 Kind::UnexpectedEof | Kind::InvalidData | Kind::InvalidInput | Kind::NotFound | Kind::Other

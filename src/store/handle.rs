@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use super::data_dir::{self, DataDir};
-use super::entry::CommittedEntry;
+use super::entry::{CommittedEntry, Payload};
 use super::error::StoreError;
 use super::history::{ChangeRecord, Version, VersionContent, VersionedObject};
 use super::key;
@@ -49,7 +49,7 @@ pub struct JournalFacts {
     pub first_index: u64,
 }
 
-/// The applied state of this node. Cheap to clone. Everything is read from memory unless noted otherwise.
+/// The applied state of this node. Cheap to clone. Everything is read from memory.
 #[derive(Clone)]
 pub struct Store {
     inner: Arc<Inner>,
@@ -75,6 +75,13 @@ pub struct LoadedSnapshot {
 impl Drop for Inner {
     /// A snapshot that is still being written must not keep the folder from being opened again.
     fn drop(&mut self) {
+        // The log has these changes too, so an error loses nothing.
+        let _ = self
+            .writer
+            .get_mut()
+            .unwrap_or_else(PoisonError::into_inner)
+            .behind
+            .flush();
         self.view.load().database.close();
     }
 }
@@ -140,7 +147,17 @@ impl Store {
     /// Applies committed entries as one batch and returns an outcome for each. The result depends only on the state and the entries.
     /// Blocking.
     pub fn apply(&self, entries: &[CommittedEntry]) -> Result<Vec<Outcome>, StoreError> {
-        let mut writer = self.writer();
+        self.apply_with(&mut self.writer(), entries)
+    }
+
+    /// Like [`Self::apply`], for a few entries, on a thread that must not block. `None` if it would have to, or would take long.
+    pub fn try_apply(&self, entries: &[CommittedEntry]) -> Option<Result<Vec<Outcome>, StoreError>> {
+        let is_slow = |entry: &CommittedEntry| matches!(&entry.payload, Payload::Command(envelope) if !envelope.command.is_quick());
+        let mut writer = self.inner.writer.try_lock().ok()?;
+        (writer.behind.has_room() && !entries.iter().any(is_slow)).then(|| self.apply_with(&mut writer, entries))
+    }
+
+    fn apply_with(&self, writer: &mut Writer, entries: &[CommittedEntry]) -> Result<Vec<Outcome>, StoreError> {
         let (outcomes, authenticators_changed) = writer.apply(entries)?;
         if authenticators_changed {
             self.inner.authenticators.send_modify(|version| *version += 1);
@@ -149,7 +166,7 @@ impl Store {
         Ok(outcomes)
     }
 
-    /// Begins a snapshot of the present state, in constant time. `None` while another one is being written.
+    /// Begins a snapshot of the present state. `None` while another one is being written. Blocking.
     pub fn begin_snapshot(&self) -> Option<PendingSnapshot> {
         self.writer().begin_snapshot(self.inner.disk.get().cloned())
     }
@@ -188,13 +205,14 @@ impl Store {
 
     /// Makes everything applied so far durable. Must be called before the log is purged. Blocking.
     pub fn checkpoint(&self) -> Result<(), StoreError> {
-        self.inner.view.load_full().database.sync()
+        let sync = self.writer().behind.syncer();
+        sync()
     }
 
     /// Syncs and closes the database, so that the folder can be opened again. Blocking.
     pub fn close(&self) -> Result<(), StoreError> {
         let writer = self.writer();
-        writer.view.database.sync()?;
+        writer.behind.syncer()()?;
         self.inner.dir.save_clean_marker(&writer.meta()?)?;
         writer.view.database.close();
         self.inner.dir.unlock();
@@ -261,17 +279,17 @@ impl Store {
         self.inner.authenticators.subscribe()
     }
 
-    /// A page of users, read from disk. Blocking.
+    /// A page of users. Blocking.
     pub fn users(&self, query: &UserQuery) -> Result<UserPage, StoreError> {
         list_users(&self.inner.view.load_full(), query)
     }
 
     pub fn user_count(&self) -> u64 {
-        self.view().users.total()
+        self.view().blocks.count(&[key::USERS])
     }
 
     pub fn users_of(&self, owner: &AuthenticatorKey) -> u64 {
-        self.view().users.count(&key::users_of(owner))
+        self.view().blocks.count(&key::users_of(owner))
     }
 
     pub fn authenticator(&self, key: &AuthenticatorKey) -> Option<AuthenticatorRecord> {
@@ -410,7 +428,8 @@ impl UserDirectory for Store {
 
     fn sample(&self, chain: &str, authenticator: &str, count: usize) -> Vec<String> {
         let owner = key::user(chain, authenticator, "");
-        let keys = self.inner.view.load_full().users.sample(&owner, count);
+        let view = self.inner.view.load_full();
+        let keys = view.users.sample(&view.blocks, &owner, count);
         let names = keys.iter().filter_map(|key| key::name_after(key, &owner));
         names.map(str::to_owned).collect()
     }

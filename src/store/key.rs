@@ -100,10 +100,14 @@ pub(super) fn number(key: &[u8]) -> Option<u64> {
     Some(u64::from_be_bytes(*key.get(1..)?.first_chunk()?))
 }
 
+pub(super) fn is_user(key: &[u8]) -> bool {
+    key.first() == Some(&USERS)
+}
+
 /// The part of a user's key that all users of its authenticator share; `None` for other keys.
 pub(super) fn owner(key: &[u8]) -> Option<&[u8]> {
     let mut ends = key.iter().enumerate().filter(|(_, byte)| **byte == 0);
-    let (end, _) = ends.nth(1).filter(|_| key.first() == Some(&USERS))?;
+    let (end, _) = ends.nth(1).filter(|_| is_user(key))?;
     key.get(..=end)
 }
 

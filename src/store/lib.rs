@@ -23,18 +23,19 @@ mod snapshot_file;
 #[cfg(test)]
 mod tests;
 mod transaction;
+mod user_index;
 mod user_list;
 mod value;
 mod version;
 mod view;
+mod write_behind;
 mod writer;
 
 use portcullis_model::{auth, text};
 
 pub use self::cipher::{ClusterKeys, OpenKeys, WrappedKeys};
 pub use self::command::{
-    AuthenticatorChange, Command, ImportCounts, NewUser, OnConflict, PasswordUpgrade, Position, SettingsChange,
-    UserChange,
+    AuthenticatorChange, Command, ImportCounts, OnConflict, PasswordUpgrade, Position, SettingsChange,
 };
 pub use self::entry::{CommittedEntry, Envelope, Origin, Payload, WriteOptions};
 pub use self::error::StoreError;
@@ -51,3 +52,4 @@ pub use self::snapshot_file::{SNAPSHOT_FORMAT, SnapshotHeader, snapshot_format};
 pub use self::user_list::{UserPage, UserQuery};
 pub use self::version::{NEWEST_VERSION, check_version};
 pub use self::view::AppliedState;
+pub use crate::auth::{NewUser, UserChange};

@@ -4,14 +4,13 @@ use std::collections::{HashMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
-use super::command::{Command, NewUser};
+use super::command::Command;
 use super::error::StoreError;
 use super::history::ChangeRecord;
 use super::reply::{Outcome, Refusal, Reply};
 use super::transaction::Transaction;
 use super::view::View;
 use super::{key, value};
-use crate::auth::UserRecord;
 
 /// The number of remembered requests. It cannot be configured, because all nodes must answer a retry alike.
 pub(super) const MAX_REMEMBERED: usize = 10_000;
@@ -79,7 +78,7 @@ impl RequestIndex {
             outcome: outcome.clone(),
         };
         let key = key::numbered(key::REQUESTS, &[outcome.revision]);
-        tx.set(key, Some(value::encode(&request)?));
+        tx.set(key, Some(value::encode_unhashed(tx.version, &request)?));
         self.add(outcome.revision, (request.by, request.request_id));
         if self.oldest_first.len() > MAX_REMEMBERED
             && let Some((oldest, name)) = self.oldest_first.pop_front()
@@ -128,19 +127,5 @@ impl Refusal {
         let why =
             format!("was already used for another change, at revision {revision}. Nothing was changed: use a new id");
         Self::invalid("request_id", why)
-    }
-}
-
-/// The values with which a user was created, if it has not changed since.
-impl From<UserRecord> for NewUser {
-    fn from(user: UserRecord) -> Self {
-        Self {
-            password: user.password,
-            is_superuser: user.is_superuser,
-            disabled: user.disabled,
-            expires_at: user.expires_at,
-            attributes: user.attributes,
-            acl: user.acl,
-        }
     }
 }

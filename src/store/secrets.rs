@@ -15,7 +15,7 @@ use super::handle::Store;
 use super::history::{Version, VersionContent};
 use super::operators::AccountRecord;
 use super::reply::Reply;
-use super::{blocks, key, value};
+use super::{key, value};
 use crate::auth::{AuthenticatorRecord, UserRecord};
 
 /// Limits of the records that one command encrypts again.
@@ -73,21 +73,19 @@ impl Store {
             .map(|record| key::users_of(&record.key))
             .collect();
         owners.sort();
-        let users = owners
-            .iter()
-            .flat_map(|owner| blocks::users_from(&view.database, owner, after.max(owner).to_vec()));
+        let users = owners.iter().flat_map(|owner| view.blocks.records_from(owner, after));
         let mut others = Vec::new();
         for table in [key::AUTHENTICATORS, key::ACCOUNTS, key::HISTORY] {
             others.extend(view.keys_with(&[table])?);
         }
         let others = others
             .into_iter()
-            .filter_map(|key| view.read(&key, |bytes| Some(Ok((key.clone(), bytes?.to_vec())))));
+            .filter_map(|key| view.read(&key, |bytes| Some((key.clone(), bytes?.to_vec()))));
         let (mut records, mut bytes) = (Vec::new(), 0);
-        for record in users.chain(others) {
-            let (key, old) = record?;
+        let version = self.cluster_version();
+        for (key, old) in users.chain(others) {
             if key.as_slice() > after
-                && let Some(new) = replace_secret(&key, &old, |place, text| keys.reencrypt(place, text))
+                && let Some(new) = replace_secret(version, &key, &old, |place, text| keys.reencrypt(place, text))
             {
                 bytes += key.len() + new.len();
                 records.push(RewrittenRecord {
@@ -122,21 +120,22 @@ pub(super) fn settings(record: &mut AuthenticatorRecord) -> SecretField<'_> {
     )
 }
 
-/// The record with another secret. `new` gets the place of the secret and its text. `None` if it returns that, or there is no secret.
+/// The record with another secret, for a cluster of this version. `new` gets the place of the secret and its text. `None` if it returns that, or there is no secret.
 pub(super) fn replace_secret(
+    version: u32,
     key: &[u8],
     bytes: &[u8],
     new: impl FnOnce(&[u8], &str) -> Option<String>,
 ) -> Option<Vec<u8>> {
     match *key.first()? {
-        key::USERS => rewrite(new, bytes, |user: &mut UserRecord| {
+        key::USERS => rewrite(version, new, bytes, |user: &mut UserRecord| {
             Some((key.to_vec(), user.password.expose_mut()))
         }),
-        key::ACCOUNTS => rewrite(new, bytes, |account: &mut AccountRecord| {
+        key::ACCOUNTS => rewrite(version, new, bytes, |account: &mut AccountRecord| {
             Some((key.to_vec(), account.password.expose_mut()))
         }),
-        key::AUTHENTICATORS => rewrite(new, bytes, |record| Some(settings(record))),
-        _ => rewrite(new, bytes, |version: &mut Version| match &mut version.content {
+        key::AUTHENTICATORS => rewrite(version, new, bytes, |record| Some(settings(record))),
+        _ => rewrite(version, new, bytes, |old: &mut Version| match &mut old.content {
             Some(VersionContent::Authenticator(record)) => Some(settings(record)),
             _ => None,
         }),
@@ -144,6 +143,7 @@ pub(super) fn replace_secret(
 }
 
 fn rewrite<T: Serialize + DeserializeOwned>(
+    version: u32,
     new: impl FnOnce(&[u8], &str) -> Option<String>,
     bytes: &[u8],
     secret: impl FnOnce(&mut T) -> Option<SecretField<'_>>,
@@ -151,5 +151,5 @@ fn rewrite<T: Serialize + DeserializeOwned>(
     let mut record = value::decode(bytes).ok()?;
     let (place, text) = secret(&mut record)?;
     *text = new(&place, text)?;
-    value::encode(&record).ok()
+    value::encode_for(version, &record).ok()
 }

@@ -1,7 +1,7 @@
 //! Snapshot files: a magic number, the compressed header and records, and a SHA-256 of everything before it.
 
 use std::fs::File;
-use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom, Take, Write};
+use std::io::{self, BufRead as _, BufReader, BufWriter, Read as _, Seek as _, SeekFrom, Take, Write};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -24,7 +24,7 @@ const DIGEST_BYTES: u64 = 32;
 /// The fastest level already saves two thirds.
 const COMPRESSION: i32 = 1;
 
-/// Records are read in batches of about this size.
+/// Records are read and compressed in batches of about this size.
 const BATCH_BYTES: usize = 1 << 20;
 
 /// What a snapshot contains.
@@ -64,7 +64,7 @@ impl<W: Write> Write for HashingWriter<W> {
 /// Writes a snapshot under a temporary name.
 pub(super) struct SnapshotWriter {
     path: PathBuf,
-    output: Encoder<'static, HashingWriter<NamedTempFile>>,
+    output: BufWriter<Encoder<'static, HashingWriter<NamedTempFile>>>,
 }
 
 impl SnapshotWriter {
@@ -73,7 +73,7 @@ impl SnapshotWriter {
         let output = file.write_all(&MAGIC).and_then(|()| Encoder::new(file, COMPRESSION));
         let mut writer = Self {
             path: path.to_owned(),
-            output: output.map_err(write_error())?,
+            output: BufWriter::with_capacity(BATCH_BYTES, output.map_err(write_error())?),
         };
         writer.write_part(&value::encode(header)?).map_err(write_error())?;
         Ok(writer)
@@ -87,10 +87,11 @@ impl SnapshotWriter {
 
     /// Completes the file and gives it its name.
     pub(super) fn finish(self) -> Result<(), StoreError> {
+        let output = self.output.into_inner().map_err(io::IntoInnerError::into_error);
         let HashingWriter {
             inner: mut file,
             hasher,
-        } = self.output.finish().map_err(write_error())?;
+        } = output.and_then(Encoder::finish).map_err(write_error())?;
         let digest: [u8; 32] = hasher.finalize().into();
         file.write_all(&digest).map_err(write_error())?;
         data_dir::persist(file, &self.path)

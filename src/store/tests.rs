@@ -145,14 +145,7 @@ fn user_key(user_id: &str) -> UserKey {
 }
 
 fn new_user(password: &str) -> NewUser {
-    NewUser {
-        password: PasswordRecord::new(password),
-        is_superuser: false,
-        disabled: false,
-        expires_at: None,
-        attributes: BTreeMap::new(),
-        acl: Vec::new(),
-    }
+    NewUser::new(PasswordRecord::new(password))
 }
 
 fn create_user(user_id: &str) -> Command {

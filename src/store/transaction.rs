@@ -9,7 +9,7 @@ use super::entry::{Envelope, WriteOptions};
 use super::error::StoreError;
 use super::key;
 use super::reply::Refusal;
-use super::value::{self, MAX_VALUE};
+use super::value;
 use super::view::View;
 use crate::auth::Timestamp;
 
@@ -36,6 +36,8 @@ pub(super) struct Transaction<'a> {
     /// When the command was proposed.
     pub at: Timestamp,
     pub options: &'a WriteOptions,
+    /// The cluster version before the command. It decides the format of the records that the command writes.
+    pub version: u32,
     /// The state before the run.
     view: &'a View,
     /// The changes of the run so far, this command's included.
@@ -45,15 +47,23 @@ pub(super) struct Transaction<'a> {
 }
 
 impl<'a> Transaction<'a> {
-    pub(super) fn new(view: &'a View, changes: &'a mut Changes, index: u64, envelope: &'a Envelope) -> Self {
-        Self {
+    pub(super) fn new(
+        view: &'a View,
+        changes: &'a mut Changes,
+        index: u64,
+        envelope: &'a Envelope,
+    ) -> Result<Self, StoreError> {
+        let mut tx = Self {
+            version: 1,
             index,
             at: envelope.at,
             options: &envelope.options,
             view,
             changes,
             replaced: Vec::new(),
-        }
+        };
+        tx.version = tx.get(&[key::CLUSTER_VERSION])?.unwrap_or(1);
+        Ok(tx)
     }
 
     pub(super) fn rollback(&mut self) {
@@ -126,9 +136,10 @@ impl<'a> Transaction<'a> {
 
     /// Writes a record. If it is too large for the database, the refusal blames `field`.
     pub(super) fn put<T: Serialize>(&mut self, field: &str, key: Vec<u8>, record: &T) -> Result<(), ApplyError> {
-        let bytes = value::encode(record)?;
-        if bytes.len() > MAX_VALUE {
-            let why = format!("makes the record {} bytes long, the limit is {MAX_VALUE}", bytes.len());
+        let bytes = value::encode_for(self.version, record)?;
+        let limit = value::max_bytes(self.version, key::is_user(&key));
+        if bytes.len() > limit {
+            let why = format!("makes the record {} bytes long, the limit is {limit}", bytes.len());
             return Err(Refusal::invalid(field, why).into());
         }
         self.set(key, Some(bytes));

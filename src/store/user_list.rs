@@ -2,7 +2,6 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use super::blocks::users_from;
 use super::error::StoreError;
 use super::view::View;
 use super::{key, value};
@@ -48,7 +47,7 @@ pub(super) fn list_users(view: &View, query: &UserQuery) -> Result<UserPage, Sto
     let prefix = key_of(&query.prefix);
     let mut page = UserPage::default();
     if query.with_total && query.contains.is_empty() && query.is_superuser.is_none() && query.blocked.is_none() {
-        page.total = Some(count(view, &owner, &prefix)?);
+        page.total = Some(count(view, &owner, &prefix));
     }
     let mut from = prefix.clone();
     if !query.after.is_empty() {
@@ -57,12 +56,12 @@ pub(super) fn list_users(view: &View, query: &UserQuery) -> Result<UserPage, Sto
     }
     let wants_flagged = query.is_superuser == Some(true) || matches!(query.blocked, Some((Some(_), _)));
     let users: Box<dyn Iterator<Item = _>> = if wants_flagged {
-        Box::new(view.users.flagged_from(&from).map(Ok))
+        let with_record = |key: Vec<u8>| view.read(&key, |user| user.map(<[u8]>::to_vec)).map(|user| (key, user));
+        Box::new(view.users.flagged_from(&from).filter_map(with_record))
     } else {
-        Box::new(users_from(&view.database, &owner, from))
+        Box::new(view.blocks.records_from(&owner, &from))
     };
-    for (read, user) in users.enumerate() {
-        let (key, bytes) = user?;
+    for (read, (key, bytes)) in users.enumerate() {
         if !key.starts_with(&prefix) {
             break;
         }
@@ -96,9 +95,9 @@ struct CountedPrefix {
     count: u64,
 }
 
-fn count(view: &View, owner: &[u8], prefix: &[u8]) -> Result<u64, StoreError> {
+fn count(view: &View, owner: &[u8], prefix: &[u8]) -> u64 {
     if owner == prefix {
-        return Ok(view.users.count(owner));
+        return view.blocks.count(owner);
     }
     let version = view.users.version();
     let last = || view.prefix_count.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -106,19 +105,14 @@ fn count(view: &View, owner: &[u8], prefix: &[u8]) -> Result<u64, StoreError> {
         .as_ref()
         .filter(|last| last.prefix == prefix && last.version == version)
     {
-        return Ok(last.count);
+        return last.count;
     }
-    let mut count = 0;
-    for user in users_from(&view.database, owner, prefix.to_vec()) {
-        if !user?.0.starts_with(prefix) {
-            break;
-        }
-        count += 1;
-    }
+    let users = view.blocks.records_from(owner, prefix);
+    let count = users.take_while(|(key, _)| key.starts_with(prefix)).count() as u64;
     *last() = Some(CountedPrefix {
         prefix: prefix.to_vec(),
         version,
         count,
     });
-    Ok(count)
+    count
 }

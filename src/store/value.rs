@@ -1,29 +1,58 @@
-//! Values of the database: a version byte, then postcard.
+//! Values of the database, in the formats of [`crate::auth::encoding`].
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::error::StoreError;
+use crate::auth::encoding::{self, EncodingError};
 
-/// Another byte stands for another format.
-const VERSION: u8 = 1;
+/// Before a value with texts for people: this byte, then the value's CRC-32.
+const UNHASHED: u8 = 0x82;
 
-/// sled keeps larger values in separate files that it never syncs.
-pub(super) const MAX_VALUE: usize = 16 << 10;
+/// The size limits of a record: in a cluster of version 1, of a user, and of all others.
+const MAX_OLD_VALUE: usize = 16 << 10;
+const MAX_USER: usize = 64 << 10;
+const MAX_VALUE: usize = 512 << 10;
 
+/// The size limit of a record in a cluster of this version.
+pub(super) const fn max_bytes(version: u32, is_user: bool) -> usize {
+    match (version, is_user) {
+        (..=1, _) => MAX_OLD_VALUE,
+        (_, true) => MAX_USER,
+        (_, false) => MAX_VALUE,
+    }
+}
+
+/// Encodes in format 1, for what every release must read and what never grows.
 pub(super) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, StoreError> {
-    postcard::to_extend(value, vec![VERSION]).map_err(|error| damaged::<T>(&error.to_string()))
+    encode_for(1, value)
+}
+
+/// Encodes for a cluster of this version.
+pub(super) fn encode_for<T: Serialize>(version: u32, value: &T) -> Result<Vec<u8>, StoreError> {
+    encoding::encode(version, value).map_err(|error| damaged::<T>(&error.to_string()))
+}
+
+/// Encodes a record with texts for people. From version 2 on, only its key is part of the state hash, so a release can reword them.
+pub(super) fn encode_unhashed<T: Serialize>(version: u32, value: &T) -> Result<Vec<u8>, StoreError> {
+    let bytes = encode_for(version, value)?;
+    if version < 2 {
+        return Ok(bytes);
+    }
+    Ok([&[UNHASHED][..], &crc32fast::hash(&bytes).to_le_bytes(), &bytes].concat())
+}
+
+/// The checksum and the value that [`encode_unhashed`] has joined.
+fn unhashed(bytes: &[u8]) -> Option<(u32, &[u8])> {
+    let (checksum, value) = bytes.strip_prefix(&[UNHASHED])?.split_first_chunk()?;
+    Some((u32::from_le_bytes(*checksum), value))
 }
 
 pub(super) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, StoreError> {
-    let body = match bytes.split_first() {
-        Some((&VERSION, body)) => body,
-        Some(_) => return Err(StoreError::UnknownFormat("a record".to_owned())),
-        None => return Err(damaged::<T>("it is empty")),
-    };
-    match postcard::take_from_bytes(body) {
+    match encoding::decode(unhashed(bytes).map_or(bytes, |(_, value)| value)) {
         Ok((value, [])) => Ok(value),
         Ok(_) => Err(damaged::<T>("it is too long")),
+        Err(EncodingError::UnknownFormat) => Err(StoreError::UnknownFormat("a record".to_owned())),
         Err(error) => Err(damaged::<T>(&error.to_string())),
     }
 }
@@ -38,19 +67,40 @@ pub(super) fn not_understood(what: &str) -> impl FnOnce(StoreError) -> StoreErro
 
 /// Decodes only the first fields of a record.
 pub(super) fn decode_start<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
-    postcard::from_bytes(bytes.strip_prefix(&[VERSION])?).ok()
+    Some(encoding::decode(bytes).ok()?.0)
 }
 
-/// The first eight bytes of a SHA-256.
+/// The first eight bytes of a SHA-256. A damaged value changes it, even if that value is not hashed otherwise.
 pub(super) fn hash(key: &[u8], value: &[u8]) -> u64 {
     let mut hasher = Sha256::new();
     hasher.update((key.len() as u64).to_le_bytes());
     hasher.update(key);
-    hasher.update(value);
+    if unhashed(value).is_none_or(|(checksum, value)| crc32fast::hash(value) != checksum) {
+        hasher.update(value);
+    }
     let digest: [u8; 32] = hasher.finalize().into();
     digest.first_chunk().map_or(0, |head| u64::from_le_bytes(*head))
 }
 
 fn damaged<T>(why: &str) -> StoreError {
     StoreError::damaged(std::any::type_name::<T>(), why)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{decode, encode_unhashed, hash};
+
+    #[test]
+    fn from_version_2_on_a_text_can_be_reworded_but_not_damaged() {
+        let hash_of = |version, text: &str| hash(b"key", &encode_unhashed(version, &text).unwrap());
+        assert_ne!(hash_of(1, "exists"), hash_of(1, "is taken"));
+        assert_eq!(hash_of(2, "exists"), hash_of(2, "is taken"));
+        let bytes = encode_unhashed(2, &"exists").unwrap();
+        assert_eq!(decode::<&str>(&bytes).unwrap(), "exists");
+        for bit in 0..bytes.len() * 8 {
+            let mut flipped = bytes.clone();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            assert_ne!(hash(b"key", &flipped), hash(b"key", &bytes), "bit {bit}");
+        }
+    }
 }

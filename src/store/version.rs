@@ -1,14 +1,13 @@
-//! The cluster version. It says which commands may enter the log, so that programs of two releases can work together.
+//! The cluster version. It says which commands and fields may enter the log, and in which format, so that programs of two releases can work together.
 
 use super::handle::Store;
-use super::key;
 
 /// This program works in clusters of version 1 up to this one.
-pub const NEWEST_VERSION: u32 = if cfg!(feature = "next-version") { 2 } else { 1 };
+pub const NEWEST_VERSION: u32 = if cfg!(feature = "next-version") { 3 } else { 2 };
 
 impl Store {
     pub fn cluster_version(&self) -> u32 {
-        self.get(&[key::CLUSTER_VERSION]).unwrap_or(1)
+        self.view().decoded.load().cluster_version
     }
 }
 

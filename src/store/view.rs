@@ -1,20 +1,21 @@
-//! The state in memory, where logins and requests read it. sled is only read to list users.
+//! The state in memory, where logins and requests read it. sled is only read at the start.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::ops::Bound;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use sled::IVec;
 
+use super::blocks::BlockTables;
 use super::cipher::{OpenKeys, WrappedKeys};
-use super::database::Database;
+use super::database::{Database, Writes};
 use super::error::StoreError;
 use super::operators::OperatorRecord;
 use super::transaction::Changes;
+use super::user_index::UserIndex;
 use super::user_list::PrefixCount;
 use super::{key, value};
 use crate::auth::{AuthenticatorRecord, ChainRules, ClusterKey, ClusterSettings, SharedKeys};
@@ -43,6 +44,8 @@ impl AppliedState {
 /// The state as readers see it. An installed snapshot replaces it as a whole.
 pub(super) struct View {
     pub database: Arc<Database>,
+    /// The tables that have a [`key::block_prefix`].
+    pub blocks: BlockTables,
     pub users: UserIndex,
     /// All other records, encoded as in the database.
     records: RwLock<BTreeMap<Vec<u8>, Vec<u8>>>,
@@ -55,6 +58,7 @@ pub(super) struct View {
 /// Records that are needed for many requests.
 #[derive(Default)]
 pub(super) struct DecodedRecords {
+    pub cluster_version: u32,
     /// Chain by chain, each chain in its order.
     pub authenticators: Vec<AuthenticatorRecord>,
     pub operators: BTreeMap<String, Arc<OperatorRecord>>,
@@ -87,31 +91,41 @@ impl DecodedRecords {
 }
 
 impl View {
-    pub(super) fn new(
-        database: Database,
-        users: UserIndex,
-        records: BTreeMap<Vec<u8>, Vec<u8>>,
-        applied: AppliedState,
-    ) -> Result<Self, StoreError> {
-        let view = Self {
+    /// The empty state.
+    pub(super) fn new(database: Database) -> Self {
+        Self {
             database: Arc::new(database),
-            users,
-            records: RwLock::new(records),
+            blocks: BlockTables::default(),
+            users: UserIndex::default(),
+            records: RwLock::default(),
             decoded: ArcSwap::default(),
-            applied: ArcSwap::from_pointee(applied),
+            applied: ArcSwap::default(),
             prefix_count: PrefixCount::default(),
             root_keys: ArcSwap::default(),
+        }
+    }
+
+    /// Adds a value that sled has stored, and its records to the hash of `found`.
+    pub(super) fn load(&mut self, key: &[u8], value: IVec, found: &mut AppliedState) -> Result<(), StoreError> {
+        let Some(prefix) = key::block_prefix(key) else {
+            found.rehash(key, None, Some(&value));
+            let records = self.records.get_mut().unwrap_or_else(PoisonError::into_inner);
+            records.insert(key.to_vec(), value.to_vec());
+            return Ok(());
         };
-        view.decode_records()?;
-        Ok(view)
+        self.blocks.load(prefix, key, value, |key, record| {
+            found.rehash(key, None, Some(record));
+            if key::is_user(key) {
+                self.users.update((key, Some(record)), None);
+            }
+        })
     }
 
     /// Calls `read` with the bytes of a record, or with `None` if it does not exist.
     pub(super) fn read<T>(&self, key: &[u8], read: impl FnOnce(Option<&[u8]>) -> T) -> T {
-        if key.first() == Some(&key::USERS) {
-            self.users.read(key, read)
-        } else {
-            read(self.records().get(key).map(Vec::as_slice))
+        match key::block_prefix(key) {
+            Some(prefix) => self.blocks.read(prefix, key, read),
+            None => read(self.records().get(key).map(Vec::as_slice)),
         }
     }
 
@@ -121,9 +135,9 @@ impl View {
 
     /// The keys of all records with this prefix, in order.
     pub(super) fn keys_with(&self, prefix: &[u8]) -> Result<Vec<Vec<u8>>, StoreError> {
-        if prefix.first() == Some(&key::USERS) {
-            let users = super::blocks::users_from(&self.database, prefix, prefix.to_vec());
-            return users.map(|user| Ok(user?.0)).collect();
+        if let Some(table) = key::block_prefix(prefix) {
+            let keys = self.blocks.records_from(table, prefix).map(|(key, _)| key);
+            return Ok(keys.take_while(|key| key.starts_with(prefix)).collect());
         }
         let records = self.records();
         let keys = records.range(prefix.to_vec()..).map(|(key, _)| key);
@@ -136,41 +150,79 @@ impl View {
         keys.iter().filter_map(|key| self.get(key).transpose()).collect()
     }
 
-    /// Shows readers the changes of a run. Returns whether an authenticator or a chain changed.
-    pub(super) fn update(&self, changes: Changes, applied: AppliedState) -> Result<bool, StoreError> {
-        let (mut authenticators, mut decoded, mut users) = (false, false, Vec::new());
-        for (key, new) in changes {
-            match key.first() {
-                Some(&key::USERS) => {
-                    users.push((key, new));
-                    continue;
-                }
-                Some(&(key::AUTHENTICATORS | key::CHAINS | key::KEY_RING)) => authenticators = true,
-                Some(&(key::OPERATORS | key::SETTINGS | key::SHARED_KEYS | key::CHAIN_RULES)) => decoded = true,
-                _ => {}
-            }
+    /// Changes the records that are not in blocks, and the hash of `applied` with them. Adds what sled must store to `writes`.
+    pub(super) fn change_records(&self, changes: &Changes, applied: &mut AppliedState, writes: &mut Writes) {
+        for (key, new) in changes.iter().filter(|(key, _)| key::block_prefix(key).is_none()) {
             let mut records = self.records.write().unwrap_or_else(PoisonError::into_inner);
-            match new {
-                Some(value) => records.insert(key, value),
-                None => records.remove(&key),
+            let old = match new {
+                Some(value) => records.insert(key.clone(), value.clone()),
+                None => records.remove(key),
             };
+            drop(records);
+            applied.rehash(key, old.as_deref(), new.as_deref());
+            writes.push((key.clone(), new.as_deref().map(IVec::from)));
         }
-        if authenticators || decoded {
-            self.decode_records()?;
-        }
-        // After the key ring, because they can have its newest key.
-        users.into_iter().for_each(|(key, new)| self.users.set(&key, new));
-        self.applied.store(Arc::new(applied));
-        Ok(authenticators)
     }
 
-    /// The highest number in a table; 0 if it is empty.
+    /// The same for the records in blocks.
+    pub(super) fn change_blocks(
+        &self,
+        changes: &Changes,
+        applied: &mut AppliedState,
+        writes: &mut Writes,
+    ) -> Result<(), StoreError> {
+        let mut changes = changes.iter().map(|(key, new)| (&**key, new.as_deref())).peekable();
+        let mut has_other_users = false;
+        while let Some(&(first, _)) = changes.peek() {
+            let Some(prefix) = key::block_prefix(first) else {
+                changes.next();
+                continue;
+            };
+            self.blocks
+                .change_block(prefix, &mut changes, writes, |(key, new), old| {
+                    applied.rehash(key, old, new);
+                    if key::is_user(key) {
+                        self.users.update((key, new), old);
+                        has_other_users |= old.is_some() != new.is_some();
+                    }
+                })?;
+        }
+        if has_other_users {
+            self.users.raise_version();
+        }
+        Ok(())
+    }
+
+    /// Shows readers the changes of a run, and updates the hash of `applied`. Returns what sled must store, and whether an authenticator
+    /// or a chain changed.
+    pub(super) fn update(&self, changes: &Changes, applied: &mut AppliedState) -> Result<(Writes, bool), StoreError> {
+        let mut writes = Writes::new();
+        self.change_records(changes, applied, &mut writes);
+        let has_changed = |tables: &[u8]| {
+            let mut changed = writes.iter().filter_map(|(key, _)| key.first());
+            changed.any(|table| tables.contains(table))
+        };
+        let authenticators = has_changed(&[key::AUTHENTICATORS, key::CHAINS, key::KEY_RING]);
+        let others = [
+            key::OPERATORS,
+            key::SETTINGS,
+            key::SHARED_KEYS,
+            key::CHAIN_RULES,
+            key::CLUSTER_VERSION,
+        ];
+        if authenticators || has_changed(&others) {
+            self.decode_records()?;
+        }
+        // After the key ring, because users can have its newest key.
+        self.change_blocks(changes, applied, &mut writes)?;
+        self.applied.store(Arc::new(applied.clone()));
+        Ok((writes, authenticators))
+    }
+
+    /// The highest number in a table with blocks; 0 if it is empty.
     pub(super) fn last_number(&self, table: u8) -> u64 {
-        self.records()
-            .range(vec![table]..vec![table + 1])
-            .next_back()
-            .and_then(|(key, _)| key::number(key))
-            .unwrap_or(0)
+        let last = self.blocks.last_key(&[table]);
+        last.and_then(|key| key::number(&key)).unwrap_or(0)
     }
 
     /// Must be called with the lock of the writer.
@@ -179,7 +231,7 @@ impl View {
         self.decode_records()
     }
 
-    fn decode_records(&self) -> Result<(), StoreError> {
+    pub(super) fn decode_records(&self) -> Result<(), StoreError> {
         let mut authenticators = Vec::new();
         for key in self.keys_with(&[key::CHAINS])? {
             let chain = key::name_after(&key, &[key::CHAINS]).unwrap_or_default();
@@ -200,6 +252,7 @@ impl View {
             .and_then(|wrapped| OpenKeys::new(wrapped, &self.root_keys.load()));
         let seeds: Option<SharedKeys> = self.get(&[key::SHARED_KEYS])?;
         let mut decoded = DecodedRecords {
+            cluster_version: self.get(&[key::CLUSTER_VERSION])?.unwrap_or(1),
             authenticators: Vec::new(),
             operators: operators.map(|operator| (operator.id.clone(), operator)).collect(),
             settings: self.get(&[key::SETTINGS])?.unwrap_or_default(),
@@ -218,122 +271,7 @@ impl View {
         Ok(())
     }
 
-    fn records(&self) -> RwLockReadGuard<'_, BTreeMap<Vec<u8>, Vec<u8>>> {
+    pub(super) fn records(&self) -> RwLockReadGuard<'_, BTreeMap<Vec<u8>, Vec<u8>>> {
         self.records.read().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// With so many locks a write rarely blocks a login.
-const SHARDS: usize = 64;
-
-type Shard = RwLock<HashMap<Box<[u8]>, Box<[u8]>>>;
-
-/// All users, encoded as in the database: about 0.3 KB each, a third of decoded records.
-pub(super) struct UserIndex {
-    shards: Vec<Shard>,
-    /// The number of users of each authenticator, by the prefix of their keys.
-    counts: RwLock<HashMap<Box<[u8]>, u64>>,
-    version: AtomicU64,
-    /// The keys of superusers, disabled users and users with an expiry. Filters need not read all other users to find them.
-    flagged: RwLock<BTreeSet<Box<[u8]>>>,
-}
-
-/// Reads the first fields of a `UserRecord`, because decoding a million whole records would slow the start down.
-fn is_flagged(user: &[u8]) -> bool {
-    value::decode_start::<(&[u8], bool, bool, Option<u64>)>(user)
-        .is_some_and(|(_password, is_superuser, disabled, expires_at)| is_superuser || disabled || expires_at.is_some())
-}
-
-impl UserIndex {
-    pub(super) fn new() -> Self {
-        Self {
-            shards: std::iter::repeat_with(Shard::default).take(SHARDS).collect(),
-            counts: RwLock::default(),
-            version: AtomicU64::new(0),
-            flagged: RwLock::default(),
-        }
-    }
-
-    pub(super) fn set(&self, key: &[u8], new: Option<Vec<u8>>) {
-        let Some(shard) = self.shard(key) else { return };
-        let mut flagged = self.flagged.write().unwrap_or_else(PoisonError::into_inner);
-        if new.as_deref().is_some_and(is_flagged) {
-            flagged.insert(key.into());
-        } else {
-            flagged.remove(key);
-        }
-        drop(flagged);
-        let mut shard = shard.write().unwrap_or_else(PoisonError::into_inner);
-        let exists = new.is_some();
-        let existed = match new {
-            Some(bytes) => shard.insert(key.into(), bytes.into()).is_some(),
-            None => shard.remove(key).is_some(),
-        };
-        drop(shard);
-        if let Some(owner) = key::owner(key).filter(|_| existed != exists) {
-            self.version.fetch_add(1, Ordering::AcqRel);
-            let mut counts = self.counts.write().unwrap_or_else(PoisonError::into_inner);
-            let count = counts.entry(owner.into()).or_default();
-            *count = if exists { *count + 1 } else { count.saturating_sub(1) };
-            if *count == 0 {
-                counts.remove(owner);
-            }
-        }
-    }
-
-    /// Key and record of each flagged user from this key on, in order. Holds no lock between two users.
-    pub(super) fn flagged_from(&self, from: &[u8]) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> + use<'_> {
-        let first = move |start: Bound<&[u8]>| {
-            let flagged = self.flagged.read().unwrap_or_else(PoisonError::into_inner);
-            flagged
-                .range::<[u8], _>((start, Bound::Unbounded))
-                .next()
-                .map(|key| key.to_vec())
-        };
-        std::iter::successors(first(Bound::Included(from)), move |key| {
-            first(Bound::Excluded(key.as_slice()))
-        })
-        .filter_map(move |key| self.read(&key, |user| user.map(<[u8]>::to_vec)).map(|user| (key, user)))
-    }
-
-    /// The number of users of an authenticator, given by the prefix of their keys.
-    pub(super) fn count(&self, owner: &[u8]) -> u64 {
-        let counts = self.counts.read().unwrap_or_else(PoisonError::into_inner);
-        counts.get(owner).copied().unwrap_or(0)
-    }
-
-    /// The keys of up to `count` users of an authenticator. They depend only on which users exist.
-    pub(super) fn sample(&self, owner: &[u8], count: usize) -> Vec<Box<[u8]>> {
-        let keys_of = |shard: &Shard| {
-            let shard = shard.read().unwrap_or_else(PoisonError::into_inner);
-            let mut keys: Vec<_> = shard.keys().filter(|key| key.starts_with(owner)).cloned().collect();
-            drop(shard);
-            keys.sort_by_cached_key(|key| crc32fast::hash(key));
-            keys
-        };
-        let count = count.min(usize::try_from(self.count(owner)).unwrap_or(usize::MAX));
-        self.shards.iter().flat_map(keys_of).take(count).collect()
-    }
-
-    pub(super) fn total(&self) -> u64 {
-        let counts = self.counts.read().unwrap_or_else(PoisonError::into_inner);
-        counts.values().sum()
-    }
-
-    /// Changes whenever a user is created or deleted, after the database has changed.
-    pub(super) fn version(&self) -> u64 {
-        self.version.load(Ordering::Acquire)
-    }
-
-    fn read<T>(&self, key: &[u8], read: impl FnOnce(Option<&[u8]>) -> T) -> T {
-        let shard = self
-            .shard(key)
-            .map(|shard| shard.read().unwrap_or_else(PoisonError::into_inner));
-        read(shard.as_ref().and_then(|shard| shard.get(key)).map(|bytes| &**bytes))
-    }
-
-    fn shard(&self, key: &[u8]) -> Option<&Shard> {
-        let number = usize::try_from(crc32fast::hash(key)).unwrap_or(0);
-        self.shards.get(number % SHARDS)
     }
 }

@@ -1,29 +1,33 @@
 //! The only way to change the state: opens its database or builds a new one, and applies runs of log entries.
 
-use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::{Arc, Weak};
 
+use sled::IVec;
+
 use super::data_dir::{self, DataDir};
-use super::database::Database;
+use super::database::{Database, Writes};
 use super::entry::{CommittedEntry, Payload};
 use super::error::StoreError;
-use super::pending_snapshot::{OldValues, PendingSnapshot, check_space};
+use super::pending_snapshot::{PendingSnapshot, check_space};
 use super::reply::Outcome;
 use super::requests::RequestIndex;
 use super::snapshot_file::SnapshotReader;
 use super::transaction::Changes;
-use super::view::{AppliedState, UserIndex, View};
-use super::{apply, blocks, key, value};
+use super::version::{NEWEST_VERSION, check_version};
+use super::view::{AppliedState, View};
+use super::write_behind::WriteBehind;
+use super::{apply, key, value};
 use crate::disk::Disk;
 
 pub(super) struct Writer {
     pub view: Arc<View>,
+    pub behind: WriteBehind,
     incarnation: u64,
     requests: RequestIndex,
     /// Of the snapshot that is being written, if any.
-    old_values: Weak<OldValues>,
+    snapshot: Weak<AppliedState>,
     /// A run has failed half-way, so memory and database can differ. Nothing more is applied.
     has_failed: bool,
 }
@@ -101,23 +105,25 @@ impl Writer {
     ) -> Result<Self, StoreError> {
         let database = Database::open(dir.next()?, dir.cache_bytes)?;
         database.set_temporary(true);
-        let mut applied = AppliedState::default();
+        let (view, mut applied, mut found) = (View::new(database), AppliedState::default(), AppliedState::default());
         if let Some(mut snapshot) = snapshot {
             applied = snapshot.header.applied.clone();
             loop {
                 check_space(disk)?;
-                let records = snapshot.next_batch()?;
+                let (records, mut writes) = (snapshot.next_batch()?, Writes::new());
                 if records.is_empty() {
                     break;
                 }
-                database.write(database.read(|db| blocks::to_blocks(db, &records))?)?;
+                view.change_records(&records, &mut found, &mut writes);
+                view.change_blocks(&records, &mut found, &mut writes)?;
+                view.database.write(writes)?;
             }
         }
-        let meta = write_meta(dir.incarnation.unwrap_or_default(), &applied)?;
-        database.write(Changes::from([(vec![key::META], Some(meta))]))?;
-        database.sync()?;
-        data_dir::sync_folder(database.folder())?;
-        Self::load(database, dir.incarnation)
+        let incarnation = dir.incarnation.unwrap_or_default();
+        view.database.write([meta_record(incarnation, &applied)?])?;
+        view.database.sync()?;
+        data_dir::sync_folder(view.database.folder())?;
+        Self::start(view, incarnation, applied, &found)
     }
 
     pub(super) fn make_current(&self, dir: &DataDir) -> Result<(), StoreError> {
@@ -129,48 +135,50 @@ impl Writer {
 
     /// Reads the whole database. Fails if it is damaged, has an unknown format, or belongs to another incarnation of this node.
     fn load(database: Database, incarnation: Option<u64>) -> Result<Self, StoreError> {
-        let (users, mut records, mut found) = (UserIndex::new(), BTreeMap::new(), AppliedState::default());
-        let mut meta = None;
-        database.read(|db| {
+        let (mut view, mut found, mut meta) = (View::new(database), AppliedState::default(), None);
+        Arc::clone(&view.database).read(|db| {
             for item in db.iter() {
                 let (key, value) = item?;
                 if key.first() == Some(&key::META) {
                     meta = Some(read_meta(&value)?);
-                    continue;
-                }
-                for (key, record) in blocks::records_in(&key, &value)? {
-                    found.rehash(&key, None, Some(&record));
-                    if key.first() == Some(&key::USERS) {
-                        users.set(&key, Some(record));
-                    } else {
-                        records.insert(key, record);
-                    }
+                } else {
+                    view.load(&key, value, &mut found)?;
                 }
             }
             Ok(())
         })?;
-        let damaged = |why| StoreError::damaged("database", why);
-        let (owner, applied) = meta.ok_or_else(|| damaged("the applied index is missing"))?;
+        let (owner, applied) = meta.ok_or_else(|| StoreError::damaged("database", "the applied index is missing"))?;
         check_owner(incarnation, owner, &applied)?;
+        Self::start(view, owner, applied, &found)
+    }
+
+    /// `found` has the hash of the records in `view`.
+    fn start(view: View, incarnation: u64, applied: AppliedState, found: &AppliedState) -> Result<Self, StoreError> {
         if applied.state_hash != found.state_hash {
-            return Err(damaged("the checksum of its records is wrong"));
+            return Err(StoreError::damaged("database", "the checksum of its records is wrong"));
         }
-        let view = View::new(database, users, records, applied).map_err(value::not_understood("a record"))?;
+        view.applied.store(Arc::new(applied));
+        // Before the records, because a newer release can have written ones that this one misreads.
+        let version = view.get(&[key::CLUSTER_VERSION])?.unwrap_or(1);
+        check_version(version, NEWEST_VERSION).map_err(StoreError::TooNew)?;
+        view.decode_records().map_err(value::not_understood("a record"))?;
         Ok(Self {
             requests: RequestIndex::load(&view).map_err(value::not_understood("a record"))?,
+            behind: WriteBehind::start(Arc::clone(&view.database))?,
             view: Arc::new(view),
-            incarnation: owner,
-            old_values: Weak::new(),
+            incarnation,
+            snapshot: Weak::new(),
             has_failed: false,
         })
     }
 
-    /// Applies a run of entries: to the database in one batch, then to memory. Returns the outcome of each entry, and whether an
+    /// Applies a run of entries: to memory at once, and to the database later. Returns the outcome of each entry, and whether an
     /// authenticator or a chain changed.
     pub(super) fn apply(&mut self, entries: &[CommittedEntry]) -> Result<(Vec<Outcome>, bool), StoreError> {
         if std::mem::replace(&mut self.has_failed, true) {
             return Err(StoreError::damaged("state", "an earlier run of entries has failed"));
         }
+        self.view.database.check_open()?;
         let mut applied = AppliedState::clone(&self.view.applied.load());
         let (mut changes, mut outcomes) = (Changes::new(), Vec::with_capacity(entries.len()));
         for entry in entries {
@@ -185,33 +193,20 @@ impl Writer {
                 applied.membership = membership.clone();
             }
         }
-        for (key, new) in &changes {
-            self.view.read(key, |old| applied.rehash(key, old, new.as_deref()));
-        }
-        self.write(&changes, &applied)?;
-        let authenticators_changed = self.view.update(changes, applied)?;
+        let (mut writes, authenticators_changed) = self.view.update(&changes, &mut applied)?;
+        writes.push(meta_record(self.incarnation, &applied)?);
+        self.behind.add(writes)?;
         self.has_failed = false;
         Ok((outcomes, authenticators_changed))
     }
 
-    fn write(&self, changes: &Changes, applied: &AppliedState) -> Result<(), StoreError> {
-        let database = &self.view.database;
-        let mut writes = database.read(|db| blocks::to_blocks(db, changes))?;
-        if let Some(old_values) = self.old_values.upgrade() {
-            old_values.save(database, &writes)?;
-        }
-        writes.insert(vec![key::META], Some(write_meta(self.incarnation, applied)?));
-        database.write(writes)
-    }
-
     /// Begins a snapshot of the present state. `None` while another one is being written.
     pub(super) fn begin_snapshot(&mut self, disk: Option<Disk>) -> Option<PendingSnapshot> {
-        if self.has_failed || self.old_values.strong_count() > 0 {
+        if self.has_failed || self.snapshot.strong_count() > 0 {
             return None;
         }
-        let applied = AppliedState::clone(&self.view.applied.load());
-        let snapshot = PendingSnapshot::new(applied, Arc::clone(&self.view.database), disk);
-        self.old_values = Arc::downgrade(snapshot.old_values());
+        let snapshot = PendingSnapshot::new(&self.view, disk);
+        self.snapshot = snapshot.token();
         Some(snapshot)
     }
 
@@ -231,6 +226,10 @@ fn check_owner(incarnation: Option<u64>, owner: u64, applied: &AppliedState) -> 
             "the state, which ends at revision {index}, belongs to another journal"
         ))),
     }
+}
+
+fn meta_record(incarnation: u64, applied: &AppliedState) -> Result<(Vec<u8>, Option<IVec>), StoreError> {
+    Ok((vec![key::META], Some(write_meta(incarnation, applied)?.into())))
 }
 
 /// The record that no other checksum covers has its own.

@@ -85,6 +85,12 @@ async fn an_upgrade_from_the_last_release_and_back_under_load_loses_nothing() ->
             users.extend(write_and_retry(&cluster, &format!("step-{round}-{id}")).await?);
         }
     }
+    ensure!(wait_for("the end of the upgrade", async || finalise(&cluster).await.map(Some)).await? == 2);
+    // Each node now replays a log, and opens a state, with both formats.
+    for id in cluster.ids() {
+        logins += replace(&mut cluster, id, new).await?;
+        users.extend(write_and_retry(&cluster, &format!("finalised-{id}")).await?);
+    }
     let acknowledged = load.finish().await?;
     ensure!(
         acknowledged.len() >= 50,
@@ -93,9 +99,18 @@ async fn an_upgrade_from_the_last_release_and_back_under_load_loses_nothing() ->
     );
     users.extend(acknowledged);
     cluster.agree().await?;
-    wait_for("the end of the upgrade", async || finalise(&cluster).await.map(Some)).await?;
     all_log_in(&cluster.client(3).await?, &users).await?;
     println!("{} writes and {logins} logins, none lost or failed", users.len());
+
+    let node = cluster.node_mut(3)?;
+    node.kill().await?;
+    node.binary = old.into();
+    node.start()?;
+    ensure!(!node.exited(TIMEOUT).await?.success(), "the last release has started");
+    node.binary = new.into();
+    node.start()?;
+    cluster.node_ready(3).await?;
+    cluster.agree().await?;
     cluster.passed()
 }
 
@@ -126,7 +141,7 @@ async fn an_upgrade_and_a_rollback_under_load_lose_nothing() -> Result<()> {
             }
         }
     }
-    ensure!(wait_for("the end of the upgrade", async || finalise(&cluster).await.map(Some)).await? == 2);
+    ensure!(wait_for("the end of the upgrade", async || finalise(&cluster).await.map(Some)).await? == 3);
     propose_encoded(&cluster, new_command).await?;
     let users = load.finish().await?;
     cluster.agree().await?;
@@ -137,6 +152,6 @@ async fn an_upgrade_and_a_rollback_under_load_lose_nothing() -> Result<()> {
     node.kill().await?;
     node.binary = old.into();
     node.start()?;
-    ensure!(!node.exited(TIMEOUT).await?.success() && node.log().contains("finalised at version 2"));
+    ensure!(!node.exited(TIMEOUT).await?.success() && node.log().contains("newer release"));
     cluster.passed()
 }

@@ -1,14 +1,15 @@
-//! The bytes of every command, outcome and record of format 1.
+//! The bytes of every command, outcome and record of formats 1 and 2.
 //!
-//! The samples name their fields, and the stored encoding has only their order. So a moved field or variant changes the bytes.
+//! The samples name their fields, and the stored encoding has only their order or numbers. So a moved field or variant changes the bytes.
 
 use std::collections::BTreeSet;
 use std::fs;
 
 use anyhow::{Context as _, Result};
+use portcullis::auth::encoding;
 use portcullis::net::NodeKey;
 use portcullis::raft::{Member, decode, encode};
-use portcullis::store::{Command, CommittedEntry, Envelope, Payload, Role, Store, WriteOptions};
+use portcullis::store::{Command, CommittedEntry, Envelope, Outcome, Payload, Role, Store, WriteOptions};
 use serde_json::{Value, json};
 
 use crate::sample::has_all_lines;
@@ -16,6 +17,8 @@ use crate::sample::has_all_lines;
 /// The numbers of commands and tables in format 1. Table 0 is not part of a snapshot.
 const COMMANDS: usize = 37;
 const TABLES: usize = 19;
+/// The first byte of a record with texts for people.
+const UNHASHED: &str = "82";
 
 fn bytes(byte: u8) -> Value {
     json!(vec![byte; 32])
@@ -175,6 +178,14 @@ fn envelope(revision: u64, command: &Value) -> Value {
     })
 }
 
+fn entry(index: u64, envelope: Envelope) -> CommittedEntry {
+    CommittedEntry {
+        index,
+        position: "position".into(),
+        payload: Payload::Command(envelope),
+    }
+}
+
 /// The keys and values in a snapshot file, after its header.
 fn records_in(file: &[u8]) -> Result<Vec<(String, String)>> {
     let content = zstd::decode_all(&file[8..file.len() - 32])?;
@@ -231,8 +242,23 @@ fn commands_keep_their_roles_secrets_and_rules_for_a_low_disk() -> Result<()> {
 
 #[test]
 fn commands_outcomes_and_records_keep_the_bytes_of_format_1() -> Result<()> {
+    has_all_lines("format-1/encodings.txt", &encodings(1)?)
+}
+
+#[test]
+fn commands_outcomes_and_records_keep_the_bytes_of_format_2() -> Result<()> {
+    has_all_lines("format-2/encodings.txt", &encodings(2)?)
+}
+
+/// Applies all samples in a cluster of this version. From version 2 on, texts for people are left out, because they can change.
+fn encodings(version: u32) -> Result<Vec<String>> {
     let folder = tempfile::tempdir()?;
     let (store, _) = Store::open(&folder.path().join("state"), 1, None, &Default::default())?;
+    if version > 1 {
+        let mut first: Envelope = serde_json::from_value(envelope(0, &json!({"SetClusterVersion": version})))?;
+        first.options = WriteOptions::system();
+        store.apply(&[entry(0, first)])?;
+    }
     let accepted = accepted_commands();
     let commands = accepted.iter().cloned().chain(refused_commands());
     let mut envelopes: Vec<_> = (1..)
@@ -249,22 +275,21 @@ fn commands_outcomes_and_records_keep_the_bytes_of_format_1() -> Result<()> {
     for (index, sample) in (1..).zip(envelopes) {
         let kind = sample["command"].as_object().unwrap().keys().next().unwrap().clone();
         let envelope: Envelope = serde_json::from_value(sample).context(kind.clone())?;
-        let encoded = encode(&envelope)?;
+        let encoded = encoding::encode(version, &envelope)?;
         assert_eq!(decode::<Envelope>(&encoded)?, envelope);
-        let entry = CommittedEntry {
-            index,
-            position: "position".into(),
-            payload: Payload::Command(envelope),
-        };
-        let outcome = store.apply(&[entry])?.remove(0);
+        let outcome = store.apply(&[entry(index, envelope)])?.remove(0);
         let is_refused = matches!(outcome.reply, portcullis::store::Reply::Refused(_));
         assert_eq!(is_refused, index > accepted.len() as u64, "{kind}: {outcome:?}");
         lines.push(format!("{index} {kind} command {}", hex::encode(encoded)));
-        lines.push(format!("{index} {kind} outcome {}", hex::encode(encode(&outcome)?)));
+        let encoded = encoding::encode(version, &outcome)?;
+        assert_eq!(decode::<Outcome>(&encoded)?, outcome);
+        if version == 1 || !is_refused {
+            lines.push(format!("{index} {kind} outcome {}", hex::encode(encoded)));
+        }
         let snapshot = folder.path().join("snapshot");
         store.write_snapshot(&snapshot, "cluster")?;
         for (key, value) in records_in(&fs::read(snapshot)?)? {
-            if records.insert((key.clone(), value.clone())) {
+            if records.insert((key.clone(), value.clone())) && !value.starts_with(UNHASHED) {
                 lines.push(format!("{index} {kind} record {key} {value}"));
             }
         }
@@ -280,5 +305,5 @@ fn commands_outcomes_and_records_keep_the_bytes_of_format_1() -> Result<()> {
     lines.push(format!("member {}", hex::encode(encode(&member)?)));
     let tables: BTreeSet<_> = records.iter().map(|(key, _)| &key[..2]).collect();
     assert_eq!((kinds.len(), tables.len()), (COMMANDS, TABLES));
-    has_all_lines("format-1/encodings.txt", &lines)
+    Ok(lines)
 }

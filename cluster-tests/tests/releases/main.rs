@@ -11,8 +11,8 @@
 
 mod encodings;
 mod format_0;
-mod format_1;
 mod routes;
 mod sample;
+mod stored_data;
 mod surface;
 mod unusable_folders;

@@ -26,7 +26,8 @@ pub(crate) fn unpack(format: &str, to: &Path) -> Result<()> {
 
 /// Fails if `today` lacks a line of a committed list. Saves `today`, from which the list of a new release is made.
 pub(crate) fn has_all_lines(list: &str, today: &[String]) -> Result<()> {
-    let saved = Path::new(env!("CARGO_TARGET_TMPDIR")).join(Path::new(list).file_name().unwrap());
+    let saved = Path::new(env!("CARGO_TARGET_TMPDIR")).join(list);
+    fs::create_dir_all(saved.parent().unwrap())?;
     fs::write(&saved, today.join("\n") + "\n")?;
     let released = fs::read_to_string(data(list))?;
     ensure!(!released.is_empty(), "`{list}` is empty");

@@ -4,8 +4,8 @@ use std::fs;
 
 use anyhow::{Result, ensure};
 
-use crate::format_1::Expected;
 use crate::sample::{SampleNode, files_in};
+use crate::stored_data::Expected;
 
 const FORMAT: &str = "format-1";
 
@@ -18,7 +18,7 @@ async fn a_folder_of_a_newer_or_unknown_format_is_refused_untouched() -> Result<
     let mut node = SampleNode::with_folder(FORMAT).await?;
     let (marker, elsewhere) = (node.folder().join("FORMAT"), SampleNode::new(FORMAT).await?);
     for (content, why) in [
-        ("2\n", "format 2, from a newer release"),
+        ("3\n", "format 3, from a newer release"),
         ("zwei", "unknown format"),
         ("", "unknown format"),
     ] {
@@ -60,6 +60,6 @@ async fn a_state_whose_journal_is_lost_is_kept_and_restored_with_the_changes_aft
 
     node.restore(&folder, &[]).await?;
     node.start().await?;
-    Expected::load()?.check(&node, false).await?;
+    Expected::load(FORMAT)?.check(&node, false).await?;
     node.cluster.passed()
 }

@@ -12,7 +12,7 @@ use crate::cli::login_result::reason_name;
 use crate::cli::output::table;
 use crate::wire::pb::v1::{
     AuthenticateRequest, Authenticator, CreateAuthenticatorRequest, CreateSetupTokenRequest, CreateSetupTokenResponse,
-    CreateUserRequest, GetNodeStatusRequest, GetUserRequest, NewPassword, Node, User,
+    CreateUserRequest, FinaliseRequest, GetNodeStatusRequest, GetUserRequest, NewPassword, Node, User,
 };
 use crate::wire::{Client, Connection};
 
@@ -40,6 +40,12 @@ pub(super) async fn wait_until_ready(layout: &Layout, api_key: &str) -> anyhow::
         .await?;
     }
     Ok(())
+}
+
+/// A trial needs no way back to the release that has created its folder.
+pub(super) async fn finalise(client: &Client) -> anyhow::Result<()> {
+    let attempt = async || Ok(client.nodes().finalise(FinaliseRequest {}).await?);
+    wait_for("the end of the upgrade", attempt).await.map(drop)
 }
 
 async fn node_status(client: &Client) -> Result<Node, Status> {

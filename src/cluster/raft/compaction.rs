@@ -10,14 +10,17 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::task::spawn_blocking;
 use tokio::time::MissedTickBehavior;
 
+use super::settings::Settings;
 use super::snapshots::Snapshots;
 use super::types::{Raft, revision};
 use crate::journal::Journal;
 use crate::store::{Store, StoreError};
 
-const INTERVAL: Duration = Duration::from_secs(1);
+const INTERVAL: Duration = Duration::from_millis(250);
 /// The log is measured and purged in segments of at most this size, or of one larger entry.
 const SEGMENT_BYTES: u64 = 1 << 20;
+/// Writing a snapshot up to this size costs too little to put it off.
+const SMALL_SNAPSHOT_BYTES: u64 = 8 << 20;
 
 /// Consecutive entries of the log.
 #[derive(Clone, Copy)]
@@ -68,9 +71,17 @@ impl LogSizes {
     }
 }
 
-/// Keeps the newest `max_bytes` of the log for followers that lag a little, and purges the rest. Takes a snapshot when the log after
-/// the last one has that size, when its file is gone, and when the retry of a failed one is due. Runs until consensus ends.
-pub(super) async fn run(raft: Raft, journal: Journal, snapshots: Snapshots, max_bytes: u64) {
+/// Whether the log after the last snapshot calls for a new one. A large snapshot waits until the log is as large, so that the work for
+/// each write does not grow with the number of users.
+fn is_log_long(entries: u64, log_bytes: u64, snapshot_bytes: u64, settings: &Settings) -> bool {
+    (entries >= settings.snapshot_entries.max(1) || log_bytes >= settings.snapshot_bytes.max(1))
+        && (snapshot_bytes <= SMALL_SNAPSHOT_BYTES || log_bytes >= snapshot_bytes)
+}
+
+/// Keeps the newest `snapshot_bytes` of the log for followers that lag a little, and purges the rest. Takes a snapshot when the log is
+/// long, when the file of the last one is gone, and when the retry of a failed one is due. Runs until consensus ends.
+pub(super) async fn run(raft: Raft, journal: Journal, snapshots: Snapshots, settings: Settings) {
+    let max_bytes = settings.snapshot_bytes;
     let segment_bytes = usize::try_from(SEGMENT_BYTES.min(max_bytes / 8)).unwrap_or(usize::MAX);
     let revisions = || {
         let metrics = raft.metrics();
@@ -87,7 +98,11 @@ pub(super) async fn run(raft: Raft, journal: Journal, snapshots: Snapshots, max_
         }
         // Read again, because measuring takes long after a start.
         let [purged, snapshot, _] = revisions();
-        let is_missing = snapshot > 0 && matches!(tokio::fs::try_exists(snapshots.path(snapshot)).await, Ok(false));
+        let file = tokio::fs::metadata(snapshots.path(snapshot)).await;
+        let is_missing = snapshot > 0
+            && file
+                .as_ref()
+                .is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
         let surplus_end = sizes.surplus_end(max_bytes).min(snapshot);
         if !is_missing && surplus_end > purged && raft.trigger().purge_log(surplus_end - 1).await.is_err() {
             return;
@@ -98,7 +113,10 @@ pub(super) async fn run(raft: Raft, journal: Journal, snapshots: Snapshots, max_
                 tracing::warn!(revision = snapshot, "snapshot file missing; writing a new one");
                 true
             }
-            None => sizes.bytes_after(snapshot) >= max_bytes.max(1),
+            None => {
+                let (entries, file_bytes) = (applied.saturating_sub(snapshot), file.map_or(0, |file| file.len()));
+                is_log_long(entries, sizes.bytes_after(snapshot), file_bytes, &settings)
+            }
         };
         if is_due && applied > 0 && raft.trigger().snapshot().await.is_err() {
             return;
@@ -119,4 +137,18 @@ pub(super) async fn check_file(path: PathBuf) -> Option<u64> {
         None
     };
     spawn_blocking(check).await.ok().flatten()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Settings, is_log_long};
+
+    #[test]
+    fn a_large_snapshot_is_replaced_only_when_the_log_is_as_large() {
+        let is_long = |entries, log_mib: u64, snapshot_mib: u64| {
+            is_log_long(entries, log_mib << 20, snapshot_mib << 20, &Settings::default())
+        };
+        assert!(!is_long(49_999, 63, 0) && is_long(50_000, 1, 8) && is_long(1, 64, 8));
+        assert!(!is_long(900_000, 499, 500) && is_long(1, 500, 500));
+    }
 }

@@ -18,6 +18,7 @@ use super::error::ProposeError;
 use super::log_store::LogStore;
 use super::lost_entries::LostEntries;
 use super::network::ClientFactory;
+use super::proposals::Proposals;
 use super::receiver::no_votes_until;
 use super::rollback::RollbackGuard;
 use super::settings::Settings;
@@ -55,6 +56,7 @@ pub struct Handle {
 
 pub(super) struct RaftNode {
     pub(super) raft: Raft,
+    proposals: Proposals,
     pub(super) journal: Journal,
     pub(super) store: Store,
     pub(super) snapshots: Snapshots,
@@ -107,14 +109,14 @@ impl Handle {
             let rollback_guard = RollbackGuard::open(&raft, &journal, &disk).map_err(ProposeError::stopped)?;
             tokio::spawn(rollback_guard.clone().run(transport));
             tokio::spawn(supervise("disk-space", disk.clone(), watchdog::update_disk));
-            let (state, max_bytes) = (
-                (raft.clone(), journal.clone(), snapshots.clone()),
-                settings.snapshot_bytes,
-            );
-            tokio::spawn(supervise("compaction", state, move |(raft, journal, snapshots)| {
-                compaction::run(raft, journal, snapshots, max_bytes)
-            }));
+            let state = (raft.clone(), journal.clone(), snapshots.clone(), settings.clone());
+            tokio::spawn(supervise(
+                "compaction",
+                state,
+                |(raft, journal, snapshots, settings)| compaction::run(raft, journal, snapshots, settings),
+            ));
             Ok(RaftNode {
+                proposals: Proposals::start(raft.clone()),
                 status_changes: watchdog::watch_status(&raft),
                 watchdog: Watchdog::start(api_threads, &raft, &journal).map_err(ProposeError::stopped)?,
                 no_votes_until: no_votes_until(&contents, &settings),
@@ -165,9 +167,8 @@ impl Handle {
         if let Some(lost) = self.lost_entries().filter(|_| self.status().role == NodeRole::Leader) {
             return Err(ProposeError::Refused(lost.to_string()));
         }
-        let write = self.node.raft.client_write(Proposal(envelope));
-        let written = self.wait_with_quorum(timeout, write).await?;
-        Ok((revision(Some(&written.log_id)), written.data))
+        self.wait_with_quorum(timeout, self.node.proposals.commit(Proposal(envelope)))
+            .await
     }
 
     /// The encoded envelope that was committed at a revision. `None` if the log no longer has it.
@@ -360,7 +361,7 @@ impl Handle {
 
     /// Waits for consensus to process a request. Fails early if no majority has answered this leader for the shortest election timeout, so
     /// that a write without a quorum fails within a second.
-    fn wait_with_quorum<T, E: Into<ProposeError>, F: Future<Output = Result<T, RaftError<TypeConfig, E>>>>(
+    fn wait_with_quorum<T, E: Into<ProposeError>, F: Future<Output = Result<T, E>>>(
         &self,
         timeout: Duration,
         request: F,
@@ -372,7 +373,7 @@ impl Handle {
                 // If the quorum is lost already, the request is not sent.
                 biased;
                 () = until_lost(|| has_lost_quorum(&metrics.borrow_watched(), limit)) => Err(ProposeError::NoQuorum),
-                response = tokio::time::timeout(timeout, request) => Ok(response.map_err(|_| ProposeError::NoQuorum)??),
+                response = tokio::time::timeout(timeout, request) => response.map_err(|_| ProposeError::NoQuorum)?.map_err(Into::into),
             }
         }
     }

@@ -7,6 +7,7 @@ mod log_store;
 mod lost_entries;
 mod membership;
 mod network;
+mod proposals;
 mod receiver;
 pub mod restore;
 mod rollback;

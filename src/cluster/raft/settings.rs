@@ -22,7 +22,7 @@ pub struct Settings {
     pub election_max_ms: u64,
     /// A snapshot is taken after this many entries …
     pub snapshot_entries: u64,
-    /// … or this many bytes of log.
+    /// … or this many bytes of log. After a snapshot of more than 8 MiB, the log must also have reached its size.
     pub snapshot_bytes: u64,
     /// Entries that are kept behind a snapshot, for followers that lag a little.
     pub keep_entries: u64,
@@ -64,7 +64,8 @@ impl Settings {
             allow_log_reversion: Some(true),
             install_snapshot_timeout: SNAPSHOT_TRANSFER_MS,
             max_payload_entries: 1024,
-            snapshot_policy: SnapshotPolicy::LogsSinceLast(snapshot_entries),
+            // `compaction` decides, because it knows the sizes.
+            snapshot_policy: SnapshotPolicy::Never,
             // Must cover the writes during a snapshot transfer. Otherwise the follower needs another snapshot at once.
             max_in_snapshot_log_to_keep: self.keep_entries,
             // Must be more than the distance between snapshots.

@@ -16,6 +16,8 @@ use crate::store::{self, AppliedState, Payload, PendingSnapshot, Store};
 /// Committed entries are applied in runs, each as one batch of the store. These are the limits of a run.
 const MAX_ENTRIES: usize = 1024;
 const MAX_BYTES: usize = 4 << 20;
+/// A run up to this size takes less than a millisecond, so it is not worth two changes of thread.
+const QUICK_BYTES: usize = 32 << 10;
 
 #[derive(Clone)]
 pub(super) struct StateMachine {
@@ -78,6 +80,26 @@ impl StateMachine {
         {
             *current = Some(new);
         }
+    }
+
+    /// Passes over the commands that the journal had at the start.
+    #[cfg(feature = "planted-faults")]
+    fn skip_replay(&self, entries: &mut [store::CommittedEntry]) {
+        static END: std::sync::OnceLock<u64> = std::sync::OnceLock::new();
+        let last = || self.journal.contents().ok()?.last.map(|(index, _)| index);
+        let end = *END.get_or_init(|| last().unwrap_or(0));
+        if std::env::var("PLANTED_FAULT").is_ok_and(|fault| fault == "skip-replay") {
+            for entry in entries.iter_mut().filter(|entry| entry.index <= end) {
+                if matches!(&entry.payload, Payload::Command(envelope) if envelope.command.is_quick()) {
+                    entry.payload = Payload::Blank;
+                }
+            }
+        }
+    }
+
+    async fn begin_snapshot(&self) -> Option<PendingSnapshot> {
+        let store = self.store.clone();
+        blocking(move || Ok(store.begin_snapshot())).await.ok()?
     }
 
     fn write_snapshot(&self, pending: PendingSnapshot) -> io::Result<Snapshot> {
@@ -152,8 +174,15 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                     stream.next().now_or_never().flatten()
                 };
             }
-            let store = self.store.clone();
-            let outcomes = blocking(move || store.apply(&entries).map_err(io::Error::other)).await?;
+            #[cfg(feature = "planted-faults")]
+            self.skip_replay(&mut entries);
+            let outcomes = match (bytes <= QUICK_BYTES).then(|| self.store.try_apply(&entries)).flatten() {
+                Some(applied) => applied.map_err(io::Error::other)?,
+                None => {
+                    let store = self.store.clone();
+                    blocking(move || store.apply(&entries).map_err(io::Error::other)).await?
+                }
+            };
             for (responder, outcome) in responders.into_iter().zip(outcomes) {
                 if let Some(responder) = responder {
                     responder.send(outcome);
@@ -164,7 +193,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotTask> {
-        let pending = self.store.begin_snapshot()?;
+        let pending = self.begin_snapshot().await?;
         Some(SnapshotTask {
             machine: self.clone(),
             pending: Some(pending),
@@ -175,7 +204,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn get_snapshot_builder(&mut self) -> SnapshotTask {
         SnapshotTask {
             machine: self.clone(),
-            pending: self.store.begin_snapshot(),
+            pending: self.begin_snapshot().await,
             is_required: true,
         }
     }

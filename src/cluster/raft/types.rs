@@ -1,4 +1,4 @@
-//! The types that openraft works with, and their encoding on disk and between nodes: a format byte, then postcard.
+//! The types that openraft works with, and their encoding on disk and between nodes.
 
 use std::{fmt, io};
 
@@ -9,9 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::state_machine::StateMachine;
 use super::status::Member;
+use crate::auth::encoding;
 use crate::store::{Envelope, Outcome};
-
-const FORMAT: u8 = 1;
 
 openraft::declare_raft_types!(
     pub(super) TypeConfig: D = Proposal, R = Outcome, NodeId = u64, Node = Member,
@@ -56,22 +55,15 @@ pub(super) fn revision(log_id: Option<&LogId>) -> u64 {
     log_id.map_or(0, |log_id| log_id.index().saturating_add(1))
 }
 
-/// Encodes a structure of our own for the disk or another node.
+/// Encodes a structure for the disk or another node in format 1, which every release reads.
 pub fn encode<T: Serialize>(value: &T) -> io::Result<Bytes> {
-    let encoded = postcard::to_extend(value, vec![FORMAT]);
-    encoded.map(Bytes::from).map_err(io::Error::other)
+    encoding::encode(1, value).map(Bytes::from).map_err(io::Error::other)
 }
 
-/// Decodes what [`encode`] returned.
+/// Decodes a structure of any format, and ignores what follows it.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
-    let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
-    match bytes.split_first() {
-        Some((&FORMAT, encoded)) => postcard::from_bytes(encoded).map_err(|error| invalid(error.to_string())),
-        Some(_) => Err(invalid(
-            "the data has an unknown format: it is from another version of Portcullis".to_owned(),
-        )),
-        None => Err(invalid("the data is empty".to_owned())),
-    }
+    let decoded = encoding::decode(bytes).map(|(value, _)| value);
+    decoded.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
 /// Decodes a value that may be missing or empty.

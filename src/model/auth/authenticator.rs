@@ -50,6 +50,7 @@ pub struct AuthenticatorRecord {
     pub precondition: String,
     pub on_failure: OnFailure,
     /// The longest time for one decision.
+    #[serde(with = "crate::auth::encoding::duration")]
     pub timeout: Duration,
     /// Raft index of the last change.
     pub revision: u64,

@@ -5,8 +5,10 @@ mod authenticator;
 mod chain;
 mod clock;
 mod deadline;
+pub mod encoding;
 mod login_test;
 mod metrics;
+mod password_record;
 mod permissions;
 mod provider;
 mod reason;
@@ -20,6 +22,7 @@ mod testing;
 mod topic;
 mod trace;
 mod user;
+mod user_fields;
 
 pub use self::activity::{Denial, DeniedLogin, FirstLogin, LoginActivity, LoginCounts};
 pub use self::authenticator::{
@@ -28,8 +31,10 @@ pub use self::authenticator::{
 pub use self::chain::{Chain, Decision, Link, LiveChains, LoginOutcome, LoginStep, StepVerdict, UserIdType};
 pub use self::clock::{Clock, Instant, SystemClock, Timestamp};
 pub use self::deadline::{Deadline, StepLimit};
+pub use self::encoding::{Since, is_unset};
 pub use self::login_test::{LoginTest, LoginTestResult};
 pub use self::metrics::{LoginMetrics, LoginResult, MetricsSnapshot};
+pub use self::password_record::{PasswordRecord, SEALED_PREFIX};
 pub use self::permissions::{ChainRules, ClientRules, Grant, Permission, PermissionSource};
 pub use self::provider::{
     BoxFuture, Challenge, ClientIdentity, Credentials, FailureScope, Provider, ProviderError, Rejection, Verdict,
@@ -44,4 +49,5 @@ pub use self::status::{AuthenticatorReport, BackendUsage, CacheUsage, Health, Pr
 pub use self::testing::TestClock;
 pub use self::topic::{covers, overlaps};
 pub use self::trace::{LoginTrace, Phase, PhaseTimer, StepTimes};
-pub use self::user::{PasswordRecord, Rehasher, UserDirectory, UserKey, UserRecord};
+pub use self::user::{Rehasher, UserDirectory, UserKey};
+pub use self::user_fields::{NewUser, UserChange, UserRecord};

@@ -22,10 +22,13 @@ pub struct ClusterSettings {
     /// Whether clients get the exact reason of a denial.
     pub detailed_reasons: bool,
     /// A node answers UNAVAILABLE if its data can be older than this.
+    #[serde(with = "crate::auth::encoding::duration")]
     pub max_staleness: Duration,
     /// An operator's session ends after this time without requests.
+    #[serde(with = "crate::auth::encoding::duration")]
     pub session_idle: Duration,
     /// The longest time that an operator's session lasts.
+    #[serde(with = "crate::auth::encoding::duration")]
     pub session_lifetime: Duration,
     /// Raft index of the last change; 0 if there was none.
     pub revision: u64,

@@ -1,17 +1,14 @@
 //! Built-in users, and the ports through which authenticators read them and replace their hashes.
 
-use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use zeroize::Zeroize as _;
 
 use super::authenticator::AuthenticatorKey;
 use super::clock::Timestamp;
 use super::reason::Reason;
-use super::rule::AclRule;
 use super::secrets::Secret;
+use super::user_fields::UserRecord;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct UserKey {
@@ -42,55 +39,6 @@ impl AuthenticatorKey {
             user_id: user_id.to_owned(),
         }
     }
-}
-
-/// A password hash with its algorithm, parameters and salt, encoded by the `hash` module. Its `Debug` prints `***`.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PasswordRecord(String);
-
-impl Drop for PasswordRecord {
-    fn drop(&mut self) {
-        self.0.zeroize();
-    }
-}
-
-impl PasswordRecord {
-    pub fn new(encoded: impl Into<String>) -> Self {
-        Self(encoded.into())
-    }
-
-    /// For the store, which encrypts and decrypts it.
-    pub const fn expose_mut(&mut self) -> &mut String {
-        &mut self.0
-    }
-
-    pub fn expose(&self) -> &str {
-        &self.0
-    }
-}
-
-impl fmt::Debug for PasswordRecord {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("***")
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UserRecord {
-    pub password: PasswordRecord,
-    /// The broker skips its authorization checks for this user.
-    pub is_superuser: bool,
-    /// A disabled user cannot log in.
-    pub disabled: bool,
-    /// The user cannot log in after this time.
-    pub expires_at: Option<Timestamp>,
-    /// Returned to the broker as `client_attrs`.
-    pub attributes: BTreeMap<String, String>,
-    /// Checked before the rules of the chain.
-    pub acl: Vec<AclRule>,
-    /// Raft index of the last change.
-    pub revision: u64,
-    pub updated_at: Timestamp,
 }
 
 impl UserRecord {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::command::Command;
+use crate::entry::WriteOptions;
 use crate::error::StoreError;
 use crate::history::{ChangeRecord, Version, VersionContent, VersionedObject};
 use crate::reply::Reply;
@@ -20,6 +21,10 @@ const KEPT_AFTER_DELETION: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// To be called after a command that was not refused.
 pub(super) fn record(tx: &mut Transaction<'_>, command: &Command, reply: &Reply) -> Result<(), StoreError> {
+    // The version with which a cluster starts is no change.
+    if matches!(command, Command::SetClusterVersion(_)) && tx.options.by == WriteOptions::system().by {
+        return Ok(());
+    }
     let users = match reply {
         Reply::AuthenticatorDeleted { existed: false, .. } => return Ok(()),
         Reply::AuthenticatorDeleted { users, .. } | Reply::UsersDeleted { deleted: users, .. } => *users,
@@ -46,11 +51,13 @@ fn record_change(tx: &mut Transaction<'_>, command: &Command, users: u64) -> Res
     if let Some(import) = import_of(&options.request_id).filter(|_| is_import) {
         for number in (1..=last).rev().take(IMPORT_SEARCH) {
             if let Some(mut earlier) = tx.get::<ChangeRecord>(&key(number))?
-                && (&earlier.by, &earlier.summary, import_of(&earlier.request_id))
-                    == (&options.by, &summary, Some(import))
+                && (&earlier.by, &earlier.summary.owner, import_of(&earlier.request_id))
+                    == (&options.by, &summary.owner, Some(import))
+                // From version 2 on, the state must not depend on a text.
+                && (tx.version >= 2 || earlier.summary == summary)
             {
                 earlier.users += users;
-                tx.set(key(number), Some(value::encode(&earlier)?));
+                tx.set(key(number), Some(value::encode_unhashed(tx.version, &earlier)?));
                 return Ok(());
             }
         }
@@ -64,7 +71,7 @@ fn record_change(tx: &mut Transaction<'_>, command: &Command, users: u64) -> Res
         summary,
         users,
     };
-    tx.set(key(last + 1), Some(value::encode(&change)?));
+    tx.set(key(last + 1), Some(value::encode_unhashed(tx.version, &change)?));
     if last >= MAX_CHANGES {
         tx.remove(key(last + 1 - MAX_CHANGES));
     }
@@ -91,7 +98,10 @@ fn record_version(tx: &mut Transaction<'_>, object: VersionedObject) -> Result<(
         by: tx.options.by.clone(),
         content,
     };
-    tx.set(key::version(tx.index, &record), Some(value::encode(&version)?));
+    tx.set(
+        key::version(tx.index, &record),
+        Some(value::encode_for(tx.version, &version)?),
+    );
     Ok(())
 }
 

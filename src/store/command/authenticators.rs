@@ -26,6 +26,7 @@ pub struct AuthenticatorChange {
     /// Empty: no precondition.
     pub precondition: Option<String>,
     pub on_failure: Option<OnFailure>,
+    #[serde(default, with = "crate::auth::encoding::duration")]
     pub timeout: Option<Duration>,
     pub enabled: Option<bool>,
 }

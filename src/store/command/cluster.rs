@@ -22,15 +22,20 @@ const SEALING_KEYS: usize = 3;
 pub struct SettingsChange {
     pub no_authenticator: Option<NoAuthenticator>,
     pub detailed_reasons: Option<bool>,
+    #[serde(default, with = "crate::auth::encoding::duration")]
     pub max_staleness: Option<Duration>,
+    #[serde(default, with = "crate::auth::encoding::duration")]
     pub session_idle: Option<Duration>,
+    #[serde(default, with = "crate::auth::encoding::duration")]
     pub session_lifetime: Option<Duration>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RewrittenRecord {
+    #[serde(with = "serde_bytes")]
     pub key: Vec<u8>,
     pub(crate) old_hash: u64,
+    #[serde(with = "serde_bytes")]
     pub(crate) new: Vec<u8>,
 }
 
@@ -251,7 +256,8 @@ impl Definition for SetClusterVersion {
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
         let Self(version) = *self;
         if tx.get(&[key::CLUSTER_VERSION])? < Some(version) {
-            tx.put("version", vec![key::CLUSTER_VERSION], &version)?;
+            // In format 1, so that every release can read it.
+            tx.set(vec![key::CLUSTER_VERSION], Some(value::encode(&version)?));
         }
         Ok(Reply::Done)
     }
@@ -281,7 +287,7 @@ pub struct NextVersionProbe;
 
 #[cfg(feature = "next-version")]
 impl Definition for NextVersionProbe {
-    const SINCE: u32 = 2;
+    const SINCE: u32 = 3;
     const ROLE: Option<Role> = Some(Role::Admin);
     const SECRETS: Secrets<Self> = None;
 

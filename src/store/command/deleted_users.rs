@@ -11,7 +11,7 @@ use crate::history::ChangeSummary;
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply};
 use crate::transaction::Transaction;
-use crate::value::{self, MAX_VALUE};
+use crate::value;
 use crate::{key, key::DELETED_USERS};
 
 const KEPT_FOR: Duration = Duration::from_secs(30 * 60);
@@ -32,9 +32,9 @@ pub(super) fn keep(tx: &mut Transaction<'_>, user_key: &UserKey, user: UserRecor
         user,
         deleted_by: tx.options.by.clone(),
     };
-    let bytes = value::encode(&deleted)?;
+    let bytes = value::encode_for(tx.version, &deleted)?;
     // A user that barely fits the database does not fit with its key.
-    if bytes.len() > MAX_VALUE {
+    if bytes.len() > value::max_bytes(tx.version, true) {
         return Ok(());
     }
     let kept: Vec<(Vec<u8>, DeletedUser)> = tx.list(DELETED_USERS)?;

@@ -4,9 +4,9 @@ use std::ops::AddAssign;
 
 use serde::{Deserialize, Serialize};
 
-use super::users::{NewUser, check_authenticator, record};
+use super::users::{check_authenticator, record};
 use super::{ApplyResult, Definition, Secrets, check_name};
-use crate::auth::{AuthenticatorKey, UserRecord};
+use crate::auth::{AuthenticatorKey, NewUser, UserRecord};
 use crate::error::StoreError;
 use crate::history::ChangeSummary;
 use crate::key;

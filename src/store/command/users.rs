@@ -1,60 +1,15 @@
 //! Creates, changes and deletes users.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, check_name, deleted_users};
-use crate::auth::{AclRule, AuthenticatorKey, PasswordRecord, Timestamp, UserKey, UserRecord};
+use crate::auth::{AuthenticatorKey, NewUser, PasswordRecord, UserChange, UserKey, UserRecord};
 use crate::error::StoreError;
 use crate::history::{ChangeSummary, named};
 use crate::key;
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply, shortened};
 use crate::transaction::{ApplyError, Transaction};
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NewUser {
-    pub password: PasswordRecord,
-    /// Clients skip authorization for this user.
-    pub is_superuser: bool,
-    pub disabled: bool,
-    /// The user cannot log in from then on.
-    pub expires_at: Option<Timestamp>,
-    /// Returned to the client at login.
-    pub attributes: BTreeMap<String, String>,
-    pub acl: Vec<AclRule>,
-}
-
-impl NewUser {
-    /// Whether storing it would change nothing but the revision.
-    pub fn equals(&self, stored: &UserRecord) -> bool {
-        let Self {
-            password,
-            is_superuser,
-            disabled,
-            expires_at,
-            attributes,
-            acl,
-        } = self;
-        (password, attributes, acl) == (&stored.password, &stored.attributes, &stored.acl)
-            && (*is_superuser, *disabled, *expires_at) == (stored.is_superuser, stored.disabled, stored.expires_at)
-    }
-}
-
-/// New values for some fields of a user.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UserChange {
-    pub password: Option<PasswordRecord>,
-    pub is_superuser: Option<bool>,
-    pub disabled: Option<bool>,
-    /// `Some(None)` removes the expiry.
-    pub expires_at: Option<Option<Timestamp>>,
-    /// Replaces all attributes.
-    pub attributes: Option<BTreeMap<String, String>>,
-    /// Replaces all rules.
-    pub acl: Option<Vec<AclRule>>,
-}
 
 /// A stronger hash of the same password.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,6 +28,7 @@ pub struct CreateUsers {
 
 impl Definition for CreateUsers {
     const SINCE: u32 = 1;
+    const IS_QUICK: bool = true;
     const ROLE: Option<Role> = Some(Role::Editor);
     const SECRETS: Secrets<Self> = Some(|command| {
         let users = command.users.iter_mut();
@@ -119,6 +75,7 @@ pub struct UpdateUser {
 
 impl Definition for UpdateUser {
     const SINCE: u32 = 1;
+    const IS_QUICK: bool = true;
     const ROLE: Option<Role> = Some(Role::Editor);
     const SECRETS: Secrets<Self> = Some(|command| {
         let hash = command.change.password.iter_mut();
@@ -140,30 +97,17 @@ impl Definition for UpdateUser {
             named(change.attributes.is_some(), "attributes"),
             named(change.acl.is_some(), "permissions"),
         ];
+        let added = change.added_fields().map(|name| Some(name.replace('_', " ")));
+        let detail = detail.into_iter().chain(added);
         Some(ChangeSummary::new("changed user", key.owner(), &key.user_id).with_detail(detail))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
         let Self { key: user_key, change } = self;
         let key = to_key(user_key);
-        let mut user: UserRecord = tx.require("user", &user_key.user_id, &key)?;
+        let user: UserRecord = tx.require("user", &user_key.user_id, &key)?;
         tx.check_revision("user", &user_key.user_id, user.revision)?;
-        let UserChange {
-            password,
-            is_superuser,
-            disabled,
-            expires_at,
-            attributes,
-            acl,
-        } = change.clone();
-        user.password = password.unwrap_or(user.password);
-        user.is_superuser = is_superuser.unwrap_or(user.is_superuser);
-        user.disabled = disabled.unwrap_or(user.disabled);
-        user.expires_at = expires_at.unwrap_or(user.expires_at);
-        user.attributes = attributes.unwrap_or(user.attributes);
-        user.acl = acl.unwrap_or(user.acl);
-        user.revision = tx.index;
-        user.updated_at = tx.at;
+        let user = user.changed(change.clone(), tx.index, tx.at);
         tx.put("attributes", key, &user)?;
         Ok(Reply::Done)
     }
@@ -182,6 +126,7 @@ pub struct DeleteUser {
 
 impl Definition for DeleteUser {
     const SINCE: u32 = 1;
+    const IS_QUICK: bool = true;
     const ROLE: Option<Role> = Some(Role::Editor);
     const SECRETS: Secrets<Self> = None;
     const IS_ALLOWED_ON_LOW_DISK: bool = true;
@@ -303,24 +248,7 @@ pub(super) fn check_authenticator(tx: &Transaction<'_>, owner: &AuthenticatorKey
 }
 
 pub(super) fn record(tx: &Transaction<'_>, user: &NewUser) -> UserRecord {
-    let NewUser {
-        password,
-        is_superuser,
-        disabled,
-        expires_at,
-        attributes,
-        acl,
-    } = user.clone();
-    UserRecord {
-        password,
-        is_superuser,
-        disabled,
-        expires_at,
-        attributes,
-        acl,
-        revision: tx.index,
-        updated_at: tx.at,
-    }
+    user.clone().into_record(tx.index, tx.at)
 }
 
 pub(super) fn stored(tx: &Transaction<'_>, key: &UserKey) -> Result<Option<Reply>, StoreError> {

@@ -73,7 +73,7 @@ impl PlainState {
                 let bytes = match key.first() {
                     Some(table) if DROPPED_TABLES.contains(table) => continue,
                     Some(&(key::USERS | key::AUTHENTICATORS | key::ACCOUNTS)) => {
-                        replace_secret(&key, &bytes, |place, text| keys.encrypt(place, text)).ok_or_else(failed)?
+                        replace_secret(1, &key, &bytes, |place, text| keys.encrypt(place, text)).ok_or_else(failed)?
                     }
                     _ => bytes,
                 };

@@ -180,7 +180,7 @@ impl OldCommand {
                     disabled: old.disabled,
                     expires_at: old.expires_at,
                     attributes: old.attributes,
-                    acl: None,
+                    ..UserChange::default()
                 },
             }),
             Self::DeleteUser(key, _) => Command::from(command::DeleteUser {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
-use crate::auth::{ClusterSettings, NoAuthenticator, PasswordRecord, Timestamp, UserRecord};
+use crate::auth::{ClusterSettings, NoAuthenticator, PasswordRecord, Timestamp};
 use crate::command::NewUser;
 use crate::error::StoreError;
 use crate::operators::{OperatorRecord, Role, SecretHash};
@@ -26,12 +26,11 @@ pub(super) struct OldUser {
 impl From<OldUser> for NewUser {
     fn from(old: OldUser) -> Self {
         Self {
-            password: old.password,
             is_superuser: old.is_superuser,
             disabled: old.disabled,
             expires_at: old.expires_at,
             attributes: old.attributes,
-            acl: Vec::new(),
+            ..Self::new(old.password)
         }
     }
 }
@@ -63,16 +62,7 @@ pub(super) fn convert(key: &[u8], old: &[u8]) -> Result<Option<Vec<u8>>, StoreEr
     let new = match key.first() {
         Some(&key::USERS) => {
             let (user, revision, updated_at): (OldUser, u64, Timestamp) = value::decode(old)?;
-            value::encode(&UserRecord {
-                password: user.password,
-                is_superuser: user.is_superuser,
-                disabled: user.disabled,
-                expires_at: user.expires_at,
-                attributes: user.attributes,
-                acl: Vec::new(),
-                revision,
-                updated_at,
-            })?
+            value::encode(&NewUser::from(user).into_record(revision, updated_at))?
         }
         Some(&key::OPERATORS) => {
             let old: OldOperator = value::decode(old)?;

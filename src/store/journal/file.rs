@@ -20,7 +20,7 @@ const VALUES: TableDefinition<'static, &'static str, &'static [u8]> = TableDefin
 
 const FILE_NAME: &str = "journal.redb";
 const LOCK_NAME: &str = "LOCK";
-const CACHE_BYTES: usize = 32 << 20;
+const CACHE_BYTES: usize = 8 << 20;
 
 /// A change of the file.
 pub(super) enum JournalChange {

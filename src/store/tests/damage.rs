@@ -58,10 +58,10 @@ fn a_database_of_another_release_is_refused_and_kept() {
     let (_dir, folder, file, _) = closed();
     fs::remove_file(folder.join("clean")).unwrap();
     // Another version of the record, and the same version with other fields. The checksums are right.
-    for body in [[2, 0], [1, 0]] {
+    for body in [[3, 0], [1, 0]] {
         let meta = [&body[..], &crc32fast::hash(&body).to_le_bytes()].concat();
         let database = database::Database::open(database_of(&folder), 1 << 20).unwrap();
-        database.write([(vec![key::META], Some(meta))].into()).unwrap();
+        database.write([(vec![key::META], Some(meta.into()))]).unwrap();
         database.sync().unwrap();
         drop(database);
         let opened = Store::open(&folder, 7, Some(&file), &Settings::default());

@@ -43,7 +43,13 @@ const REQUIRED: [&str; 8] = [
 const MIN_OF_EACH: usize = 5;
 
 /// Values of `PLANTED_FAULT`. The preloaded library plants the first, the feature `planted-faults` the others.
-const PLANTED_FAULTS: [&str; 3] = ["acknowledge-before-sync", "apply-twice", "read-without-quorum"];
+const PLANTED_FAULTS: [&str; 5] = [
+    "acknowledge-before-sync",
+    "apply-twice",
+    "read-without-quorum",
+    "skip-replay",
+    "lose-one-of-a-group",
+];
 
 struct Plan {
     /// Decides the faults and the calls of each client. Their timing differs from run to run.

@@ -46,12 +46,12 @@ impl Admin {
         let mut users = Vec::new();
         for (key, password) in checked {
             let user = NewUser {
-                password: self.hash_password(password).await?,
                 is_superuser: draft.is_superuser,
                 disabled: draft.disabled,
                 expires_at: draft.expires_at,
                 attributes: draft.attributes.clone(),
                 acl: draft.acl.clone(),
+                ..NewUser::new(self.hash_password(password).await?)
             };
             users.push((key, user));
         }

@@ -47,12 +47,12 @@ impl Admin {
         }
         let algorithm = self.algorithm_of(owner)?;
         let mut change = UserChange {
-            password: None,
             is_superuser: patch.is_superuser,
             disabled: patch.disabled,
             expires_at: patch.expires_at,
             attributes: patch.attributes,
             acl: patch.acl,
+            ..UserChange::default()
         };
         let mut violations = change.attributes.as_ref().map(check_attributes).unwrap_or_default();
         violations.extend(check_rules(change.acl.as_deref().unwrap_or_default()));

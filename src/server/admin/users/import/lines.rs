@@ -6,7 +6,7 @@ use super::sink::bad_file;
 use crate::admin::error::AdminError;
 use crate::text::DecodeError;
 
-pub(super) const MAX_FILE_BYTES: usize = 1 << 30;
+pub(super) const MAX_FILE_BYTES: usize = 2 << 30;
 const MAX_ROW_BYTES: usize = 128 << 10;
 /// Bytes that are searched for a line end at once, so that a file without line feeds is not searched again for each line.
 const SEARCH_BYTES: usize = 1 << 10;

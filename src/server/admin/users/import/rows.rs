@@ -150,12 +150,12 @@ impl RowChecker {
         let mut user = ImportedUser {
             user_id: user_id.unwrap_or_default(),
             record: NewUser {
-                password,
                 is_superuser,
                 disabled,
                 expires_at,
                 attributes,
                 acl,
+                ..NewUser::new(password)
             },
             plain_password,
             earlier: None,

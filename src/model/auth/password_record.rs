@@ -1,0 +1,123 @@
+//! A stored password hash.
+
+use std::fmt;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use serde::de::{self, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use zeroize::Zeroize as _;
+
+use super::encoding::is_cbor;
+
+/// The start of an encrypted text. The id of the data key follows, then a colon, then nonce, ciphertext and tag in base64.
+pub const SEALED_PREFIX: &str = "sealed:1:";
+
+/// A password hash with its algorithm, parameters and salt, encoded by the `hash` module. Its `Debug` prints `***`.
+#[derive(Clone, PartialEq, Eq)]
+pub struct PasswordRecord(String);
+
+impl Drop for PasswordRecord {
+    fn drop(&mut self) {
+        self.0.zeroize();
+    }
+}
+
+impl PasswordRecord {
+    pub fn new(encoded: impl Into<String>) -> Self {
+        Self(encoded.into())
+    }
+
+    /// For the store, which encrypts and decrypts it.
+    pub const fn expose_mut(&mut self) -> &mut String {
+        &mut self.0
+    }
+
+    pub fn expose(&self) -> &str {
+        &self.0
+    }
+
+    /// An encrypted hash without its prefix and without base64, which saves a third.
+    fn packed(&self) -> Option<Vec<u8>> {
+        let (id, base64) = self.0.strip_prefix(SEALED_PREFIX)?.split_once(':')?;
+        let mut bytes = Vec::with_capacity(self.0.len());
+        bytes.extend_from_slice(id.as_bytes());
+        bytes.push(b':');
+        URL_SAFE_NO_PAD.decode_vec(base64, &mut bytes).ok()?;
+        Some(bytes)
+    }
+
+    fn unpacked(bytes: &[u8]) -> Option<Self> {
+        let (id, ciphertext) = bytes.split_at(bytes.iter().position(|byte| *byte == b':')? + 1);
+        let mut text = String::with_capacity(SEALED_PREFIX.len() + bytes.len().div_ceil(3) * 4);
+        text.extend([SEALED_PREFIX, str::from_utf8(id).ok()?]);
+        URL_SAFE_NO_PAD.encode_string(ciphertext, &mut text);
+        Some(Self(text))
+    }
+}
+
+impl fmt::Debug for PasswordRecord {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("***")
+    }
+}
+
+impl Serialize for PasswordRecord {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match is_cbor().then(|| self.packed()).flatten() {
+            Some(bytes) => serializer.serialize_bytes(&bytes),
+            None => serializer.serialize_str(&self.0),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for PasswordRecord {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        if is_cbor() {
+            deserializer.deserialize_any(TextOrPacked)
+        } else {
+            String::deserialize(deserializer).map(Self)
+        }
+    }
+}
+
+struct TextOrPacked;
+
+impl Visitor<'_> for TextOrPacked {
+    type Value = PasswordRecord;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a password hash")
+    }
+
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<PasswordRecord, E> {
+        Ok(PasswordRecord::new(text))
+    }
+
+    fn visit_bytes<E: de::Error>(self, bytes: &[u8]) -> Result<PasswordRecord, E> {
+        PasswordRecord::unpacked(bytes).ok_or_else(|| E::custom("an encrypted hash names no key"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::PasswordRecord;
+    use crate::auth::encoding::{decode, encode};
+
+    #[test]
+    fn format_2_stores_an_encrypted_hash_as_bytes() {
+        let encoded = encode(2, &PasswordRecord::new("sealed:1:7:AAEC")).unwrap();
+        assert_eq!(encoded, b"\x02\x457:\x00\x01\x02");
+    }
+
+    proptest! {
+        #[test]
+        fn every_text_comes_back_unchanged(text in "(sealed:1:)?[0-9é]{0,2}:?[A-Za-z0-9_:=-]{0,12}", version in 1..=2_u32) {
+            let encoded = encode(version, &PasswordRecord::new(&*text)).unwrap();
+            let (decoded, _) = decode::<PasswordRecord>(&encoded).unwrap();
+            prop_assert_eq!(decoded.expose(), text);
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Two small sets of users, so that filters and samples need not read all users.
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{PoisonError, RwLock};
+
+use serde::Deserialize;
+
+use super::blocks::{BlockTables, Change};
+use super::value;
+
+/// One of this many users is in [`UserIndex::sampled`].
+const SAMPLE_STEP: u32 = 64;
+
+/// Keys of users.
+#[derive(Default)]
+struct KeySet(RwLock<BTreeSet<Box<[u8]>>>);
+
+impl KeySet {
+    fn set(&self, key: &[u8], is_member: bool) {
+        let mut keys = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        if is_member {
+            keys.insert(key.into());
+        } else {
+            keys.remove(key);
+        }
+    }
+
+    /// In order. Holds no lock between two keys.
+    fn keys_from(&self, from: &[u8]) -> impl Iterator<Item = Vec<u8>> + use<'_> {
+        let first = move |start: Bound<&[u8]>| {
+            let keys = self.0.read().unwrap_or_else(PoisonError::into_inner);
+            let first = keys.range::<[u8], _>((start, Bound::Unbounded)).next();
+            first.map(|key| key.to_vec())
+        };
+        std::iter::successors(first(Bound::Included(from)), move |key| {
+            first(Bound::Excluded(key.as_slice()))
+        })
+    }
+}
+
+#[derive(Default)]
+pub(super) struct UserIndex {
+    /// Superusers, disabled users and users with an expiry.
+    flagged: KeySet,
+    /// The users that come first in a sample.
+    sampled: KeySet,
+    version: AtomicU64,
+}
+
+/// The first fields of a `UserRecord`, because decoding a million whole records would slow the start down.
+#[derive(Deserialize)]
+struct UserFlags<'a> {
+    #[serde(borrow)]
+    _password: &'a serde_bytes::Bytes,
+    is_superuser: bool,
+    disabled: bool,
+    expires_at: Option<u64>,
+}
+
+fn is_flagged(user: &[u8]) -> bool {
+    value::decode_start::<UserFlags<'_>>(user)
+        .is_some_and(|user| user.is_superuser || user.disabled || user.expires_at.is_some())
+}
+
+/// The place of a user in a sample.
+fn rank(key: &[u8]) -> (u32, u32) {
+    let checksum = crc32fast::hash(key);
+    (checksum % SAMPLE_STEP, checksum)
+}
+
+impl UserIndex {
+    /// Follows the change of a user, who had the value `old`.
+    pub(super) fn update(&self, (key, new): Change<'_>, old: Option<&[u8]>) {
+        let is_now_flagged = new.is_some_and(is_flagged);
+        if is_now_flagged != old.is_some_and(is_flagged) {
+            self.flagged.set(key, is_now_flagged);
+        }
+        if new.is_some() != old.is_some() && rank(key).0 == 0 {
+            self.sampled.set(key, new.is_some());
+        }
+    }
+
+    pub(super) fn flagged_from(&self, from: &[u8]) -> impl Iterator<Item = Vec<u8>> + use<'_> {
+        self.flagged.keys_from(from)
+    }
+
+    /// The keys of up to `count` users of an authenticator. They depend only on which users exist.
+    pub(super) fn sample(&self, users: &BlockTables, owner: &[u8], count: usize) -> Vec<Vec<u8>> {
+        let sampled = self.sampled.keys_from(owner).take_while(|key| key.starts_with(owner));
+        let mut keys: Vec<_> = sampled.collect();
+        if keys.len() < count {
+            keys = users.records_from(owner, owner).map(|(key, _)| key).collect();
+        }
+        keys.sort_by_cached_key(|key| rank(key));
+        keys.truncate(count);
+        keys
+    }
+
+    /// To be called after users were created or deleted.
+    pub(super) fn raise_version(&self) {
+        self.version.fetch_add(1, Ordering::AcqRel);
+    }
+
+    pub(super) fn version(&self) -> u64 {
+        self.version.load(Ordering::Acquire)
+    }
+}

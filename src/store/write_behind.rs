@@ -1,0 +1,198 @@
+//! Writes applied changes to sled in the background, in one batch about once a second. After a crash, the log has what is missing.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use sled::IVec;
+
+use super::database::{Database, Writes};
+use super::error::StoreError;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// So many bytes are written at once, without waiting for the interval.
+const BATCH_BYTES: usize = 2 << 20;
+/// With more bytes waiting, apply waits for sled.
+const MAX_WAITING_BYTES: usize = 16 << 20;
+
+pub(super) struct WriteBehind {
+    backlog: Arc<Backlog>,
+    thread: Option<JoinHandle<()>>,
+}
+
+struct Backlog {
+    database: Arc<Database>,
+    waiting: Mutex<Waiting>,
+    is_due: Condvar,
+    /// Held while a batch is written, so that batches keep their order.
+    writing: Mutex<()>,
+}
+
+/// Always the changes of whole runs of entries, so that sled holds the state at some index.
+#[derive(Default)]
+struct Waiting {
+    values: BTreeMap<Vec<u8>, Option<IVec>>,
+    bytes: usize,
+    /// Why a batch was lost. No later one may be written.
+    failure: Option<String>,
+    is_stopping: bool,
+}
+
+impl Waiting {
+    fn check(&self) -> Result<(), StoreError> {
+        let failed = |why: &String| StoreError::io("write the database")(io::Error::other(why.clone()));
+        self.failure.as_ref().map(failed).map_or(Ok(()), Err)
+    }
+}
+
+impl WriteBehind {
+    pub(super) fn start(database: Arc<Database>) -> Result<Self, StoreError> {
+        let backlog = Arc::new(Backlog {
+            database,
+            waiting: Mutex::default(),
+            is_due: Condvar::new(),
+            writing: Mutex::default(),
+        });
+        let (shared, builder) = (
+            Arc::clone(&backlog),
+            std::thread::Builder::new().name("store".to_owned()),
+        );
+        let thread = builder.spawn(move || shared.keep_writing());
+        Ok(Self {
+            backlog,
+            thread: Some(thread.map_err(StoreError::io("start a thread"))?),
+        })
+    }
+
+    /// Queues the changes of a run. Fails if an earlier batch could not be written. Blocks if sled is far behind.
+    pub(super) fn add(&self, writes: Writes) -> Result<(), StoreError> {
+        let size = |value: &Option<IVec>| value.as_ref().map_or(0, |value| value.len());
+        let mut waiting = self.backlog.waiting();
+        waiting.check()?;
+        for (key, value) in writes {
+            let key_bytes = key.len();
+            waiting.bytes += key_bytes + size(&value);
+            waiting.bytes -= waiting
+                .values
+                .insert(key, value)
+                .map_or(0, |old| key_bytes + size(&old));
+        }
+        let bytes = waiting.bytes;
+        drop(waiting);
+        if bytes > MAX_WAITING_BYTES {
+            return self.backlog.flush();
+        }
+        if bytes >= BATCH_BYTES {
+            self.backlog.is_due.notify_one();
+        }
+        Ok(())
+    }
+
+    /// Whether a small run can be added without blocking.
+    pub(super) fn has_room(&self) -> bool {
+        self.backlog.waiting().bytes < MAX_WAITING_BYTES / 2
+    }
+
+    /// Returns a function that makes everything durable that was added before its call. It blocks, but needs no lock of the caller.
+    pub(super) fn syncer(&self) -> impl FnOnce() -> Result<(), StoreError> + use<> {
+        let backlog = Arc::clone(&self.backlog);
+        move || backlog.flush().and_then(|()| backlog.database.sync())
+    }
+
+    /// Gives sled all that waits. Blocking.
+    pub(super) fn flush(&self) -> Result<(), StoreError> {
+        self.backlog.flush()
+    }
+}
+
+impl Drop for WriteBehind {
+    fn drop(&mut self) {
+        self.backlog.waiting().is_stopping = true;
+        self.backlog.is_due.notify_one();
+        if let Some(thread) = self.thread.take() {
+            let _ = thread.join();
+        }
+    }
+}
+
+impl Backlog {
+    fn keep_writing(&self) {
+        loop {
+            let must_wait = |waiting: &mut Waiting| !waiting.is_stopping && waiting.bytes < BATCH_BYTES;
+            let woken = self.is_due.wait_timeout_while(self.waiting(), INTERVAL, must_wait);
+            let is_stopping = woken.unwrap_or_else(PoisonError::into_inner).0.is_stopping;
+            if is_stopping {
+                return;
+            }
+            if let Err(error) = self.flush() {
+                tracing::error!(%error, "database not written; the node stops at its next write");
+                return;
+            }
+        }
+    }
+
+    fn flush(&self) -> Result<(), StoreError> {
+        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let values = {
+            let mut waiting = self.waiting();
+            waiting.check()?;
+            waiting.bytes = 0;
+            std::mem::take(&mut waiting.values)
+        };
+        if values.is_empty() {
+            return Ok(());
+        }
+        catch_unwind(AssertUnwindSafe(|| self.database.write(values)))
+            .unwrap_or_else(|_| Err(StoreError::damaged("database", "sled panicked while writing it")))
+            .inspect_err(|error| self.waiting().failure = Some(error.to_string()))
+    }
+
+    fn waiting(&self) -> MutexGuard<'_, Waiting> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn start() -> (tempfile::TempDir, Arc<Database>, WriteBehind) {
+        let dir = tempfile::tempdir().unwrap();
+        let database = Arc::new(Database::open(dir.path().to_owned(), 1 << 20).unwrap());
+        (dir, Arc::clone(&database), WriteBehind::start(database).unwrap())
+    }
+
+    #[test]
+    fn a_change_reaches_sled_without_a_further_call() {
+        let (_dir, database, behind) = start();
+        let mut changes = database.read(|db| Ok(db.watch_prefix(b"a"))).unwrap();
+        behind.add(vec![(b"a".to_vec(), Some("1".into()))]).unwrap();
+        // sled tells subscribers nothing of a batch in some versions, so the timeout only paces the loop.
+        let is_stored = (0..600).any(|_| {
+            let _ = changes.next_timeout(Duration::from_millis(100));
+            database.read(|db| Ok(db.contains_key(b"a")?)).unwrap()
+        });
+        assert!(is_stored);
+    }
+
+    #[test]
+    fn the_backlog_has_a_limit() {
+        let (_dir, _database, behind) = start();
+        let value = IVec::from(vec![0; 8 << 10]);
+        let writes = (0..3000_u32).map(|key| (key.to_be_bytes().to_vec(), Some(value.clone())));
+        behind.add(writes.collect()).unwrap();
+        assert_eq!(behind.backlog.waiting().bytes, 0);
+    }
+
+    #[test]
+    fn after_a_lost_batch_nothing_more_is_accepted_or_called_durable() {
+        let (_dir, database, behind) = start();
+        database.close();
+        behind.add(vec![(b"a".to_vec(), None)]).unwrap();
+        assert!(behind.flush().is_err());
+        assert!(behind.add(Vec::new()).is_err() && behind.flush().is_err());
+    }
+}
