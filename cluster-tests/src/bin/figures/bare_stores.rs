@@ -6,7 +6,7 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use portcullis::auth::{PasswordRecord, Timestamp, UserRecord};
+use portcullis::auth::{NewUser, PasswordRecord, Timestamp};
 use portcullis::hash::Algorithm;
 use portcullis::store::Settings;
 use serde_json::json;
@@ -60,16 +60,8 @@ fn record(algorithm: &Algorithm, row: &str) -> Result<(Vec<u8>, Vec<u8>)> {
         bail!("a row has {} columns", fields.len());
     };
     let password = algorithm.import(hash, salt).map_err(|invalid| anyhow!("{invalid}"))?;
-    let user = UserRecord {
-        password: PasswordRecord::new(password),
-        is_superuser: *is_superuser == "true",
-        disabled: false,
-        expires_at: None,
-        attributes: Default::default(),
-        revision: 1000,
-        updated_at: Timestamp(1_700_000_000_000),
-        acl: Vec::new(),
-    };
+    let mut user = NewUser::new(PasswordRecord::new(password)).into_record(1000, Timestamp(1_700_000_000_000));
+    user.is_superuser = *is_superuser == "true";
     let value = postcard::to_extend(&user, vec![VERSION])?;
     Ok(([KEY, user_id].concat().into_bytes(), value))
 }

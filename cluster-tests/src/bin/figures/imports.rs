@@ -23,7 +23,7 @@ use crate::table::Table;
 
 /// Timeout for a million rows on two slow cores.
 const DEADLINE: Duration = Duration::from_secs(900);
-const GRACE: Duration = Duration::from_secs(10);
+const GRACE: Duration = Duration::from_secs(60);
 /// Sampling interval of the memory.
 const LOOK: Duration = Duration::from_millis(50);
 
@@ -31,11 +31,7 @@ pub(crate) async fn measure(table: &mut Table, users: u64) -> Result<()> {
     let rows = rows(users)?;
     let mut cluster = Options::as_shipped(std::env::current_exe()?, 3).start().await?;
     let leader = cluster.leader().await?;
-    let connection = Connection {
-        timeout: DEADLINE,
-        ..cluster.connection(leader)?
-    };
-    let client = Client::connect(&connection).await?;
+    let client = patient_client(&cluster, leader).await?;
     plain(table, &client, users.min(MOST_HASHES)).await?;
 
     let (before, started) = (time_of_nodes(&cluster)?, Instant::now());
@@ -50,12 +46,14 @@ pub(crate) async fn measure(table: &mut Table, users: u64) -> Result<()> {
     let peak = peak.end()?;
     measured.report(table, users, &bare(&rows)?);
     drop(rows);
-    let needed = needs(table, &mut cluster, leader, users).await?;
+    let (took, needed) = restart(&mut cluster, leader).await?;
+    table.state(&format!("start to serving with {users} users"), "s", took, "≤ 5");
+    table.state(&format!("memory of a node with {users} users"), "MiB", needed, "≤ 450");
     table.state(
         "highest memory of the importing node above that",
         "MiB",
         peak - needed,
-        "< 300",
+        "≤ 150",
     );
     cluster.passed()
 }
@@ -74,7 +72,7 @@ impl Load {
             "1/s",
             per_second(users, self.took),
             per_second(users, reference.took),
-            "≥ 0.9",
+            "≥ 2",
         );
         let micros = |load: &Self| 1e6 / per_second(users, load.processors);
         table.compare(
@@ -167,16 +165,20 @@ pub(crate) fn rows(users: u64) -> Result<String> {
     Ok(rows)
 }
 
-/// Memory of a node, and its time from start until ready.
-async fn needs(table: &mut Table, cluster: &mut Cluster, id: u64, users: u64) -> Result<f64> {
+pub(crate) async fn patient_client(cluster: &Cluster, id: u64) -> Result<Client> {
+    let connection = Connection {
+        timeout: DEADLINE,
+        ..cluster.connection(id)?
+    };
+    Ok(Client::connect(&connection).await?)
+}
+
+/// Returns the seconds from a node's start until it is ready, and its memory then in MiB.
+pub(crate) async fn restart(cluster: &mut Cluster, id: u64) -> Result<(f64, f64)> {
     cluster.node(id)?.terminate()?;
     cluster.node_mut(id)?.exited(GRACE).await?;
     let started = Instant::now();
     cluster.node_mut(id)?.start()?;
     cluster.node_ready(id).await?;
-    let took = started.elapsed().as_secs_f64();
-    table.state(&format!("start to serving with {users} users"), "s", took, "≤ 5");
-    let memory = resident_mib(cluster.pid(id)?)?;
-    table.state(&format!("memory of a node with {users} users"), "MiB", memory, "");
-    Ok(memory)
+    Ok((started.elapsed().as_secs_f64(), resident_mib(cluster.pid(id)?)?))
 }

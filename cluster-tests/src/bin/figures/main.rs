@@ -14,6 +14,7 @@ mod pages;
 mod process_figures;
 mod rate;
 mod redis;
+mod scale;
 mod scram;
 mod sql;
 mod table;
@@ -56,6 +57,7 @@ enum Section {
     Scram,
     Writes,
     Import,
+    Scale,
     Tokens,
     Sql,
     Redis,
@@ -71,6 +73,7 @@ impl Section {
             Self::Scram => scram::measure(table, span).await,
             Self::Writes => writes::measure(table, span).await,
             Self::Import => imports::measure(table, users).await,
+            Self::Scale => scale::measure(table, users).await,
             Self::Tokens => tokens::measure(table, span).await,
             Self::Sql => sql::measure(table, span).await,
             Self::Redis => redis::measure(table, span).await,

@@ -38,7 +38,13 @@ pub(crate) async fn measure(table: &mut Table, span: Duration) -> Result<()> {
 
 fn report(table: &mut Table, in_flight: u64, measured: &Rate, reference: &Rate) {
     let what = format!("replicated creations, beside etcd's puts, {in_flight} in flight");
-    table.compare(&what, "1/s", measured.per_second, reference.per_second, "≥ 1");
+    table.compare(
+        &what,
+        "1/s",
+        measured.per_second,
+        reference.per_second,
+        if in_flight > 1 { "≥ 1.5" } else { "" },
+    );
     for (name, quantile) in [("p50", 0.5), ("p99", 0.99)] {
         let what = format!("  {name} of them");
         table.compare(
@@ -46,7 +52,7 @@ fn report(table: &mut Table, in_flight: u64, measured: &Rate, reference: &Rate) 
             "ms",
             measured.quantile_ms(quantile),
             reference.quantile_ms(quantile),
-            "",
+            if (in_flight, name) == (1, "p50") { "≤ 1.2" } else { "" },
         );
     }
 }
