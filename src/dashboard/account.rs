@@ -116,10 +116,10 @@ pub(super) async fn change_password(session: Session, input: FormData) -> Respon
 
 /// `POST /account/sessions`: ends one session, or all others.
 pub(super) async fn end_sessions(session: Session, input: FormData) -> Result<Response, PageError> {
-    let (admin, options) = (session.admin(), session.write_options());
+    let admin = session.admin();
     match input.text("session") {
-        "" => admin.end_other_sessions(&options, &session.secret).await?,
-        id => admin.end_session(&options, &session.operator.account.name, id).await?,
+        "" => admin.end_other_sessions(&session.secret).await?,
+        id => admin.end_session(&session.secret, id).await?,
     }
     Ok(Flash::new("Ended on every node.").redirect("/account"))
 }

@@ -15,7 +15,8 @@ use super::ui::{Button, Field, FormErrors, Tone, banner, copyable, link, link_un
 use super::urls::{self, KeyId};
 use super::{format, time_zone, words};
 use crate::admin::{
-    AdminError, KEY_WARNING, KeyLimits, NewOperator, OperatorRecord, Role, certificate_fingerprint, key_scope,
+    AdminError, Call, KEY_WARNING, KeyLimits, NewOperator, OperatorRecord, Role, WholeCluster, certificate_fingerprint,
+    key_scope, op,
 };
 use crate::auth::{Adapter, Timestamp};
 use crate::fields::parse_duration;
@@ -71,7 +72,7 @@ fn expiry(key: &OperatorRecord, now: Timestamp) -> Markup {
 }
 
 pub(super) fn list(session: &Session) -> Markup {
-    let (mut keys, why_disabled) = (session.admin().operators(), session.why_disabled(Role::Admin));
+    let (mut keys, why_disabled) = (session.admin().operators(), session.why_disabled(op::RotateKey));
     keys.sort_by_cached_key(|key| key.name.to_lowercase());
     let rows = html! {
         @for key in keys {
@@ -101,8 +102,8 @@ fn any_or<'a>(choices: impl IntoIterator<Item = (&'a str, &'a str)>) -> Vec<(&'a
 }
 
 pub(super) fn new_key_form(session: &Session, form: &FormData, errors: &FormErrors) -> Markup {
-    let (admin, why_disabled) = (session.admin(), session.why_disabled(Role::Admin));
-    let (chains, views) = (admin.chains(), admin.authenticators(Role::Viewer, ""));
+    let (admin, why_disabled) = (session.admin(), session.why_disabled(op::CreateKey));
+    let (chains, views) = (admin.chains(), admin.authenticators(""));
     let mut ids: Vec<_> = views.iter().map(|view| &*view.record.key.id).collect();
     ids.sort_unstable();
     ids.dedup();
@@ -144,11 +145,16 @@ fn read_expiry(session: &Session, text: &str) -> Result<Option<Timestamp>, Admin
         .map_err(|why| AdminError::invalid("expires_at", why.to_string()))
 }
 
-async fn create(session: &Session, role: Role, input: &FormData) -> Result<NewOperator, AdminError> {
-    let (admin, options, typed) = (session.admin(), session.write_options(), |name| input.text(name).trim());
+async fn create(
+    session: &Session,
+    call: &Call<op::CreateKey>,
+    role: Role,
+    input: &FormData,
+) -> Result<NewOperator, AdminError> {
+    let (admin, typed) = (session.admin(), |name| input.text(name).trim());
     let expires_at = match typed("key_expiry") {
         never if never.eq_ignore_ascii_case("never") => None,
-        text => Some(read_expiry(session, text)?.unwrap_or_else(|| admin.default_expiry(&options.by))),
+        text => Some(read_expiry(session, text)?.unwrap_or_else(|| admin.default_expiry(call))),
     };
     let networks = typed("key_networks")
         .split([',', ';', ' '])
@@ -163,15 +169,15 @@ async fn create(session: &Session, role: Role, input: &FormData) -> Result<NewOp
     let scope = key_scope(limits, expires_at).map_err(invalid)?;
     let certificate = certificate_fingerprint(typed("certificate")).map_err(invalid)?;
     admin
-        .create_operator(&options, typed("key_name"), role, scope, certificate)
+        .create_operator(call, typed("key_name"), role, scope, certificate)
         .await
 }
 
 /// `POST /operators/keys`. Only this response shows the key.
 pub(super) async fn add(session: Session, input: FormData) -> Result<Response, PageError> {
-    session.require(Role::Admin)?;
+    let call = session.call(op::CreateKey, WholeCluster)?;
     let role = parse_role(input.text("key_role")).ok_or_else(unknown_role)?;
-    Ok(match create(&session, role, &input).await {
+    Ok(match create(&session, &call, role, &input).await {
         Ok(created) => secret_page(&session, &created),
         Err(error) => operators_page(&session, &input, &FormErrors::from(&error).at_controls(&CONTROLS)),
     })
@@ -206,7 +212,7 @@ fn secret_page(session: &Session, NewOperator { operator, api_key }: &NewOperato
 }
 
 fn find(session: &Session, id: &str) -> Result<Arc<OperatorRecord>, PageError> {
-    session.require(Role::Admin)?;
+    session.require(op::ListKeys)?;
     session
         .admin()
         .operators()
@@ -241,7 +247,7 @@ fn key_page(session: &Session, key: &OperatorRecord, form: &FormData, errors: &F
                 (text(field("key_expiry", "Expires", "A date such as `2027-01-31`, or a duration such as `90d`.").placeholder("In a year")))
             }
             (session.password_confirmation(errors))
-            div.foot { (Button::primary("Rotate key").disabled(session.why_disabled(Role::Admin))) (link("/operators", "Cancel")) }
+            div.foot { (Button::primary("Rotate key").disabled(session.why_disabled(op::RotateKey))) (link("/operators", "Cancel")) }
         }
     };
     session.page(
@@ -253,6 +259,7 @@ fn key_page(session: &Session, key: &OperatorRecord, form: &FormData, errors: &F
 
 /// `POST /operators/keys/{id}`. Only this response shows the new key.
 pub(super) async fn rotate(session: Session, KeyId(id): KeyId, input: FormData) -> Result<Response, PageError> {
+    let call = session.call(op::RotateKey, WholeCluster)?;
     let key = find(&session, &id)?;
     let rotate = async {
         let overlap = match input.text("overlap") {
@@ -260,10 +267,7 @@ pub(super) async fn rotate(session: Session, KeyId(id): KeyId, input: FormData) 
             text => parse_duration(text).map_err(|why| AdminError::invalid("overlap", why))?,
         };
         let expires_at = read_expiry(&session, input.text("key_expiry").trim())?;
-        session
-            .admin()
-            .rotate_operator(&session.write_options(), &id, overlap, expires_at)
-            .await
+        session.admin().rotate_operator(&call, &id, overlap, expires_at).await
     };
     let rotated = match session.confirm(input.text("password")).await {
         Ok(()) => rotate

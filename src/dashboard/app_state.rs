@@ -8,12 +8,13 @@ use super::assets::Assets;
 use super::history::History;
 use super::live::Hub;
 use super::settings::Settings;
-use crate::admin::Admin;
+use crate::admin::{Admin, ClusterView};
 use crate::auth::Clock;
 
 /// Shared state of all pages.
 pub struct AppState {
-    pub(super) admin: Admin,
+    /// For content that all sessions share. Everything else uses the view of its session.
+    pub(super) admin: ClusterView,
     pub(super) clock: Arc<dyn Clock>,
     /// Ends event streams.
     pub(super) shutdown: CancellationToken,
@@ -38,7 +39,7 @@ impl AppState {
     /// Compresses the stylesheet and the scripts.
     pub fn new(admin: Admin, clock: Arc<dyn Clock>, shutdown: CancellationToken, settings: Settings) -> Self {
         Self {
-            admin,
+            admin: ClusterView::shared(admin),
             clock,
             shutdown,
             assets: Assets::embedded(),

@@ -13,12 +13,12 @@ use super::request::Session;
 use super::ui::{Button, Field, FormErrors, Tone, banner, link, text};
 use super::urls;
 use super::urls::KeyInUrl;
-use crate::admin::{EffectiveChain, Role};
+use crate::admin::{EffectiveChain, op};
 use crate::auth::NoAuthenticator;
 
 /// `GET /authenticators/{id}/delete`.
 pub(super) async fn confirm(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
-    session.require(Role::Editor)?;
+    session.require(op::DeleteAuthenticator)?;
     let authenticator = session.authenticator(&key)?;
     Ok(confirmation_page(&session, &authenticator, &FormErrors::default()))
 }
@@ -39,7 +39,7 @@ fn confirmation_page(session: &Session, authenticator: &AuthenticatorDetails, er
             (text(Field::new("name", "Type its name").required().errors(errors).help(&help)))
             (session.password_confirmation(errors))
             div.foot {
-                (Button::danger("Delete").disabled(session.why_disabled(Role::Editor)))
+                (Button::danger("Delete").disabled(session.why_disabled(op::DeleteAuthenticator)))
                 (link(&urls::authenticator(key, ""), "Cancel"))
             }
         }
@@ -76,7 +76,7 @@ fn effect_on_logins(session: &Session, authenticator: &AuthenticatorDetails) -> 
 
 /// `POST /authenticators/{id}/delete`.
 pub(super) async fn delete(session: Session, KeyInUrl(key): KeyInUrl, input: FormData) -> Result<Response, PageError> {
-    session.require(Role::Editor)?;
+    let call = session.call(op::DeleteAuthenticator, key.clone())?;
     let authenticator = session.authenticator(&key)?;
     let key = authenticator.key();
     let confirmed = if [&*key.id, authenticator.name()].contains(&input.text("name").trim()) {
@@ -87,8 +87,7 @@ pub(super) async fn delete(session: Session, KeyInUrl(key): KeyInUrl, input: For
     if let Err(errors) = confirmed {
         return Ok(confirmation_page(&session, &authenticator, &errors));
     }
-    let options = session.write_options();
-    let deleted = session.admin().delete_authenticator(&options, key.clone()).await?;
+    let deleted = session.admin().delete_authenticator(&call).await?;
     let text = match (authenticator.name(), deleted.users_deleted) {
         (name, 0) => format!("{name} is deleted."),
         (name, users) => format!("{name} is deleted, with {}.", count_of(users, "user")),

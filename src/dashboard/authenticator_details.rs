@@ -10,7 +10,7 @@ use super::page::{DashboardPage, Section};
 use super::request::Session;
 use super::ui::{Button, link_unless, menu, with_code};
 use super::{format, urls};
-use crate::admin::{Admin, AdminError, Role};
+use crate::admin::{AdminError, ClusterView, op};
 use crate::auth::AuthenticatorKey;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,9 +28,9 @@ const TABS: [(Tab, &str, &str); 4] = [
     (Tab::Changes, "/changes", "Changes"),
 ];
 
-fn load(admin: &Admin, role: Role, key: &AuthenticatorKey) -> Result<AuthenticatorDetails, AdminError> {
+fn load(admin: &ClusterView, key: &AuthenticatorKey) -> Result<AuthenticatorDetails, AdminError> {
     Ok(AuthenticatorDetails {
-        view: admin.authenticator(role, key)?,
+        view: admin.authenticator(key)?,
         status: admin.authenticator_status(key)?,
     })
 }
@@ -38,7 +38,7 @@ fn load(admin: &Admin, role: Role, key: &AuthenticatorKey) -> Result<Authenticat
 impl Session {
     /// Without the data that the operator's role must not see.
     pub(super) fn authenticator(&self, key: &AuthenticatorKey) -> Result<AuthenticatorDetails, AdminError> {
-        load(self.admin(), self.role(), key)
+        load(self.admin(), key)
     }
 }
 
@@ -68,7 +68,7 @@ impl AuthenticatorDetails {
             chain: chain.to_owned(),
             id: id.to_owned(),
         };
-        load(&app.admin, Role::Viewer, &key).map_err(|_| "This authenticator has been deleted.".to_owned())
+        load(&app.admin, &key).map_err(|_| "This authenticator has been deleted.".to_owned())
     }
 
     pub(super) fn tabs(&self, current: Tab) -> Markup {
@@ -90,7 +90,7 @@ impl AuthenticatorDetails {
             return live(DashboardPage::new(Section::Users, title, body.clone()))
                 .breadcrumbs([(url(""), self.name()), (url("/users"), "Users")]);
         }
-        let why_disabled = session.why_disabled(Role::Editor);
+        let why_disabled = session.why_disabled(op::UpdateAuthenticator);
         let body = html! { (self.tabs(tab)) (body) };
         let items = html! {
             form method="post" action=(url("/reset")) { (Button::new("Reset counters").disabled(why_disabled)) }

@@ -25,7 +25,7 @@ use super::ui::{Button, FormErrors, Tone, backend_icon, banner, hidden, link, no
 use super::urls::{self, ChainQuery};
 use super::{format, try_login, words};
 use crate::admin::{
-    self, AdminError, AuthenticatorDraft, BackendInfo, EffectiveChain, NodeTest, Role, VersionedObject, WriteOptions,
+    self, AdminError, AuthenticatorDraft, BackendInfo, EffectiveChain, NodeTest, Policy, VersionedObject, op,
 };
 use crate::auth::{AuthenticatorKey, OnFailure};
 
@@ -69,7 +69,7 @@ pub(super) async fn form(editor: Editor, Query(query): Query<FormData>) -> Resul
 /// `POST`.
 pub(super) async fn submit(editor: Editor, input: FormData) -> Result<Response, PageError> {
     let (session, action) = (&editor.session, input.text("action"));
-    session.require(Role::Editor)?;
+    session.require(editor.operation())?;
     if action == drafts::EDIT {
         return editor.open(input.text("draft"));
     }
@@ -95,10 +95,7 @@ pub(super) async fn submit(editor: Editor, input: FormData) -> Result<Response, 
         ..EditorState::default()
     };
     let request_id = Some(input.text("request_id")).filter(|id| is_same && !id.is_empty());
-    let options = WriteOptions {
-        request_id: request_id.map_or_else(|| uuid::Uuid::new_v4().to_string(), str::to_owned),
-        ..session.write_options_at(base)
-    };
+    let request_id = request_id.map_or_else(|| uuid::Uuid::new_v4().to_string(), str::to_owned);
     let result = match action {
         _ if !state.errors.is_empty() => Ok(None),
         "test" => editor.test(&mut state).await.map(|()| None),
@@ -108,7 +105,7 @@ pub(super) async fn submit(editor: Editor, input: FormData) -> Result<Response, 
         },
         _ => {
             editor
-                .save(&mut state, &options, is_same && action == "save-anyway")
+                .save(&mut state, request_id.clone(), is_same && action == "save-anyway")
                 .await
         }
     };
@@ -120,7 +117,7 @@ pub(super) async fn submit(editor: Editor, input: FormData) -> Result<Response, 
         Err(error) => {
             state.errors = FormErrors::from(&error);
             if matches!(error, AdminError::Unavailable { unknown: true, .. }) {
-                state.request_id = options.request_id;
+                state.request_id = request_id;
             }
         }
     }
@@ -146,7 +143,7 @@ impl Editor {
         let kind = match &stored {
             Some(stored) => admin::kind(&stored.view.record.mechanism, &stored.view.record.backend),
             None => session
-                .require(Role::Editor)
+                .require(op::CreateAuthenticator)
                 .map(|()| admin::kind(segment("mechanism"), segment("backend")))?,
         };
         Ok(Self {
@@ -155,6 +152,14 @@ impl Editor {
             chain,
             stored,
         })
+    }
+
+    /// The operation that saves the form.
+    fn operation(&self) -> Policy {
+        match self.stored {
+            Some(_) => op::UpdateAuthenticator.into(),
+            None => op::CreateAuthenticator.into(),
+        }
     }
 
     fn url(&self) -> String {
@@ -213,11 +218,9 @@ impl Editor {
     }
 
     async fn test(&self, state: &mut EditorState) -> Result<(), AdminError> {
-        state.tests = self
-            .session
-            .admin()
-            .test_authenticator(&self.session.operator.account.name, state.draft.wanted.clone())
-            .await?;
+        let wanted = state.draft.wanted.clone();
+        let call = self.session.form_call(op::TestAuthenticator, wanted.key())?;
+        state.tests = self.session.admin().test_authenticator(&call, wanted).await?;
         Ok(())
     }
 
@@ -225,7 +228,7 @@ impl Editor {
     async fn save(
         &self,
         state: &mut EditorState,
-        options: &WriteOptions,
+        request_id: String,
         is_confirmed: bool,
     ) -> Result<Option<Response>, AdminError> {
         let (admin, wanted) = (self.session.admin(), state.draft.wanted.clone());
@@ -234,9 +237,15 @@ impl Editor {
             self.show_conflict(state, record.revision);
             return Ok(None);
         }
-        if let Some(record) = record.filter(|record| admin.is_unchanged_by(&record.key, draft_patch(&wanted))) {
+        let update = record
+            .map(|record| self.session.form_call(op::UpdateAuthenticator, record.key.clone()))
+            .transpose()?;
+        if let Some(call) = update
+            .as_ref()
+            .filter(|call| admin.is_unchanged_by(call.target(), draft_patch(&wanted)))
+        {
             let flash = Flash::new("Nothing has changed, so nothing was saved.");
-            return Ok(Some(flash.redirect(&urls::authenticator(&record.key, ""))));
+            return Ok(Some(flash.redirect(&urls::authenticator(call.target(), ""))));
         }
         if !is_confirmed {
             // Changes go on while the audit files refuse tests.
@@ -248,8 +257,12 @@ impl Editor {
                 return Ok(None);
             }
         }
-        let Some(before) = record else {
-            let record = admin.create_authenticator(options, wanted).await?.record;
+        let Some((before, call)) = record.zip(update) else {
+            let call = self.session.form_call(op::CreateAuthenticator, wanted.key())?;
+            let record = admin
+                .create_authenticator(&call.request_id(request_id), wanted)
+                .await?
+                .record;
             let text = format!(
                 "{} is added{}.",
                 words::authenticator(&record.key.id),
@@ -257,10 +270,8 @@ impl Editor {
             );
             return Ok(Some(Flash::new(text).redirect(&urls::chain(&self.chain))));
         };
-        let after = admin
-            .update_authenticator(options, &before.key, draft_patch(&wanted))
-            .await?
-            .record;
+        let call = call.request_id(request_id).if_revision(state.draft.base);
+        let after = admin.update_authenticator(&call, draft_patch(&wanted)).await?.record;
         let undo = format!("/changes/{}/restore/{}", after.revision, before.revision);
         let flash = Flash::new(format!("{} is saved.", words::authenticator(&before.key.id))).with_undo(undo, &[]);
         Ok(Some(flash.redirect(&urls::authenticator(&before.key, ""))))
@@ -318,10 +329,7 @@ impl Editor {
     /// The form keeps this operator's values. The next save replaces the revision `actual`.
     fn show_conflict(&self, state: &mut EditorState, actual: u64) {
         let object = VersionedObject::Authenticator(self.key(&state.draft.wanted.id));
-        let versions = self
-            .session
-            .admin()
-            .versions(self.session.role(), &object, state.draft.base.replace(actual));
+        let versions = self.session.admin().versions(&object, state.draft.base.replace(actual));
         let theirs = versions.unwrap_or_default().into_iter().next().unwrap_or_default();
         let text = html! { "This authenticator has changed since you opened it. Save again to replace these changes with your form." };
         state.conflict = Some(html! {
@@ -331,7 +339,7 @@ impl Editor {
 
     fn page(&self, state: &EditorState, sealed: &str) -> Response {
         let (session, record) = (&self.session, self.stored.as_ref().map(|stored| &stored.view.record));
-        let why_disabled = session.why_disabled(Role::Editor);
+        let why_disabled = session.why_disabled(self.operation());
         let button = |button: Button<'static>, action| button.value("action", action).disabled(why_disabled);
         let form = AuthenticatorForm {
             kind: self.kind,

@@ -17,7 +17,7 @@ use super::request::Session;
 use super::ui::{Tone, banner, node_name, node_names, pill, table, with_code};
 use super::urls::KeyInUrl;
 use super::{format, urls, words};
-use crate::admin::{NodeResult, NodeTest, Role};
+use crate::admin::{NodeResult, NodeTest, op};
 use crate::auth::{AuthenticatorKey, MetricsSnapshot};
 
 /// `GET /authenticators/{id}`.
@@ -130,10 +130,10 @@ fn reasons(app: &AppState, key: &AuthenticatorKey, query: &ChartQuery) -> Markup
 
 /// `POST /authenticators/{id}/check`: tests the stored settings on all nodes.
 pub(super) async fn check_again(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
-    session.require(Role::Editor)?;
+    let call = session.call(op::TestAuthenticator, key.clone())?;
     let step = session.authenticator(&key)?;
-    let (by, draft) = (&session.operator.account.name, stored_draft(&step.view.record));
-    let tests = session.admin().test_authenticator(by, draft).await?;
+    let draft = stored_draft(&step.view.record);
+    let tests = session.admin().test_authenticator(&call, draft).await?;
     let (failed, passed): (Vec<_>, Vec<_>) = tests
         .iter()
         .filter(|test| test.result.is_ok())
@@ -154,15 +154,15 @@ pub(super) async fn check_again(session: Session, KeyInUrl(key): KeyInUrl) -> Re
 
 /// `POST /authenticators/{id}/reset`.
 pub(super) async fn reset_counters(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
-    session.require(Role::Editor)?;
-    let outcomes = session.admin().reset_metrics(key.clone()).await?;
+    let call = session.call(op::ResetMetrics, key.clone())?;
+    let outcomes = session.admin().reset_metrics(&call).await?;
     Ok(Flash::new(summarize("Counters reset", &outcomes)).redirect(&urls::authenticator(&key, "")))
 }
 
 /// `POST /authenticators/{id}/purge`.
 pub(super) async fn clear_cache(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
-    session.require(Role::Editor)?;
-    let outcomes = session.admin().purge_cache(key.clone()).await?;
+    let call = session.call(op::PurgeCache, key.clone())?;
+    let outcomes = session.admin().purge_cache(&call).await?;
     Ok(Flash::new(summarize("Cache cleared", &outcomes)).redirect(&urls::authenticator(&key, "")))
 }
 

@@ -12,7 +12,7 @@ use super::request::Session;
 use super::ui::{Button, Tone, banner, hidden, link};
 use super::urls::KeyInUrl;
 use super::{urls, words};
-use crate::admin::{AuthenticatorPatch, EffectiveChain, Role};
+use crate::admin::{AuthenticatorPatch, EffectiveChain, op};
 use crate::auth::{AuthenticatorKey, NoAuthenticator, OnFailure};
 
 pub(super) fn switch(authenticator: &AuthenticatorDetails, why_disabled: Option<&str>) -> Markup {
@@ -31,7 +31,7 @@ pub(super) async fn set_enabled(
     KeyInUrl(key): KeyInUrl,
     input: FormData,
 ) -> Result<Response, PageError> {
-    session.require(Role::Editor)?;
+    let call = session.call(op::UpdateAuthenticator, key.clone())?;
     let authenticator = session.authenticator(&key)?;
     let name = authenticator.name();
     let (enabled, text, undo) = match input.text("enabled") {
@@ -45,8 +45,7 @@ pub(super) async fn set_enabled(
     {
         return Ok(confirm_disabling(&session, &key, name, result));
     }
-    let (admin, options) = (session.admin(), session.write_options());
-    admin.set_authenticator_enabled(&options, &key, enabled).await?;
+    session.admin().set_authenticator_enabled(&call, enabled).await?;
     // Returns to the page with the switch, so that a second click undoes the first.
     let own_pages = ["", "/settings", "/changes"].map(|page| urls::authenticator(&key, page));
     let page = own_pages.into_iter().find(|page| *page == session.context.page_url);
@@ -93,12 +92,12 @@ fn confirm_disabling(session: &Session, key: &AuthenticatorKey, name: &str, resu
 
 /// `GET /authenticators/{id}/skip`.
 pub(super) async fn confirm_skipping(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
-    session.require(Role::Editor)?;
+    session.require(op::UpdateAuthenticator)?;
     let title = format!("Skip {} while it is down?", session.authenticator(&key)?.name());
     let body = html! {
         (banner(Tone::Warn, &html! { "Logins continue with the next step. It may allow clients that this step would deny." }, None))
         form.actions method="post" action=(urls::authenticator(&key, "/skip")) {
-            (Button::primary("Skip while down").disabled(session.why_disabled(Role::Editor))) (link(&urls::chain(&key.chain), "Cancel"))
+            (Button::primary("Skip while down").disabled(session.why_disabled(op::UpdateAuthenticator))) (link(&urls::chain(&key.chain), "Cancel"))
         }
     };
     Ok(session.page(
@@ -109,12 +108,12 @@ pub(super) async fn confirm_skipping(session: Session, KeyInUrl(key): KeyInUrl) 
 
 /// `GET /authenticators/{id}/purge`.
 pub(super) async fn confirm_clearing_cache(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
-    session.require(Role::Editor)?;
+    session.require(op::PurgeCache)?;
     let title = format!("Clear the cache of {}?", session.authenticator(&key)?.name());
     let body = html! {
         (banner(Tone::Warn, &html! { "Connected clients that got rules or superuser rights from its tokens or its backend are denied every topic until they log in again." }, None))
         form.actions method="post" action=(urls::authenticator(&key, "/purge")) {
-            (Button::primary("Clear cache").disabled(session.why_disabled(Role::Editor))) (link(&urls::authenticator(&key, ""), "Cancel"))
+            (Button::primary("Clear cache").disabled(session.why_disabled(op::PurgeCache))) (link(&urls::authenticator(&key, ""), "Cancel"))
         }
     };
     Ok(session.page(
@@ -125,15 +124,12 @@ pub(super) async fn confirm_clearing_cache(session: Session, KeyInUrl(key): KeyI
 
 /// `POST /authenticators/{id}/skip`.
 pub(super) async fn skip(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
-    session.require(Role::Editor)?;
+    let call = session.call(op::UpdateAuthenticator, key.clone())?;
     let patch = AuthenticatorPatch {
         on_failure: Some(OnFailure::Next),
         ..AuthenticatorPatch::default()
     };
-    session
-        .admin()
-        .update_authenticator(&session.write_options(), &key, patch)
-        .await?;
+    session.admin().update_authenticator(&call, patch).await?;
     Ok(Flash::new(format!(
         "{} is skipped while it is down.",
         words::authenticator(&key.id)

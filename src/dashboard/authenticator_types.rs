@@ -13,19 +13,19 @@ use super::request::Session;
 use super::ui::{Button, Field, FormErrors, backend_icon, icon, link, text};
 use super::urls::{self, ChainQuery};
 use super::words;
-use crate::admin::{self, Admin, BackendInfo, Role};
+use crate::admin::{self, BackendInfo, ClusterView, op};
 use crate::auth::GLOBAL_CHAIN;
 
 pub(super) const NEW_CHAIN: &str = "/chains/new";
 
 /// Whether the chain has an authenticator of this type.
-pub(super) fn is_in_use(admin: &Admin, chain: &str, kind: &BackendInfo) -> bool {
-    let mut steps = admin.authenticators(Role::Viewer, chain).into_iter();
+pub(super) fn is_in_use(admin: &ClusterView, chain: &str, kind: &BackendInfo) -> bool {
+    let mut steps = admin.authenticators(chain).into_iter();
     steps.any(|step| step.record.mechanism == kind.mechanism && step.record.backend == kind.backend)
 }
 
 /// Names the chain of a new authenticator, unless it is `global`.
-pub(super) fn chain_lead(admin: &Admin, chain: &str) -> Markup {
+pub(super) fn chain_lead(admin: &ClusterView, chain: &str) -> Markup {
     html! {
         @if !admin.chains().iter().any(|name| name == chain) {
             span { "The first authenticator creates the chain " strong { (chain) } ", which then replaces global for that listener." }
@@ -41,7 +41,7 @@ pub(super) fn summary(kind: &BackendInfo) -> &str {
 
 /// `GET /authenticators/new`.
 pub(super) async fn page(session: Session, Query(query): Query<ChainQuery>) -> Result<Response, PageError> {
-    session.require(Role::Editor)?;
+    session.require(op::CreateAuthenticator)?;
     let (admin, chain) = (session.admin(), query.name());
     let body = html! {
         div { @for (mechanism, title, description) in words::MECHANISMS {
@@ -68,13 +68,13 @@ pub(super) async fn page(session: Session, Query(query): Query<ChainQuery>) -> R
 
 /// `GET /chains/new`.
 pub(super) async fn new_chain(session: Session) -> Result<Response, PageError> {
-    session.require(Role::Editor)?;
+    session.require(op::CreateAuthenticator)?;
     Ok(chain_page(&session, "", &FormErrors::default()))
 }
 
 /// `POST /chains/new`. Stores nothing, because a chain exists only with an authenticator.
 pub(super) async fn name_chain(session: Session, input: FormData) -> Result<Response, PageError> {
-    session.require(Role::Editor)?;
+    session.require(op::CreateAuthenticator)?;
     let name = input.text("listener").trim();
     Ok(match session.admin().check_new_chain(name) {
         Ok(()) => redirect(&urls::new_authenticator(name, "")),

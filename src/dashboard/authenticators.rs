@@ -19,7 +19,7 @@ use super::page::{DashboardPage, Section};
 use super::request::Session;
 use super::ui::{empty_state, icon, icon_link, link, link_unless, menu, picker, primary_link};
 use super::urls::{self, ChainQuery};
-use crate::admin::{Admin, EffectiveChain, Role};
+use crate::admin::{ClusterView, EffectiveChain, op};
 use crate::auth::{NoAuthenticator, OnFailure};
 
 const SHARE_MS: u64 = 5 * 60_000;
@@ -115,7 +115,7 @@ pub(super) fn live(app: &AppState, chain: &str) -> LiveParts {
 }
 
 /// Hash of the data that the controls depend on. It is equal on all nodes and after a restart.
-fn state_hash(admin: &Admin, steps: &[AuthenticatorDetails]) -> u64 {
+fn state_hash(admin: &ClusterView, steps: &[AuthenticatorDetails]) -> u64 {
     let mut hash = DefaultHasher::new();
     admin.chains().hash(&mut hash);
     steps.iter().for_each(|step| step.view.record.revision.hash(&mut hash));
@@ -130,7 +130,7 @@ pub(super) fn chain_picker(session: &Session, chain: &str, url: fn(&str) -> Stri
         .into_iter()
         .map(|name| (url(&name), name))
         .collect();
-    if session.missing_role(Role::Editor).is_none() {
+    if session.may(op::CreateAuthenticator) {
         choices.push((NEW_CHAIN.to_owned(), "New chain…".to_owned()));
     }
     html! { @if choices.iter().any(|(_, name)| name != chain) { (picker(&format!("Chain {chain}"), &choices)) } }
@@ -143,7 +143,7 @@ pub(super) async fn list(session: Session, Query(query): Query<ChainQuery>) -> R
 
 /// The page with a message.
 pub(super) fn list_page(session: &Session, chain: &str, notice: Markup) -> Response {
-    let (admin, why_disabled) = (session.admin(), session.why_disabled(Role::Editor));
+    let (admin, why_disabled) = (session.admin(), session.why_disabled(op::UpdateAuthenticator));
     let steps = AuthenticatorDetails::of_chain(admin, chain);
     let parts = ChainParts::new(&session.context.app, chain, &steps);
     let (end, until_then) = match admin.effective_chain(chain) {

@@ -7,7 +7,7 @@ use maud::{Markup, html};
 
 use super::ui::{Button, Tone, backend_icon, link, node_count, node_name, node_names, pill, with_code};
 use super::{format, urls, words};
-use crate::admin::{self, Admin, AuthenticatorStatus, AuthenticatorView, NodeAuthenticatorStatus};
+use crate::admin::{self, AuthenticatorStatus, AuthenticatorView, ClusterView, NodeAuthenticatorStatus};
 use crate::auth::{AuthenticatorKey, Health, OnFailure, ProviderStatus, Timestamp};
 
 /// An authenticator with its status on all nodes.
@@ -73,7 +73,7 @@ pub(super) fn node_line(node: u64, (tone, text): (Tone, String), time: &str) -> 
 
 impl AuthenticatorDetails {
     /// The steps of a chain; an empty name means all chains.
-    pub(super) fn of_chain(admin: &Admin, chain: &str) -> Vec<Self> {
+    pub(super) fn of_chain(admin: &ClusterView, chain: &str) -> Vec<Self> {
         admin
             .chain_status(chain)
             .into_iter()
@@ -165,7 +165,7 @@ impl AuthenticatorDetails {
     }
 
     /// `Password · 41,204 users`.
-    pub(super) fn summary(&self, admin: &Admin) -> String {
+    pub(super) fn summary(&self, admin: &ClusterView) -> String {
         let (view, record) = (&self.view, &self.view.record);
         let kind = if self.name() == view.title {
             words::mechanism(&record.mechanism)

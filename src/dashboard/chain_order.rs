@@ -11,7 +11,7 @@ use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{Button, Tone, banner, hidden};
 use super::{urls, words};
-use crate::admin::{AdminError, Role};
+use crate::admin::{AdminError, ChainName, op};
 
 /// Ids contain no spaces.
 const SEPARATOR: &str = " ";
@@ -29,8 +29,8 @@ pub(super) fn order_form<'a>(chain: &str, ids: impl Iterator<Item = &'a str>) ->
 
 /// `POST /authenticators/order`: `order` is a complete order, in which `dragged` has moved. `move` is one move, such as `up ID`.
 pub(super) async fn reorder(session: Session, input: FormData) -> Result<Response, PageError> {
-    session.require(Role::Editor)?;
-    let (chain, shown, one_move) = (input.text("chain"), split_ids(input.text("was")), input.text("move"));
+    let call = session.call(op::ReorderChain, ChainName(input.text("chain").to_owned()))?;
+    let (shown, one_move) = (split_ids(input.text("was")), input.text("move"));
     let order = if one_move.is_empty() {
         Some(split_ids(input.text("order")))
     } else {
@@ -39,8 +39,9 @@ pub(super) async fn reorder(session: Session, input: FormData) -> Result<Respons
     let order = order.filter(|order| is_permutation(order, &shown));
     let order =
         order.ok_or_else(|| PageError::invalid_request("This is not an order of the chain's authenticators."))?;
-    let (admin, options) = (session.admin(), session.write_options());
-    let reordered = admin.reorder_authenticators(&options, chain, Some(shown), order.clone());
+    let reordered = session
+        .admin()
+        .reorder_authenticators(&call, Some(shown), order.clone());
     match reordered.await {
         Ok(_) => Ok(redirect_with_undo(&input, &order)),
         Err(AdminError::Invalid(_)) => Ok(conflict_page(&session, &input, &order)),

@@ -1,7 +1,7 @@
 //! The words for changes and audit events.
 
 use super::{format, words};
-use crate::admin::{Admin, Role};
+use crate::admin::ClusterView;
 use crate::audit::{AuditEvent, Difference};
 use crate::auth::GLOBAL_CHAIN;
 
@@ -160,7 +160,7 @@ pub fn describe_call(method: &str) -> String {
 }
 
 /// The user, operator or node of an event. An API key has its name while it exists.
-pub(super) fn object_name(admin: &Admin, event: &AuditEvent) -> String {
+pub(super) fn object_name(admin: &ClusterView, event: &AuditEvent) -> String {
     if event.action.ends_with("API key") {
         admin.event_by(&event.name).actor
     } else {
@@ -169,7 +169,7 @@ pub(super) fn object_name(admin: &Admin, event: &AuditEvent) -> String {
 }
 
 /// What follows the actor in a sentence: `imported 1,200 users`.
-pub(super) fn describe(admin: &Admin, event: &AuditEvent) -> String {
+pub(super) fn describe(admin: &ClusterView, event: &AuditEvent) -> String {
     let authenticator = words::authenticator(&event.authenticator);
     let text = match event.action.split_once(' ') {
         Some((verb, "authenticator")) => format!("{verb} {authenticator}"),
@@ -191,7 +191,7 @@ pub(super) fn describe(admin: &Admin, event: &AuditEvent) -> String {
 }
 
 /// A few words about what has changed.
-pub(super) fn details(admin: &Admin, event: &AuditEvent) -> String {
+pub(super) fn details(admin: &ClusterView, event: &AuditEvent) -> String {
     match event.action.split_once(' ') {
         // These begin with a name, which keeps its letter case.
         Some(("created", "API key") | ("deleted", "users")) => {
@@ -200,7 +200,7 @@ pub(super) fn details(admin: &Admin, event: &AuditEvent) -> String {
         }
         _ if !event.detail.is_empty() => words::capitalized(&event.detail),
         Some((_, "user" | "users")) => words::authenticator(&event.authenticator).to_owned(),
-        Some(("changed", _)) => field_names(&admin.differences_at(event.revision, Role::Viewer)),
+        Some(("changed", _)) => field_names(&admin.differences_at(event.revision)),
         _ => String::new(),
     }
 }

@@ -15,7 +15,7 @@ use super::time_range::TimeRange;
 use super::ui::{Button, Field, FormErrors, Tone, banner, empty_state, link, node_name, pill, select, table, text};
 use super::urls::KeyInUrl;
 use super::{format, urls, words};
-use crate::admin::{self, Admin, Role, VersionedObject};
+use crate::admin::{self, Call, ChainPart, ClusterView, Policy, VersionedObject, WholeCluster, op};
 use crate::audit::{self, AuditEvent, AuditFilter, Difference};
 use crate::auth::{AuthenticatorKey, Timestamp, default_id};
 
@@ -33,7 +33,7 @@ pub(super) struct ChangeQuery {
 
 impl ChangeQuery {
     /// Whether the names that the list shows for a change, or its ids, contain the texts of the filter.
-    fn matches(&self, admin: &Admin, event: &AuditEvent) -> bool {
+    fn matches(&self, admin: &ClusterView, event: &AuditEvent) -> bool {
         let is_among = |wanted: &str, names: &[&str]| {
             let wanted = wanted.trim().to_lowercase();
             names.iter().any(|name| name.to_lowercase().contains(&wanted))
@@ -53,17 +53,14 @@ impl ChangeQuery {
     }
 
     /// The nodes compare whole ids and names, so this replaces the names that pages show.
-    fn audit_filter(&self, admin: &Admin) -> AuditFilter {
+    fn audit_filter(&self, admin: &ClusterView) -> AuditFilter {
         let (actor, object, keys) = (self.actor.trim(), self.object.trim(), admin.operators());
         let accounts = admin.accounts();
         let mut actors = accounts
             .iter()
             .map(|account| &*account.name)
             .chain(keys.iter().map(|key| &*key.name));
-        let stored = admin
-            .authenticators(Role::Viewer, "")
-            .into_iter()
-            .map(|view| view.record.key.id);
+        let stored = admin.authenticators("").into_iter().map(|view| view.record.key.id);
         let mut ids = stored.chain(
             admin::kinds()
                 .iter()
@@ -100,7 +97,7 @@ impl ChangeQuery {
         let errors = found.as_ref().err().cloned().unwrap_or_default();
         let (list, next) = found.unwrap_or_default();
         let body = html! {
-            @if session.role() == Role::Admin {
+            @if session.may(op::ReadAudit) {
                 nav.tabs aria-label="Lists" {
                     @for (tab, name) in [("/changes", "Changes"), ("/changes/events", "All events")] {
                         a href=(tab) aria-current=[(tab == url).then_some("page")] { (name) }
@@ -134,11 +131,8 @@ struct ImportsOfUser<'a> {
 }
 
 impl<'a> ImportsOfUser<'a> {
-    fn new(admin: &Admin, name: &'a str) -> Self {
-        let views = admin
-            .authenticators(Role::Viewer, "")
-            .into_iter()
-            .filter(|view| view.keeps_users);
+    fn new(admin: &ClusterView, name: &'a str) -> Self {
+        let views = admin.authenticators("").into_iter().filter(|view| view.keeps_users);
         let databases = views.filter_map(|view| {
             let revision = admin.local_user(&view.record.key, name).ok()?.revision;
             Some((view.record.key, revision))
@@ -203,7 +197,7 @@ fn change_table(
             ..ChangeQuery::default()
         },
     );
-    let mut events = admin.change_events(session.role()).filter_map(|event| {
+    let mut events = admin.change_events().filter_map(|event| {
         let is_import = imports.includes(&event);
         let is_shown = query.until.is_none_or(|until| event.revision <= until)
             && since <= Some(event.at())
@@ -236,9 +230,9 @@ pub(super) async fn events(
     Query(query): Query<ChangeQuery>,
     Query(range): Query<TimeRange>,
 ) -> Result<Response, PageError> {
-    session.require(Role::Admin)?;
+    let call = session.call(op::ReadAudit, WholeCluster)?;
     let found = match range.read(session.now()) {
-        Ok(times) => Ok(event_table(&session, &query, times).await),
+        Ok(times) => Ok(event_table(&session, &call, &query, times).await),
         Err(errors) => Err(errors),
     };
     Ok(query.page(&session, "/changes/events", &range, found))
@@ -246,6 +240,7 @@ pub(super) async fn events(
 
 async fn event_table(
     session: &Session,
+    call: &Call<op::ReadAudit>,
     query: &ChangeQuery,
     (since, until): (Option<Timestamp>, Option<Timestamp>),
 ) -> (Markup, Option<u64>) {
@@ -255,7 +250,7 @@ async fn event_table(
         until: query.until.map(Timestamp).or(until).map(audit::timestamp),
         ..query.audit_filter(admin)
     };
-    let found = admin.audit_events(&filter).await;
+    let found = admin.audit_events(call, &filter).await;
     let rows = html! {
         @for event in found.events.iter().take(PAGE_SIZE as usize) {
             tr {
@@ -298,19 +293,18 @@ async fn event_table(
     )
 }
 
-const fn required_role(object: &VersionedObject) -> Role {
-    if matches!(object, VersionedObject::Settings) {
-        Role::Admin
-    } else {
-        Role::Editor
+fn restoring(object: &VersionedObject) -> Policy {
+    match object {
+        VersionedObject::Settings => op::UpdateSettings.into(),
+        _ => op::RestoreVersion.into(),
     }
 }
 
 /// `GET /changes/{revision}`. A version can outlive the record of its change, and the other way round.
 pub(super) async fn show(session: Session, Path(revision): Path<u64>) -> Result<Response, PageError> {
-    let (admin, role) = (session.admin(), session.role());
+    let admin = session.admin();
     let event = admin
-        .change_events(role)
+        .change_events()
         .find(|event| event.revision <= revision)
         .filter(|event| event.revision == revision);
     let object = admin.changed_object(revision);
@@ -337,7 +331,7 @@ pub(super) async fn show(session: Session, Path(revision): Path<u64>) -> Result<
 
 /// The differences of one version, and links to the others.
 fn versions(session: &Session, object: &VersionedObject, shown: Option<u64>) -> Result<Markup, PageError> {
-    let versions = session.admin().versions(session.role(), object, None)?;
+    let versions = session.admin().versions(object, None)?;
     let differences = versions
         .iter()
         .find(|version| Some(version.revision) == shown)
@@ -354,7 +348,7 @@ fn versions(session: &Session, object: &VersionedObject, shown: Option<u64>) -> 
                 td {
                     @if version.deleted { "Deleted" } @else if index == 0 { "Current" } @else {
                         form method="post" action={ "/changes/" (shown.unwrap_or(version.revision)) "/restore/" (version.revision) } {
-                            (Button::new("Restore this version").disabled(session.why_disabled(required_role(object))))
+                            (Button::new("Restore this version").disabled(session.why_disabled(restoring(object))))
                         }
                     }
                 }
@@ -380,10 +374,22 @@ pub(super) async fn restore(
         .admin()
         .changed_object(change)
         .ok_or_else(PageError::no_such_page)?;
-    session.require(required_role(&object))?;
-    let restored = session
-        .admin()
-        .restore_version(&session.write_options(), object, version)
-        .await?;
+    let of_chain = |chain| AuthenticatorKey {
+        chain,
+        id: String::new(),
+    };
+    let in_chain = match object {
+        VersionedObject::Authenticator(key) => Some((key, ChainPart::Authenticator)),
+        VersionedObject::Order(chain) => Some((of_chain(chain), ChainPart::Order)),
+        VersionedObject::Rules(chain) => Some((of_chain(chain), ChainPart::Rules)),
+        VersionedObject::Settings => None,
+    };
+    let restored = if let Some((key, part)) = in_chain {
+        let call = session.call(op::RestoreVersion, key)?;
+        session.admin().restore_version(&call, part, version).await?
+    } else {
+        let call = session.call(op::UpdateSettings, WholeCluster)?;
+        session.admin().restore_settings(&call, version).await?
+    };
     Ok(Flash::new(format!("Revision {version} is restored.")).redirect(&format!("/changes/{}", restored.revision)))
 }

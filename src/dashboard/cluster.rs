@@ -23,7 +23,7 @@ use super::urls;
 use super::{format, words};
 use crate::admin::{
     AdminError, AuthenticatorStatus, AuthenticatorView, CLOCK_WARNING, ClusterHealth, NodeAuthenticatorStatus,
-    NodeList, NodeStatus, Role, Severity, check_backends, check_node,
+    NodeList, NodeStatus, Severity, WholeCluster, check_backends, check_node, op,
 };
 use crate::auth::GLOBAL_CHAIN;
 
@@ -33,7 +33,7 @@ type AuthenticatorRow = (AuthenticatorView, AuthenticatorStatus);
 pub(super) async fn page(session: Session) -> Response {
     let admin = session.admin();
     let (list, rows) = (admin.list_nodes(), admin.chain_status(""));
-    let why_disabled = session.why_disabled(Role::Admin);
+    let why_disabled = session.why_disabled(op::RemoveNode);
     let max_staleness = admin.settings().settings.max_staleness;
     let body = html! {
 
@@ -249,7 +249,7 @@ fn actions(list: &NodeList, why_disabled: Option<&str>) -> Markup {
 
 /// `POST /cluster/join`. A member gets all secrets, so this needs the password. Only the response shows the token.
 pub(super) async fn add_node(session: Session, input: FormData) -> Result<Response, PageError> {
-    session.require(Role::Admin)?;
+    let call = session.call(op::CreateJoinToken, WholeCluster)?;
     let confirmed = if input.has("sure") {
         session.confirm(input.text("password")).await
     } else {
@@ -257,9 +257,7 @@ pub(super) async fn add_node(session: Session, input: FormData) -> Result<Respon
     };
     let body = match confirmed {
         Ok(()) => {
-            let created = session
-                .admin()
-                .create_join_token(&session.operator.account.name, None)?;
+            let created = session.admin().create_join_token(&call, None).await?;
             html! {
                 p { "On the new node, put this token into the file " code { "token" } ". It works once, within 10 minutes." }
                 code { (created.token) }
@@ -279,7 +277,7 @@ pub(super) async fn add_node(session: Session, input: FormData) -> Result<Respon
 
 /// `GET /cluster/nodes/{id}/hand-over`.
 pub(super) async fn confirm_hand_over(session: Session, Path(id): Path<u64>) -> Result<Response, PageError> {
-    session.require(Role::Admin)?;
+    session.require(op::TransferLeadership)?;
     session.admin().node_status(id)?;
     Ok(hand_over_page(&session, id, &FormErrors::default()))
 }
@@ -287,7 +285,7 @@ pub(super) async fn confirm_hand_over(session: Session, Path(id): Path<u64>) -> 
 fn hand_over_page(session: &Session, id: u64, errors: &FormErrors) -> Response {
     let name = node_name(id);
     let is_leader = session.admin().list_nodes().leader == id;
-    let why_disabled = session.why_disabled(Role::Admin);
+    let why_disabled = session.why_disabled(op::TransferLeadership);
     let why_disabled = why_disabled.or((!is_leader).then_some("It is not the leader."));
     let body = html! {
         (errors.summary())
@@ -313,33 +311,33 @@ fn hand_over_page(session: &Session, id: u64, errors: &FormErrors) -> Response {
 
 /// `POST /cluster/nodes/{id}/hand-over`. Refused if another node has become the leader.
 pub(super) async fn hand_over(session: Session, Path(id): Path<u64>, input: FormData) -> Result<Response, PageError> {
-    session.require(Role::Admin)?;
+    let call = session.call(op::TransferLeadership, WholeCluster)?;
     if let Err(errors) = session.confirm(input.text("password")).await {
         return Ok(hand_over_page(&session, id, &errors));
     }
-    let leader = session.admin().hand_over(id).await?;
+    let leader = session.admin().hand_over(&call, id).await?;
     Ok(Flash::new(format!("{} is the leader.", node_name(leader))).redirect("/cluster"))
 }
 
 /// `POST /cluster/promote`.
 pub(super) async fn promote(session: Session, input: FormData) -> Result<Response, PageError> {
-    session.require(Role::Admin)?;
+    let call = session.call(op::PromoteNode, WholeCluster)?;
     let id = input.number("id").unwrap_or(0);
-    session.admin().promote_node(id).await?;
+    session.admin().promote_node(&call, id).await?;
     Ok(Flash::new(format!("{} is a voter.", node_name(id))).redirect("/cluster"))
 }
 
 /// `POST /cluster/snapshot`.
 pub(super) async fn take_snapshot(session: Session) -> Result<Response, PageError> {
-    session.require(Role::Admin)?;
-    let (index, size) = session.admin().take_snapshot().await?;
+    let call = session.call(op::TakeSnapshot, WholeCluster)?;
+    let (index, size) = session.admin().take_snapshot(&call).await?;
     let (index, size) = (format::count(index), format::bytes(size));
     Ok(Flash::new(format!("Snapshot taken at revision {index} ({size}).")).redirect("/cluster"))
 }
 
 /// `GET /cluster/nodes/{id}/remove`.
 pub(super) async fn confirm_removal(session: Session, Path(id): Path<u64>) -> Result<Response, PageError> {
-    session.require(Role::Admin)?;
+    session.require(op::RemoveNode)?;
     session.admin().node_status(id)?;
     Ok(removal_page(&session, id, &FormErrors::default()))
 }
@@ -355,7 +353,7 @@ fn removal_page(session: &Session, id: u64, errors: &FormErrors) -> Response {
         }, None))
         form.form method="post" action={ "/cluster/nodes/" (id) "/remove" } {
             (session.password_confirmation(errors))
-            div.foot { (Button::danger("Remove").disabled(session.why_disabled(Role::Admin))) (link("/cluster", "Cancel")) }
+            div.foot { (Button::danger("Remove").disabled(session.why_disabled(op::RemoveNode))) (link("/cluster", "Cancel")) }
         }
     };
     let title = format!("Remove {}?", node_name(id));
@@ -368,11 +366,11 @@ fn removal_page(session: &Session, id: u64, errors: &FormErrors) -> Response {
 
 /// `POST /cluster/nodes/{id}/remove`.
 pub(super) async fn remove(session: Session, Path(id): Path<u64>, input: FormData) -> Result<Response, PageError> {
-    session.require(Role::Admin)?;
+    let call = session.call(op::RemoveNode, WholeCluster)?;
     if let Err(errors) = session.confirm(input.text("password")).await {
         return Ok(removal_page(&session, id, &errors));
     }
-    match session.admin().remove_node(&session.write_options(), id).await {
+    match session.admin().remove_node(&call, id).await {
         Ok(_) => Ok(Flash::new(format!("{} is removed.", node_name(id))).redirect("/cluster")),
         Err(AdminError::Precondition(why)) => Ok(removal_page(&session, id, &FormErrors::general(why))),
         Err(error) => Err(error.into()),

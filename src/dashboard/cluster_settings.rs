@@ -12,7 +12,7 @@ use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{Button, Field, FormErrors, Tone, banner, checkbox, hidden, radio_buttons, text};
-use crate::admin::{AdminError, Role, SettingsChange};
+use crate::admin::{AdminError, SettingsChange, WholeCluster, op};
 use crate::auth::{ClusterSettings, NoAuthenticator};
 
 fn form_data(settings: &ClusterSettings) -> FormData {
@@ -60,7 +60,7 @@ pub(super) async fn page(session: Session) -> Response {
 
 fn settings_page(session: &Session, form: &FormData, errors: &FormErrors) -> Response {
     let settings = session.admin().settings().settings;
-    let why_disabled = session.why_disabled(Role::Admin);
+    let why_disabled = session.why_disabled(op::UpdateSettings);
     let field = |name, label, help| {
         let field = Field::new(name, label).value(form.text(name)).help(help);
         field.disabled(why_disabled.is_some()).errors(errors)
@@ -101,13 +101,13 @@ fn settings_page(session: &Session, form: &FormData, errors: &FormErrors) -> Res
 
 /// `POST /settings`.
 pub(super) async fn save(session: Session, input: FormData) -> Result<Response, PageError> {
-    session.require(Role::Admin)?;
+    let call = session.call(op::UpdateSettings, WholeCluster)?;
     let change = match read_change(&input) {
         Ok(change) => change,
         Err(errors) => return Ok(settings_page(&session, &input, &errors)),
     };
-    let options = session.write_options_at(input.number("revision"));
-    let errors = match session.admin().update_settings(&options, change, Vec::new()).await {
+    let call = call.if_revision(input.number("revision"));
+    let errors = match session.admin().update_settings(&call, change, Vec::new()).await {
         Ok(_) => return Ok(Flash::new("Settings saved.").redirect("/settings")),
         Err(AdminError::RevisionMismatch { .. }) => {
             FormErrors::general("Another editor has changed the settings. Save again to replace the changes.")

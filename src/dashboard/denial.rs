@@ -10,7 +10,7 @@ use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{icon_link, node_name, node_names};
 use super::{format, login_result, urls, words};
-use crate::admin::{AuthenticatorView, ClusterDenial, DenialFilter, NodeLoginTest, Role};
+use crate::admin::{AuthenticatorView, ClusterDenial, DenialFilter, NodeLoginTest};
 use crate::auth::{DeniedLogin, LoginTestResult};
 
 /// `GET /denials/{id}`.
@@ -29,10 +29,7 @@ pub(super) async fn page(session: Session, Path(id): Path<String>) -> Result<Res
         .items
         .pop();
     let denial = found.ok_or_else(|| PageError::expired("This denial is no longer kept."))?;
-    let (login, chain) = (
-        &denial.login,
-        admin.authenticators(Role::Viewer, &denial.login.step.chain),
-    );
+    let (login, chain) = (&denial.login, admin.authenticators(&denial.login.step.chain));
     let users = chain
         .iter()
         .filter(|view| view.keeps_users && login.has_real_names)

@@ -14,7 +14,7 @@ use super::request::Session;
 use super::time_range::TimeRange;
 use super::ui::{Button, Field, FormErrors, empty_state, hidden, link, node_names, select, table, text};
 use super::{format, urls, words};
-use crate::admin::{ClusterDenial, DenialFilter, Role};
+use crate::admin::{ClusterDenial, DenialFilter};
 use crate::auth::{DeniedLogin, GLOBAL_CHAIN, Reason, Timestamp};
 
 const PAGE_SIZE: i32 = 50;
@@ -51,7 +51,7 @@ impl DenialQuery {
             .chain(reasons.iter().map(|(words, name)| (*name, &**words)))
             .collect();
         let reason = self.reasons().first().map_or("", |reason| reason.name());
-        let views = session.admin().authenticators(Role::Viewer, "");
+        let views = session.admin().authenticators("");
         let ids = views
             .iter()
             .map(|view| &*view.record.key.id)

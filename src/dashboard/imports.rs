@@ -27,8 +27,8 @@ use super::urls;
 use super::urls::KeyInUrl;
 use super::words::capitalized;
 use crate::admin::{
-    AdminError, ImportFormat, ImportOptions, ImportPreview, ImportState, NodeImport, PasswordType, Role, RowEstimate,
-    Upload, as_spreadsheet_text,
+    AdminError, ImportFormat, ImportOptions, ImportPreview, ImportState, NodeImport, PasswordType, RowEstimate, Upload,
+    as_spreadsheet_text, op,
 };
 use crate::auth::AuthenticatorKey;
 use crate::net::BodyDeadline;
@@ -51,7 +51,7 @@ pub(super) struct ImportPath {
 
 /// `GET /authenticators/{id}/users/import`.
 pub(super) async fn new(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
-    session.require(Role::Editor)?;
+    session.require(op::ImportUsers)?;
     let authenticator = session.authenticator(&key)?;
     let options = ImportOptions {
         all_or_nothing: true,
@@ -67,7 +67,7 @@ fn form_page(
     errors: &FormErrors,
 ) -> Response {
     let owner = authenticator.key();
-    let why_disabled = session.why_disabled(Role::Editor);
+    let why_disabled = session.why_disabled(op::ImportUsers);
     let template = |kind: &str| {
         let url = urls::authenticator(owner, "/users/import/template.csv");
         urls::with(&url, &[("kind", kind)])
@@ -143,7 +143,7 @@ pub(super) async fn upload(
     Extension(deadline): Extension<BodyDeadline>,
     mut form: Multipart,
 ) -> Result<Response, PageError> {
-    session.require(Role::Editor)?;
+    let call = session.call(op::ImportUsers, key.clone())?;
     let authenticator = session.authenticator(&key)?;
     let owner = authenticator.key();
     let admin = session.admin();
@@ -182,9 +182,7 @@ pub(super) async fn upload(
         return Ok(form_page(&session, &authenticator, &options, &errors));
     };
     options.format = ImportFormat::of_file(&file.name);
-    let import = admin
-        .import_in_background(permit, &session.operator.account.name, options, file)
-        .await?;
+    let import = admin.import_in_background(&call, permit, options, file).await?;
     Ok(redirect(&import_url(owner, &import, "")))
 }
 
@@ -203,7 +201,7 @@ pub(super) async fn repeat(
     Path(ImportPath { import }): Path<ImportPath>,
     input: FormData,
 ) -> Result<Response, PageError> {
-    session.require(Role::Editor)?;
+    let call = session.call(op::ImportUsers, key.clone())?;
     let import = find(&session, &key, &import)?;
     if !is_kept(&session, &import) {
         return Err(PageError::expired(NOT_KEPT));
@@ -213,7 +211,7 @@ pub(super) async fn repeat(
     if errors.is_empty() {
         match session
             .admin()
-            .repeat_import(&import, &session.operator.session_id, &options)
+            .repeat_import(&call, &import, &session.operator.session_id, &options)
             .await
         {
             Ok(id) => return Ok(redirect(&import_url(&key, &id, ""))),
@@ -318,7 +316,7 @@ async fn result_page(
         _ => session.admin().import_bad_rows(import).await.unwrap_or_default(),
     };
     let is_running = report.state() == ImportState::Running;
-    let why_disabled = session.why_disabled(Role::Editor);
+    let why_disabled = session.why_disabled(op::ImportUsers);
     let body = html! {
         @if is_running { noscript { meta http-equiv="refresh" content="2"; } }
         (errors.summary())
@@ -461,9 +459,9 @@ pub(super) async fn stop(
     KeyInUrl(key): KeyInUrl,
     Path(ImportPath { import }): Path<ImportPath>,
 ) -> Result<Response, PageError> {
-    session.require(Role::Editor)?;
+    let call = session.call(op::ImportUsers, key.clone())?;
     let import = find(&session, &key, &import)?;
-    session.admin().stop_import(&import).await?;
+    session.admin().stop_import(&call, &import).await?;
     Ok(Flash::new("The import is stopping.").redirect(&import_url(&key, &import.report.id, "")))
 }
 

@@ -13,7 +13,7 @@ use super::ui::{Button, Field, FormErrors, Tone, banner, hidden, link, link_unle
 use super::urls::{self, KeyId};
 use super::words::capitalized;
 use super::{api_keys, format};
-use crate::admin::{AccountPatch, AdminError, Role};
+use crate::admin::{AccountPatch, AdminError, Policy, Role, WholeCluster, op};
 use crate::auth::Secret;
 
 pub(super) const ROLES: &[(&str, &str)] = &[
@@ -35,16 +35,17 @@ pub(super) fn parse_role(name: &str) -> Option<Role> {
 
 /// `GET /operators`.
 pub(super) async fn page(session: Session) -> Result<Response, PageError> {
-    session.require(Role::Admin)?;
+    session.require(op::ListAccounts)?;
     Ok(operators_page(&session, &FormData::default(), &FormErrors::default()))
 }
 
 /// `new_key`: the input of the form for a new API key.
 pub(super) fn operators_page(session: &Session, new_key: &FormData, errors: &FormErrors) -> Response {
-    let why_disabled = session.why_disabled(Role::Admin);
+    let [why_no_deletion, why_no_creation] =
+        [Policy::from(op::DeleteAccount), op::CreateAccount.into()].map(|operation| session.why_disabled(operation));
     let body = html! {
         (errors.summary())
-        section.stack.folding { h2 { "Accounts" } (accounts(session, why_disabled)) (new_account(errors, why_disabled)) }
+        section.stack.folding { h2 { "Accounts" } (accounts(session, why_no_deletion)) (new_account(errors, why_no_creation)) }
         section.stack.folding { h2 { "API keys" } (api_keys::list(session)) (api_keys::new_key_form(session, new_key, errors)) }
     };
     session.page(
@@ -96,13 +97,10 @@ fn new_account(errors: &FormErrors, why_disabled: Option<&str>) -> Markup {
 
 /// `POST /operators/accounts`.
 pub(super) async fn add_account(session: Session, input: FormData) -> Result<Response, PageError> {
-    session.require(Role::Admin)?;
+    let call = session.call(op::CreateAccount, WholeCluster)?;
     let role = parse_role(input.text("role")).ok_or_else(unknown_role)?;
     let (name, secret) = (input.text("name").trim(), Secret::new(input.text("password")));
-    let created = session
-        .admin()
-        .create_account(&session.write_options(), name, role, secret)
-        .await;
+    let created = session.admin().create_account(&call, name, role, secret).await;
     Ok(match created {
         Ok(account) => Flash::new(format!("{} can sign in.", account.name)).redirect("/operators"),
         Err(error) => operators_page(&session, &FormData::default(), &FormErrors::from(&error)),
@@ -115,7 +113,7 @@ pub(super) fn unknown_role() -> PageError {
 
 /// `GET /operators/accounts/{name}`.
 pub(super) async fn account(session: Session, Path(name): Path<String>) -> Result<Response, PageError> {
-    session.require(Role::Admin)?;
+    session.require(op::UpdateAccount)?;
     account_page(&session, &name, &FormErrors::default())
 }
 
@@ -130,7 +128,7 @@ fn account_page(session: &Session, name: &str, errors: &FormErrors) -> Result<Re
             (select(Field::new("role", "Role").value(role_name(account.role)).errors(errors), account_roles()))
             (password(Field::new("password", "New password").autocomplete("new-password").errors(errors)
                 .help("Leave empty to keep the password. A new one ends the account's sessions.")))
-            div.foot { (Button::primary("Save").disabled(session.why_disabled(Role::Admin))) (link("/operators", "Cancel")) }
+            div.foot { (Button::primary("Save").disabled(session.why_disabled(op::UpdateAccount))) (link("/operators", "Cancel")) }
         }
     };
     Ok(session.page(
@@ -146,14 +144,14 @@ pub(super) async fn update_account(
     Path(name): Path<String>,
     input: FormData,
 ) -> Result<Response, PageError> {
-    session.require(Role::Admin)?;
+    let call = session.call(op::UpdateAccount, WholeCluster)?;
     let password = Some(input.text("password")).filter(|text| !text.is_empty());
     let patch = AccountPatch {
         role: parse_role(input.text("role")),
         password: password.map(Secret::new),
     };
-    let options = session.write_options_at(input.number("revision"));
-    match session.admin().update_account(&options, &name, patch).await {
+    let call = call.if_revision(input.number("revision"));
+    match session.admin().update_account(&call, &name, patch).await {
         Ok(_) => Ok(Flash::new(format!("{name} is saved.")).redirect("/operators")),
         Err(error) => account_page(&session, &name, &FormErrors::from(&error)),
     }
@@ -165,6 +163,7 @@ struct Deletion {
     /// URL of the form.
     url: String,
     effects: Markup,
+    operation: Policy,
 }
 
 impl Deletion {
@@ -178,6 +177,7 @@ impl Deletion {
                 (name) " (" (role_name(account.role)) ") is signed out on all nodes: " strong { (format::count_of(sessions, "open session")) } "."
             },
             url: urls::account(name, "/delete"),
+            operation: op::DeleteAccount.into(),
             name: account.name.clone(),
         })
     }
@@ -191,6 +191,7 @@ impl Deletion {
                 ") are refused on all nodes."
             },
             url: urls::api_key(id, "/delete"),
+            operation: op::DeleteKey.into(),
             name: key.name.clone(),
         })
     }
@@ -201,7 +202,7 @@ impl Deletion {
             (banner(Tone::Error, &html! { strong { "This cannot be undone. " } (self.effects) }, None))
             form.form method="post" action=(self.url) {
                 (session.password_confirmation(errors))
-                div.foot { (Button::danger("Delete").disabled(session.why_disabled(Role::Admin))) (link("/operators", "Cancel")) }
+                div.foot { (Button::danger("Delete").disabled(session.why_disabled(self.operation))) (link("/operators", "Cancel")) }
             }
         };
         let title = format!("Delete {}?", self.name);
@@ -235,7 +236,7 @@ pub(super) async fn confirm_account_deletion(
     session: Session,
     Path(name): Path<String>,
 ) -> Result<Response, PageError> {
-    session.require(Role::Admin)?;
+    session.require(op::DeleteAccount)?;
     Ok(Deletion::of_account(&session, &name)?.page(&session, &FormErrors::default()))
 }
 
@@ -245,24 +246,22 @@ pub(super) async fn delete_account(
     Path(name): Path<String>,
     input: FormData,
 ) -> Result<Response, PageError> {
-    session.require(Role::Admin)?;
-    let (admin, options) = (session.admin(), session.write_options());
+    let call = session.call(op::DeleteAccount, WholeCluster)?;
     let deletion = Deletion::of_account(&session, &name)?;
-    let delete = admin.delete_account(&options, &name);
+    let delete = session.admin().delete_account(&call, &name);
     Ok(deletion.run(&session, &input, delete).await)
 }
 
 /// `GET /operators/keys/{id}/delete`.
 pub(super) async fn confirm_key_deletion(session: Session, KeyId(id): KeyId) -> Result<Response, PageError> {
-    session.require(Role::Admin)?;
+    session.require(op::DeleteKey)?;
     Ok(Deletion::of_key(&session, &id)?.page(&session, &FormErrors::default()))
 }
 
 /// `POST /operators/keys/{id}/delete`.
 pub(super) async fn delete_key(session: Session, KeyId(id): KeyId, input: FormData) -> Result<Response, PageError> {
-    session.require(Role::Admin)?;
-    let (admin, options) = (session.admin(), session.write_options());
+    let call = session.call(op::DeleteKey, WholeCluster)?;
     let deletion = Deletion::of_key(&session, &id)?;
-    let delete = admin.delete_operator(&options, &id);
+    let delete = session.admin().delete_operator(&call, &id);
     Ok(deletion.run(&session, &input, delete).await)
 }

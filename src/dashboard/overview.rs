@@ -16,7 +16,7 @@ use super::page::{DashboardPage, Section};
 use super::request::Session;
 use super::ui::{Tone, icon_link, link_unless, node_name, pill, section_head};
 use super::{change_words, connect, denials, format, urls};
-use crate::admin::{ClusterHealth, NodeStatus, Role};
+use crate::admin::{ClusterHealth, NodeStatus, op};
 use crate::auth::{GLOBAL_CHAIN, ProviderStatus};
 
 const MAX_BACKENDS: usize = 5;
@@ -44,7 +44,7 @@ pub(super) async fn page(session: Session, Query(query): Query<ChartQuery>) -> R
                 }))
                 ul.rows role="list" {
                     @for backend in backends.iter().take(MAX_BACKENDS) { (backend_row(app, backend)) }
-                    @if backends.is_empty() { li { (link_unless("/authenticators/new", "Add the first authenticator", session.why_disabled(Role::Editor))) } }
+                    @if backends.is_empty() { li { (link_unless("/authenticators/new", "Add the first authenticator", session.why_disabled(op::CreateAuthenticator))) } }
                 }
             }
             section.recent { (section_head("Recent denials", "/denials", "All denials")) (denials) }
@@ -197,7 +197,7 @@ fn backend_row(app: &AppState, backend: &AuthenticatorDetails) -> Markup {
 
 /// A series of equal changes to users takes one row, so that it does not hide changes to the settings.
 fn last_changes(app: &AppState) -> Markup {
-    let events: Vec<_> = app.admin.change_events(Role::Viewer).take(SEARCHED_CHANGES).collect();
+    let events: Vec<_> = app.admin.change_events().take(SEARCHED_CHANGES).collect();
     let series = events.chunk_by(|one, next| {
         one.action.ends_with(" user")
             && (&one.action, &one.actor, &one.authenticator) == (&next.action, &next.actor, &next.authenticator)

@@ -13,7 +13,7 @@ use super::text_direction::isolate_controls;
 use super::time_zone;
 use super::ui::{Button, Tone, banner, hidden, icon, link, node_name};
 use super::words::capitalized;
-use crate::admin::Role;
+use crate::admin::{Operation, Policy, op};
 
 /// An entry of the navigation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,10 +33,11 @@ pub(super) enum Section {
 }
 
 impl Section {
-    pub(super) const fn required_role(self) -> Role {
+    /// The operation that its first page shows.
+    pub(super) const fn operation(self) -> Policy {
         match self {
-            Self::Operators => Role::Admin,
-            _ => Role::Viewer,
+            Self::Operators => op::ListAccounts::POLICY,
+            _ => op::ViewCluster::POLICY,
         }
     }
 }
@@ -129,7 +130,7 @@ impl Session {
     pub(super) fn page(&self, page: DashboardPage<'_>) -> Response {
         let body = html! {
             a.skip href="#main" { "Skip to content" }
-            div.shell.viewer[self.role() < Role::Editor] {
+            div.shell.viewer[!self.may(op::UpdateAuthenticator)] {
                 (sidebar(self, page.section))
                 main id="main" {
                     (breadcrumbs(&page.breadcrumbs))
@@ -240,7 +241,7 @@ fn sidebar(session: &Session, current: Section) -> Markup {
             button.plain.square popovertarget="menu" aria-label="Menu" { (icon("menu")) }
             nav.main id="menu" popover aria-label="Main" {
                 @for (url, name, image, section) in NAVIGATION {
-                    @match session.missing_role(section.required_role()) {
+                    @match session.missing_role(section.operation()) {
                         None => a href=(url) aria-current=[(section == current).then_some("page")] {
                             (icon(image)) (name) @if section == Section::Authenticators { (cluster_health::backends_down(app)) }
                             @if section == Section::Cluster { (cluster_health::nodes_down(app)) }
@@ -281,7 +282,7 @@ fn flash_banner(session: &Session) -> Markup {
             @if let Some(undo) = undo {
                 form method="post" action=(undo.action) {
                     @for (name, value) in &undo.fields { (hidden(name, value)) }
-                    (Button::new("Undo").disabled(session.why_disabled(Role::Editor)))
+                    (Button::new("Undo").disabled(session.why_disabled(op::RestoreVersion)))
                 }
             }
             // Without scripts, a link to the same page closes the message.

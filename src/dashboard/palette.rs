@@ -10,16 +10,20 @@ use super::page_error::PageError;
 use super::request::Session;
 use super::text_direction::isolate_controls;
 use super::{urls, words};
-use crate::admin::{Role, UserListRequest};
+use crate::admin::{Operation, Policy, UserListRequest, op};
 
 const MAX_USERS: i32 = 5;
 const MAX_RESULTS: usize = 12;
 
-/// URL, name and required role of pages that are not in the menu.
-const MORE_PAGES: [(&str, &str, Role); 3] = [
-    ("/authenticators/new", "Add authenticator", Role::Editor),
-    ("/permissions", "Permissions", Role::Viewer),
-    ("/account", "Your account", Role::Viewer),
+/// URL, name and operation of pages that are not in the menu.
+const MORE_PAGES: [(&str, &str, Policy); 3] = [
+    (
+        "/authenticators/new",
+        "Add authenticator",
+        op::CreateAuthenticator::POLICY,
+    ),
+    ("/permissions", "Permissions", op::ViewCluster::POLICY),
+    ("/account", "Your account", op::ViewCluster::POLICY),
 ];
 
 struct SearchResult {
@@ -52,13 +56,13 @@ pub(super) async fn search(session: Session, Query(query): Query<SearchQuery>) -
     let matches = |name: &str| name.to_lowercase().contains(&text.to_lowercase());
     let admin = session.admin();
     let pages = NAVIGATION
-        .map(|(url, name, _, section)| (url, name, section.required_role()))
+        .map(|(url, name, _, section)| (url, name, section.operation()))
         .into_iter()
         .chain(MORE_PAGES)
         .filter(|(_, name, _)| matches(name));
     let mut results: Vec<_> = pages
-        .map(|(url, name, role)| SearchResult {
-            why_disabled: session.missing_role(role),
+        .map(|(url, name, operation)| SearchResult {
+            why_disabled: session.missing_role(operation),
             ..SearchResult::new(url.to_owned(), name.to_owned(), "page")
         })
         .collect();

@@ -12,7 +12,7 @@ use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{Button, Field, FormErrors, hidden, link, radio_buttons, textarea};
 use super::urls::{self, ChainQuery};
-use crate::admin::{AdminError, Role};
+use crate::admin::{AdminError, ChainName, op};
 use crate::auth::AclRule;
 
 pub(super) fn rule_lines(rules: &[AclRule]) -> String {
@@ -48,7 +48,7 @@ pub(super) async fn page(session: Session, Query(query): Query<ChainQuery>) -> R
 }
 
 fn rules_page(session: &Session, chain: &str, revision: u64, form: &FormData, errors: &FormErrors) -> Response {
-    let why_disabled = session.why_disabled(Role::Editor);
+    let why_disabled = session.why_disabled(op::UpdateRules);
     let errors = &errors.at_controls(&[("acl", "rules")]);
     let no_match = Field::new("no_match", "No match").value(form.text("no_match"));
     let body = html! {
@@ -76,15 +76,13 @@ pub(super) async fn save(
     Query(query): Query<ChainQuery>,
     input: FormData,
 ) -> Result<Response, PageError> {
-    session.require(Role::Editor)?;
+    let call = session.call(op::UpdateRules, ChainName(query.name().to_owned()))?;
     let (chain, mut errors) = (query.name(), FormErrors::default());
     let mut revision = input.number("revision").unwrap_or_default();
     let (acl, allows) = (read_rules(&input, &mut errors), input.text("no_match") == "allow");
     if errors.is_empty() {
-        let options = session.write_options_at(Some(revision));
-        let updated = session
-            .admin()
-            .update_chain_rules(&options, chain, Some(acl), Some(allows));
+        let call = call.if_revision(Some(revision));
+        let updated = session.admin().update_chain_rules(&call, Some(acl), Some(allows));
         errors = match updated.await {
             Ok(_) => return Ok(Flash::new("Permissions saved.").redirect(&urls::permissions(chain))),
             Err(AdminError::RevisionMismatch { actual, .. }) => {

@@ -16,7 +16,9 @@ use super::flash::{self, Flash, redirect};
 use super::origin::{is_plain_http, is_write};
 use super::page_error::PageError;
 use super::urls;
-use crate::admin::{Admin, ClusterHealth, OperatorSession, Role, WriteOptions};
+use crate::admin::{
+    AccessError, AdminError, Call, ClusterHealth, ClusterView, Operation, OperatorSession, Policy, Role,
+};
 use crate::auth::Timestamp;
 
 /// The prefix binds the cookie to this host and to secure connections.
@@ -90,6 +92,7 @@ pub(super) struct Session {
     /// Value of the session cookie.
     pub(super) secret: String,
     pub(super) health: ClusterHealth,
+    view: ClusterView,
 }
 
 impl FromRequestParts<Arc<AppState>> for Session {
@@ -101,62 +104,63 @@ impl FromRequestParts<Arc<AppState>> for Session {
         let Some(operator) = app.admin.session(&secret) else {
             return Err(redirect_to_sign_in(parts));
         };
+        let view = ClusterView::new(&app.admin, operator.caller());
+        let view = view.map_err(|error| PageError::from(error).into_response())?;
         app.admin.renew(&secret);
         Ok(Self {
             context,
             operator,
             secret,
-            health: app.admin.cluster_health(),
+            health: view.cluster_health(),
+            view,
         })
     }
 }
 
 impl Session {
-    pub(super) fn admin(&self) -> &Admin {
-        &self.context.app.admin
+    pub(super) fn admin(&self) -> &ClusterView {
+        &self.view
     }
 
     pub(super) fn now(&self) -> Timestamp {
         self.context.app.clock.now()
     }
 
-    pub(super) fn role(&self) -> Role {
-        self.operator.account.role
+    /// The checked call of an operation.
+    pub(super) fn call<O: Operation + Copy>(&self, operation: O, target: O::Target) -> Result<Call<O>, PageError> {
+        self.require(operation)?;
+        Ok(self.form_call(operation, target)?)
     }
 
-    /// Fails if the role is not sufficient.
-    pub(super) fn require(&self, role: Role) -> Result<(), PageError> {
-        self.missing_role(role)
+    /// The same for a form that shows the error itself.
+    pub(super) fn form_call<O: Operation>(&self, operation: O, target: O::Target) -> Result<Call<O>, AdminError> {
+        self.view.call(operation, self.operator.caller(), target)
+    }
+
+    /// Refuses a page that only leads to an operation which this account may not call.
+    pub(super) fn require(&self, operation: impl Into<Policy>) -> Result<(), PageError> {
+        self.missing_role(operation)
             .map_or(Ok(()), |why| Err(PageError::forbidden(why)))
     }
 
+    pub(super) fn may(&self, operation: impl Into<Policy>) -> bool {
+        self.missing_role(operation).is_none()
+    }
+
     /// Why a control is disabled: the role is not sufficient, or the cluster has no quorum.
-    pub(super) fn why_disabled(&self, role: Role) -> Option<&'static str> {
-        self.missing_role(role).or_else(|| self.health.why_read_only())
+    pub(super) fn why_disabled(&self, operation: impl Into<Policy>) -> Option<&'static str> {
+        self.missing_role(operation).or_else(|| self.health.why_read_only())
     }
 
     /// Why the role is not sufficient.
-    pub(super) fn missing_role(&self, role: Role) -> Option<&'static str> {
-        let why = match role {
-            Role::Admin => "Only admins can do this.",
-            Role::Editor => "Only editors and admins can do this.",
-            Role::Viewer | Role::Client => "Only accounts of operators can do this.",
-        };
-        (self.role() < role).then_some(why)
-    }
-
-    /// Write options without a revision check.
-    pub(super) fn write_options(&self) -> WriteOptions {
-        self.write_options_at(None)
-    }
-
-    /// Write options with a revision check.
-    pub(super) fn write_options_at(&self, if_revision: Option<u64>) -> WriteOptions {
-        WriteOptions {
-            by: self.operator.account.name.clone(),
-            if_revision,
-            ..WriteOptions::default()
-        }
+    pub(super) fn missing_role(&self, operation: impl Into<Policy>) -> Option<&'static str> {
+        Some(match operation.into().check(&self.operator.caller()).err()? {
+            AccessError::Role { needs: Role::Admin, .. } => "Only admins can do this.",
+            AccessError::Role {
+                needs: Role::Editor, ..
+            } => "Only editors and admins can do this.",
+            _ => "Only accounts of operators can do this.",
+        })
     }
 }
 

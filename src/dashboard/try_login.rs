@@ -15,7 +15,7 @@ use super::ui::{
     Button, Field, FormErrors, Tone, banner, folded, hidden, node_name, password, pill, select, text, textarea,
 };
 use super::{login_result, urls, words};
-use crate::admin::{AdminError, AuthenticatorView, NodeLoginTest, Role};
+use crate::admin::{AdminError, AuthenticatorView, NodeLoginTest, WholeCluster, op};
 use crate::auth::{
     Access, Action, AuthenticatorKey, ClientNames, ClientRules, GLOBAL_CHAIN, LoginTest, LoginTestResult,
     PermissionSource, Reason, default_id,
@@ -102,13 +102,13 @@ fn open_form(session: &Session, query: &FormData) -> Response {
 pub(super) async fn submit(session: Session, input: FormData) -> Result<Response, PageError> {
     let sealed = input.text("draft");
     if !sealed.is_empty() {
-        session.require(Role::Editor)?;
+        session.require(op::TestAuthenticator)?;
     }
     let draft = session.open_draft(sealed);
     let mut errors = FormErrors::default();
     let test = read_test(&input, &mut errors);
     if test.password.is_some() || !test.mechanism.is_empty() {
-        session.require(Role::Editor)?;
+        session.require(op::TestPassword)?;
     }
     if let Some(Err((field, why))) = read_access(&input).map(|access| access.check()) {
         errors.add(field, why);
@@ -123,9 +123,11 @@ pub(super) async fn submit(session: Session, input: FormData) -> Result<Response
         "all" => None,
         node => Some(node.parse().unwrap_or(session.health.node)),
     };
-    let account = &session.operator.account.name;
     let wanted = draft.as_ref().map(|draft| draft.wanted.clone());
-    let tested = session.admin().test_login(account, test, wanted, node).await;
+    let tested = match session.form_call(op::TestLogin, WholeCluster) {
+        Ok(call) => session.admin().test_login(&call, test, wanted, node).await,
+        Err(error) => Err(error),
+    };
     Ok(match tested {
         Ok(results) => test_page(&session, &input, draft.as_ref(), &errors, &results),
         Err(AdminError::Unavailable { why, retry_after, .. }) => {
@@ -182,14 +184,14 @@ fn test_page(
     let errors = &errors.at_controls(&fields);
     let field = |name, label| Field::new(name, label).value(form.text(name)).errors(errors);
     let why_no_password = session
-        .missing_role(Role::Editor)
+        .missing_role(op::TestPassword)
         .map(|_| "Only editors and admins can test passwords.");
     let chains = session.admin().chains();
     let chain = draft
         .map(|draft| &draft.wanted.chain)
         .or(chains.iter().find(|name| *name == listener(form)))
         .map_or(GLOBAL_CHAIN, String::as_str);
-    let steps = session.admin().authenticators(Role::Viewer, chain);
+    let steps = session.admin().authenticators(chain);
     let has_more = MORE_FIELDS
         .iter()
         .chain(&["way"])

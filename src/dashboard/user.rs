@@ -16,7 +16,7 @@ use super::urls::KeyInUrl;
 use super::urls::{self, UserName};
 use super::users::hash_name;
 use super::{attribute_lines, format, time_zone};
-use crate::admin::{AdminError, NewPassword, Role, User, UserDraft, UserPatch};
+use crate::admin::{AdminError, NewPassword, User, UserDraft, UserPatch, op};
 use crate::auth::{AuthenticatorKey, Secret, Timestamp};
 
 /// API field names with their controls, in the forms for new and existing users.
@@ -51,7 +51,7 @@ fn form_data(user: &User) -> FormData {
 }
 
 /// The fields of both forms.
-fn common_fields(role: Role, form: &FormData, errors: &FormErrors, is_read_only: bool) -> Markup {
+fn common_fields(session: &Session, form: &FormData, errors: &FormErrors, is_read_only: bool) -> Markup {
     let expiry_help = format!(
         "Such as `2027-01-31` or `2027-01-31 18:00`. Time zone: {}.",
         time_zone::name()
@@ -64,7 +64,7 @@ fn common_fields(role: Role, form: &FormData, errors: &FormErrors, is_read_only:
         (checkbox(field("is_superuser", "Superuser", "Bypasses all permission checks."), form.has("is_superuser")))
         (checkbox(field("disabled", "Disabled", "The user cannot log in."), form.has("disabled")))
         (text(field("expires_at", "Expires at", &expiry_help).placeholder("Never")))
-        @if role >= Role::Editor {
+        @if session.may(op::UpdateUser) {
             (textarea(field("attributes", "Attributes", "Returned with each login. One `name: value` per line; `\"…\"` is a JSON string.")))
         }
         (rules_field(form, errors, is_read_only))
@@ -124,7 +124,7 @@ fn read_password(input: &FormData) -> NewPassword {
 
 /// `GET /authenticators/{id}/users/new`.
 pub(super) async fn new(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
-    session.require(Role::Editor)?;
+    session.require(op::CreateUser)?;
     let authenticator = session.authenticator(&key)?;
     let (form, errors) = (FormData::default(), FormErrors::default());
     Ok(new_page(&session, &authenticator, &form, &errors))
@@ -145,9 +145,9 @@ fn new_page(session: &Session, authenticator: &AuthenticatorDetails, form: &Form
                     (text(Field::new("salt", "Salt").errors(errors)))
                 }
             }
-            (common_fields(session.role(), form, errors, false))
+            (common_fields(session, form, errors, false))
             div.foot {
-                (Button::primary("Add user").disabled(session.why_disabled(Role::Editor)))
+                (Button::primary("Add user").disabled(session.why_disabled(op::CreateUser)))
                 (link(&urls::authenticator(owner, "/users"), "Cancel"))
             }
         }
@@ -162,12 +162,11 @@ fn new_page(session: &Session, authenticator: &AuthenticatorDetails, form: &Form
 
 /// `POST /authenticators/{id}/users/new`.
 pub(super) async fn create(session: Session, KeyInUrl(key): KeyInUrl, input: FormData) -> Result<Response, PageError> {
-    session.require(Role::Editor)?;
+    let call = session.call(op::CreateUser, key.clone())?;
     let authenticator = session.authenticator(&key)?;
     let owner = authenticator.key();
     let mut errors = FormErrors::default();
     let draft = UserDraft {
-        owner: owner.clone(),
         user_id: input.text("user_id").to_owned(),
         password: read_password(&input),
         is_superuser: input.has("is_superuser"),
@@ -178,7 +177,7 @@ pub(super) async fn create(session: Session, KeyInUrl(key): KeyInUrl, input: For
         ..UserDraft::default()
     };
     if errors.is_empty() {
-        errors = match session.admin().create_user(&session.write_options(), draft).await {
+        errors = match session.admin().create_user(&call, draft).await {
             Ok(user) => {
                 let flash = Flash::new(format!("{} can log in.", user.key.user_id));
                 return Ok(flash.redirect(&urls::authenticator(owner, "/users")));
@@ -197,10 +196,7 @@ pub(super) async fn edit(
     UserName(user_id): UserName,
 ) -> Result<Response, PageError> {
     let authenticator = session.authenticator(&key)?;
-    let user = session
-        .admin()
-        .local_user(authenticator.key(), &user_id)?
-        .seen_by(session.role());
+    let user = session.admin().local_user(authenticator.key(), &user_id)?;
     let (form, errors) = (form_data(&user), FormErrors::default());
     Ok(edit_page(&session, &authenticator, &user, &form, &errors))
 }
@@ -213,14 +209,14 @@ fn edit_page(
     errors: &FormErrors,
 ) -> Response {
     let (owner, name) = (authenticator.key(), &user.key.user_id);
-    let why_disabled = session.why_disabled(Role::Editor);
+    let why_disabled = session.why_disabled(op::UpdateUser);
     let errors = &errors.at_controls(CONTROLS);
     let body = html! {
     (errors.summary())
 
     form.form method="post" action=(urls::user(owner, name, "")) data-guard {
         (hidden("revision", &user.revision.to_string()))
-        (common_fields(session.role(), form, errors, why_disabled.is_some()))
+        (common_fields(session, form, errors, why_disabled.is_some()))
         (password(Field::new("password", "New password").autocomplete("new-password").disabled(why_disabled.is_some()).errors(errors)
             .help("Leave empty to keep the password.")))
         div.foot {
@@ -247,7 +243,7 @@ pub(super) async fn update(
     UserName(user_id): UserName,
     input: FormData,
 ) -> Result<Response, PageError> {
-    session.require(Role::Editor)?;
+    let call = session.call(op::UpdateUser, key.clone())?;
     let authenticator = session.authenticator(&key)?;
     let (admin, owner) = (session.admin(), authenticator.key());
     let mut errors = FormErrors::default();
@@ -259,10 +255,10 @@ pub(super) async fn update(
     let shown = (input.number("revision") == Some(user.revision)).then(|| form_data(&user));
     let patch = read_patch(&input, shown.as_ref(), &mut errors);
     if errors.is_empty() {
-        let options = session.write_options_at(input.number("revision"));
+        let call = call.if_revision(input.number("revision"));
         let saved = match is_empty(&patch) {
             true => Ok(user),
-            false => admin.update_user(&options, owner, &user_id, patch).await,
+            false => admin.update_user(&call, &user_id, patch).await,
         };
         errors = match saved {
             Ok(_) => {
@@ -285,7 +281,6 @@ pub(super) async fn delete(
     KeyInUrl(owner): KeyInUrl,
     UserName(user_id): UserName,
 ) -> Result<Response, PageError> {
-    session.require(Role::Editor)?;
     Ok(delete_with_undo(&session, &owner, &user_id)
         .await?
         .redirect(&urls::authenticator(&owner, "/users")))
@@ -295,11 +290,9 @@ pub(super) async fn delete_with_undo(
     session: &Session,
     owner: &AuthenticatorKey,
     user_id: &str,
-) -> Result<Flash, AdminError> {
-    let deletion = session
-        .admin()
-        .delete_user(&session.write_options(), owner, user_id)
-        .await?;
+) -> Result<Flash, PageError> {
+    let call = session.call(op::DeleteUsers, owner.clone())?;
+    let deletion = session.admin().delete_user(&call, user_id).await?;
     Ok(Flash::new(format!("{user_id} is deleted.")).with_undo(
         urls::authenticator(owner, "/users/restore"),
         &[("user_id", user_id), ("deletion", &deletion.to_string())],
@@ -312,13 +305,10 @@ pub(super) async fn restore(
     KeyInUrl(owner): KeyInUrl,
     input: FormData,
 ) -> Result<Response, PageError> {
-    session.require(Role::Editor)?;
+    let call = session.call(op::RestoreUser, owner.clone())?;
     let user_id = input.text("user_id");
     let deletion = input.number("deletion").unwrap_or_default();
-    let restored = session
-        .admin()
-        .restore_user(&session.write_options(), &owner, user_id, deletion)
-        .await;
+    let restored = session.admin().restore_user(&call, user_id, deletion).await;
     let flash = match restored {
         Ok(_) => Flash::new(format!("{user_id} is restored.")),
         Err(AdminError::NotFound { kind, .. }) if kind == "deleted user" => {

@@ -14,13 +14,12 @@ use super::request::Session;
 use super::ui::{Button, Field, FormErrors, link, radio_buttons};
 use super::urls::KeyInUrl;
 use super::{format, urls};
-use crate::admin::{ImportFormat, Role};
-use crate::audit::AuditClass;
+use crate::admin::{ImportFormat, op};
 use crate::auth::AuthenticatorKey;
 
 /// `GET /authenticators/{id}/export`.
 pub(super) async fn form(session: Session, KeyInUrl(owner): KeyInUrl) -> Result<Response, PageError> {
-    session.require(Role::Admin)?;
+    session.require(op::ExportUsers)?;
     export_page(&session, &owner, "csv", &FormErrors::default())
 }
 
@@ -39,7 +38,7 @@ fn export_page(
             (radio_buttons(Field::new("format", "Format").value(chosen), &[("csv", "CSV"), ("json", "JSON")]))
             (session.password_confirmation(errors))
             div.foot {
-                (Button::primary(&format!("Export {users}")).disabled(session.why_disabled(Role::Admin)))
+                (Button::primary(&format!("Export {users}")).disabled(session.why_disabled(op::ExportUsers)))
                 (link(&urls::authenticator(owner, "/users"), "Back to users"))
             }
         }
@@ -58,9 +57,8 @@ pub(super) async fn download(
     KeyInUrl(owner): KeyInUrl,
     input: FormData,
 ) -> Result<Response, PageError> {
-    session.require(Role::Admin)?;
+    let call = session.call(op::ExportUsers, owner.clone())?;
     let admin = session.admin();
-    admin.require_audit(AuditClass::Sensitive)?;
     if let Err(errors) = session.confirm(input.text("password")).await {
         return export_page(&session, &owner, input.text("format"), &errors);
     }
@@ -68,9 +66,7 @@ pub(super) async fn download(
         "json" => (ImportFormat::Json, "application/json"),
         _ => (ImportFormat::Csv, "text/csv; charset=utf-8"),
     };
-    let chunks = admin
-        .export_users(&session.operator.account.name, owner, String::new(), format)
-        .await?;
+    let chunks = admin.export_users(&call, String::new(), format).await?;
     let headers = [
         (CONTENT_TYPE, media_type.to_owned()),
         (

@@ -17,7 +17,7 @@ use super::ui::{
 };
 use super::urls::KeyInUrl;
 use super::{format, urls, user, words};
-use crate::admin::{Role, User, UserList, UserListRequest, UserPatch};
+use crate::admin::{User, UserList, UserListRequest, UserPatch, op};
 use crate::auth::{AuthenticatorKey, GLOBAL_CHAIN, Reason, Timestamp};
 
 const PAGE_SIZE: i32 = 50;
@@ -124,7 +124,7 @@ impl UserListQuery {
 fn databases(session: &Session) -> impl DoubleEndedIterator<Item = AuthenticatorKey> {
     session
         .admin()
-        .authenticators(Role::Viewer, "")
+        .authenticators("")
         .into_iter()
         .filter(|view| view.keeps_users)
         .map(|view| view.record.key)
@@ -146,7 +146,11 @@ pub(super) async fn redirect_to_users(session: Session) -> Response {
         return redirect(&urls::authenticator(&key, "/users"));
     }
     let url = urls::new_of_type(GLOBAL_CHAIN, "password_based", "built_in_database");
-    let add = primary_link(&url, "Add the built-in database", session.why_disabled(Role::Editor));
+    let add = primary_link(
+        &url,
+        "Add the built-in database",
+        session.why_disabled(op::CreateAuthenticator),
+    );
     session.page(DashboardPage::new(
         Section::Users,
         "Users",
@@ -163,7 +167,7 @@ pub(super) async fn list(
     let (admin, url, why_disabled) = (
         session.admin(),
         urls::authenticator(&owner, "/users"),
-        session.why_disabled(Role::Editor),
+        session.why_disabled(op::CreateUser),
     );
     let users = admin.local_users(query.request(&owner), true).await?;
     let inside = urls::with(&url, &[("contains", &query.prefix)]);
@@ -194,7 +198,7 @@ pub(super) async fn list(
     let lead = html! { span { (format::count(admin.count_users(&owner))) " in" } " " (picker(&database_name(&owner), &choices)) };
     let actions = html! {
         (icon_link(&urls::authenticator(&owner, "/users/import"), "import", "Import", why_disabled))
-        (icon_link(&urls::authenticator(&owner, "/export"), "export", "Export", session.why_disabled(Role::Admin)))
+        (icon_link(&urls::authenticator(&owner, "/export"), "export", "Export", session.why_disabled(op::ExportUsers)))
         @if why_disabled.is_some() { (primary_link("", "Add user", why_disabled)) } @else { (add_user(&owner)) }
     };
     Ok(session.page(
@@ -269,7 +273,7 @@ fn filters(query: &UserListQuery, url: &str) -> Markup {
 }
 
 fn user_table(session: &Session, owner: &AuthenticatorKey, users: &UserList, url: &str) -> Markup {
-    let why_disabled = session.why_disabled(Role::Editor);
+    let why_disabled = session.why_disabled(op::UpdateUser);
     html! {
         form.users method="post" action=(url) {
             div.actions.selection {
@@ -324,13 +328,8 @@ pub(super) async fn change_selected(
     Query(query): Query<UserListQuery>,
     input: FormData,
 ) -> Result<Response, PageError> {
-    session.require(Role::Editor)?;
-    let (admin, options, names, action) = (
-        session.admin(),
-        session.write_options(),
-        input.all("user"),
-        input.text("action"),
-    );
+    let call = session.call(op::UpdateUser, owner.clone())?;
+    let (admin, names, action) = (session.admin(), input.all("user"), input.text("action"));
     let url = query.url(&urls::authenticator(&owner, "/users"), &query.after, &query.trail);
     let users = format::count_of(names.len() as u64, "user");
     match action {
@@ -344,7 +343,8 @@ pub(super) async fn change_selected(
                 .redirect(&url));
         }
         "delete" if input.has("sure") => {
-            let deleted = admin.delete_users(&options, owner, names).await?.deleted;
+            let call = session.call(op::DeleteUsers, owner)?;
+            let deleted = admin.delete_users(&call, names).await?.deleted;
             return Ok(Flash::new(format!("{} deleted.", format::count_of(deleted, "user"))).redirect(&url));
         }
         "delete" => {
@@ -365,8 +365,7 @@ pub(super) async fn change_selected(
             for name in &names {
                 admin
                     .update_user(
-                        &options,
-                        &owner,
+                        &call,
                         name,
                         UserPatch {
                             disabled: Some(action == "disable"),

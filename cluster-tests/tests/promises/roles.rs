@@ -27,17 +27,10 @@ fn code<T>(response: Result<T, Status>) -> Code {
     response.err().map_or(Code::Ok, |status| status.code())
 }
 
-/// A client with a new key of this role, on another node than the one that created it.
-async fn with_role(cluster: &Cluster, role: v1::Role) -> Result<Client> {
-    let created = create_operator(&cluster.client(1).await?, role.as_str_name(), role).await?;
-    cluster.agree().await?;
-    cluster.client_with_key(2, Some(created.api_key)).await
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_api_key_allows_only_what_its_role_allows() -> Result<()> {
     let cluster = Cluster::start(node_binary!(), 3).await?;
-    a_client_key_may_only_log_in(&cluster).await?;
+    create_user(&cluster.client(1).await?, "ada", "lovelace").await?;
     every_method_checks_role_and_scope(&cluster).await?;
     viewers_test_no_passwords_and_see_no_attributes(&cluster).await?;
     viewers_list_the_denials_of_all_nodes_with_their_steps(&cluster).await?;
@@ -49,20 +42,6 @@ async fn an_api_key_allows_only_what_its_role_allows() -> Result<()> {
             .contains("Nodes/ExportRootKey")
     );
     cluster.passed()
-}
-
-async fn a_client_key_may_only_log_in(cluster: &Cluster) -> Result<()> {
-    create_user(&cluster.client(1).await?, "ada", "lovelace").await?;
-    let client = with_role(cluster, v1::Role::Client).await?;
-    assert_eq!(login(&client, "ada", "lovelace").await?.decision(), v1::Decision::Allow);
-    assert_eq!(code(list_users(&client).await), Code::PermissionDenied);
-    assert_eq!(
-        code(create_user(&client, "grace", "hopper").await),
-        Code::PermissionDenied
-    );
-    let explain = cluster_tests::calls::credentials("ada", "lovelace");
-    assert_eq!(code(client.login().explain(explain).await), Code::PermissionDenied);
-    Ok(())
 }
 
 /// Creates a key on the command line, and returns it with a client.

@@ -9,7 +9,7 @@ use maud::{Markup, html};
 use super::address::{AdapterAddress, AdapterPorts};
 use super::first_login;
 use super::programs::{KEY_PLACEHOLDER, PROGRAMS, Program};
-use crate::admin::{Admin, AdminError, NewOperator, Role};
+use crate::admin::{AdminError, ChainName, ClusterView, NewOperator, Role, WholeCluster, op};
 use crate::auth::{AclRule, Adapter, GLOBAL_CHAIN, KeyScope};
 use crate::form::FormData;
 use crate::page::{DashboardPage, Section};
@@ -24,7 +24,7 @@ const PORT_IS_LOCAL: &str = "The port for brokers listens only on loopback, so t
     For other machines, set `adapters.listen` and `adapters.tls`.";
 
 /// No program has a key for logins yet, and NATS has sent none.
-fn has_no_broker(admin: &Admin) -> bool {
+fn has_no_broker(admin: &ClusterView) -> bool {
     admin.operators().iter().all(|key| key.role != Role::Client)
         && admin
             .list_nodes()
@@ -36,7 +36,7 @@ fn has_no_broker(admin: &Admin) -> bool {
 /// For the overview of a new cluster.
 pub(crate) fn offer(session: &Session) -> Markup {
     html! {
-        @if session.role() == Role::Admin && has_no_broker(session.admin()) {
+        @if session.may(op::CreateKey) && has_no_broker(session.admin()) {
             div.offer {
                 p { strong { "No broker is connected yet." } " Get a key and the lines to paste, and see the first login arrive." }
                 a.button.primary href="/connect" { (icon("plug")) "Choose your broker" }
@@ -110,13 +110,10 @@ impl<'a> Guide<'a> {
 
     fn initial_form(&self) -> FormData {
         let (admin, slug) = (self.session.admin(), self.program.slug());
-        let keys = admin.operators();
         let mut names = [slug.clone()]
             .into_iter()
             .chain((2..).map(|number: u32| format!("{slug}-{number}")));
-        let name = names
-            .find(|name| keys.iter().all(|key| key.name != *name))
-            .unwrap_or_default();
+        let name = names.find(|name| !admin.has_key_named(name)).unwrap_or_default();
         let mut urls: Vec<_> = self
             .ports
             .addresses
@@ -149,38 +146,35 @@ impl<'a> Guide<'a> {
     }
 
     async fn create_key(&self, form: &FormData) -> Result<NewOperator, AdminError> {
-        let (admin, options, chain) = (self.session.admin(), self.session.write_options(), self.chain(form));
+        let (admin, chain) = (self.session.admin(), self.chain(form));
+        let call = self.session.form_call(op::CreateKey, WholeCluster)?;
         self.addresses(form)?;
         let scope = KeyScope {
             adapter: self.program.adapter,
             chain: Some(form.text("chain").to_owned()).filter(|chain| !chain.is_empty()),
-            expires_at: Some(admin.default_expiry(&options.by)),
+            expires_at: Some(admin.default_expiry(&call)),
             ..KeyScope::default()
         };
         // Before the key, which only a successful response can show.
         if form.has("first_rule") {
             admin.ensure_linearizable().await?;
             if self.denies_all_topics(&chain) {
-                let options = self.session.write_options_at(Some(admin.chain_rules(&chain)?.revision));
+                let rules = self.session.form_call(op::UpdateRules, ChainName(chain.clone()))?;
+                let rules = rules.if_revision(Some(admin.chain_rules(&chain)?.revision));
                 admin
-                    .update_chain_rules(
-                        &options,
-                        &chain,
-                        Some(FIRST_RULE.parse::<AclRule>().into_iter().collect()),
-                        None,
-                    )
+                    .update_chain_rules(&rules, Some(FIRST_RULE.parse::<AclRule>().into_iter().collect()), None)
                     .await?;
             }
         }
         admin
-            .create_operator(&options, form.text("key_name").trim(), Role::Client, scope, None)
+            .create_operator(&call, form.text("key_name").trim(), Role::Client, scope, None)
             .await
     }
 
     /// What clients need before they can log in and publish. Links open a new tab, because this page can show a key.
     fn readiness(&self, chain: &str) -> Markup {
         let admin = self.session.admin();
-        let mut views = admin.authenticators(Role::Viewer, chain);
+        let mut views = admin.authenticators(chain);
         views.retain(|view| view.record.enabled);
         let has_users = views
             .iter()
@@ -204,7 +198,7 @@ impl<'a> Guide<'a> {
     }
 
     fn key_form(&self, form: &FormData, errors: &FormErrors) -> Markup {
-        let (why_disabled, chains) = (self.session.why_disabled(Role::Admin), self.session.admin().chains());
+        let (why_disabled, chains) = (self.session.why_disabled(op::CreateKey), self.session.admin().chains());
         let rule_help = format!("Adds the rule `{FIRST_RULE}` to the chain.");
         let field = |name, label, help| {
             Field::new(name, label)
@@ -302,7 +296,7 @@ pub(crate) async fn create_key(
     headers: HeaderMap,
     input: FormData,
 ) -> Result<Response, PageError> {
-    session.require(Role::Admin)?;
+    session.require(op::CreateKey)?;
     let guide = Guide::new(&session, &slug, &headers)?;
     guide.program.adapter.ok_or_else(PageError::no_such_page)?;
     Ok(match guide.create_key(&input).await {

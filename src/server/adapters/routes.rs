@@ -16,7 +16,7 @@ use super::call::AdapterCall;
 use super::messages::{authorization, header, not_found};
 use super::settings::Settings;
 use super::{emqx, envoy, exhook, forward_auth, freeradius, go_auth, mosquitto, rabbitmq, vernemq};
-use crate::admin::{Admin, Caller, Role};
+use crate::admin::{AccessError, Admin, Caller, Policy, op};
 use crate::auth::Adapter;
 use crate::login::{BrokerChecks, LoginService};
 use crate::net::{ClientCertificate, Port, PortLimits, PortTls, client_address};
@@ -151,8 +151,10 @@ impl Adapters {
     }
 }
 
-fn may_use(Caller { role, scope, .. }: &Caller, adapter: Adapter) -> bool {
-    *role != Role::Viewer && scope.authenticator.is_none() && scope.adapter.is_none_or(|only| only == adapter)
+/// The table refuses a key that is limited to an adapter, which is right everywhere except at that adapter.
+fn may_use(caller: &Caller, adapter: Adapter) -> bool {
+    let refusal = Policy::from(op::Authenticate).check(caller).err();
+    refusal.is_none_or(|why| why == AccessError::Adapter(adapter))
 }
 
 fn first_segment(path: &str) -> (&str, &str) {

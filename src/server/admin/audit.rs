@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::access::{Call, op};
 use super::error::{AdminError, UnavailableReason};
 use super::handle::{Admin, NodeResult};
 use crate::audit::{self, AuditClass, AuditEvent, AuditFilter, parse_event};
@@ -49,15 +50,20 @@ impl Admin {
     }
 
     /// The newest events of all nodes.
-    pub async fn audit_events(&self, filter: &AuditFilter) -> AuditEvents {
-        let mut found = self.audit_events_after(filter, &mut BTreeMap::new()).await;
+    pub async fn audit_events(&self, call: &Call<op::ReadAudit>, filter: &AuditFilter) -> AuditEvents {
+        let mut found = self.audit_events_after(call, filter, &mut BTreeMap::new()).await;
         found.events.reverse();
         found.events.truncate(filter.max_events());
         found
     }
 
     /// The events behind the sequence number that `cursor` has for each node, oldest first. Advances the cursor.
-    pub async fn audit_events_after(&self, filter: &AuditFilter, cursor: &mut BTreeMap<u64, u64>) -> AuditEvents {
+    pub async fn audit_events_after(
+        &self,
+        _: &Call<op::ReadAudit>,
+        filter: &AuditFilter,
+        cursor: &mut BTreeMap<u64, u64>,
+    ) -> AuditEvents {
         let query = AuditQuery {
             filter: Some(filter.clone()),
             after: cursor.clone(),
@@ -82,14 +88,14 @@ impl Admin {
     }
 
     /// Lets each node check its files, also against what the others have recorded of them.
-    pub async fn verify_audit(&self) -> Vec<AuditVerification> {
+    pub async fn verify_audit(&self, call: &Call<op::ReadAudit>) -> Vec<AuditVerification> {
         let filter = AuditFilter {
             method: CHECKPOINT.into(),
             routine: true,
             limit: u32::MAX,
             ..AuditFilter::default()
         };
-        let recorded = self.audit_events_after(&filter, &mut BTreeMap::new()).await;
+        let recorded = self.audit_events_after(call, &filter, &mut BTreeMap::new()).await;
         let heads = recorded.events.into_iter().map(|event| event.detail).collect();
         let results = self
             .ask_nodes(None, request::VerifyAudit { heads }, VERIFY_TIMEOUT)

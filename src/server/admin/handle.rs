@@ -18,7 +18,7 @@ use crate::audit::{self, AuditLog};
 use crate::auth::{AuthenticatorRecord, Clock, KeyRing as _, KeyScope, Secret, SharedKeys};
 use crate::cluster::{Cluster, ReadRequirement, TypedRequest};
 use crate::hash::{Algorithm, Hasher};
-pub use crate::store::WriteOptions;
+pub(crate) use crate::store::WriteOptions;
 use crate::store::{Command, Outcome, Reply, Role, SecretHash, Store};
 
 /// Of a read that waits for a quorum, and of a write that waits until this node has applied it.
@@ -31,13 +31,29 @@ pub(crate) const MAX_LOGIN_TESTS: usize = 30;
 
 /// An authenticated operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Caller {
     /// The operator's id, or the account's name.
     pub id: String,
     pub role: Role,
     pub scope: KeyScope,
-    /// The hash of the API key's secret.
+    /// The hash of the API key's secret. Zero for an account.
     pub secret_hash: SecretHash,
+}
+
+impl Caller {
+    pub(super) fn account(name: String, role: Role) -> Self {
+        Self {
+            id: name,
+            role,
+            scope: KeyScope::default(),
+            secret_hash: SecretHash::default(),
+        }
+    }
+
+    pub(super) fn is_key(&self) -> bool {
+        self.secret_hash != SecretHash::default()
+    }
 }
 
 /// What a node has returned for a request, or why it failed.
@@ -154,15 +170,13 @@ impl Admin {
         if let Some(summary) = &summary {
             audit_object(&summary.owner, &summary.name);
         }
+        // The options of a call have their origin already. Those of a sign-in or of the node itself do not.
+        let with_origin = options.origin.interface.is_empty().then(|| WriteOptions {
+            origin: audit::origin(),
+            ..options.clone()
+        });
         let result = self
-            .commit(
-                &WriteOptions {
-                    origin: audit::origin(),
-                    ..options.clone()
-                },
-                command,
-                plain,
-            )
+            .commit(with_origin.as_ref().unwrap_or(options), command, plain)
             .await;
         audit::annotate(|event| {
             event.request_id.clone_from(&options.request_id);

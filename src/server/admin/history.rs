@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
+use super::access::{Call, op};
 use super::authenticators::secrets::{hide, schema_of};
 use super::error::AdminError;
 use super::handle::{Admin, WriteOptions};
+use super::reads::chain_part;
 use crate::audit::{self, AuditEvent, AuditFilter, Difference};
 use crate::auth::{AuthenticatorRecord, ChainRules, ClusterSettings, Timestamp};
 use crate::fields::is_empty;
@@ -14,14 +16,14 @@ use crate::store::{
     AuthenticatorChange, ChangeRecord, Command, Role, SettingsChange, Version, VersionContent, VersionedObject, command,
 };
 use crate::wire::pb::timestamp;
-use crate::wire::pb::v1::{ObjectVersion, RestoreResponse};
+use crate::wire::pb::v1::{ChainPart, ObjectVersion, RestoreResponse};
 
 /// Values by the path of their field.
 type FieldValues = BTreeMap<String, String>;
 
 impl Admin {
     /// The newest changes, as `role` may see them. Reads memory only.
-    pub fn changes(&self, role: Role, filter: &AuditFilter) -> Vec<AuditEvent> {
+    pub(crate) fn changes(&self, role: Role, filter: &AuditFilter) -> Vec<AuditEvent> {
         let events = self
             .change_events(role)
             .filter(|event| filter.matches(event))
@@ -35,7 +37,7 @@ impl Admin {
     }
 
     /// All recorded changes without their differences, newest first.
-    pub fn change_events(&self, role: Role) -> impl Iterator<Item = AuditEvent> {
+    pub(crate) fn change_events(&self, role: Role) -> impl Iterator<Item = AuditEvent> {
         self.store.changes().map(
             move |ChangeRecord {
                       revision,
@@ -74,7 +76,7 @@ impl Admin {
     }
 
     /// Time, author and object of the changes of settings, newest first.
-    pub fn setting_changes(&self) -> impl Iterator<Item = (Timestamp, String, VersionedObject)> {
+    pub(crate) fn setting_changes(&self) -> impl Iterator<Item = (Timestamp, String, VersionedObject)> {
         let versions = self
             .store
             .version_revisions()
@@ -85,7 +87,7 @@ impl Admin {
     }
 
     /// Whether a change has stored settings that were the same before.
-    pub fn changed_nothing(&self, revision: u64) -> bool {
+    pub(crate) fn changed_nothing(&self, revision: u64) -> bool {
         self.store
             .version(None, revision)
             .is_some_and(|version| self.equals_previous(&version))
@@ -106,12 +108,12 @@ impl Admin {
     }
 
     /// The object that got a version with this change, if that version is still kept.
-    pub fn changed_object(&self, revision: u64) -> Option<VersionedObject> {
+    pub(crate) fn changed_object(&self, revision: u64) -> Option<VersionedObject> {
         self.store.version(None, revision).map(|version| version.object)
     }
 
     /// What a change did to its object, if that has versions.
-    pub fn differences_at(&self, revision: u64, role: Role) -> Vec<Difference> {
+    pub(crate) fn differences_at(&self, revision: u64, role: Role) -> Vec<Difference> {
         let version = self.store.version(None, revision);
         version
             .and_then(|version| self.differences(&version, version.previous, role))
@@ -119,7 +121,7 @@ impl Admin {
     }
 
     /// The versions of an object, newest first, with their differences from the revision `compare_to`, or from the version before.
-    pub fn versions(
+    pub(crate) fn versions(
         &self,
         role: Role,
         object: &VersionedObject,
@@ -229,8 +231,28 @@ impl Admin {
         shown
     }
 
-    /// Writes an old version as a new one.
+    /// Writes an old version of a part of a chain as a new one.
     pub async fn restore_version(
+        &self,
+        call: &Call<op::RestoreVersion>,
+        part: ChainPart,
+        revision: u64,
+    ) -> Result<RestoreResponse, AdminError> {
+        self.restore_object(&call.options, chain_part(&call.target, part)?, revision)
+            .await
+    }
+
+    /// The same for the cluster settings.
+    pub async fn restore_settings(
+        &self,
+        call: &Call<op::UpdateSettings>,
+        revision: u64,
+    ) -> Result<RestoreResponse, AdminError> {
+        self.restore_object(&call.options, VersionedObject::Settings, revision)
+            .await
+    }
+
+    async fn restore_object(
         &self,
         options: &WriteOptions,
         object: VersionedObject,

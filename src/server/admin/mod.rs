@@ -1,5 +1,6 @@
 //! All administrative operations, for every interface: users, authenticators, operators, nodes, diagnosis.
 
+mod access;
 mod audit;
 mod authenticators;
 mod diagnosis;
@@ -9,13 +10,18 @@ mod history;
 mod nodes;
 mod operators;
 mod paging;
+mod reads;
 mod retries;
 mod rules;
 mod settings;
 #[cfg(test)]
 mod tests;
 mod users;
+mod view;
 
+#[cfg(test)]
+pub(crate) use self::access::OPERATIONS;
+pub use self::access::{AccessError, Call, ChainName, Listener, Operation, Policy, Target, WholeCluster, op};
 pub use self::audit::audit_object;
 pub use self::authenticators::chains::{EffectiveChain, chain_or_global, effective_chain};
 pub use self::authenticators::create::{AuthenticatorDraft, DEFAULT_TIMEOUT};
@@ -28,7 +34,7 @@ pub use self::diagnosis::findings::KEY_WARNING;
 pub use self::diagnosis::login_test::NodeLoginTest;
 pub use self::diagnosis::nodes::{CLOCK_WARNING, check_node};
 pub use self::error::{AdminError, UnavailableReason};
-pub use self::handle::{Admin, Caller, NodeResult, WriteOptions};
+pub use self::handle::{Admin, Caller, NodeResult};
 pub use self::nodes::first_admin::{FirstAdmin, api_key_in_file, secret_in_file};
 pub use self::nodes::health::{ClusterHealth, Quorum};
 pub use self::nodes::members::NodeList;
@@ -52,10 +58,11 @@ pub use self::users::names::user_database;
 pub use self::users::passwords::NewPassword;
 pub use self::users::rehash::{RehashQueue, RehashWorker, rehash_queue};
 pub use self::users::update::UserPatch;
+pub use self::view::ClusterView;
 
 pub use crate::backends::{BackendInfo, HIDDEN, kind, kinds, receivers};
 pub use crate::cluster::{ImportReport, ImportState, NodeStatus};
 pub use crate::fields::Violation;
 pub use crate::store::{AccountRecord, OnConflict, OperatorRecord, Position, Role, SettingsChange, VersionedObject};
-pub use crate::wire::pb::v1::ImportPreview;
 pub use crate::wire::pb::v1::finding::Severity;
+pub use crate::wire::pb::v1::{ChainPart, ImportPreview};

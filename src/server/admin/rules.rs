@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use crate::admin::access::{Call, op};
 use crate::admin::error::{AdminError, nothing_to_change};
-use crate::admin::handle::{Admin, WriteOptions, already_applied};
+use crate::admin::handle::{Admin, already_applied};
 use crate::auth::{AclRule, ChainRules};
 use crate::fields::Violation;
 use crate::store::{Reply, command};
@@ -14,7 +15,7 @@ const MAX_BYTES: usize = 12 << 10;
 
 impl Admin {
     /// The rules for all clients of a chain.
-    pub fn chain_rules(&self, chain: &str) -> Result<Arc<ChainRules>, AdminError> {
+    pub(crate) fn chain_rules(&self, chain: &str) -> Result<Arc<ChainRules>, AdminError> {
         if !self.chains().iter().any(|name| name == chain) {
             return Err(AdminError::not_found("chain", chain));
         }
@@ -24,14 +25,14 @@ impl Admin {
     /// Changes the rules of a chain. `None` keeps a value.
     pub async fn update_chain_rules(
         &self,
-        options: &WriteOptions,
-        chain: &str,
+        call: &Call<op::UpdateRules>,
         acl: Option<Vec<AclRule>>,
         allows_no_match: Option<bool>,
     ) -> Result<Arc<ChainRules>, AdminError> {
         let mut violations = check_rules(acl.as_deref().unwrap_or_default());
         violations.extend((acl.is_none() && allows_no_match.is_none()).then(nothing_to_change));
         AdminError::unless_empty(violations)?;
+        let (options, chain) = (&call.options, call.target.0.as_str());
         let command = command::UpdateChainRules {
             chain: chain.to_owned(),
             acl,

@@ -10,8 +10,8 @@ use tempfile::TempDir;
 use crate::admin::handle::MAX_LOGIN_TESTS;
 use crate::admin::operators::rate_limit::LimitKey;
 use crate::admin::{
-    AccountPatch, Admin, AdminError, AuthenticatorDraft, Bootstrapper, BrowserInfo, Role, SecretToken, SignInError,
-    UnavailableReason, WriteOptions,
+    AccountPatch, Admin, AdminError, AuthenticatorDraft, Bootstrapper, BrowserInfo, Call, Operation, Role, SecretToken,
+    SignInError, UnavailableReason, WholeCluster,
 };
 use crate::auth::{Clock, LoginTest, Secret, TestClock};
 use crate::cluster::NoServices;
@@ -20,11 +20,12 @@ use crate::disk::Disk;
 use crate::hash::{self, Hasher};
 use crate::journal::Journal;
 use crate::raft;
-use crate::store::Store;
+use crate::store::{Store, WriteOptions};
 use crate::wire::Peers;
 use crate::wire::pb::peer::v1::Caller;
 
 mod accounts;
+mod interfaces;
 mod keys;
 mod tasks;
 
@@ -137,8 +138,8 @@ impl TestNode {
     }
 
     async fn create_account(&self, name: &str, role: Role) {
-        let options = options();
-        let made = self.admin.create_account(&options, name, role, secret(PASSWORD));
+        let call = call();
+        let made = self.admin.create_account(&call, name, role, secret(PASSWORD));
         made.await.unwrap();
     }
 
@@ -161,6 +162,10 @@ fn secret(text: &str) -> Secret {
 
 fn options() -> WriteOptions {
     WriteOptions::system()
+}
+
+fn call<O: Operation<Target = WholeCluster>>() -> Call<O> {
+    Call::system(WholeCluster)
 }
 
 fn browser() -> BrowserInfo {
@@ -190,7 +195,8 @@ async fn a_missing_bootstrap_file_is_imported_once_it_exists() {
         settings: settings.as_object().cloned().unwrap(),
         ..AuthenticatorDraft::default()
     };
-    let created = node.admin.create_authenticator(&options(), draft).await.unwrap();
+    let call = Call::system(draft.key());
+    let created = node.admin.create_authenticator(&call, draft).await.unwrap();
     let folder = tempfile::tempdir().unwrap();
     let mut bootstrapper = Bootstrapper::new(node.admin.clone(), folder.path().to_owned());
     for _ in 0..2 {

@@ -3,14 +3,14 @@
 use tonic::Request;
 
 use super::convert::{
-    RpcResult, duration_from, json_to_struct, known_timestamp, required, struct_to_json, write_options,
+    RpcResult, call_by_id, duration_from, json_to_struct, key_of, known_timestamp, named_authenticator, required,
+    revision_from, struct_to_json, with_caller,
 };
 use super::mask::UpdateMask;
-use super::scope::in_scope;
 use crate::admin::{
     Admin, AdminError, AuthenticatorDraft, AuthenticatorPatch, AuthenticatorStatus, AuthenticatorView, BackendInfo,
-    CommonStatus, ListPage, NodeAuthenticatorStatus, NodeResult, NodeTest, Position, VersionedObject, Violation,
-    authenticator_key, chain_or_global, kinds,
+    ChainName, CommonStatus, ListPage, NodeAuthenticatorStatus, NodeResult, NodeTest, Position, Violation,
+    authenticator_key, chain_or_global, kinds, op,
 };
 use crate::auth::{ChainRules, MetricsSnapshot, OnFailure, ProviderStatus};
 use crate::wire::pb::v1 as pb;
@@ -24,70 +24,86 @@ const UPDATABLE: [&str; 5] = ["settings", "precondition", "on_failure", "timeout
 #[tonic::async_trait]
 impl Authenticators for Admin {
     async fn list(&self, request: Request<pb::ListAuthenticatorsRequest>) -> RpcResult<pb::ListAuthenticatorsResponse> {
-        let (caller, request) = in_scope(request)?;
-        self.ensure_linearizable().await?;
-        let views = self.authenticators(caller.role, &request.chain);
+        let (caller, request) = with_caller(request)?;
+        let call = self.call(op::ListAuthenticators, caller, ChainName(request.chain))?;
+        let views = self.list_authenticators(&call).await?;
         let page = ListPage::new(views, request.page_size, &request.page_token)?;
         Ok(list(page.items, page.next_page_token).into())
     }
 
     async fn get(&self, request: Request<pb::GetAuthenticatorRequest>) -> RpcResult<pb::Authenticator> {
-        let (caller, request) = in_scope(request)?;
-        let key = authenticator_key(&request.chain, &request.id)?;
-        self.ensure_linearizable().await?;
-        Ok(authenticator(self.authenticator(caller.role, &key)?).into())
+        let (caller, request) = with_caller(request)?;
+        let call = call_by_id(self, op::GetAuthenticator, caller, &request.chain, &request.id)?;
+        Ok(authenticator(self.get_authenticator(&call).await?).into())
     }
 
     async fn create(&self, request: Request<pb::CreateAuthenticatorRequest>) -> RpcResult<pb::Authenticator> {
-        let (caller, request) = in_scope(request)?;
-        let options = write_options(caller, &request.request_id, 0);
+        let (caller, request) = with_caller(request)?;
+        let call = self.call(op::CreateAuthenticator, caller, key_of(request.authenticator.as_ref()))?;
+        let call = call.request_id(request.request_id);
         let draft = draft(required(request.authenticator, "authenticator").map_err(AdminError::from)?);
-        Ok(authenticator(self.create_authenticator(&options, draft).await?).into())
+        Ok(authenticator(self.create_authenticator(&call, draft).await?).into())
     }
 
     async fn update(&self, request: Request<pb::UpdateAuthenticatorRequest>) -> RpcResult<pb::Authenticator> {
-        let (caller, request) = in_scope(request)?;
-        let options = write_options(caller, &request.request_id, request.if_revision);
+        let (caller, request) = with_caller(request)?;
+        let call = self.call(op::UpdateAuthenticator, caller, key_of(request.authenticator.as_ref()))?;
+        let call = call
+            .request_id(request.request_id)
+            .if_revision(revision_from(request.if_revision));
         let sent = required(request.authenticator, "authenticator").map_err(AdminError::from)?;
-        let key = authenticator_key(&sent.chain, &sent.id)?;
+        authenticator_key(&sent.chain, &sent.id)?;
         let patch = patch(sent, &request.update_mask.unwrap_or_default().paths);
-        Ok(authenticator(self.update_authenticator(&options, &key, patch).await?).into())
+        Ok(authenticator(self.update_authenticator(&call, patch).await?).into())
     }
 
     async fn delete(
         &self,
         request: Request<pb::DeleteAuthenticatorRequest>,
     ) -> RpcResult<pb::DeleteAuthenticatorResponse> {
-        let (caller, request) = in_scope(request)?;
-        let options = write_options(caller, &request.request_id, request.if_revision);
-        let key = authenticator_key(&request.chain, &request.id)?;
-        Ok(self.delete_authenticator(&options, key).await?.into())
+        let (caller, request) = with_caller(request)?;
+        let call = call_by_id(self, op::DeleteAuthenticator, caller, &request.chain, &request.id)?;
+        let call = call
+            .request_id(request.request_id)
+            .if_revision(revision_from(request.if_revision));
+        Ok(self.delete_authenticator(&call).await?.into())
     }
 
     async fn list_versions(&self, request: Request<pb::ListVersionsRequest>) -> RpcResult<pb::ListVersionsResponse> {
-        let (caller, request) = in_scope(request)?;
-        let object = chain_part(&request.chain, &request.id, request.part())?;
-        self.ensure_linearizable().await?;
-        let versions = self.versions(caller.role, &object, Some(request.compare_to).filter(|to| *to != 0))?;
+        let (caller, request) = with_caller(request)?;
+        let call = self.call(
+            op::ListVersions,
+            caller,
+            named_authenticator(&request.chain, &request.id),
+        )?;
+        let compare_to = revision_from(request.compare_to);
+        let versions = self.list_versions(&call, request.part(), compare_to).await?;
         Ok(pb::ListVersionsResponse { versions }.into())
     }
 
     async fn restore(&self, request: Request<pb::RestoreRequest>) -> RpcResult<pb::RestoreResponse> {
-        let (caller, request) = in_scope(request)?;
-        let options = write_options(caller, &request.request_id, request.if_revision);
-        let object = chain_part(&request.chain, &request.id, request.part())?;
-        Ok(self.restore_version(&options, object, request.revision).await?.into())
+        let (caller, request) = with_caller(request)?;
+        let (key, part) = (named_authenticator(&request.chain, &request.id), request.part());
+        let call = self.call(op::RestoreVersion, caller, key)?;
+        let call = call
+            .request_id(request.request_id)
+            .if_revision(revision_from(request.if_revision));
+        Ok(self.restore_version(&call, part, request.revision).await?.into())
     }
 
     async fn get_rules(&self, request: Request<pb::GetRulesRequest>) -> RpcResult<pb::ChainRules> {
-        let chain = chain_or_global(&in_scope(request)?.1.chain);
-        self.ensure_linearizable().await?;
-        Ok(chain_rules(&*self.chain_rules(&chain)?, chain).into())
+        let (caller, request) = with_caller(request)?;
+        let call = self.call(op::GetRules, caller, ChainName(chain_or_global(&request.chain)))?;
+        Ok(chain_rules(&*self.get_rules(&call).await?, call.target().0.clone()).into())
     }
 
     async fn update_rules(&self, request: Request<pb::UpdateRulesRequest>) -> RpcResult<pb::ChainRules> {
-        let (caller, request) = in_scope(request)?;
-        let options = write_options(caller, &request.request_id, request.if_revision);
+        let (caller, request) = with_caller(request)?;
+        let chain = request.rules.as_ref().map(|rules| chain_or_global(&rules.chain));
+        let call = self.call(op::UpdateRules, caller, ChainName(chain.unwrap_or_default()))?;
+        let call = call
+            .request_id(request.request_id)
+            .if_revision(revision_from(request.if_revision));
         let (sent, paths) = (
             required(request.rules, "rules").map_err(AdminError::from)?,
             request.update_mask.unwrap_or_default().paths,
@@ -102,52 +118,51 @@ impl Authenticators for Admin {
         let allows = mask.replaced("no_match", allows);
         let acl = mask.changed("acl", sent.acl.into_iter().map(Into::into).collect());
         AdminError::unless_empty(mask.violations)?;
-        let chain = chain_or_global(&sent.chain);
-        let rules = self.update_chain_rules(&options, &chain, acl, allows).await?;
-        Ok(chain_rules(&rules, chain).into())
+        let rules = self.update_chain_rules(&call, acl, allows).await?;
+        Ok(chain_rules(&rules, call.target().0.clone()).into())
     }
 
     async fn set_enabled(&self, request: Request<pb::SetEnabledRequest>) -> RpcResult<pb::Authenticator> {
-        let (caller, request) = in_scope(request)?;
-        let options = write_options(caller, &request.request_id, request.if_revision);
-        let key = authenticator_key(&request.chain, &request.id)?;
-        let view = self.set_authenticator_enabled(&options, &key, request.enabled);
-        Ok(authenticator(view.await?).into())
+        let (caller, request) = with_caller(request)?;
+        let call = call_by_id(self, op::UpdateAuthenticator, caller, &request.chain, &request.id)?;
+        let call = call
+            .request_id(request.request_id)
+            .if_revision(revision_from(request.if_revision));
+        Ok(authenticator(self.set_authenticator_enabled(&call, request.enabled).await?).into())
     }
 
     async fn r#move(
         &self,
         request: Request<pb::MoveAuthenticatorRequest>,
     ) -> RpcResult<pb::ListAuthenticatorsResponse> {
-        let (caller, request) = in_scope(request)?;
-        let options = write_options(caller, &request.request_id, 0);
+        let (caller, request) = with_caller(request)?;
+        let call = self.call(op::ReorderChain, caller, ChainName(chain_or_global(&request.chain)))?;
+        let call = call.request_id(request.request_id);
         let key = authenticator_key(&request.chain, &request.id)?;
-        let chain = self
-            .move_authenticator(&options, key, position(request.position).map_err(AdminError::from)?)
-            .await?;
-        Ok(list(chain, String::new()).into())
+        let position = position(request.position).map_err(AdminError::from)?;
+        Ok(list(self.move_authenticator(&call, &key.id, position).await?, String::new()).into())
     }
 
     async fn reorder(
         &self,
         request: Request<pb::ReorderAuthenticatorsRequest>,
     ) -> RpcResult<pb::ListAuthenticatorsResponse> {
-        let (caller, request) = in_scope(request)?;
-        let options = write_options(caller, &request.request_id, 0);
-        let chain = self
-            .reorder_authenticators(&options, &request.chain, None, request.ids)
-            .await?;
+        let (caller, request) = with_caller(request)?;
+        let call = self.call(op::ReorderChain, caller, ChainName(chain_or_global(&request.chain)))?;
+        let call = call.request_id(request.request_id);
+        let chain = self.reorder_authenticators(&call, None, request.ids).await?;
         Ok(list(chain, String::new()).into())
     }
 
     async fn test(&self, request: Request<pb::TestAuthenticatorRequest>) -> RpcResult<pb::TestAuthenticatorResponse> {
-        let (caller, request) = in_scope(request)?;
+        let (caller, request) = with_caller(request)?;
+        let call = self.call(op::TestAuthenticator, caller, key_of(request.authenticator.as_ref()))?;
         let draft = draft(required(request.authenticator, "authenticator").map_err(AdminError::from)?);
         let nodes = if request.warnings_only {
             self.check_authenticator(draft.clone())?;
             Vec::new()
         } else {
-            Box::pin(self.test_authenticator(&caller.id, draft.clone())).await?
+            Box::pin(self.test_authenticator(&call, draft.clone())).await?
         };
         let response = pb::TestAuthenticatorResponse {
             nodes: nodes.into_iter().map(node_test).collect(),
@@ -157,43 +172,29 @@ impl Authenticators for Admin {
     }
 
     async fn reset_metrics(&self, request: Request<pb::ResetMetricsRequest>) -> RpcResult<pb::EveryNodeResponse> {
-        let (_, request) = in_scope(request)?;
-        let nodes = self
-            .reset_metrics(authenticator_key(&request.chain, &request.id)?)
-            .await?;
-        Ok(every_node(nodes).into())
+        let (caller, request) = with_caller(request)?;
+        let call = call_by_id(self, op::ResetMetrics, caller, &request.chain, &request.id)?;
+        Ok(every_node(self.reset_metrics(&call).await?).into())
     }
 
     async fn purge_cache(&self, request: Request<pb::PurgeCacheRequest>) -> RpcResult<pb::EveryNodeResponse> {
-        let (_, request) = in_scope(request)?;
-        let nodes = self
-            .purge_cache(authenticator_key(&request.chain, &request.id)?)
-            .await?;
-        Ok(every_node(nodes).into())
+        let (caller, request) = with_caller(request)?;
+        let call = call_by_id(self, op::PurgeCache, caller, &request.chain, &request.id)?;
+        Ok(every_node(self.purge_cache(&call).await?).into())
     }
 
     async fn get_status(
         &self,
         request: Request<pb::GetAuthenticatorStatusRequest>,
     ) -> RpcResult<pb::AuthenticatorStatus> {
-        let (_, request) = in_scope(request)?;
-        let status = self.authenticator_status(&authenticator_key(&request.chain, &request.id)?)?;
-        Ok(authenticator_status(status).into())
+        let (caller, request) = with_caller(request)?;
+        let call = call_by_id(self, op::GetAuthenticator, caller, &request.chain, &request.id)?;
+        Ok(authenticator_status(self.get_authenticator_status(&call)?).into())
     }
 
     async fn list_backends(&self, _request: Request<pb::ListBackendsRequest>) -> RpcResult<pb::ListBackendsResponse> {
         let backends = kinds().iter().map(backend).collect();
         Ok(pb::ListBackendsResponse { backends }.into())
-    }
-}
-
-fn chain_part(chain: &str, id: &str, part: pb::ChainPart) -> Result<VersionedObject, AdminError> {
-    match part {
-        pb::ChainPart::Authenticator => authenticator_key(chain, id).map(VersionedObject::Authenticator),
-        // Otherwise a key that is limited to this authenticator could change the whole chain.
-        _ if !id.is_empty() => Err(AdminError::invalid("id", "must be empty for the order and the rules")),
-        pb::ChainPart::Order => Ok(VersionedObject::Order(chain_or_global(chain))),
-        pb::ChainPart::Rules => Ok(VersionedObject::Rules(chain_or_global(chain))),
     }
 }
 

@@ -7,8 +7,11 @@ use serde_json::{Map, Number, Value};
 use tonic::{Request, Response, Status};
 
 use super::error::unauthenticated;
-use crate::admin::{Caller, Role, Violation, WriteOptions};
-use crate::auth::Timestamp;
+use crate::admin::{
+    Admin, AdminError, Call, Caller, Operation, Role, Violation, audit_object, authenticator_key, chain_or_global,
+    user_database,
+};
+use crate::auth::{AuthenticatorKey, Timestamp};
 pub(super) use crate::wire::pb::timestamp;
 use crate::wire::pb::v1 as pb;
 
@@ -26,14 +29,44 @@ pub(super) fn with_caller<T>(mut request: Request<T>) -> Result<(Caller, T), Sta
     Ok((caller, request.into_inner()))
 }
 
-/// `if_revision` is 0 if any revision may be changed.
-pub(super) fn write_options(caller: Caller, request_id: &str, if_revision: u64) -> WriteOptions {
-    WriteOptions {
-        by: caller.id,
-        request_id: request_id.to_owned(),
-        if_revision: (if_revision != 0).then_some(if_revision),
-        ..WriteOptions::default()
-    }
+/// 0 means that any revision may be changed, or that the version before is meant.
+pub(super) fn revision_from(sent: u64) -> Option<u64> {
+    (sent != 0).then_some(sent)
+}
+
+/// The authenticator of a request. Names it in the audit event, so that a refused call shows it too.
+pub(super) fn named_authenticator(chain: &str, id: &str) -> AuthenticatorKey {
+    let key = AuthenticatorKey {
+        chain: chain_or_global(chain),
+        id: id.to_owned(),
+    };
+    audit_object(&key, "");
+    key
+}
+
+/// The same for a request about users.
+pub(super) fn named_database(chain: &str, id: &str) -> AuthenticatorKey {
+    let key = user_database(chain, id);
+    audit_object(&key, "");
+    key
+}
+
+/// A call about an authenticator whose id the request must have.
+pub(super) fn call_by_id<O: Operation<Target = AuthenticatorKey>>(
+    admin: &Admin,
+    operation: O,
+    caller: Caller,
+    chain: &str,
+    id: &str,
+) -> Result<Call<O>, AdminError> {
+    let call = admin.call(operation, caller, named_authenticator(chain, id))?;
+    authenticator_key(chain, id).map(|_| call)
+}
+
+/// A request without an authenticator names no chain, so it is outside every scope.
+pub(super) fn key_of(sent: Option<&pb::Authenticator>) -> AuthenticatorKey {
+    sent.map(|sent| named_authenticator(&sent.chain, &sent.id))
+        .unwrap_or_default()
 }
 
 pub(super) fn required<T>(value: Option<T>, field: &str) -> Result<T, Violation> {

@@ -2,10 +2,9 @@
 
 use tonic::Request;
 
-use super::convert::{RpcResult, timestamp, timestamp_from};
+use super::convert::{RpcResult, timestamp, timestamp_from, with_caller};
 use super::login::{reason, step};
-use super::scope::in_scope;
-use crate::admin::{Admin, AdminError, ClusterDenial, DenialFilter};
+use crate::admin::{Admin, AdminError, ChainName, ClusterDenial, DenialFilter, op};
 use crate::auth::Reason;
 use crate::wire::pb::v1 as pb;
 use crate::wire::pb::v1::denials_server::Denials;
@@ -13,7 +12,8 @@ use crate::wire::pb::v1::denials_server::Denials;
 #[tonic::async_trait]
 impl Denials for Admin {
     async fn list(&self, request: Request<pb::ListDenialsRequest>) -> RpcResult<pb::ListDenialsResponse> {
-        let (_, request) = in_scope(request)?;
+        let (caller, request) = with_caller(request)?;
+        let call = self.call(op::ListDenials, caller, ChainName(request.chain.clone()))?;
         let wanted = Reason::ALL
             .iter()
             .copied()
@@ -38,12 +38,11 @@ impl Denials for Admin {
             chain: request.chain,
             id: request.id,
         };
-        self.collect_denials();
-        let page = self.denials(&filter, request.page_size, &request.page_token)?;
+        let (page, known_since) = self.list_denials(&call, filter, request.page_size, &request.page_token)?;
         let response = pb::ListDenialsResponse {
             denials: page.items.into_iter().map(denial).collect(),
             next_page_token: page.next_page_token,
-            known_since: Some(timestamp(self.denials_known_since())),
+            known_since: Some(timestamp(known_since)),
         };
         Ok(response.into())
     }

@@ -1,4 +1,4 @@
-//! Access control: the role that each public method requires, checked before a service gets the call.
+//! Finds the caller of each call, and refuses what the table of `admin` forbids before a service reads the request.
 
 use std::fmt::Display;
 
@@ -12,9 +12,7 @@ use tonic_types::StatusExt as _;
 use super::convert::role;
 use super::error::{permission_denied, status, unauthenticated};
 use crate::admin::{self, Caller, Role};
-use crate::audit::AuditClass::{Change, Read, Sensitive, Unrecorded};
 use crate::audit::{self, AuditClass, AuditEvent};
-use crate::auth::KeyScope;
 use crate::cluster::Cluster;
 use crate::net::{RequestBody, client_address, limit_request_body};
 use crate::wire::{CLI_AGENT, CLIENT_STREAMS};
@@ -22,121 +20,9 @@ use crate::wire::{CLI_AGENT, CLIENT_STREAMS};
 /// The largest request of a method that needs no API key.
 pub(super) const PUBLIC_REQUEST_BYTES: usize = 16 << 10;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Rule {
-    /// No API key is needed.
-    Public,
-    /// An API key with at least this role is needed: `Client < Viewer < Editor < Admin`.
-    AtLeast(Role),
-    /// Every role except `Viewer`, who could otherwise test passwords.
-    Logins,
-    /// The method gives access that never expires, so the key of the admin must have no limits.
-    UnlimitedAdmin,
-}
-
-use Role::{Admin, Client, Editor, Viewer};
-use Rule::{AtLeast, Logins, Public, UnlimitedAdmin};
-
-/// Every public method. Logins are first, because most calls are logins.
-const RULES: &[(&str, Rule, AuditClass)] = &[
-    ("Login/Authenticate", Logins, Unrecorded),
-    ("Login/AuthenticateStream", Logins, Unrecorded),
-    ("Login/Authorize", Logins, Unrecorded),
-    ("Login/AuthorizeStream", Logins, Unrecorded),
-    ("Login/Explain", AtLeast(Viewer), Sensitive),
-    ("Denials/List", AtLeast(Viewer), Read),
-    ("Users/List", AtLeast(Viewer), Read),
-    ("Users/Get", AtLeast(Viewer), Read),
-    ("Users/Create", AtLeast(Editor), Change),
-    ("Users/Update", AtLeast(Editor), Change),
-    ("Users/Delete", AtLeast(Editor), Change),
-    ("Users/Restore", AtLeast(Editor), Change),
-    ("Users/BatchDelete", AtLeast(Editor), Change),
-    ("Users/Import", AtLeast(Editor), Change),
-    // An export contains the password hashes.
-    ("Users/Export", AtLeast(Admin), Sensitive),
-    ("Users/GetImportTemplate", AtLeast(Viewer), Read),
-    ("Authenticators/List", AtLeast(Viewer), Read),
-    ("Authenticators/Get", AtLeast(Viewer), Read),
-    ("Authenticators/GetStatus", AtLeast(Viewer), Read),
-    ("Authenticators/ListBackends", AtLeast(Viewer), Read),
-    // It lets every node connect to an address that the caller chooses.
-    ("Authenticators/Test", AtLeast(Editor), Sensitive),
-    ("Authenticators/ResetMetrics", AtLeast(Editor), Change),
-    ("Authenticators/PurgeCache", AtLeast(Editor), Change),
-    ("Authenticators/Create", AtLeast(Editor), Change),
-    ("Authenticators/Update", AtLeast(Editor), Change),
-    ("Authenticators/Delete", AtLeast(Editor), Change),
-    ("Authenticators/SetEnabled", AtLeast(Editor), Change),
-    ("Authenticators/Move", AtLeast(Editor), Change),
-    ("Authenticators/Reorder", AtLeast(Editor), Change),
-    ("Authenticators/GetRules", AtLeast(Viewer), Read),
-    ("Authenticators/UpdateRules", AtLeast(Editor), Change),
-    ("Authenticators/ListVersions", AtLeast(Viewer), Read),
-    ("Authenticators/Restore", AtLeast(Editor), Change),
-    ("Operators/List", AtLeast(Admin), Sensitive),
-    ("Operators/Create", AtLeast(Admin), Change),
-    ("Operators/Rotate", AtLeast(Admin), Change),
-    ("Operators/Delete", AtLeast(Admin), Change),
-    ("Operators/ListAccounts", AtLeast(Admin), Sensitive),
-    ("Operators/CreateAccount", UnlimitedAdmin, Change),
-    ("Operators/UpdateAccount", UnlimitedAdmin, Change),
-    ("Operators/DeleteAccount", AtLeast(Admin), Change),
-    ("Operators/CreateSetupToken", UnlimitedAdmin, Change),
-    // There is no API key before the cluster exists. The request has a secret of its own.
-    ("Nodes/InitCluster", Public, Change),
-    ("Nodes/ListNodes", AtLeast(Viewer), Read),
-    ("Nodes/GetNodeStatus", AtLeast(Viewer), Read),
-    ("Nodes/Diagnose", AtLeast(Viewer), Read),
-    ("Nodes/CreateJoinToken", UnlimitedAdmin, Change),
-    ("Nodes/AddNode", AtLeast(Admin), Change),
-    ("Nodes/RotateIdentity", AtLeast(Admin), Change),
-    ("Nodes/PromoteNode", AtLeast(Admin), Change),
-    ("Nodes/RemoveNode", AtLeast(Admin), Change),
-    ("Nodes/TransferLeadership", AtLeast(Admin), Change),
-    ("Nodes/TakeSnapshot", AtLeast(Admin), Change),
-    ("Nodes/Backup", AtLeast(Admin), Sensitive),
-    ("Nodes/Finalise", AtLeast(Admin), Change),
-    ("Nodes/GetSettings", AtLeast(Viewer), Read),
-    ("Nodes/UpdateSettings", AtLeast(Admin), Change),
-    ("Nodes/ListSettingsVersions", AtLeast(Viewer), Read),
-    ("Nodes/RestoreSettings", AtLeast(Admin), Change),
-    ("Nodes/RotateRootKey", AtLeast(Admin), Change),
-    ("Nodes/ExportRootKey", UnlimitedAdmin, Sensitive),
-    ("Audit/ListChanges", AtLeast(Viewer), Read),
-    ("Audit/List", AtLeast(Admin), Read),
-    ("Audit/Watch", AtLeast(Admin), Read),
-    ("Audit/Verify", AtLeast(Admin), Read),
-    ("/grpc.health.v1.Health/Check", Public, Unrecorded),
-    ("/grpc.health.v1.Health/Watch", Public, Unrecorded),
-    ("/grpc.health.v1.Health/List", Public, Unrecorded),
-    (
-        "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
-        Public,
-        Unrecorded,
-    ),
-    (
-        "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
-        Public,
-        Unrecorded,
-    ),
-];
-
-/// The name of a method in [`RULES`] and in audit events.
+/// The name of a method in the table of operations and in audit events.
 fn method(path: &str) -> &str {
     path.strip_prefix("/portcullis.v1.").unwrap_or(path)
-}
-
-fn policy(path: &str) -> Option<(Rule, AuditClass)> {
-    let name = method(path);
-    RULES
-        .iter()
-        .find(|(method, ..)| *method == name)
-        .map(|(_, rule, class)| (*rule, *class))
-}
-
-fn rule(path: &str) -> Option<Rule> {
-    policy(path).map(|(rule, _)| rule)
 }
 
 /// Limits the size and the duration of a request with a single message. Streams may pause, so their services limit each message.
@@ -144,7 +30,7 @@ fn limit_body(path: &str, body: RequestBody) -> RequestBody {
     if CLIENT_STREAMS.contains(&path) || path.starts_with("/grpc.reflection.") {
         return body;
     }
-    let is_public = rule(path) == Some(Public);
+    let is_public = admin::Policy::of_method(method(path)).is_some_and(admin::Policy::is_public);
     limit_request_body(body, if is_public { PUBLIC_REQUEST_BYTES } else { usize::MAX })
 }
 
@@ -165,10 +51,14 @@ impl Guard {
         );
         let find_caller = |key: &str| self.admin.authenticate(key, address?);
         let name = |id: &str| self.admin.event_by(id).actor;
-        let class = policy(path).map_or(Unrecorded, |(_, class)| class);
-        let (checked, actor) = match authorize(path, headers, find_caller, name, || self.cluster.ready()) {
-            Ok(caller) if class == Unrecorded => return pass_on(caller, request, next).await,
-            Ok(caller) => (self.check_node(path, class).map_err(Status::from), caller),
+        let policy = admin::Policy::of_method(method(path));
+        let class = policy.map_or(AuditClass::Unrecorded, |policy| policy.class);
+        let (checked, actor) = match authorize(path, policy, headers, find_caller, name, || self.cluster.ready()) {
+            Ok(caller) if class == AuditClass::Unrecorded => return pass_on(caller, request, next).await,
+            Ok(caller) => {
+                let checked = policy.map_or(Ok(()), |policy| self.admin.check_node_for(policy, caller.as_ref()));
+                (checked.map_err(Status::from), caller)
+            }
             Err(status) => (Err(status), bearer(headers).and_then(find_caller)),
         };
         let is_cli = headers
@@ -195,15 +85,6 @@ impl Guard {
         };
         // Boxed, so that the future of a login stays small.
         Box::pin(self.admin.audit.record_call(class, event, call)).await
-    }
-
-    /// Whether this node can take a call of an operator now.
-    fn check_node(&self, path: &str, class: AuditClass) -> Result<(), admin::AdminError> {
-        // Audit files and denials need no quorum, but a stale node does not know whether the key was deleted.
-        if method(path).starts_with("Audit/") || method(path).starts_with("Denials/") {
-            self.cluster.check_fresh()?;
-        }
-        self.admin.require_audit(class)
     }
 }
 
@@ -249,6 +130,7 @@ fn set_outcome(event: &mut AuditEvent, headers: &HeaderMap) {
 /// Returns the caller, or `None` if the method is public.
 fn authorize<E: Display>(
     path: &str,
+    policy: Option<admin::Policy>,
     headers: &HeaderMap,
     find_caller: impl Fn(&str) -> Option<Caller>,
     name: impl Fn(&str) -> String,
@@ -261,8 +143,8 @@ fn authorize<E: Display>(
             format!("no such method: `{path}`"),
         )
     };
-    let rule = rule(path).ok_or_else(unknown)?;
-    if rule == Public {
+    let policy = policy.ok_or_else(unknown)?;
+    if policy.is_public() {
         return Ok(None);
     }
     let key = bearer(headers).ok_or_else(|| unauthenticated("send an API key: `authorization: Bearer pck_…`"))?;
@@ -271,30 +153,14 @@ fn authorize<E: Display>(
         Err(why) => status(Code::Unavailable, "NOT_READY", why.to_string()),
         Ok(()) => unauthenticated("the API key is not valid, has expired, or does not work from this address"),
     })?;
-    match refusal(rule, path, &caller) {
-        Some(why) => Err(permission_denied(
-            role(caller.role).as_str_name(),
-            format!("the API key `{}` {why}", name(&caller.id)),
-        )),
-        None => Ok(Some(caller)),
+    match policy.check(&caller) {
+        Err(why) => Err(refused(&name(&caller.id), caller.role, why)),
+        Ok(()) => Ok(Some(caller)),
     }
 }
 
-/// Why a caller may not use a method. The services check the chain and the authenticator of a request (see [`super::scope`]).
-fn refusal(rule: Rule, path: &str, Caller { role, scope, .. }: &Caller) -> Option<String> {
-    let needs = |needed: Role| format!("has the role {role:?}, but this needs the role {needed:?}").to_lowercase();
-    let is_of = |service: &str| method(path).starts_with(service);
-    Some(match rule {
-        AtLeast(minimum) if *role < minimum => needs(minimum),
-        Logins if *role == Viewer => needs(Client),
-        UnlimitedAdmin if *role < Admin => needs(Admin),
-        UnlimitedAdmin if *scope != KeyScope::default() => {
-            "expires or is limited to addresses, so it cannot give access without these limits".to_owned()
-        }
-        _ if scope.chain.is_some() && (is_of("Nodes/") || is_of("Audit/")) => "is limited to a chain".to_owned(),
-        _ if scope.authenticator.is_some() && is_of("Login/") => "is limited to an authenticator".to_owned(),
-        _ => format!("is limited to the adapter `{}`", scope.adapter?.name()),
-    })
+fn refused(key: &str, has: Role, why: admin::AccessError) -> Status {
+    permission_denied(role(has).as_str_name(), format!("the API key `{key}` {why}"))
 }
 
 fn bearer(headers: &HeaderMap) -> Option<&str> {
@@ -311,6 +177,8 @@ mod tests {
     use tonic_types::StatusExt;
 
     use super::*;
+    use crate::admin::OPERATIONS;
+    use crate::admin::Role::{Admin, Client, Editor, Viewer};
     use crate::wire::pb::DESCRIPTORS;
 
     fn call(is_ready: bool, path: &str, authorization: Option<&str>) -> Result<Option<Caller>, Code> {
@@ -334,7 +202,15 @@ mod tests {
             headers.insert(AUTHORIZATION, value.parse().unwrap());
         }
         let check_ready = || if is_ready { Ok(()) } else { Err("starting") };
-        authorize(path, &headers, find_caller, str::to_owned, check_ready).map_err(|status| {
+        authorize(
+            path,
+            admin::Policy::of_method(method(path)),
+            &headers,
+            find_caller,
+            str::to_owned,
+            check_ready,
+        )
+        .map_err(|status| {
             assert!(status.get_error_details().error_info().is_some(), "{status:?}");
             status.code()
         })
@@ -354,10 +230,11 @@ mod tests {
                     .collect::<Vec<_>>()
             })
             .collect();
-        let rules: BTreeSet<String> = RULES
+        let rules: BTreeSet<String> = OPERATIONS
             .iter()
-            .filter(|(name, ..)| !name.starts_with("/grpc."))
-            .map(|(name, ..)| format!("/portcullis.v1.{name}"))
+            .flat_map(|(_, methods)| methods.iter())
+            .filter(|name| !name.starts_with("/grpc."))
+            .map(|name| format!("/portcullis.v1.{name}"))
             .collect();
         assert_eq!(methods, rules);
     }

@@ -12,7 +12,7 @@ use super::convert::{RpcResult, timestamp, with_caller};
 use super::guard::while_key_works;
 use super::pipeline::pipeline;
 use super::settings::Settings;
-use crate::admin::{Admin, AdminError, Caller, Role, Violation};
+use crate::admin::{Admin, AdminError, Caller, Policy, Violation, op};
 use crate::auth::{
     Access, Action, Credentials, LoginOutcome, LoginStep, LoginTrace, Permission, Reason, Secret, StepVerdict,
     without_token,
@@ -136,7 +136,7 @@ impl Login for LoginApi {
         let timeout = login_timeout(request.metadata(), self.default_timeout);
         let (caller, request) = with_caller(request)?;
         let has_secret = request.password.is_some() || !request.auth_data.is_empty() || !request.exchange.is_empty();
-        if has_secret && caller.role < Role::Editor {
+        if has_secret && Policy::from(op::TestPassword).check(&caller).is_err() {
             return Err(AdminError::Forbidden("viewers can explain only logins without a password".into()).into());
         }
         let id = request.id;

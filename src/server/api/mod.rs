@@ -11,7 +11,6 @@ mod mask;
 mod nodes;
 mod operators;
 mod pipeline;
-mod scope;
 mod server;
 mod settings;
 mod user_files;

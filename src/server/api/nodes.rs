@@ -5,11 +5,11 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use tonic::Request;
 
-use super::convert::{RpcResult, duration_from, known_timestamp, required, with_caller, write_options};
+use super::convert::{RpcResult, duration_from, known_timestamp, required, revision_from, with_caller};
 use super::guard::while_key_works;
 use super::mask::UpdateMask;
 use super::user_files::ResponseStream;
-use crate::admin::{Admin, AdminError, SettingsChange, SettingsView, VersionedObject, Violation};
+use crate::admin::{Admin, AdminError, SettingsChange, SettingsView, Violation, WholeCluster, op};
 use crate::auth::NoAuthenticator;
 use crate::cluster::{NodeReport, NodeStatus};
 use crate::wire::pb::v1 as pb;
@@ -30,8 +30,9 @@ impl Nodes for Admin {
         Ok(self.init_cluster(&request.get_ref().init_key).await?.into())
     }
 
-    async fn list_nodes(&self, _request: Request<pb::ListNodesRequest>) -> RpcResult<pb::ListNodesResponse> {
-        let list = self.list_nodes();
+    async fn list_nodes(&self, request: Request<pb::ListNodesRequest>) -> RpcResult<pb::ListNodesResponse> {
+        let (caller, _) = with_caller(request)?;
+        let list = self.get_nodes(&self.call(op::ListNodes, caller, WholeCluster)?);
         let nodes = list.nodes.into_iter();
         let response = pb::ListNodesResponse {
             cluster_id: list.cluster_id,
@@ -42,23 +43,27 @@ impl Nodes for Admin {
     }
 
     async fn get_node_status(&self, request: Request<pb::GetNodeStatusRequest>) -> RpcResult<pb::Node> {
-        let (status, leader_log_index) = self.node_status(request.into_inner().id)?;
+        let (caller, request) = with_caller(request)?;
+        let call = self.call(op::ListNodes, caller, WholeCluster)?;
+        let (status, leader_log_index) = self.get_node(&call, request.id)?;
         Ok(node(status, leader_log_index).into())
     }
 
-    async fn diagnose(&self, _request: Request<pb::DiagnoseRequest>) -> RpcResult<pb::DiagnoseResponse> {
-        let findings = self.diagnose();
+    async fn diagnose(&self, request: Request<pb::DiagnoseRequest>) -> RpcResult<pb::DiagnoseResponse> {
+        let (caller, _) = with_caller(request)?;
+        let findings = self.get_findings(&self.call(op::Diagnose, caller, WholeCluster)?);
         Ok(pb::DiagnoseResponse { findings }.into())
     }
 
     async fn create_join_token(&self, request: Request<pb::CreateJoinTokenRequest>) -> RpcResult<pb::JoinToken> {
         let (caller, request) = with_caller(request)?;
+        let call = self.call(op::CreateJoinToken, caller, WholeCluster)?;
         let ttl = request
             .ttl
             .map(|ttl| duration_from(ttl, "ttl"))
             .transpose()
             .map_err(AdminError::from)?;
-        Ok(self.create_join_token_with_key(&caller, ttl).await?.into())
+        Ok(self.create_join_token(&call, ttl).await?.into())
     }
 
     async fn add_node(&self, _request: Request<pb::AddNodeRequest>) -> RpcResult<pb::MembershipResponse> {
@@ -71,33 +76,41 @@ impl Nodes for Admin {
         &self,
         request: Request<pb::RotateIdentityRequest>,
     ) -> RpcResult<pb::RotateIdentityResponse> {
-        let id = self.rotate_identity(request.get_ref().id).await?;
+        let (caller, request) = with_caller(request)?;
+        let call = self.call(op::RotateIdentity, caller, WholeCluster)?;
+        let id = self.rotate_identity(&call, request.id).await?;
         Ok(pb::RotateIdentityResponse { id }.into())
     }
 
     async fn promote_node(&self, request: Request<pb::PromoteNodeRequest>) -> RpcResult<pb::MembershipResponse> {
-        Ok(self.promote_node(request.into_inner().id).await?.into())
+        let (caller, request) = with_caller(request)?;
+        let call = self.call(op::PromoteNode, caller, WholeCluster)?;
+        Ok(self.promote_node(&call, request.id).await?.into())
     }
 
     async fn remove_node(&self, request: Request<pb::RemoveNodeRequest>) -> RpcResult<pb::MembershipResponse> {
         let (caller, request) = with_caller(request)?;
-        let options = write_options(caller, "", 0);
+        let call = self.call(op::RemoveNode, caller, WholeCluster)?;
         if request.compromised {
-            return Ok(self.remove_compromised_node(&options, request.id).await?.into());
+            return Ok(self.remove_compromised_node(&call, request.id).await?.into());
         }
-        Ok(self.remove_node(&options, request.id).await?.into())
+        Ok(self.remove_node(&call, request.id).await?.into())
     }
 
     async fn transfer_leadership(
         &self,
         request: Request<pb::TransferLeadershipRequest>,
     ) -> RpcResult<pb::TransferLeadershipResponse> {
-        let leader = self.transfer_leadership(request.into_inner().to).await?;
+        let (caller, request) = with_caller(request)?;
+        let call = self.call(op::TransferLeadership, caller, WholeCluster)?;
+        let leader = self.transfer_leadership(&call, request.to).await?;
         Ok(pb::TransferLeadershipResponse { leader }.into())
     }
 
-    async fn take_snapshot(&self, _request: Request<pb::TakeSnapshotRequest>) -> RpcResult<pb::TakeSnapshotResponse> {
-        let (index, bytes) = self.take_snapshot().await?;
+    async fn take_snapshot(&self, request: Request<pb::TakeSnapshotRequest>) -> RpcResult<pb::TakeSnapshotResponse> {
+        let (caller, _) = with_caller(request)?;
+        let call = self.call(op::TakeSnapshot, caller, WholeCluster)?;
+        let (index, bytes) = self.take_snapshot(&call).await?;
         Ok(pb::TakeSnapshotResponse { index, bytes }.into())
     }
 
@@ -105,14 +118,16 @@ impl Nodes for Admin {
 
     async fn backup(&self, request: Request<pb::BackupRequest>) -> RpcResult<Self::BackupStream> {
         let (caller, _) = with_caller(request)?;
-        Ok(while_key_works(self, &caller, self.backup().await?.err_into())
+        let call = self.call(op::Backup, caller.clone(), WholeCluster)?;
+        Ok(while_key_works(self, &caller, self.backup(&call).await?.err_into())
             .boxed()
             .into())
     }
 
     async fn finalise(&self, request: Request<pb::FinaliseRequest>) -> RpcResult<pb::FinaliseResponse> {
         let (caller, _) = with_caller(request)?;
-        let cluster_version = self.finalise(&write_options(caller, "", 0)).await?;
+        let call = self.call(op::Finalise, caller, WholeCluster)?;
+        let cluster_version = self.finalise(&call).await?;
         Ok(pb::FinaliseResponse { cluster_version }.into())
     }
 
@@ -121,11 +136,14 @@ impl Nodes for Admin {
         request: Request<pb::RotateRootKeyRequest>,
     ) -> RpcResult<pb::RotateRootKeyResponse> {
         let (caller, request) = with_caller(request)?;
-        Ok(self.rotate_root_key(&caller.id, request.compromised).await?.into())
+        let call = self.call(op::RotateRootKey, caller, WholeCluster)?;
+        Ok(self.rotate_root_key(&call, request.compromised).await?.into())
     }
 
-    async fn export_root_key(&self, _request: Request<pb::ExportRootKeyRequest>) -> RpcResult<pb::RootKey> {
-        Ok(self.export_root_key().await?.into())
+    async fn export_root_key(&self, request: Request<pb::ExportRootKeyRequest>) -> RpcResult<pb::RootKey> {
+        let (caller, _) = with_caller(request)?;
+        let call = self.call(op::ExportRootKey, caller, WholeCluster)?;
+        Ok(self.export_root_key(&call).await?.into())
     }
 
     async fn list_settings_versions(
@@ -133,37 +151,39 @@ impl Nodes for Admin {
         request: Request<pb::ListSettingsVersionsRequest>,
     ) -> RpcResult<pb::ListVersionsResponse> {
         let (caller, request) = with_caller(request)?;
-        self.ensure_linearizable().await?;
-        let versions = self.versions(
-            caller.role,
-            &VersionedObject::Settings,
-            Some(request.compare_to).filter(|to| *to != 0),
-        )?;
+        let call = self.call(op::GetSettings, caller, WholeCluster)?;
+        let versions = self
+            .list_settings_versions(&call, revision_from(request.compare_to))
+            .await?;
         Ok(pb::ListVersionsResponse { versions }.into())
     }
 
     async fn restore_settings(&self, request: Request<pb::RestoreSettingsRequest>) -> RpcResult<pb::RestoreResponse> {
         let (caller, request) = with_caller(request)?;
-        let options = write_options(caller, &request.request_id, request.if_revision);
-        Ok(self
-            .restore_version(&options, VersionedObject::Settings, request.revision)
-            .await?
-            .into())
+        let call = self
+            .call(op::UpdateSettings, caller, WholeCluster)?
+            .request_id(request.request_id)
+            .if_revision(revision_from(request.if_revision));
+        Ok(self.restore_settings(&call, request.revision).await?.into())
     }
 
-    async fn get_settings(&self, _request: Request<pb::GetSettingsRequest>) -> RpcResult<pb::ClusterSettings> {
-        self.ensure_linearizable().await?;
-        Ok(settings(self.settings()).into())
+    async fn get_settings(&self, request: Request<pb::GetSettingsRequest>) -> RpcResult<pb::ClusterSettings> {
+        let (caller, _) = with_caller(request)?;
+        let call = self.call(op::GetSettings, caller, WholeCluster)?;
+        Ok(settings(self.get_settings(&call).await?).into())
     }
 
     async fn update_settings(&self, request: Request<pb::UpdateSettingsRequest>) -> RpcResult<pb::ClusterSettings> {
         let (caller, request) = with_caller(request)?;
-        let options = write_options(caller, &request.request_id, request.if_revision);
+        let call = self
+            .call(op::UpdateSettings, caller, WholeCluster)?
+            .request_id(request.request_id)
+            .if_revision(revision_from(request.if_revision));
         let (change, violations) = change(
             &required(request.settings, "settings").map_err(AdminError::from)?,
             &request.update_mask,
         );
-        Ok(settings(self.update_settings(&options, change, violations).await?).into())
+        Ok(settings(self.update_settings(&call, change, violations).await?).into())
     }
 }
 

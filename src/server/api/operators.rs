@@ -3,13 +3,13 @@
 use tonic::Request;
 
 use super::convert::{
-    RpcResult, duration_from, known_timestamp, required, role, role_from, timestamp, timestamp_from, with_caller,
-    write_options,
+    RpcResult, duration_from, known_timestamp, required, revision_from, role, role_from, timestamp, timestamp_from,
+    with_caller,
 };
 use super::mask::UpdateMask;
 use crate::admin::{
-    AccountPatch, AccountRecord, Admin, AdminError, ListPage, NewOperator, OperatorRecord, Violation,
-    certificate_fingerprint, key_scope,
+    AccountPatch, AccountRecord, Admin, AdminError, Call, ListPage, NewOperator, Operation, OperatorRecord, Violation,
+    WholeCluster, certificate_fingerprint, key_scope, op,
 };
 use crate::auth::{Adapter, Secret, Timestamp};
 use crate::wire::pb::v1 as pb;
@@ -20,9 +20,13 @@ const UPDATABLE: [&str; 2] = ["role", "password"];
 #[tonic::async_trait]
 impl Operators for Admin {
     async fn list(&self, request: Request<pb::ListOperatorsRequest>) -> RpcResult<pb::ListOperatorsResponse> {
-        let request = request.into_inner();
-        self.ensure_linearizable().await?;
-        let page = ListPage::new(self.operators(), request.page_size, &request.page_token)?;
+        let (caller, request) = with_caller(request)?;
+        let call = self.call(op::ListKeys, caller, WholeCluster)?;
+        let page = ListPage::new(
+            self.list_operators(&call).await?,
+            request.page_size,
+            &request.page_token,
+        )?;
         let response = pb::ListOperatorsResponse {
             operators: page.items.iter().map(|record| operator(record)).collect(),
             next_page_token: page.next_page_token,
@@ -32,14 +36,16 @@ impl Operators for Admin {
 
     async fn create(&self, request: Request<pb::CreateOperatorRequest>) -> RpcResult<pb::CreateOperatorResponse> {
         let (caller, request) = with_caller(request)?;
-        let options = write_options(caller, &request.request_id, 0);
+        let call = self
+            .call(op::CreateKey, caller, WholeCluster)?
+            .request_id(request.request_id);
         let role = role_from(request.role).map_err(AdminError::from)?;
         let expires_at = match (
             expiry(request.expires_at).map_err(AdminError::from)?,
             request.never_expires,
         ) {
             (Some(_), true) => return Err(AdminError::invalid("never_expires", "contradicts `expires_at`").into()),
-            (None, false) => Some(self.default_expiry(&options.by)),
+            (None, false) => Some(self.default_expiry(&call)),
             (given, _) => given,
         };
         let (scope, certificate) = (
@@ -47,7 +53,7 @@ impl Operators for Admin {
             certificate_fingerprint(&request.certificate_sha256).map_err(AdminError::from)?,
         );
         Ok(with_key(
-            self.create_operator(&options, &request.name, role, scope, certificate)
+            self.create_operator(&call, &request.name, role, scope, certificate)
                 .await?,
         )
         .into())
@@ -55,11 +61,13 @@ impl Operators for Admin {
 
     async fn rotate(&self, request: Request<pb::RotateOperatorRequest>) -> RpcResult<pb::CreateOperatorResponse> {
         let (caller, request) = with_caller(request)?;
-        let options = write_options(caller, &request.request_id, 0);
+        let call = self
+            .call(op::RotateKey, caller, WholeCluster)?
+            .request_id(request.request_id);
         let overlap = duration_from(request.overlap.unwrap_or_default(), "overlap").map_err(AdminError::from)?;
         Ok(with_key(
             self.rotate_operator(
-                &options,
+                &call,
                 &request.id,
                 overlap,
                 expiry(request.expires_at).map_err(AdminError::from)?,
@@ -71,17 +79,20 @@ impl Operators for Admin {
 
     async fn delete(&self, request: Request<pb::DeleteOperatorRequest>) -> RpcResult<pb::DeleteOperatorResponse> {
         let (caller, request) = with_caller(request)?;
-        let options = write_options(caller, &request.request_id, request.if_revision);
-        let revision = self.delete_operator(&options, &request.id).await?;
+        let call = self
+            .call(op::DeleteKey, caller, WholeCluster)?
+            .request_id(request.request_id)
+            .if_revision(revision_from(request.if_revision));
+        let revision = self.delete_operator(&call, &request.id).await?;
         Ok(pb::DeleteOperatorResponse { revision }.into())
     }
 
     async fn list_accounts(&self, request: Request<pb::ListAccountsRequest>) -> RpcResult<pb::ListAccountsResponse> {
-        let request = request.into_inner();
-        self.ensure_linearizable().await?;
-        let page = ListPage::new(self.accounts(), request.page_size, &request.page_token)?;
+        let (caller, request) = with_caller(request)?;
+        let call = self.call(op::ListAccounts, caller, WholeCluster)?;
+        let page = ListPage::new(self.list_accounts(&call).await?, request.page_size, &request.page_token)?;
         let response = pb::ListAccountsResponse {
-            accounts: page.items.iter().map(|record| account(self, record)).collect(),
+            accounts: page.items.iter().map(|record| account(self, &call, record)).collect(),
             next_page_token: page.next_page_token,
         };
         Ok(response.into())
@@ -89,31 +100,39 @@ impl Operators for Admin {
 
     async fn create_account(&self, request: Request<pb::CreateAccountRequest>) -> RpcResult<pb::Account> {
         let (caller, request) = with_caller(request)?;
-        let options = write_options(caller, &request.request_id, 0);
+        let call = self
+            .call(op::CreateAccount, caller, WholeCluster)?
+            .request_id(request.request_id);
         let sent = required(request.account, "account").map_err(AdminError::from)?;
         let (role, password) = (
             role_from(sent.role).map_err(AdminError::from)?,
             Secret::new(request.password),
         );
-        let created = self.create_account(&options, &sent.name, role, password).await?;
-        Ok(account(self, &created).into())
+        let created = self.create_account(&call, &sent.name, role, password).await?;
+        Ok(account(self, &call, &created).into())
     }
 
     async fn update_account(&self, request: Request<pb::UpdateAccountRequest>) -> RpcResult<pb::Account> {
         let (caller, request) = with_caller(request)?;
-        let options = write_options(caller, &request.request_id, request.if_revision);
+        let call = self
+            .call(op::UpdateAccount, caller, WholeCluster)?
+            .request_id(request.request_id)
+            .if_revision(revision_from(request.if_revision));
         let sent = required(request.account, "account").map_err(AdminError::from)?;
         let mut mask = UpdateMask::new(&request.update_mask, &UPDATABLE);
         let patch = account_patch(&mut mask, sent.role, request.password);
         AdminError::unless_empty(mask.violations)?;
-        let updated = self.update_account(&options, &sent.name, patch).await?;
-        Ok(account(self, &updated).into())
+        let updated = self.update_account(&call, &sent.name, patch).await?;
+        Ok(account(self, &call, &updated).into())
     }
 
     async fn delete_account(&self, request: Request<pb::DeleteAccountRequest>) -> RpcResult<pb::DeleteAccountResponse> {
         let (caller, request) = with_caller(request)?;
-        let options = write_options(caller, &request.request_id, request.if_revision);
-        let revision = self.delete_account(&options, &request.name).await?;
+        let call = self
+            .call(op::DeleteAccount, caller, WholeCluster)?
+            .request_id(request.request_id)
+            .if_revision(revision_from(request.if_revision));
+        let revision = self.delete_account(&call, &request.name).await?;
         Ok(pb::DeleteAccountResponse { revision }.into())
     }
 
@@ -122,7 +141,8 @@ impl Operators for Admin {
         request: Request<pb::CreateSetupTokenRequest>,
     ) -> RpcResult<pb::CreateSetupTokenResponse> {
         let (caller, _) = with_caller(request)?;
-        let token = self.create_setup_token(&write_options(caller, "", 0)).await?;
+        let call = self.call(op::CreateSetupToken, caller, WholeCluster)?;
+        let token = self.create_setup_token(&call).await?;
         let response = pb::CreateSetupTokenResponse {
             setup_token: token.reveal().to_owned(),
             dashboard_url: self.dashboard_url().to_owned(),
@@ -169,7 +189,7 @@ fn operator(record: &OperatorRecord) -> pb::Operator {
     }
 }
 
-fn account(admin: &Admin, record: &AccountRecord) -> pb::Account {
+fn account<O: Operation>(admin: &Admin, call: &Call<O>, record: &AccountRecord) -> pb::Account {
     pb::Account {
         name: record.name.clone(),
         role: role(record.role).into(),
@@ -177,7 +197,7 @@ fn account(admin: &Admin, record: &AccountRecord) -> pb::Account {
         created_at: known_timestamp(record.created_at),
         created_by: record.created_by.clone(),
         password_changed_at: known_timestamp(record.password_changed_at),
-        sessions: u32::try_from(admin.sessions_of(&record.name).len()).unwrap_or(u32::MAX),
+        sessions: u32::try_from(admin.count_sessions(call, &record.name)).unwrap_or(u32::MAX),
     }
 }
 

@@ -11,9 +11,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt as _};
 use tonic::{Status, Streaming};
 
+use super::convert::named_database;
 use super::guard::while_key_works;
-use super::scope::check_scope;
-use crate::admin::{Admin, AdminError, Caller, ImportFormat, ImportOptions, PasswordType, user_database};
+use crate::admin::{Admin, AdminError, Caller, ImportFormat, ImportOptions, PasswordType, op, user_database};
 use crate::wire::pb::v1 as pb;
 use crate::wire::pb::v1::import_users_header as header;
 use crate::wire::pb::v1::import_users_request::Part;
@@ -32,10 +32,13 @@ pub(super) async fn import(
     caller: &Caller,
     mut upload: Streaming<pb::ImportUsersRequest>,
 ) -> Result<ResponseStream<pb::ImportUsersProgress>, Status> {
-    let options = match upload.message().await?.and_then(|first| first.part) {
+    let (call, options) = match upload.message().await?.and_then(|first| first.part) {
         Some(Part::Header(header)) => {
-            check_scope(caller, &header)?;
-            ImportOptions::from(header)
+            let owner = named_database(&header.chain, &header.authenticator);
+            (
+                admin.call(op::ImportUsers, caller.clone(), owner)?,
+                ImportOptions::from(header),
+            )
         }
         _ => return Err(AdminError::invalid("header", "must be the first message").into()),
     };
@@ -43,7 +46,7 @@ pub(super) async fn import(
     let (sender, chunks) = mpsc::channel(CHUNKS_AHEAD);
     let chunk = Bytes::new();
     let file = Box::new(UploadReader { chunks, chunk });
-    let progress = admin.import_users(permit, &caller.id, options, file).await?;
+    let progress = admin.import_users(&call, permit, options, file).await?;
     tokio::spawn(receive(while_key_works(admin, caller, upload), sender));
     Ok(Box::pin(ReceiverStream::new(progress).map(|progress| Ok(progress?))))
 }
@@ -99,7 +102,8 @@ pub(super) async fn export(
         user_database(&request.chain, &request.authenticator),
         file_format(request.format()),
     );
-    let chunks = admin.export_users(&caller.id, owner, request.prefix, format).await?;
+    let call = admin.call(op::ExportUsers, caller.clone(), owner)?;
+    let chunks = admin.export_users(&call, request.prefix, format).await?;
     let chunks = ReceiverStream::new(chunks).map(|chunk| Ok(chunk?));
     Ok(Box::pin(while_key_works(admin, caller, chunks)))
 }
@@ -107,10 +111,11 @@ pub(super) async fn export(
 /// Creates an example file for an import.
 pub(super) fn template(
     admin: &Admin,
+    caller: Caller,
     request: &pb::GetImportTemplateRequest,
 ) -> Result<pb::ImportTemplate, AdminError> {
-    admin.import_template(
-        None,
+    admin.get_import_template(
+        &admin.call(op::GetImportTemplate, caller, ())?,
         file_format(request.format()),
         password_type(request.password_type()),
     )

@@ -2,14 +2,13 @@
 
 use tonic::{Request, Status, Streaming};
 
-use super::convert::{RpcResult, known_timestamp, required, timestamp, timestamp_from, with_caller, write_options};
-use super::mask::UpdateMask;
-use super::scope::in_scope;
-use super::user_files::{self, ResponseStream};
-use crate::admin::{
-    Admin, AdminError, NewPassword, User, UserDraft, UserListRequest, UserPatch, Violation, user_database,
+use super::convert::{
+    RpcResult, known_timestamp, named_database, required, revision_from, timestamp, timestamp_from, with_caller,
 };
-use crate::auth::Secret;
+use super::mask::UpdateMask;
+use super::user_files::{self, ResponseStream};
+use crate::admin::{Admin, AdminError, NewPassword, User, UserDraft, UserListRequest, UserPatch, Violation, op};
+use crate::auth::{AuthenticatorKey, Secret};
 use crate::wire::pb::v1 as pb;
 use crate::wire::pb::v1::users_server::Users;
 
@@ -25,23 +24,20 @@ const UPDATABLE: [&str; 6] = [
 #[tonic::async_trait]
 impl Users for Admin {
     async fn list(&self, request: Request<pb::ListUsersRequest>) -> RpcResult<pb::ListUsersResponse> {
-        let (caller, request) = in_scope(request)?;
-        let list = self.list_users(UserListRequest {
-            owner: user_database(&request.chain, &request.authenticator),
+        let (caller, request) = with_caller(request)?;
+        let owner = named_database(&request.chain, &request.authenticator);
+        let call = self.call(op::ListUsers, caller, owner)?;
+        let filter = UserListRequest {
             prefix: request.prefix,
             contains: request.contains,
             is_superuser: request.is_superuser,
-            blocked: None,
             page_size: request.page_size,
             page_token: request.page_token,
-        });
-        let list = list.await?;
+            ..UserListRequest::default()
+        };
+        let list = self.list_users(&call, filter).await?;
         let response = pb::ListUsersResponse {
-            users: list
-                .users
-                .into_iter()
-                .map(|user| message(user.seen_by(caller.role)))
-                .collect(),
+            users: list.users.into_iter().map(message).collect(),
             next_page_token: list.next_page_token,
             total_size: list.total_size,
         };
@@ -49,58 +45,62 @@ impl Users for Admin {
     }
 
     async fn get(&self, request: Request<pb::GetUserRequest>) -> RpcResult<pb::User> {
-        let (caller, request) = in_scope(request)?;
-        let owner = user_database(&request.chain, &request.authenticator);
-        Ok(message(self.get_user(&owner, &request.user_id).await?.seen_by(caller.role)).into())
+        let (caller, request) = with_caller(request)?;
+        let owner = named_database(&request.chain, &request.authenticator);
+        let call = self.call(op::GetUser, caller, owner)?;
+        Ok(message(self.get_user(&call, &request.user_id).await?).into())
     }
 
     async fn create(&self, request: Request<pb::CreateUserRequest>) -> RpcResult<pb::User> {
-        let (caller, request) = in_scope(request)?;
-        let options = write_options(caller, &request.request_id, 0);
-        Ok(message(
-            self.create_user(&options, draft(request).map_err(AdminError::from)?)
-                .await?,
-        )
-        .into())
+        let (caller, mut request) = with_caller(request)?;
+        let call = self.call(op::CreateUser, caller, database_of(request.user.as_ref()))?;
+        let call = call.request_id(std::mem::take(&mut request.request_id));
+        let draft = draft(request).map_err(AdminError::from)?;
+        Ok(message(self.create_user(&call, draft).await?).into())
     }
 
     async fn update(&self, request: Request<pb::UpdateUserRequest>) -> RpcResult<pb::User> {
-        let (caller, request) = in_scope(request)?;
-        let options = write_options(caller, &request.request_id, request.if_revision);
+        let (caller, request) = with_caller(request)?;
+        let call = self.call(op::UpdateUser, caller, database_of(request.user.as_ref()))?;
+        let call = call
+            .request_id(request.request_id)
+            .if_revision(revision_from(request.if_revision));
         let user = required(request.user, "user").map_err(AdminError::from)?;
-        let (owner, user_id) = (user_database(&user.chain, &user.authenticator), user.user_id.clone());
+        let user_id = user.user_id.clone();
         let patch = patch(user, request.password, &request.update_mask.unwrap_or_default().paths)?;
-        let user = self.update_user(&options, &owner, &user_id, patch).await?;
-        Ok(message(user).into())
+        Ok(message(self.update_user(&call, &user_id, patch).await?).into())
     }
 
     async fn delete(&self, request: Request<pb::DeleteUserRequest>) -> RpcResult<pb::DeleteUserResponse> {
-        let (caller, request) = in_scope(request)?;
-        let options = write_options(caller, &request.request_id, request.if_revision);
-        let owner = user_database(&request.chain, &request.authenticator);
-        let revision = self.delete_user(&options, &owner, &request.user_id).await?;
+        let (caller, request) = with_caller(request)?;
+        let owner = named_database(&request.chain, &request.authenticator);
+        let call = self
+            .call(op::DeleteUsers, caller, owner)?
+            .request_id(request.request_id)
+            .if_revision(revision_from(request.if_revision));
+        let revision = self.delete_user(&call, &request.user_id).await?;
         Ok(pb::DeleteUserResponse { revision }.into())
     }
 
     async fn restore(&self, request: Request<pb::RestoreUserRequest>) -> RpcResult<pb::User> {
-        let (caller, request) = in_scope(request)?;
-        let options = write_options(caller, &request.request_id, 0);
-        let owner = user_database(&request.chain, &request.authenticator);
-        Ok(message(
-            self.restore_last_deleted_user(&options, &owner, &request.user_id)
-                .await?,
-        )
-        .into())
+        let (caller, request) = with_caller(request)?;
+        let owner = named_database(&request.chain, &request.authenticator);
+        let call = self
+            .call(op::RestoreUser, caller, owner)?
+            .request_id(request.request_id);
+        Ok(message(self.restore_last_deleted_user(&call, &request.user_id).await?).into())
     }
 
     async fn batch_delete(
         &self,
         request: Request<pb::BatchDeleteUsersRequest>,
     ) -> RpcResult<pb::BatchDeleteUsersResponse> {
-        let (caller, request) = in_scope(request)?;
-        let options = write_options(caller, &request.request_id, 0);
-        let owner = user_database(&request.chain, &request.authenticator);
-        Ok(self.delete_users(&options, owner, request.user_ids).await?.into())
+        let (caller, request) = with_caller(request)?;
+        let owner = named_database(&request.chain, &request.authenticator);
+        let call = self
+            .call(op::DeleteUsers, caller, owner)?
+            .request_id(request.request_id);
+        Ok(self.delete_users(&call, request.user_ids).await?.into())
     }
 
     type ExportStream = ResponseStream<pb::ExportUsersResponse>;
@@ -114,7 +114,8 @@ impl Users for Admin {
         &self,
         request: Request<pb::GetImportTemplateRequest>,
     ) -> RpcResult<pb::ImportTemplate> {
-        Ok(user_files::template(self, request.get_ref())?.into())
+        let (caller, request) = with_caller(request)?;
+        Ok(user_files::template(self, caller, &request)?.into())
     }
 
     type ImportStream = ResponseStream<pb::ImportUsersProgress>;
@@ -123,6 +124,12 @@ impl Users for Admin {
         let (caller, stream) = with_caller(request)?;
         Ok(user_files::import(self, &caller, stream).await?.into())
     }
+}
+
+/// A request without a user names no chain, so it is outside every scope.
+fn database_of(user: Option<&pb::User>) -> AuthenticatorKey {
+    user.map(|user| named_database(&user.chain, &user.authenticator))
+        .unwrap_or_default()
 }
 
 fn message(user: User) -> pb::User {
@@ -148,7 +155,6 @@ fn draft(request: pb::CreateUserRequest) -> Result<UserDraft, Violation> {
         .map(|at| timestamp_from(&at, "expires_at"))
         .transpose()?;
     Ok(UserDraft {
-        owner: user_database(&user.chain, &user.authenticator),
         also_in: request.also_in,
         user_id: user.user_id,
         password: new_password(request.password.unwrap_or_default()),

@@ -16,17 +16,17 @@ pub enum EffectiveChain {
 
 impl Admin {
     /// The names of all chains, `global` first.
-    pub fn chains(&self) -> Vec<String> {
+    pub(crate) fn chains(&self) -> Vec<String> {
         chain_names(&self.store.authenticators())
     }
 
     /// Which authenticators decide for the listener of this name.
-    pub fn effective_chain(&self, chain: &str) -> EffectiveChain {
+    pub(crate) fn effective_chain(&self, chain: &str) -> EffectiveChain {
         self.effective_chain_of(&self.store.authenticators(), chain)
     }
 
     /// The same if this authenticator was disabled.
-    pub fn effective_chain_if_disabled(&self, key: &AuthenticatorKey) -> EffectiveChain {
+    pub(crate) fn effective_chain_if_disabled(&self, key: &AuthenticatorKey) -> EffectiveChain {
         let mut all = self.store.authenticators();
         for record in all.iter_mut().filter(|record| record.key == *key) {
             record.enabled = false;
@@ -35,7 +35,7 @@ impl Admin {
     }
 
     /// The same if this authenticator was deleted. A chain ceases to exist with its last authenticator.
-    pub fn effective_chain_if_deleted(&self, key: &AuthenticatorKey) -> EffectiveChain {
+    pub(crate) fn effective_chain_if_deleted(&self, key: &AuthenticatorKey) -> EffectiveChain {
         let mut all = self.store.authenticators();
         all.retain(|record| record.key != *key);
         self.effective_chain_of(&all, &key.chain)

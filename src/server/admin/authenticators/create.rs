@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::secrets::redirected_reference;
+use crate::admin::access::{Call, op};
 use crate::admin::authenticators::chains::chain_or_global;
 use crate::admin::authenticators::list::AuthenticatorView;
 use crate::admin::authenticators::secrets::check_settings;
@@ -48,6 +49,23 @@ pub struct AuthenticatorDraft {
 }
 
 impl AuthenticatorDraft {
+    /// The target of a call about this draft. An empty id stays empty.
+    pub fn key(&self) -> AuthenticatorKey {
+        AuthenticatorKey {
+            chain: chain_or_global(&self.chain),
+            id: self.id.clone(),
+        }
+    }
+
+    /// The same draft for the target of a call.
+    pub(crate) fn at(self, key: &AuthenticatorKey) -> Self {
+        Self {
+            chain: key.chain.clone(),
+            id: key.id.clone(),
+            ..self
+        }
+    }
+
     /// The settings with all defaults; unchanged if they are invalid.
     pub fn settings_with_defaults(&self) -> Map<String, Value> {
         match backends::check(&self.mechanism, &self.backend, &Value::Object(self.settings.clone())) {
@@ -70,6 +88,14 @@ impl Admin {
     /// Adds an authenticator at the end of its chain.
     pub async fn create_authenticator(
         &self,
+        call: &Call<op::CreateAuthenticator>,
+        draft: AuthenticatorDraft,
+    ) -> Result<AuthenticatorView, AdminError> {
+        self.add_authenticator(&call.options, draft.at(&call.target)).await
+    }
+
+    async fn add_authenticator(
+        &self,
         options: &WriteOptions,
         draft: AuthenticatorDraft,
     ) -> Result<AuthenticatorView, AdminError> {
@@ -84,7 +110,7 @@ impl Admin {
     }
 
     /// Checks the name for a chain that does not exist yet. Its first authenticator creates it.
-    pub fn check_new_chain(&self, name: &str) -> Result<(), AdminError> {
+    pub(crate) fn check_new_chain(&self, name: &str) -> Result<(), AdminError> {
         let mut violations = Vec::new();
         check_name("chain", name, &mut violations);
         if name.is_empty() {

@@ -36,14 +36,14 @@ impl AuthenticatorView {
 
 impl Admin {
     /// The authenticators of a chain in their order, as `role` may see them. An empty name means all chains.
-    pub fn authenticators(&self, role: Role, chain: &str) -> Vec<AuthenticatorView> {
+    pub(crate) fn authenticators(&self, role: Role, chain: &str) -> Vec<AuthenticatorView> {
         let records = self.store.authenticators().into_iter();
         let in_chain = records.filter(|record| chain.is_empty() || record.key.chain == chain);
         in_chain.map(|record| self.authenticator_view(record, role)).collect()
     }
 
     /// One authenticator, as `role` may see it.
-    pub fn authenticator(&self, role: Role, key: &AuthenticatorKey) -> Result<AuthenticatorView, AdminError> {
+    pub(crate) fn authenticator(&self, role: Role, key: &AuthenticatorKey) -> Result<AuthenticatorView, AdminError> {
         Ok(self.authenticator_view(self.authenticator_record(key)?, role))
     }
 

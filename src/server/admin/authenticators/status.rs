@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::admin::access::{Call, op};
 use crate::admin::audit::audit_object;
 use crate::admin::authenticators::create::AuthenticatorDraft;
 use crate::admin::authenticators::list::AuthenticatorView;
@@ -62,13 +63,13 @@ pub struct NodeAuthenticatorStatus {
 
 impl Admin {
     /// The status of one authenticator, from the latest reports of the nodes. Needs no quorum.
-    pub fn authenticator_status(&self, key: &AuthenticatorKey) -> Result<AuthenticatorStatus, AdminError> {
+    pub(crate) fn authenticator_status(&self, key: &AuthenticatorKey) -> Result<AuthenticatorStatus, AdminError> {
         self.authenticator_record(key)?;
         Ok(AuthenticatorStatus::from_reports(&self.cluster.nodes(), key))
     }
 
     /// The authenticators of a chain in their order, each with its status. An empty name means all chains. Needs no quorum.
-    pub fn chain_status(&self, chain: &str) -> Vec<(AuthenticatorView, AuthenticatorStatus)> {
+    pub(crate) fn chain_status(&self, chain: &str) -> Vec<(AuthenticatorView, AuthenticatorStatus)> {
         let nodes = self.cluster.nodes();
         let with_status = |view: AuthenticatorView| {
             let status = AuthenticatorStatus::from_reports(&nodes, &view.record.key);
@@ -79,7 +80,8 @@ impl Admin {
     }
 
     /// Sets the metrics of an authenticator to zero on all nodes.
-    pub async fn reset_metrics(&self, key: AuthenticatorKey) -> Result<Vec<NodeResult<()>>, AdminError> {
+    pub async fn reset_metrics(&self, call: &Call<op::ResetMetrics>) -> Result<Vec<NodeResult<()>>, AdminError> {
+        let key = call.target.clone();
         audit_object(&key, "");
         self.authenticator_record(&key)?;
         let request = request::ResetMetrics { key };
@@ -87,7 +89,8 @@ impl Admin {
     }
 
     /// Empties the cache of an authenticator on all nodes.
-    pub async fn purge_cache(&self, key: AuthenticatorKey) -> Result<Vec<NodeResult<()>>, AdminError> {
+    pub async fn purge_cache(&self, call: &Call<op::PurgeCache>) -> Result<Vec<NodeResult<()>>, AdminError> {
+        let key = call.target.clone();
         audit_object(&key, "");
         self.authenticator_record(&key)?;
         let request = request::PurgeCache { key };
@@ -95,8 +98,12 @@ impl Admin {
     }
 
     /// Tests the settings on all nodes without storing them.
-    pub async fn test_authenticator(&self, by: &str, draft: AuthenticatorDraft) -> Result<Vec<NodeTest>, AdminError> {
-        let record = Box::new(self.record_to_test(by, draft)?);
+    pub async fn test_authenticator(
+        &self,
+        call: &Call<op::TestAuthenticator>,
+        draft: AuthenticatorDraft,
+    ) -> Result<Vec<NodeTest>, AdminError> {
+        let record = Box::new(self.record_to_test(&call.options.by, draft.at(&call.target))?);
         let request = request::TestAuthenticator { record };
         Ok(self.ask_nodes(None, request, TEST_TIMEOUT).await)
     }

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use serde_json::{Map, Value};
 
+use crate::admin::access::{Call, op};
 use crate::admin::audit::audit_object;
 use crate::admin::authenticators::chains::chain_or_global;
 use crate::admin::authenticators::create::{check_timeout, merge_setting};
-use crate::admin::authenticators::list::AuthenticatorView;
+use crate::admin::authenticators::list::{AuthenticatorView, authenticator_key};
 use crate::admin::authenticators::secrets::check_settings;
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::handle::{Admin, WriteOptions, already_applied};
@@ -38,10 +39,10 @@ impl Admin {
     /// Changes an authenticator. If nothing would differ, nothing is written or recorded.
     pub async fn update_authenticator(
         &self,
-        options: &WriteOptions,
-        key: &AuthenticatorKey,
+        call: &Call<op::UpdateAuthenticator>,
         patch: AuthenticatorPatch,
     ) -> Result<AuthenticatorView, AdminError> {
+        let (options, key) = (&call.options, &call.target);
         self.ensure_linearizable().await?;
         let before = self.authenticator_record(key)?;
         let (change, has_stored_secrets) = check_patch(&before, patch)?;
@@ -90,24 +91,24 @@ impl Admin {
     /// Enables or disables an authenticator.
     pub async fn set_authenticator_enabled(
         &self,
-        options: &WriteOptions,
-        key: &AuthenticatorKey,
+        call: &Call<op::UpdateAuthenticator>,
         enabled: bool,
     ) -> Result<AuthenticatorView, AdminError> {
         let patch = AuthenticatorPatch {
             enabled: Some(enabled),
             ..AuthenticatorPatch::default()
         };
-        self.update_authenticator(options, key, patch).await
+        self.update_authenticator(call, patch).await
     }
 
     /// Moves an authenticator within its chain. Returns the chain.
     pub async fn move_authenticator(
         &self,
-        options: &WriteOptions,
-        key: AuthenticatorKey,
+        call: &Call<op::ReorderChain>,
+        id: &str,
         position: Position,
     ) -> Result<Vec<AuthenticatorView>, AdminError> {
+        let (options, key) = (&call.options, authenticator_key(&call.target.0, id)?);
         self.write_order(options, command::MoveAuthenticator { key, position }.into())
             .await
     }
@@ -115,12 +116,11 @@ impl Admin {
     /// Sets the order of a chain. Refused if `expected` is given and is not the current order. Returns the chain.
     pub async fn reorder_authenticators(
         &self,
-        options: &WriteOptions,
-        chain: &str,
+        call: &Call<op::ReorderChain>,
         expected: Option<Vec<String>>,
         ids: Vec<String>,
     ) -> Result<Vec<AuthenticatorView>, AdminError> {
-        let chain = chain_or_global(chain);
+        let (options, chain) = (&call.options, chain_or_global(&call.target.0));
         let command = command::ReorderAuthenticators { chain, ids, expected }.into();
         self.write_order(options, command).await
     }
@@ -143,9 +143,9 @@ impl Admin {
     /// Deletes an authenticator and its users. It is no error if it does not exist. Warns if the chain now lets every client in.
     pub async fn delete_authenticator(
         &self,
-        options: &WriteOptions,
-        key: AuthenticatorKey,
+        call: &Call<op::DeleteAuthenticator>,
     ) -> Result<DeleteAuthenticatorResponse, AdminError> {
+        let (options, key) = (&call.options, call.target.clone());
         let chain = key.chain.clone();
         let outcome = self.write(options, command::DeleteAuthenticator { key }).await?;
         let (existed, users_deleted) = match outcome.reply {

@@ -186,7 +186,7 @@ impl RecentDenials {
 
 impl Admin {
     /// A page of the denials, newest first. Reads memory only.
-    pub fn denials(
+    pub(crate) fn denials(
         &self,
         filter: &DenialFilter,
         size: i32,
@@ -196,12 +196,12 @@ impl Admin {
     }
 
     /// This node does not know all denials before this time.
-    pub fn denials_known_since(&self) -> Timestamp {
+    pub(crate) fn denials_known_since(&self) -> Timestamp {
         self.lock_denials().known_since
     }
 
     /// Adds the denials in the last report of each node.
-    pub fn collect_denials(&self) {
+    pub(crate) fn collect_denials(&self) {
         let nodes = self.cluster.nodes().into_iter().filter(|node| node.answered);
         let reported: Vec<_> = nodes.map(|node| (node.id, node.activity().denials)).collect();
         let mut recent = self.lock_denials();

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use crate::admin::access::{Call, op};
 use crate::admin::authenticators::create::AuthenticatorDraft;
 use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::handle::{Admin, MAX_LOGIN_TESTS, NodeResult};
 use crate::admin::operators::rate_limit::LimitKey;
-use crate::audit::AuditClass;
 use crate::auth::{LoginTest, LoginTestResult, without_token};
 use crate::cluster::request;
 use crate::fields::Violation;
@@ -24,13 +24,19 @@ impl Admin {
     /// that no one guesses passwords this way.
     pub async fn test_login(
         &self,
-        operator: &str,
+        call: &Call<op::TestLogin>,
         mut login: LoginTest,
         draft: Option<AuthenticatorDraft>,
         node: Option<u64>,
     ) -> Result<Vec<NodeLoginTest>, AdminError> {
+        if draft.is_some() {
+            self.require_also(call, op::TestAuthenticator)?;
+        }
+        if login.password.is_some() || !login.mechanism.is_empty() {
+            self.require_also(call, op::TestPassword)?;
+        }
+        let operator = call.options.by.as_str();
         check(&login)?;
-        self.require_audit(AuditClass::Sensitive)?;
         crate::audit::annotate(|event| {
             (event.chain, event.name) = (login.listener.clone(), without_token(&login.username).into())
         });

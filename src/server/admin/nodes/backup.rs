@@ -4,6 +4,7 @@ use bytes::BytesMut;
 use futures_util::{Stream, StreamExt as _, stream};
 use tokio::io::AsyncReadExt as _;
 
+use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
 use crate::wire::pb::v1::BackupResponse;
@@ -12,7 +13,10 @@ const CHUNK_BYTES: usize = 64 << 10;
 
 impl Admin {
     /// With a quorum, the backup contains every change that was acknowledged before the call.
-    pub async fn backup(&self) -> Result<impl Stream<Item = Result<BackupResponse, AdminError>> + use<>, AdminError> {
+    pub async fn backup(
+        &self,
+        _: &Call<op::Backup>,
+    ) -> Result<impl Stream<Item = Result<BackupResponse, AdminError>> + use<>, AdminError> {
         let stale = self.ensure_linearizable().await.is_err();
         let (taken, file) = Box::pin(self.cluster.open_backup()).await?;
         let description = BackupResponse {

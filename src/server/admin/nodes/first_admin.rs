@@ -7,6 +7,7 @@ use std::time::Duration;
 use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;
 
+use crate::admin::access::{Call, WholeCluster};
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
 use crate::admin::operators::api_keys::NewKey;
@@ -15,7 +16,7 @@ use crate::audit::{self, AuditClass};
 use crate::auth::KeyScope;
 use crate::cluster::FIRST_ADMIN_KEY_FILE;
 use crate::disk::read_or_create;
-use crate::store::{Command, Role, WriteOptions, command};
+use crate::store::{Command, Role, command};
 use crate::text::{read_key_file, shown_path};
 use crate::wire::pb::v1::{AuditEvent, InitClusterResponse};
 
@@ -126,7 +127,7 @@ impl Admin {
         let created = self.audit.record_call(AuditClass::Change, event, async {
             let created = self
                 .create_operator(
-                    &WriteOptions::system(),
+                    &Call::system(WholeCluster),
                     "recovered",
                     Role::Admin,
                     KeyScope::default(),

@@ -81,7 +81,7 @@ impl ClusterHealth {
 
 impl Admin {
     /// The health of the cluster, from memory.
-    pub fn cluster_health(&self) -> ClusterHealth {
+    pub(crate) fn cluster_health(&self) -> ClusterHealth {
         let (node, nodes) = (self.cluster.node_id(), self.cluster.nodes());
         let own = nodes.iter().find(|one| one.id == node);
         let report = own.and_then(|own| own.report.as_ref());
@@ -97,7 +97,7 @@ impl Admin {
     }
 
     /// The quorum of the cluster without this node.
-    pub fn quorum_without(&self, node: u64) -> Quorum {
+    pub(crate) fn quorum_without(&self, node: u64) -> Quorum {
         Quorum::count(
             &self.cluster.membership().voter_groups,
             &self.cluster.nodes(),

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
-use crate::admin::handle::{Admin, Caller, WriteOptions};
+use crate::admin::handle::Admin;
 
 use crate::cluster::{NodeStatus, TokenAuthor, request};
 
@@ -24,7 +25,7 @@ pub struct NodeList {
 
 impl Admin {
     /// All members. Needs no quorum.
-    pub fn list_nodes(&self) -> NodeList {
+    pub(crate) fn list_nodes(&self) -> NodeList {
         let nodes = self.cluster.nodes();
         let leader = self.cluster.report().leader;
         NodeList {
@@ -36,7 +37,7 @@ impl Admin {
     }
 
     /// One member, and the end of the leader's log. 0 means this node.
-    pub fn node_status(&self, id: u64) -> Result<(NodeStatus, u64), AdminError> {
+    pub(crate) fn node_status(&self, id: u64) -> Result<(NodeStatus, u64), AdminError> {
         let id = if id == 0 { self.cluster.node_id() } else { id };
         let list = self.list_nodes();
         let status = list.nodes.into_iter().find(|node| node.id == id);
@@ -46,28 +47,29 @@ impl Admin {
 
     /// Creates a token with which one node can join through this one. `None`: valid for ten minutes. The token works until the
     /// account loses its role or changes its password; a quorum confirms that when a node uses it.
-    pub fn create_join_token(&self, account: &str, ttl: Option<Duration>) -> Result<JoinToken, AdminError> {
-        let found = self.store.account(account);
-        let found = found.ok_or_else(|| AdminError::not_found("account", account))?;
-        let author = TokenAuthor::Account {
-            name: found.name.clone(),
-            password_revision: found.password_revision,
-        };
-        self.issue_join_token(account, author, ttl)
-    }
-
-    /// The same for an API key. Needs a quorum.
-    pub async fn create_join_token_with_key(
+    ///
+    /// For an API key this needs a quorum.
+    pub async fn create_join_token(
         &self,
-        caller: &Caller,
+        call: &Call<op::CreateJoinToken>,
         ttl: Option<Duration>,
     ) -> Result<JoinToken, AdminError> {
-        self.ensure_linearizable().await?;
-        let author = TokenAuthor::Key {
-            id: caller.id.clone(),
-            secret_hash: caller.secret_hash,
+        let by = &call.options.by;
+        let author = if let Some(secret_hash) = call.key_hash {
+            self.ensure_linearizable().await?;
+            TokenAuthor::Key {
+                id: by.clone(),
+                secret_hash,
+            }
+        } else {
+            let account = self.store.account(by);
+            let account = account.ok_or_else(|| AdminError::not_found("account", by))?;
+            TokenAuthor::Account {
+                name: account.name.clone(),
+                password_revision: account.password_revision,
+            }
         };
-        self.issue_join_token(&caller.id, author, ttl)
+        self.issue_join_token(by, author, ttl)
     }
 
     fn issue_join_token(&self, by: &str, author: TokenAuthor, ttl: Option<Duration>) -> Result<JoinToken, AdminError> {
@@ -88,7 +90,7 @@ impl Admin {
     }
 
     /// Replaces the key of a node; 0 means this node. Returns its id.
-    pub async fn rotate_identity(&self, id: u64) -> Result<u64, AdminError> {
+    pub async fn rotate_identity(&self, _: &Call<op::RotateIdentity>, id: u64) -> Result<u64, AdminError> {
         let id = self.node_status(id)?.0.id;
         let responses = self
             .cluster
@@ -103,25 +105,26 @@ impl Admin {
     }
 
     /// Makes a learner a voter.
-    pub async fn promote_node(&self, id: u64) -> Result<MembershipResponse, AdminError> {
+    pub async fn promote_node(&self, _: &Call<op::PromoteNode>, id: u64) -> Result<MembershipResponse, AdminError> {
         check_node_id(id)?;
         Box::pin(self.cluster.promote_node(id)).await?;
         Ok(self.membership())
     }
 
     /// Removes a node. Its id is never accepted again.
-    pub async fn remove_node(&self, options: &WriteOptions, id: u64) -> Result<MembershipResponse, AdminError> {
+    pub async fn remove_node(&self, call: &Call<op::RemoveNode>, id: u64) -> Result<MembershipResponse, AdminError> {
         check_node_id(id)?;
-        Box::pin(self.cluster.remove_node(id, &options.by)).await?;
+        Box::pin(self.cluster.remove_node(id, &call.options.by)).await?;
         Ok(self.membership())
     }
 
     /// Removes a node, and keeps it from joining again with the shared secret.
     pub async fn remove_compromised_node(
         &self,
-        options: &WriteOptions,
+        call: &Call<op::RemoveNode>,
         id: u64,
     ) -> Result<MembershipResponse, AdminError> {
+        let options = &call.options;
         check_node_id(id)?;
         self.ensure_linearizable().await?;
         if !self.cluster.membership().members.contains_key(&id) && !self.store.is_retired(id) {
@@ -133,7 +136,7 @@ impl Admin {
             self.write(options, command::RevokeJoinSecret(hash)).await?;
         }
         let others = Box::pin(self.cluster.revoke_secrets_of_others(&options.by, id)).await;
-        let membership = self.remove_node(options, id).await?;
+        let membership = self.remove_node(call, id).await?;
         // Nodes share one secret, so a member that is down or runs an older release does not matter once a secret is revoked.
         let is_revoked = own.is_some() || others.contains(&Ok(true));
         match others.into_iter().find_map(Result::err) {
@@ -145,9 +148,9 @@ impl Admin {
     }
 
     /// Moves leadership away from this node. Refused if another node leads by now.
-    pub async fn hand_over(&self, from: u64) -> Result<u64, AdminError> {
+    pub async fn hand_over(&self, call: &Call<op::TransferLeadership>, from: u64) -> Result<u64, AdminError> {
         match self.cluster.report().leader {
-            leader if leader == from => self.transfer_leadership(0).await,
+            leader if leader == from => self.transfer_leadership(call, 0).await,
             0 => Err(AdminError::Precondition(format!(
                 "node {from} does not lead: the cluster is electing a leader"
             ))),
@@ -158,23 +161,23 @@ impl Admin {
     }
 
     /// Moves leadership to a node; 0 means the most up-to-date voter. Returns the new leader.
-    pub async fn transfer_leadership(&self, to: u64) -> Result<u64, AdminError> {
+    pub async fn transfer_leadership(&self, _: &Call<op::TransferLeadership>, to: u64) -> Result<u64, AdminError> {
         Ok(Box::pin(self.cluster.transfer_leadership((to != 0).then_some(to))).await?)
     }
 
     /// Takes a snapshot on this node. Returns its log index and its size in bytes.
-    pub async fn take_snapshot(&self) -> Result<(u64, u64), AdminError> {
+    pub async fn take_snapshot(&self, _: &Call<op::TakeSnapshot>) -> Result<(u64, u64), AdminError> {
         let taken = Box::pin(self.cluster.take_snapshot()).await?;
         Ok((taken.index, taken.bytes))
     }
 
     /// Raises the cluster version to the newest one that a member knows, and returns it. The leader refuses unless all know it.
-    pub async fn finalise(&self, options: &WriteOptions) -> Result<u32, AdminError> {
+    pub async fn finalise(&self, call: &Call<op::Finalise>) -> Result<u32, AdminError> {
         let reports = self.cluster.nodes().into_iter().filter_map(|node| node.report);
         let newest = reports
             .map(|report| report.newest_version)
             .fold(NEWEST_VERSION, u32::max);
-        self.write(options, command::SetClusterVersion(newest)).await?;
+        self.write(&call.options, command::SetClusterVersion(newest)).await?;
         Ok(newest)
     }
 

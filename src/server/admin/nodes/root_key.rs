@@ -1,21 +1,21 @@
 //! Rotates and exports the root key.
 
+use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
-use crate::admin::handle::{Admin, WriteOptions};
-use crate::audit;
+use crate::admin::handle::Admin;
 use crate::backends::{HIDDEN, named_secrets};
 use crate::store::Role;
 use crate::wire::pb::v1::{RootKey, RotateRootKeyResponse};
 
 impl Admin {
     /// After a compromise, the response also lists the secrets that the operator must change.
-    pub async fn rotate_root_key(&self, by: &str, is_compromised: bool) -> Result<RotateRootKeyResponse, AdminError> {
+    pub async fn rotate_root_key(
+        &self,
+        call: &Call<op::RotateRootKey>,
+        is_compromised: bool,
+    ) -> Result<RotateRootKeyResponse, AdminError> {
         self.ensure_linearizable().await?;
-        let options = WriteOptions {
-            origin: audit::origin(),
-            ..WriteOptions::by(by)
-        };
-        let [previous_id, id] = Box::pin(self.cluster.rotate_root_key(&options, is_compromised)).await?;
+        let [previous_id, id] = Box::pin(self.cluster.rotate_root_key(&call.options, is_compromised)).await?;
         let mut secrets_to_change = Vec::new();
         if is_compromised {
             secrets_to_change.extend((previous_id == id).then(|| "the key of `secrets.root_key`".to_owned()));
@@ -37,7 +37,7 @@ impl Admin {
     }
 
     /// Returns the root key if `root.key` contains it. Other sources decide themselves who may read theirs.
-    pub async fn export_root_key(&self) -> Result<RootKey, AdminError> {
+    pub async fn export_root_key(&self, _: &Call<op::ExportRootKey>) -> Result<RootKey, AdminError> {
         self.ensure_linearizable().await?;
         let id = self.store.wrapped_keys().unwrap_or_default().root_id;
         let key = self

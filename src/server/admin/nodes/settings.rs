@@ -4,8 +4,9 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::admin::access::{Call, op};
 use crate::admin::error::{AdminError, nothing_to_change};
-use crate::admin::handle::{Admin, WriteOptions, already_applied};
+use crate::admin::handle::{Admin, already_applied};
 use crate::auth::ClusterSettings;
 use crate::fields::Violation;
 use crate::store::{Reply, SettingsChange, command};
@@ -27,7 +28,7 @@ pub struct SettingsView {
 
 impl Admin {
     /// The cluster settings.
-    pub fn settings(&self) -> SettingsView {
+    pub(crate) fn settings(&self) -> SettingsView {
         SettingsView {
             settings: self.store.settings(),
             warnings: self.open_chains(),
@@ -37,10 +38,11 @@ impl Admin {
     /// Changes the cluster settings. Reports `violations`, which the interface has found, together with all others.
     pub async fn update_settings(
         &self,
-        options: &WriteOptions,
+        call: &Call<op::UpdateSettings>,
         change: SettingsChange,
         violations: Vec<Violation>,
     ) -> Result<SettingsView, AdminError> {
+        let options = &call.options;
         check(&change, violations)?;
         let outcome = self.write(options, command::UpdateSettings { change }).await?;
         let Reply::Settings(settings) = outcome.reply else {

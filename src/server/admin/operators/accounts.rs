@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::admin::access::{Call, op};
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::handle::{Admin, WriteOptions, already_applied};
 use crate::auth::{PasswordRecord, Secret};
@@ -25,18 +26,19 @@ pub struct AccountPatch {
 
 impl Admin {
     /// All accounts, sorted by name.
-    pub fn accounts(&self) -> Vec<Arc<AccountRecord>> {
+    pub(crate) fn accounts(&self) -> Vec<Arc<AccountRecord>> {
         self.store.accounts()
     }
 
     /// Creates an account.
     pub async fn create_account(
         &self,
-        options: &WriteOptions,
+        call: &Call<op::CreateAccount>,
         name: &str,
         role: Role,
         password: Secret,
     ) -> Result<Arc<AccountRecord>, AdminError> {
+        let options = &call.options;
         let mut violations = Vec::new();
         check_name(name, &mut violations);
         check_role(role, &mut violations);
@@ -56,10 +58,11 @@ impl Admin {
     /// Changes an account. Refused if no admin would be left.
     pub async fn update_account(
         &self,
-        options: &WriteOptions,
+        call: &Call<op::UpdateAccount>,
         name: &str,
         AccountPatch { role, password }: AccountPatch,
     ) -> Result<Arc<AccountRecord>, AdminError> {
+        let options = &call.options;
         let mut violations = Vec::new();
         if role.is_none() && password.is_none() {
             violations.push(nothing_to_change());
@@ -89,7 +92,8 @@ impl Admin {
     }
 
     /// Deletes an account and ends its sessions. Refused if no admin would be left. Returns the revision.
-    pub async fn delete_account(&self, options: &WriteOptions, name: &str) -> Result<u64, AdminError> {
+    pub async fn delete_account(&self, call: &Call<op::DeleteAccount>, name: &str) -> Result<u64, AdminError> {
+        let options = &call.options;
         let command = command::DeleteAccount { name: name.to_owned() };
         let revision = self.write(options, command).await?.revision;
         tracing::info!(account = name, by = options.by, "account deleted");

@@ -7,6 +7,7 @@ use std::time::Duration;
 use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq as _;
 
+use crate::admin::access::{Call, Operation, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, Caller, WriteOptions};
 use crate::admin::operators::tokens::{SecretToken, random_bytes};
@@ -152,7 +153,7 @@ impl Admin {
     }
 
     /// Fails if the key `by` has narrower limits. Accounts have none.
-    pub fn require_scope(&self, by: &str, wanted: &KeyScope) -> Result<(), AdminError> {
+    fn require_scope(&self, by: &str, wanted: &KeyScope) -> Result<(), AdminError> {
         if self
             .store
             .operator(by)
@@ -165,19 +166,22 @@ impl Admin {
     }
 
     /// When a new key of this author expires unless the request says otherwise: in a year, or with the author's key.
-    pub fn default_expiry(&self, by: &str) -> Timestamp {
-        let own = self.store.operator(by).and_then(|author| author.scope.expires_at);
+    pub fn default_expiry<O: Operation>(&self, call: &Call<O>) -> Timestamp {
+        let own = self
+            .store
+            .operator(&call.options.by)
+            .and_then(|author| author.scope.expires_at);
         own.into_iter()
             .fold(self.clock.now().plus(DEFAULT_LIFETIME), Timestamp::min)
     }
 
     /// All operators that use an API key, sorted by id.
-    pub fn operators(&self) -> Vec<Arc<OperatorRecord>> {
+    pub(crate) fn operators(&self) -> Vec<Arc<OperatorRecord>> {
         self.store.operators()
     }
 
     /// The name to show for the author of a change.
-    pub fn author_name(&self, by: &str) -> String {
+    pub(crate) fn author_name(&self, by: &str) -> String {
         match self.store.operator(by) {
             Some(operator) => format!("{} (key {})", operator.name, operator.id),
             // An account is stored by its name.
@@ -188,12 +192,13 @@ impl Admin {
     /// Creates an operator with an API key, or with the SHA-256 of a client certificate.
     pub async fn create_operator(
         &self,
-        options: &WriteOptions,
+        call: &Call<op::CreateKey>,
         name: &str,
         role: Role,
         scope: KeyScope,
         certificate: Option<[u8; 32]>,
     ) -> Result<NewOperator, AdminError> {
+        let options = &call.options;
         check_name(name)?;
         check_scope(role, &scope, certificate.is_some(), self.clock.now())?;
         self.require_scope(&options.by, &scope)?;
@@ -209,11 +214,12 @@ impl Admin {
     /// Gives an API key a new secret. The old one works for `overlap`. A key that expires gets `expires_at`, or the default.
     pub async fn rotate_operator(
         &self,
-        options: &WriteOptions,
+        call: &Call<op::RotateKey>,
         id: &str,
         overlap: Duration,
         expires_at: Option<Timestamp>,
     ) -> Result<NewOperator, AdminError> {
+        let options = &call.options;
         self.ensure_linearizable().await?;
         let old = self
             .store
@@ -226,7 +232,7 @@ impl Admin {
                     "cannot be set for a key that never expires: create another key",
                 ));
             }
-            (old, new) => old.map(|_| new.unwrap_or_else(|| self.default_expiry(&options.by))),
+            (old, new) => old.map(|_| new.unwrap_or_else(|| self.default_expiry(call))),
         };
         let scope = KeyScope {
             expires_at,
@@ -265,12 +271,12 @@ impl Admin {
     }
 
     /// Deletes an operator. Its API key stops working. Returns the revision.
-    pub async fn delete_operator(&self, options: &WriteOptions, id: &str) -> Result<u64, AdminError> {
+    pub async fn delete_operator(&self, call: &Call<op::DeleteKey>, id: &str) -> Result<u64, AdminError> {
         if id.is_empty() {
             return Err(AdminError::invalid("id", "must not be empty"));
         }
         let command = command::DeleteOperator { id: id.into() };
-        Ok(self.write(options, command).await?.revision)
+        Ok(self.write(&call.options, command).await?.revision)
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use crate::admin::error::AdminError;
-use crate::admin::handle::{Admin, WriteOptions};
+use crate::admin::handle::{Admin, Caller, WriteOptions};
 use crate::admin::operators::tokens::token_hash;
 use crate::auth::Timestamp;
 use crate::store::{AccountRecord, NewSession, SecretHash, SessionRecord, command};
@@ -51,6 +51,12 @@ pub struct OperatorSession {
     pub expires_at: Timestamp,
 }
 
+impl OperatorSession {
+    pub fn caller(&self) -> Caller {
+        Caller::account(self.account.name.clone(), self.account.role)
+    }
+}
+
 pub(crate) fn session_ended() -> AdminError {
     AdminError::Precondition("the session has ended: sign in again".into())
 }
@@ -74,7 +80,7 @@ impl Admin {
     }
 
     /// The open sessions of an account, the newest first.
-    pub fn sessions_of(&self, account: &str) -> Vec<Arc<SessionRecord>> {
+    pub(crate) fn sessions_of(&self, account: &str) -> Vec<Arc<SessionRecord>> {
         let (settings, now) = (self.store.settings(), self.clock.now());
         let mut sessions = self.store.sessions_of(account);
         sessions.retain(|session| session.is_open(&settings, now));
@@ -126,8 +132,10 @@ impl Admin {
         Ok(())
     }
 
-    /// Ends a session of an account.
-    pub async fn end_session(&self, options: &WriteOptions, account: &str, session_id: &str) -> Result<(), AdminError> {
+    /// Ends a session of the account that this cookie is signed in to.
+    pub async fn end_session(&self, cookie: &str, session_id: &str) -> Result<(), AdminError> {
+        let own = self.find_session(cookie).ok_or_else(session_ended)?;
+        let (account, options) = (own.account.as_str(), &WriteOptions::by(&own.account));
         let mut sessions = self.sessions_of(account).into_iter();
         let session = sessions.find(|session| session.id() == session_id);
         let session = session.ok_or_else(|| AdminError::not_found("session", session_id))?;
@@ -145,8 +153,9 @@ impl Admin {
     }
 
     /// Ends all other sessions of the account that this cookie is signed in to.
-    pub async fn end_other_sessions(&self, options: &WriteOptions, cookie: &str) -> Result<(), AdminError> {
+    pub async fn end_other_sessions(&self, cookie: &str) -> Result<(), AdminError> {
         let session = self.find_session(cookie).ok_or_else(session_ended)?;
+        let options = &WriteOptions::by(&session.account);
         let command = command::EndOtherSessions {
             account: session.account.clone(),
             kept: session.hash,

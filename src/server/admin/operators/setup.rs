@@ -2,6 +2,7 @@
 
 use subtle::ConstantTimeEq as _;
 
+use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, WriteOptions};
 use crate::admin::operators::accounts::{check_name, check_password};
@@ -58,7 +59,8 @@ impl Admin {
     }
 
     /// Creates a setup token, which replaces the one before.
-    pub async fn create_setup_token(&self, options: &WriteOptions) -> Result<SecretToken, AdminError> {
+    pub async fn create_setup_token(&self, call: &Call<op::CreateSetupToken>) -> Result<SecretToken, AdminError> {
+        let options = &call.options;
         self.require_open_setup().await?;
         let (token, record) = self.generate_setup_token()?;
         let command = command::IssueSetupToken(record);

@@ -20,19 +20,19 @@ async fn the_setup_token_creates_one_account_and_signs_it_in() {
     assert!(is_precondition(
         admin.set_up(&token, "bob", secret(PASSWORD), browser()).await
     ));
-    assert!(is_precondition(admin.create_setup_token(&options()).await));
+    assert!(is_precondition(admin.create_setup_token(&call()).await));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_setup_token_replaces_the_old_one_and_expires_after_a_day() {
     let (node, first) = TestNode::start().await;
     let admin = &node.admin;
-    let second = admin.create_setup_token(&options()).await.unwrap();
+    let second = admin.create_setup_token(&call()).await.unwrap();
     let set_up = async |token: &str| admin.set_up(token, "ann", secret(PASSWORD), browser()).await;
     assert_eq!(fields_at_fault(set_up(&first).await), ["token"]);
     node.clock.advance(Duration::from_secs(24 * 3600));
     assert_eq!(fields_at_fault(set_up(second.reveal()).await), ["token"]);
-    let third = admin.create_setup_token(&options()).await.unwrap();
+    let third = admin.create_setup_token(&call()).await.unwrap();
     assert!(set_up(third.reveal()).await.is_ok());
 }
 
@@ -137,17 +137,15 @@ async fn sessions_end_by_sign_out_by_id_or_all_others_at_once() {
     admin.sign_out(others[0].reveal()).await.unwrap();
     admin.sign_out("nonsense").await.unwrap();
     let id = admin.session(others[1].reveal()).unwrap().session_id;
-    admin.end_session(&options(), "ann", &id).await.unwrap();
-    let again = admin.end_session(&options(), "ann", &id).await;
+    admin.end_session(first.reveal(), &id).await.unwrap();
+    let again = admin.end_session(first.reveal(), &id).await;
     assert!(matches!(again, Err(AdminError::NotFound { kind, .. }) if kind == "session"));
     let open = |cookies: &[SecretToken]| cookies.iter().map(|cookie| node.is_open(cookie)).collect::<Vec<_>>();
     assert_eq!(open(&others), [false, false, true, true]);
-    admin.end_other_sessions(&options(), first.reveal()).await.unwrap();
+    admin.end_other_sessions(first.reveal()).await.unwrap();
     assert_eq!(open(&others), [false; 4]);
     assert!(node.is_open(&first));
-    assert!(is_precondition(
-        admin.end_other_sessions(&options(), others[0].reveal()).await
-    ));
+    assert!(is_precondition(admin.end_other_sessions(others[0].reveal()).await));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -203,10 +201,7 @@ async fn a_new_role_applies_at_once_and_a_new_password_or_a_deletion_ends_sessio
         role: Some(role),
         password: None,
     };
-    let bob = admin
-        .update_account(&options(), "bob", role(Role::Editor))
-        .await
-        .unwrap();
+    let bob = admin.update_account(&call(), "bob", role(Role::Editor)).await.unwrap();
     assert_eq!(
         (bob.role, admin.session(cookie.reveal()).unwrap().account.role),
         (Role::Editor, Role::Editor)
@@ -215,10 +210,10 @@ async fn a_new_role_applies_at_once_and_a_new_password_or_a_deletion_ends_sessio
         role: None,
         password: Some(secret(OTHER_PASSWORD)),
     };
-    admin.update_account(&options(), "bob", password).await.unwrap();
+    admin.update_account(&call(), "bob", password).await.unwrap();
     assert!(!node.is_open(&cookie));
     let cookie = node.sign_in("bob", OTHER_PASSWORD).await.unwrap();
-    admin.delete_account(&options(), "BOB").await.unwrap();
+    admin.delete_account(&call(), "BOB").await.unwrap();
     assert!(!node.is_open(&cookie));
     let refused = node.sign_in("bob", OTHER_PASSWORD).await;
     assert_eq!(refused.unwrap_err(), SignInError::Wrong);
@@ -231,29 +226,29 @@ async fn all_violations_of_an_account_are_reported_together() {
     let (node, _) = TestNode::with_ann().await;
     let admin = &node.admin;
     let long = secret(&"x".repeat(1025));
-    let refused = admin.create_account(&options(), "a b", Role::Client, long).await;
+    let refused = admin.create_account(&call(), "a b", Role::Client, long).await;
     assert_eq!(fields_at_fault(refused), ["name", "role", "password"]);
     for password in ["x".repeat(11), "x".repeat(1025), String::new()] {
         let refused = admin
-            .create_account(&options(), "bob", Role::Viewer, secret(&password))
+            .create_account(&call(), "bob", Role::Viewer, secret(&password))
             .await;
         assert_eq!(fields_at_fault(refused), ["password"]);
     }
     for password in ["x".repeat(12), "x".repeat(1024)] {
         let name = format!("user{}", password.len());
         admin
-            .create_account(&options(), &name, Role::Viewer, secret(&password))
+            .create_account(&call(), &name, Role::Viewer, secret(&password))
             .await
             .unwrap();
         assert!(node.sign_in(&name, &password).await.is_ok());
     }
-    let refused = admin.update_account(&options(), "ann", AccountPatch::default()).await;
+    let refused = admin.update_account(&call(), "ann", AccountPatch::default()).await;
     assert_eq!(fields_at_fault(refused), ["update_mask"]);
     let listed = admin.accounts();
     let names: Vec<_> = listed.iter().map(|account| account.name.as_str()).collect();
     assert_eq!(names, ["ann", "user1024", "user12"]);
     // The first API key is an admin too, so this is not the last one.
-    admin.delete_account(&options(), "ann").await.unwrap();
+    admin.delete_account(&call(), "ann").await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -284,7 +279,14 @@ async fn without_a_quorum_sessions_continue_and_sign_in_fails() {
 #[tokio::test(flavor = "multi_thread")]
 async fn test_logins_are_limited_for_each_operator() {
     let (node, _) = TestNode::start().await;
-    let tried = async |by: &str| node.admin.test_login(by, LoginTest::default(), None, None).await;
+    let tried = async |by: &str| {
+        let caller = crate::admin::Caller::account(by.into(), Role::Viewer);
+        let call = node
+            .admin
+            .call(crate::admin::op::TestLogin, caller, WholeCluster)
+            .unwrap();
+        node.admin.test_login(&call, LoginTest::default(), None, None).await
+    };
     for _ in 0..MAX_LOGIN_TESTS {
         tried("ann").await.unwrap();
     }

@@ -20,7 +20,7 @@ async fn the_data_key_is_replaced_after_90_days_and_late_rewrites_undo_no_change
         password: Some(secret(OTHER_PASSWORD)),
         role: None,
     };
-    node.admin.update_account(&options(), "ann", patch).await.unwrap();
+    node.admin.update_account(&call(), "ann", patch).await.unwrap();
     node.admin
         .write(&options(), crate::store::command::RewriteRecords(late))
         .await
@@ -33,7 +33,7 @@ async fn the_use_of_an_api_key_is_written_once_a_day() {
     let (node, _) = TestNode::start().await;
     let created = node
         .admin
-        .create_operator(&options(), "broker", Role::Client, Default::default(), None)
+        .create_operator(&call(), "broker", Role::Client, Default::default(), None)
         .await
         .unwrap();
     for (hours, expected) in [(0, 0), (1, 0), (24, 25)] {

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use crate::admin::access::{Call, ChainName, op};
 use crate::admin::error::AdminError;
-use crate::admin::handle::{Admin, WriteOptions};
+use crate::admin::handle::Admin;
 use crate::admin::rules::check_rules;
 use crate::admin::users::list::User;
 use crate::admin::users::names::stored_name;
@@ -21,7 +22,6 @@ const MAX_ATTRIBUTE_BYTES: usize = 1024;
 /// A new user.
 #[derive(Clone, Debug, Default)]
 pub struct UserDraft {
-    pub owner: AuthenticatorKey,
     /// Further authenticators of the chain in which the user is created too.
     pub also_in: Vec<String>,
     pub user_id: String,
@@ -35,9 +35,13 @@ pub struct UserDraft {
 }
 
 impl Admin {
-    /// Creates a user in all databases that the draft names, or in none. Returns the user in the first one.
-    pub async fn create_user(&self, options: &WriteOptions, draft: UserDraft) -> Result<User, AdminError> {
-        let databases = self.databases(&draft).await?;
+    /// Creates a user in the database of the call and in those that the draft names, or in none. Returns the user in the first one.
+    pub async fn create_user(&self, call: &Call<op::CreateUser>, draft: UserDraft) -> Result<User, AdminError> {
+        let (options, owner) = (&call.options, &call.target);
+        if !draft.also_in.is_empty() {
+            call.require_within(&ChainName(owner.chain.clone()))?;
+        }
+        let databases = self.databases(owner, &draft).await?;
         let mut violations = check_attributes(&draft.attributes);
         violations.extend(check_rules(&draft.acl));
         let checked = check_in_databases(&draft, &databases, &mut violations);
@@ -60,8 +64,11 @@ impl Admin {
     }
 
     /// The databases in which the user is created, with the algorithms of their passwords.
-    async fn databases(&self, draft: &UserDraft) -> Result<Vec<(AuthenticatorKey, Algorithm)>, AdminError> {
-        let first = &draft.owner;
+    async fn databases(
+        &self,
+        first: &AuthenticatorKey,
+        draft: &UserDraft,
+    ) -> Result<Vec<(AuthenticatorKey, Algorithm)>, AdminError> {
         check_further_databases(&first.id, &draft.also_in)?;
         // A hash that names its algorithm does not depend on the settings of the authenticator.
         let needs_settings = !draft.also_in.is_empty() || !draft.password.names_algorithm();

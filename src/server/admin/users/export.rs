@@ -8,6 +8,7 @@ use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::SendTimeoutError;
 use tokio::task::spawn_blocking;
 
+use crate::admin::access::{Call, op};
 use crate::admin::audit::audit_object;
 use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::handle::Admin;
@@ -35,11 +36,11 @@ impl Admin {
     /// error.
     pub async fn export_users(
         &self,
-        by: &str,
-        owner: AuthenticatorKey,
+        call: &Call<op::ExportUsers>,
         prefix: String,
         format: ImportFormat,
     ) -> Result<mpsc::Receiver<ExportResult>, AdminError> {
+        let owner = call.target.clone();
         audit_object(&owner, &prefix);
         let overloaded =
             |_| AdminError::unavailable(UnavailableReason::Overloaded, "other exports are running on this node");
@@ -48,7 +49,7 @@ impl Admin {
         self.algorithm_of(&owner)?;
         let (chunks, received) = mpsc::channel(CHUNKS_AHEAD);
         let export = Export::new(self.store.clone(), owner, prefix, format, chunks.clone());
-        let by = by.to_owned();
+        let by = call.options.by.clone();
         tokio::spawn(async move {
             let failed = |error| Err(AdminError::Internal(format!("cannot read the users: {error}")));
             let result = spawn_blocking(move || export.run(&by)).await.unwrap_or_else(failed);

@@ -195,7 +195,7 @@ pub(crate) fn time(Timestamp(millis): Timestamp) -> String {
 
 impl Admin {
     /// A file with two sample users that this authenticator accepts; `None`: that every database for passwords accepts.
-    pub fn import_template(
+    pub(crate) fn import_template(
         &self,
         owner: Option<&AuthenticatorKey>,
         format: ImportFormat,

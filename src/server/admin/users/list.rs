@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use tokio::task::spawn_blocking;
 
+use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, WriteOptions, already_applied};
 use crate::admin::paging::{name_before, page_size, token_after};
@@ -48,7 +49,7 @@ impl User {
     }
 
     /// Viewers do not see attributes, which can be personal data.
-    pub fn seen_by(mut self, role: Role) -> Self {
+    pub(crate) fn seen_by(mut self, role: Role) -> Self {
         if role < Role::Editor {
             self.attributes.clear();
         }
@@ -89,14 +90,24 @@ pub struct UserList {
 }
 
 impl Admin {
-    /// Lists users.
-    pub async fn list_users(&self, request: UserListRequest) -> Result<UserList, AdminError> {
+    /// Lists the users of the database of the call.
+    pub async fn list_users(
+        &self,
+        call: &Call<op::ListUsers>,
+        mut request: UserListRequest,
+    ) -> Result<UserList, AdminError> {
+        request.owner.clone_from(&call.target);
         self.ensure_linearizable().await?;
-        self.local_users(request, true).await
+        self.local_users(call.role, request, true).await
     }
 
     /// Lists users as this node has them. Needs no quorum. Their total number can take as long as reading them all.
-    pub async fn local_users(&self, request: UserListRequest, with_total: bool) -> Result<UserList, AdminError> {
+    pub(crate) async fn local_users(
+        &self,
+        role: Role,
+        request: UserListRequest,
+        with_total: bool,
+    ) -> Result<UserList, AdminError> {
         let mut violations = Vec::new();
         let limit = page_size(request.page_size, &mut violations);
         let after = name_before(&request.page_token, &mut violations);
@@ -115,7 +126,10 @@ impl Admin {
         let store = self.store.clone();
         let page = spawn_blocking(move || store.users(&query)).await;
         let page = page.map_err(|error| AdminError::Internal(format!("a read of the store failed: {error}")))??;
-        let users = page.users.into_iter().map(|(key, record)| User::new(key, &record));
+        let users = page
+            .users
+            .into_iter()
+            .map(|(key, record)| User::new(key, &record).seen_by(role));
         Ok(UserList {
             users: users.collect(),
             // A filtered page can be empty although more pages follow.
@@ -129,14 +143,14 @@ impl Admin {
     }
 
     /// Returns a user.
-    pub async fn get_user(&self, owner: &AuthenticatorKey, user_id: &str) -> Result<User, AdminError> {
-        let key = self.find_user_key(owner, user_id).await?;
+    pub async fn get_user(&self, call: &Call<op::GetUser>, user_id: &str) -> Result<User, AdminError> {
+        let key = self.find_user_key(&call.target, user_id).await?;
         self.ensure_linearizable().await?;
-        self.stored_user(key)
+        Ok(self.stored_user(key)?.seen_by(call.role))
     }
 
     /// Returns a user as this node has it. Needs no quorum.
-    pub fn local_user(&self, owner: &AuthenticatorKey, user_id: &str) -> Result<User, AdminError> {
+    pub(crate) fn local_user(&self, owner: &AuthenticatorKey, user_id: &str) -> Result<User, AdminError> {
         self.authenticator_record(owner)?;
         self.stored_user(owner.user(user_id))
     }
@@ -148,7 +162,7 @@ impl Admin {
     }
 
     /// The number of users of an authenticator on this node.
-    pub fn count_users(&self, owner: &AuthenticatorKey) -> u64 {
+    pub(crate) fn count_users(&self, owner: &AuthenticatorKey) -> u64 {
         self.store.users_of(owner)
     }
 }

@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::admin::access::{Call, op};
 use crate::admin::error::{AdminError, nothing_to_change};
-use crate::admin::handle::{Admin, WriteOptions, already_applied};
+use crate::admin::handle::{Admin, already_applied};
 use crate::admin::rules::check_rules;
 use crate::admin::users::create::check_attributes;
 use crate::admin::users::list::User;
 use crate::admin::users::names::stored_user_id_error;
 use crate::admin::users::passwords::NewPassword;
-use crate::auth::{AclRule, AuthenticatorKey, Timestamp};
+use crate::auth::{AclRule, Timestamp};
 use crate::fields::Violation;
 use crate::store::{Command, Reply, UserChange, command};
 use crate::wire::pb::v1::BatchDeleteUsersResponse;
@@ -35,11 +36,11 @@ impl Admin {
     /// Changes a user.
     pub async fn update_user(
         &self,
-        options: &WriteOptions,
-        owner: &AuthenticatorKey,
+        call: &Call<op::UpdateUser>,
         user_id: &str,
         patch: UserPatch,
     ) -> Result<User, AdminError> {
+        let (options, owner) = (&call.options, &call.target);
         let key = self.find_user_key(owner, user_id).await?;
         // Only a new password depends on the settings of the authenticator.
         if patch.password.is_some() || self.store.authenticator(owner).is_none() {
@@ -76,12 +77,8 @@ impl Admin {
     }
 
     /// Deletes a user. Returns the revision. The same operator can undo it for half an hour.
-    pub async fn delete_user(
-        &self,
-        options: &WriteOptions,
-        owner: &AuthenticatorKey,
-        user_id: &str,
-    ) -> Result<u64, AdminError> {
+    pub async fn delete_user(&self, call: &Call<op::DeleteUsers>, user_id: &str) -> Result<u64, AdminError> {
+        let (options, owner) = (&call.options, &call.target);
         let key = self.find_user_key(owner, user_id).await?;
         let command = command::DeleteUser { key, can_restore: true };
         Ok(self.write(options, command).await?.revision)
@@ -90,11 +87,11 @@ impl Admin {
     /// Restores a user that the same operator deleted at the revision `deletion`. Refused if the name exists again.
     pub async fn restore_user(
         &self,
-        options: &WriteOptions,
-        owner: &AuthenticatorKey,
+        call: &Call<op::RestoreUser>,
         user_id: &str,
         deletion: u64,
     ) -> Result<User, AdminError> {
+        let (options, owner) = (&call.options, &call.target);
         let key = owner.user(user_id);
         let command = command::RestoreUser { key, deletion };
         User::from_outcome(options, self.write(options, command).await?)
@@ -103,10 +100,10 @@ impl Admin {
     /// The same for the last deletion of this name by the same operator.
     pub async fn restore_last_deleted_user(
         &self,
-        options: &WriteOptions,
-        owner: &AuthenticatorKey,
+        call: &Call<op::RestoreUser>,
         user_id: &str,
     ) -> Result<User, AdminError> {
+        let (options, owner) = (&call.options, &call.target);
         let key = self.find_user_key(owner, user_id).await?;
         self.ensure_linearizable().await?;
         let (user_id, can_restore) = (key.user_id.clone(), true);
@@ -116,16 +113,16 @@ impl Admin {
             .changes()
             .find(|change| change.by == options.by && Some(&change.summary) == summary.as_ref())
             .ok_or_else(|| AdminError::not_found("deleted user", &user_id))?;
-        self.restore_user(options, owner, &user_id, deletion.revision).await
+        self.restore_user(call, &user_id, deletion.revision).await
     }
 
     /// Deletes several users in one write. It is no error if some do not exist.
     pub async fn delete_users(
         &self,
-        options: &WriteOptions,
-        owner: AuthenticatorKey,
+        call: &Call<op::DeleteUsers>,
         user_ids: Vec<String>,
     ) -> Result<BatchDeleteUsersResponse, AdminError> {
+        let (options, owner) = (&call.options, call.target.clone());
         check_names(&user_ids)?;
         // Two names can become the same stored name.
         let user_ids: BTreeSet<_> = self.stored_names(&owner, user_ids).await?.into_iter().collect();

@@ -10,10 +10,12 @@ use tokio::sync::{Semaphore, oneshot};
 
 use super::kept::WaitingImports;
 use super::options::ImportOptions;
-use super::run::{ImportPermit, author};
+use super::run::ImportPermit;
 use super::upload::{JobFile, UploadTask};
+use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
+use crate::auth::AuthenticatorKey;
 use crate::cluster::{ImportRepetition, ImportReport, ImportState, TypedRequest, request};
 use crate::wire::pb::v1::ImportUsersProgress;
 
@@ -197,6 +199,13 @@ fn new_id() -> String {
 }
 
 impl NodeImport {
+    fn owner(&self) -> AuthenticatorKey {
+        AuthenticatorKey {
+            chain: self.report.chain.clone(),
+            id: self.report.authenticator.clone(),
+        }
+    }
+
     /// What the operator has chosen for it. A node of release 0.1.0 does not report that.
     pub fn choices(&self) -> ImportOptions {
         self.report.choices.clone().unwrap_or_default().into()
@@ -207,11 +216,12 @@ impl Admin {
     /// Starts an import in the background. Its id finds it on every node.
     pub async fn import_in_background(
         &self,
+        call: &Call<op::ImportUsers>,
         permit: ImportPermit,
-        by: &str,
-        options: ImportOptions,
+        mut options: ImportOptions,
         upload: Upload,
     ) -> Result<String, AdminError> {
+        options.owner.clone_from(&call.target);
         let report = ImportReport {
             chain: options.owner.chain.clone(),
             authenticator: options.owner.id.clone(),
@@ -221,7 +231,7 @@ impl Admin {
         };
         let mut task = UploadTask {
             admin: self.clone(),
-            author: author(by),
+            author: call.options.clone(),
             session: upload.session,
             options,
             report,
@@ -237,10 +247,12 @@ impl Admin {
     /// Imports or checks the kept file of an import again, on the node that has it. Returns the id of the new import.
     pub async fn repeat_import(
         &self,
+        call: &Call<op::ImportUsers>,
         import: &NodeImport,
         session: &str,
         options: &ImportOptions,
     ) -> Result<String, AdminError> {
+        call.require_within(&import.owner())?;
         let id = new_id();
         let repetition = Box::new(ImportRepetition {
             id: import.report.id.clone(),
@@ -257,7 +269,7 @@ impl Admin {
     }
 
     /// Finds an import on any node. From memory.
-    pub fn find_import(&self, id: &str) -> Option<NodeImport> {
+    pub(crate) fn find_import(&self, id: &str) -> Option<NodeImport> {
         self.cluster.nodes().into_iter().find_map(|status| {
             let report = status.report?.imports.into_iter().find(|import| import.id == id)?;
             Some(NodeImport {
@@ -269,13 +281,14 @@ impl Admin {
     }
 
     /// The bad rows of an import as CSV, without a header: line, user, column, reason.
-    pub async fn import_bad_rows(&self, import: &NodeImport) -> Result<Vec<u8>, AdminError> {
+    pub(crate) async fn import_bad_rows(&self, import: &NodeImport) -> Result<Vec<u8>, AdminError> {
         let id = import.report.id.clone();
         self.ask_importing_node(import, request::ImportBadRows { id }).await
     }
 
     /// Stops an import. Batches that are being written may still be stored, without being counted.
-    pub async fn stop_import(&self, import: &NodeImport) -> Result<(), AdminError> {
+    pub async fn stop_import(&self, call: &Call<op::ImportUsers>, import: &NodeImport) -> Result<(), AdminError> {
+        call.require_within(&import.owner())?;
         let id = import.report.id.clone();
         self.ask_importing_node(import, request::StopImport { id }).await
     }

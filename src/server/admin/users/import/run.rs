@@ -14,6 +14,7 @@ use super::batches::{Batch, read_batches};
 use super::options::{Algorithms, ImportFile, ImportOptions};
 use super::report::Report;
 use super::rows::ImportedUser;
+use crate::admin::access::{Call, op};
 use crate::admin::audit::audit_object;
 use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::handle::{Admin, WriteOptions, accepted};
@@ -53,15 +54,16 @@ impl Admin {
         self.imports.permits.clone().try_acquire_owned().map_err(overloaded)
     }
 
-    /// Starts an import. It ends early when the receiver is dropped, unless it is all or nothing.
+    /// Starts an import into the database of the call. It ends early when the receiver is dropped, unless it is all or nothing.
     pub async fn import_users(
         &self,
+        call: &Call<op::ImportUsers>,
         permit: ImportPermit,
-        by: &str,
-        options: ImportOptions,
+        mut options: ImportOptions,
         file: ImportFile,
     ) -> Result<ImportMessages, AdminError> {
-        self.import_as(permit, author(by), options, file).await
+        options.owner.clone_from(&call.target);
+        self.import_as(permit, call.options.clone(), options, file).await
     }
 
     pub(super) async fn import_as(
@@ -76,7 +78,7 @@ impl Admin {
     }
 
     /// Checks the options of an import, without its file.
-    pub fn check_import(&self, options: &ImportOptions) -> Result<(), AdminError> {
+    pub(crate) fn check_import(&self, options: &ImportOptions) -> Result<(), AdminError> {
         Algorithms::new(options, self.algorithm_of(&options.owner)?).map(drop)
     }
 
@@ -98,7 +100,7 @@ impl Admin {
             is_last: true,
         });
         let source = Some(source.to_owned());
-        let mut messages = self.start_import(permit, author(&write_options.by), options, source, Box::new(file))?;
+        let mut messages = self.start_import(permit, write_options.clone(), options, source, Box::new(file))?;
         let mut total = ImportUsersProgress::default();
         while let Some(message) = messages.recv().await {
             let message = match message {
@@ -151,14 +153,6 @@ impl Admin {
             drop(permit);
         });
         Ok(received)
-    }
-}
-
-/// The operator of the running call, and where it comes from.
-pub(super) fn author(by: &str) -> WriteOptions {
-    WriteOptions {
-        origin: crate::audit::origin(),
-        ..WriteOptions::by(by)
     }
 }
 

@@ -1,0 +1,117 @@
+//! The call that an operation takes as proof that its caller was checked.
+
+use super::policy::{AccessError, Operation, Policy};
+use super::target::Target;
+use crate::admin::error::AdminError;
+use crate::admin::handle::{Admin, Caller, WriteOptions};
+use crate::audit;
+use crate::auth::KeyScope;
+use crate::store::{Role, SecretHash};
+
+/// A call of the operation `O` that the table allows. Only [`Admin::call`] creates one for an operator.
+///
+/// An operation takes its chain or authenticator from the call, so it cannot touch another one than was checked.
+pub struct Call<O: Operation> {
+    /// Actor, origin, request id and expected revision.
+    pub(in crate::admin) options: WriteOptions,
+    pub(in crate::admin) role: Role,
+    pub(in crate::admin) target: O::Target,
+    /// `None` for an account.
+    pub(in crate::admin) key_hash: Option<SecretHash>,
+    scope: KeyScope,
+}
+
+impl Admin {
+    /// Checks the role of the caller, the target against its scope, and whether this node can take the call now.
+    pub fn call<O: Operation>(&self, _: O, caller: Caller, target: O::Target) -> Result<Call<O>, AdminError> {
+        O::POLICY
+            .check(&caller)
+            .map_err(|why| self.forbidden(&caller.id, caller.is_key(), why))?;
+        check_target(&target, &caller.scope)?;
+        self.check_node_for(O::POLICY, Some(&caller))?;
+        Ok(Call {
+            key_hash: caller.is_key().then_some(caller.secret_hash),
+            options: WriteOptions {
+                by: caller.id,
+                origin: audit::origin(),
+                ..WriteOptions::default()
+            },
+            role: caller.role,
+            scope: caller.scope,
+            target,
+        })
+    }
+
+    /// Whether this node can take a call with this policy now.
+    pub fn check_node_for(&self, policy: Policy, caller: Option<&Caller>) -> Result<(), AdminError> {
+        if policy.needs_fresh_node && caller.is_some_and(Caller::is_key) {
+            self.cluster.check_fresh()?;
+        }
+        self.require_audit(policy.class)
+    }
+
+    /// Fails unless the caller may also use another operation, which is a part of this call.
+    pub(in crate::admin) fn require_also<O: Operation>(
+        &self,
+        call: &Call<O>,
+        other: impl Into<Policy>,
+    ) -> Result<(), AdminError> {
+        let checked = other.into().check_role_and_scope(call.role, &call.scope);
+        checked.map_err(|why| self.forbidden(&call.options.by, call.key_hash.is_some(), why))
+    }
+
+    fn forbidden(&self, by: &str, is_key: bool, why: AccessError) -> AdminError {
+        let kind = if is_key { "API key" } else { "account" };
+        AdminError::Forbidden(format!("the {kind} `{}` {why}", self.event_by(by).actor))
+    }
+}
+
+impl<O: Operation> Call<O> {
+    /// A call that a node makes by itself.
+    pub(in crate::admin) fn system(target: O::Target) -> Self {
+        Self {
+            options: WriteOptions::system(),
+            role: Role::Admin,
+            target,
+            key_hash: None,
+            scope: KeyScope::default(),
+        }
+    }
+
+    /// A retry with the same id is applied once. Empty: no id.
+    #[must_use]
+    pub fn request_id(mut self, id: String) -> Self {
+        self.options.request_id = id;
+        self
+    }
+
+    /// Refuses the change if the object is at another revision.
+    #[must_use]
+    pub fn if_revision(mut self, revision: Option<u64>) -> Self {
+        self.options.if_revision = revision;
+        self
+    }
+
+    pub fn target(&self) -> &O::Target {
+        &self.target
+    }
+
+    /// Fails unless a further object of this call is within the caller's scope too.
+    pub(in crate::admin) fn require_within(&self, target: &impl Target) -> Result<(), AdminError> {
+        check_target(target, &self.scope)
+    }
+}
+
+fn check_target(target: &impl Target, scope: &KeyScope) -> Result<(), AdminError> {
+    if target.is_within(scope) {
+        return Ok(());
+    }
+    let chain = scope.chain.as_deref().unwrap_or_default();
+    let authenticator = scope
+        .authenticator
+        .as_ref()
+        .map_or_else(String::new, |id| format!("the authenticator `{id}` of "));
+    Err(AdminError::Forbidden(format!(
+        "the API key is limited to {authenticator}the chain `{chain}`: name it in the request"
+    )))
+}

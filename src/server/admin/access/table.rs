@@ -1,0 +1,116 @@
+//! The table of all operations: who may call each one, what it touches, and how it is recorded.
+
+use super::policy::Roles::{AtLeast, Logins, Public, UnlimitedAdmin};
+use super::policy::{Operation, Policy};
+use super::target::{ChainName, Listener, Target, WholeCluster};
+use crate::audit::AuditClass::{Change, Read, Sensitive, Unrecorded};
+use crate::auth::AuthenticatorKey;
+use crate::store::Role::{Admin, Editor, Viewer};
+
+/// A line is `Operation [its gRPC methods] on Target: roles, audit class;`.
+macro_rules! operations {
+    ($($name:ident [$($method:literal)*] on $target:ty: $roles:expr, $class:expr $(, $condition:ident)?;)+) => {
+        /// One type for each operation.
+        pub mod op {
+            $(#[derive(Clone, Copy, Debug)] pub struct $name;)+
+        }
+
+        $(impl Operation for op::$name {
+            type Target = $target;
+            const POLICY: Policy = Policy::new($roles, <$target as Target>::REACH, $class)$(.$condition())?;
+        })+
+
+        impl Policy {
+            /// The policy of a gRPC method, named as in audit events.
+            pub fn of_method(method: &str) -> Option<Self> {
+                match method {
+                    $($($method => Some(<op::$name as Operation>::POLICY),)*)+
+                    _ => None,
+                }
+            }
+        }
+
+        /// The name of each operation, with its methods.
+        #[cfg(test)]
+        pub(crate) const OPERATIONS: &[(&str, &[&str])] = &[$((stringify!($name), &[$($method),*])),+];
+    };
+}
+
+operations! {
+    Authenticate ["Login/Authenticate" "Login/AuthenticateStream"] on Listener: Logins, Unrecorded;
+    Authorize ["Login/Authorize" "Login/AuthorizeStream"] on Listener: Logins, Unrecorded;
+    ExplainLogin ["Login/Explain"] on Listener: AtLeast(Viewer), Sensitive;
+    TestLogin [] on WholeCluster: AtLeast(Viewer), Sensitive;
+    // In addition to the two above, if the login has a secret.
+    TestPassword [] on Listener: AtLeast(Editor), Sensitive;
+    ListDenials ["Denials/List"] on ChainName: AtLeast(Viewer), Read, on_fresh_node;
+    // All reads of `ClusterView`.
+    ViewCluster [] on WholeCluster: AtLeast(Viewer), Unrecorded;
+
+    ListUsers ["Users/List"] on AuthenticatorKey: AtLeast(Viewer), Read;
+    GetUser ["Users/Get"] on AuthenticatorKey: AtLeast(Viewer), Read;
+    CreateUser ["Users/Create"] on AuthenticatorKey: AtLeast(Editor), Change;
+    UpdateUser ["Users/Update"] on AuthenticatorKey: AtLeast(Editor), Change;
+    DeleteUsers ["Users/Delete" "Users/BatchDelete"] on AuthenticatorKey: AtLeast(Editor), Change;
+    RestoreUser ["Users/Restore"] on AuthenticatorKey: AtLeast(Editor), Change;
+    ImportUsers ["Users/Import"] on AuthenticatorKey: AtLeast(Editor), Change;
+    // An export contains the password hashes.
+    ExportUsers ["Users/Export"] on AuthenticatorKey: AtLeast(Admin), Sensitive;
+    GetImportTemplate ["Users/GetImportTemplate"] on (): AtLeast(Viewer), Read;
+
+    ListBackends ["Authenticators/ListBackends"] on (): AtLeast(Viewer), Read;
+    ListAuthenticators ["Authenticators/List"] on ChainName: AtLeast(Viewer), Read;
+    GetAuthenticator ["Authenticators/Get" "Authenticators/GetStatus"] on AuthenticatorKey: AtLeast(Viewer), Read;
+    // It lets every node connect to an address that the caller chooses.
+    TestAuthenticator ["Authenticators/Test"] on AuthenticatorKey: AtLeast(Editor), Sensitive;
+    ResetMetrics ["Authenticators/ResetMetrics"] on AuthenticatorKey: AtLeast(Editor), Change;
+    PurgeCache ["Authenticators/PurgeCache"] on AuthenticatorKey: AtLeast(Editor), Change;
+    CreateAuthenticator ["Authenticators/Create"] on AuthenticatorKey: AtLeast(Editor), Change;
+    UpdateAuthenticator ["Authenticators/Update" "Authenticators/SetEnabled"] on AuthenticatorKey: AtLeast(Editor), Change;
+    DeleteAuthenticator ["Authenticators/Delete"] on AuthenticatorKey: AtLeast(Editor), Change;
+    ReorderChain ["Authenticators/Move" "Authenticators/Reorder"] on ChainName: AtLeast(Editor), Change;
+    GetRules ["Authenticators/GetRules"] on ChainName: AtLeast(Viewer), Read;
+    UpdateRules ["Authenticators/UpdateRules"] on ChainName: AtLeast(Editor), Change;
+    // For the order and the rules of a chain, the id is empty.
+    ListVersions ["Authenticators/ListVersions"] on AuthenticatorKey: AtLeast(Viewer), Read;
+    RestoreVersion ["Authenticators/Restore"] on AuthenticatorKey: AtLeast(Editor), Change;
+
+    ListKeys ["Operators/List"] on WholeCluster: AtLeast(Admin), Sensitive;
+    CreateKey ["Operators/Create"] on WholeCluster: AtLeast(Admin), Change;
+    RotateKey ["Operators/Rotate"] on WholeCluster: AtLeast(Admin), Change;
+    DeleteKey ["Operators/Delete"] on WholeCluster: AtLeast(Admin), Change;
+    ListAccounts ["Operators/ListAccounts"] on WholeCluster: AtLeast(Admin), Sensitive;
+    CreateAccount ["Operators/CreateAccount"] on WholeCluster: UnlimitedAdmin, Change;
+    UpdateAccount ["Operators/UpdateAccount"] on WholeCluster: UnlimitedAdmin, Change;
+    DeleteAccount ["Operators/DeleteAccount"] on WholeCluster: AtLeast(Admin), Change;
+    CreateSetupToken ["Operators/CreateSetupToken"] on WholeCluster: UnlimitedAdmin, Change;
+
+    // There is no API key before the cluster exists. The request has a secret of its own.
+    InitCluster ["Nodes/InitCluster"] on (): Public, Change;
+    ListNodes ["Nodes/ListNodes" "Nodes/GetNodeStatus"] on WholeCluster: AtLeast(Viewer), Read;
+    Diagnose ["Nodes/Diagnose"] on WholeCluster: AtLeast(Viewer), Read;
+    CreateJoinToken ["Nodes/CreateJoinToken"] on WholeCluster: UnlimitedAdmin, Change;
+    AddNode ["Nodes/AddNode"] on WholeCluster: AtLeast(Admin), Change;
+    RotateIdentity ["Nodes/RotateIdentity"] on WholeCluster: AtLeast(Admin), Change;
+    PromoteNode ["Nodes/PromoteNode"] on WholeCluster: AtLeast(Admin), Change;
+    RemoveNode ["Nodes/RemoveNode"] on WholeCluster: AtLeast(Admin), Change;
+    TransferLeadership ["Nodes/TransferLeadership"] on WholeCluster: AtLeast(Admin), Change;
+    TakeSnapshot ["Nodes/TakeSnapshot"] on WholeCluster: AtLeast(Admin), Change;
+    Backup ["Nodes/Backup"] on WholeCluster: AtLeast(Admin), Sensitive;
+    Finalise ["Nodes/Finalise"] on WholeCluster: AtLeast(Admin), Change;
+    GetSettings ["Nodes/GetSettings" "Nodes/ListSettingsVersions"] on WholeCluster: AtLeast(Viewer), Read;
+    UpdateSettings ["Nodes/UpdateSettings" "Nodes/RestoreSettings"] on WholeCluster: AtLeast(Admin), Change;
+    RotateRootKey ["Nodes/RotateRootKey"] on WholeCluster: AtLeast(Admin), Change;
+    ExportRootKey ["Nodes/ExportRootKey"] on WholeCluster: UnlimitedAdmin, Sensitive;
+
+    ListChanges ["Audit/ListChanges"] on WholeCluster: AtLeast(Viewer), Read, on_fresh_node;
+    ReadAudit ["Audit/List" "Audit/Watch" "Audit/Verify"] on WholeCluster: AtLeast(Admin), Read, on_fresh_node;
+
+    CheckHealth [
+        "/grpc.health.v1.Health/Check" "/grpc.health.v1.Health/Watch" "/grpc.health.v1.Health/List"
+    ] on (): Public, Unrecorded;
+    DescribeApi [
+        "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo"
+        "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo"
+    ] on (): Public, Unrecorded;
+}

@@ -1,0 +1,69 @@
+//! What operations touch, and whether that is within the scope of an API key.
+
+use crate::auth::{AuthenticatorKey, KeyScope};
+
+/// What an operation touches, as far as that is known without the request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reach {
+    /// Keys with every scope can have such a target.
+    Any,
+    /// All authenticators of one chain.
+    Listener,
+    /// More than one chain.
+    Cluster,
+}
+
+/// The object of a call.
+pub trait Target {
+    const REACH: Reach = Reach::Any;
+
+    fn is_within(&self, scope: &KeyScope) -> bool;
+}
+
+/// Constants, which are the same in every cluster.
+impl Target for () {
+    fn is_within(&self, _: &KeyScope) -> bool {
+        true
+    }
+}
+
+/// An authenticator with its users.
+impl Target for AuthenticatorKey {
+    fn is_within(&self, scope: &KeyScope) -> bool {
+        scope.allows(&self.chain, Some(&self.id))
+    }
+}
+
+/// A whole chain. In lists, an empty name means all chains.
+#[derive(Clone, Debug, Default)]
+pub struct ChainName(pub String);
+
+impl Target for ChainName {
+    fn is_within(&self, scope: &KeyScope) -> bool {
+        scope.allows(&self.0, None)
+    }
+}
+
+/// The listener of a login. `login` finds its chain, and keeps it within that of the key.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Listener;
+
+impl Target for Listener {
+    const REACH: Reach = Reach::Listener;
+
+    fn is_within(&self, scope: &KeyScope) -> bool {
+        scope.authenticator.is_none()
+    }
+}
+
+/// Nodes, operators, settings, and data of all chains.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct WholeCluster;
+
+impl Target for WholeCluster {
+    const REACH: Reach = Reach::Cluster;
+
+    fn is_within(&self, scope: &KeyScope) -> bool {
+        scope.chain.is_none()
+    }
+}

@@ -1,0 +1,81 @@
+//! Checks that no interface can reach an operation without a call.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// The public methods of `Admin` that take no call.
+const WITHOUT_CALL: &[&str] = &[
+    // They find or check a caller, or record its call.
+    "authenticate authenticate_certificate is_still_valid session call check_node_for require_audit event_by",
+    // A password, a token or the cookie of a session allows them, and they affect only its owner.
+    "init_cluster setup_is_open set_up sign_in sign_out renew confirm_password is_confirmed change_own_password",
+    "end_session end_other_sessions",
+    // They change nothing, and return nothing for a caller.
+    "ensure_linearizable catch_up revision dashboard_url shared_keys reserve_import",
+    // They only validate a draft.
+    "check_authenticator draft_warnings is_unchanged_by",
+    // The node itself calls them.
+    "new with_adapter_timeout recover_admin found_cluster audit_other_nodes keep_recording_key_use keep_collecting_denials",
+];
+
+fn sources(folder: &str) -> Vec<(PathBuf, String)> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            found.extend(sources(path.to_str().unwrap()));
+        } else {
+            found.push((path.clone(), fs::read_to_string(path).unwrap_or_default()));
+        }
+    }
+    found
+}
+
+/// The name and the signature of each method of `Admin` with this visibility.
+fn methods(visibility: &str) -> Vec<(String, String)> {
+    let mut found = Vec::new();
+    for (_, text) in sources("admin") {
+        for block in text.split("\nimpl Admin {").skip(1) {
+            let block = block.split("\n}").next().unwrap();
+            for item in block.split(&format!("\n    {visibility} ")).skip(1) {
+                let signature = item.split('{').next().unwrap().split_once("fn ").unwrap().1;
+                found.push((signature.split(['(', '<']).next().unwrap().into(), signature.into()));
+            }
+        }
+    }
+    found
+}
+
+#[test]
+fn an_interface_reaches_an_operation_only_with_a_call() {
+    let unchecked = methods("pub")
+        .into_iter()
+        .filter(|(_, signature)| !signature.contains("&Call<"));
+    let unchecked: BTreeSet<_> = unchecked.map(|(name, _)| name).collect();
+    let expected: BTreeSet<_> = WITHOUT_CALL
+        .iter()
+        .flat_map(|names| names.split(' '))
+        .map(str::to_owned)
+        .collect();
+    assert_eq!(
+        unchecked, expected,
+        "let the method take a `&Call`, or list it in `WITHOUT_CALL`"
+    );
+
+    // The compiler keeps other crates from the internal methods, but not the interfaces in this one.
+    let mut internal: Vec<_> = methods("pub(crate)").into_iter().map(|(name, _)| name + "(").collect();
+    internal.extend(["store.", "cluster.", "imports."].map(str::to_owned));
+    let others = sources("")
+        .into_iter()
+        .filter(|(path, _)| !path.starts_with(Path::new(env!("CARGO_MANIFEST_DIR")).join("admin")));
+    for (path, text) in others {
+        let mut code: String = text.split_whitespace().collect();
+        if text.contains(" for Admin {") {
+            code = code.replace("self.", "admin.");
+        }
+        for name in &internal {
+            assert!(!code.contains(&format!("admin.{name}")), "{path:?} uses `{name}`");
+        }
+    }
+}

@@ -1,0 +1,160 @@
+//! Reads across all chains, from the memory of this node. Pages need many of them at once, so one check allows them all.
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use super::access::{Operation as _, Policy, WholeCluster, op};
+use super::authenticators::chains::EffectiveChain;
+use super::authenticators::list::AuthenticatorView;
+use super::authenticators::status::AuthenticatorStatus;
+use super::diagnosis::denials::{ClusterDenial, DenialFilter};
+use super::error::AdminError;
+use super::handle::{Admin, Caller};
+use super::nodes::health::{ClusterHealth, Quorum};
+use super::nodes::members::NodeList;
+use super::nodes::settings::SettingsView;
+use super::paging::ListPage;
+use super::users::import::{ImportFormat, ImportOptions, NodeImport, PasswordType};
+use super::users::list::{User, UserList, UserListRequest};
+use crate::audit::{AuditEvent, Difference};
+use crate::auth::{AuthenticatorKey, ChainRules, Timestamp};
+use crate::cluster::NodeStatus;
+use crate::store::{AccountRecord, OperatorRecord, Role, SessionRecord, VersionedObject};
+use crate::wire::pb::v1::{Finding, ImportTemplate, ObjectVersion};
+
+/// The cluster as one caller may see it. It leaves out what the caller's role hides. Needs no quorum.
+pub struct ClusterView {
+    admin: Admin,
+    caller: Caller,
+}
+
+/// The operations, each of which needs its own call.
+impl Deref for ClusterView {
+    type Target = Admin;
+
+    fn deref(&self) -> &Admin {
+        &self.admin
+    }
+}
+
+/// Reads that are the same for every role. The methods of [`Admin`] with these names describe them.
+macro_rules! same_for_all {
+    ($($name:ident($($argument:ident: $kind:ty),*) $(-> $result:ty)?;)+) => {$(
+        pub fn $name(&self, $($argument: $kind),*) $(-> $result)? {
+            self.admin.$name($($argument),*)
+        }
+    )+};
+}
+
+impl ClusterView {
+    /// Fails unless the caller may use [`op::ViewCluster`].
+    pub fn new(admin: &Admin, caller: Caller) -> Result<Self, AdminError> {
+        admin.call(op::ViewCluster, caller.clone(), WholeCluster)?;
+        let admin = admin.clone();
+        Ok(Self { admin, caller })
+    }
+
+    /// The view of the lowest role that has one, for parts of pages that are rendered once for all sessions.
+    pub fn shared(admin: Admin) -> Self {
+        let caller = Caller::account(String::new(), Role::Viewer);
+        Self { admin, caller }
+    }
+
+    same_for_all! {
+        chains() -> Vec<String>;
+        check_new_chain(name: &str) -> Result<(), AdminError>;
+        effective_chain(chain: &str) -> EffectiveChain;
+        effective_chain_if_disabled(key: &AuthenticatorKey) -> EffectiveChain;
+        effective_chain_if_deleted(key: &AuthenticatorKey) -> EffectiveChain;
+        chain_rules(chain: &str) -> Result<Arc<ChainRules>, AdminError>;
+        chain_status(chain: &str) -> Vec<(AuthenticatorView, AuthenticatorStatus)>;
+        authenticator_status(key: &AuthenticatorKey) -> Result<AuthenticatorStatus, AdminError>;
+        count_users(owner: &AuthenticatorKey) -> u64;
+        check_import(options: &ImportOptions) -> Result<(), AdminError>;
+        find_import(id: &str) -> Option<NodeImport>;
+        import_template(owner: Option<&AuthenticatorKey>, format: ImportFormat, password_type: PasswordType)
+            -> Result<ImportTemplate, AdminError>;
+        cluster_health() -> ClusterHealth;
+        quorum_without(node: u64) -> Quorum;
+        list_nodes() -> NodeList;
+        node_status(id: u64) -> Result<(NodeStatus, u64), AdminError>;
+        settings() -> SettingsView;
+        diagnose() -> Vec<Finding>;
+        collect_denials();
+        denials(filter: &DenialFilter, size: i32, token: &str) -> Result<ListPage<ClusterDenial>, AdminError>;
+        denials_known_since() -> Timestamp;
+        setting_changes() -> impl Iterator<Item = (Timestamp, String, VersionedObject)>;
+        changed_nothing(revision: u64) -> bool;
+        changed_object(revision: u64) -> Option<VersionedObject>;
+        author_name(by: &str) -> String;
+    }
+
+    /// The authenticators of a chain as a viewer sees them. An empty name means all chains.
+    pub fn authenticators(&self, chain: &str) -> Vec<AuthenticatorView> {
+        self.admin.authenticators(Role::Viewer, chain)
+    }
+
+    pub fn authenticator(&self, key: &AuthenticatorKey) -> Result<AuthenticatorView, AdminError> {
+        self.admin.authenticator(self.caller.role, key)
+    }
+
+    /// Counting all users can take as long as reading them.
+    pub async fn local_users(&self, request: UserListRequest, with_total: bool) -> Result<UserList, AdminError> {
+        self.admin.local_users(self.caller.role, request, with_total).await
+    }
+
+    pub fn local_user(&self, owner: &AuthenticatorKey, user_id: &str) -> Result<User, AdminError> {
+        Ok(self.admin.local_user(owner, user_id)?.seen_by(self.caller.role))
+    }
+
+    /// The bad rows of an import as CSV, without a header: line, user, column, reason.
+    pub async fn import_bad_rows(&self, import: &NodeImport) -> Result<Vec<u8>, AdminError> {
+        self.admin.import_bad_rows(import).await
+    }
+
+    /// All recorded changes without their differences, newest first.
+    pub fn change_events(&self) -> impl Iterator<Item = AuditEvent> {
+        self.admin.change_events(self.caller.role)
+    }
+
+    /// What a change did to its object, as a viewer sees it.
+    pub fn differences_at(&self, revision: u64) -> Vec<Difference> {
+        self.admin.differences_at(revision, Role::Viewer)
+    }
+
+    /// The versions of an object, newest first, with their differences from `compare_to` or the version before.
+    pub fn versions(
+        &self,
+        object: &VersionedObject,
+        compare_to: Option<u64>,
+    ) -> Result<Vec<ObjectVersion>, AdminError> {
+        self.admin.versions(self.caller.role, object, compare_to)
+    }
+
+    /// Empty unless the caller may list API keys.
+    pub fn operators(&self) -> Vec<Arc<OperatorRecord>> {
+        self.only_for(op::ListKeys::POLICY, self.admin.operators())
+    }
+
+    pub fn has_key_named(&self, name: &str) -> bool {
+        self.admin.operators().iter().any(|key| key.name == name)
+    }
+
+    /// Empty unless the caller may list accounts.
+    pub fn accounts(&self) -> Vec<Arc<AccountRecord>> {
+        self.only_for(op::ListAccounts::POLICY, self.admin.accounts())
+    }
+
+    /// The open sessions, newest first. For another account, empty unless the caller may list accounts.
+    pub fn sessions_of(&self, account: &str) -> Vec<Arc<SessionRecord>> {
+        let sessions = self.admin.sessions_of(account);
+        if !self.caller.is_key() && self.caller.id == account {
+            return sessions;
+        }
+        self.only_for(op::ListAccounts::POLICY, sessions)
+    }
+
+    fn only_for<T>(&self, policy: Policy, items: Vec<T>) -> Vec<T> {
+        policy.check(&self.caller).map_or(Vec::new(), |()| items)
+    }
+}
