@@ -11,6 +11,7 @@ pub mod journal_fault; // disk faults for the journal
 pub mod jwks_server; // a server for JSON Web Key Sets
 pub mod load; // background writes during faults
 pub mod manual; // the pages of the manual
+pub mod mqtt; // a small MQTT client
 pub mod other_version; // requests of a node with another version
 pub mod ports; // free ports
 pub mod power_cut; // a disk that drops what was not synced

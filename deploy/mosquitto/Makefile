@@ -2,8 +2,8 @@
 CFLAGS ?= -O2 -Wall -Wextra
 PREFIX ?= /usr/local
 
-portcullis.so: portcullis.c
-	$(CC) $(CFLAGS) -shared -fPIC -o $@ $< -lcurl -lcjson -lcrypto
+portcullis.so: portcullis.c clients.c logins.c nodes.c plugin.h
+	$(CC) $(CFLAGS) -shared -fPIC -o $@ $(filter %.c,$^) -lcurl -lcjson -lcrypto
 
 install: portcullis.so
 	install -D -m 644 $< $(DESTDIR)$(PREFIX)/lib/mosquitto/$<

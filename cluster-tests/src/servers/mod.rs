@@ -3,6 +3,7 @@
 mod certificates;
 pub mod mariadb;
 pub mod mongo;
+pub mod mosquitto;
 pub mod openldap;
 mod openssl;
 pub mod pgbouncer;
@@ -12,6 +13,7 @@ pub mod server_process;
 
 pub use self::mariadb::MariaDb;
 pub use self::mongo::Mongo;
+pub use self::mosquitto::Mosquitto;
 pub use self::openldap::OpenLdap;
 pub use self::openssl::OpenSslFiles;
 pub use self::pgbouncer::PgBouncer;

@@ -202,6 +202,13 @@ impl ServerProcess {
         Ok(())
     }
 
+    /// The process ID.
+    pub fn pid(&self) -> Result<i32> {
+        let child = self.child.as_ref();
+        let child = child.with_context(|| format!("{} does not run", self.launch.name))?;
+        Ok(child.id().try_into()?)
+    }
+
     /// Sends SIGCONT.
     pub fn thaw(&self) -> Result<()> {
         self.signal_all(Signal::CONT)

@@ -3,6 +3,7 @@
 mod contracts;
 mod more_programs;
 mod mosquitto;
+mod mosquitto_logins;
 mod mqtt;
 mod port;
 mod proxies;

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use anyhow::{Context as _, Result};
 use cluster_tests::browser::{PASSWORD, WebClient};
 use cluster_tests::calls::{create_scram_with_user, create_user, ensure_account, message, set_algorithm, set_rules};
-use cluster_tests::servers::{ServerProcess, find};
+use cluster_tests::servers::{Mosquitto, ServerProcess};
 use cluster_tests::token_fixtures::hs256_token;
 use cluster_tests::wait_for;
 use portcullis::auth::{Clock as _, SystemClock};
@@ -18,16 +18,8 @@ use super::mqtt::{Publisher, Subscriber, check_broker, publish, publish_with};
 use super::setup::{ADA, AdapterTest, ROOT, SUPERUSER, output_of, python_program};
 
 async fn start_with_plugin() -> Result<AdapterTest> {
-    let (test, source) = (AdapterTest::start().await?, format!("{ROOT}/deploy/mosquitto"));
-    let mut build = Command::new(find("make", "make")?);
-    build.args([
-        "-B",
-        "-f",
-        &format!("{source}/Makefile"),
-        &format!("VPATH={source}"),
-        "CFLAGS=-Wall -Wextra -Werror",
-    ]);
-    output_of(build.current_dir(&test.folder)).await?;
+    let test = AdapterTest::start().await?;
+    Mosquitto::build_plugin(test.folder.path())?;
     Ok(test)
 }
 
@@ -44,7 +36,7 @@ async fn start_broker(test: &mut AdapterTest, options: &[&str]) -> Result<(Serve
         "mosquitto.conf",
         &format!("user root\nlog_dest file {port}.log\nlistener {port} 127.0.0.1\n{lines}{options}"),
     )?;
-    let program = find("mosquitto", "mosquitto")?;
+    let program = Mosquitto::program()?;
     Ok((test.serve(program, &["-c", "mosquitto.conf"], broker).await?, broker))
 }
 
@@ -85,7 +77,7 @@ async fn the_lines_of_the_dashboard_lead_to_a_first_message() -> Result<()> {
     );
     test.write("mosquitto.conf", &file)?;
     let _mosquitto = test
-        .serve(find("mosquitto", "mosquitto")?, &["-c", "mosquitto.conf"], broker)
+        .serve(Mosquitto::program()?, &["-c", "mosquitto.conf"], broker)
         .await?;
 
     let topic = between(&page, "data-live=\"", "\"")?;
@@ -204,13 +196,14 @@ async fn mosquitto_outlasts_slow_hashes_and_pauses() -> Result<()> {
     create_user(&client, "slow", "pw").await?;
     set_algorithm(&client, json!({"name": "sha256", "salt_position": "prefix"})).await?;
 
-    // The hash takes longer than a login may, but a retry finds its result.
+    // The hash takes longer than the broker waits. 2.0 refuses the client, whose retry finds the result.
     let (_hurried, broker) = start_broker(&mut test, &["timeout_ms 100"]).await?;
     wait_for("the slow user to log in", async || {
         Ok(publish(broker, ("slow", "pw"), "a").await?.then_some(()))
     })
     .await?;
-    test.cluster.wait_for_log(1, "timed out while hashing").await?;
+    let refusals = count_in_log(&test, broker, "clients must retry")?;
+    assert_eq!(refusals > 0, Mosquitto::is_2_0()?);
 
     // No decision is cached when the node pauses. It resumes after the first request has timed out.
     let (_patient, broker) = start_broker(&mut test, &["timeout_ms 1500", "pause_ms 25000"]).await?;

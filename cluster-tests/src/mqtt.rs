@@ -1,0 +1,166 @@
+//! A small MQTT client, for logins that Mosquitto's own clients cannot time or interrupt.
+
+use std::net::SocketAddr;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::TcpStream;
+
+use crate::TIMEOUT;
+
+const CONNECT: u8 = 0x10;
+const CONNACK: u8 = 0x20;
+const PUBLISH: u8 = 0x30;
+const SUBSCRIBE: u8 = 0x82;
+const PINGREQ: u8 = 0xc0;
+const DISCONNECT: u8 = 0xe0;
+const AUTH: u8 = 0xf0;
+
+/// A CONNECT packet with a clean session.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Connect<'a> {
+    /// Otherwise 3.1.1.
+    pub is_mqtt_5: bool,
+    pub client_id: &'a str,
+    pub username: &'a str,
+    pub password: &'a str,
+    pub will_topic: Option<&'a str>,
+    /// MQTT 5 only.
+    pub auth_method: Option<&'a str>,
+}
+
+impl<'a> Connect<'a> {
+    /// An MQTT 3.1.1 client whose ID is its user name.
+    pub fn new(username: &'a str, password: &'a str) -> Self {
+        Self {
+            client_id: username,
+            username,
+            password,
+            ..Self::default()
+        }
+    }
+
+    /// Does not wait for the response.
+    pub async fn send(self, broker: SocketAddr) -> Result<MqttClient> {
+        let properties = |bytes: Vec<u8>| {
+            if self.is_mqtt_5 {
+                with_length(&bytes)
+            } else {
+                Vec::new()
+            }
+        };
+        let method = self.auth_method.map(|name| [vec![0x15], text(name)].concat());
+        let will = self
+            .will_topic
+            .map(|topic| [properties(Vec::new()), text(topic), text("")].concat());
+        let (version, will_flag) = (4 + u8::from(self.is_mqtt_5), u8::from(will.is_some()) << 2);
+        let parts = [
+            text("MQTT"),
+            vec![version, 0xc2 | will_flag, 0, 120],
+            properties(method.unwrap_or_default()),
+            text(self.client_id),
+            will.unwrap_or_default(),
+            text(self.username),
+            text(self.password),
+        ];
+        let mut client = MqttClient(BufReader::with_capacity(256, TcpStream::connect(broker).await?));
+        client.send(CONNECT, &parts.concat()).await?;
+        Ok(client)
+    }
+
+    /// Returns `None` if the broker closes the connection without a response. A denial is an error.
+    pub async fn attempt(self, broker: SocketAddr) -> Result<Option<MqttClient>> {
+        let mut client = self.send(broker).await?;
+        match client.reason_code().await? {
+            Some(0) => Ok(Some(client)),
+            Some(code) => bail!("`{}` got the reason code {code}", self.username),
+            None => Ok(None),
+        }
+    }
+}
+
+/// A connection to a broker. Dropping it closes the connection without a DISCONNECT.
+#[derive(Debug)]
+pub struct MqttClient(BufReader<TcpStream>);
+
+impl MqttClient {
+    /// The code of the next CONNACK or AUTH; `None` if the broker closes the connection instead.
+    pub async fn reason_code(&mut self) -> Result<Option<u8>> {
+        match self.receive().await? {
+            Some((CONNACK, body)) => Ok(body.get(1).copied()),
+            Some((AUTH, body)) => Ok(body.first().copied()),
+            Some((kind, _)) => bail!("unexpected packet {kind:#x}"),
+            None => Ok(None),
+        }
+    }
+
+    /// Returns when the broker has responded.
+    pub async fn ping(&mut self) -> Result<()> {
+        self.request(PINGREQ, &[]).await
+    }
+
+    /// MQTT 3.1.1 only.
+    pub async fn subscribe(&mut self, filter: &str) -> Result<()> {
+        self.request(SUBSCRIBE, &[vec![0, 1], text(filter), vec![0]].concat())
+            .await
+    }
+
+    /// The topic of the next message. It must have no payload, like the wills of this client.
+    pub async fn next_topic(&mut self) -> Result<String> {
+        let (kind, body) = self.receive().await?.context("the broker has closed the connection")?;
+        ensure!(kind == PUBLISH, "unexpected packet {kind:#x}");
+        Ok(String::from_utf8_lossy(body.get(2..).unwrap_or_default()).into_owned())
+    }
+
+    /// Returns when the broker has closed the connection.
+    pub async fn disconnect(mut self) -> Result<()> {
+        self.send(DISCONNECT, &[]).await?;
+        self.closed().await
+    }
+
+    /// The same without a DISCONNECT, so the will applies.
+    pub async fn vanish(mut self) -> Result<()> {
+        self.0.shutdown().await?;
+        self.closed().await
+    }
+
+    async fn closed(mut self) -> Result<()> {
+        ensure!(self.receive().await?.is_none(), "the broker has sent a packet");
+        Ok(())
+    }
+
+    async fn request(&mut self, kind: u8, body: &[u8]) -> Result<()> {
+        self.send(kind, body).await?;
+        let (response, _) = self.receive().await?.context("the broker has closed the connection")?;
+        ensure!(response >> 4 == (kind >> 4) + 1, "unexpected packet {response:#x}");
+        Ok(())
+    }
+
+    async fn send(&mut self, kind: u8, body: &[u8]) -> Result<()> {
+        Ok(self.0.write_all(&[vec![kind], with_length(body)].concat()).await?)
+    }
+
+    async fn receive(&mut self) -> Result<Option<(u8, Vec<u8>)>> {
+        let first = tokio::time::timeout(TIMEOUT, self.0.read_u8()).await;
+        let Ok(kind) = first.context("the broker does not respond")? else {
+            return Ok(None);
+        };
+        let length = self.0.read_u8().await?;
+        ensure!(length < 0x80, "the packet is too long for this client");
+        let mut body = vec![0; length.into()];
+        self.0.read_exact(&mut body).await?;
+        Ok(Some((kind, body)))
+    }
+}
+
+fn text(text: &str) -> Vec<u8> {
+    [&(text.len() as u16).to_be_bytes()[..], text.as_bytes()].concat()
+}
+
+/// MQTT's variable byte integer is protobuf's varint.
+fn with_length(bytes: &[u8]) -> Vec<u8> {
+    let mut encoded = Vec::new();
+    prost::encoding::encode_varint(bytes.len() as u64, &mut encoded);
+    encoded.extend(bytes);
+    encoded
+}

@@ -1,0 +1,142 @@
+/* Records which connections have logged in, and disconnects them when their login expires. */
+
+#include "plugin.h"
+
+/* How often the plugin looks for expired clients at most. */
+#define EXPIRY_INTERVAL_MS 100
+
+static int compare_clients(const void *one, const void *other)
+{
+    const struct client *a = one, *b = other;
+    return memcmp(&a->connection, &b->connection, sizeof a->connection);
+}
+
+struct client *find_client(struct plugin *plugin, struct mosquitto *connection)
+{
+    struct client **found = tfind(&(struct client){.connection = connection}, &plugin->clients, compare_clients);
+    return found ? *found : NULL;
+}
+
+static void free_client(void *pointer)
+{
+    struct client *client = pointer;
+    free(client->id);
+    free(client->pending_address);
+    free(client->auth_method);
+    free(client->exchange);
+    free(client);
+}
+
+void free_clients(struct plugin *plugin)
+{
+    tdestroy(plugin->clients, free_client);
+}
+
+static void clear_expiry(struct client *client)
+{
+    if (client->link) *client->link = client->next;
+    if (client->next) client->next->link = client->link;
+    client->next = NULL;
+    client->link = NULL;
+    client->expires_at = NEVER;
+}
+
+void forget_client(struct plugin *plugin, struct mosquitto *connection)
+{
+    struct client *client = find_client(plugin, connection);
+    if (!client) return;
+    tdelete(client, &plugin->clients, compare_clients);
+    clear_expiry(client);
+    free_client(client);
+}
+
+/* Replaces the record of a connection. Returns NULL if memory is short. */
+struct client *new_client(struct plugin *plugin, struct mosquitto *connection, bool is_pending)
+{
+    const char *id = mosquitto_client_id(connection), *address = mosquitto_client_address(connection);
+    forget_client(plugin, connection);
+    struct client *client = malloc(sizeof *client);
+    if (!client) return NULL;
+    *client = (struct client){
+        .connection = connection,
+        .id = strdup(id ? id : ""),
+        .login = ++plugin->login_count,
+        .pending_address = is_pending ? strdup(address ? address : "") : NULL,
+        .expires_at = NEVER,
+    };
+    if (client->id && (client->pending_address || !is_pending) && tsearch(client, &plugin->clients, compare_clients)) return client;
+    free_client(client);
+    return NULL;
+}
+
+/* Completes a login with the node's response. The expiry must not be early, or the client could reconnect with the same token. */
+void admit_client(struct plugin *plugin, struct client *client, const cJSON *response)
+{
+    const cJSON *time_left = cJSON_GetObjectItem(response, "expires_in_ms");
+    free(client->pending_address);
+    client->pending_address = NULL;
+    clear_expiry(client);
+    if (!cJSON_IsNumber(time_left) || !(time_left->valuedouble >= 0 && time_left->valuedouble < 1e15)) return;
+    client->expires_at = now_ms() + (int64_t)time_left->valuedouble;
+    plugin->next_expiry = least(plugin->next_expiry, client->expires_at);
+    if ((client->next = plugin->expiring)) client->next->link = &client->next;
+    client->link = &plugin->expiring;
+    plugin->expiring = client;
+}
+
+/* Whether a connection has begun a login and not completed it.
+ *
+ * Mosquitto publishes the will of such a client when it disconnects, under the name that it has claimed. So its record
+ * stays until another connection gets the same memory. That one may have no login, if its certificate gives its name. */
+bool is_stranger(struct plugin *plugin, struct mosquitto *connection)
+{
+    struct client *client = find_client(plugin, connection);
+    if (!client || !client->pending_address) return false;
+    const char *id = mosquitto_client_id(connection), *address = mosquitto_client_address(connection);
+    if ((!id || !strcmp(id, client->id)) && (!address || !strcmp(address, client->pending_address))) return true;
+    forget_client(plugin, connection);
+    return false;
+}
+
+void end_connection(struct plugin *plugin, struct mosquitto *connection)
+{
+    struct client *client = find_client(plugin, connection);
+    /* A delayed login gets this event only with its denial, and then has no will. */
+    bool may_have_will = client && client->pending_address && client->auth_method && !client->has_left;
+    if (may_have_will) {
+        client->has_left = true;
+    } else {
+        forget_client(plugin, connection);
+    }
+}
+
+/* The clients send their will, and their session queues messages. */
+void disconnect_expired_clients(struct plugin *plugin)
+{
+    int64_t now = now_ms(), next_expiry = NEVER;
+    if (now < plugin->next_expiry) return;
+    struct client *expired = NULL;
+    for (struct client *client = plugin->expiring, *next; client; client = next) {
+        next = client->next;
+        if (now < client->expires_at) {
+            next_expiry = least(next_expiry, client->expires_at);
+            continue;
+        }
+        tdelete(client, &plugin->clients, compare_clients);
+        clear_expiry(client);
+        client->next = expired;
+        expired = client;
+    }
+    plugin->next_expiry = greatest(next_expiry, now + EXPIRY_INTERVAL_MS);
+    /* Only after the walk, because Mosquitto calls the plugin while it disconnects a client. */
+    while (expired) {
+        struct client *client = expired;
+        expired = client->next;
+        mosquitto_log_printf(MOSQ_LOG_NOTICE, "portcullis: the login of client %s has expired", client->id);
+        /* Mosquitto then checks the client's subscriptions again, and removes those that are denied. */
+        plugin->is_disconnecting = true;
+        mosquitto_kick_client_by_clientid(client->id, true);
+        plugin->is_disconnecting = false;
+        free_client(client);
+    }
+}

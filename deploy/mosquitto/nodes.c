@@ -1,0 +1,124 @@
+/* Sends requests to the nodes, and records which nodes respond. */
+
+#include "plugin.h"
+
+/* A node that has not responded is avoided at most this many times as long as the broker has waited for it. */
+#define BACKOFF_FACTOR 10
+/* After this time without a failed request, the next one begins a new outage. */
+#define OUTAGE_GAP_MS 10000
+
+static size_t receive(char *data, size_t size, size_t count, void *userdata)
+{
+    struct transfer *transfer = userdata;
+    size_t bytes = size * count;
+    if (bytes >= MAX_RESPONSE_BYTES - transfer->response_bytes) return 0;
+    memcpy(transfer->response + transfer->response_bytes, data, bytes);
+    transfer->response_bytes += bytes;
+    return bytes;
+}
+
+static CURL *new_handle(struct plugin *plugin, struct transfer *transfer)
+{
+    CURL *curl = curl_easy_init();
+    if (!curl) return NULL;
+    curl_easy_setopt(curl, CURLOPT_HTTPHEADER, plugin->headers);
+    curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, receive);
+    curl_easy_setopt(curl, CURLOPT_WRITEDATA, transfer);
+    curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
+    if (plugin->ca_file) curl_easy_setopt(curl, CURLOPT_CAINFO, plugin->ca_file);
+    /* Passwords must not go to a proxy that the environment names. */
+    curl_easy_setopt(curl, CURLOPT_PROXY, "");
+#if LIBCURL_VERSION_NUM >= 0x075700
+    /* Otherwise a slow DNS lookup can outlast the timeout. */
+    curl_easy_setopt(curl, CURLOPT_QUICK_EXIT, 1L);
+    /* With a folder of CAs beside the file, curl reads the file again for each connection. A system's file takes 70 ms. */
+    if (plugin->ca_file || curl_version_info(CURLVERSION_NOW)->cainfo) curl_easy_setopt(curl, CURLOPT_CAPATH, NULL);
+#endif
+    return curl;
+}
+
+/* `body` must last until the transfer ends. Returns false if memory is short. */
+bool prepare_transfer(struct plugin *plugin, struct transfer *transfer, struct node *node, const char *endpoint, const char *body,
+                      long timeout_ms)
+{
+    if (!transfer->curl && !(transfer->curl = new_handle(plugin, transfer))) return false;
+    char url[2048];
+    snprintf(url, sizeof url, "%s/mosquitto/%s", node->url, endpoint);
+    curl_easy_setopt(transfer->curl, CURLOPT_POSTFIELDS, body);
+    curl_easy_setopt(transfer->curl, CURLOPT_TIMEOUT_MS, timeout_ms);
+    transfer->node = node;
+    transfer->started = now_ms();
+    transfer->status = 0;
+    transfer->response_bytes = 0;
+    return !curl_easy_setopt(transfer->curl, CURLOPT_URL, url);
+}
+
+/* Records whether the node has responded to a transfer that has ended. */
+void record_response(struct plugin *plugin, struct transfer *transfer, CURLcode error)
+{
+    struct node *node = transfer->node;
+    int64_t now = now_ms();
+    if (error) {
+        /* The broker has not waited for the rest of a request in the background. */
+        int64_t started = greatest(transfer->started, now - plugin->timeout_ms);
+        if (!node->silent_since) node->silent_since = started;
+        /* A short pause must not become a long one. */
+        node->avoided_until = now + least(BACKOFF_FACTOR * (now - started), (now - node->silent_since) / 2);
+    } else {
+        node->silent_since = node->avoided_until = 0;
+        node->last_response = now;
+        curl_easy_getinfo(transfer->curl, CURLINFO_RESPONSE_CODE, &transfer->status);
+    }
+}
+
+/* Returns the response to a transfer that has ended, or NULL if it has no decision. */
+cJSON *read_decision(struct plugin *plugin, struct transfer *transfer, CURLcode error)
+{
+    record_response(plugin, transfer, error);
+    transfer->response[transfer->response_bytes] = '\0';
+    cJSON *response = transfer->status == 200 ? cJSON_Parse(transfer->response) : NULL;
+    if (response) {
+        /* The next request goes to this node, because it knows the newest logins. */
+        plugin->current_node = (int)(transfer->node - plugin->nodes);
+        plugin->last_failure = 0;
+    } else if (now_ms() >= plugin->next_warning) {
+        const char *why = error ? curl_easy_strerror(error) : transfer->response;
+        mosquitto_log_printf(MOSQ_LOG_WARNING, "portcullis: %s: %.*s", transfer->node->url, (int)strcspn(why, "\r\n"), why);
+        plugin->next_warning = now_ms() + 1000;
+    }
+    return response;
+}
+
+void sleep_before_retry(void)
+{
+    nanosleep(&(struct timespec){.tv_nsec = RETRY_INTERVAL_MS * 1000000L}, NULL);
+}
+
+/* Asks the nodes in turn, while the broker waits.
+ *
+ * At the start of an outage it keeps asking for `pause_ms`. Mosquitto cannot postpone a delivery, so giving up loses a message. */
+cJSON *ask_about_topic(struct plugin *plugin, const char *body)
+{
+    struct transfer *transfer = &plugin->topic_transfer;
+    int64_t started = now_ms();
+    if (!plugin->last_failure || started - plugin->last_failure > OUTAGE_GAP_MS) plugin->pause_end = started + plugin->pause_ms;
+    for (bool is_retry = false;; is_retry = true) {
+        bool is_refused = false;
+        for (int attempt = 0; attempt < plugin->node_count; attempt++) {
+            struct node *node = &plugin->nodes[(plugin->current_node + attempt) % plugin->node_count];
+            int64_t now = now_ms();
+            if (now - started > plugin->timeout_ms / 10 && (is_refused || now >= plugin->pause_end)) break;
+            if (now < node->avoided_until && !is_retry) continue;
+            if (!prepare_transfer(plugin, transfer, node, "authorize", body, plugin->timeout_ms)) return NULL;
+            cJSON *response = read_decision(plugin, transfer, curl_easy_perform(transfer->curl));
+            if (response) return response;
+            is_refused |= transfer->status && transfer->status != 503;
+        }
+        if (is_refused) return NULL;
+        if (now_ms() >= plugin->pause_end) {
+            plugin->last_failure = now_ms();
+            return NULL;
+        }
+        sleep_before_retry();
+    }
+}

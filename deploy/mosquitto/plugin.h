@@ -1,0 +1,181 @@
+/* The state of the plugin, and the functions that its files share. Only the broker's thread uses them. */
+
+#ifndef PORTCULLIS_PLUGIN_H
+#define PORTCULLIS_PLUGIN_H
+
+#define _GNU_SOURCE
+#include <search.h>
+#include <stdbool.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+#include <cjson/cJSON.h>
+#include <curl/curl.h>
+#include <mosquitto.h>
+#if LIBMOSQUITTO_VERSION_NUMBER < 2001000
+#include <mosquitto_broker.h>
+#include <mosquitto_plugin.h>
+#endif
+#include <openssl/evp.h>
+#include <openssl/sha.h>
+#include <openssl/x509.h>
+
+/* Parts of Mosquitto 2.1. They are declared here, so that one build serves both versions. With 2.0 the functions are NULL. */
+__attribute__((weak)) void mosquitto_complete_basic_auth(const char *client_id, int result);
+__attribute__((weak)) struct mosquitto *mosquitto_client(const char *client_id);
+#define ERR_AUTH_DELAYED (-5)
+/* These are also the reason codes of MQTT 5. */
+#define ERR_SERVER_UNAVAILABLE 136
+#define ERR_SERVER_BUSY 137
+#define ERR_BANNED 138
+#define ERR_CONNECTION_RATE_EXCEEDED 159
+/* Sent in place of MOSQ_EVT_DISCONNECT if the session remains. */
+#define EVT_CLIENT_OFFLINE 28
+
+#define MAX_NODES 8
+#define MAX_RESPONSE_BYTES 32768
+#define CACHE_SLOTS 65536
+#define RETRY_INTERVAL_MS 20
+#define NEVER INT64_MAX
+
+struct node {
+    const char *url;
+    /* The start of the first of the requests without a response; 0 if the last one had a response. */
+    int64_t silent_since;
+    int64_t avoided_until;
+    int64_t last_response;
+};
+
+/* One HTTP request at a time. */
+struct transfer {
+    CURL *curl;
+    struct node *node;
+    int64_t started;
+    /* 0 if the node has not responded. */
+    long status;
+    size_t response_bytes;
+    char response[MAX_RESPONSE_BYTES];
+};
+
+/* A connection that logs in or has logged in. */
+struct client {
+    /* Only a key: Mosquitto does not report the end of every session. */
+    struct mosquitto *connection;
+    char *id;
+    /* Differs for each login, because a new token can have other rules than the cached ones. */
+    uint64_t login;
+    /* The client's address while its login is not complete; otherwise NULL. */
+    char *pending_address;
+    bool has_left;
+    /* The state of a SCRAM exchange, or NULL. */
+    char *auth_method;
+    char *exchange;
+    /* Set if the login expires. The client is then in the list of such clients. */
+    int64_t expires_at;
+    struct client *next, **link;
+};
+
+struct cached_decision {
+    unsigned char request_hash[SHA256_DIGEST_LENGTH];
+    uint64_t login;
+    int64_t expires_at;
+    int result;
+};
+
+struct plugin {
+    mosquitto_plugin_id_t *id;
+    struct curl_slist *headers;
+    char *ca_file;
+    char *urls;
+    struct node nodes[MAX_NODES];
+    int node_count;
+    int current_node;
+    char *listener;
+    long timeout_ms;
+    long login_ms_per_second;
+    long pause_ms;
+    long cache_ms;
+    long stale_ms;
+    bool filter_subscriptions;
+    /* The broker waits for a node until then. */
+    int64_t pause_end;
+    /* 0 if the last request got a decision. */
+    int64_t last_failure;
+    int64_t next_warning;
+    /* A tree of struct client. */
+    void *clients;
+    struct client *expiring;
+    int64_t next_expiry;
+    bool is_disconnecting;
+    uint64_t login_count;
+    struct logins *logins;
+    struct transfer topic_transfer;
+    struct cached_decision cache[CACHE_SLOTS];
+};
+
+static inline int64_t now_us(void)
+{
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (int64_t)now.tv_sec * 1000000 + now.tv_nsec / 1000;
+}
+
+static inline int64_t now_ms(void)
+{
+    return now_us() / 1000;
+}
+
+static inline int64_t least(int64_t one, int64_t other)
+{
+    return one < other ? one : other;
+}
+
+static inline int64_t greatest(int64_t one, int64_t other)
+{
+    return one > other ? one : other;
+}
+
+/* Empty if the field is missing. */
+static inline const char *text_of(const cJSON *object, const char *name)
+{
+    const char *text = cJSON_GetStringValue(cJSON_GetObjectItem(object, name));
+    return text ? text : "";
+}
+
+static inline bool is_allowed(const cJSON *response)
+{
+    return !strcmp(text_of(response, "result"), "allow");
+}
+
+#pragma GCC visibility push(hidden)
+
+/* nodes.c */
+bool prepare_transfer(struct plugin *plugin, struct transfer *transfer, struct node *node, const char *endpoint, const char *body,
+                      long timeout_ms);
+void record_response(struct plugin *plugin, struct transfer *transfer, CURLcode error);
+cJSON *read_decision(struct plugin *plugin, struct transfer *transfer, CURLcode error);
+void sleep_before_retry(void);
+cJSON *ask_about_topic(struct plugin *plugin, const char *body);
+
+/* clients.c */
+struct client *new_client(struct plugin *plugin, struct mosquitto *connection, bool is_pending);
+struct client *find_client(struct plugin *plugin, struct mosquitto *connection);
+void admit_client(struct plugin *plugin, struct client *client, const cJSON *response);
+bool is_stranger(struct plugin *plugin, struct mosquitto *connection);
+void forget_client(struct plugin *plugin, struct mosquitto *connection);
+void end_connection(struct plugin *plugin, struct mosquitto *connection);
+void disconnect_expired_clients(struct plugin *plugin);
+void free_clients(struct plugin *plugin);
+
+/* logins.c */
+bool start_logins(struct plugin *plugin);
+int log_in(struct plugin *plugin, cJSON *request, struct mosquitto *delayable, cJSON **response);
+bool continue_logins(struct plugin *plugin);
+void free_logins(struct plugin *plugin);
+
+#pragma GCC visibility pop
+
+#endif
