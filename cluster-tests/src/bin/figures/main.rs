@@ -10,6 +10,7 @@ mod etcd;
 mod imports;
 mod logins;
 mod lookups;
+mod mosquitto;
 mod pages;
 mod process_figures;
 mod rate;
@@ -62,6 +63,7 @@ enum Section {
     Sql,
     Redis,
     Pages,
+    Mosquitto,
 }
 
 impl Section {
@@ -78,6 +80,7 @@ impl Section {
             Self::Sql => sql::measure(table, span).await,
             Self::Redis => redis::measure(table, span).await,
             Self::Pages => pages::measure(table, span, users).await,
+            Self::Mosquitto => mosquitto::measure(table, span, users).await,
         }
     }
 }

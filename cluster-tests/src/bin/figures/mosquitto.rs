@@ -1,0 +1,98 @@
+//! Connections per second of Mosquitto with our plugin, compared to its own `password_file`.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use cluster_tests::calls::{create_operator, import};
+use cluster_tests::mqtt::Connect;
+use cluster_tests::servers::{Mosquitto, find};
+use cluster_tests::wait::pause;
+use cluster_tests::{Options, TIMEOUT};
+use futures_util::TryStreamExt as _;
+use portcullis::wire::pb::v1::{ImportUsersHeader, Role};
+
+use crate::logins::{IN_FLIGHT, Measured, measure_server};
+use crate::table::Table;
+
+const MAX_DEVICES: u64 = 10_000;
+
+/// Both brokers have the same file of users. Each device has connected before.
+pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Result<()> {
+    // No two connections at a time may have the same client ID.
+    let devices = users.clamp(IN_FLIGHT, MAX_DEVICES) / IN_FLIGHT * IN_FLIGHT;
+    let folder = tempfile::tempdir()?;
+    let file = folder.path().join("passwords");
+    let lines: String = (0..devices).map(|device| format!("{0}:{0}\n", name(device))).collect();
+    fs::write(&file, lines)?;
+    let hashed = Command::new(find("mosquitto_passwd", "mosquitto")?)
+        .arg("-U")
+        .arg(&file)
+        .output()?;
+    ensure!(hashed.status.success(), "{hashed:?}");
+
+    let cluster = Options::as_shipped(std::env::current_exe()?, 1).start().await?;
+    let client = cluster.patient_client(1).await?;
+    let done = import(&client, ImportUsersHeader::default(), fs::read(&file)?.into()).await?;
+    ensure!(done.created == devices, "{done:?}");
+    let key = create_operator(&client, "broker", Role::Client).await?.api_key;
+    let url = format!("url http://{}", cluster.node(1)?.adapters);
+    let with_plugin = Mosquitto::with_plugin(&[&url, &format!("api_key {key}")]).await?;
+    let with_file = Mosquitto::start(&format!("password_file {}", file.display())).await?;
+
+    let (measured, retries) = reconnect(&with_plugin, devices, span).await?;
+    let (reference, _) = reconnect(&with_file, devices, span).await?;
+    table.compare(
+        "connections to Mosquitto, beside its password_file",
+        "1/s",
+        measured.per_second,
+        reference.per_second,
+        "≥ 1",
+    );
+    let what = "  processor time of the broker";
+    table.compare(what, "µs", measured.micros_each, reference.micros_each, "");
+    table.state("  attempts that the plugin refused", "count", retries.into(), "");
+    cluster.passed()
+}
+
+fn name(device: u64) -> String {
+    format!("device-{device}")
+}
+
+/// Connects each device once, and then measures further connections. Also returns the number of their retries.
+async fn reconnect(broker: &Mosquitto, devices: u64, span: Duration) -> Result<(Measured, u32)> {
+    let address = broker.address();
+    futures_util::stream::iter((0..devices).map(anyhow::Ok))
+        .try_for_each_concurrent(8, async |device| visit(address, device).await.map(drop))
+        .await?;
+    let retries = Arc::new(AtomicU32::new(0));
+    let counter = Arc::clone(&retries);
+    let measured = measure_server(broker.pid()?, span, move |task, turn| {
+        let counter = Arc::clone(&counter);
+        async move {
+            let retries = visit(address, (turn * IN_FLIGHT + task) % devices).await?;
+            counter.fetch_add(retries, Ordering::Relaxed);
+            Ok(())
+        }
+    })
+    .await?;
+    Ok((measured, retries.load(Ordering::Relaxed)))
+}
+
+/// Connects until the broker accepts the device, and disconnects. Returns the number of retries.
+async fn visit(broker: SocketAddr, device: u64) -> Result<u32> {
+    let (name, started, mut retries) = (name(device), std::time::Instant::now(), 0);
+    loop {
+        if let Some(client) = Connect::new(&name, &name).attempt(broker).await? {
+            client.disconnect().await?;
+            return Ok(retries);
+        }
+        ensure!(started.elapsed() < TIMEOUT, "the broker refuses `{name}`");
+        retries += 1;
+        pause().await;
+    }
+}
