@@ -49,13 +49,15 @@ pub(super) struct BackendType {
     /// Whether clients without a password, and those that use enhanced authentication, skip the authenticator.
     pub(super) needs_password: bool,
     pub(super) schema: fn() -> &'static Value,
-    /// Returns the settings with all defaults.
-    pub(super) check: fn(&Value) -> Result<Value, Vec<Violation>>,
+    pub(super) check: CheckSettings,
     pub(super) read: ReadSettings,
 }
 
 /// Reads the settings of a backend. Returns all violations.
 type ReadSettings = fn(&Value) -> Result<Box<dyn BackendSettings>, Vec<Violation>>;
+
+/// The same, and also returns them as JSON with all defaults.
+type CheckSettings = fn(&Value) -> Result<(Box<dyn BackendSettings>, Value), Vec<Violation>>;
 
 impl BackendType {
     pub(super) const fn new<T: Fields + BackendSettings>(mechanism: &'static str, backend: &'static str) -> Self {
@@ -64,7 +66,11 @@ impl BackendType {
             backend,
             needs_password: false,
             schema: fields::schema::<T>,
-            check: |given| read::<T>(given).map(|settings| fields::to_json(&settings)),
+            check: |given| {
+                let settings = read::<T>(given)?;
+                let json = fields::to_json(&settings);
+                Ok((Box::new(settings), json))
+            },
             read: |given| Ok(Box::new(read::<T>(given)?)),
         }
     }

@@ -6,10 +6,9 @@ use serde_json::Value;
 
 use super::backend::{BackendSettings, BackendType};
 use super::expression::Precondition;
-use super::{builtin, cinfo, http, jwt, ldap, mongodb, mysql, postgresql, redis, scram, timeouts};
+use super::{builtin, cinfo, http, jwt, ldap, mongodb, mysql, postgresql, redis, scram};
 use crate::auth::{AuthenticatorRecord, UserIdType};
 use crate::fields::{Violation, unknown};
-use crate::hash::Algorithm;
 
 static BACKENDS: [BackendType; 11] = [
     BackendType::new::<builtin::BuiltinSettings>("password_based", "built_in_database").with_password(),
@@ -65,7 +64,7 @@ pub fn kind(mechanism: &str, backend: &str) -> Option<&'static BackendInfo> {
 
 /// Checks settings, and returns them with all defaults.
 pub fn check(mechanism: &str, backend: &str, settings: &Value) -> Result<Value, Vec<Violation>> {
-    (find(mechanism, backend)?.check)(settings)
+    (find(mechanism, backend)?.check)(settings).map(|(_, json)| json)
 }
 
 /// The settings of a stored authenticator.
@@ -78,35 +77,10 @@ pub(super) fn settings_of(record: &AuthenticatorRecord) -> Result<Box<dyn Backen
     (backend.read)(&settings)
 }
 
-/// The algorithm that hashes new passwords of this authenticator, if it has users of its own.
-pub fn password_algorithm(record: &AuthenticatorRecord) -> Option<Algorithm> {
-    settings_of(record).ok()?.password_algorithm()
-}
-
 /// What identifies a user, if the authenticator has users of its own.
 pub(super) fn user_id_type(record: &AuthenticatorRecord) -> Option<UserIdType> {
     // A login can call this, and the settings of other backends take longer to read.
     (record.backend == "built_in_database").then(|| Some(settings_of(record).ok()?.user_id_type()))?
-}
-
-/// What is allowed but unwise about an authenticator's settings.
-pub fn warnings(record: &AuthenticatorRecord) -> Vec<String> {
-    let own = settings_of(record).map_or_else(|_| Vec::new(), |settings| settings.warnings());
-    [own, timeouts::warnings(record)].concat()
-}
-
-/// A warning if a change of settings makes new passwords easier to guess.
-pub fn weaker_passwords(before: &AuthenticatorRecord, after: &AuthenticatorRecord) -> Option<String> {
-    let (before, after) = (password_algorithm(before)?, password_algorithm(after)?);
-    after.is_weaker_than(&before).then(|| {
-        "New passwords get a weaker hash than before, which is easier to guess if it is stolen. Stored hashes do not change."
-            .to_owned()
-    })
-}
-
-/// Whether logins depend on a server beyond the cluster. False if the settings cannot be read.
-pub fn is_remote(record: &AuthenticatorRecord) -> bool {
-    settings_of(record).is_ok_and(|settings| settings.is_remote())
 }
 
 /// Whether clients without a password skip the authenticator. If this node does not know the kind, no client may skip it.
@@ -123,7 +97,7 @@ pub fn check_precondition(text: &str) -> Result<(), Violation> {
     compiled.map(drop).map_err(|why| Violation::new("precondition", why))
 }
 
-fn find(mechanism: &str, backend: &str) -> Result<&'static BackendType, Vec<Violation>> {
+pub(super) fn find(mechanism: &str, backend: &str) -> Result<&'static BackendType, Vec<Violation>> {
     let named = |name: &'static str, given: &str, mut known: Vec<&'static str>| {
         known.dedup();
         let why = match given {

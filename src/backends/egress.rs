@@ -79,7 +79,10 @@ pub(super) async fn check_proxied(host: &str, port: u16) -> io::Result<()> {
 
 /// The servers in the stored settings of an authenticator, as `host:port`.
 pub fn receivers(settings: &str) -> Vec<String> {
-    let settings: Value = serde_json::from_str(settings).unwrap_or_default();
+    receivers_in(&serde_json::from_str(settings).unwrap_or_default())
+}
+
+pub(super) fn receivers_in(settings: &Value) -> Vec<String> {
     let fields = SERVER_FIELDS
         .iter()
         .filter_map(|path| Some((path.starts_with("/server"), settings.pointer(path)?)));

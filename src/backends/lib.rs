@@ -21,6 +21,7 @@ mod ldap;
 mod mask;
 mod mongodb;
 mod mysql;
+mod parsed;
 mod passwords;
 mod placeholders;
 mod pool;
@@ -45,14 +46,13 @@ use portcullis_model::{auth, fields, hash, tasks, text};
 pub use self::acl::{rules as read_rules, rules_to_json};
 pub use self::backend::Context;
 pub use self::builtin::{Bootstrap, bootstrap_of};
-pub use self::catalog::{
-    BackendInfo, check, check_precondition, is_remote, kind, kinds, password_algorithm, warnings, weaker_passwords,
-};
+pub use self::catalog::{BackendInfo, check, check_precondition, kind, kinds};
 pub use self::credential_cache::CredentialCache;
 pub use self::egress::receivers;
 #[cfg(fuzzing)]
 pub use self::jwt::{check_token, check_token_parts};
 pub use self::mask::{HIDDEN, mask_constants, mask_query};
+pub use self::parsed::ParsedSettings;
 pub use self::reconcile::Reconciler;
 #[cfg(fuzzing)]
 pub use self::scram::rewrite_scram_message;

@@ -152,8 +152,11 @@ impl NamedSecrets {
 
 /// Each `file:NAME` and `env:NAME` in stored settings, behind the path of its field.
 pub fn named_secrets(settings: &str) -> Vec<(String, String)> {
-    let sources = collect("", &serde_json::from_str(settings).unwrap_or_default());
-    sources
+    named_secrets_in(&serde_json::from_str(settings).unwrap_or_default())
+}
+
+pub(super) fn named_secrets_in(settings: &Value) -> Vec<(String, String)> {
+    collect("", settings)
         .into_iter()
         .map(|(path, source)| (path, source.into()))
         .collect()

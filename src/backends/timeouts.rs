@@ -55,8 +55,7 @@ impl WaitBudget {
 
 /// Warns about timeouts in the settings that are longer than that of the authenticator. Defaults are left out, because the operator
 /// has not chosen them.
-pub(super) fn warnings(record: &AuthenticatorRecord) -> Vec<String> {
-    let settings: Value = serde_json::from_str(&record.settings).unwrap_or_default();
+pub(super) fn warnings(settings: &Value, record: &AuthenticatorRecord) -> Vec<String> {
     let (lookup, connect) = (*LookupTimeout::default(), *RemoteSettings::default().connect_timeout);
     let warning = |(name, default): (&str, Duration)| {
         let (given, limit) = (*LookupTimeout::deserialize(settings.get(name)?).ok()?, record.timeout);
@@ -111,7 +110,7 @@ mod tests {
                 timeout: Duration::from_secs(seconds),
                 ..record("password_based", "http", &settings)
             };
-            let warning = warnings(&record).concat();
+            let warning = warnings(&settings, &record).concat();
             assert_eq!(warning.split(',').next(), Some(expected), "{settings}");
         }
     }

@@ -2,7 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::{check, is_remote, kinds, warnings};
+use super::{check, kinds};
+use crate::ParsedSettings;
 use crate::testing::record;
 
 /// EMQX's configuration objects, as its documentation and API show them.
@@ -82,7 +83,7 @@ fn an_unknown_kind_is_refused_with_the_known_ones() {
 
 #[test]
 fn tokens_need_no_server_unless_their_keys_are_fetched() {
-    let is_remote = |settings: Value| is_remote(&record("jwt", "", &settings));
+    let is_remote = |settings: Value| ParsedSettings::stored(&record("jwt", "", &settings)).is_remote();
     assert!(is_remote(json!({"use_jwks": true, "endpoint": "https://idp/keys"})));
     assert!(!is_remote(json!({"algorithm": "hmac-based", "secret": "s"})));
 }
@@ -141,7 +142,8 @@ fn check_labels(schema: &Value, path: &str, faults: &mut Vec<String>) {
 
 fn warned(mechanism: &str, backend: &str, settings: &Value) -> Vec<String> {
     let settings = check(mechanism, backend, settings).unwrap();
-    warnings(&record(mechanism, backend, &settings))
+    let record = record(mechanism, backend, &settings);
+    ParsedSettings::stored(&record).warnings(&record)
 }
 
 fn postgresql(more: Value) -> Vec<String> {

@@ -18,7 +18,6 @@ use crate::remote::LookupResult;
 use crate::resilience::{Lookup as _, LookupOutput as _};
 use crate::template::Placeholder;
 use crate::testing::{context, record};
-use crate::warnings;
 
 fn settings(more: &Value) -> Value {
     let mut settings = json!({
@@ -335,7 +334,8 @@ fn a_search_that_cannot_tell_clients_apart_gets_a_warning() {
         ("dc=test", "(uid=${username}*)", "several names"),
     ] {
         let settings = settings(&json!({"base_dn": base, "filter": filter}));
-        let found = warnings(&record("password_based", "ldap", &settings)).concat();
+        let record = record("password_based", "ldap", &settings);
+        let found = crate::ParsedSettings::stored(&record).warnings(&record).concat();
         assert!(found.contains(expected) && found.contains("`${username}`"), "{found}");
     }
 }

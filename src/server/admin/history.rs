@@ -11,6 +11,7 @@ use super::handle::{Admin, WriteOptions};
 use super::reads::chain_part;
 use crate::audit::{self, AuditEvent, AuditFilter, Difference};
 use crate::auth::{AuthenticatorRecord, ChainRules, ClusterSettings, Timestamp};
+use crate::backends::ParsedSettings;
 use crate::fields::is_empty;
 use crate::store::{
     AuthenticatorChange, ChangeRecord, Command, Role, SettingsChange, Version, VersionContent, VersionedObject, command,
@@ -314,8 +315,9 @@ impl Admin {
         warnings: &mut Vec<String>,
     ) -> Result<Command, AdminError> {
         let present = self.store.authenticator(&old.key);
-        self.check_references(&options.by, present.as_ref(), &old)?;
-        self.check_hash_cost(&old)?;
+        let (before, after) = (present.as_ref().map(ParsedSettings::stored), ParsedSettings::stored(&old));
+        self.check_references(&options.by, &old.key, before.as_ref(), &after)?;
+        self.check_hash_cost(&after)?;
         let Some(present) = present else {
             warnings.push(
                 "The authenticator is now the last of its chain. Users that were deleted with it are not restored."

@@ -16,7 +16,7 @@ use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, WriteOptions};
 use crate::audit::{self, AuditClass};
 use crate::auth::{AuthenticatorKey, AuthenticatorRecord, OnFailure, default_id};
-use crate::backends;
+use crate::backends::{self, ParsedSettings};
 use crate::fields::Violation;
 use crate::store::{Role, command};
 
@@ -84,6 +84,15 @@ impl fmt::Debug for AuthenticatorDraft {
     }
 }
 
+/// A draft that can be stored.
+struct CheckedDraft {
+    /// Without a revision.
+    record: AuthenticatorRecord,
+    settings: ParsedSettings,
+    /// The settings that it would replace.
+    before: Option<ParsedSettings>,
+}
+
 impl Admin {
     /// Adds an authenticator at the end of its chain.
     pub async fn create_authenticator(
@@ -99,14 +108,14 @@ impl Admin {
         options: &WriteOptions,
         draft: AuthenticatorDraft,
     ) -> Result<AuthenticatorView, AdminError> {
-        let record = check_draft(draft, |_| None)?;
-        self.check_references(&options.by, None, &record)?;
-        self.check_hash_cost(&record)?;
+        let CheckedDraft { record, settings, .. } = check_draft(draft, |_| None)?;
+        self.check_references(&options.by, &record.key, None, &settings)?;
+        self.check_hash_cost(&settings)?;
         let chain = record.key.chain.clone();
         let command = command::CreateAuthenticator(Box::new(record));
         let outcome = self.write(options, command).await?;
         self.warn_if_open(options, &chain);
-        self.authenticator_from_outcome(options, outcome)
+        self.authenticator_from_outcome(options, outcome, &settings)
     }
 
     /// Checks the name for a chain that does not exist yet. Its first authenticator creates it.
@@ -123,23 +132,22 @@ impl Admin {
 
     /// Checks whether the draft can be stored.
     pub fn check_authenticator(&self, draft: AuthenticatorDraft) -> Result<(), AdminError> {
-        self.record_of_draft(draft).map(drop)
+        self.checked_draft(draft).map(drop)
     }
 
     /// Warnings about the draft, for example that it weakens stored passwords. Empty if it cannot be stored.
     pub fn draft_warnings(&self, draft: AuthenticatorDraft) -> Vec<String> {
-        let Ok(record) = self.record_of_draft(draft) else {
+        let Ok(draft) = self.checked_draft(draft) else {
             return Vec::new();
         };
-        let mut warnings = self.settings_warnings(&record);
-        let before = self.store.authenticator(&record.key);
-        warnings.extend(before.and_then(|before| backends::weaker_passwords(&before, &record)));
+        let mut warnings = self.settings_warnings(&draft.settings, &draft.record);
+        warnings.extend(draft.before.and_then(|before| draft.settings.weaker_passwords(&before)));
         warnings
     }
 
     /// What is allowed but unwise about an authenticator. The default timeout gets no warning, because the operator has not chosen it.
-    pub(crate) fn settings_warnings(&self, record: &AuthenticatorRecord) -> Vec<String> {
-        let (mut warnings, timeout) = (backends::warnings(record), record.timeout);
+    pub(crate) fn settings_warnings(&self, settings: &ParsedSettings, record: &AuthenticatorRecord) -> Vec<String> {
+        let (mut warnings, timeout) = (settings.warnings(record), record.timeout);
         let is_cut = |limit: &Duration| timeout > *limit && timeout != DEFAULT_TIMEOUT;
         warnings.extend(self.adapter_timeout.filter(is_cut).map(|limit| {
             format!(
@@ -150,29 +158,27 @@ impl Admin {
         warnings
     }
 
-    /// Checks the draft and returns the record to store. `"******"` stands for the secret that is already stored.
-    pub(crate) fn record_of_draft(&self, draft: AuthenticatorDraft) -> Result<AuthenticatorRecord, AdminError> {
-        let record = check_draft(draft, |key| self.store.authenticator(key))?;
-        self.check_hash_cost(&record)?;
-        Ok(record)
+    /// `"******"` in the draft stands for the secret that is already stored.
+    fn checked_draft(&self, draft: AuthenticatorDraft) -> Result<CheckedDraft, AdminError> {
+        let draft = check_draft(draft, |key| self.store.authenticator(key))?;
+        self.check_hash_cost(&draft.settings)?;
+        Ok(draft)
     }
 
-    /// The same for a draft that the nodes will connect with.
+    /// Checks a draft that the nodes will connect with, and returns its record.
     pub(crate) fn record_to_test(
         &self,
         by: &str,
         draft: AuthenticatorDraft,
     ) -> Result<AuthenticatorRecord, AdminError> {
         self.require_audit(AuditClass::Sensitive)?;
-        let record = self.record_of_draft(draft)?;
-        self.check_references(by, self.store.authenticator(&record.key).as_ref(), &record)?;
-        audit::annotate(|event| {
-            event.detail = backends::receivers(&record.settings)
-                .into_iter()
-                .take(8)
-                .collect::<Vec<_>>()
-                .join(", ")
-        });
+        let CheckedDraft {
+            record,
+            settings,
+            before,
+        } = self.checked_draft(draft)?;
+        self.check_references(by, &record.key, before.as_ref(), &settings)?;
+        audit::annotate(|event| event.detail = settings.receivers().into_iter().take(8).collect::<Vec<_>>().join(", "));
         Ok(record)
     }
 
@@ -180,10 +186,11 @@ impl Admin {
     pub(crate) fn check_references(
         &self,
         by: &str,
-        before: Option<&AuthenticatorRecord>,
-        after: &AuthenticatorRecord,
+        key: &AuthenticatorKey,
+        before: Option<&ParsedSettings>,
+        after: &ParsedSettings,
     ) -> Result<(), AdminError> {
-        audit::annotate(|event| (event.chain, event.authenticator) = (after.key.chain.clone(), after.key.id.clone()));
+        audit::annotate(|event| (event.chain, event.authenticator) = (key.chain.clone(), key.id.clone()));
         match redirected_reference(before, after) {
             Some(name) if self.role_of(by) != Some(Role::Admin) => Err(AdminError::Forbidden(format!(
                 "only an admin may add `{name}` or change the server that receives it"
@@ -193,21 +200,20 @@ impl Admin {
     }
 
     /// Refuses a hash algorithm that needs more memory than this node has for hashing.
-    pub(crate) fn check_hash_cost(&self, record: &AuthenticatorRecord) -> Result<(), AdminError> {
-        let Some(algorithm) = backends::password_algorithm(record) else {
+    pub(crate) fn check_hash_cost(&self, settings: &ParsedSettings) -> Result<(), AdminError> {
+        let Some(algorithm) = settings.password_algorithm() else {
             return Ok(());
         };
-        let checked = self.hasher.check(&algorithm);
+        let checked = self.hasher.check(algorithm);
         checked.map_err(|error| AdminError::invalid("settings.password_hash_algorithm", error.to_string()))
     }
 }
 
-/// Checks a draft and returns the record to store, without a revision. `stored` finds the authenticator whose secrets the draft may
-/// refer to.
+/// `stored` finds the authenticator whose secrets the draft may refer to.
 fn check_draft(
     mut draft: AuthenticatorDraft,
     stored: impl FnOnce(&AuthenticatorKey) -> Option<AuthenticatorRecord>,
-) -> Result<AuthenticatorRecord, AdminError> {
+) -> Result<CheckedDraft, AdminError> {
     let mut violations = std::mem::take(&mut draft.faults);
     let settings = &mut draft.settings;
     let not_empty = |text: String| Some(text).filter(|text| !text.is_empty());
@@ -227,18 +233,24 @@ fn check_draft(
     let timeout = draft.timeout.unwrap_or(DEFAULT_TIMEOUT);
     check_timeout(timeout, &mut violations);
     let (kind, settings) = ((&*mechanism, &*backend), Value::Object(draft.settings));
-    let (settings, _) = check_settings(kind, settings, stored(&key).as_ref(), &mut violations);
+    let before = stored(&key).as_ref().map(ParsedSettings::stored);
+    let (settings, _) = check_settings(kind, settings, before.as_ref(), &mut violations);
     AdminError::unless_empty(violations)?;
-    Ok(AuthenticatorRecord {
+    let record = AuthenticatorRecord {
         key,
         mechanism,
         backend,
         enabled: enabled.unwrap_or(true),
-        settings,
+        settings: settings.text().to_owned(),
         precondition,
         on_failure: draft.on_failure,
         timeout,
         ..AuthenticatorRecord::default()
+    };
+    Ok(CheckedDraft {
+        record,
+        settings,
+        before,
     })
 }
 
@@ -332,7 +344,12 @@ mod tests {
 
     #[test]
     fn an_authenticator_is_enabled_unless_the_draft_or_its_settings_disable_it() {
-        let is_enabled = |enabled, settings| check_draft(built_in(enabled, settings), |_| None).unwrap().enabled;
+        let is_enabled = |enabled, settings| {
+            check_draft(built_in(enabled, settings), |_| None)
+                .unwrap()
+                .record
+                .enabled
+        };
         assert!(is_enabled(None, json!({})));
         assert!(!is_enabled(Some(false), json!({})));
         assert!(!is_enabled(None, json!({"enable": false})));

@@ -5,7 +5,7 @@ use crate::admin::authenticators::secrets::{hide, schema_of};
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, WriteOptions, already_applied};
 use crate::auth::{AuthenticatorFeed as _, AuthenticatorKey, AuthenticatorRecord, GLOBAL_CHAIN};
-use crate::backends;
+use crate::backends::{self, ParsedSettings};
 use crate::store::{Outcome, Reply, Role};
 
 /// An authenticator with its secrets hidden.
@@ -53,20 +53,36 @@ impl Admin {
         record.ok_or_else(|| AdminError::not_found("authenticator", &key.id))
     }
 
-    /// The authenticator that a write has stored.
+    /// The authenticator that a write has stored. `written` has the settings that the write was to leave.
     pub(crate) fn authenticator_from_outcome(
         &self,
         options: &WriteOptions,
         outcome: Outcome,
+        written: &ParsedSettings,
     ) -> Result<AuthenticatorView, AdminError> {
         match outcome.reply {
+            Reply::Authenticator(record) if written.belong_to(&record) => {
+                Ok(self.view_with(*record, written, Role::Editor))
+            }
+            // Another write has changed the settings.
             Reply::Authenticator(record) => Ok(self.authenticator_view(*record, Role::Editor)),
             _ => Err(already_applied(options, outcome.revision)),
         }
     }
 
     pub(crate) fn authenticator_view(&self, record: AuthenticatorRecord, role: Role) -> AuthenticatorView {
-        let mut warnings = self.settings_warnings(&record);
+        let parsed = ParsedSettings::stored(&record);
+        self.view_with(record, &parsed, role)
+    }
+
+    /// The same for a record whose settings are parsed already.
+    pub(crate) fn view_with(
+        &self,
+        record: AuthenticatorRecord,
+        parsed: &ParsedSettings,
+        role: Role,
+    ) -> AuthenticatorView {
+        let mut warnings = self.settings_warnings(parsed, &record);
         if !record.enabled {
             warnings.extend(self.open_warning(&record.key.chain));
         }
@@ -74,8 +90,8 @@ impl Admin {
         let settings = hide(&record.settings, schema, role);
         AuthenticatorView {
             title: backends::kind(&record.mechanism, &record.backend).map_or("Unknown backend", |kind| kind.title),
-            keeps_users: backends::password_algorithm(&record).is_some(),
-            is_external: backends::is_remote(&record),
+            keeps_users: parsed.password_algorithm().is_some(),
+            is_external: parsed.is_remote(),
             record: AuthenticatorRecord { settings, ..record },
             warnings,
         }

@@ -5,8 +5,7 @@
 
 use serde_json::{Map, Value};
 
-use crate::auth::AuthenticatorRecord;
-use crate::backends::{self, HIDDEN, mask_constants, mask_query};
+use crate::backends::{self, HIDDEN, ParsedSettings, mask_constants, mask_query};
 use crate::fields::{KEEPS_SECRETS, Violation};
 use crate::store::Role;
 
@@ -72,24 +71,26 @@ pub(crate) fn hide(settings: &str, schema: Option<&Value>, role: Role) -> String
     settings.to_string()
 }
 
-/// Checks settings and fills in their defaults. Returns them, and whether they contain stored secrets.
+/// Checks settings and fills in their defaults. Returns them, and whether they contain stored secrets. They are empty if
+/// they cannot be read.
 ///
 /// A hidden value stands for the stored one, unless a setting has changed that can decide which server receives it. All settings that
 /// operators send pass through here, and nothing else gives out stored secrets.
 pub(crate) fn check_settings(
     (mechanism, backend): (&str, &str),
     mut settings: Value,
-    stored: Option<&AuthenticatorRecord>,
+    stored: Option<&ParsedSettings>,
     violations: &mut Vec<Violation>,
-) -> (String, bool) {
-    let is_same_backend = stored.is_none_or(|stored| (&*stored.mechanism, &*stored.backend) == (mechanism, backend));
+) -> (ParsedSettings, bool) {
+    let is_same_backend = stored.is_none_or(|stored| stored.kind() == (mechanism, backend));
     let stored = stored.filter(|_| is_same_backend);
-    let stored: Value = stored.map_or(Value::Null, |stored| {
-        serde_json::from_str(&stored.settings).unwrap_or_default()
-    });
+    // The values that `hide` has seen. They can lack newer defaults.
+    let originals: Value = stored
+        .and_then(|stored| serde_json::from_str(stored.text()).ok())
+        .unwrap_or_default();
     let schema = schema_of(mechanism, backend).unwrap_or(&Value::Null);
     let mut restored = Vec::new();
-    visit_hidden(schema, "settings", &mut settings, Some(&stored), &mut |hidden| {
+    visit_hidden(schema, "settings", &mut settings, Some(&originals), &mut |hidden| {
         if !hidden.mask.hides(hidden.value) {
             return;
         }
@@ -113,46 +114,35 @@ pub(crate) fn check_settings(
             violations.push(Violation::new(hidden.path, why));
         }
     });
-    let settings = match backends::check(mechanism, backend, &settings) {
+    let settings = match ParsedSettings::new(mechanism, backend, &settings) {
         Ok(settings) => settings,
         Err(mut faults) => {
             // A hidden value that could not be restored is reported already.
             faults.retain(|fault| violations.iter().all(|known| known.field != fault.field));
             violations.append(&mut faults);
-            return (String::new(), false);
+            return (ParsedSettings::default(), false);
         }
     };
-    if !restored.is_empty() {
-        // The stored settings may lack newer defaults.
-        let stored = backends::check(mechanism, backend, &stored).unwrap_or(stored);
-        if let Some(changed) = changed_receiver(schema, "settings", &stored, &settings) {
-            for (path, name) in restored.drain(..) {
-                let why = format!("Enter {name} again, because {changed} has changed.");
-                violations.push(Violation::new(path, why));
-            }
+    if let Some(stored) = stored.filter(|_| !restored.is_empty())
+        && let Some(changed) = changed_receiver(schema, "settings", stored.json(), settings.json())
+    {
+        for (path, name) in restored.drain(..) {
+            let why = format!("Enter {name} again, because {changed} has changed.");
+            violations.push(Violation::new(path, why));
         }
     }
-    (settings.to_string(), !restored.is_empty())
+    (settings, !restored.is_empty())
 }
 
 /// A `file:NAME` or `env:NAME` that is new in its field, or that can reach another server now.
-pub(crate) fn redirected_reference(
-    before: Option<&AuthenticatorRecord>,
-    after: &AuthenticatorRecord,
-) -> Option<String> {
-    let schema = schema_of(&after.mechanism, &after.backend).unwrap_or(&Value::Null);
-    let settings = |record: &AuthenticatorRecord| {
-        let settings = serde_json::from_str(&record.settings).unwrap_or_default();
-        backends::check(&record.mechanism, &record.backend, &settings).unwrap_or(settings)
-    };
+pub(crate) fn redirected_reference(before: Option<&ParsedSettings>, after: &ParsedSettings) -> Option<String> {
+    let (mechanism, backend) = after.kind();
+    let schema = schema_of(mechanism, backend).unwrap_or(&Value::Null);
     let before = before.filter(|before| {
-        (&before.mechanism, &before.backend) == (&after.mechanism, &after.backend)
-            && changed_receiver(schema, "settings", &settings(before), &settings(after)).is_none()
+        before.kind() == after.kind() && changed_receiver(schema, "settings", before.json(), after.json()).is_none()
     });
-    let allowed = before
-        .map(|before| backends::named_secrets(&before.settings))
-        .unwrap_or_default();
-    let mut references = backends::named_secrets(&after.settings).into_iter();
+    let allowed = before.map(ParsedSettings::named_secrets).unwrap_or_default();
+    let mut references = after.named_secrets().into_iter();
     references
         .find(|reference| !allowed.contains(reference))
         .map(|(_, name)| name)

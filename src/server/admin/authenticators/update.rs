@@ -13,7 +13,7 @@ use crate::admin::authenticators::secrets::check_settings;
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::handle::{Admin, WriteOptions, already_applied};
 use crate::auth::{AuthenticatorKey, AuthenticatorRecord, OnFailure};
-use crate::backends;
+use crate::backends::{self, ParsedSettings};
 use crate::fields::Violation;
 use crate::store::{AuthenticatorChange, Command, Position, Reply, Role, command};
 use crate::wire::pb::v1::DeleteAuthenticatorResponse;
@@ -35,6 +35,15 @@ pub struct AuthenticatorPatch {
     pub faults: Vec<Violation>,
 }
 
+/// A patch that can be stored.
+struct CheckedPatch {
+    change: AuthenticatorChange,
+    /// Those of `change`.
+    settings: Option<ParsedSettings>,
+    /// Whether secrets were copied from the stored settings.
+    has_stored_secrets: bool,
+}
+
 impl Admin {
     /// Changes an authenticator. If nothing would differ, nothing is written or recorded.
     pub async fn update_authenticator(
@@ -45,11 +54,16 @@ impl Admin {
         let (options, key) = (&call.options, &call.target);
         self.ensure_linearizable().await?;
         let before = self.authenticator_record(key)?;
-        let (change, has_stored_secrets) = check_patch(&before, patch)?;
+        let stored = ParsedSettings::stored(&before);
+        let CheckedPatch {
+            change,
+            settings,
+            has_stored_secrets,
+        } = check_patch(&before, &stored, patch)?;
         let is_current = options.if_revision.is_none_or(|revision| revision == before.revision);
         if is_current && !changes(&before, &change) && !self.is_recorded(&options.request_id) {
             audit_object(key, "");
-            return Ok(self.authenticator_view(before, Role::Editor));
+            return Ok(self.view_with(before, &stored, Role::Editor));
         }
         // Secrets were copied from this revision, so the write must not replace a newer one.
         let options = &WriteOptions {
@@ -57,14 +71,10 @@ impl Admin {
             ..options.clone()
         };
         let mut weaker_passwords = None;
-        if let Some(settings) = change.settings.clone() {
-            let after = AuthenticatorRecord {
-                settings,
-                ..before.clone()
-            };
-            self.check_references(&options.by, Some(&before), &after)?;
-            self.check_hash_cost(&after)?;
-            weaker_passwords = backends::weaker_passwords(&before, &after);
+        if let Some(settings) = &settings {
+            self.check_references(&options.by, key, Some(&stored), settings)?;
+            self.check_hash_cost(settings)?;
+            weaker_passwords = settings.weaker_passwords(&stored);
         }
         let command = command::UpdateAuthenticator {
             key: before.key,
@@ -72,15 +82,17 @@ impl Admin {
         };
         let outcome = self.write(options, command).await?;
         self.warn_if_open(options, &key.chain);
-        let mut view = self.authenticator_from_outcome(options, outcome)?;
+        let mut view = self.authenticator_from_outcome(options, outcome, settings.as_ref().unwrap_or(&stored))?;
         view.warnings.extend(weaker_passwords);
         Ok(view)
     }
 
     /// Whether a patch is valid and leaves the authenticator as it is.
     pub fn is_unchanged_by(&self, key: &AuthenticatorKey, patch: AuthenticatorPatch) -> bool {
-        self.authenticator_record(key)
-            .is_ok_and(|before| check_patch(&before, patch).is_ok_and(|(change, _)| !changes(&before, &change)))
+        self.authenticator_record(key).is_ok_and(|before| {
+            let checked = check_patch(&before, &ParsedSettings::stored(&before), patch);
+            checked.is_ok_and(|checked| !changes(&before, &checked.change))
+        })
     }
 
     /// Whether a change was made with this request id. The store must then compare the two requests.
@@ -179,11 +191,12 @@ fn changes(before: &AuthenticatorRecord, change: &AuthenticatorChange) -> bool {
         || change.enabled.is_some_and(|enabled| enabled != before.enabled)
 }
 
-/// Checks a patch. Returns the change, and whether it contains stored secrets.
+/// `stored` has the settings of `before`.
 fn check_patch(
     before: &AuthenticatorRecord,
+    stored: &ParsedSettings,
     patch: AuthenticatorPatch,
-) -> Result<(AuthenticatorChange, bool), AdminError> {
+) -> Result<CheckedPatch, AdminError> {
     let mut violations = patch.faults;
     let mut change = AuthenticatorChange {
         settings: None,
@@ -203,7 +216,7 @@ fn check_patch(
             violations.push(Violation::new(field, format!("cannot change; it is `{current}`")));
         }
     }
-    let mut has_stored_secrets = false;
+    let (mut parsed, mut has_stored_secrets) = (None, false);
     if let Some(mut settings) = patch.settings {
         for (name, current) in [
             ("mechanism", &before.mechanism),
@@ -215,9 +228,10 @@ fn check_patch(
         let (precondition, enabled) = (change.precondition.take(), change.enabled);
         change.precondition = merge_setting(&mut settings, "precondition", precondition, &mut violations);
         change.enabled = merge_setting(&mut settings, "enable", enabled, &mut violations);
-        let kind = (&*before.mechanism, &*before.backend);
-        let (settings, has_stored) = check_settings(kind, Value::Object(settings), Some(before), &mut violations);
-        (change.settings, has_stored_secrets) = (Some(settings), has_stored);
+        let (settings, has_stored) =
+            check_settings(stored.kind(), Value::Object(settings), Some(stored), &mut violations);
+        change.settings = Some(settings.text().to_owned());
+        (parsed, has_stored_secrets) = (Some(settings), has_stored);
     }
     if let Some(precondition) = &change.precondition {
         violations.extend(backends::check_precondition(precondition).err());
@@ -226,7 +240,11 @@ fn check_patch(
         check_timeout(timeout, &mut violations);
     }
     AdminError::unless_empty(violations)?;
-    Ok((change, has_stored_secrets))
+    Ok(CheckedPatch {
+        change,
+        settings: parsed,
+        has_stored_secrets,
+    })
 }
 
 #[cfg(test)]
@@ -246,7 +264,7 @@ mod tests {
             settings: "{}".into(),
             ..AuthenticatorRecord::default()
         };
-        match check_patch(&before, patch) {
+        match check_patch(&before, &ParsedSettings::stored(&before), patch).map(|checked| checked.change) {
             Err(AdminError::Invalid(violations)) => violations.into_iter().map(|violation| violation.field).collect(),
             other => panic!("{other:?}"),
         }

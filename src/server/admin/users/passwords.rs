@@ -172,7 +172,9 @@ impl Admin {
         {
             return Ok(algorithm.clone());
         }
-        let algorithm = backends::password_algorithm(&record)
+        let algorithm = backends::ParsedSettings::stored(&record)
+            .password_algorithm()
+            .cloned()
             .ok_or_else(|| AdminError::invalid(field, format!("`{}` has no built-in database", key.id)))?;
         self.last_algorithm.store(Some((record, algorithm.clone()).into()));
         Ok(algorithm)

@@ -137,7 +137,7 @@ async fn rehash(admin: &Admin, request: &Request, ticks: &mut Interval) -> Resul
         user_id,
     } = &request.user;
     let record = admin.store.authenticator(&request.user.owner());
-    let algorithm = record.as_ref().and_then(backends::password_algorithm);
+    let algorithm = record.and_then(|record| backends::ParsedSettings::stored(&record).password_algorithm().cloned());
     let (Some(user), Some(algorithm)) = (admin.store.user(chain, authenticator, user_id), algorithm) else {
         return Ok(false);
     };

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
 
-use super::{AuthenticatorRecord, HIDDEN, KEEPS_SECRETS, Role, Violation, backends, changed_receiver, check_settings};
+use super::{HIDDEN, KEEPS_SECRETS, ParsedSettings, Role, Violation, backends, changed_receiver, check_settings};
 use super::{hide, is_marked, schema_of};
-use crate::auth::{AuthenticatorKey, OnFailure};
+use crate::auth::{AuthenticatorKey, AuthenticatorRecord, OnFailure};
 
 const SECRET: &str = "hunter2";
 
@@ -43,9 +43,10 @@ fn seen(stored: &AuthenticatorRecord, by: Role) -> Value {
 /// The settings that would be stored, or the violations.
 fn sent(kind: Kind, settings: Value, stored: Option<&AuthenticatorRecord>) -> Result<Value, Vec<Violation>> {
     let mut violations = Vec::new();
-    let (checked, _) = check_settings(kind, settings, stored, &mut violations);
+    let stored = stored.map(ParsedSettings::stored);
+    let (checked, _) = check_settings(kind, settings, stored.as_ref(), &mut violations);
     if violations.is_empty() {
-        Ok(serde_json::from_str(&checked).unwrap())
+        Ok(serde_json::from_str(checked.text()).unwrap())
     } else {
         Err(violations)
     }

@@ -1,0 +1,137 @@
+//! The settings of an authenticator, read once, with all that follows from them.
+
+use serde_json::Value;
+
+use super::{catalog, egress, secrets, timeouts};
+use crate::auth::AuthenticatorRecord;
+use crate::fields::Violation;
+use crate::hash::Algorithm;
+
+/// Reading settings compiles their queries and decodes their certificates, so callers pass this value on instead of the text.
+///
+/// No `Debug`, because settings hold secrets.
+#[derive(Clone, Default)]
+pub struct ParsedSettings {
+    mechanism: String,
+    backend: String,
+    text: String,
+    json: Value,
+    warnings: Vec<String>,
+    password_algorithm: Option<Algorithm>,
+    is_remote: bool,
+}
+
+impl ParsedSettings {
+    /// Checks the settings that an operator has sent, and fills in their defaults. Returns all violations.
+    pub fn new(mechanism: &str, backend: &str, given: &Value) -> Result<Self, Vec<Violation>> {
+        let (settings, json) = (catalog::find(mechanism, backend)?.check)(given)?;
+        Ok(Self {
+            mechanism: mechanism.to_owned(),
+            backend: backend.to_owned(),
+            text: json.to_string(),
+            json,
+            warnings: settings.warnings(),
+            password_algorithm: settings.password_algorithm(),
+            is_remote: settings.is_remote(),
+        })
+    }
+
+    /// The settings of a stored authenticator. Another version of the program can have stored settings that this one refuses. These
+    /// still name their servers and secrets, but have no hash algorithm and are not remote.
+    pub fn stored(record: &AuthenticatorRecord) -> Self {
+        let json = serde_json::from_str(&record.settings).unwrap_or_default();
+        let parsed = Self::new(&record.mechanism, &record.backend, &json).unwrap_or_else(|_| Self {
+            mechanism: record.mechanism.clone(),
+            backend: record.backend.clone(),
+            json,
+            ..Self::default()
+        });
+        let text = record.settings.clone();
+        Self { text, ..parsed }
+    }
+
+    /// Mechanism and backend.
+    pub fn kind(&self) -> (&str, &str) {
+        (&self.mechanism, &self.backend)
+    }
+
+    /// The settings as a record stores them.
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
+    /// The settings with all defaults.
+    pub const fn json(&self) -> &Value {
+        &self.json
+    }
+
+    /// Whether the record has these settings.
+    pub fn belong_to(&self, record: &AuthenticatorRecord) -> bool {
+        self.kind() == (&*record.mechanism, &*record.backend) && self.text == record.settings
+    }
+
+    /// What is allowed but unwise about these settings in this authenticator.
+    pub fn warnings(&self, record: &AuthenticatorRecord) -> Vec<String> {
+        [self.warnings.clone(), timeouts::warnings(&self.json, record)].concat()
+    }
+
+    /// The algorithm that hashes new passwords, if the authenticator has users of its own.
+    pub const fn password_algorithm(&self) -> Option<&Algorithm> {
+        self.password_algorithm.as_ref()
+    }
+
+    /// A warning if new passwords are easier to guess than with the settings `before`.
+    pub fn weaker_passwords(&self, before: &Self) -> Option<String> {
+        let is_weaker = self.password_algorithm()?.is_weaker_than(before.password_algorithm()?);
+        is_weaker.then(|| {
+            "New passwords get a weaker hash than before, which is easier to guess if it is stolen. Stored hashes do not change."
+                .to_owned()
+        })
+    }
+
+    /// Whether logins depend on a server beyond the cluster.
+    pub const fn is_remote(&self) -> bool {
+        self.is_remote
+    }
+
+    /// The servers that the settings name, as `host:port`.
+    pub fn receivers(&self) -> Vec<String> {
+        egress::receivers_in(&self.json)
+    }
+
+    /// Each `file:NAME` and `env:NAME`, behind the path of its field.
+    pub fn named_secrets(&self) -> Vec<(String, String)> {
+        secrets::named_secrets_in(&self.json)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::ParsedSettings;
+    use crate::kinds;
+    use crate::testing::record;
+
+    #[test]
+    fn settings_give_the_same_answers_before_and_after_they_are_stored() {
+        for kind in kinds() {
+            let sent = ParsedSettings::new(kind.mechanism, kind.backend, &kind.schema["examples"][0]).unwrap();
+            let record = record(kind.mechanism, kind.backend, sent.json());
+            let stored = ParsedSettings::stored(&record);
+            assert!(sent.belong_to(&record), "{}", kind.title);
+            assert_eq!(sent.warnings(&record), stored.warnings(&record));
+            assert_eq!(sent.password_algorithm(), stored.password_algorithm());
+            assert_eq!((sent.is_remote(), sent.json()), (stored.is_remote(), stored.json()));
+        }
+    }
+
+    #[test]
+    fn stored_settings_that_this_version_refuses_still_name_their_servers_and_secrets() {
+        let settings = json!({"server": "db:5432", "password": "file:db", "of_a_later_version": 1});
+        let stored = ParsedSettings::stored(&record("password_based", "postgresql", &settings));
+        assert_eq!(stored.receivers(), ["db:5432"]);
+        assert_eq!(stored.named_secrets(), [("/password".into(), "file:db".into())]);
+        assert!(stored.password_algorithm().is_none() && !stored.is_remote());
+    }
+}
