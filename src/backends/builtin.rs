@@ -77,7 +77,6 @@ impl Builtin {
         let (password, trace) = (password.expose(), &credentials.trace);
         let attempt = PasswordAttempt::new(user_id.as_bytes(), credentials);
         let Some(user) = self.context.users.user(&self.key.chain, &self.key.id, user_id) else {
-            trace.note(|| "user not found".to_owned());
             self.passwords.dummy_verify(None, attempt).await?;
             return Ok(Verdict::ignore(Reason::UnknownUser));
         };

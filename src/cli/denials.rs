@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use clap::Args;
-use tonic::Code;
+use tonic_types::StatusExt as _;
 
 use super::audit::moment;
 use super::login_result::{reason_at, reason_name, step_list};
@@ -101,7 +101,11 @@ pub(super) async fn run(options: DenialOptions, global: &GlobalOptions) -> anyho
         ..ListDenialsRequest::default()
     };
     let found = match global.connect().await?.denials().list(request).await {
-        Err(status) if status.code() == Code::Unimplemented && status.message().contains("Denials/List") => {
+        Err(status)
+            if status
+                .get_details_error_info()
+                .is_some_and(|info| info.reason == "UNKNOWN_METHOD") =>
+        {
             return Err(anyhow!(
                 "this node is too old to list denials. Upgrade it, or use its dashboard."
             ));

@@ -186,11 +186,7 @@ fn verdict(verdict: Verdict) -> &'static str {
 }
 
 fn why(step: &Step) -> String {
-    let detail = match step.detail.as_str() {
-        "User not found." => "",
-        detail => detail,
-    };
-    match join(". ", &[reason_at(step.reason(), ""), words::cause(detail)]) {
+    match join(". ", &[reason_at(step.reason(), ""), words::cause(&step.detail)]) {
         why if why.is_empty() => why,
         why => why + ".",
     }

@@ -6,7 +6,7 @@ use maud::{Markup, html};
 
 use super::app_state::AppState;
 use super::format;
-use super::ui::{Tone, banner, link, node_name, pill, with_code};
+use super::ui::{Tone, banner, link, node_name, pill};
 use super::urls;
 use crate::admin::ClusterHealth;
 
@@ -52,8 +52,10 @@ pub(super) fn banners(health: &ClusterHealth) -> Markup {
     html! {
         div.stack id="health" hidden[is_hidden] {
             (cluster)
-            @for warning in &health.open_chains {
-                (banner(Tone::Error, &html! { (with_code(warning.split(", and ").next().unwrap_or_default())) "." }, Some(link("/authenticators", "Authenticators"))))
+            @for chain in &health.open_chains {
+                (banner(Tone::Error, &html! {
+                    "Chain " code { (chain) } " allows every client: it has no enabled authenticator."
+                }, Some(link("/authenticators", "Authenticators"))))
             }
             @for chain in &health.closed_chains {
                 (banner(Tone::Warn, &html! {
@@ -192,7 +194,7 @@ mod tests {
     #[test]
     fn a_chain_that_allows_every_client_is_an_alert() {
         let open = ClusterHealth {
-            open_chains: vec!["Chain `global` allows every client.".into()],
+            open_chains: vec!["global".into()],
             ..healthy()
         };
         let shown = banners(&open).into_string();

@@ -296,7 +296,7 @@ fn bare_hashes(import: &NodeImport) -> Option<&ImportPreview> {
 
 /// Whether the import has ended at hashes that the database cannot read without their algorithm.
 fn needs_algorithm(import: &NodeImport) -> bool {
-    import.report.error.starts_with("the algorithm is needed") && !import.report.kept_for.is_empty()
+    import.report.needs_algorithm && !import.report.kept_for.is_empty()
 }
 
 /// `options` and `errors` are those of the form that repeats the import.

@@ -107,7 +107,7 @@ fn step_row(number: u32, step: &LoginStep, view: Option<&AuthenticatorView>) -> 
             (verdict_pill(step.verdict))
             div.why {
                 @if let Some(reason) = step.reason { (words::reason(reason)) ". " }
-                @if !["", "User not found."].contains(&&*step.detail) { span.muted { (with_code(&words::cause(&step.detail))) "." } }
+                @if !step.detail.is_empty() { span.muted { (with_code(&words::cause(&step.detail))) "." } }
                 @if let Some(record) = record.filter(|_| step.verdict == StepVerdict::Failed) {
                     div.actions {
                         (link(&urls::authenticator(&record.key, ""), &format!("Open {name}")))

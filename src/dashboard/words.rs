@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::admin;
-use crate::auth::{Reason, StepVerdict, default_id};
+use crate::auth::{FailureCause, Reason, StepVerdict, default_id};
 
 /// Name, title, description.
 pub(super) static MECHANISMS: &[(&str, &str, &str)] = &[
@@ -84,21 +84,11 @@ pub fn reason_at(why: Reason, id: &str) -> String {
 
 /// The error of a backend.
 pub fn cause(error: &str) -> String {
-    let error = Reason::ALL
-        .iter()
-        .find_map(|reason| error.strip_prefix(reason.name())?.strip_prefix(": "))
-        .unwrap_or(error);
-    let known = [
-        ("Connection refused", "Connection refused"),
-        ("failed to lookup address", "Server name not found. Check the address"),
-    ];
-    capitalized(
-        known
-            .iter()
-            .find(|(part, _)| error.contains(part))
-            .map_or(error, |(_, text)| text)
-            .trim_end_matches('.'),
-    )
+    match FailureCause::of(error) {
+        FailureCause::ConnectionRefused => "Connection refused".to_owned(),
+        FailureCause::UnknownHost => "Server name not found. Check the address".to_owned(),
+        FailureCause::Other(detail) => capitalized(detail.trim_end_matches('.')),
+    }
 }
 
 /// The schema of a setting of any backend, from its path: `ssl.verify`.

@@ -2,6 +2,7 @@
 
 mod activity;
 mod authenticator;
+mod cause;
 mod chain;
 mod clock;
 mod deadline;
@@ -28,6 +29,7 @@ pub use self::activity::{Denial, DeniedLogin, FirstLogin, LoginActivity, LoginCo
 pub use self::authenticator::{
     AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, GLOBAL_CHAIN, OnFailure, default_id,
 };
+pub use self::cause::FailureCause;
 pub use self::chain::{Chain, Decision, Link, LiveChains, LoginOutcome, LoginStep, StepVerdict, UserIdType};
 pub use self::clock::{Clock, Instant, SystemClock, Timestamp};
 pub use self::deadline::{Deadline, StepLimit};

@@ -104,6 +104,13 @@ impl AdminError {
         }
     }
 
+    /// An import has met hashes that cannot be read without their algorithm.
+    pub(crate) fn algorithm_needed() -> Self {
+        let why = "is needed, because the hashes do not say how they were made: \
+                   name the algorithm that made them, such as `sha256`, and the position of the salt";
+        Self::invalid("algorithm", why)
+    }
+
     pub(crate) fn unavailable(reason: UnavailableReason, why: impl Into<String>) -> Self {
         Self::Unavailable {
             reason,

@@ -303,7 +303,7 @@ impl Admin {
             }
         };
         let revision = self.write(&options, command).await?.revision;
-        warnings.extend(self.open_chains());
+        warnings.extend(self.open_chain_warnings());
         Ok(RestoreResponse { revision, warnings })
     }
 
@@ -315,7 +315,10 @@ impl Admin {
         warnings: &mut Vec<String>,
     ) -> Result<Command, AdminError> {
         let present = self.store.authenticator(&old.key);
-        let (before, after) = (present.as_ref().map(ParsedSettings::stored), ParsedSettings::stored(&old));
+        let (before, after) = (
+            present.as_ref().map(ParsedSettings::stored),
+            ParsedSettings::stored(&old),
+        );
         self.check_references(&options.by, &old.key, before.as_ref(), &after)?;
         self.check_hash_cost(&after)?;
         let Some(present) = present else {

@@ -45,9 +45,14 @@ impl Admin {
         effective_chain(all, chain, self.store.settings().no_authenticator)
     }
 
-    /// A warning for each chain that lets every client in.
+    /// The chains that let every client in.
     pub(crate) fn open_chains(&self) -> Vec<String> {
-        let open = self.empty_chains(NoAuthenticator::Allow);
+        self.empty_chains(NoAuthenticator::Allow)
+    }
+
+    /// A warning for each of them.
+    pub(crate) fn open_chain_warnings(&self) -> Vec<String> {
+        let open = self.open_chains();
         open.iter().map(|chain| open_chain_warning(chain)).collect()
     }
 

@@ -36,14 +36,15 @@ impl Admin {
                 advice,
             ));
         }
-        if health.open_chains.is_empty() {
+        let open_warnings = self.open_chain_warnings();
+        if open_warnings.is_empty() {
             findings.push(Finding::ok("chains", CLUSTER, "no chain lets every client in"));
         }
-        for warning in &health.open_chains {
+        for warning in &open_warnings {
             let advice = "Enable an authenticator, or run `portcullis settings set --no-authenticator deny`.";
             findings.push(Finding::new(Severity::Warning, "chains", CLUSTER, warning, advice));
         }
-        if health.open_chains.is_empty() && settings.no_authenticator == NoAuthenticator::Allow {
+        if open_warnings.is_empty() && settings.no_authenticator == NoAuthenticator::Allow {
             let found =
                 "`no_authenticator` is `allow`: a chain lets every client in once it has no enabled authenticator";
             let advice = "Run `portcullis settings set --no-authenticator deny`.";
@@ -110,7 +111,7 @@ impl Admin {
         findings.extend(check_backends(&rows));
         for (view, _) in &rows {
             let warnings = view.warnings.iter();
-            for warning in warnings.filter(|warning| !health.open_chains.contains(warning)) {
+            for warning in warnings.filter(|warning| !open_warnings.contains(warning)) {
                 let advice = format!("Change it: `portcullis authenticator update {}`.", view.record.key.id);
                 findings.push(Finding::new(
                     Severity::Warning,

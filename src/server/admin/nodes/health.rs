@@ -66,7 +66,7 @@ pub struct ClusterHealth {
     pub quorum: Quorum,
     /// How old this node's data can be; `None`: unknown.
     pub staleness: Option<Duration>,
-    /// A warning for each chain that lets every client in.
+    /// The chains that let every client in.
     pub open_chains: Vec<String>,
     /// The chains that deny every client.
     pub closed_chains: Vec<String>,

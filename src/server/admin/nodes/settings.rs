@@ -31,7 +31,7 @@ impl Admin {
     pub(crate) fn settings(&self) -> SettingsView {
         SettingsView {
             settings: self.store.settings(),
-            warnings: self.open_chains(),
+            warnings: self.open_chain_warnings(),
         }
     }
 
@@ -48,7 +48,7 @@ impl Admin {
         let Reply::Settings(settings) = outcome.reply else {
             return Err(already_applied(options, outcome.revision));
         };
-        let warnings = self.open_chains();
+        let warnings = self.open_chain_warnings();
         for warning in &warnings {
             tracing::warn!(by = options.by, warning, "settings let every client in");
         }

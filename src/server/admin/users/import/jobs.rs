@@ -145,6 +145,7 @@ impl ImportJobs {
             Err(error) if is_running => {
                 job.report.set_state(ImportState::Failed);
                 job.report.error = in_words(&error);
+                job.report.needs_algorithm = error == AdminError::algorithm_needed();
             }
             Err(_) => {}
         }
@@ -331,6 +332,18 @@ mod tests {
             .into_iter()
             .map(|report| (report.id.clone(), report.state()))
             .collect()
+    }
+
+    #[test]
+    fn a_report_says_whether_the_import_has_failed_for_want_of_an_algorithm() {
+        for (error, expected) in [
+            (AdminError::algorithm_needed(), true),
+            (AdminError::invalid("algorithm", "needs too much memory"), false),
+        ] {
+            let jobs = jobs(0..1);
+            jobs.update("0", Err(error));
+            assert_eq!(jobs.reports()[0].needs_algorithm, expected);
+        }
     }
 
     #[test]

@@ -302,9 +302,7 @@ impl RowChecker {
             let (length, has_salt) = (hash.expose().len(), !password.salt.is_empty());
             self.bare_hash = Some(BareHash { length, has_salt });
             if checked.is_err() && self.expects_other_hashes {
-                let why = "is needed, because the hashes do not say how they were made: \
-                    name the algorithm that made them, such as `sha256`, and the position of the salt";
-                return Err(AdminError::invalid("algorithm", why));
+                return Err(AdminError::algorithm_needed());
             }
         }
         self.expects_other_hashes = false;
