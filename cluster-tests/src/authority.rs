@@ -112,6 +112,27 @@ impl Authority {
     }
 }
 
+/// The certificates of unrelated authorities as PEM, each as large as a public root with RSA 4096.
+pub fn rsa_authorities(count: usize) -> io::Result<String> {
+    // They share a key, because generating one takes a second.
+    let key = KeyPair::generate_rsa_for(&rcgen::PKCS_RSA_SHA512, rcgen::RsaKeySize::_4096).map_err(io::Error::other)?;
+    let certificate = |number| {
+        let name = format!("Example Trust Services Global Root Certification Authority {number}");
+        let mut params = named(&name, Vec::new())?;
+        params
+            .distinguished_name
+            .push(DnType::OrganizationName, "Example Trust Services International Limited");
+        params
+            .distinguished_name
+            .push(DnType::OrganizationalUnitName, "For authorized use only");
+        params.serial_number = Some(serial_number(&format!("{number} root")));
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        Ok(params.self_signed(&key).map_err(io::Error::other)?.pem())
+    };
+    (0..count).map(certificate).collect()
+}
+
 fn named(common_name: &str, names: Vec<String>) -> io::Result<CertificateParams> {
     let mut params = CertificateParams::new(names).map_err(io::Error::other)?;
     params.distinguished_name.push(DnType::CommonName, common_name);

@@ -152,7 +152,7 @@ impl Client {
     }
 
     pub fn authenticators(&self) -> AuthenticatorsClient<Service> {
-        AuthenticatorsClient::new(self.service.clone())
+        AuthenticatorsClient::new(self.service.clone()).max_decoding_message_size(64 << 20)
     }
 
     pub fn operators(&self) -> OperatorsClient<Service> {

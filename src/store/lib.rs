@@ -46,7 +46,7 @@ pub use self::operators::{
     SetupTokenRecord, account_name_error,
 };
 pub use self::pending_snapshot::PendingSnapshot;
-pub use self::reply::{Outcome, Refusal, Reply};
+pub use self::reply::{Outcome, RecordLimit, Refusal, Reply};
 pub use self::requests::import_request_id;
 pub use self::snapshot_file::{SNAPSHOT_FORMAT, SnapshotHeader, snapshot_format};
 pub use self::user_list::{UserPage, UserQuery};

@@ -68,7 +68,28 @@ pub enum Refusal {
     Revoked(String),
 }
 
+/// Which limit a record exceeds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RecordLimit {
+    /// That of cluster version 1. Finalising the upgrade raises it.
+    BeforeFinalising,
+    Final,
+}
+
 impl Refusal {
+    /// The limit, if a record was too large. Release 0.1.0 knows no such variant, and its nodes must store the same text.
+    pub fn exceeded_limit(&self) -> Option<RecordLimit> {
+        let Self::Invalid { why, .. } = self else {
+            return None;
+        };
+        let (_, limit) = why.strip_prefix("makes the record ")?.rsplit_once(' ')?;
+        Some(if limit.parse::<usize>() == Ok(16 << 10) {
+            RecordLimit::BeforeFinalising
+        } else {
+            RecordLimit::Final
+        })
+    }
+
     pub(super) fn already_exists(kind: &str, name: &str) -> Self {
         Self::AlreadyExists {
             kind: kind.to_owned(),

@@ -14,6 +14,7 @@ mod cluster_pages;
 mod escaping; // HTML injection
 mod fixtures; // example data
 mod harness; // the checks of these tests
+mod large_settings;
 mod links; // every page, for every role
 mod lists; // denials, changes and API keys
 mod live_updates;

@@ -39,6 +39,7 @@ mod import;
 mod interrupted_import;
 mod join;
 mod journal_faults;
+mod large_settings;
 mod linearizable;
 mod load_balancer;
 mod manual;

@@ -16,3 +16,4 @@ mod sample;
 mod stored_data;
 mod surface;
 mod unusable_folders;
+mod upgraded_limits;

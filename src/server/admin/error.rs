@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use super::authenticators::secrets::USE_FILES;
 use crate::auth::Reason;
 use crate::cluster::{ClusterError, ReadError};
 use crate::fields::Violation;
 use crate::hash::HashError;
-use crate::store::{Refusal, StoreError};
+use crate::store::{RecordLimit, Refusal, StoreError};
 
 /// Suggested to clients after errors that pass.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -178,6 +179,7 @@ impl From<ReadError> for AdminError {
 
 impl From<Refusal> for AdminError {
     fn from(refusal: Refusal) -> Self {
+        let limit = refusal.exceeded_limit();
         match refusal {
             Refusal::AlreadyExists { kind, name } => Self::AlreadyExists { kind, name },
             Refusal::NotFound { kind, name } => Self::NotFound { kind, name },
@@ -194,9 +196,12 @@ impl From<Refusal> for AdminError {
             },
             Refusal::Revoked(_) => Self::Forbidden(refusal.to_string()),
             // The text of a refusal is stored, so the advice is added here.
-            Refusal::Invalid { field, why } if field == "settings" && why.starts_with("makes the record") => {
-                let advice = "put certificates and keys into files on the nodes, and name them as `file:NAME`";
-                Self::invalid(field, format!("{why}: {advice}"))
+            Refusal::Invalid { field, why } if limit == Some(RecordLimit::BeforeFinalising) => {
+                let mut why = format!("{why} until the upgrade is finalised: run `portcullis cluster finalise`");
+                if field == "settings" {
+                    why = format!("{why}, or {USE_FILES}");
+                }
+                Self::invalid(field, why)
             }
             Refusal::Invalid { field, why } => Self::invalid(field, why),
             Refusal::UserExists { user_id, authenticator } => Self::UserExists { user_id, authenticator },

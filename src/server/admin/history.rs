@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::access::{Call, op};
 use super::authenticators::secrets::{hide, schema_of};
+use super::differences::{RULE_SEPARATOR, difference};
 use super::error::AdminError;
 use super::handle::{Admin, WriteOptions};
 use super::reads::chain_part;
@@ -103,6 +104,10 @@ impl Admin {
             {
                 false
             }
+            // Faster than printing them.
+            (Some(VersionContent::Rules(old)), Some(VersionContent::Rules(new))) => {
+                old.acl == new.acl && old.allows_no_match == new.allows_no_match
+            }
             (Some(old), Some(new)) => self.values(&old, Role::Admin) == self.values(new, Role::Admin),
             _ => false,
         }
@@ -173,12 +178,11 @@ impl Admin {
             .chain(after.keys())
             .filter(|field| before.get(*field) != after.get(*field))
             .collect();
-        let difference = |field: &String| Difference {
-            field: field.clone(),
-            before: before.get(field).cloned().unwrap_or_default(),
-            after: after.get(field).cloned().unwrap_or_default(),
+        let differ = |field: &String| {
+            let [before, after] = [&before, &after].map(|values| values.get(field).map_or("", String::as_str));
+            difference(field, before, after)
         };
-        Some(fields.into_iter().map(difference).collect())
+        Some(fields.into_iter().map(differ).collect())
     }
 
     fn values(&self, content: &VersionContent, role: Role) -> FieldValues {
@@ -196,7 +200,7 @@ impl Admin {
             }
             VersionContent::Order(ids) => json!({"order": ids.join(", ")}),
             VersionContent::Rules(rules) => json!({
-                "rules": rules.acl.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "),
+                "rules": rules.acl.iter().map(ToString::to_string).collect::<Vec<_>>().join(RULE_SEPARATOR),
                 "no_match": if rules.allows_no_match { "allow" } else { "deny" },
             }),
             VersionContent::Settings(settings) => json!({

@@ -4,6 +4,7 @@ mod access;
 mod audit;
 mod authenticators;
 mod diagnosis;
+mod differences;
 mod error;
 mod handle;
 mod history;

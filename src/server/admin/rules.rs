@@ -10,8 +10,12 @@ use crate::fields::Violation;
 use crate::store::{Reply, command};
 use crate::text::byte_size;
 
-/// Limit of the rules of one user or chain. A stored record has at most 16 KiB.
+/// Every node keeps the rules of all users in memory.
 const MAX_BYTES: usize = 12 << 10;
+/// An authorization can compare its topic with every rule.
+const MAX_CHAIN_RULES: usize = 1000;
+/// As a form of the dashboard, they can be three times as long.
+const MAX_CHAIN_BYTES: usize = 256 << 10;
 
 impl Admin {
     /// The rules for all clients of a chain.
@@ -29,7 +33,7 @@ impl Admin {
         acl: Option<Vec<AclRule>>,
         allows_no_match: Option<bool>,
     ) -> Result<Arc<ChainRules>, AdminError> {
-        let mut violations = check_rules(acl.as_deref().unwrap_or_default());
+        let mut violations = check_chain_rules(acl.as_deref().unwrap_or_default());
         violations.extend((acl.is_none() && allows_no_match.is_none()).then(nothing_to_change));
         AdminError::unless_empty(violations)?;
         let (options, chain) = (&call.options, call.target.0.as_str());
@@ -58,16 +62,30 @@ pub(crate) fn rule_bytes(rules: &[AclRule]) -> usize {
     rules.iter().map(|rule| rule.topic.len() + rule.qos.len() + 24).sum()
 }
 
+/// Checks the rules of a user.
 pub(crate) fn check_rules(rules: &[AclRule]) -> Vec<Violation> {
-    let bytes = rule_bytes(rules);
-    if bytes > MAX_BYTES {
-        let (count, limit) = (rules.len(), byte_size(MAX_BYTES));
-        let fitting = count * MAX_BYTES / bytes;
-        let why = format!(
-            "has {count} rules, but the limit of {limit} holds {fitting} of this length: \
-             combine rules with wildcards and placeholders, or give users their own rules"
-        );
-        return vec![Violation::new("acl", why)];
+    check_within(rules, MAX_BYTES, "move common rules to the chain")
+}
+
+fn check_chain_rules(rules: &[AclRule]) -> Vec<Violation> {
+    let (count, advice) = (rules.len(), "give users their own rules");
+    if count > MAX_CHAIN_RULES {
+        return too_many(count, &format!("is {MAX_CHAIN_RULES}"), advice);
+    }
+    check_within(rules, MAX_CHAIN_BYTES, advice)
+}
+
+fn too_many(count: usize, limit: &str, advice: &str) -> Vec<Violation> {
+    let why =
+        format!("has {count} rules, but the limit {limit}: combine rules with wildcards and placeholders, or {advice}");
+    vec![Violation::new("acl", why)]
+}
+
+fn check_within(rules: &[AclRule], max_bytes: usize, advice: &str) -> Vec<Violation> {
+    let (count, bytes) = (rules.len(), rule_bytes(rules));
+    if bytes > max_bytes {
+        let (limit, fitting) = (byte_size(max_bytes), count * max_bytes / bytes);
+        return too_many(count, &format!("of {limit} holds {fitting} of this length"), advice);
     }
     let violation = |(at, rule): (usize, &AclRule)| Some(Violation::new(format!("acl[{at}]"), rule.check().err()?));
     rules.iter().enumerate().filter_map(violation).take(10).collect()
@@ -75,7 +93,19 @@ pub(crate) fn check_rules(rules: &[AclRule]) -> Vec<Violation> {
 
 #[cfg(test)]
 mod tests {
-    use super::{AclRule, check_rules};
+    use super::{AclRule, check_chain_rules, check_rules};
+
+    #[test]
+    fn a_chain_has_a_thousand_rules_unless_they_are_very_long() {
+        let refusal = |count, length| {
+            let rule: AclRule = format!("allow all {}", "t".repeat(length)).parse().unwrap();
+            let violation = check_chain_rules(&vec![rule; count]).pop();
+            violation.map(|violation| violation.why).unwrap_or_default()
+        };
+        assert_eq!(refusal(1000, 238), "");
+        assert!(refusal(1000, 239).starts_with("has 1000 rules, but the limit of 256 KiB holds 996 "));
+        assert!(refusal(1001, 1).starts_with("has 1001 rules, but the limit is 1000: "));
+    }
 
     #[test]
     fn the_limit_is_stated_as_a_number_of_rules() {

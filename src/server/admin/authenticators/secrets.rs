@@ -8,6 +8,12 @@ use serde_json::{Map, Value};
 use crate::backends::{self, HIDDEN, ParsedSettings, mask_constants, mask_query};
 use crate::fields::{KEEPS_SECRETS, Violation};
 use crate::store::Role;
+use crate::text::byte_size;
+
+/// Of the settings as JSON. They are stored encrypted, which adds a third, and the dashboard sends them twice in one form.
+const MAX_SETTINGS_BYTES: usize = 256 << 10;
+/// What to do about settings that are too large.
+pub(crate) const USE_FILES: &str = "put certificates and keys into files on the nodes, and name them as `file:NAME`";
 
 /// How much of a value is hidden.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -123,6 +129,11 @@ pub(crate) fn check_settings(
             return (ParsedSettings::default(), false);
         }
     };
+    if settings.text().len() > MAX_SETTINGS_BYTES {
+        let (size, limit) = (settings.text().len(), byte_size(MAX_SETTINGS_BYTES));
+        let why = format!("have {size} bytes, but the limit is {limit}: {USE_FILES}");
+        violations.push(Violation::new("settings", why));
+    }
     if let Some(stored) = stored.filter(|_| !restored.is_empty())
         && let Some(changed) = changed_receiver(schema, "settings", stored.json(), settings.json())
     {
