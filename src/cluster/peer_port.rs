@@ -37,7 +37,8 @@ pub fn peer_server(
         tls: PortTls::Peer(cluster.tls()),
         routes: Routes::new(service)
             .into_axum_router()
-            .layer(from_fn_with_state(cluster, check_node_key)),
+            .layer(from_fn_with_state(cluster, check_node_key))
+            .into(),
         routes_over_limit: None,
         limits: PortLimits::PEER,
     };

@@ -1,10 +1,8 @@
 //! The adapters' port: identifies the calling program, and passes its request to an adapter.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use futures_util::FutureExt as _;
@@ -19,7 +17,7 @@ use super::{emqx, envoy, exhook, forward_auth, freeradius, go_auth, mosquitto, r
 use crate::admin::{AccessError, Admin, Caller, Policy, op};
 use crate::auth::Adapter;
 use crate::login::{BrokerChecks, LoginService};
-use crate::net::{ClientCertificate, Port, PortLimits, PortTls, client_address};
+use crate::net::{ClientCertificate, Port, PortLimits, PortRoutes, PortTls, client_address};
 
 const GRPC_SERVICES: [(&str, Adapter); 4] = [
     ("envoy.service.auth.v3.Authorization", Adapter::Envoy),
@@ -42,12 +40,11 @@ impl Adapters {
             login,
             timeout: Duration::from_millis(settings.timeout_ms),
         });
-        let service = tower::service_fn(move |request| Arc::clone(&adapters).serve(request).map(Ok::<_, Infallible>));
         Port {
             name: "adapters",
             listener,
             tls: PortTls::Files(settings.tls.clone()),
-            routes: Router::new().fallback_service(service),
+            routes: PortRoutes::new(move |request| Arc::clone(&adapters).serve(request)),
             routes_over_limit: None,
             limits: PortLimits::adapters(
                 settings.max_connections_per_address,

@@ -2,7 +2,6 @@
 
 use std::fmt::Display;
 
-use axum::middleware::Next;
 use futures_util::{Stream, StreamExt as _};
 use http::header::{AUTHORIZATION, USER_AGENT};
 use http::{HeaderMap, Request, Response};
@@ -11,6 +10,7 @@ use tonic_types::StatusExt as _;
 
 use super::convert::role;
 use super::error::{permission_denied, status, unauthenticated};
+use super::server::Services;
 use crate::admin::{self, Caller, Role};
 use crate::audit::{self, AuditClass, AuditEvent};
 use crate::cluster::Cluster;
@@ -35,7 +35,6 @@ fn limit_body(path: &str, body: RequestBody) -> RequestBody {
 }
 
 /// Checks the access of every call.
-#[derive(Clone)]
 pub(super) struct Guard {
     pub(super) admin: admin::Admin,
     pub(super) cluster: Cluster,
@@ -43,7 +42,7 @@ pub(super) struct Guard {
 
 impl Guard {
     /// Passes an allowed call on, and records it unless it is a login.
-    pub(super) async fn check(self, request: Request<RequestBody>, next: Next) -> Response<RequestBody> {
+    pub(super) async fn check(&self, request: Request<RequestBody>, next: &Services) -> Response<RequestBody> {
         let (path, headers, address) = (
             request.uri().path(),
             request.headers(),
@@ -105,14 +104,14 @@ pub(super) fn while_key_works<T, S: Stream<Item = Result<T, Status>>>(
 }
 
 /// Services get the [`Caller`] as an extension, and must not see the API key.
-async fn pass_on(caller: Option<Caller>, request: Request<RequestBody>, next: Next) -> Response<RequestBody> {
+async fn pass_on(caller: Option<Caller>, request: Request<RequestBody>, next: &Services) -> Response<RequestBody> {
     let (mut head, body) = request.into_parts();
     head.headers.remove(AUTHORIZATION);
     if let Some(caller) = caller {
         head.extensions.insert(caller);
     }
     let body = limit_body(head.uri.path(), body);
-    next.run(Request::from_parts(head, body)).await
+    next.call(Request::from_parts(head, body)).await
 }
 
 /// A call that fails has its status in the headers. Its message is left out, because that can repeat the request.

@@ -5,20 +5,23 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use axum::middleware::from_fn;
+use axum::Router;
+use futures_util::FutureExt as _;
+use http::{Request, Response};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
+use tower::Service as _;
 
 use super::Settings;
 use super::guard::{Guard, PUBLIC_REQUEST_BYTES};
 use super::login::LoginApi;
 use crate::admin::Admin;
 use crate::login::LoginService;
-use crate::net::{ConnectionLimits, Connections, Port, PortLimits, PortTls, TlsError};
+use crate::net::{ConnectionLimits, Connections, Port, PortLimits, PortRoutes, PortTls, RequestBody, TlsError};
 use crate::tasks::supervise;
 use crate::wire::pb::DESCRIPTORS;
 use crate::wire::pb::v1::audit_server::{self, AuditServer};
@@ -56,6 +59,31 @@ pub struct PublicParts {
     pub shutdown: CancellationToken,
 }
 
+/// The services behind the [`Guard`].
+pub(super) struct Services {
+    /// Not in the router, which would add to the cost of each login.
+    logins: LoginServer<LoginApi>,
+    others: Router,
+}
+
+impl Services {
+    /// Services are always ready. Each call needs its own clone.
+    pub(super) fn call(
+        &self,
+        request: Request<RequestBody>,
+    ) -> impl Future<Output = Response<RequestBody>> + Send + use<> {
+        if request.uri().path().starts_with("/portcullis.v1.Login/") {
+            let response = self.logins.clone().call(request);
+            response
+                .map(|Ok(response)| response.map(RequestBody::new))
+                .left_future()
+        } else {
+            let response = self.others.clone().call(request);
+            response.map(|Ok(response)| response).right_future()
+        }
+    }
+}
+
 /// Serves clients and operators. All calls pass the [`Guard`].
 pub fn public_server(
     settings: &Settings,
@@ -71,8 +99,8 @@ pub fn public_server(
         admin: admin.clone(),
         cluster: cluster.clone(),
     };
+    let logins = LoginServer::new(LoginApi::new(login, admin.clone(), settings)).max_decoding_message_size(max);
     let routes = Routes::default()
-        .add_service(LoginServer::new(LoginApi::new(login, admin.clone(), settings)).max_decoding_message_size(max))
         .add_service(UsersServer::new(admin.clone()).max_decoding_message_size(max))
         .add_service(AuthenticatorsServer::new(admin.clone()).max_decoding_message_size(max))
         .add_service(OperatorsServer::new(admin.clone()).max_decoding_message_size(max))
@@ -86,13 +114,19 @@ pub fn public_server(
                 .build_v1alpha()?
                 .max_decoding_message_size(PUBLIC_REQUEST_BYTES),
         );
+    let others = routes.prepare().into_axum_router();
+    let api = Arc::new((guard, Services { logins, others }));
     let port = Port {
         name: "api",
         listener,
         tls: PortTls::Files(settings.tls.clone()),
-        routes: routes
-            .into_axum_router()
-            .layer(from_fn(move |request, next| guard.clone().check(request, next))),
+        routes: PortRoutes::new(move |request| {
+            let api = Arc::clone(&api);
+            async move {
+                let (guard, services) = &*api;
+                guard.check(request, services).await
+            }
+        }),
         routes_over_limit: None,
         limits: PortLimits {
             connections: ConnectionLimits {

@@ -1,15 +1,17 @@
 //! Deadlines for request bodies.
 
 use std::io;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use axum::BoxError;
 use axum::body::{Body, Bytes, HttpBody};
-use futures_util::{StreamExt as _, stream};
-use http_body_util::{BodyExt as _, LengthLimitError, Limited, StreamBody};
-use tokio::time::{Instant, timeout};
+use http_body_util::{BodyExt as _, LengthLimitError, Limited};
+use hyper::body::Frame;
+use tokio::time::{Instant, Sleep, sleep_until};
 use tonic::Status;
 
 /// Longest pause of a body.
@@ -51,32 +53,71 @@ impl BodyDeadline {
 
 /// Returns a body that fails when its client misses the deadline. Only the time counts in which the server waits for the
 /// client. `tower-http` limits single pauses, but neither the rate nor the total time.
-pub(super) fn with_deadline<B>(
-    body: B,
+pub(super) fn with_deadline<B>(body: B, max_pause: Duration, deadline: BodyDeadline) -> TimedBody<B> {
+    TimedBody {
+        body: Some(body),
+        max_pause,
+        deadline,
+        received: 0,
+        waited: Duration::ZERO,
+        pause: None,
+    }
+}
+
+/// Most bodies arrive with their head. They need neither a clock nor a timer.
+pub(super) struct TimedBody<B> {
+    /// `None` after its end.
+    body: Option<B>,
     max_pause: Duration,
     deadline: BodyDeadline,
-) -> impl HttpBody<Data = Bytes, Error = BoxError> + Send + 'static
+    received: u64,
+    waited: Duration,
+    /// The start and the limit of the current pause.
+    pause: Option<(Instant, Pin<Box<Sleep>>)>,
+}
+
+impl<B> TimedBody<B> {
+    /// Ready when the current pause is too long.
+    fn poll_pause(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        let (_, limit) = self.pause.get_or_insert_with(|| {
+            let at_min_rate = self.max_pause + Duration::from_secs(self.received / BYTES_PER_SECOND);
+            let left = at_min_rate.min(self.deadline.max_wait()).saturating_sub(self.waited);
+            let now = Instant::now();
+            (now, Box::pin(sleep_until(now + left.min(self.max_pause))))
+        });
+        limit.as_mut().poll(context)
+    }
+}
+
+impl<B> HttpBody for TimedBody<B>
 where
-    B: HttpBody<Data = Bytes> + Send + Unpin + 'static,
+    B: HttpBody<Data = Bytes> + Unpin,
     B::Error: Into<BoxError>,
 {
-    let start = Some((body, deadline, 0, Duration::ZERO));
-    let frames = stream::unfold(start, move |state| async move {
-        let (mut body, deadline, received, waited) = state?;
-        let at_min_rate = max_pause + Duration::from_secs(received / BYTES_PER_SECOND);
-        let left = at_min_rate.min(deadline.max_wait()).saturating_sub(waited);
-        let wait_start = Instant::now();
-        let Ok(frame) = timeout(left.min(max_pause), body.frame()).await else {
-            deadline.0.is_missed.store(true, Ordering::Relaxed);
-            return Some((Err(io::Error::from(io::ErrorKind::TimedOut).into()), None));
+    type Data = Bytes;
+    type Error = BoxError;
+
+    fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+        let this = self.get_mut();
+        let Some(body) = &mut this.body else {
+            return Poll::Ready(None);
         };
-        let frame = frame?.map_err(Into::<BoxError>::into);
-        let data = frame.as_ref().ok().and_then(|frame| frame.data_ref());
-        let received = received + data.map_or(0, |data| data.len() as u64);
-        Some((frame, Some((body, deadline, received, waited + wait_start.elapsed()))))
-    });
-    // A body may be polled again after its end, `unfold` may not.
-    StreamBody::new(frames.fuse())
+        let Poll::Ready(frame) = Pin::new(body).poll_frame(context) else {
+            ready!(this.poll_pause(context));
+            this.deadline.0.is_missed.store(true, Ordering::Relaxed);
+            this.body = None;
+            return Poll::Ready(Some(Err(io::Error::from(io::ErrorKind::TimedOut).into())));
+        };
+        if let Some((started, _)) = this.pause.take() {
+            this.waited += started.elapsed();
+        }
+        match &frame {
+            Some(Ok(frame)) => this.received += frame.data_ref().map_or(0, |data| data.len() as u64),
+            Some(Err(_)) => {}
+            None => this.body = None,
+        }
+        Poll::Ready(frame.map(|frame| frame.map_err(Into::into)))
+    }
 }
 
 /// Limits the size and the duration of a gRPC request's body. Must not be used for a stream of messages, which may pause.

@@ -8,16 +8,17 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::Body;
 use axum::extract::ConnectInfo;
 use axum::response::IntoResponse as _;
-use http::{HeaderMap, Request, Response, StatusCode};
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::graceful::GracefulConnection;
 use rustls::ServerConfig;
 use sha2::{Digest as _, Sha256};
@@ -27,10 +28,11 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
-use tower::Service as _;
 
 use super::body::{BodyDeadline, with_deadline};
+use super::executor::CallExecutor;
 use super::port::PortLimits;
+use super::routes::PortRoutes;
 use crate::net::connections::{Activity, ConnectionTrust};
 use crate::net::peer_tls::NodeKey;
 use crate::net::tls::HTTP_2;
@@ -66,9 +68,8 @@ pub(super) type CurrentTls = Arc<dyn Fn() -> Arc<ServerConfig> + Send + Sync>;
 /// How the connections of a port are served. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct ConnectionServer {
-    routes: Router,
+    routes: PortRoutes,
     http_1: http1::Builder,
-    http_2: http2::Builder<TokioExecutor>,
     tls: Option<CurrentTls>,
     limits: PortLimits,
     shutdown: CancellationToken,
@@ -88,13 +89,25 @@ impl ConnectionServer {
     pub(super) fn new(
         limits: PortLimits,
         tls: Option<CurrentTls>,
-        routes: Router,
+        routes: PortRoutes,
         shutdown: CancellationToken,
     ) -> Self {
         let mut http_1 = http1::Builder::new();
         http_1.max_header_size(usize::try_from(limits.max_head_bytes).unwrap_or(usize::MAX));
+        Self {
+            routes,
+            http_1,
+            tls,
+            limits,
+            shutdown,
+        }
+    }
+
+    /// The settings for one connection.
+    fn http_2(&self) -> http2::Builder<CallExecutor> {
+        let limits = &self.limits;
         let (stream_window, connection_window) = limits.windows;
-        let mut http_2 = http2::Builder::new(TokioExecutor::new());
+        let mut http_2 = http2::Builder::new(CallExecutor::new(limits.has_short_requests));
         http_2
             .timer(TokioTimer::new())
             .max_header_list_size(limits.max_head_bytes)
@@ -105,21 +118,13 @@ impl ConnectionServer {
             .keep_alive_timeout(KEEPALIVE_TIMEOUT)
             .max_pending_accept_reset_streams(MAX_PENDING_RESETS)
             .max_local_error_reset_streams(MAX_LOCAL_RESETS);
-        Self {
-            // Otherwise axum prepares the routes for each request.
-            routes: routes.with_state(()),
-            http_1,
-            http_2,
-            tls,
-            limits,
-            shutdown,
-        }
+        http_2
     }
 
     /// The same server for other routes, and one request per connection.
-    pub(super) fn for_one_request(&self, routes: Router) -> Self {
+    pub(super) fn for_one_request(&self, routes: PortRoutes) -> Self {
         let mut server = self.clone();
-        server.routes = routes.with_state(());
+        server.routes = routes;
         server.http_1.keep_alive(false);
         server
     }
@@ -182,7 +187,7 @@ impl ConnectionServer {
         };
         let (has_preface, stream) = self.handshake(deadline, peek(stream, first_bytes)).await?;
         let ended = if is_http_2 || has_preface {
-            let connection = self.http_2.serve_connection(TokioIo::new(stream), service);
+            let connection = self.http_2().serve_connection(TokioIo::new(stream), service);
             self.run(connection, client).await
         } else {
             let connection = self.http_1.serve_connection(TokioIo::new(stream), service);
@@ -204,12 +209,19 @@ impl ConnectionServer {
                 }
             }
         };
+        let is_orderly = async {
+            tokio::select! {
+                () = is_stranger, if client.node_key.is_some() => false,
+                () = client.activity.idle_for(self.limits.idle_timeout) => true,
+                _ = timeout(max_age, pending::<()>()) => true,
+                () = self.shutdown.cancelled() => true,
+            }
+        };
+        // This polls the timers and the shared token only when one of them wakes it, and not for each request.
+        let mut end = FuturesUnordered::from_iter([is_orderly]);
         tokio::select! {
             ended = &mut connection => return ended,
-            () = is_stranger, if client.node_key.is_some() => return Ok(()),
-            () = client.activity.idle_for(self.limits.idle_timeout) => {}
-            _ = timeout(max_age, pending::<()>()) => {}
-            () = self.shutdown.cancelled() => {}
+            is_orderly = end.next() => if is_orderly == Some(false) { return Ok(()) },
         }
         connection.as_mut().graceful_shutdown();
         client.end.0.cancel();
@@ -230,9 +242,10 @@ impl ConnectionServer {
         request: Request<Incoming>,
     ) -> impl Future<Output = Result<Response<Body>, Infallible>> + use<> {
         let in_progress = client.activity.begin();
-        let deadline = BodyDeadline::default();
-        let mut request = request.map(|body| match self.limits.max_body_pause {
-            Some(pause) => Body::new(with_deadline(body, pause, deadline.clone())),
+        let is_head = request.method() == Method::HEAD;
+        let deadline = self.limits.max_body_pause.map(|pause| (pause, BodyDeadline::default()));
+        let mut request = request.map(|body| match &deadline {
+            Some((pause, deadline)) => Body::new(with_deadline(body, *pause, deadline.clone())),
             None => Body::new(body),
         });
         let extensions = request.extensions_mut();
@@ -242,33 +255,40 @@ impl ConnectionServer {
         if let Some(certificate) = client.certificate {
             extensions.insert(certificate);
         }
-        extensions.insert(deadline.clone());
+        if let Some((_, deadline)) = &deadline {
+            extensions.insert(deadline.clone());
+        }
         if let Some(key) = client.node_key {
             extensions.insert(key);
             extensions.insert(ConnectionTrust(Arc::clone(&client.activity)));
         }
-        let call_timeout = grpc_timeout(request.headers()).unwrap_or(Duration::MAX);
+        let call_timeout = grpc_timeout(request.headers());
         // gRPC reports errors with status 200, which a proxy takes for "allow". Its visitors can send any header.
         let timeout_status = if self.limits.has_http_1 {
             StatusCode::GATEWAY_TIMEOUT
         } else {
             StatusCode::OK
         };
-        // Routers are always ready. Each call needs its own clone.
-        let response = self.routes.clone().call(request);
+        let response = self.routes.respond(request);
         async move {
-            let mut response = match timeout(call_timeout, response).await {
-                Ok(response) => response?,
+            let in_time = match call_timeout {
+                Some(limit) => timeout(limit, response).await,
+                None => Ok(response.await),
+            };
+            let mut response = match in_time {
+                Ok(response) => response,
                 // The client may have disconnected without notice.
                 Err(_) => {
                     let error = Status::deadline_exceeded("the call's deadline has passed");
                     (timeout_status, error.into_http::<Body>()).into_response()
                 }
             };
-            if deadline.is_missed() {
+            if deadline.is_some_and(|(_, deadline)| deadline.is_missed()) {
                 response = (StatusCode::REQUEST_TIMEOUT, "The request took too long to arrive.\n").into_response();
             }
             Ok(response.map(|body| {
+                // In HTTP/2, hyper would send it.
+                let body = if is_head { Body::empty() } else { body };
                 Body::new(body.map_err(move |error| {
                     // Moves the guard into the body, so that it is dropped when the response has been sent.
                     let _in_progress = &in_progress;

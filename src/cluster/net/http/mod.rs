@@ -2,8 +2,10 @@
 
 mod body;
 mod connection;
+mod executor;
 mod host;
 mod port;
+mod routes;
 
 #[cfg(test)]
 mod tests;
@@ -11,4 +13,5 @@ mod tests;
 pub use self::body::{BodyDeadline, limit_request_body};
 pub use self::connection::{ClientCertificate, ConnectionEnd, IsTls, client_address, grpc_timeout};
 pub use self::port::{HttpSettings, Port, PortLimits, PortTls};
+pub use self::routes::PortRoutes;
 pub use axum::body::Body as RequestBody;

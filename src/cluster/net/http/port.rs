@@ -21,6 +21,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::body::MAX_PAUSE;
 use super::connection::{ConnectionServer, CurrentTls};
 use super::host::check_host;
+use super::routes::PortRoutes;
 use crate::net::connections::{Activity, ConnectionLimits, Connections};
 use crate::net::peer_tls::PeerTls;
 use crate::net::reload::keep_reloading;
@@ -86,7 +87,7 @@ pub struct Port {
     pub name: &'static str,
     pub listener: TcpListener,
     pub tls: PortTls,
-    pub routes: Router,
+    pub routes: PortRoutes,
     /// Served on 16 further connections while the port is over a limit. Other requests get 503 there.
     pub routes_over_limit: Option<Router>,
     pub limits: PortLimits,
@@ -104,6 +105,8 @@ pub struct PortLimits {
     pub accepts_any_certificate: bool,
     /// Concurrent requests on one HTTP/2 connection.
     pub max_streams: u32,
+    /// Whether most requests are answered at once. Those of one HTTP/2 connection then run in batches.
+    pub has_short_requests: bool,
     /// Largest head of a request, in bytes.
     pub max_head_bytes: u32,
     /// Flow-control windows of one HTTP/2 stream and of one connection, in bytes.
@@ -137,6 +140,7 @@ impl PortLimits {
         detects_http_2: false,
         accepts_any_certificate: false,
         max_streams: 1024,
+        has_short_requests: true,
         max_head_bytes: 16 << 10,
         windows: (64 << 10, 16 << 20),
         handshake_timeout: Duration::from_secs(5),
@@ -153,6 +157,7 @@ impl PortLimits {
             is_reserved: true,
         },
         max_streams: 256,
+        has_short_requests: false,
         windows: (1 << 20, 1 << 20),
         max_age: Duration::MAX,
         ..Self::GRPC
@@ -192,7 +197,7 @@ impl Port {
             name: "http",
             listener,
             tls: PortTls::Files(settings.tls.clone()),
-            routes: routes.layer(hosts.clone()),
+            routes: routes.layer(hosts.clone()).into(),
             routes_over_limit: Some(monitoring.layer(hosts)),
             limits: PortLimits {
                 connections: ConnectionLimits {
@@ -299,7 +304,7 @@ impl OverLimit {
     fn new(server: &ConnectionServer, routes: Router) -> Self {
         let refused = (StatusCode::SERVICE_UNAVAILABLE, "Too many connections.\n");
         Self {
-            server: server.for_one_request(routes.fallback(async move || refused)),
+            server: server.for_one_request(routes.fallback(async move || refused).into()),
             open: VecDeque::with_capacity(MAX_OVER_LIMIT),
         }
     }

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
-use super::{ConnectionEnd, HttpSettings, IsTls, Port, PortLimits};
+use super::{ConnectionEnd, HttpSettings, IsTls, Port, PortLimits, PortRoutes};
 use crate::net::{Connections, TlsSettings, listen};
 
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -296,6 +296,22 @@ async fn a_call_ends_at_its_grpc_deadline_with_a_status_that_no_proxy_takes_for_
         response.starts_with("HTTP/1.1 504") && response.contains("grpc-status: 4"),
         "{response}"
     );
+}
+
+#[tokio::test]
+async fn a_response_to_head_has_no_body_in_http_2() {
+    let listener = listen("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let port = Port {
+        routes: PortRoutes::new(|_| async { http::Response::new(Body::from("text")) }),
+        limits: PortLimits::adapters(1, PATIENCE),
+        ..Port::http(&HttpSettings::default(), listener, Router::new(), Router::new())
+    };
+    tokio::spawn(port.serve(Connections::up_to(1), CancellationToken::new()).unwrap());
+    let client = reqwest::Client::builder().http2_prior_knowledge().build().unwrap();
+    for (request, body) in [(client.head(&url), ""), (client.get(&url), "text")] {
+        assert_eq!(request.send().await.unwrap().text().await.unwrap(), body);
+    }
 }
 
 #[tokio::test]

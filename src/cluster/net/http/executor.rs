@@ -1,0 +1,109 @@
+//! Runs the calls of one HTTP/2 connection.
+//!
+//! A task for each call costs more than a login: other threads wake up to steal it, compete for the lock of the connection, and each
+//! response is written on its own. So one task starts the calls that have arrived together, and their responses leave together.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::time::Instant;
+
+/// After this time, the other calls of a batch get tasks of their own. So a connection with expensive calls uses all cores.
+const MAX_BATCH_TIME: Duration = Duration::from_millis(1);
+
+type Call = BoxFuture<'static, ()>;
+
+/// The limits of the connection bound the queue: `max_streams`, and those for reset streams.
+#[derive(Clone)]
+pub(super) struct CallExecutor(Option<UnboundedSender<Call>>);
+
+impl CallExecutor {
+    /// Without batches, each call has a task from its start.
+    pub(super) fn new(has_batches: bool) -> Self {
+        Self(has_batches.then(|| {
+            let (sender, queue) = unbounded_channel();
+            tokio::spawn(run_batches(queue));
+            sender
+        }))
+    }
+}
+
+impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for CallExecutor {
+    fn execute(&self, call: F) {
+        match &self.0 {
+            // It fails only while the runtime stops.
+            Some(queue) => drop(queue.send(Box::pin(call))),
+            None => drop(tokio::spawn(call)),
+        }
+    }
+}
+
+/// Ends with the connection.
+async fn run_batches(mut queue: UnboundedReceiver<Call>) {
+    let mut batch = Vec::new();
+    while queue.recv_many(&mut batch, usize::MAX).await > 0 {
+        let end = Instant::now() + MAX_BATCH_TIME;
+        for mut call in batch.drain(..) {
+            if Instant::now() >= end || !ends_at_once(&mut call) {
+                tokio::spawn(call);
+            }
+        }
+    }
+}
+
+/// Runs a call until it has to wait. A panic ends only this call, as it would in a task.
+fn ends_at_once(call: &mut Call) -> bool {
+    !matches!(catch_unwind(AssertUnwindSafe(|| call.now_or_never())), Ok(None))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::hint::spin_loop;
+
+    use hyper::rt::Executor as _;
+    use tokio::sync::oneshot;
+    use tokio::task;
+
+    use super::*;
+
+    /// Runs `work` as a call. Returns the task in which it has ended.
+    fn start(executor: &CallExecutor, work: impl Future<Output = ()> + Send + 'static) -> oneshot::Receiver<task::Id> {
+        let (sender, ended) = oneshot::channel();
+        executor.execute(async move {
+            work.await;
+            sender.send(task::id()).unwrap();
+        });
+        ended
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn short_calls_share_a_task_and_neither_a_waiting_call_nor_a_panic_delays_them() {
+        let executor = CallExecutor::new(true);
+        let (release, released) = oneshot::channel();
+        let first = start(&executor, async {});
+        let waiting = start(&executor, async { released.await.unwrap() });
+        let broken = start(&executor, async { panic!("a planted fault") });
+        let last = start(&executor, async {});
+        let shared = first.await.unwrap();
+        assert_eq!(last.await.unwrap(), shared);
+        assert!(broken.await.is_err());
+        release.send(()).unwrap();
+        assert_ne!(waiting.await.unwrap(), shared);
+    }
+
+    #[tokio::test]
+    async fn calls_behind_an_expensive_one_get_their_own_tasks() {
+        let executor = CallExecutor::new(true);
+        let expensive = start(&executor, async {
+            let started = Instant::now();
+            while started.elapsed() < MAX_BATCH_TIME {
+                spin_loop();
+            }
+        });
+        let next = start(&executor, async {});
+        assert_ne!(expensive.await.unwrap(), next.await.unwrap());
+    }
+}
