@@ -1,11 +1,12 @@
 //! Reads JSON strictly: duplicate names and deep nesting are refused. Parsers differ in which of two values they use, so another
 //! system could read another token.
 
+use std::cell::Cell;
 use std::fmt;
 
-use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
+use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
-use serde_json::{Map, Number, Value, from_slice, from_str};
+use serde_json::{Map, Number, Value, from_slice};
 
 /// How deep objects and lists may be nested, with the outermost.
 const MAX_DEPTH: usize = 16;
@@ -26,7 +27,19 @@ impl From<serde_json::Error> for JsonError {
 
 /// Reads a text that is one value.
 pub(super) fn value(text: &[u8]) -> Result<Value, JsonError> {
-    parse(from_slice(text)?, MAX_DEPTH)
+    let refusal = Cell::new(JsonError::NotAnObject);
+    let reader = StrictValue {
+        levels: MAX_DEPTH,
+        refusal: &refusal,
+    };
+    let mut json = serde_json::Deserializer::from_slice(text);
+    let Ok(value) = reader.deserialize(&mut json) else {
+        // A text that is no JSON is reported as that, whatever its beginning has.
+        from_slice::<&RawValue>(text)?;
+        return Err(refusal.get());
+    };
+    json.end()?;
+    Ok(value)
 }
 
 /// Reads a text that is one object.
@@ -43,48 +56,85 @@ pub(super) fn number(number: f64) -> Option<Value> {
     whole.or_else(|| Number::from_f64(number).map(Value::Number))
 }
 
-fn parse(text: &RawValue, levels: usize) -> Result<Value, JsonError> {
-    let text = text.get();
-    if !text.starts_with(['{', '[']) {
-        return Ok(from_str(text)?);
-    }
-    let levels = levels.checked_sub(1).ok_or(JsonError::TooDeep)?;
-    if text.starts_with('[') {
-        let items = from_str::<Vec<&RawValue>>(text)?.into_iter();
-        return items.map(|item| parse(item, levels)).collect();
-    }
-    let mut object = Map::new();
-    for (name, value) in from_str::<Members>(text)?.0 {
-        if object.insert(name, parse(value, levels)?).is_some() {
-            return Err(JsonError::DuplicateName);
-        }
-    }
-    Ok(Value::Object(object))
+/// Reads a value in one pass.
+#[derive(Clone, Copy)]
+struct StrictValue<'a> {
+    /// How many levels the value may have.
+    levels: usize,
+    /// Gets the reason of an error, because serde passes on only its text.
+    refusal: &'a Cell<JsonError>,
 }
 
-/// Names and values of an object, with duplicates.
-struct Members<'t>(Vec<(String, &'t RawValue)>);
+impl StrictValue<'_> {
+    /// The reader for the values in a list or an object.
+    fn nested<E: de::Error>(self) -> Result<Self, E> {
+        match self.levels.checked_sub(1) {
+            Some(levels) => Ok(Self { levels, ..self }),
+            None => Err(self.refuse(JsonError::TooDeep)),
+        }
+    }
 
-impl<'t> Deserialize<'t> for Members<'t> {
-    fn deserialize<D: Deserializer<'t>>(deserializer: D) -> Result<Self, D::Error> {
-        struct MembersVisitor;
+    fn refuse<E: de::Error>(self, why: JsonError) -> E {
+        self.refusal.set(why);
+        E::custom("refused")
+    }
+}
 
-        impl<'t> Visitor<'t> for MembersVisitor {
-            type Value = Members<'t>;
+impl<'t> DeserializeSeed<'t> for StrictValue<'_> {
+    type Value = Value;
 
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("an object")
-            }
+    fn deserialize<D: Deserializer<'t>>(self, deserializer: D) -> Result<Value, D::Error> {
+        deserializer.deserialize_any(self)
+    }
+}
 
-            fn visit_map<A: MapAccess<'t>>(self, mut entries: A) -> Result<Members<'t>, A::Error> {
-                let mut members = Vec::new();
-                while let Some(member) = entries.next_entry()? {
-                    members.push(member);
-                }
-                Ok(Members(members))
+impl<'t> Visitor<'t> for StrictValue<'_> {
+    type Value = Value;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a value")
+    }
+
+    fn visit_unit<E: de::Error>(self) -> Result<Value, E> {
+        Ok(Value::Null)
+    }
+
+    fn visit_bool<E: de::Error>(self, value: bool) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_i64<E: de::Error>(self, value: i64) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_u64<E: de::Error>(self, value: u64) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_f64<E: de::Error>(self, value: f64) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_str<E: de::Error>(self, value: &str) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_seq<A: SeqAccess<'t>>(self, mut items: A) -> Result<Value, A::Error> {
+        let (nested, mut list) = (self.nested::<A::Error>()?, Vec::new());
+        while let Some(item) = items.next_element_seed(nested)? {
+            list.push(item);
+        }
+        Ok(Value::Array(list))
+    }
+
+    fn visit_map<A: MapAccess<'t>>(self, mut members: A) -> Result<Value, A::Error> {
+        let (nested, mut object) = (self.nested::<A::Error>()?, Map::new());
+        while let Some(name) = members.next_key::<String>()? {
+            if object.insert(name, members.next_value_seed(nested)?).is_some() {
+                return Err(self.refuse(JsonError::DuplicateName));
             }
         }
-        deserializer.deserialize_map(MembersVisitor)
+        Ok(Value::Object(object))
     }
 }
 
@@ -132,6 +182,7 @@ mod tests {
             "{",
             "{} {}",
             "{}x",
+            r#"{"a": 1, "a": 1"#,
             "\u{feff}{}",
             r#"{"a": 1e999}"#,
             r#"{"a": NaN}"#,

@@ -77,11 +77,13 @@ impl Cluster {
     pub async fn before_read(&self, requirement: ReadRequirement, timeout: Duration) -> Result<Freshness, ReadError> {
         self.serving()
             .map_err(|error| ReadError::new(Reason::NotReady, error.to_string()))?;
-        if requirement.linearizable || requirement.min_revision > self.freshness().revision {
-            let caught_up = tokio::time::timeout(timeout, self.inner.catch_up(requirement)).await;
+        let mut freshness = self.freshness();
+        if requirement.linearizable || requirement.min_revision > freshness.revision {
+            // Boxed, so that the future of a login stays small.
+            let caught_up = Box::pin(tokio::time::timeout(timeout, self.inner.catch_up(requirement))).await;
             caught_up.unwrap_or_else(|_| Err(self.late(requirement)))?;
+            freshness = self.freshness();
         }
-        let freshness = self.freshness();
         // A quorum has just confirmed a linearizable read.
         if !requirement.linearizable {
             check_staleness(freshness.staleness, self.inner.store.settings().max_staleness)?;

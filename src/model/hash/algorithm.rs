@@ -198,7 +198,7 @@ impl Algorithm {
         self.function().dummy(1)
     }
 
-    fn function(&self) -> HashFunction {
+    pub(super) fn function(&self) -> HashFunction {
         match self {
             Self::Digest(digest) => HashFunction::Digest(*digest),
             Self::Bcrypt(bcrypt) => HashFunction::Bcrypt(*bcrypt),

@@ -8,7 +8,7 @@ use sha1::Sha1;
 use sha2::{Sha256, Sha384, Sha512};
 use zeroize::Zeroizing;
 
-use super::encoding::{MAX_PASSWORD, MAX_SALT, Parsed, from_base64, split, to_base64};
+use super::encoding::{MAX_PASSWORD, MAX_SALT, Parsed, from_base64, from_hex, split, to_base64};
 use super::error::HashError;
 use crate::fields::Fields;
 
@@ -204,7 +204,7 @@ pub(super) fn parse(digest: Digest, fields: &str) -> Parsed<SaltedDigest> {
         .ok_or_else(|| HashError::unusable("its salt position is unknown"))?;
     let hash = match digest {
         Digest::Plain => from_base64(hash)?,
-        _ => hex::decode(hash).map_err(|_| HashError::unusable("its digest is not hexadecimal"))?,
+        _ => from_hex(hash).ok_or_else(|| HashError::unusable("its digest is not hexadecimal"))?,
     };
     SaltedDigest { digest, salt_position }.with_hash(from_base64(salt)?, hash)
 }

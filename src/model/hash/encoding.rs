@@ -39,13 +39,20 @@ pub(super) fn parameter(text: &str, name: &str, limits: &RangeInclusive<u32>) ->
 
 /// Exactly `N` fields between dollar signs.
 pub(super) fn split<const N: usize>(text: &str) -> Option<[&str; N]> {
-    let fields: Vec<_> = text.splitn(N + 1, '$').collect();
-    fields.try_into().ok()
+    let (mut fields, mut found) = ([""; N], text.split('$'));
+    for field in &mut fields {
+        *field = found.next()?;
+    }
+    found.next().is_none().then_some(fields)
 }
 
 /// The text after a prefix. Prefixes in braces are case-insensitive.
 pub(super) fn strip_prefix<'t>(text: &'t str, prefix: &str) -> Option<&'t str> {
     let (start, rest) = text.split_at_checked(prefix.len())?;
+    // Each login tries about forty prefixes.
+    if start.as_bytes().first() != prefix.as_bytes().first() {
+        return None;
+    }
     let is_equal = start == prefix || (prefix.starts_with('{') && start.eq_ignore_ascii_case(prefix));
     is_equal.then_some(rest)
 }
@@ -56,6 +63,22 @@ pub(super) fn crypt_digit(digit: u8) -> Option<u32> {
     (0..)
         .zip(digits)
         .find_map(|(value, known)| (*known == digit).then_some(value))
+}
+
+/// Hexadecimal digits in any case. `hex::decode` branches on each digit, which takes longer than the hash of a password.
+pub(super) fn from_hex(text: &str) -> Option<Vec<u8>> {
+    let (pairs, rest) = text.as_bytes().as_chunks::<2>();
+    let is_valid = text
+        .bytes()
+        .fold(rest.is_empty(), |valid, digit| valid & digit.is_ascii_hexdigit());
+    // Letters have the bit 6, and their low bits count from 1.
+    let value = |digit: u8| (digit & 0xf) + 9 * (digit >> 6);
+    is_valid.then(|| {
+        pairs
+            .iter()
+            .map(|[high, low]| (value(*high) << 4) | value(*low))
+            .collect()
+    })
 }
 
 /// Base64 without padding, as in PHC strings.
@@ -69,13 +92,14 @@ pub(super) fn from_base64(text: &str) -> Result<Vec<u8>, HashError> {
         &STANDARD,
         GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
     );
-    let bytes = ANY_PADDING.decode(text.replace('.', "+"));
+    let bytes = ANY_PADDING.decode(text);
+    let bytes = bytes.or_else(|_| ANY_PADDING.decode(text.replace('.', "+")));
     bytes.map_err(|_| HashError::unusable("a part of it is not base64"))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{from_base64, number, parameter, split};
+    use super::{from_base64, from_hex, number, parameter, split};
 
     #[test]
     fn numbers_consist_of_digits_and_respect_their_limits() {
@@ -92,6 +116,15 @@ mod tests {
         assert_eq!(split("a$b$"), Some(["a", "b", ""]));
         assert_eq!(split::<3>("a$b"), None);
         assert_eq!(split::<2>("a$b$c"), None);
+    }
+
+    #[test]
+    fn hexadecimal_digits_are_read_as_by_the_hex_crate() {
+        for digit in '\0'..='\u{17f}' {
+            for text in [format!("{digit}"), format!("{digit}0"), format!("aF9{digit}")] {
+                assert_eq!(from_hex(&text), hex::decode(&text).ok(), "{text}");
+            }
+        }
     }
 
     #[test]

@@ -124,16 +124,18 @@ impl Scram {
         prepared.map_or_else(|_| Vec::new(), |_| record.stored_key)
     }
 
-    /// Keys for a user that does not exist. They depend only on the secret and the name, and match no password.
+    /// Keys for a user that does not exist. The salt depends only on the secret and the name. The keys match no password and no proof:
+    /// that would need a ClientKey whose hash is zero.
     pub fn decoy(self, secret: &[u8], user: &str) -> ScramRecord {
-        let derive = |purpose: &[u8]| self.hash.hmac(secret, &[purpose, b"\0", user.as_bytes()].concat());
-        let mut salt = derive(b"salt");
+        let mut salt = self
+            .hash
+            .hmac(secret, &[b"salt\0".as_slice(), user.as_bytes()].concat());
         salt.truncate(SALT_BYTES);
         ScramRecord {
             parameters: self,
             salt,
-            stored_key: derive(b"stored key"),
-            server_key: derive(b"server key"),
+            stored_key: vec![0; self.hash.key_len()],
+            server_key: vec![0; self.hash.key_len()],
         }
     }
 

@@ -128,12 +128,15 @@ impl StoredHash {
 
     /// Whether the algorithm creates hashes with the same parameters.
     pub fn is_made_by(&self, algorithm: &Algorithm) -> bool {
-        self.dummy() == algorithm.dummy()
+        // The usual case needs no dummies.
+        self.function == algorithm.function() && self.salts.len() == 1 || self.dummy() == algorithm.dummy()
     }
 
     /// Whether a new hash by the algorithm is harder to guess. Only then may it replace this one.
     pub fn is_weaker_than(&self, algorithm: &Algorithm) -> bool {
-        algorithm.dummy().strength().exceeds(&self.strength())
+        let own = self.strength();
+        let is_current = self.function == algorithm.function() && own.is_salted && own.bytes == ENOUGH_BYTES;
+        !is_current && algorithm.dummy().strength().exceeds(&own)
     }
 }
 

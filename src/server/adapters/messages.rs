@@ -138,7 +138,8 @@ pub(super) fn authorization(value: &str) -> CallResult<(String, Option<Secret>)>
 }
 
 pub(super) fn json_response(body: &Value) -> Response {
-    let mut response = Response::new(body.to_string().into());
+    // Faster than `to_string`. A `Value` can always be written.
+    let mut response = Response::new(serde_json::to_vec(body).unwrap_or_default().into());
     response
         .headers_mut()
         .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));

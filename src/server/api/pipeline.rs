@@ -3,7 +3,7 @@
 use std::task::Poll;
 
 use futures_util::stream::{FuturesUnordered, poll_fn};
-use futures_util::{Stream, StreamExt as _};
+use futures_util::{FutureExt as _, Stream, StreamExt as _};
 use tonic::Status;
 
 /// Responds to each request of a stream as soon as its response is ready. While `limit` requests are in progress, it reads no further ones, so
@@ -21,14 +21,23 @@ where
     poll_fn(move |context| {
         loop {
             // Polled before the next request is read, so that `limit` sees the load of the last one.
-            if let Poll::Ready(Some(response)) = in_progress.poll_next_unpin(context) {
+            if !in_progress.is_empty()
+                && let Poll::Ready(Some(response)) = in_progress.poll_next_unpin(context)
+            {
                 return Poll::Ready(Some(Ok(response)));
             }
             if !in_progress.is_empty() && in_progress.len() >= limit() {
                 return Poll::Pending;
             }
             match requests.poll_next_unpin(context) {
-                Poll::Ready(Some(Ok(request))) => in_progress.push(respond(request)),
+                Poll::Ready(Some(Ok(request))) => {
+                    // Most responses are ready at once, and need no place in the set.
+                    let mut pending = Box::pin(respond(request));
+                    match pending.poll_unpin(context) {
+                        Poll::Ready(response) => return Poll::Ready(Some(Ok(response))),
+                        Poll::Pending => in_progress.push(pending),
+                    }
+                }
                 Poll::Ready(Some(Err(status))) => return Poll::Ready(Some(Err(status))),
                 Poll::Ready(None) if in_progress.is_empty() => return Poll::Ready(None),
                 Poll::Ready(None) | Poll::Pending => return Poll::Pending,

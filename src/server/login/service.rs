@@ -120,9 +120,10 @@ struct Decided {
 impl LoginService {
     /// Decides a login. Unless the cluster setting `detailed_reasons` is on, the response does not reveal whether a user exists.
     pub async fn authenticate(&self, mut request: LoginRequest) -> Result<LoginResponse, LoginError> {
-        let started = (self.clock.since_epoch(), self.clock.instant());
+        let traces = self.traces.as_ref();
+        let traces = traces.map(|traces| (traces, (self.clock.since_epoch(), self.clock.instant())));
         let decided = self.decide(&mut request).await;
-        if let Some(traces) = &self.traces {
+        if let Some((traces, started)) = traces {
             traces.record(&span(&request.call, started, self.clock.instant(), &decided));
         }
         let Decided {
