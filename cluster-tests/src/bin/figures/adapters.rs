@@ -3,25 +3,92 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, anyhow, ensure};
+use argon2::{Algorithm, Argon2, Params, Version};
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use bytes::Bytes;
 use cluster_tests::Options;
-use cluster_tests::calls::{create_user, is_allowed, set_algorithm, set_rules};
+use cluster_tests::calls::{set_algorithm, set_rules};
+use portcullis::wire::pb::v1;
 use prost::encoding::bytes::encode;
 use reqwest::Client;
 use serde_json::json;
 
 use crate::echo::EchoProcess;
+use crate::fleet::{Fleet, PASSWORD, client_id, name, patient_client, salt};
 use crate::logins::{IN_FLIGHT, Measured};
 use crate::process_figures::processor_time;
 use crate::rate::{self, Rate};
 use crate::table::Table;
 
-const LOGIN: &str = r#"{"username":"ada","password":"lovelace","clientid":"c1"}"#;
-const PUBLISH: &str = r#"{"username":"ada","clientid":"c1","action":"publish","topic":"devices/ada/state","qos":"1"}"#;
-const RADIUS: &str =
-    r#"{"User-Name":{"type":"string","value":["ada"]},"User-Password":{"type":"string","value":["lovelace"]}}"#;
-const BASIC: &str = "Basic YWRhOmxvdmVsYWNl";
+/// Name, path, the body for the number of a user, and a part of a response that allows it.
+type AdapterRequest = (&'static str, &'static str, fn(u64) -> Bytes, &'static str);
+
+const REQUESTS: [AdapterRequest; 11] = [
+    ("EMQX login", "emqx/authenticate", login, "allow"),
+    ("EMQX topic", "emqx/authorize", publish, "allow"),
+    ("Mosquitto", "mosquitto/login", login, "allow"),
+    ("go-auth", "go-auth/user", login, "true"),
+    ("RabbitMQ", "rabbitmq/user", form, "allow"),
+    ("VerneMQ", "vernemq", login, "\"ok\""),
+    ("FreeRADIUS", "freeradius/authorize", radius, "Accept"),
+    ("forward auth", "forward-auth", |_| Bytes::new(), ""),
+    (
+        "Envoy gRPC",
+        "envoy.service.auth.v3.Authorization/Check",
+        |user| grpc(&[1, 4, 2, 3], &[(1, b"authorization"), (2, basic(user).as_bytes())]),
+        "remote-user",
+    ),
+    (
+        "ExHook",
+        "emqx.exhook.v3.HookProvider/OnClientAuthenticate",
+        |user| grpc(&[1], &[(3, name(user).as_bytes()), (4, PASSWORD.as_bytes())]),
+        "\x18\x01",
+    ),
+    (
+        "go-auth gRPC",
+        "grpc.AuthService/GetUser",
+        |user| grpc(&[], &[(1, name(user).as_bytes()), (2, PASSWORD.as_bytes())]),
+        "\x08\x01",
+    ),
+];
+
+fn login(user: u64) -> Bytes {
+    let (name, id) = (name(user), client_id(user));
+    format!(r#"{{"username":"{name}","password":"{PASSWORD}","clientid":"{id}"}}"#).into()
+}
+
+fn publish(user: u64) -> Bytes {
+    let (name, id) = (name(user), client_id(user));
+    format!(r#"{{"username":"{name}","clientid":"{id}","action":"publish","topic":"devices/{name}/state","qos":"1"}}"#)
+        .into()
+}
+
+fn form(user: u64) -> Bytes {
+    format!("username={}&password={PASSWORD}", name(user)).into()
+}
+
+fn radius(user: u64) -> Bytes {
+    let [name, password] =
+        [name(user).as_str(), PASSWORD].map(|text| format!(r#"{{"type":"string","value":["{text}"]}}"#));
+    format!(r#"{{"User-Name":{name},"User-Password":{password}}}"#).into()
+}
+
+fn basic(user: u64) -> String {
+    format!("Basic {}", STANDARD.encode(format!("{}:{PASSWORD}", name(user))))
+}
+
+/// With the lowest parameters, so that the first logins take seconds. They do not change the cost of later ones.
+fn argon2id_hash(user: u64) -> Result<String> {
+    let (salt, mut hash) = (salt(user), [0; 32]);
+    let params = Params::new(8, 1, 1, Some(hash.len())).map_err(|error| anyhow!("{error}"))?;
+    Argon2::new(Algorithm::Argon2id, Version::V0x13, params)
+        .hash_password_into(PASSWORD.as_bytes(), salt.as_bytes(), &mut hash)
+        .map_err(|error| anyhow!("{error}"))?;
+    let (salt, hash) = (STANDARD_NO_PAD.encode(salt), STANDARD_NO_PAD.encode(hash));
+    Ok(format!("$argon2id$v=19$m=8,t=1,p=1${salt}${hash}"))
+}
 
 /// A protobuf message of texts and other messages.
 fn message(fields: &[(u32, &[u8])]) -> Vec<u8> {
@@ -42,52 +109,23 @@ fn grpc(path: &[u32], fields: &[(u32, &[u8])]) -> Bytes {
         .into()
 }
 
-/// The user has an argon2id hash, and the node has verified the password before.
-pub(crate) async fn measure(table: &mut Table, span: Duration) -> Result<()> {
+/// The users have argon2id hashes, and the node has verified each password before.
+pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Result<()> {
     let cluster = Options::as_shipped(std::env::current_exe()?, 1).start().await?;
-    let client = cluster.client(1).await?;
-    set_algorithm(&client, json!({"name": "argon2id"})).await?;
-    create_user(&client, "ada", "lovelace").await?;
+    let (client, fleet) = (patient_client(&cluster).await?, Fleet::of_at_most(users));
+    set_algorithm(&client, json!({"name": "argon2id", "memory_kib": 8, "iterations": 1})).await?;
+    fleet
+        .import(&client, v1::ImportUsersHeader::default(), argon2id_hash)
+        .await?;
     set_rules(&client, "", &["allow all devices/${username}/#"]).await?;
+    fleet.log_in_once(&client).await?;
     let echo = EchoProcess::start()?;
     echo.client(&cluster.connection(1)?).await?;
-    ensure!(is_allowed(&client, "ada", "lovelace").await?, "the login is denied");
-    for (name, path, body, expected) in [
-        ("EMQX login", "emqx/authenticate", LOGIN.into(), "allow"),
-        ("EMQX topic", "emqx/authorize", PUBLISH.into(), "allow"),
-        ("Mosquitto", "mosquitto/login", LOGIN.into(), "allow"),
-        ("go-auth", "go-auth/user", LOGIN.into(), "true"),
-        (
-            "RabbitMQ",
-            "rabbitmq/user",
-            "username=ada&password=lovelace".into(),
-            "allow",
-        ),
-        ("VerneMQ", "vernemq", LOGIN.into(), "ok"),
-        ("FreeRADIUS", "freeradius/authorize", RADIUS.into(), "Accept"),
-        ("forward auth", "forward-auth", Bytes::new(), ""),
-        (
-            "Envoy gRPC",
-            "envoy.service.auth.v3.Authorization/Check",
-            grpc(&[1, 4, 2, 3], &[(1, b"authorization"), (2, BASIC.as_bytes())]),
-            "remote-user",
-        ),
-        (
-            "ExHook",
-            "emqx.exhook.v3.HookProvider/OnClientAuthenticate",
-            grpc(&[1], &[(3, b"ada"), (4, b"lovelace")]),
-            "\x18\x01",
-        ),
-        (
-            "go-auth gRPC",
-            "grpc.AuthService/GetUser",
-            grpc(&[], &[(1, b"ada"), (2, b"lovelace")]),
-            "\x08\x01",
-        ),
-    ] {
-        let request = (path, cluster.api_key(), &body);
-        let (rate, micros) = repeat((cluster.node(1)?.adapters, cluster.pid(1)?), request, expected, span).await?;
-        let (bare, bare_micros) = repeat((echo.address, echo.pid()?), request, "", span).await?;
+    for (name, path, body, expected) in REQUESTS {
+        let request = (path, cluster.api_key(), body);
+        let node = (cluster.node(1)?.adapters, cluster.pid(1)?);
+        let (rate, micros) = repeat(node, request, expected, fleet, span).await?;
+        let (bare, bare_micros) = repeat((echo.address, echo.pid()?), request, "", fleet, span).await?;
         table.compare(
             &format!("{name}, beside an empty response"),
             "1/s",
@@ -95,7 +133,7 @@ pub(crate) async fn measure(table: &mut Table, span: Duration) -> Result<()> {
             bare.per_second,
             "",
         );
-        table.compare(&format!("{name}, processor time"), "µs", micros, bare_micros, "≤ 1.5");
+        table.compare(&format!("{name}, processor time"), "µs", micros, bare_micros, "≤ 1.3");
         for (label, quantile) in [("p50", 0.5), ("p99", 0.99)] {
             table.compare(
                 &format!("{name}, {label}"),
@@ -112,8 +150,9 @@ pub(crate) async fn measure(table: &mut Table, span: Duration) -> Result<()> {
 /// Returns the rate, and the server's processor time for each request in microseconds.
 async fn repeat(
     (address, pid): (SocketAddr, i32),
-    (path, key, body): (&str, &str, &Bytes),
+    (path, key, body): (&str, &str, fn(u64) -> Bytes),
     expected: &'static str,
+    fleet: Fleet,
     span: Duration,
 ) -> Result<(Rate, f64)> {
     let (client, is_grpc) = (Client::builder().no_proxy().tls_certs_only([]), path.contains('.'));
@@ -123,19 +162,19 @@ async fn repeat(
         client
     }
     .build()?;
-    let (url, key, body) = (
+    let (url, key) = (
         reqwest::Url::parse(&format!("http://{address}/{path}"))?,
         key.to_owned(),
-        body.clone(),
     );
     let before = processor_time(pid)?;
-    let rate = rate::measure(IN_FLIGHT, span, move |_, _| {
+    let rate = rate::measure(IN_FLIGHT, span, move |task, turn| {
+        let user = fleet.user(turn * IN_FLIGHT + task);
         let request = client
             .post(url.clone())
             .header("x-portcullis-key", &key)
-            .header("authorization", BASIC)
+            .header("authorization", basic(user))
             .header("vernemq-hook", "auth_on_register")
-            .body(body.clone());
+            .body(body(user));
         async move {
             let text = request.send().await?.error_for_status()?.text().await?;
             ensure!(text.contains(expected), "a request was not allowed: {text:?}");

@@ -3,19 +3,24 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
 use cluster_tests::Options;
-use cluster_tests::calls::{create_user, credentials};
 use portcullis::wire::Client;
 use portcullis::wire::pb::v1;
+use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::echo::EchoProcess;
+use crate::fleet::{Fleet, PASSWORD, patient_client, salt};
 use crate::process_figures::processor_time;
 use crate::rate::{self, per_second};
 use crate::table::Table;
 
 pub(crate) const IN_FLIGHT: u64 = 64;
+/// Connections that share the calls, in the second measurement of unary logins.
+const CONNECTIONS: usize = 8;
 
 /// Count, rate and server processor time.
 pub(crate) struct Measured {
@@ -33,28 +38,38 @@ impl Measured {
 }
 
 /// Logins with a SHA-256 hash on one of three nodes, compared to the empty service.
-pub(crate) async fn measure(table: &mut Table, span: Duration) -> Result<()> {
+pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Result<()> {
     let cluster = Options::as_shipped(std::env::current_exe()?, 3).start().await?;
-    let client = cluster.client(1).await?;
-    create_user(&client, "ada", "lovelace").await?;
+    let (client, fleet) = (patient_client(&cluster).await?, Fleet::of_at_most(users));
+    let header = v1::ImportUsersHeader::default();
+    fleet.import(&client, header, |user| Ok(sha256_hash(user))).await?;
     cluster.agree().await?;
-    let node = cluster.pid(1)?;
-    let echo = EchoProcess::start()?;
-    let echo_client = echo.client(&cluster.connection(1)?).await?;
+    fleet.log_in_once(&client).await?;
+    let (node, echo) = (cluster.pid(1)?, EchoProcess::start()?);
+    let (mut clients, mut echo_clients) = (Vec::new(), Vec::new());
+    for _ in 0..CONNECTIONS {
+        clients.push(cluster.client(1).await?);
+        echo_clients.push(echo.client(&cluster.connection(1)?).await?);
+    }
 
-    let request = credentials("ada", "lovelace");
-    let (measured, reference) = (
-        unary(&client, node, span, &request).await?,
-        unary(&echo_client, echo.pid()?, span, &request).await?,
-    );
-    report(table, "unary", &measured, &reference, "≤ 1.5");
-    let login = credentials("ada", "lovelace");
-    let (measured, reference) = (
-        streamed(&client, &login, node, span).await?,
-        streamed(&echo_client, &login, echo.pid()?, span).await?,
-    );
-    report(table, "streamed", &measured, &reference, "≤ 3");
+    let login = move |number| fleet.login(number);
+    for (kind, count) in [("unary", 1), ("unary, 8 connections,", CONNECTIONS)] {
+        let first = |clients: &[Client]| clients.iter().take(count).cloned().collect();
+        let measured = unary_each(first(&clients), node, span, login).await?;
+        let reference = unary_each(first(&echo_clients), echo.pid()?, span, login).await?;
+        report(table, kind, &measured, &reference, "≤ 1");
+    }
+    let echo_client = echo.client(&cluster.connection(1)?).await?;
+    let measured = streamed_each(&client, login, node, span).await?;
+    let reference = streamed_each(&echo_client, login, echo.pid()?, span).await?;
+    report(table, "streamed", &measured, &reference, "≤ 2.5");
     cluster.passed()
+}
+
+fn sha256_hash(user: u64) -> String {
+    let salt = salt(user);
+    let hash = hex::encode(Sha256::digest(format!("{salt}{PASSWORD}")));
+    format!("$sha256$prefix${}${hash}", STANDARD_NO_PAD.encode(salt))
 }
 
 fn report(table: &mut Table, kind: &str, measured: &Measured, reference: &Measured, aim: &str) {
@@ -76,10 +91,24 @@ pub(crate) async fn unary(
     span: Duration,
     request: &v1::AuthenticateRequest,
 ) -> Result<Measured> {
-    let (client, request) = (client.clone(), request.clone());
-    measure_server(server, span, move |_, _| {
-        let (mut login, request) = (client.login(), request.clone());
-        async move { require_allowed(login.authenticate(request).await?.get_ref()) }
+    let request = request.clone();
+    unary_each(vec![client.clone()], server, span, move |_| request.clone()).await
+}
+
+/// The same for different logins, on several connections. `login` gets the number of each.
+async fn unary_each(
+    clients: Vec<Client>,
+    server: i32,
+    span: Duration,
+    login: impl Fn(u64) -> v1::AuthenticateRequest + Clone + Send + 'static,
+) -> Result<Measured> {
+    measure_server(server, span, move |task, turn| {
+        let client = clients.get(task as usize % clients.len()).map(Client::login);
+        let request = login(turn * IN_FLIGHT + task);
+        async move {
+            let response = client.context("no connection")?.authenticate(request).await?;
+            require_allowed(response.get_ref())
+        }
     })
     .await
 }
@@ -102,7 +131,7 @@ where
     ))
 }
 
-fn require_allowed(response: &v1::AuthenticateResponse) -> Result<()> {
+pub(crate) fn require_allowed(response: &v1::AuthenticateResponse) -> Result<()> {
     let is_allowed = response.error.is_none() && response.decision() == v1::Decision::Allow;
     ensure!(is_allowed, "a login was not allowed: {response:?}");
     Ok(())
@@ -115,10 +144,20 @@ pub(crate) async fn streamed(
     server: i32,
     span: Duration,
 ) -> Result<Measured> {
+    streamed_each(client, |_| login.clone(), server, span).await
+}
+
+/// The same for different logins. `login` gets the number of each.
+pub(crate) async fn streamed_each(
+    client: &Client,
+    login: impl Fn(u64) -> v1::AuthenticateRequest,
+    server: i32,
+    span: Duration,
+) -> Result<Measured> {
     let before = processor_time(server)?;
     let (questions, queue) = mpsc::channel::<v1::AuthenticateRequest>(usize::try_from(IN_FLIGHT)?);
     for id in 0..IN_FLIGHT {
-        questions.send(v1::AuthenticateRequest { id, ..login.clone() }).await?;
+        questions.send(v1::AuthenticateRequest { id, ..login(id) }).await?;
     }
     let mut responses = client
         .login()
@@ -130,13 +169,9 @@ pub(crate) async fn streamed(
     while started.elapsed() < span {
         let response = responses.message().await?.context("the stream ended")?;
         require_allowed(&response)?;
+        let id = IN_FLIGHT + count;
+        questions.send(v1::AuthenticateRequest { id, ..login(id) }).await?;
         count += 1;
-        questions
-            .send(v1::AuthenticateRequest {
-                id: response.id,
-                ..login.clone()
-            })
-            .await?;
     }
     let rate = per_second(count, started.elapsed());
     Ok(Measured::new(count, rate, processor_time(server)? - before))

@@ -7,6 +7,7 @@ mod argon;
 mod bare_stores;
 mod echo;
 mod etcd;
+mod fleet;
 mod imports;
 mod logins;
 mod lookups;
@@ -69,10 +70,10 @@ enum Section {
 impl Section {
     async fn measure(self, table: &mut Table, span: Duration, users: u64) -> Result<()> {
         match self {
-            Self::Logins => logins::measure(table, span).await,
-            Self::Adapters => adapters::measure(table, span).await,
+            Self::Logins => logins::measure(table, span, users).await,
+            Self::Adapters => adapters::measure(table, span, users).await,
             Self::Argon => argon::measure(table, users).await,
-            Self::Scram => scram::measure(table, span).await,
+            Self::Scram => scram::measure(table, span, users).await,
             Self::Writes => writes::measure(table, span).await,
             Self::Import => imports::measure(table, users).await,
             Self::Scale => scale::measure(table, users).await,

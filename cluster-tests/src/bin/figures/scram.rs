@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use cluster_tests::calls::{authenticate, create_authenticator, create_user_of};
+use cluster_tests::calls::{authenticate, create_authenticator};
 use cluster_tests::{Cluster, Options, wait_for};
 use hmac::{Hmac, KeyInit, Mac};
 use portcullis::hash::ScramHash;
@@ -17,77 +17,61 @@ use serde_json::json;
 use sha2::{Digest as _, Sha256, Sha512};
 
 use crate::echo::EchoProcess;
-use crate::logins::{Measured, measure_server};
+use crate::fleet::{Fleet, client_id, name, patient_client, salt};
+use crate::logins::{IN_FLIGHT, Measured, measure_server, require_allowed};
 use crate::rate::per_second;
 use crate::table::Table;
 
-const NAME: &str = "ada";
-const PASSWORD: &str = "lovelace";
 /// Verifications between two clock reads.
 const AT_ONCE: u64 = 64;
 
 /// Measures both mechanisms on one of three nodes.
-pub(crate) async fn measure(table: &mut Table, span: Duration) -> Result<()> {
+pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Result<()> {
     let cluster = Options::as_shipped(std::env::current_exe()?, 3).start().await?;
-    let client = cluster.client(1).await?;
+    let (client, fleet) = (patient_client(&cluster).await?, Fleet::of_at_most(users));
     let echo = EchoProcess::start()?;
     let echo_client = echo.client(&cluster.connection(1)?).await?;
-    for hash in [ScramHash::Sha256, ScramHash::Sha512] {
-        let user = User::create(&cluster, &client, hash).await?;
-        let node = cluster.pid(1)?;
-        let measured = exchanges(&client, node, &user, span).await?;
-        let reference = empty_exchanges(&echo_client, echo.pid()?, &user, span).await?;
-        report(table, &user, &measured, &reference, user.bare_verification(span));
+    for mechanism in [ScramHash::Sha256, ScramHash::Sha512].map(Mechanism) {
+        mechanism.create_users(&cluster, &client, fleet).await?;
+        let measured = exchanges(&client, cluster.pid(1)?, mechanism, fleet, span).await?;
+        let requests = mechanism.exchange(client.clone(), 0).await?;
+        let reference = empty_exchanges(&echo_client, echo.pid()?, requests, span).await?;
+        let bare = mechanism.bare_verification(span);
+        report(table, mechanism.0.mechanism(), &measured, &reference, bare);
     }
     cluster.passed()
 }
 
-fn report(table: &mut Table, user: &User, measured: &Measured, reference: &Measured, bare: f64) {
-    let mechanism = user.hash.mechanism();
+fn report(table: &mut Table, mechanism: &str, measured: &Measured, reference: &Measured, bare: f64) {
     let exchanges = format!("{mechanism} exchanges, beside two empty tonic calls");
     table.compare(&exchanges, "1/s", measured.per_second, reference.per_second, "");
-    let step = format!("{mechanism} step, processor time of the node");
-    table.compare(&step, "µs", measured.micros_each / 2.0, reference.micros_each / 2.0, "");
-    table.state(
-        &format!("{mechanism} verification, the bare arithmetic"),
-        "µs",
-        bare,
-        "",
-    );
+    let step = format!("{mechanism} step, beside arithmetic and empty call");
     // Only the second step verifies.
-    let beyond = (measured.micros_each - reference.micros_each - bare) / 2.0;
-    table.state(
-        &format!("{mechanism} step, beyond arithmetic and empty call"),
-        "µs",
-        beyond,
-        "≤ 3",
-    );
+    let both = (reference.micros_each + bare) / 2.0;
+    table.compare(&step, "µs", measured.micros_each / 2.0, both, "≤ 1.15");
+    let verification = format!("{mechanism} verification, the bare arithmetic");
+    table.state(&verification, "µs", bare, "");
 }
 
-async fn exchanges(client: &Client, node: i32, user: &User, span: Duration) -> Result<Measured> {
-    let (client, user) = (client.clone(), user.clone());
-    measure_server(node, span, move |lane, turn| {
-        let (client, user) = (client.clone(), user.clone());
-        async move {
-            let bare = format!("n={NAME},r=client-{lane}-{turn}");
-            let challenge = user.begin(&client, &bare).await?;
-            let last = user.prove(&bare, &challenge.auth_data)?;
-            let response = authenticate(&client, user.request(last, &challenge.exchange)).await?;
-            ensure!(
-                response.decision() == v1::Decision::Allow,
-                "the login is denied: {response:?}"
-            );
-            Ok(())
-        }
+async fn exchanges(client: &Client, node: i32, mechanism: Mechanism, fleet: Fleet, span: Duration) -> Result<Measured> {
+    let client = client.clone();
+    measure_server(node, span, move |task, turn| {
+        let exchange = mechanism.exchange(client.clone(), fleet.user(turn * IN_FLIGHT + task));
+        async move { exchange.await.map(drop) }
     })
     .await
 }
 
-/// The same messages to the empty service.
-async fn empty_exchanges(client: &Client, echo: i32, user: &User, span: Duration) -> Result<Measured> {
-    let (client, first, last) = (client.clone(), user.first.clone(), user.last.clone());
+/// The requests of one exchange to the empty service.
+async fn empty_exchanges(
+    client: &Client,
+    echo: i32,
+    requests: [v1::AuthenticateRequest; 2],
+    span: Duration,
+) -> Result<Measured> {
+    let client = client.clone();
     measure_server(echo, span, move |_, _| {
-        let (client, first, last) = (client.clone(), first.clone(), last.clone());
+        let (client, [first, last]) = (client.clone(), requests.clone());
         async move {
             client.login().authenticate(first).await?;
             client.login().authenticate(last).await?;
@@ -97,35 +81,37 @@ async fn empty_exchanges(client: &Client, echo: i32, user: &User, span: Duration
     .await
 }
 
-/// A user with the keys that the client computes once.
-#[derive(Clone)]
-struct User {
-    hash: ScramHash,
-    listener: String,
-    client_key: Vec<u8>,
-    stored_key: Vec<u8>,
-    server_key: Vec<u8>,
-    /// Runs one exchange of two requests.
-    first: v1::AuthenticateRequest,
-    last: v1::AuthenticateRequest,
-}
+/// The client's side. The keys of a user follow from its number instead of a password, which a server cannot tell.
+#[derive(Clone, Copy)]
+struct Mechanism(ScramHash);
 
-impl User {
-    async fn create(cluster: &Cluster, client: &Client, hash: ScramHash) -> Result<Self> {
-        let algorithm = match hash {
+impl Mechanism {
+    const fn algorithm(self) -> &'static str {
+        match self.0 {
             ScramHash::Sha256 => "sha256",
             ScramHash::Sha512 => "sha512",
-        };
-        let listener = format!("tcp:{algorithm}");
+        }
+    }
+
+    fn listener(self) -> String {
+        format!("tcp:{}", self.algorithm())
+    }
+
+    async fn create_users(self, cluster: &Cluster, client: &Client, fleet: Fleet) -> Result<()> {
         let authenticator = json!({
-            "chain": listener, "mechanism": "scram", "backend": "built_in_database", "enabled": true,
-            "settings": {"algorithm": algorithm},
+            "chain": self.listener(), "mechanism": "scram", "backend": "built_in_database", "enabled": true,
+            "settings": {"algorithm": self.algorithm()},
         });
         let created = create_authenticator(client, authenticator).await?;
-        create_user_of(client, &listener, &created.id, NAME, PASSWORD).await?;
+        let header = v1::ImportUsersHeader {
+            chain: self.listener(),
+            authenticator: created.id.clone(),
+            ..v1::ImportUsersHeader::default()
+        };
+        fleet.import(client, header, |user| Ok(self.record(user))).await?;
         wait_for("the keys of the cluster", async || {
             let request = v1::GetAuthenticatorStatusRequest {
-                chain: listener.clone(),
+                chain: self.listener(),
                 id: created.id.clone(),
             };
             let status = client.authenticators().get_status(request).await?.into_inner();
@@ -133,85 +119,71 @@ impl User {
         })
         .await?;
         cluster.agree().await?;
-        let mut user = Self {
-            hash,
-            listener,
-            client_key: Vec::new(),
-            stored_key: Vec::new(),
-            server_key: Vec::new(),
-            first: v1::AuthenticateRequest::default(),
-            last: v1::AuthenticateRequest::default(),
-        };
-        let bare = format!("n={NAME},r=client-0-0");
-        let challenge = user.begin(client, &bare).await?;
-        user.derive(&challenge.auth_data)?;
-        user.first = user.request(format!("n,,{bare}"), &[]);
-        user.last = user.request(user.prove(&bare, &challenge.auth_data)?, &challenge.exchange);
-        Ok(user)
+        Ok(())
     }
 
-    fn request(&self, data: String, exchange: &[u8]) -> v1::AuthenticateRequest {
-        v1::AuthenticateRequest {
-            listener: self.listener.clone(),
-            client_id: "figures".into(),
-            auth_method: self.hash.mechanism().into(),
-            auth_data: data.into_bytes().into(),
-            exchange: exchange.to_vec().into(),
+    /// ClientKey and StoredKey.
+    fn keys(self, user: u64) -> (Vec<u8>, Vec<u8>) {
+        let client_key = self.digest(&user.to_be_bytes());
+        let stored_key = self.digest(&client_key);
+        (client_key, stored_key)
+    }
+
+    /// The text of RFC 5803.
+    fn record(self, user: u64) -> String {
+        let (_, stored_key) = self.keys(user);
+        let server_key = self.digest(&stored_key);
+        let [salt, stored_key, server_key] =
+            [salt(user).into_bytes(), stored_key, server_key].map(|bytes| STANDARD.encode(bytes));
+        format!("{}$4096:{salt}${stored_key}:{server_key}", self.0.mechanism())
+    }
+
+    /// Logs a user in, and returns both requests.
+    async fn exchange(self, client: Client, user: u64) -> Result<[v1::AuthenticateRequest; 2]> {
+        let bare = format!("n={},r=nonce-{user}", name(user));
+        let first = v1::AuthenticateRequest {
+            listener: self.listener(),
+            client_id: client_id(user),
+            auth_method: self.0.mechanism().into(),
+            auth_data: format!("n,,{bare}").into(),
             ..v1::AuthenticateRequest::default()
-        }
-    }
-
-    async fn begin(&self, client: &Client, bare: &str) -> Result<v1::AuthenticateResponse> {
-        let first = self.request(format!("n,,{bare}"), &[]);
-        let challenge = authenticate(client, first).await?;
+        };
+        let challenge = authenticate(&client, first.clone()).await?;
         ensure!(
             challenge.decision() == v1::Decision::Continue,
             "no challenge: {challenge:?}"
         );
-        Ok(challenge)
+        let last = v1::AuthenticateRequest {
+            auth_data: self.prove(user, &bare, str::from_utf8(&challenge.auth_data)?)?.into(),
+            exchange: challenge.exchange,
+            ..first.clone()
+        };
+        require_allowed(&authenticate(&client, last.clone()).await?)?;
+        Ok([first, last])
     }
 
-    fn derive(&mut self, challenge: &[u8]) -> Result<()> {
-        let [_, salt, iterations] = parts(challenge)?;
-        let salted = self.salted_password(&STANDARD.decode(salt)?, iterations.parse()?)?;
-        self.client_key = self.hmac(&salted, b"Client Key")?;
-        self.stored_key = self.digest(&self.client_key);
-        self.server_key = self.hmac(&salted, b"Server Key")?;
-        Ok(())
-    }
-
-    fn salted_password(&self, salt: &[u8], iterations: u32) -> Result<Vec<u8>> {
-        let mut block = self.hmac(PASSWORD.as_bytes(), &[salt, &1_u32.to_be_bytes()].concat())?;
-        let mut salted = block.clone();
-        for _ in 1..iterations {
-            block = self.hmac(PASSWORD.as_bytes(), &block)?;
-            salted = xor(&salted, &block);
-        }
-        Ok(salted)
-    }
-
-    fn prove(&self, bare: &str, challenge: &[u8]) -> Result<String> {
-        let [nonce, ..] = parts(challenge)?;
-        let without_proof = format!("c=biws,r={nonce}");
-        let messages = format!("{bare},{},{without_proof}", std::str::from_utf8(challenge)?);
-        let signature = self.hmac(&self.stored_key, messages.as_bytes())?;
-        let proof = STANDARD.encode(xor(&self.client_key, &signature));
+    fn prove(self, user: u64, bare: &str, challenge: &str) -> Result<String> {
+        let (client_key, stored_key) = self.keys(user);
+        let (nonce, _) = challenge.split_once(',').context("the challenge has no salt")?;
+        let without_proof = format!("c=biws,{nonce}");
+        let signature = self.hmac(&stored_key, format!("{bare},{challenge},{without_proof}").as_bytes())?;
+        let proof = STANDARD.encode(xor(&client_key, &signature));
         Ok(format!("{without_proof},p={proof}"))
     }
 
     /// Time of the server computation of RFC 5802, in µs.
-    fn bare_verification(&self, span: Duration) -> f64 {
+    fn bare_verification(self, span: Duration) -> f64 {
         let messages = [b'x'; 200];
-        let proof = vec![7; self.client_key.len()];
+        let (proof, key) = self.keys(0);
         let started = Instant::now();
         let mut count = 0;
         while started.elapsed() < span {
             for _ in 0..AT_ONCE {
-                let signature = self.hmac(&self.stored_key, black_box(&messages)).unwrap_or_default();
-                let is_right = self.digest(&xor(&proof, &signature)) == self.stored_key;
+                let signature = self.hmac(black_box(&key), black_box(&messages)).unwrap_or_default();
+                let is_right = self.digest(&xor(&proof, &signature)) == key;
                 black_box((
                     is_right,
-                    self.hmac(&self.server_key, black_box(&messages)).unwrap_or_default(),
+                    self.hmac(black_box(&key), black_box(&messages)).unwrap_or_default(),
                 ));
             }
             count += AT_ONCE;
@@ -219,15 +191,15 @@ impl User {
         1_000_000.0 / per_second(count, started.elapsed())
     }
 
-    fn hmac(&self, key: &[u8], text: &[u8]) -> Result<Vec<u8>> {
-        match self.hash {
+    fn hmac(self, key: &[u8], text: &[u8]) -> Result<Vec<u8>> {
+        match self.0 {
             ScramHash::Sha256 => mac::<Hmac<Sha256>>(key, text),
             ScramHash::Sha512 => mac::<Hmac<Sha512>>(key, text),
         }
     }
 
-    fn digest(&self, of: &[u8]) -> Vec<u8> {
-        match self.hash {
+    fn digest(self, of: &[u8]) -> Vec<u8> {
+        match self.0 {
             ScramHash::Sha256 => Sha256::digest(of).to_vec(),
             ScramHash::Sha512 => Sha512::digest(of).to_vec(),
         }
@@ -242,14 +214,4 @@ fn mac<M: Mac + KeyInit>(key: &[u8], text: &[u8]) -> Result<Vec<u8>> {
 
 fn xor(one: &[u8], other: &[u8]) -> Vec<u8> {
     one.iter().zip(other).map(|(one, other)| one ^ other).collect()
-}
-
-/// Nonce, salt and iterations of the server-first message.
-fn parts(challenge: &[u8]) -> Result<[&str; 3]> {
-    let mut attributes = std::str::from_utf8(challenge)?.split(',');
-    let mut next = |name: &'static str| {
-        let value = attributes.next().and_then(|attribute| attribute.strip_prefix(name));
-        value.with_context(|| format!("the challenge lacks `{name}`"))
-    };
-    Ok([next("r=")?, next("s=")?, next("i=")?])
 }

@@ -34,8 +34,6 @@ const ALGORITHMS: [(&str, &str); 4] = [
 ];
 /// Checks between two clock reads.
 const AT_ONCE: u64 = 64;
-/// Target for the time beyond both references.
-const AIM: &str = "≤ 3";
 
 /// Measures each algorithm with its own chain on one node.
 pub(crate) async fn measure(table: &mut Table, span: Duration) -> Result<()> {
@@ -72,10 +70,8 @@ pub(crate) async fn measure(table: &mut Table, span: Duration) -> Result<()> {
         );
         let reference = bare + empty.micros_each;
         let what = format!("{alg} decision of the node, beside check and call");
-        table.compare(&what, "µs", measured.micros_each, reference, "");
+        table.compare(&what, "µs", measured.micros_each, reference, "≤ 1.15");
         table.state(&format!("{alg} check of the signature alone"), "µs", bare, "");
-        let what = format!("{alg} decision beyond check and call");
-        table.state(&what, "µs", measured.micros_each - reference, AIM);
     }
     cluster.passed()
 }
