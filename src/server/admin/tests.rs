@@ -24,6 +24,7 @@ use crate::store::{Store, WriteOptions};
 use crate::wire::Peers;
 use crate::wire::pb::peer::v1::Caller;
 
+mod access;
 mod accounts;
 mod interfaces;
 mod keys;

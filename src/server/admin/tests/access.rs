@@ -1,0 +1,356 @@
+//! Calls every operation with every role and scope.
+
+use std::collections::BTreeSet;
+use std::pin::Pin;
+
+use super::*;
+use crate::admin::{
+    AuthenticatorPatch, Caller, ChainName, ChainPart, ClusterView, ImportFormat, ImportOptions, Listener, NewPassword,
+    OPERATIONS, PasswordType, Policy, UserDraft, UserListRequest, UserPatch, op,
+};
+use crate::auth::{Adapter, AuthenticatorKey, KeyScope, Timestamp};
+
+fn key(chain: &str, id: &str) -> AuthenticatorKey {
+    let (chain, id) = (chain.into(), id.into());
+    AuthenticatorKey { chain, id }
+}
+
+fn database() -> AuthenticatorDraft {
+    let settings = json!({"password_hash_algorithm": {"name": "sha256"}});
+    AuthenticatorDraft {
+        mechanism: "password_based".into(),
+        backend: "built_in_database".into(),
+        settings: settings.as_object().cloned().unwrap(),
+        ..AuthenticatorDraft::default()
+    }
+}
+
+fn user() -> UserDraft {
+    let password = NewPassword {
+        password: Some(secret("x")),
+        ..NewPassword::default()
+    };
+    UserDraft {
+        user_id: "ada".into(),
+        password,
+        ..UserDraft::default()
+    }
+}
+
+fn in_shop(authenticator: Option<&str>) -> KeyScope {
+    KeyScope {
+        chain: Some("shop".into()),
+        authenticator: authenticator.map(str::to_owned),
+        ..KeyScope::default()
+    }
+}
+
+/// Limits of time and address. The others of [`callers`] include these.
+fn narrow() -> KeyScope {
+    KeyScope {
+        expires_at: Some(Timestamp(BEGIN + 1000)),
+        networks: vec!["127.0.0.1/32".parse().unwrap()],
+        ..KeyScope::default()
+    }
+}
+
+/// A key can be limited only to an authenticator that exists.
+async fn create_own(admin: &Admin) {
+    let call = Call::system(key("shop", "own"));
+    admin.create_authenticator(&call, database()).await.unwrap();
+}
+
+async fn new_key(admin: &Admin, role: Role, scope: KeyScope) -> Caller {
+    let created = admin.create_operator(&call(), "key", role, scope, None).await.unwrap();
+    admin
+        .authenticate(created.api_key.unwrap().reveal(), [127, 0, 0, 1].into())
+        .unwrap()
+}
+
+/// The columns of the table, in five groups. Keys are limited to the chain `shop`, or to its authenticator `own`.
+async fn callers(node: &TestNode) -> Vec<Caller> {
+    create_own(&node.admin).await;
+    let none = KeyScope::default;
+    let adapter = KeyScope {
+        adapter: Some(Adapter::Emqx),
+        ..none()
+    };
+    let expiring = KeyScope {
+        networks: Vec::new(),
+        ..narrow()
+    };
+    let local = KeyScope {
+        expires_at: None,
+        ..narrow()
+    };
+    let mut callers = Vec::new();
+    for (role, scopes) in [
+        (Role::Client, [none(), in_shop(None), adapter]),
+        (Role::Viewer, [none(), in_shop(None), in_shop(Some("own"))]),
+        (Role::Editor, [none(), in_shop(None), in_shop(Some("own"))]),
+        (Role::Admin, [none(), expiring, local]),
+    ] {
+        for scope in scopes {
+            callers.push(new_key(&node.admin, role, scope).await);
+        }
+    }
+    for (name, role) in [("vera", Role::Viewer), ("eddy", Role::Editor), ("adam", Role::Admin)] {
+        node.create_account(name, role).await;
+        callers.push(Caller::account(name.into(), role));
+    }
+    callers
+}
+
+/// The targets to try, from near to far.
+trait Samples: Sized {
+    fn samples() -> Vec<Self>;
+}
+
+impl Samples for AuthenticatorKey {
+    fn samples() -> Vec<Self> {
+        vec![key("shop", "own"), key("shop", "other"), key("global", "own")]
+    }
+}
+
+impl Samples for ChainName {
+    fn samples() -> Vec<Self> {
+        ["shop", "global", ""].map(|name| Self(name.into())).into()
+    }
+}
+
+impl Samples for WholeCluster {
+    fn samples() -> Vec<Self> {
+        vec![Self]
+    }
+}
+
+impl Samples for Listener {
+    fn samples() -> Vec<Self> {
+        vec![Self]
+    }
+}
+
+impl Samples for () {
+    fn samples() -> Vec<Self> {
+        vec![()]
+    }
+}
+
+/// Sums up which samples a caller may use: `y` all, `-` none, `1` only the first, `2` only the first two.
+fn mark(allowed: &[bool]) -> char {
+    match allowed {
+        _ if !allowed.contains(&false) => 'y',
+        _ if !allowed.contains(&true) => '-',
+        [true, false, false] => '1',
+        [true, true, false] => '2',
+        _ => '?',
+    }
+}
+
+/// Other errors are about the arguments, which often name nothing on purpose. The check in apply also gives `Forbidden`.
+fn is_allowed<T>(result: Result<T, AdminError>) -> bool {
+    !matches!(result, Err(AdminError::Forbidden(_)))
+}
+
+/// For an operation that cannot fail, or whose work is not in `admin`.
+fn done<T>(_: T) -> Result<(), AdminError> {
+    Ok(())
+}
+
+/// Builds the future in a frame of its own. Together those of the table would overflow the stack.
+fn boxed<F: Future>(build: impl FnOnce() -> F) -> Pin<Box<F>> {
+    Box::pin(build())
+}
+
+/// Runs each line with each caller and target. `$admin` and `$call` are the names that the lines use.
+macro_rules! table {
+    ($admin:ident, $call:ident, $callers:ident; $($expected:literal $class:ident $name:ident => $run:expr;)+) => {{
+        let mut names = BTreeSet::new();
+        $(boxed(|| async {
+            let mut marks = String::new();
+            for caller in &$callers {
+                let mut allowed = Vec::new();
+                for target in <<op::$name as Operation>::Target as Samples>::samples() {
+                    allowed.push(match $admin.call(op::$name, caller.clone(), target) {
+                        Ok(checked) => {
+                            let $call = &checked;
+                            assert!(is_allowed($run), "{} refuses the checked call of {caller:?}", stringify!($name));
+                            true
+                        }
+                        Err(AdminError::Forbidden(_)) => false,
+                        Err(error) => panic!("{error}"),
+                    });
+                }
+                marks.push(mark(&allowed));
+            }
+            let found = (marks, Policy::from(op::$name).class);
+            assert_eq!(found, ($expected.replace(' ', ""), crate::audit::AuditClass::$class), stringify!($name));
+        }).await;
+        names.insert(stringify!($name));)+
+        names
+    }};
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_operation_allows_exactly_these_roles_and_scopes() {
+    let (node, _) = TestNode::start().await;
+    let (admin, callers) = (&node.admin, callers(&node).await);
+    let disable = || UserPatch {
+        disabled: Some(true),
+        ..UserPatch::default()
+    };
+    let (csv, plain, part) = (ImportFormat::Csv, PasswordType::Plain, ChainPart::Authenticator);
+    let import = async |call: &Call<op::ImportUsers>| {
+        let options = ImportOptions {
+            algorithm: "unknown".into(),
+            ..ImportOptions::default()
+        };
+        admin
+            .import_users(
+                call,
+                admin.reserve_import().unwrap(),
+                options,
+                Box::new(std::io::empty()),
+            )
+            .await
+    };
+    // The groups are: keys of clients (free, chain, adapter), of viewers and of editors (free, chain, authenticator), of admins
+    // (free, expiring, local), and accounts (viewer, editor, admin).
+    let tested = table! { admin, call, callers;
+        "yy- --- yy- yyy -yy" Unrecorded Authenticate => done(call);
+        "yy- --- yy- yyy -yy" Unrecorded Authorize => done(call);
+        "--- yy- yy- yyy yyy" Sensitive ExplainLogin => done(call);
+        "--- --- yy- yyy -yy" Sensitive TestPassword => done(call);
+        "--- y-- y-- yyy yyy" Sensitive TestLogin => admin.test_login(call, LoginTest::default(), None, None).await;
+        "--- y1- y1- yyy yyy" Read ListDenials => admin.list_denials(call, Default::default(), 0, "");
+        "--- y-- y-- yyy yyy" Unrecorded ViewCluster => done(call);
+
+        "--- yyy yyy yyy yyy" Read ListBackends => done(call);
+        "--- --- y21 yyy -yy" Change CreateAuthenticator => admin.create_authenticator(call, database()).await;
+        "--- y1- y1- yyy yyy" Read ListAuthenticators => admin.list_authenticators(call).await;
+        "--- y21 y21 yyy yyy" Read GetAuthenticator => admin.get_authenticator(call).await;
+        "--- --- y21 yyy -yy" Sensitive TestAuthenticator => admin.test_authenticator(call, database()).await;
+        "--- --- y21 yyy -yy" Change ResetMetrics => admin.reset_metrics(call).await;
+        "--- --- y21 yyy -yy" Change PurgeCache => admin.purge_cache(call).await;
+        "--- --- y21 yyy -yy" Change UpdateAuthenticator => admin.update_authenticator(call, AuthenticatorPatch::default()).await;
+        "--- --- y1- yyy -yy" Change ReorderChain => admin.reorder_authenticators(call, None, Vec::new()).await;
+        "--- y1- y1- yyy yyy" Read GetRules => admin.get_rules(call).await;
+        "--- --- y1- yyy -yy" Change UpdateRules => admin.update_chain_rules(call, None, Some(false)).await;
+        "--- y21 y21 yyy yyy" Read ListVersions => admin.list_versions(call, part, None).await;
+        "--- --- y21 yyy -yy" Change RestoreVersion => admin.restore_version(call, part, 1).await;
+
+        "--- yyy yyy yyy yyy" Read GetImportTemplate => admin.get_import_template(call, csv, plain);
+        "--- --- y21 yyy -yy" Change CreateUser => admin.create_user(call, user()).await;
+        "--- y21 y21 yyy yyy" Read ListUsers => admin.list_users(call, UserListRequest::default()).await;
+        "--- y21 y21 yyy yyy" Read GetUser => admin.get_user(call, "ada").await;
+        "--- --- y21 yyy -yy" Change UpdateUser => admin.update_user(call, "ada", disable()).await;
+        "--- --- y21 yyy -yy" Change DeleteUsers => admin.delete_user(call, "ada").await;
+        "--- --- y21 yyy -yy" Change RestoreUser => admin.restore_last_deleted_user(call, "ada").await;
+        "--- --- y21 yyy -yy" Change ImportUsers => import(call).await;
+        "--- --- --- yyy --y" Sensitive ExportUsers => admin.export_users(call, String::new(), csv).await;
+        "--- --- y21 yyy -yy" Change DeleteAuthenticator => admin.delete_authenticator(call).await;
+
+        "--- --- --- yyy --y" Sensitive ListKeys => admin.list_operators(call).await;
+        "--- --- --- yyy --y" Change CreateKey => admin.create_operator(call, "next", Role::Client, narrow(), None).await;
+        "--- --- --- yyy --y" Change RotateKey => admin.rotate_operator(call, "nobody", Duration::ZERO, None).await;
+        "--- --- --- yyy --y" Change DeleteKey => admin.delete_operator(call, "nobody").await;
+        "--- --- --- yyy --y" Sensitive ListAccounts => admin.list_accounts(call).await;
+        "--- --- --- y-- --y" Change CreateAccount => admin.create_account(call, "bob", Role::Viewer, secret("short")).await;
+        "--- --- --- y-- --y" Change UpdateAccount => admin.update_account(call, "nobody", AccountPatch::default()).await;
+        "--- --- --- yyy --y" Change DeleteAccount => admin.delete_account(call, "nobody").await;
+        "--- --- --- y-- --y" Change CreateSetupToken => admin.create_setup_token(call).await;
+
+        "yyy yyy yyy yyy yyy" Change InitCluster => done(call);
+        "--- y-- y-- yyy yyy" Read ListNodes => admin.get_node(call, 0);
+        "--- y-- y-- yyy yyy" Read Diagnose => done(admin.get_findings(call));
+        "--- --- --- y-- --y" Change CreateJoinToken => admin.create_join_token(call, None).await;
+        "--- --- --- yyy --y" Change AddNode => done(call);
+        "--- --- --- yyy --y" Change RotateIdentity => admin.rotate_identity(call, 9).await;
+        "--- --- --- yyy --y" Change PromoteNode => admin.promote_node(call, 0).await;
+        "--- --- --- yyy --y" Change RemoveNode => admin.remove_node(call, 0).await;
+        "--- --- --- yyy --y" Change TransferLeadership => admin.hand_over(call, 9).await;
+        "--- --- --- yyy --y" Change TakeSnapshot => admin.take_snapshot(call).await;
+        "--- --- --- yyy --y" Sensitive Backup => admin.backup(call).await;
+        "--- --- --- yyy --y" Change Finalise => admin.finalise(call).await;
+        "--- y-- y-- yyy yyy" Read GetSettings => admin.get_settings(call).await;
+        "--- --- --- yyy --y" Change UpdateSettings => admin.restore_settings(call, 1).await;
+        "--- --- --- yyy --y" Change RotateRootKey => admin.rotate_root_key(call, false).await;
+        "--- --- --- y-- --y" Sensitive ExportRootKey => admin.export_root_key(call).await;
+
+        "--- y-- y-- yyy yyy" Read ListChanges => admin.list_changes(call, &Default::default()).await;
+        "--- --- --- yyy --y" Read ReadAudit => done(admin.audit_events(call, &Default::default()).await);
+        "yyy yyy yyy yyy yyy" Unrecorded CheckHealth => done(call);
+        "yyy yyy yyy yyy yyy" Unrecorded DescribeApi => done(call);
+    };
+    let all: BTreeSet<_> = OPERATIONS.iter().map(|(name, _)| *name).collect();
+    assert_eq!(tested, all);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_arguments_of_a_call_cannot_widen_it() {
+    let (node, _) = TestNode::with_ann().await;
+    let (admin, own, other) = (&node.admin, key("shop", "own"), key("global", "other"));
+    admin
+        .create_authenticator(&Call::system(other.clone()), database())
+        .await
+        .unwrap();
+    admin.create_user(&Call::system(other.clone()), user()).await.unwrap();
+    create_own(admin).await;
+    let editor = new_key(admin, Role::Editor, in_shop(Some("own"))).await;
+
+    let create = admin
+        .call(op::CreateAuthenticator, editor.clone(), own.clone())
+        .unwrap();
+    let elsewhere = AuthenticatorDraft {
+        chain: "global".into(),
+        id: "new".into(),
+        ..database()
+    };
+    let refused = admin.create_authenticator(&create, elsewhere).await;
+    assert!(matches!(refused, Err(AdminError::AlreadyExists { .. })), "{refused:?}");
+
+    let list = admin.call(op::ListUsers, editor.clone(), own.clone()).unwrap();
+    let elsewhere = UserListRequest {
+        owner: other,
+        ..UserListRequest::default()
+    };
+    assert!(admin.list_users(&list, elsewhere).await.unwrap().users.is_empty());
+
+    let create = admin.call(op::CreateUser, editor.clone(), own.clone()).unwrap();
+    let in_two = UserDraft {
+        also_in: vec!["other".into()],
+        ..user()
+    };
+    assert!(!is_allowed(admin.create_user(&create, in_two).await));
+
+    let restore = admin.call(op::RestoreVersion, editor.clone(), own).unwrap();
+    assert_eq!(
+        fields_at_fault(admin.restore_version(&restore, ChainPart::Rules, 1).await),
+        ["id"]
+    );
+    assert!(!is_allowed(ClusterView::new(admin, editor)));
+
+    let viewer = Caller::account("vera".into(), Role::Viewer);
+    let test = admin.call(op::TestLogin, viewer.clone(), WholeCluster).unwrap();
+    let guess = LoginTest {
+        password: Some(Default::default()),
+        ..LoginTest::default()
+    };
+    assert!(!is_allowed(admin.test_login(&test, guess, None, None).await));
+    assert!(!is_allowed(
+        admin
+            .test_login(&test, LoginTest::default(), Some(database()), None)
+            .await
+    ));
+
+    let counts = |caller| {
+        let view = ClusterView::new(admin, caller).unwrap();
+        [
+            view.operators().len(),
+            view.accounts().len(),
+            view.sessions_of("ann").len(),
+        ]
+    };
+    assert_eq!(counts(viewer), [0, 0, 0]);
+    assert_eq!(counts(Caller::account("adam".into(), Role::Admin)), [2, 1, 1]);
+}
