@@ -242,7 +242,7 @@ impl Editor {
             .transpose()?;
         if let Some(call) = update
             .as_ref()
-            .filter(|call| admin.is_unchanged_by(call.target(), draft_patch(&wanted)))
+            .filter(|call| admin.is_unchanged_by(call, draft_patch(&wanted)))
         {
             let flash = Flash::new("Nothing has changed, so nothing was saved.");
             return Ok(Some(flash.redirect(&urls::authenticator(call.target(), ""))));

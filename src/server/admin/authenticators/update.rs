@@ -12,7 +12,7 @@ use crate::admin::authenticators::list::{AuthenticatorView, authenticator_key};
 use crate::admin::authenticators::secrets::check_settings;
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::handle::{Admin, WriteOptions, already_applied};
-use crate::auth::{AuthenticatorKey, AuthenticatorRecord, OnFailure};
+use crate::auth::{AuthenticatorRecord, OnFailure};
 use crate::backends::{self, ParsedSettings};
 use crate::fields::Violation;
 use crate::store::{AuthenticatorChange, Command, Position, Reply, Role, command};
@@ -88,8 +88,8 @@ impl Admin {
     }
 
     /// Whether a patch is valid and leaves the authenticator as it is.
-    pub fn is_unchanged_by(&self, key: &AuthenticatorKey, patch: AuthenticatorPatch) -> bool {
-        self.authenticator_record(key).is_ok_and(|before| {
+    pub fn is_unchanged_by(&self, call: &Call<op::UpdateAuthenticator>, patch: AuthenticatorPatch) -> bool {
+        self.authenticator_record(call.target()).is_ok_and(|before| {
             let checked = check_patch(&before, &ParsedSettings::stored(&before), patch);
             checked.is_ok_and(|checked| !changes(&before, &checked.change))
         })
@@ -252,6 +252,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::auth::AuthenticatorKey;
 
     fn fields_at_fault(patch: AuthenticatorPatch) -> Vec<String> {
         let before = AuthenticatorRecord {

@@ -14,7 +14,7 @@ const WITHOUT_CALL: &[&str] = &[
     // They change nothing, and return nothing for a caller.
     "ensure_linearizable catch_up revision dashboard_url shared_keys reserve_import",
     // They only validate a draft.
-    "check_authenticator draft_warnings is_unchanged_by",
+    "check_authenticator draft_warnings",
     // The node itself calls them.
     "new with_adapter_timeout recover_admin found_cluster audit_other_nodes keep_recording_key_use keep_collecting_denials",
 ];
