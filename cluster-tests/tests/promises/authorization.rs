@@ -162,7 +162,7 @@ async fn invalid_rules_are_refused(client: &Client) -> Result<()> {
     for (topic, field) in [
         ("a/#/b".to_owned(), "acl[0]"),
         ("a/$username".to_owned(), "acl[0]"),
-        ("a".repeat(13_000), "acl"),
+        ("a".repeat(270_000), "acl"),
     ] {
         let request = json!({"rules": {"acl": [{"permission": "deny", "action": "all", "topic": topic}]}});
         let refused = client
