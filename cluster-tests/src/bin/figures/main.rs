@@ -41,7 +41,7 @@ struct Arguments {
     /// How long each rate is measured, in seconds; 0.1 is enough to see that everything works.
     #[arg(long, default_value_t = 5.0)]
     seconds: f64,
-    /// How many users are imported. No section creates more.
+    /// How many users are imported. Only `scale` creates more: ten times as many.
     #[arg(long, default_value_t = 1_000_000)]
     users: u64,
     /// What to measure; everything if none is named.
