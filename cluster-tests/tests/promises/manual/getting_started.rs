@@ -58,7 +58,15 @@ async fn the_first_message_passes_through_mosquitto() -> Result<()> {
         fs::create_dir_all(clone.join(subfolder))?;
     }
     symlink(node_binary!(), clone.join("target/release/portcullis"))?;
-    for file in ["deploy/mosquitto/Makefile", "deploy/mosquitto/portcullis.c"] {
+    for name in [
+        "Makefile",
+        "plugin.h",
+        "portcullis.c",
+        "clients.c",
+        "logins.c",
+        "nodes.c",
+    ] {
+        let file = &format!("deploy/mosquitto/{name}");
         fs::copy(in_repository(file), clone.join(file))?;
     }
     let mut dev = command(node_binary!(), clone);
