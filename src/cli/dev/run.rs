@@ -110,7 +110,7 @@ async fn start_cluster(layout: &Layout, stored: Option<DevState>, announcement: 
     setup::wait_until_ready(layout, &state.admin_api_key).await?;
     let first = layout.nodes.first().context("there is no node")?;
     let client = setup::connect(first, &state.admin_api_key).await?;
-    setup::finalise(&client).await?;
+    setup::finalise(&client).await;
 
     let created = setup::create_setup_token(&client).await?;
     (state.setup_token, state.dashboard_url) = (created.setup_token, created.dashboard_url);

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use anyhow::bail;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tonic::{Code, Status};
 
 use super::files::{DevNode, DevState, Layout};
 use crate::cli::error::describe;
 use crate::cli::login_result::reason_name;
-use crate::cli::output::table;
+use crate::cli::output::{note, table};
 use crate::wire::pb::v1::{
     AuthenticateRequest, Authenticator, CreateAuthenticatorRequest, CreateSetupTokenRequest, CreateSetupTokenResponse,
     CreateUserRequest, FinaliseRequest, GetNodeStatusRequest, GetUserRequest, NewPassword, Node, User,
@@ -20,6 +20,8 @@ pub(super) const DEMO_USER: &str = "demo";
 
 /// Limits each step of the start.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
+/// The nodes report their versions once a second.
+const FINALISE_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) async fn connect(node: &DevNode, api_key: &str) -> anyhow::Result<Client> {
@@ -42,10 +44,15 @@ pub(super) async fn wait_until_ready(layout: &Layout, api_key: &str) -> anyhow::
     Ok(())
 }
 
-/// A trial needs no way back to the release that has created its folder.
-pub(super) async fn finalise(client: &Client) -> anyhow::Result<()> {
+/// A trial needs no way back to the release that has created its folder. It also starts if that is refused because a member is down.
+pub(super) async fn finalise(client: &Client) {
     let attempt = async || Ok(client.nodes().finalise(FinaliseRequest {}).await?);
-    wait_for("the end of the upgrade", attempt).await.map(drop)
+    if timeout(FINALISE_TIMEOUT, wait_for("the end of the upgrade", attempt))
+        .await
+        .is_err()
+    {
+        note("The cluster was not finalised. `portcullis cluster finalise` says why.");
+    }
 }
 
 async fn node_status(client: &Client) -> Result<Node, Status> {
