@@ -38,13 +38,13 @@ impl Proposals {
 async fn keep_proposing(raft: Raft, mut queue: mpsc::Receiver<(Proposal, Caller)>) {
     let mut waiting = Vec::new();
     while queue.recv_many(&mut waiting, MAX_WAITING).await > 0 {
+        #[cfg(feature = "planted-faults")]
+        lose_one(&mut waiting, &mut queue).await;
         let wanted = waiting.drain(..).filter(|(_, caller)| !caller.is_closed());
         let (proposals, callers): (Vec<_>, Vec<_>) = wanted.unzip();
         if proposals.is_empty() {
             continue;
         }
-        #[cfg(feature = "planted-faults")]
-        let proposals = lose_one(proposals);
         // Callers learn of a stop from their closed channel.
         let Ok(mut results) = raft.client_write_many(proposals).await else {
             return;
@@ -62,21 +62,21 @@ async fn keep_proposing(raft: Raft, mut queue: mpsc::Receiver<(Proposal, Caller)
     }
 }
 
-/// Replaces the last command of a group by the one before, so that its caller gets an acknowledgement all the same.
+/// Empties the change of a user that has joined a group. Its caller gets an acknowledgement all the same.
 #[cfg(feature = "planted-faults")]
-fn lose_one(mut proposals: Vec<Proposal>) -> Vec<Proposal> {
-    use crate::store::Command;
+async fn lose_one(waiting: &mut Vec<(Proposal, Caller)>, queue: &mut mpsc::Receiver<(Proposal, Caller)>) {
+    use crate::store::{Command, UserChange};
 
-    let is_change = |proposal: &Proposal| {
-        let envelope = proposal.envelope();
-        envelope.is_ok_and(|envelope| matches!(envelope.command, Command::UpdateUser(_) | Command::CreateUsers(_)))
-    };
+    // At the pace of the short run, few groups would form by themselves.
     if std::env::var("PLANTED_FAULT").is_ok_and(|fault| fault == "lose-one-of-a-group")
-        && let [.., before, last] = proposals.as_mut_slice()
-        && is_change(before)
-        && is_change(last)
+        && let Ok(Some((mut proposal, caller))) = tokio::time::timeout(MAX_HOLD_UP, queue.recv()).await
     {
-        last.clone_from(before);
+        if let Ok(mut envelope) = proposal.envelope()
+            && let Command::UpdateUser(update) = &mut envelope.command
+        {
+            update.change = UserChange::default();
+            proposal = super::types::encode(&envelope).map_or(proposal, Proposal);
+        }
+        waiting.push((proposal, caller));
     }
-    proposals
 }
