@@ -30,7 +30,7 @@ use crate::admin::{Admin, FirstAdmin, ImportJobs, rehash_queue};
 use crate::api::{self, PublicParts};
 use crate::audit::AuditLog;
 use crate::auth::{Clock, SystemClock};
-use crate::backends::{Context, CredentialCache, Reconciler};
+use crate::backends::{Context, CredentialCache, GuessLimiter, Reconciler};
 use crate::cluster::{Cluster, JoinOutcome, JoinSecrets, NodeAddresses, RootKeys};
 use crate::config::Settings;
 use crate::dashboard;
@@ -49,6 +49,7 @@ use crate::wire::pb::peer::v1::Caller;
 const STOP_TIMEOUT: Duration = Duration::from_secs(8);
 const LEADERSHIP_TIMEOUT: Duration = Duration::from_secs(3);
 const REQUESTS_TIMEOUT: Duration = Duration::from_secs(3);
+const LAST_LOGINS_TIMEOUT: Duration = Duration::from_secs(1);
 const TRACES_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why a node does not run. The error is already in the log.
@@ -151,6 +152,7 @@ struct Node {
     shutdown: CancellationToken,
     traces: Option<Arc<Traces>>,
     servers: JoinSet<Result<(), String>>,
+    login: Arc<LoginService>,
     background: JoinSet<()>,
 }
 
@@ -187,7 +189,12 @@ impl Node {
         let (upgrades, upgrader) = rehash_queue(settings.hash.rehash_per_second);
         let upgrades = Arc::new(upgrades);
         let credential_cache = Arc::new(CredentialCache::new(&settings.hash, shared.clone(), clock.clone()));
-        let caches = Arc::new(LoginCaches::new(credential_cache.clone(), clock.clone()));
+        let guesses = Arc::new(GuessLimiter::new(shared.clone(), clock.clone()));
+        let caches = Arc::new(LoginCaches::new(
+            credential_cache.clone(),
+            guesses.clone(),
+            clock.clone(),
+        ));
         let context = Context {
             credential_cache,
             users: shared.clone(),
@@ -256,6 +263,7 @@ impl Node {
             store: store.clone(),
             authorizations: login.authorizations.clone(),
             remembered: Arc::new(move || caches.counts()),
+            guesses: guesses.clone(),
             authenticators: reconciler,
             connections,
             clock: clock.clone(),
@@ -273,7 +281,7 @@ impl Node {
             store.clone(),
             hasher,
             clock.clone(),
-            (imports, audit.clone()),
+            (imports, audit.clone(), guesses),
             first_admin.map_err(start_error("cannot prepare the first admin"))?,
             &listeners.dashboard_url(settings),
         );
@@ -283,6 +291,7 @@ impl Node {
         let background = background::start(settings, &admin, &login, &audit, upgrader, nats);
         let mut node = Self {
             audit,
+            login: login.clone(),
             cluster,
             raft,
             journal,
@@ -330,7 +339,7 @@ impl Node {
             self.servers
                 .spawn(async move { server.await.map_err(|error| format!("adapters: {error}")) });
         }
-        let public = api::public_server(&settings.api, listeners.api, connections.clone(), parts)
+        let (public, json) = api::public_server(&settings.api, listeners.api, connections.clone(), parts)
             .map_err(start_error("cannot serve clients"))?;
         for (server, runtime) in [(peer, self.raft.runtime()), (public, &Handle::current())] {
             let serve = async move { server.await.map_err(|error| error.to_string()) };
@@ -339,7 +348,14 @@ impl Node {
         if let Some(listener) = listeners.http {
             let pages = settings.dashboard.enabled.then(|| dashboard::routes(pages));
             let monitoring = telemetry::routes(sources);
-            let routes = monitoring.clone().merge(pages.unwrap_or_default());
+            // JSON must be no way around the client certificates that the gRPC port demands.
+            let skips_certificates =
+                !settings.api.tls.ca.as_os_str().is_empty() && settings.http.tls.ca.as_os_str().is_empty();
+            let json = (settings.api.json && !skips_certificates).then_some(json);
+            let routes = monitoring
+                .clone()
+                .merge(json.unwrap_or_default())
+                .merge(pages.unwrap_or_default());
             let server = Port::http(&settings.http, listener, routes, monitoring)
                 .serve(connections, self.shutdown.clone())
                 .map_err(start_error("cannot use `http.tls`"))?;
@@ -390,6 +406,8 @@ impl Node {
 
     /// Hands over leadership, finishes requests, and closes the files.
     async fn stop_in_order(&mut self) {
+        // Without a quorum they are lost, and the next login of each user is recorded instead.
+        let _ = timeout(LAST_LOGINS_TIMEOUT, self.login.record_logins()).await;
         self.cluster.step_down(LEADERSHIP_TIMEOUT).await;
         self.shutdown.cancel();
         let finished = async { while self.servers.join_next().await.is_some() {} };

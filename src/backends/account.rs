@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value};
 
 use super::acl;
+use crate::auth::GROUPS_ATTRIBUTE;
 use crate::auth::{ClientIdentity, ProviderError, Reason, Rejection, Secret, Timestamp};
 use crate::hash::{Algorithm, StoredHash, names_algorithm};
 
@@ -243,8 +244,17 @@ pub(super) fn client_attrs(fields: &Map<String, Value>) -> BTreeMap<String, Stri
         _ => None,
     };
     let named = fields.iter().filter(|(name, _)| is_name(name));
+    let list = |name: &str, value: &Value| {
+        let names = value
+            .as_array()
+            .filter(|_| name == GROUPS_ATTRIBUTE)?
+            .iter()
+            .filter_map(Value::as_str);
+        // A name with a comma would count as two other groups.
+        Some(names.filter(|name| !name.contains(',')).collect::<Vec<_>>().join(","))
+    };
     named
-        .filter_map(|(name, value)| Some((name.clone(), text(value)?)))
+        .filter_map(|(name, value)| Some((name.clone(), text(value).or_else(|| list(name, value))?)))
         .collect()
 }
 

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::credential_cache::CredentialCache;
 use super::egress::SecretHosts;
 use crate::auth::{
-    AuthenticatorKey, Clock, KeyRing, Provider, ProviderError, Reason, Rehasher, UserDirectory, UserIdType,
+    AuthenticatorKey, Clock, KeyRing, Provider, ProviderError, Reason, Rehasher, UserDirectory, UserSource,
 };
 use crate::fields::{self, Fields, Violation};
 use crate::hash::{Algorithm, Hasher};
@@ -31,9 +31,19 @@ pub(super) trait BackendSettings {
         true
     }
 
-    /// What identifies a user, if the authenticator has users of its own.
-    fn user_id_type(&self) -> UserIdType {
-        UserIdType::Username
+    /// How it finds the user of a client, if it has users of its own.
+    fn user_source(&self) -> Option<UserSource> {
+        None
+    }
+
+    /// Whether no client can log in with a client ID of its choice.
+    fn ties_client_ids(&self) -> bool {
+        false
+    }
+
+    /// The newest setting in use that older nodes would not obey, and the cluster version that it needs.
+    fn since(&self) -> Option<(&'static str, u32)> {
+        None
     }
 
     /// The algorithm that hashes new passwords, if the authenticator has users of its own.

@@ -8,11 +8,15 @@ pub(super) use self::settings::BuiltinSettings;
 
 pub use self::settings::{Bootstrap, bootstrap_of};
 use super::backend::{BackendSettings, Context, Opened};
+use super::client_id::wrong_client_id;
+use super::namespaces;
 use super::passwords::{HashSettings, PasswordAttempt, PasswordChecker};
 use crate::auth::{
-    AuthenticatorKey, BoxFuture, ClientIdentity, Credentials, Health, Provider, ProviderError, Reason, Rejection,
-    Timestamp, UserIdType, UserKey, UserRecord, Verdict,
+    AuthenticatorKey, BoxFuture, ClientIdentity, Credentials, Health, LookupName, NameKind, Provider, ProviderError,
+    Reason, Rejection, Timestamp, UserIdType, UserRecord, Verdict,
 };
+use crate::auth::{LastLogin, PasswordRecord, UserKind, UserName, UserSource};
+use crate::hash::is_generated;
 use crate::hash::{Algorithm, StoredHash};
 
 impl BackendSettings for BuiltinSettings {
@@ -34,8 +38,19 @@ impl BackendSettings for BuiltinSettings {
         false
     }
 
-    fn user_id_type(&self) -> UserIdType {
-        self.user_id_type
+    fn user_source(&self) -> Option<UserSource> {
+        Some(self.source())
+    }
+
+    fn ties_client_ids(&self) -> bool {
+        self.client_id_is_username || self.user_id_type == UserIdType::ClientId
+    }
+
+    fn since(&self) -> Option<(&'static str, u32)> {
+        let separator = (!self.namespace_separator.is_empty()).then_some((namespaces::SEPARATOR, 2));
+        self.client_id_is_username
+            .then_some(("client_id_is_username", 2))
+            .or(separator)
     }
 
     fn password_algorithm(&self) -> Option<Algorithm> {
@@ -43,77 +58,168 @@ impl BackendSettings for BuiltinSettings {
     }
 }
 
+impl BuiltinSettings {
+    fn source(&self) -> UserSource {
+        UserSource {
+            id_type: self.user_id_type,
+            separator: namespaces::separator(&self.namespace_separator),
+            kind: UserKind::Password,
+        }
+    }
+}
+
 /// An open authenticator.
 struct Builtin {
     key: AuthenticatorKey,
-    user_id_type: UserIdType,
+    source: UserSource,
+    client_id_is_username: bool,
     passwords: PasswordChecker,
     context: Context,
     opened: Timestamp,
 }
 
+/// A password hash of a user.
+struct CheckedHash<'u> {
+    stored: StoredHash,
+    encoded: &'u str,
+    is_old: bool,
+}
+
+impl<'u> CheckedHash<'u> {
+    fn new(record: &'u PasswordRecord, is_old: bool) -> Result<Self, ProviderError> {
+        Ok(Self {
+            stored: PasswordChecker::parse(record.expose())?,
+            encoded: record.expose(),
+            is_old,
+        })
+    }
+}
+
 impl Builtin {
     fn new(key: &AuthenticatorKey, settings: BuiltinSettings, context: &Context) -> Self {
+        let source = settings.source();
         let hashes = HashSettings {
             password_hash_algorithm: settings.password_hash_algorithm,
             allow_legacy_hashes: settings.allow_legacy_hashes,
         };
         Self {
             key: key.clone(),
-            user_id_type: settings.user_id_type,
+            source,
+            client_id_is_username: settings.client_id_is_username,
             passwords: PasswordChecker::with_owner(hashes, Some(key.clone()), context),
             context: context.clone(),
             opened: context.clock.now(),
         }
     }
 
+    fn locate<'a>(&self, credentials: &'a Credentials) -> UserName<'a> {
+        let name = self.source.id_type.pick(credentials.names());
+        self.source.locate(
+            &*self.context.users,
+            (&self.key.chain, &self.key.id),
+            &credentials.namespace,
+            name,
+        )
+    }
+
     /// The time of a denial does not show whether the user exists (see [`super::timing`]), and a client learns why a user may not log in only if the
     /// password is right.
     async fn decide(&self, credentials: &Credentials) -> Result<Verdict, ProviderError> {
-        let user_id = self.user_id_type.pick(credentials.names());
-        let Some(password) = credentials.password.as_ref().filter(|_| !user_id.is_empty()) else {
+        let (name, sent_name) = (self.locate(credentials), self.source.id_type.pick(credentials.names()));
+        let Some(password) = credentials.password.as_ref().filter(|_| !sent_name.is_empty()) else {
             return Ok(Verdict::ignore(Reason::MissingCredential));
         };
-        let (password, trace) = (password.expose(), &credentials.trace);
-        let attempt = PasswordAttempt::new(user_id.as_bytes(), credentials);
-        let Some(user) = self.context.users.user(&self.key.chain, &self.key.id, user_id) else {
+        let (password, trace, now) = (password.expose(), &credentials.trace, self.context.clock.now());
+        let attempt = PasswordAttempt::new(sent_name.as_bytes(), credentials);
+        if !name.namespace.is_empty() {
+            trace.note(|| format!("looked up in the namespace `{}`", name.namespace));
+        }
+        let Some(user) = name.find(&*self.context.users, &self.key.chain, &self.key.id) else {
             self.passwords.dummy_verify(None, attempt).await?;
             return Ok(Verdict::ignore(Reason::UnknownUser));
         };
-        let encoded = user.password.expose();
-        let stored = PasswordChecker::parse(encoded)?;
-        trace.note(|| format!("user found, password hash {}", stored.description(encoded)));
-        let verdict = if self.passwords.verify(&stored, encoded, attempt).await? {
-            self.verdict_on(&user, &stored, password)
-        } else {
-            Verdict::deny(Reason::BadUsernameOrPassword)
+        let mut checked = CheckedHash::new(&user.password, false)?;
+        trace.note(|| {
+            format!(
+                "user found, password hash {}",
+                checked.stored.description(checked.encoded)
+            )
+        });
+        let is_correct = match user.old_password_at(now) {
+            None => self.passwords.verify(&checked.stored, checked.encoded, attempt).await?,
+            // Boxed, so that the future of other logins stays small.
+            Some(old) => Box::pin(self.verify_either(&mut checked, old, attempt)).await?,
         };
-        if !matches!(verdict, Verdict::Allow(_)) {
-            self.passwords.dummy_verify(Some(&stored), attempt).await?;
-        }
-        Ok(verdict)
-    }
-
-    /// The verdict on a user with the right password.
-    fn verdict_on(&self, user: &UserRecord, stored: &StoredHash, password: &[u8]) -> Verdict {
-        if let Some(rejection) = self.rejection(user, stored) {
-            return Verdict::Deny(rejection);
+        let rejection = match is_correct {
+            true => self.rejection(&user, &checked, credentials, now),
+            false => Some(Reason::BadUsernameOrPassword.into()),
+        };
+        if let Some(rejection) = rejection {
+            self.passwords.dummy_verify(Some(&checked.stored), attempt).await?;
+            return Ok(Verdict::Deny(rejection));
         }
         // Some old hashes ignore the end of a password. A new hash would not, and the end may be mistyped.
-        let is_outdated = self.passwords.would_strengthen(stored) && stored.covers(password);
-        Verdict::Allow(Box::new(ClientIdentity {
-            is_superuser: user.is_superuser,
-            client_attrs: user.attributes.clone(),
-            expire_at: user.expires_at,
-            acl: user.acl.clone(),
+        let is_outdated = !checked.is_old
+            && !is_generated(checked.encoded)
+            && self.passwords.would_strengthen(&checked.stored)
+            && checked.stored.covers(password);
+        Ok(Verdict::Allow(Box::new(ClientIdentity {
             rehash_revision: is_outdated.then_some(user.revision),
-            ..ClientIdentity::default()
-        }))
+            ..ClientIdentity::of_user(name, &user, LastLogin::at(now, checked.is_old))
+        })))
     }
 
-    fn rejection(&self, user: &UserRecord, stored: &StoredHash) -> Option<Rejection> {
-        let blocked = user.blocked(self.context.clock.now()).map(Rejection::from);
-        blocked.or_else(|| self.passwords.too_weak(stored, user.password.expose()))
+    /// Checks both passwords of an overlap. `checked` becomes the hash that matches, or else the slower one.
+    async fn verify_either<'u>(
+        &self,
+        checked: &mut CheckedHash<'u>,
+        old: &'u PasswordRecord,
+        attempt: PasswordAttempt<'_>,
+    ) -> Result<bool, ProviderError> {
+        let mut other = CheckedHash::new(old, true)?;
+        // Otherwise each login with the old password would cost a slow hash of the new one.
+        if other.stored.is_cheap()
+            || self
+                .context
+                .credential_cache
+                .is_verified(other.encoded, attempt.password)
+        {
+            std::mem::swap(checked, &mut other);
+        }
+        let mut is_correct = self.passwords.verify(&checked.stored, checked.encoded, attempt).await?;
+        if !is_correct {
+            is_correct = self.passwords.verify(&other.stored, other.encoded, attempt).await?;
+            if is_correct || checked.stored.is_cheap() {
+                *checked = other;
+            }
+        }
+        if is_correct && checked.is_old {
+            attempt
+                .trace
+                .note(|| "the password is the old one of a rotation".to_owned());
+        }
+        Ok(is_correct)
+    }
+
+    fn rejection(
+        &self,
+        user: &UserRecord,
+        checked: &CheckedHash<'_>,
+        credentials: &Credentials,
+        now: Timestamp,
+    ) -> Option<Rejection> {
+        let client_id = if self.client_id_is_username && user.client_id.is_empty() {
+            &credentials.username
+        } else {
+            &user.client_id
+        };
+        let blocked = user.blocked(now).map(Rejection::from);
+        blocked
+            .or_else(|| self.passwords.too_weak(&checked.stored, checked.encoded))
+            .or_else(|| {
+                let why = wrong_client_id(client_id, &credentials.client_id)?;
+                Some(Rejection::new(Reason::ClientIdMismatch, why))
+            })
     }
 }
 
@@ -122,14 +228,21 @@ impl Provider for Builtin {
         Box::pin(self.decide(credentials))
     }
 
+    fn lookup_name<'a>(&self, credentials: &'a Credentials) -> Option<LookupName<'a>> {
+        let kind = match self.source.id_type {
+            UserIdType::Username => NameKind::Username,
+            UserIdType::ClientId => NameKind::ClientId,
+        };
+        let name = self.locate(credentials);
+        Some(LookupName::new(kind, name.user_id)?.in_namespace(name.namespace))
+    }
+
     /// Has a weak hash replaced, because the password is known only now.
     fn on_allowed(&self, credentials: &Credentials, identity: &ClientIdentity) {
-        if let (Some(revision), Some(password)) = (identity.rehash_revision, &credentials.password) {
-            let user = UserKey {
-                chain: self.key.chain.clone(),
-                authenticator: self.key.id.clone(),
-                user_id: self.user_id_type.pick(credentials.names()).to_owned(),
-            };
+        if let (Some(revision), Some(password), Some(user)) =
+            (identity.rehash_revision, &credentials.password, &identity.user)
+        {
+            let user = self.key.in_namespace(&user.namespace).user(&user.user_id);
             self.context.upgrades.offer(user, revision, password);
         }
     }

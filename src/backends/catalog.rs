@@ -5,12 +5,13 @@ use std::sync::LazyLock;
 use serde_json::Value;
 
 use super::backend::{BackendSettings, BackendType};
+use super::certificate;
 use super::expression::Precondition;
 use super::{builtin, cinfo, http, jwt, ldap, mongodb, mysql, postgresql, redis, scram};
-use crate::auth::{AuthenticatorRecord, UserIdType};
+use crate::auth::{AuthenticatorRecord, UserSource};
 use crate::fields::{Violation, unknown};
 
-static BACKENDS: [BackendType; 11] = [
+static BACKENDS: [BackendType; 12] = [
     BackendType::new::<builtin::BuiltinSettings>("password_based", "built_in_database").with_password(),
     BackendType::new::<postgresql::PostgreSqlSettings>("password_based", "postgresql").with_password(),
     BackendType::new::<mysql::MySqlSettings>("password_based", "mysql").with_password(),
@@ -20,8 +21,9 @@ static BACKENDS: [BackendType; 11] = [
     // The server may decide without a password.
     BackendType::new::<http::HttpBackendSettings>("password_based", "http"),
     BackendType::new::<jwt::JwtSettings>("jwt", ""),
-    BackendType::new::<scram::ScramSettings>("scram", "built_in_database"),
+    BackendType::new::<scram::ScramDatabaseSettings>("scram", "built_in_database"),
     BackendType::new::<scram::ScramHttpSettings>("scram", "http"),
+    BackendType::new::<certificate::CertificateSettings>("certificate", ""),
     BackendType::new::<cinfo::ClientInfoSettings>("cinfo", ""),
 ];
 
@@ -77,10 +79,11 @@ pub(super) fn settings_of(record: &AuthenticatorRecord) -> Result<Box<dyn Backen
     (backend.read)(&settings)
 }
 
-/// What identifies a user, if the authenticator has users of its own.
-pub(super) fn user_id_type(record: &AuthenticatorRecord) -> Option<UserIdType> {
+/// How the authenticator finds the user of a client, if it has users of its own.
+pub fn user_source(record: &AuthenticatorRecord) -> Option<UserSource> {
     // A login can call this, and the settings of other backends take longer to read.
-    (record.backend == "built_in_database").then(|| Some(settings_of(record).ok()?.user_id_type()))?
+    (record.backend == "built_in_database" || record.mechanism == "certificate")
+        .then(|| settings_of(record).ok()?.user_source())?
 }
 
 /// Whether clients without a password skip the authenticator. If this node does not know the kind, no client may skip it.

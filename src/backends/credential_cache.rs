@@ -63,6 +63,13 @@ impl CredentialCache {
         }
     }
 
+    /// Whether the password is known to match the stored hash.
+    pub(super) fn is_verified(&self, stored: &str, password: &[u8]) -> bool {
+        let keys = self.keys.shared_keys().filter(|_| !self.ttl.is_zero());
+        let tag = keys.and_then(|keys| tag(&keys.cache, &[stored.as_bytes(), password]));
+        tag.is_some_and(|tag| self.verified.get(&tag, self.clock.now()).is_some())
+    }
+
     /// Returns whether the password matches the stored hash. Runs `hash` only if that is not known.
     ///
     /// Wrong passwords are remembered for each `user`. Unknown users share a dummy hash, so they would otherwise be denied faster than others.

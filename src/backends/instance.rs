@@ -20,8 +20,8 @@ use super::expression::Precondition;
 use super::failures::FailedClients;
 use super::secrets::NamedSecrets;
 use crate::auth::{
-    AuthenticatorKey, AuthenticatorRecord, BackendUsage, BoxFuture, ClientIdentity, Credentials, Health, Provider,
-    ProviderError, ProviderStatus, Reason, StepLimit, Timestamp, Verdict,
+    AuthenticatorKey, AuthenticatorRecord, BackendUsage, BoxFuture, ClientIdentity, Credentials, Health, LookupName,
+    NameKind, Provider, ProviderError, ProviderStatus, Reason, StepLimit, Timestamp, Verdict,
 };
 use crate::fields::Violation;
 
@@ -62,6 +62,9 @@ impl Drop for PendingLogin<'_> {
 impl OpenAuthenticator {
     /// Blocking. Must be called within a runtime.
     pub(super) fn open(record: &AuthenticatorRecord, context: &Context) -> Result<Self, ProviderError> {
+        if record.settings == AuthenticatorRecord::SEALED {
+            return Err(sealed());
+        }
         let text = &record.precondition;
         let precondition = (!text.is_empty()).then(|| Precondition::compile(text)).transpose();
         let precondition = precondition.map_err(|error| {
@@ -142,6 +145,8 @@ pub(super) struct Instance {
     opened: SetOnce<OpenResult>,
     /// The secrets that the settings name, as they were last read.
     secrets: Mutex<NamedSecrets>,
+    /// Why it still uses the secrets that it was opened with, although they have changed; empty if they have not.
+    outdated: Mutex<String>,
     since: Timestamp,
     /// How many authenticators are asked if this one fails.
     followers: AtomicU32,
@@ -154,6 +159,10 @@ impl Instance {
         if !record.enabled {
             let error = ProviderError::new(Reason::Disabled, "the authenticator is disabled");
             return Self::with(Some(Err(error)), NamedSecrets::None, since);
+        }
+        // Not logged: every new node is sealed for a moment, and a node that stays so says why it is not ready.
+        if record.settings == AuthenticatorRecord::SEALED {
+            return Self::with(Some(Err(sealed())), NamedSecrets::None, since);
         }
         let instance = Self::with(None, NamedSecrets::None, since);
         let (opening, record, context, key) = (Arc::clone(&instance), record.clone(), context.clone(), key.clone());
@@ -183,6 +192,7 @@ impl Instance {
         Arc::new(Self {
             opened: SetOnce::new_with(opened),
             secrets: Mutex::new(secrets),
+            outdated: Mutex::default(),
             since,
             followers: AtomicU32::new(0),
         })
@@ -206,6 +216,10 @@ impl Instance {
         let mut known = self.secrets.lock().unwrap_or_else(PoisonError::into_inner);
         let is_changed = matches!(secrets, NamedSecrets::Digest(_)) && secrets != *known;
         if !is_changed && before.is_ok() {
+            if secrets == NamedSecrets::Unreadable {
+                self.keep_old_secrets("one of them cannot be read");
+                *known = secrets;
+            }
             return None;
         }
         let AuthenticatorKey { chain, id } = &record.key;
@@ -216,11 +230,17 @@ impl Instance {
             (Err(_), Err(_)) => {}
             (Err(error), Ok(_)) => {
                 tracing::warn!(%chain, authenticator = %id, %error, "changed secrets do not work, keeping the old ones");
+                self.keep_old_secrets(&error.detail);
                 *known = secrets;
                 return None;
             }
         }
         Some(Self::with(Some(opened), secrets, context.clock.now()))
+    }
+
+    fn keep_old_secrets(&self, why: &str) {
+        *self.outdated.lock().unwrap_or_else(PoisonError::into_inner) =
+            format!("its files have changed, but it still uses their old content: {why}");
     }
 
     fn provider(&self) -> Option<&Arc<dyn Provider>> {
@@ -238,6 +258,10 @@ impl Instance {
         };
         opened.as_ref().map_err(Clone::clone)
     }
+}
+
+fn sealed() -> ProviderError {
+    unavailable("this node cannot read the settings until it has the root key")
 }
 
 /// Returns a panic as an error, so that logins do not wait for an authenticator that never opens.
@@ -265,6 +289,21 @@ impl Provider for Instance {
         }
     }
 
+    /// While the authenticator is not open yet, assumes that it looks up the user name, or else the client ID.
+    fn lookup_name<'a>(&self, credentials: &'a Credentials) -> Option<LookupName<'a>> {
+        let Some(opened) = self.opened.get() else {
+            let client_id = || LookupName::new(NameKind::ClientId, &credentials.client_id);
+            return LookupName::new(NameKind::Username, &credentials.username).or_else(client_id);
+        };
+        let OpenAuthenticator {
+            provider, precondition, ..
+        } = opened.as_ref().ok()?;
+        let applies = |precondition: &Precondition| precondition.holds(credentials).is_ok_and(|holds| holds);
+        provider
+            .lookup_name(credentials)
+            .filter(|_| precondition.as_ref().is_none_or(applies))
+    }
+
     /// True until the authenticator is open, so that no method gets a client past it.
     fn supports(&self, auth_method: &str) -> bool {
         self.provider().is_none_or(|provider| provider.supports(auth_method))
@@ -272,7 +311,15 @@ impl Provider for Instance {
 
     fn health(&self) -> Health {
         let (status, error) = match self.opened.get() {
-            Some(Ok(opened)) => return opened.failed.health(opened.provider.health()),
+            Some(Ok(opened)) => {
+                let mut health = opened.failed.health(opened.provider.health());
+                if health.error.is_empty() {
+                    health
+                        .error
+                        .clone_from(&self.outdated.lock().unwrap_or_else(PoisonError::into_inner));
+                }
+                return health;
+            }
             None => (ProviderStatus::Connecting, String::new()),
             Some(Err(error)) if error.reason == Reason::Disabled => (ProviderStatus::Disabled, String::new()),
             Some(Err(error)) => (ProviderStatus::Disconnected, error.to_string()),

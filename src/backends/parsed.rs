@@ -19,6 +19,8 @@ pub struct ParsedSettings {
     warnings: Vec<String>,
     password_algorithm: Option<Algorithm>,
     is_remote: bool,
+    ties_client_ids: bool,
+    since: Option<(&'static str, u32)>,
 }
 
 impl ParsedSettings {
@@ -33,6 +35,8 @@ impl ParsedSettings {
             warnings: settings.warnings(),
             password_algorithm: settings.password_algorithm(),
             is_remote: settings.is_remote(),
+            ties_client_ids: settings.ties_client_ids(),
+            since: settings.since(),
         })
     }
 
@@ -92,6 +96,17 @@ impl ParsedSettings {
     /// Whether logins depend on a server beyond the cluster.
     pub const fn is_remote(&self) -> bool {
         self.is_remote
+    }
+
+    /// Whether no client can log in with a client ID of its choice.
+    pub const fn ties_client_ids(&self) -> bool {
+        self.ties_client_ids
+    }
+
+    /// A setting in use that the nodes of a cluster of this version need not know.
+    pub fn newer_than(&self, cluster_version: u32) -> Option<&'static str> {
+        let (setting, since) = self.since?;
+        (since > cluster_version).then_some(setting)
     }
 
     /// The servers that the settings name, as `host:port`.

@@ -9,9 +9,11 @@ use tokio::time::Instant;
 use super::backend::Context;
 use super::credential_cache::{CredentialCache, PendingCheck};
 use super::timing::DummyHashes;
-use crate::auth::{AuthenticatorKey, Credentials, Deadline, LoginTrace, Phase, ProviderError, Reason, Rejection};
+use crate::auth::{
+    AuthenticatorKey, Credentials, Deadline, LoginTrace, Phase, ProviderError, Reason, Rejection, Standing,
+};
 use crate::fields::{KEEPS_SECRETS, marked};
-use crate::hash::{self, Algorithm, HashError, Hasher, PasswordCheck, SaltedDigest, StoredHash};
+use crate::hash::{self, Algorithm, HashError, Hasher, Lane, PasswordCheck, SaltedDigest, StoredHash};
 
 /// How the password hashes of another system are read.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
@@ -60,6 +62,7 @@ pub(super) struct PasswordAttempt<'a> {
     pub(super) password: &'a [u8],
     pub(super) trace: &'a LoginTrace,
     pub(super) deadline: &'a Deadline,
+    pub(super) standing: &'a Standing,
 }
 
 impl<'a> PasswordAttempt<'a> {
@@ -69,6 +72,16 @@ impl<'a> PasswordAttempt<'a> {
             password: credentials.password.as_ref().map_or(b"", |password| password.expose()),
             trace: &credentials.trace,
             deadline: &credentials.deadline,
+            standing: &credentials.standing,
+        }
+    }
+
+    const fn lane(&self) -> Lane {
+        // Only operators ask for explanations.
+        if self.standing.is_known || self.trace.is_recording() {
+            Lane::Known
+        } else {
+            Lane::Unknown(self.standing.name)
         }
     }
 }
@@ -98,6 +111,25 @@ impl CachingHasher {
         encoded: &str,
         attempt: PasswordAttempt<'_>,
     ) -> Result<bool, ProviderError> {
+        attempt.standing.mark_compared();
+        let at_once = (!attempt.trace.is_recording()).then(|| Hasher::verify_at_once(stored, attempt.password));
+        match at_once.flatten() {
+            Some(checked) => checked,
+            None => match self.cache.is_verified(encoded, attempt.password) && !attempt.trace.is_recording() {
+                true => Ok(true),
+                // Boxed, so that the future of a login stays small.
+                false => Box::pin(self.compute(stored, encoded, attempt)).await,
+            },
+        }
+        .map_err(provider_error)
+    }
+
+    async fn compute(
+        &self,
+        stored: &StoredHash,
+        encoded: &str,
+        attempt: PasswordAttempt<'_>,
+    ) -> Result<bool, HashError> {
         let PasswordAttempt {
             user, password, trace, ..
         } = attempt;
@@ -111,22 +143,17 @@ impl CachingHasher {
             let hashing = trace.time(Phase::Hashing);
             let PasswordCheck { is_correct, waited } = self
                 .hasher
-                .verify_and_report(stored, password, deadline, report)
+                .verify_and_report(attempt.lane(), stored, password, deadline, report)
                 .await?;
             hashing.end_with_queue(waited);
             Ok::<_, HashError>(is_correct)
         };
         // An explanation changes nothing, and shows what the hash costs.
-        let checked = if stored.is_cheap() || trace.is_recording() {
-            hash(None).await
-        } else {
-            Box::pin(
-                self.cache
-                    .check([self.id.as_bytes(), user], encoded, password, deadline, hash),
-            )
-            .await
-        };
-        checked.map_err(provider_error)
+        if trace.is_recording() {
+            return hash(None).await;
+        }
+        let user = [self.id.as_bytes(), user];
+        self.cache.check(user, encoded, password, deadline, hash).await
     }
 }
 

@@ -352,7 +352,7 @@ pub(super) fn link(record: &AuthenticatorRecord, provider: Arc<dyn Provider>, me
         id: record.key.id.clone(),
         enabled: record.enabled,
         needs_password: catalog::needs_password(record),
-        users: catalog::user_id_type(record),
+        users: catalog::user_source(record),
         on_failure: record.on_failure,
         provider,
         metrics,

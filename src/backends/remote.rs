@@ -10,8 +10,8 @@ use super::backend::{Context, Opened};
 use super::passwords::{HashSettings, PasswordAttempt, PasswordChecker};
 use super::resilience::{BackendClient, CachedResult, Lookup, LookupOutput, LookupTimeout, RemoteSettings};
 use crate::auth::{
-    AuthenticatorKey, BackendUsage, BoxFuture, Clock, Credentials, FailureScope, Health, LoginTrace, Provider,
-    ProviderError, Reason, Rejection, Verdict,
+    AuthenticatorKey, BackendUsage, BoxFuture, Clock, Credentials, FailureScope, Health, LoginTrace, LookupName,
+    Provider, ProviderError, Reason, Rejection, Verdict,
 };
 use crate::hash::Algorithm;
 
@@ -104,7 +104,7 @@ impl<L: Lookup<Output = LookupResult>> RemoteProvider<L> {
         let is_wrong_password = matches!((&verdict, &*found.output), (Verdict::Deny(_), LookupResult::Account(_)));
         if found.is_cached && is_wrong_password {
             // The password may have been changed since.
-            let found = self.client.refresh(credentials).await?;
+            let found = Box::pin(self.client.refresh(credentials)).await?;
             return self.verdict(&found, credentials).await;
         }
         Ok(verdict)
@@ -172,6 +172,10 @@ async fn check(
 impl<L: Lookup<Output = LookupResult>> Provider for RemoteProvider<L> {
     fn authenticate<'a>(&'a self, credentials: &'a Credentials) -> BoxFuture<'a, Result<Verdict, ProviderError>> {
         Box::pin(self.decide(credentials))
+    }
+
+    fn lookup_name<'a>(&self, credentials: &'a Credentials) -> Option<LookupName<'a>> {
+        self.client.lookup_name(credentials)
     }
 
     fn health(&self) -> Health {

@@ -23,38 +23,55 @@ use self::exchange::{ChallengedUser, CompletedExchanges, Exchange, ScramUser};
 pub use self::fuzzing::rewrite_scram_message;
 use self::http::KeyLookup;
 use self::messages::{ClientFinal, ClientFirst, ScramError, server_final, server_first};
-pub(super) use self::settings::{ScramHttpSettings, ScramSettings};
+use self::settings::ScramSettings;
+pub(super) use self::settings::{ScramDatabaseSettings, ScramHttpSettings};
 use super::backend::{BackendSettings, Context, Opened, unavailable};
+use super::client_id::wrong_client_id;
 use super::http::HttpRequests;
+use super::namespaces;
 use super::resilience::BackendClient;
+use crate::auth::{self, LastLogin, PasswordRecord, UserKind, UserName};
 use crate::auth::{
-    AuthenticatorKey, BackendUsage, BoxFuture, Challenge, ClientIdentity, Credentials, Health, Provider, ProviderError,
-    ProviderStatus, Reason, Rejection, SharedKeys, Timestamp, Verdict,
+    AuthenticatorKey, BackendUsage, BoxFuture, Challenge, ClientIdentity, Credentials, Health, LookupName, NameKind,
+    Provider, ProviderError, ProviderStatus, Reason, Rejection, SharedKeys, Timestamp, Verdict,
 };
 use crate::fields::to_json;
+use crate::hash::ScramRecord;
 use crate::hash::{Algorithm, Scram, ScramHash, saslprep};
 
 /// Random bytes of the server in a nonce.
 const NONCE_BYTES: usize = 18;
 
-impl BackendSettings for ScramSettings {
+impl ScramDatabaseSettings {
+    fn source(&self) -> auth::UserSource {
+        auth::UserSource {
+            separator: namespaces::separator(&self.namespace_separator),
+            kind: UserKind::Scram,
+            ..Default::default()
+        }
+    }
+}
+
+impl BackendSettings for ScramDatabaseSettings {
     fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened {
-        let settings = to_json(&*self).to_string();
-        Ok(ScramAuthenticator::new(
-            key,
-            *self,
-            &settings,
-            UserSource::BuiltIn,
-            context,
-        ))
+        let (settings, users) = (to_json(&*self).to_string(), UserSource::BuiltIn(self.source()));
+        Ok(ScramAuthenticator::new(key, self.user, &settings, users, context))
     }
 
     fn is_remote(&self) -> bool {
         false
     }
 
+    fn user_source(&self) -> Option<auth::UserSource> {
+        Some(self.source())
+    }
+
+    fn since(&self) -> Option<(&'static str, u32)> {
+        (!self.namespace_separator.is_empty()).then_some((namespaces::SEPARATOR, 2))
+    }
+
     fn password_algorithm(&self) -> Option<Algorithm> {
-        Some(Algorithm::Scram(self.scram))
+        Some(Algorithm::Scram(self.user.scram))
     }
 }
 
@@ -83,7 +100,7 @@ impl BackendSettings for ScramHttpSettings {
 }
 
 enum UserSource {
-    BuiltIn,
+    BuiltIn(auth::UserSource),
     Http(Box<BackendClient<KeyLookup>>),
 }
 
@@ -153,8 +170,8 @@ impl ScramAuthenticator {
         let client_first = ClientFirst::parse(&credentials.auth_data)?;
         let (shared_keys, username) = (self.shared_keys()?, client_first.username);
         let user = match &self.users {
-            UserSource::BuiltIn => {
-                let user = self.built_in_user(&username);
+            UserSource::BuiltIn(_) => {
+                let user = self.built_in_user(credentials, &username);
                 user.map(|(user, revision)| (user, ChallengedUser::BuiltIn { revision }))
             }
             UserSource::Http(client) => {
@@ -164,7 +181,7 @@ impl ScramAuthenticator {
                     return Ok(Verdict::Ignore(Rejection::new(Reason::MissingCredential, why)));
                 }
                 let user = Option::clone(&client.look_up(&proven).await?.output);
-                user.map(|user| (user.clone(), ChallengedUser::Fetched(user)))
+                user.map(|user| (user.clone(), ChallengedUser::Fetched(Box::new(user))))
             }
         };
         let keys = user.and_then(|(user, challenged)| Some((user.keys(algorithm.hash)?, challenged)));
@@ -230,7 +247,7 @@ impl ScramAuthenticator {
         if client_final.nonce != exchange.nonce {
             return Err(ScramError::bad_state("the nonce is not the one of this exchange"));
         }
-        let user = self.challenged_user(&exchange)?;
+        let user = self.challenged_user(credentials, &exchange)?;
         let decoy = algorithm.decoy(shared_keys.decoy.expose(), &exchange.username);
         let keys = user
             .as_ref()
@@ -241,7 +258,15 @@ impl ScramAuthenticator {
             &exchange.server_first,
             &client_final.without_proof,
         ];
-        let signature = keys.prove(signed.map(String::as_str).join(",").as_bytes(), &client_final.proof);
+        let (signed, mut user) = (signed.map(String::as_str).join(","), user);
+        let prove = |keys: &ScramRecord| keys.prove(signed.as_bytes(), &client_final.proof);
+        let mut signature = prove(&keys);
+        if signature.is_none()
+            && let Some(old) = user.as_mut().and_then(|user| user.old.take())
+        {
+            signature = old.keys(algorithm.hash).as_ref().and_then(prove);
+            user = Some(*old);
+        }
         // No proof fits the keys of an unknown user.
         let (Some(signature), Some(mut user)) = (signature, user) else {
             return Err(ScramError::denied(Reason::ScramBadProof, "invalid-proof", ""));
@@ -252,7 +277,7 @@ impl ScramAuthenticator {
                     let found = client.look_up(&with_username(credentials, &exchange.username)).await?;
                     Option::clone(&found.output)
                 }
-                UserSource::BuiltIn => None,
+                UserSource::BuiltIn(_) => None,
             };
             let current = current.filter(|current| current.record == user.record);
             user = current.ok_or(ScramError::bad_state("the user has changed since the exchange began"))?;
@@ -261,26 +286,29 @@ impl ScramAuthenticator {
     }
 
     /// The user whose salt the client got, unless it was deleted since.
-    fn challenged_user(&self, exchange: &Exchange) -> Result<Option<ScramUser>, ScramError> {
+    fn challenged_user(&self, credentials: &Credentials, exchange: &Exchange) -> Result<Option<ScramUser>, ScramError> {
         let challenged = match &exchange.user {
             ChallengedUser::Unknown => return Ok(None),
-            ChallengedUser::Fetched(user) => return Ok(Some(user.clone())),
+            ChallengedUser::Fetched(user) => return Ok(Some(ScramUser::clone(user))),
             ChallengedUser::FetchedKeys { record } => {
                 return Ok(Some(ScramUser {
                     record: record.clone(),
                     // It cannot be admitted without the rest.
                     is_disabled: true,
                     identity: ClientIdentity::default(),
+                    client_id: String::new(),
+                    old: None,
                 }));
             }
             ChallengedUser::BuiltIn { revision } => *revision,
         };
-        match self.built_in_user(&exchange.username) {
+        match self.built_in_user(credentials, &exchange.username) {
             Some((_, revision)) if revision < challenged => {
                 let why = "this node does not have the user's last change yet";
                 Err(ProviderError::new(Reason::NotReady, why).into())
             }
-            Some((_, revision)) if revision > challenged => {
+            // A rotation keeps the salt, so the challenge still fits.
+            Some((user, revision)) if revision > challenged && user.old.is_none() => {
                 Err(ScramError::bad_state("the user has changed since the exchange began"))
             }
             user => Ok(user.map(|(user, _)| user)),
@@ -303,6 +331,9 @@ impl ScramAuthenticator {
         if identity.expire_at.is_some_and(|time| time <= self.context.clock.now()) {
             return denied(Reason::CredentialExpired, "");
         }
+        if let Some(why) = wrong_client_id(&user.client_id, &credentials.client_id) {
+            return denied(Reason::ClientIdMismatch, why);
+        }
         let claimed = &credentials.username;
         let is_other = !claimed.is_empty() && saslprep(claimed).ok().as_deref() != Some(&username);
         if self.settings.bind_username && is_other {
@@ -315,22 +346,40 @@ impl ScramAuthenticator {
         Ok(Verdict::Allow(Box::new(identity)))
     }
 
+    fn locate<'a>(&self, credentials: &'a Credentials, username: &'a str) -> UserName<'a> {
+        match self.users {
+            UserSource::BuiltIn(source) => source.locate(
+                &*self.context.users,
+                (&self.key.chain, &self.key.id),
+                &credentials.namespace,
+                username,
+            ),
+            UserSource::Http(_) => UserName {
+                namespace: "",
+                user_id: username,
+            },
+        }
+    }
+
     /// Returns a user of the cluster with its revision.
-    fn built_in_user(&self, username: &str) -> Option<(ScramUser, u64)> {
-        let user = self.context.users.user(&self.key.chain, &self.key.id, username)?;
-        let identity = ClientIdentity {
-            is_superuser: user.is_superuser,
-            client_attrs: user.attributes.clone(),
-            expire_at: user.expires_at,
-            acl: user.acl.clone(),
-            ..ClientIdentity::default()
-        };
-        let scram_user = ScramUser {
-            record: user.password.expose().to_owned(),
+    fn built_in_user(&self, credentials: &Credentials, username: &str) -> Option<(ScramUser, u64)> {
+        let (name, now) = (self.locate(credentials, username), self.context.clock.now());
+        let user = name.find(&*self.context.users, &self.key.chain, &self.key.id)?;
+        let with_keys = |record: &PasswordRecord, is_old| ScramUser {
+            record: record.expose().to_owned(),
             is_disabled: user.disabled,
-            identity,
+            identity: ClientIdentity::of_user(name, &user, LastLogin::at(now, is_old)),
+            client_id: user.client_id.clone(),
+            old: None,
         };
-        Some((scram_user, user.revision))
+        let old = user.old_password_at(now).map(|old| Box::new(with_keys(old, true)));
+        Some((
+            ScramUser {
+                old,
+                ..with_keys(&user.password, false)
+            },
+            user.revision,
+        ))
     }
 
     fn shared_keys(&self) -> Result<Arc<SharedKeys>, ProviderError> {
@@ -344,17 +393,26 @@ impl Provider for ScramAuthenticator {
         Box::pin(self.decide(credentials))
     }
 
+    /// Only the second step has a proof.
+    fn lookup_name<'a>(&self, credentials: &'a Credentials) -> Option<LookupName<'a>> {
+        let sealed = Some(&credentials.exchange).filter(|sealed| !sealed.is_empty())?;
+        let keys = self.context.keys.shared_keys()?;
+        let exchange = Exchange::decrypt(sealed, &keys).ok()?;
+        let name = self.locate(credentials, &exchange.username);
+        Some(LookupName::new(NameKind::Username, name.user_id.to_owned())?.in_namespace(name.namespace.to_owned()))
+    }
+
     fn supports(&self, auth_method: &str) -> bool {
         let hash = ScramHash::from_mechanism(auth_method);
         match self.users {
-            UserSource::BuiltIn => hash.is_some(),
+            UserSource::BuiltIn(_) => hash.is_some(),
             UserSource::Http(_) => hash == Some(self.settings.scram.hash),
         }
     }
 
     fn health(&self) -> Health {
         let health = match &self.users {
-            UserSource::BuiltIn => Health::connected(self.opened),
+            UserSource::BuiltIn(_) => Health::connected(self.opened),
             UserSource::Http(client) => client.health(),
         };
         match self.shared_keys() {
@@ -370,7 +428,7 @@ impl Provider for ScramAuthenticator {
     fn test(&self) -> BoxFuture<'_, Result<(), ProviderError>> {
         Box::pin(async {
             match &self.users {
-                UserSource::BuiltIn => Ok(()),
+                UserSource::BuiltIn(_) => Ok(()),
                 UserSource::Http(client) => client.test().await,
             }
         })
@@ -386,7 +444,7 @@ impl Provider for ScramAuthenticator {
 
     fn usage(&self) -> BackendUsage {
         match &self.users {
-            UserSource::BuiltIn => BackendUsage::default(),
+            UserSource::BuiltIn(_) => BackendUsage::default(),
             UserSource::Http(client) => client.usage(),
         }
     }

@@ -1,6 +1,6 @@
 //! TLS between a node and a backend: EMQX's `ssl` object.
 
-mod certificate;
+pub(super) mod certificate;
 mod errors;
 mod material;
 #[cfg(test)]

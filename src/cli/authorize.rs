@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use clap::Args;
 
 use super::login::{all_allowed, permission_table};
+use super::options::NamespaceOption;
 use super::options::{GlobalOptions, one_of};
 use super::output::exit_code;
 use crate::wire::pb::v1::{Access, Action, AuthorizeRequest};
@@ -32,6 +33,8 @@ pub(super) struct AuthorizeOptions {
     /// Listener of the client, which selects the chain
     #[arg(long, value_name = "ID", default_value = "", hide_default_value = true)]
     listener: String,
+    #[command(flatten)]
+    namespace: NamespaceOption,
     /// Quality of service
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u32).range(0..=2))]
     qos: u32,
@@ -48,14 +51,16 @@ pub(super) async fn run(options: AuthorizeOptions, global: &GlobalOptions) -> an
         retain: options.retain,
     };
     let accesses: Vec<_> = options.topics.into_iter().map(access).collect();
+    let client = global.connect().await?;
     let request = AuthorizeRequest {
+        namespace: options.namespace.checked(&client).await?,
         listener: options.listener,
         username: options.username,
         client_id: options.client_id,
         accesses: accesses.clone(),
         ..AuthorizeRequest::default()
     };
-    let response = global.connect().await?.login().authorize(request).await?.into_inner();
+    let response = client.login().authorize(request).await?.into_inner();
     global.show(&response, |response| permission_table(&accesses, &response.permissions))?;
     Ok(exit_code(all_allowed(&response.permissions)))
 }

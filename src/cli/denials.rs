@@ -10,6 +10,7 @@ use tonic_types::StatusExt as _;
 use super::audit::moment;
 use super::login_result::{reason_at, reason_name, step_list};
 use super::options::GlobalOptions;
+use super::options::NamespaceOption;
 use super::output::{Column, brief, details, join, list, note, span, time};
 use crate::auth::{self, Clock as _, SystemClock, Timestamp};
 use crate::dashboard::words;
@@ -42,6 +43,7 @@ const COLUMNS: &[Column<Denial>] = &[
     ("NODES", |denial| {
         join(", ", &denial.nodes.iter().map(u64::to_string).collect::<Vec<_>>())
     }),
+    ("NAMESPACE", |denial| denial.namespace.clone()),
 ];
 const WIDE: &[&str] = &[
     "TIME",
@@ -53,6 +55,7 @@ const WIDE: &[&str] = &[
     "FROM",
     "FIRST TIME",
     "NODES",
+    "NAMESPACE",
 ];
 
 #[derive(Args, Debug)]
@@ -83,13 +86,17 @@ pub(super) struct DenialOptions {
     /// Only denials of this chain
     #[arg(long)]
     chain: Option<String>,
+    #[command(flatten)]
+    namespace: NamespaceOption,
     /// Number of rows, at most 1000
     #[arg(long, value_name = "COUNT", default_value_t = 50, value_parser = clap::value_parser!(i32).range(1..=1000))]
     limit: i32,
 }
 
 pub(super) async fn run(options: DenialOptions, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
+    let client = global.connect().await?;
     let request = ListDenialsRequest {
+        namespace: options.namespace.checked(&client).await?,
         id: options.id.clone().unwrap_or_default(),
         since: options.since.map(timestamp),
         until: options.until.map(timestamp),
@@ -100,7 +107,7 @@ pub(super) async fn run(options: DenialOptions, global: &GlobalOptions) -> anyho
         page_size: options.limit,
         ..ListDenialsRequest::default()
     };
-    let found = match global.connect().await?.denials().list(request).await {
+    let found = match client.denials().list(request).await {
         Err(status)
             if status
                 .get_details_error_info()
@@ -131,7 +138,7 @@ pub(super) async fn run(options: DenialOptions, global: &GlobalOptions) -> anyho
             time(found.known_since.as_ref())
         ));
     } else {
-        note("`portcullis denials ID` shows the steps of a denial.");
+        note("`portcullis denials ID` shows the client and the steps of a denial.");
     }
     Ok(ExitCode::SUCCESS)
 }

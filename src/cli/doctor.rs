@@ -219,6 +219,11 @@ fn rejected_key(target: &Target, status: &Status) -> Finding {
             "valid, role client: may only check logins",
             "Use the key of a viewer, editor or admin.",
         )
+    } else if status.code() == Code::PermissionDenied {
+        (
+            status.message(),
+            "These checks cover the whole cluster: use a key without such a limit.",
+        )
     } else {
         (
             status.message(),

@@ -23,6 +23,7 @@ pub(super) async fn with_hint(
         return error;
     }
     let hint = match missing_object(&error) {
+        Some((kind, _)) if kind == "ban" => Some("`portcullis ban list` shows all, with their namespaces.".to_owned()),
         Some((kind, name)) => near_miss(&kind, &name, global, database).await,
         None => global.target().ok().and_then(|target| connection_hint(&error, target)),
     };

@@ -102,6 +102,23 @@ fn is_yes(answer: &str) -> bool {
     ["y", "yes"].contains(&answer.trim().to_ascii_lowercase().as_str())
 }
 
+/// The DER of the first certificate in a file.
+pub(super) fn read_certificate(file: &Path) -> anyhow::Result<Vec<u8>> {
+    let bytes = std::fs::File::open(file)
+        .and_then(|opened| text::read_limited(opened, text::MAX_PEM_BYTES))
+        .with_context(|| cannot_read(file))?;
+    let pem = match text::repair_pem(&bytes, PemKind::Certificates) {
+        Err(text::PemError::Der(_)) => return Ok(bytes.to_vec()),
+        pem => pem.map_err(|error| anyhow!("`{}` {error}", shown_path(file)))?,
+    };
+    let digits: String = pem
+        .lines()
+        .skip(1)
+        .take_while(|line| !line.starts_with("-----"))
+        .collect();
+    base64::Engine::decode(&base64::engine::general_purpose::STANDARD, digits).with_context(|| cannot_read(file))
+}
+
 #[cfg(test)]
 mod tests {
     use super::{is_yes, single_line};

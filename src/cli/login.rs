@@ -1,5 +1,6 @@
 //! `portcullis login`
 
+use std::net::IpAddr;
 use std::process::ExitCode;
 
 use clap::Args;
@@ -9,6 +10,8 @@ use super::input;
 use super::layout::screen;
 use super::login_result::{explanation, is_decided, reason_name, result};
 use super::options::GlobalOptions;
+use super::options::NamespaceOption;
+use super::output::join;
 use super::output::table;
 use crate::hash::{ScramClient, ScramHash};
 use crate::wire::Client;
@@ -16,6 +19,7 @@ use crate::wire::pb::v1::permission::Source;
 use crate::wire::pb::v1::{
     Access, Action, AuthenticateRequest, AuthenticateResponse, Consistency, Decision, Permission,
 };
+use std::path::PathBuf;
 
 /// Exit codes of `portcullis login`.
 const DENIED: u8 = 1;
@@ -36,6 +40,9 @@ pub(super) struct LoginOptions {
     /// MQTT client ID
     #[arg(long, value_name = "ID", default_value = "", hide_default_value = true)]
     client_id: String,
+    /// IP address of the client
+    #[arg(long, value_name = "IP")]
+    address: Option<IpAddr>,
     /// Read the password from standard input
     #[arg(long)]
     password_stdin: bool,
@@ -51,13 +58,18 @@ pub(super) struct LoginOptions {
     /// Listener of the client, which selects the chain
     #[arg(long, value_name = "ID", default_value = "", hide_default_value = true)]
     listener: String,
+    #[command(flatten)]
+    namespace: NamespaceOption,
+    /// Log in with this client certificate (PEM), as if a broker had checked its key
+    #[arg(long, value_name = "FILE", conflicts_with = "scram")]
+    certificate: Option<PathBuf>,
     /// Use all changes that were committed before the login; needs a quorum
     #[arg(long)]
     linearizable: bool,
     /// Wait until the node has applied this revision
     #[arg(long, value_name = "REVISION", default_value_t = 0, hide_default_value = true)]
     min_revision: u64,
-    /// Show the result of each authenticator; the login is not counted
+    /// Show the result of each authenticator; metrics leave the login out, but a wrong password is a guess
     #[arg(long)]
     explain: bool,
     /// Also explain whether the client may publish to this topic; repeat for more
@@ -68,7 +80,13 @@ pub(super) struct LoginOptions {
     subscribe: Vec<String>,
 }
 
-pub(super) async fn run(options: LoginOptions, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(mut options: LoginOptions, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
+    let certificate = options
+        .certificate
+        .as_deref()
+        .map(input::read_certificate)
+        .transpose()?;
+    options.no_password |= certificate.is_some() && !options.password_stdin && !options.token_stdin;
     let password = if options.no_password {
         Zeroizing::default()
     } else {
@@ -94,8 +112,11 @@ pub(super) async fn run(options: LoginOptions, global: &GlobalOptions) -> anyhow
     }
     let request = AuthenticateRequest {
         accesses: accesses.clone(),
+        namespace: options.namespace.checked(&client).await?,
+        cert_pem: certificate.unwrap_or_default().into(),
         listener: options.listener,
         client_id: options.client_id,
+        peer_host: options.address.map(|ip| ip.to_string()).unwrap_or_default(),
         username: options.username,
         password: sends_password.then(|| bytes::Bytes::copy_from_slice(password.as_bytes())),
         consistency: consistency.into(),
@@ -184,7 +205,13 @@ pub(super) fn permission_table(accesses: &[Access], permissions: &[Permission]) 
                 _ if screen().stdout.is_some() => String::new(),
                 _ => reason_name(permission.reason()),
             },
-            permission.source().as_str_name().to_ascii_lowercase().replace('_', " "),
+            join(
+                " of ",
+                &[
+                    &permission.source().as_str_name().to_ascii_lowercase().replace('_', " "),
+                    &permission.source_name,
+                ],
+            ),
             permission.rule.clone(),
         ]
     });

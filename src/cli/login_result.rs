@@ -37,8 +37,13 @@ pub(super) fn reason_name(reason: Reason) -> String {
 /// One or two lines, or all fields with `--wide`.
 pub(super) fn result(response: &AuthenticateResponse) -> String {
     let is_coarse = response.reason() == Reason::BadUsernameOrPassword && response.authenticator.is_empty();
+    let retry = format!(
+        "The next password is checked in {}. See `portcullis user unlock`.",
+        span(response.retry_after.as_ref())
+    );
     let advice = match response.decision() {
         Decision::Allow => "",
+        _ if response.reason() == Reason::Locked => &retry,
         _ if is_coarse => "An unknown, disabled or expired user gets this too. --explain shows which.",
         _ => "--explain shows what each authenticator did.",
     };
@@ -101,6 +106,8 @@ fn identity(response: &AuthenticateResponse) -> String {
         if response.is_superuser { "superuser" } else { "" }.to_owned(),
         labelled("until", time(response.expire_at.as_ref())),
         labelled("client ID", response.client_id_override.clone()),
+        labelled("namespace", response.namespace.clone()),
+        labelled("in", response.groups.join(", ")),
         counted(response.client_attrs.len(), "attribute"),
         counted(response.acl.len(), "rule"),
     ];

@@ -125,8 +125,13 @@ pub(super) async fn resolve_authenticator(
         return Ok(());
     }
     let all = match list_all(&global.connect().await?, chain).await {
-        // The key is limited to one authenticator.
-        Err(error) if is_denied(&error) => return Ok(()),
+        // The key is limited to a namespace or to one authenticator.
+        Err(error) if is_denied(&error) => {
+            if name == "scram" {
+                "scram:built_in_database".clone_into(name);
+            }
+            return Ok(());
+        }
         all => all?.authenticators,
     };
     let mut ids: Vec<_> = all.iter().map(|one| one.id.as_str()).collect();

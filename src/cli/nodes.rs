@@ -22,6 +22,8 @@ use crate::wire::pb::v1::{
 
 /// Timeout of requests that copy or write the whole state.
 const STATE_TIMEOUT: Duration = Duration::from_secs(600);
+/// Longer than the leader takes for a change of the members, so that its answer arrives.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(45);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
@@ -112,9 +114,8 @@ pub(super) async fn run(command: ClusterCommand, global: &GlobalOptions) -> anyh
         Init { .. } | RotateIdentity { .. } | Promote { .. } | Snapshot | RotateRootKey(_) | Backup { .. } => {
             global.connect_with_timeout(STATE_TIMEOUT).await?
         }
-        JoinToken { .. } | Status | ExportRootKey | Finalise | Remove { .. } | Transfer { .. } => {
-            global.connect().await?
-        }
+        Remove { .. } | Transfer { .. } => global.connect_with_timeout(CHANGE_TIMEOUT).await?,
+        JoinToken { .. } | Status | ExportRootKey | Finalise => global.connect().await?,
     };
     let mut nodes = client.nodes();
     match command {

@@ -10,7 +10,9 @@ use super::input;
 use super::layout::screen;
 use super::local::{self, ConfigFile};
 use super::names::{resolve_authenticator, resolve_operator};
+use super::options::NamespaceOption;
 use super::options::{GlobalOptions, IfRevision, NewPasswordOptions, duration, one_of};
+use super::output::join;
 use super::output::{Column, brief, details, list, note, time};
 use super::setup_token;
 use crate::admin::chain_or_global;
@@ -44,7 +46,12 @@ const OPERATOR_COLUMNS: &[Column<Operator>] = &[
 ];
 const ACCOUNT_COLUMNS: &[Column<Account>] = &[
     ("NAME", |account| account.name.clone()),
-    ("ROLE", |account| account.role().as_str_name().to_ascii_lowercase()),
+    ("ROLE", |account| {
+        join(
+            " in ",
+            &[&account.role().as_str_name().to_ascii_lowercase(), &account.namespace],
+        )
+    }),
     ("SESSIONS", |account| account.sessions.to_string()),
     ("PASSWORD SET", |account| time(account.password_changed_at.as_ref())),
     ("CREATED", |account| time(account.created_at.as_ref())),
@@ -84,6 +91,12 @@ Example:
         /// Limit the key to this chain
         #[arg(long)]
         chain: Option<String>,
+        /// Limit the key to the users, rules, bans and logins of this namespace
+        #[arg(long, value_name = "NAME")]
+        namespace: Option<String>,
+        /// Let it allow topics that do not begin with its namespace
+        #[arg(long, requires = "namespace")]
+        any_topic: bool,
         /// Limit a client to this adapter
         #[arg(long, value_parser = Adapter::ALL.map(Adapter::name))]
         adapter: Option<String>,
@@ -136,6 +149,9 @@ pub(super) enum AccountCommand {
         /// `viewer` can read, `editor` also change users and authenticators, `admin` do everything
         #[arg(long, value_parser = one_of(["viewer", "editor", "admin"], Role::from_str_name))]
         role: Role,
+        /// Limit the account to the users, rules and bans of this namespace
+        #[arg(long, value_name = "NAME")]
+        namespace: Option<String>,
         /// Read the password (at least 12 characters) from standard input
         #[arg(long)]
         password_stdin: bool,
@@ -189,6 +205,8 @@ pub(super) async fn run(command: OperatorCommand, global: &GlobalOptions) -> any
             from,
             mut authenticator,
             chain,
+            namespace,
+            any_topic,
             adapter,
             certificate_sha256,
             confirmation,
@@ -208,6 +226,12 @@ pub(super) async fn run(command: OperatorCommand, global: &GlobalOptions) -> any
                     authenticator: authenticator.unwrap_or_default(),
                     chain: chain.unwrap_or_default(),
                     adapter: adapter.unwrap_or_default(),
+                    namespace: NamespaceOption {
+                        name: namespace.unwrap_or_default(),
+                    }
+                    .checked(&client)
+                    .await?,
+                    any_topic,
                 }),
                 certificate_sha256: certificate_sha256.unwrap_or_default(),
                 request_id: global.request_id(),
@@ -310,14 +334,24 @@ async fn run_account(command: AccountCommand, global: &GlobalOptions) -> anyhow:
         AccountCommand::Create {
             name,
             role,
+            namespace,
             password_stdin,
         } => {
+            let password = input::password(password_stdin, true)?.to_string();
+            let client = global.connect().await?;
+            let namespace = NamespaceOption {
+                name: namespace.unwrap_or_default(),
+            }
+            .checked(&client)
+            .await?;
             let request = CreateAccountRequest {
-                account: Some(account(name, role)),
-                password: input::password(password_stdin, true)?.to_string(),
+                account: Some(Account {
+                    namespace,
+                    ..account(name, role)
+                }),
+                password,
                 request_id: global.request_id(),
             };
-            let client = global.connect().await?;
             let created = client.operators().create_account(request).await?;
             global.show(created.get_ref(), |account| details(ACCOUNT_COLUMNS, account))
         }
@@ -396,9 +430,19 @@ fn limits(operator: &Operator) -> String {
         adapter,
         authenticator,
         from,
+        namespace,
+        any_topic,
     } = operator.scope.clone().unwrap_or_default();
     let certificate = operator.certificate_sha256.chars().take(16).collect();
     let limits = [
+        (
+            "namespace",
+            if any_topic {
+                namespace + " (any topic)"
+            } else {
+                namespace
+            },
+        ),
         ("chain", chain),
         ("authenticator", authenticator),
         ("adapter", adapter),

@@ -15,6 +15,7 @@ use super::input::{password, read_key, read_pem};
 use super::output::{OutputFormat, note, print, print_json};
 use crate::fields::parse_duration;
 use crate::text::{self, PemKind};
+use crate::wire::pb::v1::CheckClientsRequest;
 use crate::wire::{Client, Connection};
 
 /// The chain of all listeners that have none of their own.
@@ -196,6 +197,41 @@ pub(super) struct DatabaseOptions {
     /// Chain of the authenticator: `global` or a listener ID
     #[arg(long, default_value = GLOBAL_CHAIN)]
     pub(super) chain: String,
+    #[command(flatten)]
+    pub(super) namespace: NamespaceOption,
+}
+
+#[derive(Args, Clone, Debug, Default)]
+pub(super) struct NamespaceOption {
+    /// Namespace of a tenant [default: none, or that of the API key]
+    #[arg(
+        id = "namespace",
+        long = "namespace",
+        value_name = "NAME",
+        default_value = "",
+        hide_default_value = true
+    )]
+    pub(super) name: String,
+}
+
+impl NamespaceOption {
+    /// A node of release 0.1.0 would ignore the namespace, and act outside of it.
+    pub(super) async fn checked(self, client: &Client) -> anyhow::Result<String> {
+        if !self.name.is_empty() {
+            require_new_node(client, "--namespace").await?;
+        }
+        Ok(self.name)
+    }
+}
+
+/// Fails if the node is of release 0.1.0, which ignores the fields of requests that it does not know.
+pub(super) async fn require_new_node(client: &Client, option: &str) -> anyhow::Result<()> {
+    match client.login().check_clients(CheckClientsRequest::default()).await {
+        Err(status) if status.code() == tonic::Code::Unimplemented => {
+            anyhow::bail!("this node is too old for {option}. Upgrade it.")
+        }
+        _ => Ok(()),
+    }
 }
 
 /// A condition of a change.

@@ -10,16 +10,30 @@ use pbjson_types::FieldMask;
 use super::confirmation::Confirmation;
 use super::history::{HistoryCommand, HistoryTarget};
 use super::input::read_text;
+use super::options::NamespaceOption;
 use super::options::{GLOBAL_CHAIN, GlobalOptions, IfRevision, one_of};
 use super::output::{fields, note, table, time};
+use super::rule_sets::{self, RuleOwner};
 use crate::auth;
 use crate::wire::pb::v1::{AclRule, ChainPart, ChainRules, Decision, GetRulesRequest, UpdateRulesRequest};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum RulesCommand {
-    /// Show the rules of a chain
-    Get(ChainName),
-    /// Replace the rules of a chain
+    /// Show the rules of a chain, a group or a name
+    Get {
+        #[command(flatten)]
+        chain: ChainName,
+        #[command(flatten)]
+        owner: RuleOwner,
+    },
+    /// List the groups and names that have rules
+    List {
+        #[command(flatten)]
+        chain: ChainName,
+        #[command(flatten)]
+        namespace: NamespaceOption,
+    },
+    /// Replace the rules of a chain, a group or a name
     Set(RuleChanges),
     #[command(flatten)]
     Versions(HistoryCommand<ChainName>),
@@ -43,10 +57,11 @@ impl HistoryTarget for ChainName {
 #[command(override_usage = "portcullis rules set [OPTIONS] [RULE]...")]
 #[command(after_help = "\
 A rule is: allow|deny publish|subscribe|all TOPIC [qos=0,1] [retain=true|false]
-The first matching rule decides. A user's rules come before those of the chain.
+The first matching rule decides. A user's rules come first, then those of its groups, then those of the chain.
 
 Examples:
   portcullis rules set 'allow all dev/${username}/#' 'allow subscribe news/#'
+  portcullis rules set --group sensors 'allow publish data/${username}'
   portcullis rules set -f rules.txt")]
 pub(super) struct RuleChanges {
     /// All rules, in order
@@ -59,11 +74,13 @@ pub(super) struct RuleChanges {
     #[arg(long, conflicts_with = "rules")]
     no_rules: bool,
     /// Result if no rule matches
-    #[arg(long, value_name = "RESULT", value_parser = one_of(["allow", "deny"], Decision::from_str_name))]
+    #[arg(long, value_name = "RESULT", value_parser = one_of(["allow", "deny"], Decision::from_str_name), conflicts_with_all = ["group", "username", "client_id", "namespace"])]
     no_match: Option<Decision>,
     /// `global` or a listener ID
     #[arg(long, default_value = GLOBAL_CHAIN)]
     chain: String,
+    #[command(flatten)]
+    owner: RuleOwner,
     #[command(flatten)]
     condition: IfRevision,
     #[command(flatten)]
@@ -84,8 +101,25 @@ pub(super) async fn run(mut command: RulesCommand, global: &GlobalOptions) -> an
     let mut client = global.connect().await?.authenticators();
     let response = match command {
         RulesCommand::Versions(command) => return command.run(global).await,
-        RulesCommand::Get(ChainName { chain }) => client.get_rules(GetRulesRequest { chain }).await?,
+        RulesCommand::List { chain, namespace } => {
+            return rule_sets::list(&chain.chain, namespace, global)
+                .await
+                .map(|()| ExitCode::SUCCESS);
+        }
+        RulesCommand::Get {
+            chain: ChainName { chain },
+            owner,
+        } => match owner.key(&chain) {
+            Some(key) => return rule_sets::get(key, global).await.map(|()| ExitCode::SUCCESS),
+            None => client.get_rules(GetRulesRequest { chain }).await?,
+        },
         RulesCommand::Set(changes) => {
+            if let Some(key) = changes.owner.key(&changes.chain) {
+                let acl = changes.rules.into_iter().flat_map(|list| list.0).collect();
+                return rule_sets::set(key, acl, changes.condition.if_revision, global)
+                    .await
+                    .map(|()| ExitCode::SUCCESS);
+            }
             if changes.no_match == Some(Decision::Allow) {
                 changes.confirmation.accept_open_topics(&changes.chain)?;
             }

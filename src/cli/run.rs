@@ -30,6 +30,7 @@ use super::rules::{self, RulesCommand};
 use super::secrets::{self, SecretsCommand};
 use super::settings::{self, SettingsCommand};
 use super::users::{self, UserCommand};
+use super::{bans, configuration, migrate, namespaces, revocations};
 use super::{doctor, help, layout, serve, status};
 
 const INVALID_ARGUMENTS: u8 = 2;
@@ -110,6 +111,22 @@ Exit codes: 0 stopped by a signal, 1 cannot start, 70 failed while running, 78 i
     /// Show and change which topics the clients of a chain may use
     #[command(subcommand)]
     Rules(RulesCommand),
+    /// List and delete the namespaces of tenants
+    #[command(subcommand)]
+    Namespace(namespaces::NamespaceCommand),
+    /// Deny a user name, a client ID or a network everything
+    #[command(subcommand)]
+    Ban(bans::BanCommand),
+    /// Follow revocations, and disconnect their clients
+    #[command(subcommand)]
+    Revocations(revocations::RevocationsCommand),
+    /// Write authenticators, rules and settings as YAML
+    Dump(configuration::DumpOptions),
+    /// Make the cluster match YAML files
+    Apply(configuration::ApplyOptions),
+    /// Convert the files of EMQX, Mosquitto or RabbitMQ for `apply`
+    #[command(subcommand)]
+    Migrate(migrate::MigrateCommand),
     /// Test the login of a client
     Login(LoginOptions),
     /// List the clients that were denied recently, and why
@@ -225,6 +242,12 @@ fn run(command: RootCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode>
         RootCommand::Denials(options) => call(global, denials::run(options, global)),
         RootCommand::Operator(command) => call(global, operators::run(command, global)),
         RootCommand::Rules(command) => call(global, rules::run(command, global)),
+        RootCommand::Namespace(command) => call(global, namespaces::run(command, global)),
+        RootCommand::Dump(options) => call(global, configuration::dump(options, global)),
+        RootCommand::Apply(options) => call(global, configuration::apply(options, global)),
+        RootCommand::Migrate(command) => migrate::run(command, global),
+        RootCommand::Ban(command) => call(global, bans::run(command, global)),
+        RootCommand::Revocations(command) => call(global, revocations::run(command, global)),
         RootCommand::Authorize(options) => call(global, authorize::run(options, global)),
         RootCommand::Audit(command) => call(global, audit::run(command, global)),
         RootCommand::Status { wait } => call(global, status::run(global, wait)),

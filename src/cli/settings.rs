@@ -11,7 +11,7 @@ use super::history::{HistoryCommand, HistoryTarget};
 use super::options::{GlobalOptions, IfRevision, duration, one_of};
 use super::output::{Column, details, span, time, warn, yes_no};
 use crate::wire::pb::v1::cluster_settings::NoAuthenticator;
-use crate::wire::pb::v1::{ChainPart, ClusterSettings, GetSettingsRequest, UpdateSettingsRequest};
+use crate::wire::pb::v1::{ChainPart, ClusterSettings, GetSettingsRequest, GuessLimit, UpdateSettingsRequest};
 
 const COLUMNS: &[Column<ClusterSettings>] = &[
     ("no_authenticator", |settings| {
@@ -21,10 +21,26 @@ const COLUMNS: &[Column<ClusterSettings>] = &[
     ("max_staleness", |settings| span(settings.max_staleness.as_ref())),
     ("session_idle", |settings| span(settings.session_idle.as_ref())),
     ("session_lifetime", |settings| span(settings.session_lifetime.as_ref())),
+    ("guess_limit.unknown", |settings| {
+        limit(settings.guess_limit.and_then(|limits| limits.unknown))
+    }),
+    ("guess_limit.known", |settings| {
+        limit(settings.guess_limit.and_then(|limits| limits.known))
+    }),
+    ("guess_limit.address", |settings| {
+        limit(settings.guess_limit.and_then(|limits| limits.address))
+    }),
     ("revision", |settings| settings.revision.to_string()),
     ("updated", |settings| time(settings.updated_at.as_ref())),
     ("updated by", |settings| settings.updated_by.clone()),
 ];
+
+/// A node of release 0.1.0 has no limits.
+fn limit(limit: Option<u32>) -> String {
+    limit
+        .filter(|limit| *limit > 0)
+        .map_or_else(|| "off".to_owned(), |limit| limit.to_string())
+}
 
 #[derive(Debug, Subcommand)]
 pub(super) enum SettingsCommand {
@@ -63,6 +79,15 @@ pub(super) struct SetOptions {
     /// End dashboard sessions after this time, 5m to 720h
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     session_lifetime: Option<Duration>,
+    /// Wrong passwords for one name in 24 hours, from all clients that have not logged in with it (default 90; 0: no limit)
+    #[arg(long, value_name = "COUNT")]
+    guess_limit_unknown: Option<u32>,
+    /// The same from each client that has logged in with the name (default 10; 0: no limit)
+    #[arg(long, value_name = "COUNT")]
+    guess_limit_known: Option<u32>,
+    /// Wrong passwords from one address before it gets only 6 a minute (default 30; 0: no limit)
+    #[arg(long, value_name = "COUNT")]
+    guess_limit_address: Option<u32>,
     #[command(flatten)]
     condition: IfRevision,
     #[command(flatten)]
@@ -93,7 +118,13 @@ pub(super) async fn run(command: SettingsCommand, global: &GlobalOptions) -> any
 
 impl SetOptions {
     fn request(self, global: &GlobalOptions) -> anyhow::Result<UpdateSettingsRequest> {
+        let limits = GuessLimit {
+            unknown: self.guess_limit_unknown,
+            known: self.guess_limit_known,
+            address: self.guess_limit_address,
+        };
         let settings = ClusterSettings {
+            guess_limit: Some(limits).filter(|limits| *limits != GuessLimit::default()),
             no_authenticator: self.no_authenticator.unwrap_or_default().into(),
             detailed_reasons: self.detailed_reasons,
             max_staleness: self.max_staleness.map(Into::into),

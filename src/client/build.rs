@@ -14,6 +14,9 @@ const PROTOS: &[&str] = &[
     "portcullis/v1/nodes.proto",
     "portcullis/v1/audit.proto",
     "portcullis/v1/denials.proto",
+    "portcullis/v1/rule_sets.proto",
+    "portcullis/v1/bans.proto",
+    "portcullis/v1/configuration.proto",
     "portcullis/peer/v1/peer.proto",
 ];
 
@@ -21,6 +24,7 @@ const PROTOS: &[&str] = &[
 const SECRET_MESSAGES: &[&str] = &[
     ".portcullis.v1.AuthenticateRequest",
     ".portcullis.v1.NewPassword",
+    ".portcullis.v1.GeneratedPassword",
     ".portcullis.v1.ImportUsersRequest",
     ".portcullis.v1.ExportUsersResponse",
     ".portcullis.v1.CreateOperatorResponse",

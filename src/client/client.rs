@@ -9,10 +9,13 @@ use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
 use super::pb::v1::audit_client::AuditClient;
 use super::pb::v1::authenticators_client::AuthenticatorsClient;
+use super::pb::v1::bans_client::BansClient;
+use super::pb::v1::configuration_client::ConfigurationClient;
 use super::pb::v1::denials_client::DenialsClient;
 use super::pb::v1::login_client::LoginClient;
 use super::pb::v1::nodes_client::NodesClient;
 use super::pb::v1::operators_client::OperatorsClient;
+use super::pb::v1::rule_sets_client::RuleSetsClient;
 use super::pb::v1::users_client::UsersClient;
 use super::retry::Retry;
 use crate::text::deepest_cause;
@@ -165,6 +168,18 @@ impl Client {
 
     pub fn denials(&self) -> DenialsClient<Service> {
         DenialsClient::new(self.service.clone()).max_decoding_message_size(64 << 20)
+    }
+
+    pub fn rule_sets(&self) -> RuleSetsClient<Service> {
+        RuleSetsClient::new(self.service.clone()).max_decoding_message_size(64 << 20)
+    }
+
+    pub fn bans(&self) -> BansClient<Service> {
+        BansClient::new(self.service.clone())
+    }
+
+    pub fn configuration(&self) -> ConfigurationClient<Service> {
+        ConfigurationClient::new(self.service.clone())
     }
 
     pub fn nodes(&self) -> NodesClient<Service> {

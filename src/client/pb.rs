@@ -62,7 +62,8 @@ impl v1::AuditFilter {
         self.since.is_none_or(|since| millis(since) <= event.at())
             && self.until.is_none_or(|until| event.at() <= millis(until))
             && is_among(&self.actor, &[&event.actor, &event.key_id])
-            && is_among(&self.object, &[&event.chain, &event.authenticator, &event.name])
+            && (is_among(&self.object, &[&event.chain, &event.authenticator, &event.name])
+                || event.authenticator.split('/').any(|part| part == self.object))
             && is_among(&self.outcome, &[&event.outcome])
             && is_among(&self.method, &[&event.method])
             && (self.routine || !event.routine)
@@ -136,6 +137,7 @@ macro_rules! hide_fields {
 hide_fields!(
     v1::AuthenticateRequest,
     v1::NewPassword,
+    v1::GeneratedPassword,
     v1::ImportUsersRequest,
     v1::ExportUsersResponse,
     v1::CreateOperatorResponse,

@@ -22,7 +22,12 @@ pub const CLIENT_STREAMS: [&str; 3] = [
     "/portcullis.v1.Users/Import",
 ];
 /// The writes of these services have a request id, so a write that may have been applied can be repeated.
-const WITH_REQUEST_IDS: [&str; 2] = ["/portcullis.v1.Authenticators/", "/portcullis.v1.Users/"];
+const WITH_REQUEST_IDS: [&str; 4] = [
+    "/portcullis.v1.Authenticators/",
+    "/portcullis.v1.Bans/",
+    "/portcullis.v1.RuleSets/",
+    "/portcullis.v1.Users/",
+];
 /// Shorter waits are not reported.
 const REPORTED_WAIT: Duration = Duration::from_secs(1);
 
@@ -164,6 +169,22 @@ mod tests {
 
     #[tonic::async_trait]
     impl Login for StartingNode {
+        type WatchRevocationsStream = futures_util::stream::Empty<Result<crate::pb::v1::Revocations, Status>>;
+
+        async fn watch_revocations(
+            &self,
+            _: Request<crate::pb::v1::WatchRevocationsRequest>,
+        ) -> Result<tonic::Response<Self::WatchRevocationsStream>, Status> {
+            Err(Status::unimplemented(""))
+        }
+
+        async fn check_clients(
+            &self,
+            _: Request<crate::pb::v1::CheckClientsRequest>,
+        ) -> Result<tonic::Response<crate::pb::v1::CheckClientsResponse>, Status> {
+            Err(Status::unimplemented(""))
+        }
+
         type AuthenticateStreamStream = Empty<Result<AuthenticateResponse, Status>>;
 
         async fn authenticate(

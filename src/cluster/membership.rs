@@ -21,6 +21,8 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) const STABLE_TIME: Duration = Duration::from_secs(10);
 /// This node learns of a change from the leader within a heartbeat.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a change waits for another one. That can be its own first attempt, which the caller has given up while the leader was slow.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often the leader looks for a change that is half done …
 const COMPLETION_INTERVAL: Duration = Duration::from_secs(1);
 /// … and how long it leaves the membership to the operator after it has failed to complete one.
@@ -107,7 +109,9 @@ impl Inner {
             return Ok(());
         }
         // A change that holds the lock is still running.
-        let Ok(lock) = self.lock_voters() else { return Ok(()) };
+        let Ok(lock) = self.voter_change.try_lock() else {
+            return Ok(());
+        };
         self.raft.complete_change(CHANGE_TIMEOUT).await?;
         drop(lock);
         if let Some(id) = retired {
@@ -130,7 +134,7 @@ impl Inner {
     }
 
     async fn add(&self, id: u64, member: Member, timeout: Duration) -> Result<(), ClusterError> {
-        let _lock = self.lock_voters()?;
+        let _lock = self.lock_voters().await?;
         match self.check_unique(id, &member)? {
             None => Ok(self.raft.add_learner(id, member, timeout).await?),
             Some(stored) if stored == member => Ok(()),
@@ -139,7 +143,7 @@ impl Inner {
     }
 
     async fn update(&self, id: u64, member: Member, timeout: Duration) -> Result<(), ClusterError> {
-        let lock = self.lock_voters()?;
+        let lock = self.lock_voters().await?;
         if self.check_unique(id, &member)?.ok_or(ClusterError::NoSuchNode(id))? != member {
             self.raft.update_member(id, member, timeout).await?;
         }
@@ -167,7 +171,7 @@ impl Inner {
     }
 
     async fn promote(&self, id: u64, timeout: Duration) -> Result<(), ClusterError> {
-        let _lock = self.lock_voters()?;
+        let _lock = self.lock_voters().await?;
         if !self.raft.status().membership.members.contains_key(&id) {
             return Err(ClusterError::NoSuchNode(id));
         }
@@ -191,7 +195,7 @@ impl Inner {
     }
 
     async fn remove(&self, id: u64, by: &str, timeout: Duration) -> Result<(), ClusterError> {
-        let _lock = self.lock_voters()?;
+        let _lock = self.lock_voters().await?;
         let raft = &self.raft;
         let Membership { voters, members, .. } = raft.status().membership;
         let Some(member) = members.get(&id) else {
@@ -228,9 +232,10 @@ impl Inner {
     }
 
     /// Each change is checked against the voters that the previous one leaves, so only one can run at a time.
-    fn lock_voters(&self) -> Result<tokio::sync::MutexGuard<'_, ()>, ClusterError> {
+    async fn lock_voters(&self) -> Result<tokio::sync::MutexGuard<'_, ()>, ClusterError> {
         let busy = "another change of the members is in progress: try again when it is done";
-        self.voter_change.try_lock().map_err(|_| ClusterError::refused(busy))
+        let locked = tokio::time::timeout(LOCK_TIMEOUT, self.voter_change.lock()).await;
+        locked.map_err(|_| ClusterError::refused(busy))
     }
 
     async fn retire(&self, id: u64, incarnation: u64, by: &str, timeout: Duration) -> Result<(), ClusterError> {

@@ -2,16 +2,18 @@
 
 use std::io;
 
-use axum::Extension;
-use axum::extract::{Request, State};
-use axum::middleware::{Next, from_fn_with_state};
+use axum::body::Body;
+use axum::extract::Request;
 use axum::response::Response;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
-use tonic::service::Routes;
+use tonic::Status;
+use tower::Service as _;
 
 use super::handle::Cluster;
-use crate::net::{ConnectionTrust, Connections, NodeKey, Port, PortLimits, PortTls, TlsError, limit_request_body};
+use crate::net::{
+    ConnectionTrust, Connections, NodeKey, Port, PortLimits, PortRoutes, PortTls, TlsError, limit_request_body,
+};
 use crate::wire::pb::peer::v1::peer_server::PeerServer;
 
 /// The largest message between nodes: a batch of log entries or a chunk of a snapshot.
@@ -35,29 +37,35 @@ pub fn peer_server(
         name: "peer",
         listener,
         tls: PortTls::Peer(cluster.tls()),
-        routes: Routes::new(service)
-            .into_axum_router()
-            .layer(from_fn_with_state(cluster, check_node_key))
-            .into(),
+        routes: PortRoutes::new(move |request| serve(service.clone(), check_node_key(&cluster, request))),
         routes_over_limit: None,
         limits: PortLimits::PEER,
     };
     port.serve(connections, shutdown)
 }
 
-/// Refuses strangers before it reads their requests.
-async fn check_node_key(
-    State(cluster): State<Cluster>,
-    Extension(key): Extension<NodeKey>,
-    Extension(trust): Extension<ConnectionTrust>,
-    request: Request,
-    next: Next,
-) -> Response {
-    let known = cluster.check_key(key);
-    trust.set(known.is_ok());
-    match known {
-        _ if request.uri().path() == JOIN => next.run(request.map(|body| limit_request_body(body, JOIN_BYTES))).await,
-        Ok(()) => next.run(request).await,
+async fn serve(mut service: PeerServer<Cluster>, request: Result<Request, Status>) -> Response {
+    match request {
+        Ok(request) => {
+            let Ok(response) = service.call(request).await;
+            response.map(Body::new)
+        }
         Err(status) => status.into_http(),
     }
+}
+
+/// Refuses strangers before it reads their requests.
+fn check_node_key(cluster: &Cluster, request: Request) -> Result<Request, Status> {
+    let (Some(key), Some(trust)) = (
+        request.extensions().get::<NodeKey>(),
+        request.extensions().get::<ConnectionTrust>(),
+    ) else {
+        return Err(Status::unauthenticated("the caller has no key"));
+    };
+    let known = cluster.check_key(*key);
+    trust.set(known.is_ok());
+    if request.uri().path() == JOIN {
+        return Ok(request.map(|body| limit_request_body(body, JOIN_BYTES)));
+    }
+    known.map(|()| request)
 }

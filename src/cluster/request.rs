@@ -7,7 +7,10 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::auth::{AuthenticatorKey, AuthenticatorRecord, CachePages, ClusterKey, Health, LoginTest, LoginTestResult};
+use crate::auth::{
+    AuthenticatorKey, AuthenticatorRecord, CachePages, ClusterKey, GuessCursor, GuessPage, Health, LoginTest,
+    LoginTestResult,
+};
 use crate::raft::{decode, encode};
 use crate::wire::pb::peer::v1::node_request::Request;
 use crate::wire::pb::peer::v1::{AuditCheckpoints, AuditQuery, Authenticator, CacheCursor, ImportRepetition};
@@ -93,6 +96,12 @@ requests! {
     ReadAudit { query: Box<AuditQuery> } -> (Vec<String>, u64) as 6;
     /// Returns the number of events, and what is wrong with them.
     VerifyAudit { heads: Vec<String> } -> (u64, Vec<String>) as 7;
+    /// Asks for wrong passwords and known clients.
+    ReadGuesses { cursor: GuessCursor } -> GuessPage as 8;
+    /// Forgets the wrong passwords for the name with this tag.
+    Unlock { name: u64 } -> () as 0;
+    /// Returns when the node has applied this revision.
+    AwaitRevision { revision: u64 } -> () as 0;
 }
 
 impl NodeRequest {
@@ -119,6 +128,9 @@ impl NodeRequest {
             Self::ImportBadRows(request) => Request::ImportBadRows(request.id),
             Self::RepeatImport(request) => Request::RepeatImport(*request.repetition),
             Self::ReadCaches(request) => Request::ReadCaches(request.cursor),
+            Self::ReadGuesses(request) => Request::ReadGuesses(encode(&request.cursor)?),
+            Self::Unlock(request) => Request::Unlock(request.name),
+            Self::AwaitRevision(request) => Request::AwaitRevision(request.revision),
             Self::RotateIdentity(_) => Request::RotateIdentity(true),
             Self::PrepareRootKey(request) => Request::PrepareRootKey(encode(&(request.id, request.key))?),
             Self::ReadRootKey(request) => Request::ReadRootKey(request.id),
@@ -141,6 +153,9 @@ impl NodeRequest {
             }
             .into(),
             Request::ReadCaches(cursor) => ReadCaches { cursor }.into(),
+            Request::ReadGuesses(sent) => decode(&sent).map(|cursor| ReadGuesses { cursor })?.into(),
+            Request::Unlock(name) => Unlock { name }.into(),
+            Request::AwaitRevision(revision) => AwaitRevision { revision }.into(),
             Request::RotateIdentity(_) => RotateIdentity {}.into(),
             Request::PrepareRootKey(sent) => decode(&sent).map(|(id, key)| PrepareRootKey { id, key })?.into(),
             Request::ReadRootKey(id) => ReadRootKey { id }.into(),

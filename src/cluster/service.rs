@@ -67,7 +67,9 @@ impl Peer for Cluster {
         let leader = self.inner.raft.leader();
         let result = if leader == Some(self.inner.node_id) {
             let timeout = Duration::from_millis(timeout_ms).min(MAX_FORWARD_TIMEOUT);
-            self.inner.lead(request, timeout).await
+            let result = self.inner.lead(request, timeout).await;
+            self.inner.raft.announce_commits();
+            result
         } else {
             Err(ClusterError::NoQuorum {
                 why: format!("node {} does not lead", self.inner.node_id),

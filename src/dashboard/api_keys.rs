@@ -22,11 +22,12 @@ use crate::auth::{Adapter, Timestamp};
 use crate::fields::parse_duration;
 
 /// API field names with their controls.
-const CONTROLS: [(&str, &str); 5] = [
+const CONTROLS: [(&str, &str); 6] = [
     ("name", "key_name"),
     ("role", "key_role"),
     ("expires_at", "key_expiry"),
     ("scope.from", "key_networks"),
+    ("scope.namespace", "key_namespace"),
     ("certificate_sha256", "certificate"),
 ];
 const OVERLAPS: [(&str, &str); 4] = [
@@ -39,6 +40,7 @@ const OVERLAPS: [(&str, &str); 4] = [
 fn limits(key: &OperatorRecord) -> String {
     let scope = &key.scope;
     let limits = [
+        scope.namespace.as_ref().map(|name| format!("namespace {name}")),
         scope.adapter.map(|adapter| format!("adapter {}", adapter.name())),
         scope.chain.as_ref().map(|chain| format!("chain {chain}")),
         scope
@@ -125,6 +127,7 @@ pub(super) fn new_key_form(session: &Session, form: &FormData, errors: &FormErro
                 (select(field("adapter", "Adapter", "For the role client. The key then works only for this program."), &any_or(Adapter::ALL.map(|adapter| (adapter.name(), adapter.name())))))
                 (select(field("chain", "Chain", "Not for the role admin."), &any_or(chains.iter().map(|chain| (&**chain, &**chain)))))
                 (select(field("authenticator", "Authenticator", "For viewers and editors: one authenticator of the chain, and its users."), &any_or(ids.iter().map(|id| (*id, words::authenticator(id))))))
+                (text(field("key_namespace", "Namespace", "For a tenant. Not for the role admin.").placeholder("Any")))
                 (text(field("key_networks", "Addresses", "Such as `10.0.0.0/8, 192.0.2.7`.").placeholder("Any")))
                 (text(field("certificate", "Certificate", "Optional, for the role client. The SHA-256 of a TLS client certificate that replaces the key.")))
                 div { (Button::new("Add key").disabled(why_disabled)) }
@@ -161,6 +164,8 @@ async fn create(
         .filter(|network| !network.is_empty());
     let limits = KeyLimits {
         chain: typed("chain").to_owned(),
+        namespace: typed("key_namespace").to_owned(),
+        any_topic: false,
         adapter: typed("adapter").to_owned(),
         authenticator: typed("authenticator").to_owned(),
         from: networks.map(str::to_owned).collect(),

@@ -38,7 +38,7 @@ fn load(admin: &ClusterView, key: &AuthenticatorKey) -> Result<AuthenticatorDeta
 impl Session {
     /// Without the data that the operator's role must not see.
     pub(super) fn authenticator(&self, key: &AuthenticatorKey) -> Result<AuthenticatorDetails, AdminError> {
-        load(self.admin(), key)
+        load(self.admin(), &key.authenticator())
     }
 }
 
@@ -81,14 +81,40 @@ impl AuthenticatorDetails {
         }
     }
 
+    /// A page about the users of `owner`. It has no switch and no status, which would look like those of the user.
+    pub(super) fn user_page<'a>(
+        &self,
+        session: &Session,
+        owner: &AuthenticatorKey,
+        title: &'a str,
+        body: &Markup,
+    ) -> DashboardPage<'a> {
+        let own_page = session
+            .may(op::GetAuthenticator)
+            .then(|| (urls::authenticator(self.key(), ""), self.name().to_owned()));
+        let list = match owner.namespace() {
+            "" => "Users".to_owned(),
+            namespace => format!("Users of {namespace}"),
+        };
+        DashboardPage::new(Section::Users, title, body.clone())
+            .live(format!("status:{}", self.topic()), self.view.record.revision)
+            .breadcrumbs(
+                own_page
+                    .into_iter()
+                    .chain([(urls::authenticator(owner, "/users"), list)]),
+            )
+    }
+
+    pub(super) fn has_certificates(&self) -> bool {
+        self.view.record.mechanism == "certificate"
+    }
+
     /// Creates one of its pages. Their controls depend only on the revision.
     pub(super) fn page<'a>(&self, session: &Session, tab: Tab, title: &'a str, body: &Markup) -> DashboardPage<'a> {
         let (record, url) = (&self.view.record, |page| urls::authenticator(self.key(), page));
         let live = |page: DashboardPage<'a>| page.live(format!("status:{}", self.topic()), record.revision);
         if tab == Tab::Users {
-            // The authenticator's switch and status would look like those of the user.
-            return live(DashboardPage::new(Section::Users, title, body.clone()))
-                .breadcrumbs([(url(""), self.name()), (url("/users"), "Users")]);
+            return self.user_page(session, self.key(), title, body);
         }
         let why_disabled = session.why_disabled(op::UpdateAuthenticator);
         let body = html! { (self.tabs(tab)) (body) };

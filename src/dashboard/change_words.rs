@@ -11,12 +11,37 @@ const CALLS: &[(&str, &str)] = &[
     ("Login/Authorize|Login/AuthorizeStream", "asked about topics"),
     ("Login/Explain|POST /try", "tried a login"),
     ("Denials/List", "listed the denials"),
+    ("Login/WatchRevocations|Login/CheckClients", "asked for revocations"),
+    (
+        "Users/Rotate|POST /authenticators/*/users/*/rotate",
+        "asked to rotate a password",
+    ),
+    ("Users/ListNamespaces", "listed the namespaces"),
+    (
+        "Users/DeleteNamespace|POST /namespaces/*/delete",
+        "asked to delete a namespace",
+    ),
+    ("Users/GetReceipt", "asked for a receipt"),
+    ("RuleSets/List|RuleSets/Get", "read the permissions of groups and names"),
+    (
+        "RuleSets/Set|POST /groups/rules",
+        "submitted the permissions of a group or name",
+    ),
+    ("Configuration/Dump", "dumped the configuration"),
+    ("Configuration/Apply", "submitted a configuration"),
+    ("Bans/List", "listed the bans"),
+    ("Bans/Add|POST /bans/new", "submitted a ban"),
+    ("Bans/Remove|POST /bans/remove", "asked to lift a ban"),
     ("Users/List", "listed the users"),
     ("Users/Get", "read a user"),
     ("Users/Create|POST /authenticators/*/users/new", "submitted a new user"),
     (
         "Users/Restore|POST /authenticators/*/users/restore",
         "asked to restore a user",
+    ),
+    (
+        "Users/Unlock|POST /authenticators/*/users/*/unlock",
+        "asked to unlock a user",
     ),
     (
         "Users/Import|POST /authenticators/*/users/import|POST /authenticators/*/users/imports/*",
@@ -174,7 +199,18 @@ pub(super) fn describe(admin: &ClusterView, event: &AuditEvent) -> String {
     let text = match event.action.split_once(' ') {
         Some((verb, "authenticator")) => format!("{verb} {authenticator}"),
         Some((verb, "users")) if event.count > 0 => format!("{verb} {}", format::count_of(event.count, "user")),
-        Some(_) => format!("{} {}", event.action, object_name(admin, event)),
+        Some(_) => {
+            let namespace = event
+                .authenticator
+                .split_once('/')
+                .map(|(_, namespace)| format!(" in {namespace}"));
+            format!(
+                "{} {}{}",
+                event.action,
+                object_name(admin, event),
+                namespace.unwrap_or_default()
+            )
+        }
         None => {
             let parts = [&*describe_call(&event.method), authenticator, &event.name].map(str::to_owned);
             parts

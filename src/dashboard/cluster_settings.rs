@@ -13,7 +13,7 @@ use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{Button, Field, FormErrors, Tone, banner, checkbox, hidden, radio_buttons, text};
 use crate::admin::{AdminError, SettingsChange, WholeCluster, op};
-use crate::auth::{ClusterSettings, NoAuthenticator};
+use crate::auth::{ClusterSettings, GuessLimit, GuessLimitChange, NoAuthenticator};
 
 fn form_data(settings: &ClusterSettings) -> FormData {
     let [staleness, idle, lifetime] =
@@ -23,6 +23,11 @@ fn form_data(settings: &ClusterSettings) -> FormData {
         ("session_idle", &idle),
         ("session_lifetime", &lifetime),
     ];
+    let limits = settings
+        .guess_limit
+        .named()
+        .map(|(name, limit)| (name, limit.to_string()));
+    pairs.extend(limits.iter().map(|(name, limit)| (*name, limit.as_str())));
     pairs.push(match settings.no_authenticator {
         NoAuthenticator::Allow => ("no_authenticator", "allow"),
         NoAuthenticator::Deny => ("no_authenticator", "deny"),
@@ -35,6 +40,13 @@ fn form_data(settings: &ClusterSettings) -> FormData {
 
 fn read_change(input: &FormData) -> Result<SettingsChange, FormErrors> {
     let mut errors = FormErrors::default();
+    let [unknown, known, address] = GuessLimit::default().named().map(|(name, _)| {
+        // A form of an earlier release does not have these fields.
+        let text = Some(input.text(name).trim()).filter(|_| input.has(name))?;
+        text.parse()
+            .map_err(|_| errors.add(name, format!("must be a number from 0 to {}", GuessLimit::MAX)))
+            .ok()
+    });
     let mut duration = |name: &str| -> Option<Duration> {
         let parsed = crate::fields::parse_duration(input.text(name).trim());
         parsed.map_err(|why| errors.add(name, why)).ok()
@@ -48,6 +60,11 @@ fn read_change(input: &FormData) -> Result<SettingsChange, FormErrors> {
         max_staleness: duration("max_staleness"),
         session_idle: duration("session_idle"),
         session_lifetime: duration("session_lifetime"),
+        guess_limit: GuessLimitChange {
+            unknown,
+            known,
+            address,
+        },
     };
     if errors.is_empty() { Ok(change) } else { Err(errors) }
 }
@@ -80,6 +97,13 @@ fn settings_page(session: &Session, form: &FormData, errors: &FormErrors) -> Res
                 form.has("detailed_reasons"),
             ))
             (text(field("max_staleness", "Maximum staleness", "How long a node without a quorum still answers logins. From `100ms` to `7d`, such as `5m`.")))
+            h2.next { "Wrong passwords" }
+            @if settings.guess_limit.named().iter().any(|(_, limit)| *limit == 0) {
+                (banner(Tone::Warn, &html! { "A limit is off, so attackers can try more passwords." }, None))
+            }
+            (text(field("guess_limit.unknown", "Unknown clients", "For one name in 24 hours, from all clients that have not logged in with it. `0` is no limit.")))
+            (text(field("guess_limit.known", "Known clients", "For one name in 24 hours, from each client that has logged in with it. `0` is no limit.")))
+            (text(field("guess_limit.address", "One address", "After this many, an address gets 6 a minute. Use `0` if a proxy hides the addresses of clients.")))
             h2.next { "Dashboard sessions" }
             (text(field("session_idle", "Idle timeout", "Signs out an operator who is inactive for this long. From `1m` to `24h`.")))
             (text(field("session_lifetime", "Session lifetime", "Signs out every operator after this time. From `5m` to `30d`.")))

@@ -37,11 +37,8 @@ pub(super) fn password_errors(error: &SignInError) -> FormErrors {
     match error {
         SignInError::Wrong => FormErrors::new("password", "is wrong"),
         SignInError::TooMany { retry_after } => {
-            let seconds = retry_after.as_secs().max(1);
-            FormErrors::new(
-                "password",
-                format!("has too many attempts. Try again in {seconds} seconds"),
-            )
+            let wait = super::format::wait(*retry_after);
+            FormErrors::new("password", format!("has too many attempts. Try again in {wait}"))
         }
         SignInError::Unavailable(error) => FormErrors::from(error),
     }

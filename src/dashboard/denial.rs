@@ -4,12 +4,14 @@ use axum::extract::Path;
 use axum::response::Response;
 use maud::{Markup, html};
 
+use super::bans;
 use super::denials::client_name;
 use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{icon_link, node_name, node_names};
 use super::{format, login_result, urls, words};
+use crate::admin::op;
 use crate::admin::{AuthenticatorView, ClusterDenial, DenialFilter, NodeLoginTest};
 use crate::auth::{DeniedLogin, LoginTestResult};
 
@@ -34,12 +36,13 @@ pub(super) async fn page(session: Session, Path(id): Path<String>) -> Result<Res
         .iter()
         .filter(|view| view.keeps_users && login.has_real_names)
         .filter_map(|view| {
-            let names = [&login.username, &login.client_id];
-            let name = names
-                .into_iter()
-                .find(|name| admin.local_user(&view.record.key, name).is_ok())?;
+            let (names, owner) = (
+                [&login.username, &login.client_id],
+                view.record.key.in_namespace(&login.namespace),
+            );
+            let name = names.into_iter().find(|name| admin.local_user(&owner, name).is_ok())?;
             Some((
-                urls::user(&view.record.key, name, ""),
+                urls::user(&owner, name, ""),
                 name,
                 words::authenticator(&view.record.key.id),
             ))
@@ -51,7 +54,8 @@ pub(super) async fn page(session: Session, Path(id): Path<String>) -> Result<Res
                 dt { "Last denial" } dd { (format::date_time(denial.last_at)) }
                 @if denial.count > 1 { dt { "Denials" } dd { (format::count(denial.count)) " since " (format::moment(now, denial.first_at)) } }
                 @for (name, value) in [
-                    ("Username", &login.username), ("Client ID", &login.client_id), ("Address", &login.peer_host), ("Listener", &login.listener),
+                    ("Username", &login.username), ("Namespace", &login.namespace),
+                    ("Client ID", &login.client_id), ("Address", &login.peer_host), ("Listener", &login.listener),
                     ("Chain", &login.step.chain), ("Nodes", &node_names(&denial.nodes().collect::<Vec<_>>())),
                 ] {
                     @if !value.is_empty() { dt { (name) } dd { (value) } }
@@ -60,8 +64,10 @@ pub(super) async fn page(session: Session, Path(id): Path<String>) -> Result<Res
             }
         }
     };
-    let actions =
-        html! { @if login.has_real_names { (icon_link(&try_url(login), "login", "Try with a password", None)) } };
+    let actions = html! {
+        @if login.has_real_names && session.may(op::TestLogin) { (icon_link(&try_url(login), "login", "Try with a password", None)) }
+        (icon_link(&bans::url_for(login), "ban", "Ban…", session.why_disabled(op::ChangeBans)))
+    };
     Ok(session.page(
         DashboardPage::new(Section::Denials, client_name(login), body)
             .breadcrumbs([("/denials", "Denials")])

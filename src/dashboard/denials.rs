@@ -8,12 +8,14 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::app_state::AppState;
+use super::bans;
 use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
 use super::request::Session;
 use super::time_range::TimeRange;
 use super::ui::{Button, Field, FormErrors, empty_state, hidden, link, node_names, select, table, text};
 use super::{format, urls, words};
+use crate::admin::op;
 use crate::admin::{ClusterDenial, DenialFilter};
 use crate::auth::{DeniedLogin, GLOBAL_CHAIN, Reason, Timestamp};
 
@@ -114,17 +116,20 @@ pub(super) fn latest(app: &AppState, limit: i32) -> Markup {
     }
 }
 
-fn row(denial: &ClusterDenial, now: Timestamp) -> Markup {
+fn row(denial: &ClusterDenial, now: Timestamp, may_ban: bool) -> Markup {
     let login = &denial.login;
     html! {
         tr {
             td.muted { (format::moment(now, denial.last_at)) }
-            th scope="row" { a href=(urls::denial(&denial.id)) { (client_name(login)) } (times(denial.count)) }
+            th scope="row" { a href=(urls::denial(&denial.id)) { (client_name(login)) } (times(denial.count))
+                @if !login.namespace.is_empty() { span.muted { " in " (login.namespace) } }
+            }
             td { (words::reason(login.reason)) }
             td { (words::authenticator(&login.step.id)) @if login.step.chain != GLOBAL_CHAIN { span.muted { " (chain " (login.step.chain) ")" } } }
             td.muted data-label="Client ID" { (login.client_id) }
             td.muted { (login.peer_host) }
             td.muted { (nodes(denial)) }
+            td { @if may_ban && login.reason != crate::auth::Reason::Banned { a href=(bans::url_for(login)) aria-label={ "Ban " (client_name(login)) } { "Ban…" } } }
         }
     }
 }
@@ -165,10 +170,11 @@ pub(super) async fn page(
                 "Client ID",
                 "Address",
                 "Nodes",
+                "Actions",
             ];
             let list = html! {
                 @if !found.items.is_empty() {
-                    div.folding id="denials" { (table("Denials", &columns, &html! { @for denial in &found.items { (row(denial, now)) } })) }
+                    div.folding id="denials" { (table("Denials", &columns, &html! { @for denial in &found.items { (row(denial, now, session.may(op::ChangeBans))) } })) }
                 } @else if is_filtered {
                     (empty_state("No matching denials", "Change or clear the filter.", &html! {}))
                 } @else {
@@ -185,6 +191,7 @@ pub(super) async fn page(
     Ok(session.page(
         DashboardPage::new(Section::Denials, "Denials", body)
             .lead(lead)
+            .actions(link("/bans", "Bans"))
             .refused(!errors.is_empty()),
     ))
 }

@@ -68,6 +68,15 @@ pub(super) fn rounded(time: Duration) -> String {
     }
 }
 
+/// A time to wait, rounded up: `1 second`, `32 seconds`, `24 hours`.
+pub(super) fn wait(time: Duration) -> String {
+    match time.as_millis().div_ceil(1000).max(1) as u64 {
+        seconds @ ..=90 => count_of(seconds, "second"),
+        seconds @ ..=5400 => count_of(seconds.div_ceil(60), "minute"),
+        seconds => count_of(seconds.div_ceil(3600), "hour"),
+    }
+}
+
 /// Duration as forms accept it: `500ms`, `90s`, `5m`, `12h`.
 pub(super) fn duration(time: Duration) -> String {
     match (time.as_secs(), time.subsec_millis()) {
@@ -153,6 +162,15 @@ pub(super) fn minutes(time: Duration) -> String {
 /// Age of metrics that are updated every second.
 pub(super) fn age(age: Duration) -> String {
     if age < OUTDATED { "now".to_owned() } else { rounded(age) }
+}
+
+/// A day in UTC, whatever the zone of the browser: `3 Jan 2027`.
+pub(super) fn day(start: Timestamp) -> String {
+    let time = i64::try_from(start.0)
+        .ok()
+        .and_then(|millis| jiff::Timestamp::from_millisecond(millis).ok());
+    time.map(|time| time.strftime("%-d %b %Y").to_string())
+        .unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -61,7 +61,7 @@ fn accounts(session: &Session, why_disabled: Option<&str>) -> Markup {
         @for account in admin.accounts() {
             tr {
                 th scope="row" { a href=(urls::account(&account.name, "")) { (account.name) } }
-                td { (capitalized(role_name(account.role))) }
+                td { (capitalized(role_name(account.role))) @if let Some(namespace) = &account.namespace { " in " (namespace) } }
                 td.muted data-label="Password changed" { (format::ago(session.now(), account.password_changed_at)) }
                 td.muted data-label="Created by" { (admin.event_by(&account.created_by).actor) }
                 td {
@@ -82,13 +82,14 @@ fn accounts(session: &Session, why_disabled: Option<&str>) -> Markup {
 fn new_account(errors: &FormErrors, why_disabled: Option<&str>) -> Markup {
     let is_disabled = why_disabled.is_some();
     html! {
-        details.folded open[errors.field("name").or(errors.field("password")).is_some()] {
+        details.folded open[["name", "password", "namespace"].iter().any(|name| errors.field(name).is_some())] {
             summary { "Add an account" }
             form.form method="post" action="/operators/accounts" {
                 (text(Field::new("name", "Name").required().disabled(is_disabled).errors(errors)))
                 (select(Field::new("role", "Role").value("viewer").disabled(is_disabled), account_roles()))
                 (password(Field::new("password", "Password").required().autocomplete("new-password").disabled(is_disabled).errors(errors)
                     .help("At least 12 characters.")))
+                (text(Field::new("namespace", "Namespace").placeholder("Any").disabled(is_disabled).errors(errors).help("For a tenant. Not for the role admin.")))
                 div { (Button::new("Add account").disabled(why_disabled)) }
             }
         }
@@ -100,7 +101,10 @@ pub(super) async fn add_account(session: Session, input: FormData) -> Result<Res
     let call = session.call(op::CreateAccount, WholeCluster)?;
     let role = parse_role(input.text("role")).ok_or_else(unknown_role)?;
     let (name, secret) = (input.text("name").trim(), Secret::new(input.text("password")));
-    let created = session.admin().create_account(&call, name, role, secret).await;
+    let created = session
+        .admin()
+        .create_account(&call, name, role, secret, input.text("namespace").trim())
+        .await;
     Ok(match created {
         Ok(account) => Flash::new(format!("{} can sign in.", account.name)).redirect("/operators"),
         Err(error) => operators_page(&session, &FormData::default(), &FormErrors::from(&error)),

@@ -23,6 +23,7 @@ pub(super) enum Section {
     Users,
     Try,
     Denials,
+    Bans,
     Cluster,
     Changes,
     Operators,
@@ -37,6 +38,9 @@ impl Section {
     pub(super) const fn operation(self) -> Policy {
         match self {
             Self::Operators => op::ListAccounts::POLICY,
+            Self::Users => op::ListUsers::POLICY,
+            Self::Denials => op::ListDenials::POLICY,
+            Self::Bans => op::ListBans::POLICY,
             _ => op::ViewCluster::POLICY,
         }
     }
@@ -130,14 +134,14 @@ impl Session {
     pub(super) fn page(&self, page: DashboardPage<'_>) -> Response {
         let body = html! {
             a.skip href="#main" { "Skip to content" }
-            div.shell.viewer[!self.may(op::UpdateAuthenticator)] {
+            div.shell.viewer[!self.may(op::UpdateUser)] {
                 (sidebar(self, page.section))
                 main id="main" {
                     (breadcrumbs(&page.breadcrumbs))
                     div.notices {
                         (flash_banner(self))
                         (page.notice)
-                        (cluster_health::banners(&self.health))
+                        @if self.may(op::ViewCluster) { (cluster_health::banners(&self.health)) }
                         (cluster_health::deleted_banner(None))
                         (outdated_banner(&self.context.page_url))
                     }
@@ -161,7 +165,7 @@ impl Session {
             state_hash: page.state_hash,
             is_writable: self.health.why_read_only().is_none(),
         };
-        let document = document(&self.context, &title, Some(live), &body);
+        let document = document(&self.context, &title, self.may(op::ViewCluster).then_some(live), &body);
         if page.is_refused {
             (StatusCode::UNPROCESSABLE_ENTITY, document).into_response()
         } else {
@@ -217,12 +221,13 @@ fn document(context: &RequestContext, title: &str, live: Option<LiveData<'_>>, b
 }
 
 /// URL, name, icon, section.
-pub(super) static NAVIGATION: [(&str, &str, &str, Section); 11] = [
+pub(super) static NAVIGATION: [(&str, &str, &str, Section); 12] = [
     ("/", "Overview", "overview", Section::Overview),
     ("/authenticators", "Authenticators", "shield", Section::Authenticators),
     ("/users", "Users", "user", Section::Users),
     ("/try", "Try a login", "login", Section::Try),
     ("/denials", "Denials", "denied", Section::Denials),
+    ("/bans", "Bans", "ban", Section::Bans),
     ("/cluster", "Cluster", "cluster", Section::Cluster),
     ("/changes", "Changes", "changes", Section::Changes),
     ("/operators", "Operators", "key", Section::Operators),
@@ -234,13 +239,19 @@ pub(super) static NAVIGATION: [(&str, &str, &str, Section); 11] = [
 /// In a narrow window the menu is a popover, which needs no script.
 fn sidebar(session: &Session, current: Section) -> Markup {
     let (app, account) = (&session.context.app, &session.operator.account);
+    let is_shown = |section: Section| match session.namespace() {
+        Some(_) => session.may(section.operation()),
+        None => section != Section::Bans || section == current || session.admin().has_bans(),
+    };
     html! {
         header.bar {
-            a.brand href="/" { (icon("logo")) strong { "Portcullis" } " " span.small.muted { (app.cluster_name(&session.health.cluster_id)) } }
-            button.reserved id="search" hidden type="button" aria-label="Search Ctrl K" { (icon("search")) span { "Search " } kbd { "Ctrl K" } }
+            a.brand href="/" { (icon("logo")) strong { "Portcullis" } " " span.small.muted { (session.namespace().unwrap_or(app.cluster_name(&session.health.cluster_id))) } }
+            @if session.may(op::ViewCluster) {
+                button.reserved id="search" hidden type="button" aria-label="Search Ctrl K" { (icon("search")) span { "Search " } kbd { "Ctrl K" } }
+            }
             button.plain.square popovertarget="menu" aria-label="Menu" { (icon("menu")) }
             nav.main id="menu" popover aria-label="Main" {
-                @for (url, name, image, section) in NAVIGATION {
+                @for (url, name, image, section) in NAVIGATION.into_iter().filter(|(.., section)| is_shown(*section)) {
                     @match session.missing_role(section.operation()) {
                         None => a href=(url) aria-current=[(section == current).then_some("page")] {
                             (icon(image)) (name) @if section == Section::Authenticators { (cluster_health::backends_down(app)) }
@@ -282,7 +293,7 @@ fn flash_banner(session: &Session) -> Markup {
             @if let Some(undo) = undo {
                 form method="post" action=(undo.action) {
                     @for (name, value) in &undo.fields { (hidden(name, value)) }
-                    (Button::new("Undo").disabled(session.why_disabled(op::RestoreVersion)))
+                    (Button::new("Undo").disabled(session.why_disabled(op::RestoreUser)))
                 }
             }
             // Without scripts, a link to the same page closes the message.

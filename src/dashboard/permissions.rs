@@ -66,6 +66,7 @@ fn rules_page(session: &Session, chain: &str, revision: u64, form: &FormData, er
             .around_title(html! {}, chain_picker(session, chain, urls::permissions))
             .breadcrumbs([(urls::chain(chain), "Authenticators")])
             .lead(html! { "For all clients of this chain. Their own rules come first." })
+            .actions(link(&urls::groups(chain, ""), "Groups"))
             .refused(!errors.is_empty()),
     )
 }

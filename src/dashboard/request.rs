@@ -85,6 +85,12 @@ impl FromRequestParts<Arc<AppState>> for RequestContext {
     }
 }
 
+const ONLY_NAMESPACE: &str = "This account is limited to a namespace.";
+
+/// Marks the routes that keep the account of a namespace within it. All others refuse such an account.
+#[derive(Clone, Copy)]
+pub(super) struct ForNamespaces;
+
 /// A request of a signed-in operator.
 pub(super) struct Session {
     pub(super) context: RequestContext,
@@ -104,7 +110,12 @@ impl FromRequestParts<Arc<AppState>> for Session {
         let Some(operator) = app.admin.session(&secret) else {
             return Err(redirect_to_sign_in(parts));
         };
-        let view = ClusterView::new(&app.admin, operator.caller());
+        let view = match (&operator.account.namespace, parts.extensions.get::<ForNamespaces>()) {
+            (None, _) => ClusterView::new(&app.admin, operator.caller()),
+            (Some(_), Some(_)) => ClusterView::of_namespace(&app.admin, operator.caller()),
+            (Some(_), None) if parts.uri.path() == "/" => return Err(redirect("/users")),
+            (Some(_), None) => return Err(PageError::forbidden(ONLY_NAMESPACE).into_response()),
+        };
         let view = view.map_err(|error| PageError::from(error).into_response())?;
         app.admin.renew(&secret);
         Ok(Self {
@@ -120,6 +131,11 @@ impl FromRequestParts<Arc<AppState>> for Session {
 impl Session {
     pub(super) fn admin(&self) -> &ClusterView {
         &self.view
+    }
+
+    /// Set if the account is limited to one.
+    pub(super) fn namespace(&self) -> Option<&str> {
+        self.operator.account.namespace.as_deref()
     }
 
     pub(super) fn now(&self) -> Timestamp {
@@ -159,6 +175,7 @@ impl Session {
             AccessError::Role {
                 needs: Role::Editor, ..
             } => "Only editors and admins can do this.",
+            AccessError::Namespace => ONLY_NAMESPACE,
             _ => "Only accounts of operators can do this.",
         })
     }

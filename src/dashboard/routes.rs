@@ -15,12 +15,14 @@ use super::app_state::AppState;
 use super::authenticator_types as types;
 use super::flash::redirect;
 use super::page_error::{self, PageError};
+use super::request::ForNamespaces;
 use super::{
     account, api_keys, assets, authenticator_deletion, authenticator_details, authenticator_editor as editor,
     authenticator_overview, authenticator_switches as switches, authenticators, chain_order, changes, cluster,
     cluster_settings, connect, denial, denials, help, history, imports, live, operators, origin, overview, page_audit,
     palette, permissions, read_your_writes, sign_in, time_zone, try_login, user, user_export, users,
 };
+use super::{bans, groups, namespaces, user_rotation};
 use crate::tasks::supervise;
 
 type Routes = Router<Arc<AppState>>;
@@ -49,6 +51,7 @@ pub fn routes(app: AppState) -> Router {
     Router::new()
         .merge(general_routes())
         .merge(chain_routes())
+        .merge(namespace_routes())
         .merge(authenticator_routes())
         .merge(user_routes(&app))
         .merge(system_routes())
@@ -71,16 +74,45 @@ pub fn routes(app: AppState) -> Router {
 fn general_routes() -> Routes {
     Router::new()
         .route("/", get(overview::page))
-        .route("/denials", get(denials::page))
-        .route("/denials/{id}", get(denial::page))
         .route("/connect", get(connect::programs))
         .route("/connect/{program}", get(connect::form).post(connect::create_key))
         .route("/login", get(sign_in::form).post(sign_in::sign_in))
         .route("/setup", get(sign_in::setup_form).post(sign_in::set_up))
-        .route("/logout", post(sign_in::sign_out))
         .route("/assets/{build}/{name}", get(assets::get))
         .route("/ui/events", get(live::events).layer(Extension(LIVE_PAGES)))
         .route("/ui/palette", get(palette::search))
+}
+
+/// The only pages for the account of a namespace.
+fn namespace_routes() -> Routes {
+    Router::new()
+        .route("/denials", get(denials::page))
+        .route("/denials/{id}", get(denial::page))
+        .route("/logout", post(sign_in::sign_out))
+        .route("/users", get(users::redirect_to_users))
+        .route("/account", get(account::page))
+        .route("/account/theme", post(account::save_appearance))
+        .route("/account/password", post(account::change_password))
+        .route("/account/sessions", post(account::end_sessions))
+        .route(
+            "/authenticators/{id}/users",
+            get(users::list).post(users::change_selected),
+        )
+        .route("/authenticators/{id}/users/new", get(user::new).post(user::create))
+        .route("/authenticators/{id}/users/restore", post(user::restore))
+        .route("/authenticators/{id}/users/{user}", get(user::edit).post(user::update))
+        .route("/authenticators/{id}/users/{user}/unlock", post(user::unlock))
+        .route("/authenticators/{id}/users/{user}/delete", post(user::delete))
+        .route(
+            "/authenticators/{id}/users/{user}/rotate",
+            get(user_rotation::form).post(user_rotation::rotate),
+        )
+        .route("/groups", get(groups::list))
+        .route("/groups/rules", get(groups::form).post(groups::save))
+        .route("/bans", get(bans::list))
+        .route("/bans/new", get(bans::form).post(bans::add))
+        .route("/bans/remove", post(bans::remove))
+        .layer(Extension(ForNamespaces))
 }
 
 fn chain_routes() -> Routes {
@@ -91,7 +123,6 @@ fn chain_routes() -> Routes {
         .route("/authenticators/new", get(types::page))
         .route("/authenticators/new/{mechanism}/{backend}", new)
         .route("/chains/new", get(types::new_chain).post(types::name_chain))
-        .route("/users", get(users::redirect_to_users))
         .route("/permissions", get(permissions::page).post(permissions::save))
         .route("/try", get(try_login::form).post(try_login::submit))
 }
@@ -126,17 +157,9 @@ fn user_routes(app: &AppState) -> Routes {
     let upload = post(imports::upload).layer(DefaultBodyLimit::max(max_bytes));
     Router::new()
         .route(
-            "/authenticators/{id}/users",
-            get(users::list).post(users::change_selected),
-        )
-        .route(
             "/authenticators/{id}/export",
             get(user_export::form).post(user_export::download),
         )
-        .route("/authenticators/{id}/users/new", get(user::new).post(user::create))
-        .route("/authenticators/{id}/users/restore", post(user::restore))
-        .route("/authenticators/{id}/users/{user}", get(user::edit).post(user::update))
-        .route("/authenticators/{id}/users/{user}/delete", post(user::delete))
         .route("/authenticators/{id}/users/import", get(imports::new).merge(upload))
         .route("/authenticators/{id}/users/import/template.csv", get(imports::template))
         .route(
@@ -157,6 +180,11 @@ fn system_routes() -> Routes {
     let one_node = get(cluster::confirm_removal).post(cluster::remove);
     let leadership = get(cluster::confirm_hand_over).post(cluster::hand_over);
     Router::new()
+        .route("/namespaces", get(namespaces::list))
+        .route(
+            "/namespaces/{name}/delete",
+            get(namespaces::confirm).post(namespaces::delete),
+        )
         .route("/cluster", get(cluster::page))
         .route("/cluster/join", post(cluster::add_node))
         .route("/cluster/promote", post(cluster::promote))
@@ -175,10 +203,6 @@ fn system_routes() -> Routes {
         .route("/operators/keys/{id}", get(api_keys::page).post(api_keys::rotate))
         .route("/operators/keys/{id}/delete", delete_key)
         .route("/settings", get(cluster_settings::page).post(cluster_settings::save))
-        .route("/account", get(account::page))
-        .route("/account/theme", post(account::save_appearance))
-        .route("/account/password", post(account::change_password))
-        .route("/account/sessions", post(account::end_sessions))
         .route("/help", get(help::page))
         .route("/help/{kind}", get(help::kind))
 }

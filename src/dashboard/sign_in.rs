@@ -16,12 +16,15 @@ use super::app_state::AppState;
 use super::flash::{self, Flash, redirect};
 use super::form::FormData;
 use super::page::page_without_navigation;
-use super::request::{RequestContext, SESSION_COOKIE, Session};
+use super::request::{RequestContext, SESSION_COOKIE, Session, cookie};
 use super::ui::{Button, Field, FormErrors, Tone, banner, hidden, node_name, password, text, with_code};
 use crate::admin::{BrowserInfo, SecretToken, SignInError};
 use crate::auth::Secret;
 
 const HOME: &str = "/";
+/// Tells the limits on guesses that this browser has signed in before. It gives no access.
+const BROWSER_COOKIE: &str = "__Host-browser";
+const BROWSER_KNOWN_FOR: cookie::time::Duration = cookie::time::Duration::days(30);
 const PLAIN_HTTP: &str = "You cannot sign in over plain HTTP, because browsers refuse the session cookie. Set `http.tls`, or put a TLS proxy in \
     front of this port.";
 
@@ -44,15 +47,14 @@ pub(super) async fn form(context: RequestContext, Query(query): Query<SignInQuer
 pub(super) async fn sign_in(context: RequestContext, Browser(browser): Browser, input: FormData) -> Response {
     let (name, next) = (input.text("username").trim(), input.text("next"));
     let secret = Secret::new(input.text("password"));
-    let (status, error) = match context.app.admin.sign_in(name, secret, browser).await {
-        Ok(cookie) => return start_session(&cookie, next),
+    let (status, error) = match context.app.admin.sign_in(name, secret, browser.clone()).await {
+        Ok(cookie) => return start_session(&cookie, browser, next),
         Err(SignInError::Wrong) => (
             StatusCode::UNPROCESSABLE_ENTITY,
             "Wrong username or password.".to_owned(),
         ),
         Err(SignInError::TooMany { retry_after }) => {
-            let seconds = retry_after.as_secs().max(1);
-            let error = format!("Too many attempts. Try again in {seconds} seconds.");
+            let error = format!("Too many attempts. Try again in {}.", super::format::wait(retry_after));
             (StatusCode::TOO_MANY_REQUESTS, error)
         }
         Err(SignInError::Unavailable(error)) => (
@@ -117,8 +119,8 @@ pub(super) async fn set_up(context: RequestContext, Browser(browser): Browser, i
     let errors = if input.text("password") == input.text("again") {
         let (token, name) = (input.text("token").trim(), input.text("username").trim());
         let secret = Secret::new(input.text("password"));
-        match admin.set_up(token, name, secret, browser).await {
-            Ok(cookie) => return start_session(&cookie, HOME),
+        match admin.set_up(token, name, secret, browser.clone()).await {
+            Ok(cookie) => return start_session(&cookie, browser, HOME),
             // Another operator was faster, or this account was created although the response of the leader was lost.
             Err(_) if !admin.setup_is_open() => {
                 let text = "The first account already exists. Sign in, or ask an admin to create an account for you.";
@@ -177,10 +179,14 @@ pub(super) async fn sign_out(session: Session) -> Response {
     response
 }
 
-fn start_session(secret: &SecretToken, next: &str) -> Response {
+fn start_session(secret: &SecretToken, browser: BrowserInfo, next: &str) -> Response {
     let mut headers = HeaderMap::new();
     let cookie = flash::cookie(SESSION_COOKIE, secret.reveal().to_owned(), None);
     flash::set_cookie(&mut headers, cookie);
+    flash::set_cookie(
+        &mut headers,
+        flash::cookie(BROWSER_COOKIE, browser.id, Some(BROWSER_KNOWN_FOR)),
+    );
     (headers, redirect(local_page(next))).into_response()
 }
 
@@ -194,7 +200,7 @@ fn local_page(next: &str) -> &str {
     if is_refused { HOME } else { next }
 }
 
-/// For the list of sessions.
+/// For the list of sessions and the limits on guesses.
 pub(super) struct Browser(BrowserInfo);
 
 impl FromRequestParts<Arc<AppState>> for Browser {
@@ -203,7 +209,9 @@ impl FromRequestParts<Arc<AppState>> for Browser {
     async fn from_request_parts(parts: &mut Parts, _: &Arc<AppState>) -> Result<Self, Infallible> {
         let peer = parts.extensions.get::<ConnectInfo<SocketAddr>>();
         let agent = parts.headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok());
+        let id = cookie(&parts.headers, BROWSER_COOKIE).and_then(|id| uuid::Uuid::try_parse(&id).ok());
         Ok(Self(BrowserInfo {
+            id: id.unwrap_or_else(uuid::Uuid::new_v4).simple().to_string(),
             address: peer.map_or_else(String::new, |peer| peer.0.ip().to_string()),
             agent: agent.unwrap_or_default().to_owned(),
         }))

@@ -17,8 +17,7 @@ use super::ui::{
 use super::{login_result, urls, words};
 use crate::admin::{AdminError, AuthenticatorView, NodeLoginTest, WholeCluster, op};
 use crate::auth::{
-    Access, Action, AuthenticatorKey, ClientNames, ClientRules, GLOBAL_CHAIN, LoginTest, LoginTestResult,
-    PermissionSource, Reason, default_id,
+    Access, Action, AuthenticatorKey, GLOBAL_CHAIN, LoginTest, LoginTestResult, PermissionSource, Reason, default_id,
 };
 
 const METHODS: &[(&str, &str)] = &[
@@ -307,21 +306,31 @@ fn node_choice(session: &Session, selected: &str) -> Markup {
 /// The decision about the topic, if the form has one and the login is allowed.
 fn render_permission(session: &Session, form: &FormData, chain: &str, results: &[NodeLoginTest]) -> Option<Markup> {
     let access = read_access(form)?;
-    let identity = results
-        .iter()
-        .find_map(|test| test.result.as_ref().ok()?.outcome.as_ref().ok())?;
-    let chain = session.admin().chain_rules(chain);
-    let names = ClientNames {
-        username: form.text("username"),
-        client_id: form.text("client_id"),
-    };
-    let permission = ClientRules::at_login(identity, chain.unwrap_or_default()).decide(&access, names);
+    let mut allowed = results.iter().filter_map(|test| test.result.as_ref().ok());
+    let (id, identity) =
+        allowed.find_map(|result| Some((result.authenticator.clone(), result.outcome.as_ref().ok()?)))?;
+    let (client, key) = (
+        read_test(form, &mut FormErrors::default()).credentials(),
+        AuthenticatorKey {
+            chain: chain.to_owned(),
+            id,
+        },
+    );
+    let permission = session
+        .admin()
+        .rules_after_test(&key, &client, identity)
+        .decide(&access, client.names());
+    let shared = |kind| format!("Rule of the {kind} {}: ", permission.source_name);
     let why = match permission.source {
         PermissionSource::UserStatus => "The user is disabled or has expired.",
         PermissionSource::Superuser => "The client is a superuser.",
         PermissionSource::ClientRule => "Rule of the client: ",
         PermissionSource::ChainRule => "Rule of the chain: ",
         PermissionSource::NoMatch => "No rule matches.",
+        PermissionSource::GroupRule => &shared("group"),
+        PermissionSource::NameRule => &shared("name"),
+        PermissionSource::NamespaceRule => &shared("namespace"),
+        PermissionSource::Ban => "The client is banned.",
     };
     Some(html! {
         section.tight aria-label="Permission" {

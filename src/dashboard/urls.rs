@@ -20,11 +20,13 @@ const UNRESERVED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'~')
     .remove(b':');
 
-/// The chain in the query of a page.
+/// The chain and the namespace in the query of a page.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub(super) struct ChainQuery {
     #[serde(default)]
     pub(super) chain: String,
+    #[serde(default)]
+    pub(super) namespace: String,
 }
 
 impl ChainQuery {
@@ -106,6 +108,25 @@ impl FromRequestParts<Arc<AppState>> for KeyInUrl {
     }
 }
 
+/// The same with the query parameter `namespace`: the owner of users.
+pub(super) struct OwnerInUrl(pub AuthenticatorKey);
+
+impl FromRequestParts<Arc<AppState>> for OwnerInUrl {
+    type Rejection = Response;
+
+    async fn from_request_parts(parts: &mut Parts, app: &Arc<AppState>) -> Result<Self, Response> {
+        let query = Query::<ChainQuery>::from_request_parts(parts, app)
+            .await
+            .map_err(IntoResponse::into_response)?;
+        Ok(Self(
+            KeyInUrl::from_request_parts(parts, app)
+                .await?
+                .0
+                .in_namespace(&query.namespace),
+        ))
+    }
+}
+
 /// From a path with `{user}`.
 pub(super) struct UserName(pub(super) String);
 
@@ -158,10 +179,10 @@ pub(super) fn new_of_type(chain: &str, mechanism: &str, backend: &str) -> String
 
 /// A page of an authenticator; `page` is empty or starts with a slash.
 pub(super) fn authenticator(key: &AuthenticatorKey, page: &str) -> String {
-    let (segment, query) = AUTHENTICATOR.write(&key.id);
+    let (segment, query) = AUTHENTICATOR.write(key.authenticator_id());
     with(
         &with_chain(&format!("/authenticators/{segment}{page}"), &key.chain),
-        &query,
+        &[query[0], ("namespace", key.namespace())],
     )
 }
 
@@ -180,6 +201,10 @@ pub(super) fn account(name: &str, page: &str) -> String {
 pub(super) fn api_key(id: &str, page: &str) -> String {
     let (segment, query) = API_KEY.write(id);
     with(&format!("/operators/keys/{segment}{page}"), &query)
+}
+
+pub(super) fn groups(chain: &str, namespace: &str) -> String {
+    with(&with_chain("/groups", chain), &[("namespace", namespace)])
 }
 
 pub(super) fn denial(id: &str) -> String {

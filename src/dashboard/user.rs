@@ -1,22 +1,25 @@
-//! Creating, changing, deleting and restoring a user.
+//! Creating, changing, unlocking, deleting and restoring a user.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use axum::response::Response;
 use maud::{Markup, html};
 
-use super::authenticator_details::{AuthenticatorDetails, Tab};
+use super::authenticator_details::AuthenticatorDetails;
 use super::flash::Flash;
 use super::form::FormData;
 use super::page_error::PageError;
 use super::permissions::{read_rules, rule_lines, rules_field};
 use super::request::Session;
-use super::ui::{Button, Field, FormErrors, checkbox, hidden, icon_link, link, password, text, textarea};
-use super::urls::KeyInUrl;
+use super::ui::{Button, Field, FormErrors, Tone, banner, checkbox, hidden, icon_link, link, password, text, textarea};
+use super::ui::{folded, link_unless};
+use super::urls::OwnerInUrl;
 use super::urls::{self, UserName};
+use super::user_rotation::{generate_field, password_page, pin_field};
 use super::users::hash_name;
 use super::{attribute_lines, format, time_zone};
-use crate::admin::{AdminError, NewPassword, User, UserDraft, UserPatch, op};
+use crate::admin::{AdminError, NewPassword, User, UserDraft, UserPatch, WholeCluster, op};
 use crate::auth::{AuthenticatorKey, Secret, Timestamp};
 
 /// API field names with their controls, in the forms for new and existing users.
@@ -25,6 +28,8 @@ const CONTROLS: &[(&str, &str)] = &[
     ("is_superuser", "is_superuser"),
     ("disabled", "disabled"),
     ("expires_at", "expires_at"),
+    ("client_id", "client_id"),
+    ("groups", "groups"),
     ("attributes", "attributes"),
     ("acl", "rules"),
 ];
@@ -32,6 +37,9 @@ const CONTROLS_FOR_NEW_USERS: &[(&str, &str)] = &[
     ("user_id", "user_id"),
     ("password.password_hash", "password_hash"),
     ("password.salt", "salt"),
+    ("password.generate", "generate"),
+    ("password.certificate_sha256", "certificate_sha256"),
+    ("namespace", "namespace"),
 ];
 
 fn form_data(user: &User) -> FormData {
@@ -39,11 +47,13 @@ fn form_data(user: &User) -> FormData {
     let expires_at = user
         .expires_at
         .map_or_else(String::new, |end| format::time(end, "%F %T"));
-    let rules = rule_lines(&user.acl);
+    let (rules, groups) = (rule_lines(&user.acl), user.groups.join(", "));
     let mut pairs = vec![
         ("expires_at", &*expires_at),
+        ("client_id", &user.client_id),
         ("attributes", &attributes),
         ("rules", &rules),
+        ("groups", &groups),
     ];
     pairs.extend(user.is_superuser.then_some(("is_superuser", "on")));
     pairs.extend(user.disabled.then_some(("disabled", "on")));
@@ -51,7 +61,13 @@ fn form_data(user: &User) -> FormData {
 }
 
 /// The fields of both forms.
-fn common_fields(session: &Session, form: &FormData, errors: &FormErrors, is_read_only: bool) -> Markup {
+fn common_fields(
+    session: &Session,
+    owner: &AuthenticatorKey,
+    form: &FormData,
+    errors: &FormErrors,
+    is_read_only: bool,
+) -> Markup {
     let expiry_help = format!(
         "Such as `2027-01-31` or `2027-01-31 18:00`. Time zone: {}.",
         time_zone::name()
@@ -61,11 +77,17 @@ fn common_fields(session: &Session, form: &FormData, errors: &FormErrors, is_rea
         field.disabled(is_read_only).errors(errors)
     };
     html! {
-        (checkbox(field("is_superuser", "Superuser", "Bypasses all permission checks."), form.has("is_superuser")))
+        @if owner.namespace().is_empty() {
+            (checkbox(field("is_superuser", "Superuser", "Bypasses all permission checks."), form.has("is_superuser")))
+        }
         (checkbox(field("disabled", "Disabled", "The user cannot log in."), form.has("disabled")))
         (text(field("expires_at", "Expires at", &expiry_help).placeholder("Never")))
+        (text(field("client_id", "Client ID", "Logins with any other client ID are denied.").placeholder("Any")))
         @if session.may(op::UpdateUser) {
             (textarea(field("attributes", "Attributes", "Returned with each login. One `name: value` per line; `\"…\"` is a JSON string.")))
+        }
+        @if session.admin().has_rule_sets() || !form.text("groups").is_empty() {
+            (text(field("groups", "Groups", "With commas between them. Their rules follow the user's own, in this order.").placeholder("None")))
         }
         (rules_field(form, errors, is_read_only))
     }
@@ -93,7 +115,10 @@ fn read_patch(input: &FormData, shown: Option<&FormData>, errors: &mut FormError
         is_superuser: is_changed("is_superuser").then(|| input.has("is_superuser")),
         disabled: is_changed("disabled").then(|| input.has("disabled")),
         expires_at: is_changed("expires_at").then(|| read_expiry(input, errors)),
+        client_id: is_changed("client_id").then(|| input.text("client_id").to_owned()),
         attributes: is_changed("attributes").then(|| read_attributes(input, errors)),
+        groups: is_changed("groups").then(|| read_groups(input)),
+        ends_overlap: input.has("end_overlap"),
         acl: is_changed("rules").then(|| read_rules(input, errors)),
     }
 }
@@ -107,45 +132,73 @@ fn is_empty(patch: &UserPatch) -> bool {
             disabled: None,
             expires_at: None,
             attributes: None,
-            acl: None
+            acl: None,
+            client_id: None,
+            groups: None,
+            ends_overlap: false
         }
     )
 }
 
-fn read_password(input: &FormData) -> NewPassword {
+fn read_groups(input: &FormData) -> Vec<String> {
+    input
+        .text("groups")
+        .split(',')
+        .map(str::trim)
+        .filter(|name| !name.is_empty())
+        .map(str::to_owned)
+        .collect()
+}
+
+pub(super) fn read_password(input: &FormData) -> NewPassword {
     let secret = |name: &str| Some(input.text(name)).filter(|text| !text.is_empty()).map(Secret::new);
     NewPassword {
         password: secret("password"),
         password_hash: secret("password_hash"),
         salt: input.text("salt").to_owned(),
+        generate: input.has("generate"),
+        certificate_sha256: input.text("certificate_sha256").trim().to_owned(),
         ..NewPassword::default()
     }
 }
 
 /// `GET /authenticators/{id}/users/new`.
-pub(super) async fn new(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
+pub(super) async fn new(session: Session, OwnerInUrl(key): OwnerInUrl) -> Result<Response, PageError> {
     session.require(op::CreateUser)?;
     let authenticator = session.authenticator(&key)?;
     let (form, errors) = (FormData::default(), FormErrors::default());
-    Ok(new_page(&session, &authenticator, &form, &errors))
+    Ok(new_page(&session, &authenticator, &key, &form, &errors))
 }
 
-fn new_page(session: &Session, authenticator: &AuthenticatorDetails, form: &FormData, errors: &FormErrors) -> Response {
-    let owner = authenticator.key();
+fn new_page(
+    session: &Session,
+    authenticator: &AuthenticatorDetails,
+    owner: &AuthenticatorKey,
+    form: &FormData,
+    errors: &FormErrors,
+) -> Response {
     let errors = &errors.at_controls(&[CONTROLS_FOR_NEW_USERS, CONTROLS].concat());
     let body = html! {
         (errors.summary())
         form.form method="post" action=(urls::authenticator(owner, "/users/new")) data-guard {
             (text(Field::new("user_id", "Username").value(form.text("user_id")).required().errors(errors).help("As clients send it.")))
-            (password(Field::new("password", "Password").autocomplete("new-password").errors(errors)))
-            details.folded open[["password_hash", "salt"].iter().any(|field| errors.affects(field))] {
-                summary { "Use a password hash" }
-                div.fields {
-                    (password(Field::new("password_hash", "Hash").errors(errors).help("In the usual format of its algorithm.")))
-                    (text(Field::new("salt", "Salt").errors(errors)))
+            @if authenticator.has_certificates() {
+                (pin_field(form, errors, "Any of the CA"))
+            } @else {
+                (password(Field::new("password", "Password").autocomplete("new-password").errors(errors)))
+                (generate_field(form, errors))
+                details.folded open[["password_hash", "salt"].iter().any(|field| errors.affects(field))] {
+                    summary { "Use a password hash" }
+                    div.fields {
+                        (password(Field::new("password_hash", "Hash").errors(errors).help("In the usual format of its algorithm.")))
+                        (text(Field::new("salt", "Salt").errors(errors)))
+                    }
                 }
             }
-            (common_fields(session, form, errors, false))
+            @if owner.namespace().is_empty() && session.namespace().is_none() {
+                (folded("Namespace", "For tenants", !form.text("namespace").is_empty(), &text(Field::new("namespace", "Name of the namespace").value(form.text("namespace")).placeholder("None").errors(errors))))
+            }
+            (common_fields(session, owner, form, errors, false))
             div.foot {
                 (Button::primary("Add user").disabled(session.why_disabled(op::CreateUser)))
                 (link(&urls::authenticator(owner, "/users"), "Cancel"))
@@ -155,16 +208,20 @@ fn new_page(session: &Session, authenticator: &AuthenticatorDetails, form: &Form
     let title = format!("Add a user to {}", authenticator.name());
     session.page(
         authenticator
-            .page(session, Tab::Users, &title, &body)
+            .user_page(session, owner, &title, &body)
             .refused(!errors.is_empty()),
     )
 }
 
 /// `POST /authenticators/{id}/users/new`.
-pub(super) async fn create(session: Session, KeyInUrl(key): KeyInUrl, input: FormData) -> Result<Response, PageError> {
-    let call = session.call(op::CreateUser, key.clone())?;
+pub(super) async fn create(
+    session: Session,
+    OwnerInUrl(key): OwnerInUrl,
+    input: FormData,
+) -> Result<Response, PageError> {
+    let call = session.call(op::CreateUser, key.in_namespace(input.text("namespace").trim()))?;
     let authenticator = session.authenticator(&key)?;
-    let owner = authenticator.key();
+    let owner = call.target();
     let mut errors = FormErrors::default();
     let draft = UserDraft {
         user_id: input.text("user_id").to_owned(),
@@ -172,12 +229,15 @@ pub(super) async fn create(session: Session, KeyInUrl(key): KeyInUrl, input: For
         is_superuser: input.has("is_superuser"),
         disabled: input.has("disabled"),
         expires_at: read_expiry(&input, &mut errors),
+        client_id: input.text("client_id").to_owned(),
         attributes: read_attributes(&input, &mut errors),
         acl: read_rules(&input, &mut errors),
+        groups: read_groups(&input),
         ..UserDraft::default()
     };
     if errors.is_empty() {
         errors = match session.admin().create_user(&call, draft).await {
+            Ok(user) if user.generated.is_some() => return Ok(password_page(&session, &authenticator, &user, "")),
             Ok(user) => {
                 let flash = Flash::new(format!("{} can log in.", user.key.user_id));
                 return Ok(flash.redirect(&urls::authenticator(owner, "/users")));
@@ -186,17 +246,17 @@ pub(super) async fn create(session: Session, KeyInUrl(key): KeyInUrl, input: For
             Err(error) => FormErrors::from(&error),
         };
     }
-    Ok(new_page(&session, &authenticator, &input, &errors))
+    Ok(new_page(&session, &authenticator, &key, &input, &errors))
 }
 
 /// `GET /authenticators/{id}/users/{user}`.
 pub(super) async fn edit(
     session: Session,
-    KeyInUrl(key): KeyInUrl,
+    OwnerInUrl(key): OwnerInUrl,
     UserName(user_id): UserName,
 ) -> Result<Response, PageError> {
     let authenticator = session.authenticator(&key)?;
-    let user = session.admin().local_user(authenticator.key(), &user_id)?;
+    let user = session.admin().local_user(&key, &user_id)?;
     let (form, errors) = (form_data(&user), FormErrors::default());
     Ok(edit_page(&session, &authenticator, &user, &form, &errors))
 }
@@ -208,44 +268,117 @@ fn edit_page(
     form: &FormData,
     errors: &FormErrors,
 ) -> Response {
-    let (owner, name) = (authenticator.key(), &user.key.user_id);
+    let (owner, name) = (&user.key.owner(), &user.key.user_id);
     let why_disabled = session.why_disabled(op::UpdateUser);
     let errors = &errors.at_controls(CONTROLS);
     let body = html! {
     (errors.summary())
-
+    @if user.lock.is_locked() { (lock_banner(session, user)) }
     form.form method="post" action=(urls::user(owner, name, "")) data-guard {
         (hidden("revision", &user.revision.to_string()))
-        (common_fields(session, form, errors, why_disabled.is_some()))
-        (password(Field::new("password", "New password").autocomplete("new-password").disabled(why_disabled.is_some()).errors(errors)
-            .help("Leave empty to keep the password.")))
-        div.foot {
+        (common_fields(session, owner, form, errors, why_disabled.is_some()))
+        @if !authenticator.has_certificates() {
+                (password(Field::new("password", "New password").autocomplete("new-password").disabled(why_disabled.is_some()).errors(errors)
+                .help("Leave empty to keep the password.")))
+            }
+            @if let Some(until) = user.old_password_until {
+                @let help = format!("The old {} works until {}. {}", if authenticator.has_certificates() { "certificate" } else { "password" }, format::date_time(until), if user.uses_old_password { "The new one is not in use yet." } else { "The last login used the new one." });
+                (checkbox(Field::new("end_overlap", "End the rotation now").help(&help).disabled(why_disabled.is_some()), form.has("end_overlap")))
+            }
+            div.foot {
             (Button::primary("Save user").disabled(why_disabled))
             (link(&urls::authenticator(owner, "/users"), "Cancel"))
         }
     }
     };
     let actions = html! {
-        (icon_link(&urls::with(&urls::with_chain("/try", &owner.chain), &[("username", name)]), "login", "Try a login", None))
+        @if session.may(op::TestLogin) { (icon_link(&try_url(owner, name), "login", "Try a login", None)) }
+        (link_unless(&urls::user(owner, name, "/rotate"), "Rotate…", why_disabled))
         form method="post" action=(urls::user(owner, name, "/delete")) { (Button::danger("Delete").disabled(why_disabled)) }
     };
     session.page(
         authenticator
-            .page(session, Tab::Users, name, &body).actions(actions).lead(html! { span { "Hashed with " (hash_name(user)) " · changed " (format::ago(session.now(), user.updated_at)) } })
+            .user_page(session, owner, name, &body)
+            .actions(actions)
+            .lead(html! { span {
+                @match user.certificate_sha256.as_deref() {
+                    None if user.hash == "generated" => "Generated password",
+                    None => { "Hashed with " (hash_name(user)) },
+                    Some("") => "Any certificate of the CA",
+                    Some(pin) => { "Pinned to " code title=(pin) { (pin.get(..16).unwrap_or(pin)) "…" } },
+                }
+                " · changed " (format::ago(session.now(), user.updated_at))
+                @if let Some(day) = user.last_login { " · last login " (format::day(day)) }
+            } })
             .refused(!errors.is_empty()),
     )
+}
+
+pub(super) fn try_url(owner: &AuthenticatorKey, name: &str) -> String {
+    let attribute = Some(owner.namespace())
+        .filter(|name| !name.is_empty())
+        .map(|name| format!("tns: {name}"));
+    urls::with(
+        &urls::with_chain("/try", &owner.chain),
+        &[("username", name), ("client_attrs", &attribute.unwrap_or_default())],
+    )
+}
+
+fn lock_banner(session: &Session, user: &User) -> Markup {
+    let lock = user.lock;
+    let text = html! {
+        strong { "Locked after " (format::count_of(lock.wrong_passwords.into(), "wrong password")) " in 24 hours." }
+        @if let Some(until) = lock.until {
+            " Clients that have not logged in before are denied for "
+            (format::wait(Duration::from_millis(until.0.saturating_sub(session.now().0)))) "."
+        }
+        @if lock.known_clients > 0 {
+            " The lock applies to " (format::count_of(lock.known_clients.into(), "known client")) "."
+        } @else {
+            " Known clients can log in."
+        }
+    };
+    let unlock = html! {
+        form method="post" action=(urls::user(&user.key.owner(), &user.key.user_id, "/unlock")) {
+            (Button::new("Unlock").disabled(session.why_disabled(op::UnlockUser)))
+        }
+    };
+    banner(Tone::Warn, &text, Some(unlock))
+}
+
+/// `POST /authenticators/{id}/users/{user}/unlock`.
+pub(super) async fn unlock(
+    session: Session,
+    OwnerInUrl(owner): OwnerInUrl,
+    UserName(user_id): UserName,
+) -> Result<Response, PageError> {
+    let call = session.call(op::UnlockUser, WholeCluster)?;
+    let text = match session
+        .admin()
+        .unlock_user(&call, owner.namespace(), &user_id)
+        .await?
+        .warnings
+        .len()
+    {
+        0 => format!("{user_id} is unlocked."),
+        silent => format!(
+            "{user_id} is unlocked. {} did not answer, and will follow.",
+            format::count_of(silent as u64, "node")
+        ),
+    };
+    Ok(Flash::new(text).redirect(&urls::user(&owner, &user_id, "")))
 }
 
 /// `POST /authenticators/{id}/users/{user}`.
 pub(super) async fn update(
     session: Session,
-    KeyInUrl(key): KeyInUrl,
+    OwnerInUrl(key): OwnerInUrl,
     UserName(user_id): UserName,
     input: FormData,
 ) -> Result<Response, PageError> {
     let call = session.call(op::UpdateUser, key.clone())?;
     let authenticator = session.authenticator(&key)?;
-    let (admin, owner) = (session.admin(), authenticator.key());
+    let (admin, owner) = (session.admin(), &key);
     let mut errors = FormErrors::default();
     admin
         .ensure_linearizable()
@@ -256,13 +389,26 @@ pub(super) async fn update(
     let patch = read_patch(&input, shown.as_ref(), &mut errors);
     if errors.is_empty() {
         let call = call.if_revision(input.number("revision"));
+        let effect = if patch.disabled == Some(true) {
+            Some("refuse it")
+        } else {
+            patch.password.as_ref().map(|_| "refuse the old password")
+        };
         let saved = match is_empty(&patch) {
             true => Ok(user),
             false => admin.update_user(&call, &user_id, patch).await,
         };
         errors = match saved {
-            Ok(_) => {
-                let flash = Flash::new(format!("{user_id} is saved."));
+            Ok(saved) => {
+                let text = format!("{user_id} is saved.");
+                let flash = match effect {
+                    Some(effect) => session.warn_of_namesakes(
+                        session.flash_with_receipt(text, saved.revision, effect).await,
+                        owner,
+                        std::slice::from_ref(&user_id),
+                    ),
+                    None => Flash::new(text),
+                };
                 return Ok(flash.redirect(&urls::authenticator(owner, "/users")));
             }
             Err(AdminError::RevisionMismatch { .. }) => {
@@ -278,7 +424,7 @@ pub(super) async fn update(
 /// `POST /authenticators/{id}/users/{user}/delete`, with undo.
 pub(super) async fn delete(
     session: Session,
-    KeyInUrl(owner): KeyInUrl,
+    OwnerInUrl(owner): OwnerInUrl,
     UserName(user_id): UserName,
 ) -> Result<Response, PageError> {
     Ok(delete_with_undo(&session, &owner, &user_id)
@@ -293,16 +439,21 @@ pub(super) async fn delete_with_undo(
 ) -> Result<Flash, PageError> {
     let call = session.call(op::DeleteUsers, owner.clone())?;
     let deletion = session.admin().delete_user(&call, user_id).await?;
-    Ok(Flash::new(format!("{user_id} is deleted.")).with_undo(
-        urls::authenticator(owner, "/users/restore"),
-        &[("user_id", user_id), ("deletion", &deletion.to_string())],
-    ))
+    let flash = session
+        .flash_with_receipt(format!("{user_id} is deleted."), deletion, "refuse it")
+        .await;
+    Ok(session
+        .warn_of_namesakes(flash, owner, &[user_id.to_owned()])
+        .with_undo(
+            urls::authenticator(owner, "/users/restore"),
+            &[("user_id", user_id), ("deletion", &deletion.to_string())],
+        ))
 }
 
 /// `POST /authenticators/{id}/users/restore`.
 pub(super) async fn restore(
     session: Session,
-    KeyInUrl(owner): KeyInUrl,
+    OwnerInUrl(owner): OwnerInUrl,
     input: FormData,
 ) -> Result<Response, PageError> {
     let call = session.call(op::RestoreUser, owner.clone())?;

@@ -15,12 +15,14 @@ use super::ui::{
     Button, Field, Tone, banner, checkbox, empty_state, hidden, icon, icon_link, link, link_unless, menu, picker, pill,
     primary_link, text,
 };
-use super::urls::KeyInUrl;
+use super::urls::OwnerInUrl;
 use super::{format, urls, user, words};
 use crate::admin::{User, UserList, UserListRequest, UserPatch, op};
-use crate::auth::{AuthenticatorKey, GLOBAL_CHAIN, Reason, Timestamp};
+use crate::auth::{AuthenticatorKey, GLOBAL_CHAIN, Reason};
+use std::time::Duration;
 
 const PAGE_SIZE: i32 = 50;
+const UNUSED_AFTER: Duration = Duration::from_secs(90 * 24 * 3600);
 /// Separator of page tokens.
 const SEPARATOR: &str = ",";
 /// Longer histories lose their oldest pages.
@@ -42,6 +44,9 @@ pub(super) struct UserListQuery {
     contains: String,
     superuser: String,
     status: String,
+    group: String,
+    /// `unused` or `rotating`.
+    logins: String,
     /// The number of users on the pages before, a dot, and the page token.
     after: String,
     /// Tokens of the previous pages.
@@ -50,7 +55,12 @@ pub(super) struct UserListQuery {
 
 impl UserListQuery {
     fn has_no_filter(&self) -> bool {
-        self.prefix.is_empty() && self.contains.is_empty() && self.superuser.is_empty() && self.status.is_empty()
+        self.prefix.is_empty()
+            && self.contains.is_empty()
+            && self.superuser.is_empty()
+            && self.status.is_empty()
+            && self.group.is_empty()
+            && self.logins.is_empty()
     }
 
     fn request(&self, owner: &AuthenticatorKey) -> UserListRequest {
@@ -64,6 +74,9 @@ impl UserListQuery {
                 .find(|(value, ..)| *value == self.status)
                 .and_then(|(.., blocked)| *blocked),
             page_size: PAGE_SIZE,
+            group: self.group.clone(),
+            unused_for: (self.logins == "unused").then_some(UNUSED_AFTER),
+            uses_old_password: self.logins == "rotating",
             page_token: self.position().1.to_owned(),
         }
     }
@@ -92,6 +105,8 @@ impl UserListQuery {
             ("contains", &*self.contains),
             ("superuser", &*self.superuser),
             ("status", &self.status),
+            ("group", &self.group),
+            ("logins", &self.logins),
             ("after", after),
             ("trail", trail),
         ];
@@ -122,12 +137,11 @@ impl UserListQuery {
 
 /// The authenticators that store users.
 fn databases(session: &Session) -> impl DoubleEndedIterator<Item = AuthenticatorKey> {
-    session
-        .admin()
-        .authenticators("")
+    let call = session.form_call(op::ListDatabases, ());
+    call.map(|call| session.admin().list_databases(&call))
+        .unwrap_or_default()
         .into_iter()
-        .filter(|view| view.keeps_users)
-        .map(|view| view.record.key)
+        .map(|(key, _)| key)
 }
 
 fn database_name(key: &AuthenticatorKey) -> String {
@@ -161,18 +175,20 @@ pub(super) async fn redirect_to_users(session: Session) -> Response {
 /// `GET /authenticators/{id}/users`.
 pub(super) async fn list(
     session: Session,
-    KeyInUrl(owner): KeyInUrl,
+    OwnerInUrl(owner): OwnerInUrl,
     Query(query): Query<UserListQuery>,
 ) -> Result<Response, PageError> {
+    let owner = session.call(op::ListUsers, owner)?.target().clone();
     let (admin, url, why_disabled) = (
         session.admin(),
         urls::authenticator(&owner, "/users"),
         session.why_disabled(op::CreateUser),
     );
     let users = admin.local_users(query.request(&owner), true).await?;
+    let authenticator = session.authenticator(&owner)?;
     let inside = urls::with(&url, &[("contains", &query.prefix)]);
     let body = html! {
-        (session.authenticator(&owner)?.tabs(Tab::Users))
+        @if session.may(op::GetAuthenticator) { (authenticator.tabs(Tab::Users)) }
         div.stack {
             (filters(&query, &url))
             @if !users.users.is_empty() {
@@ -180,7 +196,7 @@ pub(super) async fn list(
             } @else if !users.next_page_token.is_empty() {
                 (empty_state("No matching users so far", "The next page searches further.", &html! {}))
             } @else if query.has_no_filter() {
-                (empty_state("No users yet", "Add one, or import a file.", &html! {}))
+                (empty_state("No users yet", if session.namespace().is_some() { "Add one." } else { "Add one, or import a file." }, &html! {}))
             } @else {
                 (empty_state("No matching users", "Change or clear the filter.", &html! { @if !query.prefix.is_empty() { (link(&inside, "Search inside names")) } }))
             }
@@ -193,13 +209,27 @@ pub(super) async fn list(
         }
     };
     let choices: Vec<_> = databases(&session)
-        .map(|key| (urls::authenticator(&key, "/users"), database_name(&key)))
+        .map(|key| {
+            (
+                urls::authenticator(&key.in_namespace(owner.namespace()), "/users"),
+                database_name(&key),
+            )
+        })
         .collect();
-    let lead = html! { span { (format::count(admin.count_users(&owner))) " in" } " " (picker(&database_name(&owner), &choices)) };
+    let lead = html! {
+        span { (format::count(admin.count_listed_users(&owner))) " in" } " " (picker(&database_name(&owner), &choices))
+        @if !owner.namespace().is_empty() { " " span { "of the namespace " strong { (owner.namespace()) } } }
+    };
     let actions = html! {
-        (icon_link(&urls::authenticator(&owner, "/users/import"), "import", "Import", why_disabled))
-        (icon_link(&urls::authenticator(&owner, "/export"), "export", "Export", session.why_disabled(op::ExportUsers)))
-        @if why_disabled.is_some() { (primary_link("", "Add user", why_disabled)) } @else { (add_user(&owner)) }
+        @if session.namespace().is_none() && admin.has_namespaces(&owner) { (link(&urls::with(&urls::with_chain("/namespaces", &owner.chain), &[("authenticator", owner.authenticator_id())]), "Namespaces")) }
+        @if admin.has_rule_sets() || !owner.namespace().is_empty() { (link(&urls::groups(&owner.chain, owner.namespace()), "Groups")) }
+        @if owner.namespace().is_empty() {
+            (icon_link(&urls::authenticator(&owner, "/users/import"), "import", "Import", why_disabled))
+            (icon_link(&urls::authenticator(&owner, "/export"), "export", "Export", session.why_disabled(op::ExportUsers)))
+        }
+        @if why_disabled.is_some() || authenticator.has_certificates() {
+            (primary_link(&urls::authenticator(&owner, "/users/new"), "Add user", why_disabled))
+        } @else { (add_user(&owner)) }
     };
     Ok(session.page(
         DashboardPage::new(Section::Users, "Users", body)
@@ -239,7 +269,9 @@ fn add_user(owner: &AuthenticatorKey) -> Markup {
                     }
                     div.help { "Generated. Shown only once." }
                 }
-                (checkbox(Field::new("is_superuser", "Superuser").help("Bypasses all permission checks."), false))
+                @if owner.namespace().is_empty() {
+                    (checkbox(Field::new("is_superuser", "Superuser").help("Bypasses all permission checks."), false))
+                }
                 div.actions { (Button::primary("Add user")) (link(&url, "More options")) }
             }
         }
@@ -256,6 +288,7 @@ fn filters(query: &UserListQuery, url: &str) -> Markup {
         form.filters role="search" action=(path) {
             @for (name, value) in form_urlencoded::parse(own_query.as_bytes()) { (hidden(&name, &value)) }
             (hidden("status", &query.status))
+            @if !query.group.is_empty() { (hidden("group", &query.group)) span { "In the group " strong { (query.group) } } }
             div.with-button {
                 input type="text" name=(name) value=(value) aria-label=(label) placeholder=(label) autocomplete="off" spellcheck="false";
                 button.plain.square aria-label="Search" { (icon("search")) }
@@ -266,7 +299,12 @@ fn filters(query: &UserListQuery, url: &str) -> Markup {
                     a href=(other.url(url, "", "")) aria-current=[(status == query.status).then_some("true")] { (name) }
                 }
             }
-            (checkbox(Field::new("superuser", "Superusers only"), query.superuser == "on"))
+            select name="logins" aria-label="Logins" {
+                @for (value, label) in [("", "Any login"), ("unused", "No login for 90 days"), ("rotating", "Old password in use")] {
+                    option value=(value) selected[value == query.logins] { (label) }
+                }
+            }
+            @if !own_query.contains("namespace=") { (checkbox(Field::new("superuser", "Superusers only"), query.superuser == "on")) }
             @if !query.has_no_filter() { (link(url, "Clear")) }
         }
     }
@@ -284,10 +322,10 @@ fn user_table(session: &Session, owner: &AuthenticatorKey, users: &UserList, url
             table aria-label="Users" {
                 thead { tr {
                     td { input.editors type="checkbox" hidden data-all aria-label="Select all"; }
-                    @for name in ["Username", "Status", "Rights", "Expires", "Password hash", "Changed"] { th scope="col" { (name) } }
+                    @for name in ["Username", "Status", "Rights", "Expires", "Password hash", "Last login", "Changed"] { th scope="col" { (name) } }
                     td {}
                 } }
-                tbody { @for user in &users.users { (row(owner, user, session.now(), why_disabled)) } }
+                tbody { @for user in &users.users { (row(session, owner, user, why_disabled)) } }
             }
         }
     }
@@ -297,10 +335,10 @@ pub(super) fn hash_name(user: &User) -> Markup {
     html! { @if user.has_weak_hash { (pill(Tone::Warn, &format!("{}, weak", user.hash))) } @else { (user.hash) } }
 }
 
-fn row(owner: &AuthenticatorKey, user: &User, now: Timestamp, why_disabled: Option<&str>) -> Markup {
-    let name = &user.key.user_id;
+fn row(session: &Session, owner: &AuthenticatorKey, user: &User, why_disabled: Option<&str>) -> Markup {
+    let (name, now) = (&user.key.user_id, session.now());
     let items = html! {
-        a href=(urls::with(&urls::with_chain("/try", &owner.chain), &[("username", name)])) { "Try a login" }
+        @if session.may(op::TestLogin) { a href=(user::try_url(owner, name)) { "Try a login" } }
         button formaction=(urls::user(owner, name, "/delete")) disabled[why_disabled.is_some()] title=[why_disabled] { "Delete" }
     };
     html! {
@@ -312,9 +350,11 @@ fn row(owner: &AuthenticatorKey, user: &User, now: Timestamp, why_disabled: Opti
                 @else if user.expires_at.is_some_and(|end| end <= now) { (pill(Tone::Warn, "Expired")) }
                 @else { (pill(Tone::Ok, "Active")) }
             }
-            td { @if user.is_superuser { "Superuser" } @else if !user.acl.is_empty() { (format::count_of(user.acl.len() as u64, "rule")) } }
+            td { @if user.is_superuser { "Superuser" } @else if !user.acl.is_empty() { (format::count_of(user.acl.len() as u64, "rule")) }
+                @if !user.groups.is_empty() { " " span.muted { (user.groups.join(", ")) } } }
             td { @if let Some(end) = user.expires_at { (format::time(end, "%-d %b %Y")) } }
             td.muted.weak[user.has_weak_hash] { (hash_name(user)) }
+            td.muted { @if let Some(day) = user.last_login { (format::day(day)) } }
             td.muted { (format::ago(now, user.updated_at)) }
             td { (menu(name, &items)) }
         }
@@ -324,7 +364,7 @@ fn row(owner: &AuthenticatorKey, user: &User, now: Timestamp, why_disabled: Opti
 /// `POST /authenticators/{id}/users`: disables, enables or deletes the ticked users. Deleting several needs a confirmation.
 pub(super) async fn change_selected(
     session: Session,
-    KeyInUrl(owner): KeyInUrl,
+    OwnerInUrl(owner): OwnerInUrl,
     Query(query): Query<UserListQuery>,
     input: FormData,
 ) -> Result<Response, PageError> {
@@ -343,9 +383,11 @@ pub(super) async fn change_selected(
                 .redirect(&url));
         }
         "delete" if input.has("sure") => {
-            let call = session.call(op::DeleteUsers, owner)?;
-            let deleted = admin.delete_users(&call, names).await?.deleted;
-            return Ok(Flash::new(format!("{} deleted.", format::count_of(deleted, "user"))).redirect(&url));
+            let call = session.call(op::DeleteUsers, owner.clone())?;
+            let deleted = admin.delete_users(&call, names.clone()).await?;
+            let text = format!("{} deleted.", format::count_of(deleted.deleted, "user"));
+            let flash = session.flash_with_receipt(text, deleted.revision, "refuse them").await;
+            return Ok(session.warn_of_namesakes(flash, &owner, &names).redirect(&url));
         }
         "delete" => {
             let body = html! {
@@ -362,8 +404,9 @@ pub(super) async fn change_selected(
             ));
         }
         "disable" | "enable" => {
+            let mut revision = 0;
             for name in &names {
-                admin
+                revision = admin
                     .update_user(
                         &call,
                         name,
@@ -372,7 +415,15 @@ pub(super) async fn change_selected(
                             ..UserPatch::default()
                         },
                     )
-                    .await?;
+                    .await?
+                    .revision;
+            }
+            if action == "disable" {
+                let effect = if names.len() == 1 { "refuse it" } else { "refuse them" };
+                let flash = session
+                    .flash_with_receipt(format!("{users} disabled."), revision, effect)
+                    .await;
+                return Ok(session.warn_of_namesakes(flash, &owner, &names).redirect(&url));
             }
         }
         _ => return Err(PageError::invalid_request("Choose what to do with the users.")),

@@ -10,6 +10,7 @@ pub(super) static MECHANISMS: &[(&str, &str, &str)] = &[
     ("password_based", "Password", "Username or client ID, and a password."),
     ("jwt", "Token", "Signed by your identity provider."),
     ("scram", "SCRAM", "The password is never sent."),
+    ("certificate", "Certificate", "The broker checks its key."),
     ("cinfo", "Client information", "No password needed."),
 ];
 
@@ -22,6 +23,7 @@ pub(super) fn mechanism(name: &str) -> &str {
 
 /// The operator's name for an authenticator, otherwise its product: `PostgreSQL`.
 pub fn authenticator(id: &str) -> &str {
+    let id = id.split_once('/').map_or(id, |(id, _namespace)| id);
     let mut kinds = admin::kinds().iter();
     kinds
         .find(|kind| id.ends_with(kind.backend) && default_id(kind.mechanism, kind.backend) == id)
@@ -42,7 +44,10 @@ pub fn reason(reason: Reason) -> String {
     match reason {
         Reason::BadUsernameOrPassword | Reason::ScramBadProof => "Wrong password",
         Reason::CredentialExpired => "User expired",
-        Reason::Locked | Reason::RateLimited => "Too many attempts",
+        Reason::ClientIdMismatch => "Wrong client ID",
+        Reason::CertificateNameMismatch => "Wrong name in certificate",
+        Reason::Locked => "Name is locked",
+        Reason::RateLimited => "Address is rate limited",
         Reason::TokenBadSignature => "Wrong signature",
         Reason::TokenUnknownKey => "Unknown signing key",
         Reason::TokenClaimMismatch => "Wrong claim",

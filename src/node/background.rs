@@ -14,12 +14,13 @@ use crate::cluster::Cluster;
 use crate::config::Settings;
 use crate::login::LoginService;
 use crate::tasks::supervise;
+use std::time::Duration;
 
 /// The tasks end with the returned set.
 pub(super) fn start(
     settings: &Settings,
     admin: &Admin,
-    login: &LoginService,
+    login: &Arc<LoginService>,
     audit: &Arc<AuditLog>,
     rehash: RehashWorker,
     nats: Option<NatsCallout>,
@@ -50,6 +51,18 @@ pub(super) fn start(
     set.spawn(supervise("audit-checkpoints", admin.clone(), Admin::audit_other_nodes));
     set.spawn(supervise("key-use", admin.clone(), Admin::keep_recording_key_use));
     set.spawn(supervise("denials", admin.clone(), Admin::keep_collecting_denials));
+    set.spawn(supervise(
+        "expired-bans",
+        admin.clone(),
+        Admin::keep_removing_expired_bans,
+    ));
+    let state = (
+        login.clone(),
+        Duration::from_secs(settings.admin.last_login_interval_s.get().into()),
+    );
+    set.spawn(supervise("last-logins", state, |(login, interval)| {
+        login.keep_recording_logins(interval)
+    }));
     set.spawn(supervise("own-member", cluster.clone(), Cluster::maintain_membership));
     let state = (settings.node.data_dir.clone(), login.store.clone());
     set.spawn(supervise("format-file", state, |(folder, store)| {

@@ -49,11 +49,25 @@ impl LocalNode {
                 request.respond((health, self.clock.instant().since(start)))
             }
             NodeRequest::TestLogin(request) => {
-                let no_authenticator = self.store.settings().no_authenticator;
-                let result = test_login(&self.reconciler, &request.login, no_authenticator, TEST_TIMEOUT).await?;
+                let guesses = &self.caches.guesses;
+                let result = test_login(&self.reconciler, guesses, &self.store, &request.login, TEST_TIMEOUT).await?;
                 request.respond(result)
             }
             NodeRequest::ReadCaches(request) => request.respond(self.caches.pages(request.cursor)),
+            NodeRequest::ReadGuesses(request) => request.respond(self.caches.guesses.page(request.cursor)),
+            NodeRequest::Unlock(request) => {
+                self.caches.guesses.unlock(request.name);
+                request.respond(())
+            }
+            NodeRequest::AwaitRevision(request) => {
+                let mut applied = self.store.watch_applied();
+                let reached =
+                    tokio::time::timeout(TEST_TIMEOUT, applied.wait_for(|applied| *applied >= request.revision));
+                match reached.await {
+                    Ok(Ok(_)) => request.respond(()),
+                    _ => Err(format!("revision {} is not applied", request.revision)),
+                }
+            }
             NodeRequest::RotateIdentity(_) | NodeRequest::PrepareRootKey(_) | NodeRequest::ReadRootKey(_) => {
                 Err("only the cluster handles keys".to_owned())
             }

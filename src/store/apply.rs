@@ -7,7 +7,7 @@ use super::command::{check_options, drop_expired};
 use super::entry::{CommittedEntry, Envelope, Payload};
 use super::error::StoreError;
 use super::key;
-use super::operators::{AccountRecord, OperatorRecord, Role};
+use super::operators::{AccountRecord, Role};
 use super::reply::{Outcome, Refusal, Reply};
 use super::requests::{RequestIndex, is_other_change};
 use super::transaction::{ApplyError, Changes, Transaction};
@@ -25,7 +25,7 @@ pub(super) fn entry(
         let reply = Reply::Done;
         return Ok(Outcome { revision, reply });
     };
-    command(view, changes, requests, revision, envelope)
+    command(view, changes, requests, entry, envelope)
 }
 
 /// Applies one command in a transaction of its own.
@@ -33,9 +33,10 @@ fn command(
     view: &View,
     changes: &mut Changes,
     requests: &mut RequestIndex,
-    revision: u64,
+    entry: &CommittedEntry,
     envelope: &Envelope,
 ) -> Result<Outcome, StoreError> {
+    let revision = entry.index;
     if let Err(refusal) = check_options(&envelope.options) {
         let reply = Reply::Refused(refusal);
         return Ok(Outcome { revision, reply });
@@ -72,7 +73,7 @@ fn command(
         }
     };
     // Records are not remembered with their requests, so a retry gets the present one too.
-    if outcome.reply == Reply::Done {
+    if entry.has_caller && outcome.reply == Reply::Done {
         outcome.reply = envelope.command.reply(&tx)?.unwrap_or(Reply::Done);
     }
     Ok(outcome)
@@ -81,7 +82,7 @@ fn command(
 /// The node that accepted a write may not have heard of a revocation yet. So the order of the log decides.
 fn check_author(tx: &Transaction<'_>, required: Option<Role>) -> Result<(), ApplyError> {
     let by = &tx.options.by;
-    let role = match tx.get::<OperatorRecord>(&key::operator(by))? {
+    let role = match tx.operator(by)? {
         Some(operator) => Some(operator.role).filter(|_| !operator.scope.has_expired(tx.at)),
         None => tx.get::<AccountRecord>(&key::account(by))?.map(|account| account.role),
     };

@@ -30,25 +30,54 @@ pub(super) type Change<'a> = (&'a [u8], Option<&'a [u8]>);
 /// The part of a record's key behind the block's prefix, and the value.
 type NameAndValue<'a> = (&'a [u8], &'a [u8]);
 
+/// The name at which a block begins, ordered like its bytes. Most comparisons need only the number, which is in the tree itself.
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct BlockStart {
+    /// The first 16 bytes, filled with zeros.
+    head: (u64, u64),
+    tail: Option<Box<[u8]>>,
+    head_length: u8,
+}
+
+impl BlockStart {
+    fn new(name: &[u8]) -> Self {
+        let mut filled = [0; size_of::<u128>()];
+        let (head, tail) = name.split_at(name.len().min(filled.len()));
+        filled.split_at_mut(head.len()).0.copy_from_slice(head);
+        let number = u128::from_be_bytes(filled);
+        Self {
+            head: ((number >> 64) as u64, number as u64),
+            tail: (!tail.is_empty()).then(|| tail.into()),
+            head_length: head.len() as u8,
+        }
+    }
+
+    /// The name behind a prefix.
+    fn key(&self, prefix: &[u8]) -> Vec<u8> {
+        let filled = ((u128::from(self.head.0) << 64) | u128::from(self.head.1)).to_be_bytes();
+        let head = filled.split_at(self.head_length.into()).0;
+        [prefix, head, self.tail.as_deref().unwrap_or_default()].concat()
+    }
+}
+
 /// The records that share a prefix.
 #[derive(Clone, Default)]
 pub(super) struct Table {
     /// By the name at which they begin.
-    blocks: BTreeMap<IVec, IVec>,
+    blocks: BTreeMap<BlockStart, IVec>,
     records: u64,
 }
 
 impl Table {
     /// The block that a name belongs in, with the name at which it begins.
-    fn block_at(&self, name: &[u8]) -> Option<(&IVec, &IVec)> {
-        let up_to = (Bound::Unbounded, Bound::Included(name));
-        self.blocks.range::<[u8], _>(up_to).next_back()
+    fn block_at(&self, name: &[u8]) -> Option<(&BlockStart, &IVec)> {
+        self.blocks.range(..=BlockStart::new(name)).next_back()
     }
 
     /// Where the block after that of a name begins.
-    fn end_of(&self, name: &[u8]) -> Option<&IVec> {
-        let behind = (Bound::Excluded(name), Bound::Unbounded);
-        self.blocks.range::<[u8], _>(behind).next().map(|(begin, _)| begin)
+    fn end_of(&self, name: &[u8]) -> Option<Vec<u8>> {
+        let behind = (Bound::Excluded(BlockStart::new(name)), Bound::Unbounded);
+        self.blocks.range(behind).next().map(|(begin, _)| begin.key(&[]))
     }
 
     pub(super) fn records(&self) -> impl Iterator<Item = NameAndValue<'_>> {
@@ -81,7 +110,7 @@ impl BlockTables {
         let tables = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
         let table = tables.entry(prefix.into()).or_default();
         table.records += count as u64;
-        table.blocks.insert(name_in(prefix, begin).into(), block);
+        table.blocks.insert(BlockStart::new(name_in(prefix, begin)), block);
         Ok(())
     }
 
@@ -89,7 +118,10 @@ impl BlockTables {
     pub(super) fn read<T>(&self, prefix: &[u8], key: &[u8], read: impl FnOnce(Option<&[u8]>) -> T) -> T {
         let (tables, name) = (self.tables(), name_in(prefix, key));
         let block = tables.get(prefix).and_then(|table| table.block_at(name));
-        let found = block.and_then(|(_, block)| records_of(block).find(|(other, _)| *other == name));
+        let found = block.and_then(|(_, block)| {
+            prefetch(block);
+            records_of(block).find(|(other, _)| *other == name)
+        });
         read(found.map(|(_, record)| record))
     }
 
@@ -113,11 +145,11 @@ impl BlockTables {
             let (begin, old) = found
                 .map(|(begin, old)| (begin.clone(), old.clone()))
                 .unwrap_or_default();
-            (begin, old, table.and_then(|table| table.end_of(name)).cloned())
+            (begin, old, table.and_then(|table| table.end_of(name)))
         };
         let is_inside = |key: &[u8]| {
             let name = key.strip_prefix(prefix);
-            name.is_some_and(|name| end.as_ref().is_none_or(|end| name < end.as_ref()))
+            name.is_some_and(|name| end.as_ref().is_none_or(|end| name < end.as_slice()))
         };
         let (mut old_records, mut records, mut growth) = (records_of(&old).peekable(), Vec::new(), 0);
         while let Some((key, new)) = changes.next_if(|(key, _)| is_inside(key)) {
@@ -131,9 +163,9 @@ impl BlockTables {
         records.extend(old_records);
         let blocks = split(&begin, &records)?;
         if blocks.is_empty() {
-            writes.push(([prefix, begin.as_ref()].concat(), None));
+            writes.push((begin.key(prefix), None));
         }
-        let stored = |(begin, block): &(IVec, IVec)| ([prefix, begin.as_ref()].concat(), Some(block.clone()));
+        let stored = |(begin, block): &(BlockStart, IVec)| (begin.key(prefix), Some(block.clone()));
         writes.extend(blocks.iter().map(stored));
 
         let mut tables = self.tables_mut();
@@ -157,19 +189,19 @@ impl BlockTables {
         from: &[u8],
     ) -> impl Iterator<Item = KeyValue> + use<'a> {
         let mut next = match from.strip_prefix(prefix) {
-            Some(name) => Some(IVec::from(name)),
-            None => (from < prefix).then(IVec::default),
+            Some(name) => Some(name.to_vec()),
+            None => (from < prefix).then(Vec::new),
         };
         let blocks = std::iter::from_fn(move || {
             let (from, tables) = (next.take()?, self.tables());
             let table = tables.get(prefix)?;
-            next = table.end_of(&from).cloned();
+            next = table.end_of(&from);
             let block = table
                 .block_at(&from)
                 .map(|(_, block)| block.clone())
                 .unwrap_or_default();
             drop(tables);
-            let records = records_of(&block).filter(|(name, _)| *name >= from.as_ref());
+            let records = records_of(&block).filter(|(name, _)| *name >= from.as_slice());
             let records = records.map(|(name, record)| ([prefix, name].concat(), record.to_vec()));
             Some(records.collect::<Vec<_>>())
         });
@@ -188,6 +220,21 @@ impl BlockTables {
         let later = tables.range::<[u8], _>((Bound::Included(start), Bound::Unbounded));
         let tables = later.take_while(|(prefix, _)| prefix.starts_with(start));
         tables.map(|(_, table)| table.records).sum()
+    }
+
+    /// The prefixes that begin with `start`, with the number of their records.
+    pub(super) fn prefixes(&self, start: &[u8], limit: usize) -> Vec<(Vec<u8>, u64)> {
+        let tables = self.tables();
+        let later = tables.range::<[u8], _>((Bound::Included(start), Bound::Unbounded));
+        let found = later.take_while(|(prefix, _)| prefix.starts_with(start)).take(limit);
+        found.map(|(prefix, table)| (prefix.to_vec(), table.records)).collect()
+    }
+
+    /// Whether a table has a prefix that begins with `start`.
+    pub(super) fn has_table(&self, start: &[u8]) -> bool {
+        let tables = self.tables();
+        let mut later = tables.range::<[u8], _>((Bound::Included(start), Bound::Unbounded));
+        later.next().is_some_and(|(prefix, _)| prefix.starts_with(start))
     }
 
     /// Takes about 20 ms for a million users.
@@ -209,7 +256,7 @@ fn name_in<'k>(prefix: &[u8], key: &'k [u8]) -> &'k [u8] {
 }
 
 /// The blocks for these records, with the names at which they begin.
-fn split(begin: &IVec, records: &[NameAndValue<'_>]) -> Result<Vec<(IVec, IVec)>, StoreError> {
+fn split(begin: &BlockStart, records: &[NameAndValue<'_>]) -> Result<Vec<(BlockStart, IVec)>, StoreError> {
     let size: usize = records.iter().map(|(name, value)| name.len() + value.len()).sum();
     let limit = if size > MAX_BLOCK {
         size / size.div_ceil(PIECE)
@@ -217,12 +264,15 @@ fn split(begin: &IVec, records: &[NameAndValue<'_>]) -> Result<Vec<(IVec, IVec)>
         usize::MAX
     };
     let (mut blocks, mut begin, mut piece, mut length) = (Vec::new(), begin.clone(), Vec::new(), 0);
+    // One buffer for all pieces, which is large enough for each.
+    let mut buffer = Vec::with_capacity(2 * MAX_BLOCK);
+    let mut encode = |piece: &[(&Bytes, &Bytes)]| {
+        buffer = value::encode_into(std::mem::take(&mut buffer), &piece)?;
+        Ok::<_, StoreError>(IVec::from(buffer.as_slice()))
+    };
     for &(name, value) in records {
         if length >= limit {
-            blocks.push((
-                std::mem::replace(&mut begin, name.into()),
-                value::encode(&piece)?.into(),
-            ));
+            blocks.push((std::mem::replace(&mut begin, BlockStart::new(name)), encode(&piece)?));
             piece.clear();
             length = 0;
         }
@@ -231,9 +281,15 @@ fn split(begin: &IVec, records: &[NameAndValue<'_>]) -> Result<Vec<(IVec, IVec)>
         piece.push((Bytes::new(name), Bytes::new(value)));
     }
     if !piece.is_empty() {
-        blocks.push((begin, value::encode(&piece)?.into()));
+        blocks.push((begin, encode(&piece)?));
     }
     Ok(blocks)
+}
+
+/// Lets the processor load all cache lines of a block at once. A search would wait for them one after the other.
+fn prefetch(block: &[u8]) {
+    let lines = block.iter().take(MAX_BLOCK).step_by(64);
+    std::hint::black_box(lines.fold(0, |sum, byte| sum ^ byte));
 }
 
 /// Reads a block without allocating. Blocks are checked when they are loaded.
@@ -245,4 +301,22 @@ fn records_of(block: &[u8]) -> impl Iterator<Item = NameAndValue<'_>> {
         (record, rest) = postcard::take_from_bytes(rest).ok()?;
         Some(record)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+
+    use super::BlockStart;
+
+    proptest::proptest! {
+        #[test]
+        fn the_starts_of_blocks_are_ordered_like_their_names(
+            common in vec(0..2_u8, 0..20), one in vec(0..2_u8, 0..4), other in vec(0..2_u8, 0..4),
+        ) {
+            let [one, other] = [one, other].map(|end| [common.clone(), end].concat());
+            assert_eq!(BlockStart::new(&one).cmp(&BlockStart::new(&other)), one.cmp(&other));
+            assert_eq!(BlockStart::new(&one).key(&[]), one);
+        }
+    }
 }

@@ -104,6 +104,23 @@ impl OpenKeys {
             .map(str::to_owned)
     }
 
+    /// Like [`Self::decrypt`], for the result of [`PasswordRecord::packed`](crate::auth::PasswordRecord::packed).
+    pub(super) fn decrypt_packed(&self, place: &[u8], packed: &[u8]) -> Option<String> {
+        let (sealed, cipher) = self.ciphers.iter().find_map(|(prefix, cipher)| {
+            let id = prefix.as_bytes().get(SEALED_PREFIX.len()..)?;
+            Some((packed.strip_prefix(id)?, cipher))
+        })?;
+        let (nonce, ciphertext) = sealed.split_first_chunk::<NONCE_LEN>()?;
+        let mut bytes = ciphertext.to_vec();
+        let length = cipher
+            .key
+            .open_in_place(Nonce::from(nonce), Aad::from(place), &mut bytes)
+            .ok()?
+            .len();
+        bytes.truncate(length);
+        String::from_utf8(bytes).ok()
+    }
+
     /// `None` if the text already has the newest key, or cannot be decrypted.
     pub(super) fn reencrypt(&self, place: &[u8], text: &str) -> Option<String> {
         if text.starts_with(&self.ciphers.first()?.0) {

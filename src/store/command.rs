@@ -2,10 +2,16 @@
 
 mod accounts;
 mod authenticators;
+mod bans;
 mod cluster;
+mod configuration;
 mod deleted_users;
 mod import;
+mod last_logins;
+mod namespaces;
 mod operators;
+mod rotation;
+mod rule_sets;
 mod rules;
 mod sessions;
 mod users;
@@ -16,6 +22,8 @@ pub use self::authenticators::{AuthenticatorChange, Position};
 pub use self::cluster::{RewrittenRecord, SettingsChange};
 pub(super) use self::deleted_users::drop_expired;
 pub use self::import::{ImportCounts, OnConflict};
+pub use self::last_logins::RecordedLogin;
+pub use self::rotation::Rotation;
 pub use self::users::PasswordUpgrade;
 pub(super) use self::users::to_key as user_place;
 use super::entry::WriteOptions;
@@ -25,6 +33,7 @@ use super::operators::Role;
 use super::reply::{Refusal, Reply};
 use super::secrets::SecretField;
 use super::transaction::{ApplyError, Transaction};
+use crate::auth::namespace_error;
 pub use crate::auth::{NewUser, UserChange};
 
 /// In bytes.
@@ -191,6 +200,13 @@ commands! {
     cluster::RecordRestore,
     cluster::SetClusterVersion,
     cluster::RevokeJoinSecret,
+    rotation::RotatePasswords,
+    last_logins::RecordLogins,
+    rule_sets::SetRuleSets,
+    bans::AddBans,
+    bans::RemoveBans,
+    namespaces::DeleteNamespace,
+    configuration::ApplyConfiguration,
     #[cfg(feature = "next-version")]
     cluster::NextVersionProbe,
 }
@@ -201,6 +217,12 @@ fn check_name(field: &str, name: &str) -> Result<(), Refusal> {
         return Err(Refusal::invalid(field, "must not be empty"));
     }
     check_text(field, name, MAX_NAME)
+}
+
+/// Accepts an empty name, which means no namespace.
+fn check_namespace(name: &str) -> Result<(), Refusal> {
+    let error = namespace_error(name).filter(|_| !name.is_empty());
+    error.map_or(Ok(()), |why| Err(Refusal::invalid("namespace", why)))
 }
 
 /// Checks text that is stored next to a name. It can be empty.

@@ -62,6 +62,8 @@ pub struct CommittedEntry {
     /// The log id, encoded by the `raft` module; never empty.
     pub position: Bytes,
     pub payload: Payload,
+    /// Whether a caller on this node waits for the outcome. Otherwise that lacks the written record.
+    pub has_caller: bool,
 }
 
 #[derive(Clone, Debug)]

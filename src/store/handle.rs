@@ -36,7 +36,7 @@ pub struct Settings {
 
 impl Default for Settings {
     fn default() -> Self {
-        Self { cache_bytes: 64 << 20 }
+        Self { cache_bytes: 16 << 20 }
     }
 }
 
@@ -232,6 +232,11 @@ impl Store {
         numbers.map_while(|number| self.get(&key::numbered(key::CHANGES, &[number])))
     }
 
+    /// Grows with each new record of [`Self::changes`].
+    pub fn change_count(&self) -> u64 {
+        self.view().last_number(key::CHANGES)
+    }
+
     /// The revisions that have created versions, newest first.
     pub fn version_revisions(&self) -> Vec<u64> {
         let keys = self.view().keys_with(&[key::HISTORY]).unwrap_or_default();
@@ -288,6 +293,7 @@ impl Store {
         self.view().blocks.count(&[key::USERS])
     }
 
+    /// The users of one namespace, or those without one.
     pub fn users_of(&self, owner: &AuthenticatorKey) -> u64 {
         self.view().blocks.count(&key::users_of(owner))
     }
@@ -406,12 +412,16 @@ impl Store {
         hash: fn(&mut T) -> &mut PasswordRecord,
     ) -> Option<Arc<T>> {
         let mut record = self.get(key)?;
-        self.view().decoded.load().decrypt(key, hash(&mut record).expose_mut());
+        self.view().decoded.load().decrypt_password(key, hash(&mut record));
         Some(Arc::new(record))
     }
 
     pub(super) fn view(&self) -> Guard<Arc<View>> {
         self.inner.view.load()
+    }
+
+    pub(super) fn view_for_long(&self) -> Arc<View> {
+        self.inner.view.load_full()
     }
 
     fn writer(&self) -> MutexGuard<'_, Writer> {
@@ -421,9 +431,18 @@ impl Store {
 
 impl UserDirectory for Store {
     fn user(&self, chain: &str, authenticator: &str, user_id: &str) -> Option<Arc<UserRecord>> {
-        self.get_decrypted(&key::user(chain, authenticator, user_id), |user: &mut UserRecord| {
-            &mut user.password
-        })
+        let (key, view) = (key::user(chain, authenticator, user_id), self.view());
+        let mut user = self.get(&key)?;
+        view.decoded.load().decrypt_user(&key, &mut user);
+        Some(Arc::new(user))
+    }
+
+    fn has_users(&self, chain: &str, owner: &str) -> bool {
+        self.view().blocks.has_table(&key::user(chain, owner, ""))
+    }
+
+    fn has_namespaces(&self, chain: &str, authenticator: &str) -> bool {
+        self.view().blocks.has_table(&key::namespaces_of(chain, authenticator))
     }
 
     fn sample(&self, chain: &str, authenticator: &str, count: usize) -> Vec<String> {

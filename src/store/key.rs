@@ -1,6 +1,6 @@
 //! Keys of the database: a byte for the table, then names with a NUL between them, so that a scan returns records in the order of names.
 
-use crate::auth::AuthenticatorKey;
+use crate::auth::{AuthenticatorKey, BanSubject, RuleSetKey, RuleSetKind, UserKey};
 
 /// How far the log has been applied. The only record that differs between nodes.
 pub(super) const META: u8 = 0;
@@ -38,6 +38,77 @@ pub(super) const HISTORY: u8 = 17;
 pub(super) const CLUSTER_VERSION: u8 = 18;
 /// Shared secrets that a compromised node has known, by hash.
 const REVOKED_JOIN_SECRETS: u8 = 19;
+/// By chain, namespace, kind and name.
+pub(super) const RULE_SETS: u8 = 20;
+/// By namespace, kind and value.
+pub(super) const BANS: u8 = 21;
+/// Numbered from 1.
+pub(super) const REVOCATIONS: u8 = 22;
+/// When the cluster began to record last logins; one record.
+pub(super) const LOGINS_SINCE: u8 = 23;
+/// The revision at which each object was last applied from a configuration, by the key of its record.
+const APPLIED: u8 = 24;
+/// Who has deleted the rules of a group or a namespace, as a set without rules, by the key that its record had.
+const DELETED_RULE_SETS: u8 = 25;
+
+pub(super) fn applied(record: &[u8]) -> Vec<u8> {
+    [&[APPLIED], record].concat()
+}
+
+pub(super) fn deleted_rule_set(record: &[u8]) -> Vec<u8> {
+    [&[DELETED_RULE_SETS], record].concat()
+}
+
+pub(super) fn rule_set(chain: &str, namespace: &str, kind: RuleSetKind, name: &str) -> Vec<u8> {
+    let mut key = named(RULE_SETS, &[chain, namespace, ""]);
+    key.push(kind as u8);
+    key.extend_from_slice(name.as_bytes());
+    key
+}
+
+/// The opposite of [`rule_set`].
+pub(super) fn to_rule_set(key: &[u8]) -> Option<RuleSetKey> {
+    let mut parts = name_after(key, &[RULE_SETS])?.splitn(3, '\0');
+    let (chain, namespace, (kind, name)) = (parts.next()?, parts.next()?, parts.next()?.split_at_checked(1)?);
+    let kind = RuleSetKind::ALL
+        .into_iter()
+        .find(|known| kind.as_bytes() == [*known as u8])?;
+    Some(RuleSetKey {
+        chain: chain.to_owned(),
+        namespace: namespace.to_owned(),
+        kind,
+        name: name.to_owned(),
+    })
+}
+
+pub(super) fn ban(namespace: &str, subject: &BanSubject) -> Vec<u8> {
+    let kind = match subject {
+        BanSubject::Username(_) => "1",
+        BanSubject::ClientId(_) => "2",
+        BanSubject::Network(_) => "3",
+    };
+    named(BANS, &[namespace, kind, &subject.to_string()])
+}
+
+/// The prefix of the bans of a namespace.
+pub(super) fn bans_of(namespace: &str) -> Vec<u8> {
+    named(BANS, &[namespace, ""])
+}
+
+/// The prefix of the users of all namespaces of an authenticator.
+pub(super) fn namespaces_of(chain: &str, id: &str) -> Vec<u8> {
+    [named(USERS, &[chain, id]), vec![b'/']].concat()
+}
+
+/// The opposite of [`user`].
+pub(super) fn to_user(key: &[u8]) -> Option<UserKey> {
+    let mut parts = name_after(key, &[USERS])?.splitn(3, '\0').map(str::to_owned);
+    Some(UserKey {
+        chain: parts.next()?,
+        authenticator: parts.next()?,
+        user_id: parts.next()?,
+    })
+}
 
 pub(super) fn revoked_join_secret(hash: &[u8; 32]) -> Vec<u8> {
     [&[REVOKED_JOIN_SECRETS][..], hash].concat()
@@ -115,7 +186,13 @@ pub(super) fn owner(key: &[u8]) -> Option<&[u8]> {
 pub(super) fn block_prefix(key: &[u8]) -> Option<&[u8]> {
     match *key.first()? {
         // Each write adds a record to these tables and deletes the oldest one.
-        REQUESTS | CHANGES => key.get(..1),
+        REQUESTS | CHANGES | REVOCATIONS => key.get(..1),
+        BANS => key.get(..1),
+        // One table for each kind, so that a chain without such sets costs one search among the tables.
+        RULE_SETS => {
+            let (end, _) = key.iter().enumerate().filter(|(_, byte)| **byte == 0).nth(1)?;
+            key.get(..end + 2)
+        }
         _ => owner(key),
     }
 }

@@ -1,6 +1,8 @@
 //! The applied state: users, authenticators, operators, settings. In memory, and kept on disk by sled. Also the journal.
 
+mod applied;
 mod apply;
+mod bans;
 mod blocks;
 mod cipher;
 pub mod command;
@@ -14,10 +16,13 @@ mod handle;
 mod history;
 pub mod journal;
 mod key;
+mod namespaces;
 mod operators;
 mod pending_snapshot;
 mod reply;
 mod requests;
+mod revocations;
+mod rule_sets;
 mod secrets;
 mod snapshot_file;
 #[cfg(test)]
@@ -33,6 +38,7 @@ mod writer;
 
 use portcullis_model::{auth, text};
 
+pub use self::bans::BannedNames;
 pub use self::cipher::{ClusterKeys, OpenKeys, WrappedKeys};
 pub use self::command::{
     AuthenticatorChange, Command, ImportCounts, OnConflict, PasswordUpgrade, Position, SettingsChange,
@@ -48,6 +54,7 @@ pub use self::operators::{
 pub use self::pending_snapshot::PendingSnapshot;
 pub use self::reply::{Outcome, RecordLimit, Refusal, Reply};
 pub use self::requests::import_request_id;
+pub use self::revocations::{Revocation, RevocationCause, RevocationPage, Revoked};
 pub use self::snapshot_file::{SNAPSHOT_FORMAT, SnapshotHeader, snapshot_format};
 pub use self::user_list::{UserPage, UserQuery};
 pub use self::version::{NEWEST_VERSION, check_version};

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::auth::{ClusterSettings, KeyScope, PasswordRecord, Timestamp};
+use crate::auth::{Since, is_unset};
 
 /// What an operator may do. Each role includes those before it, except that a viewer may not log clients in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -74,6 +75,9 @@ pub struct AccountRecord {
     pub password_changed_at: Timestamp,
     /// The revision at which the password was set.
     pub password_revision: u64,
+    /// The only one that it works in. Never for an admin.
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<2>")]
+    pub namespace: Option<String>,
 }
 
 /// An account to be created.
@@ -84,6 +88,8 @@ pub struct NewAccount {
     /// Never `Client`.
     pub role: Role,
     pub password: PasswordRecord,
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<2>")]
+    pub namespace: Option<String>,
 }
 
 /// New values for some fields of an account.

@@ -43,6 +43,8 @@ pub enum Reply {
     Account(Arc<AccountRecord>),
     Settings(Arc<ClusterSettings>),
     ChainRules(Arc<ChainRules>),
+    /// The number of bans.
+    Removed(u64),
 }
 
 /// Why a command has changed nothing.

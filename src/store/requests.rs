@@ -1,6 +1,7 @@
 //! Remembers requests by their ids: a retry gets the first outcome and changes nothing. Another change with that id is refused.
 
 use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -29,7 +30,12 @@ pub(super) fn import_of(request_id: &str) -> Option<&str> {
 }
 
 /// Who sent a request, and its id: two operators can use the same id.
-type RequestName = (String, String);
+type RequestName = Arc<str>;
+
+/// `check_options` refuses a NUL in either part.
+fn request_name(by: &str, request_id: &str) -> String {
+    [by, request_id].join("\0")
+}
 
 /// A remembered request. Its key is the Raft index at which it was applied.
 #[derive(Serialize, Deserialize)]
@@ -50,7 +56,10 @@ impl RequestIndex {
     pub(super) fn load(view: &View) -> Result<Self, StoreError> {
         let mut index = Self::default();
         for request in view.list::<RememberedRequest>(key::REQUESTS)? {
-            index.add(request.outcome.revision, (request.by, request.request_id));
+            index.add(
+                request.outcome.revision,
+                request_name(&request.by, &request.request_id).into(),
+            );
         }
         Ok(index)
     }
@@ -58,8 +67,8 @@ impl RequestIndex {
     /// The outcome of the first attempt, if this is a retry.
     pub(super) fn recall(&self, tx: &Transaction<'_>) -> Result<Option<Outcome>, StoreError> {
         let options = tx.options;
-        let name = (options.by.clone(), options.request_id.clone());
-        let Some(index) = self.indexes.get(&name) else {
+        let name = request_name(&options.by, &options.request_id);
+        let Some(index) = self.indexes.get(name.as_str()) else {
             return Ok(None);
         };
         let request: Option<RememberedRequest> = tx.get(&key::numbered(key::REQUESTS, &[*index]))?;
@@ -79,7 +88,7 @@ impl RequestIndex {
         };
         let key = key::numbered(key::REQUESTS, &[outcome.revision]);
         tx.set(key, Some(value::encode_unhashed(tx.version, &request)?));
-        self.add(outcome.revision, (request.by, request.request_id));
+        self.add(outcome.revision, request_name(&request.by, &request.request_id).into());
         if self.oldest_first.len() > MAX_REMEMBERED
             && let Some((oldest, name)) = self.oldest_first.pop_front()
         {

@@ -55,7 +55,7 @@ impl Store {
     pub fn decrypt(&self, reply: &mut Reply) {
         let decoded = self.view().decoded.load_full();
         match reply {
-            Reply::User { key, user } => decoded.decrypt(&user_place(key), user.password.expose_mut()),
+            Reply::User { key, user } => decoded.decrypt_user(&user_place(key), user),
             Reply::Authenticator(record) => decoded.decrypt_settings(record),
             Reply::Chain(records) => records.iter_mut().for_each(|record| decoded.decrypt_settings(record)),
             _ => {}
@@ -65,15 +65,10 @@ impl Store {
     /// The next records behind the key `after` that use an old data key, encrypted with the newest one. Blocking.
     pub fn reencrypted_records(&self, keys: &OpenKeys, after: &[u8]) -> Result<Vec<RewrittenRecord>, StoreError> {
         let view = Arc::clone(&self.view());
-        let mut owners: Vec<_> = view
-            .decoded
-            .load()
-            .authenticators
+        let owners = view.blocks.prefixes(&[key::USERS], usize::MAX);
+        let users = owners
             .iter()
-            .map(|record| key::users_of(&record.key))
-            .collect();
-        owners.sort();
-        let users = owners.iter().flat_map(|owner| view.blocks.records_from(owner, after));
+            .flat_map(|(owner, _)| view.blocks.records_from(owner, after));
         let mut others = Vec::new();
         for table in [key::AUTHENTICATORS, key::ACCOUNTS, key::HISTORY] {
             others.extend(view.keys_with(&[table])?);
@@ -125,12 +120,18 @@ pub(super) fn replace_secret(
     version: u32,
     key: &[u8],
     bytes: &[u8],
-    new: impl FnOnce(&[u8], &str) -> Option<String>,
+    new: impl Fn(&[u8], &str) -> Option<String>,
 ) -> Option<Vec<u8>> {
     match *key.first()? {
-        key::USERS => rewrite(version, new, bytes, |user: &mut UserRecord| {
-            Some((key.to_vec(), user.password.expose_mut()))
-        }),
+        key::USERS => {
+            let (mut user, mut is_changed) = (value::decode::<UserRecord>(bytes).ok()?, false);
+            for hash in std::iter::once(&mut user.password).chain(&mut user.old_password.hash) {
+                if let Some(text) = new(key, hash.expose()) {
+                    (*hash.expose_mut(), is_changed) = (text, true);
+                }
+            }
+            is_changed.then(|| value::encode_for(version, &user).ok())?
+        }
         key::ACCOUNTS => rewrite(version, new, bytes, |account: &mut AccountRecord| {
             Some((key.to_vec(), account.password.expose_mut()))
         }),

@@ -21,8 +21,8 @@ pub const SNAPSHOT_FORMAT: u8 = MAGIC[7];
 const MAGIC: [u8; 8] = *b"PCLSNAP\x02";
 const DIGEST_BYTES: u64 = 32;
 
-/// The fastest level already saves two thirds.
-const COMPRESSION: i32 = 1;
+/// This level only replaces repetitions. The rest is mostly encrypted hashes, which no level makes smaller.
+const COMPRESSION: i32 = -3;
 
 /// Records are read and compressed in batches of about this size.
 const BATCH_BYTES: usize = 1 << 20;

@@ -55,6 +55,7 @@ fn install(store: &Store, snapshot: &Path) -> Result<SnapshotHeader, StoreError>
 
 fn entry(index: u64, payload: Payload) -> CommittedEntry {
     CommittedEntry {
+        has_caller: true,
         index,
         position: Bytes::from(format!("log-{index}")),
         payload,
@@ -186,6 +187,7 @@ fn import(on_conflict: OnConflict, rows: &[(&str, &str)]) -> Command {
             .map(|(name, password)| ((*name).to_owned(), new_user(password)))
             .collect(),
         on_conflict,
+        namespaces: Default::default(),
     })
 }
 

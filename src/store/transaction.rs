@@ -1,6 +1,7 @@
 //! The changes of one command. They become part of its run of log entries, or are rolled back if the command is refused.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -8,6 +9,7 @@ use serde::de::DeserializeOwned;
 use super::entry::{Envelope, WriteOptions};
 use super::error::StoreError;
 use super::key;
+use super::operators::OperatorRecord;
 use super::reply::Refusal;
 use super::value;
 use super::view::View;
@@ -36,6 +38,8 @@ pub(super) struct Transaction<'a> {
     /// When the command was proposed.
     pub at: Timestamp,
     pub options: &'a WriteOptions,
+    /// That of the options, or of the running step.
+    pub if_revision: Option<u64>,
     /// The cluster version before the command. It decides the format of the records that the command writes.
     pub version: u32,
     /// The state before the run.
@@ -58,6 +62,7 @@ impl<'a> Transaction<'a> {
             index,
             at: envelope.at,
             options: &envelope.options,
+            if_revision: envelope.options.if_revision,
             view,
             changes,
             replaced: Vec::new(),
@@ -77,7 +82,7 @@ impl<'a> Transaction<'a> {
 
     /// Refuses the command if the caller expects another revision of the record.
     pub(super) fn check_revision(&self, kind: &str, name: &str, actual: u64) -> Result<(), Refusal> {
-        match self.options.if_revision {
+        match self.if_revision {
             Some(expected) if expected != actual => Err(Refusal::revision_mismatch(kind, name, expected, actual)),
             _ => Ok(()),
         }
@@ -93,6 +98,14 @@ impl<'a> Transaction<'a> {
 
     pub(super) fn get<T: DeserializeOwned>(&self, key: &[u8]) -> Result<Option<T>, StoreError> {
         self.read(key, |bytes| bytes.map(value::decode).transpose())
+    }
+
+    /// An API key. Each command reads that of its author, so it is decoded only if the run has changed it.
+    pub(super) fn operator(&self, id: &str) -> Result<Option<Arc<OperatorRecord>>, StoreError> {
+        match self.changes.get(&key::operator(id)) {
+            Some(changed) => changed.as_deref().map(value::decode).transpose(),
+            None => Ok(self.view.decoded.load().operators.get(id).cloned()),
+        }
     }
 
     /// The highest number in a table that only grows at its end; 0 if it is empty.

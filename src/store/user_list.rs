@@ -21,6 +21,12 @@ pub struct UserQuery {
     pub is_superuser: Option<bool>,
     /// Only users that are blocked for this reason at this time, or for none.
     pub blocked: Option<(Option<Reason>, Timestamp)>,
+    /// Only the members of this group.
+    pub group: String,
+    /// Only users that have not logged in since then.
+    pub unused_since: Option<Timestamp>,
+    /// Only users that depend on their old password at this time.
+    pub with_old_password_at: Option<Timestamp>,
     /// Only users after this name.
     pub after: String,
     pub limit: usize,
@@ -46,9 +52,17 @@ pub(super) fn list_users(view: &View, query: &UserQuery) -> Result<UserPage, Sto
     let key_of = |name: &str| key::user(&query.owner.chain, &query.owner.id, name);
     let prefix = key_of(&query.prefix);
     let mut page = UserPage::default();
-    if query.with_total && query.contains.is_empty() && query.is_superuser.is_none() && query.blocked.is_none() {
+    if query.with_total
+        && query.contains.is_empty()
+        && query.is_superuser.is_none()
+        && query.blocked.is_none()
+        && query.group.is_empty()
+        && query.unused_since.is_none()
+        && query.with_old_password_at.is_none()
+    {
         page.total = Some(count(view, &owner, &prefix));
     }
+    let logins_since: Timestamp = view.get(&[key::LOGINS_SINCE])?.unwrap_or_default();
     let mut from = prefix.clone();
     if !query.after.is_empty() {
         // The smallest key greater than `after`.
@@ -75,8 +89,15 @@ pub(super) fn list_users(view: &View, query: &UserQuery) -> Result<UserPage, Sto
             let mut record: UserRecord = value::decode(&bytes)?;
             if query.is_superuser.is_none_or(|wanted| wanted == record.is_superuser)
                 && query.blocked.is_none_or(|(reason, now)| record.blocked(now) == reason)
+                && (query.group.is_empty() || record.groups.contains(&query.group))
+                && query
+                    .unused_since
+                    .is_none_or(|since| record.used_until(logins_since) <= since)
+                && query
+                    .with_old_password_at
+                    .is_none_or(|now| record.uses_old_password(now))
             {
-                view.decoded.load().decrypt(&key, record.password.expose_mut());
+                view.decoded.load().decrypt_user(&key, &mut record);
                 page.users.push((query.owner.user(name), Arc::new(record)));
             }
         }

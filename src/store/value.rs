@@ -28,6 +28,11 @@ pub(super) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, StoreError> {
     encode_for(1, value)
 }
 
+/// Like [`encode`]. Replaces the content of a buffer, and returns that.
+pub(super) fn encode_into<T: Serialize>(buffer: Vec<u8>, value: &T) -> Result<Vec<u8>, StoreError> {
+    encoding::encode_into(buffer, 1, value).map_err(|error| damaged::<T>(&error.to_string()))
+}
+
 /// Encodes for a cluster of this version.
 pub(super) fn encode_for<T: Serialize>(version: u32, value: &T) -> Result<Vec<u8>, StoreError> {
     encoding::encode(version, value).map_err(|error| damaged::<T>(&error.to_string()))

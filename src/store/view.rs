@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use sled::IVec;
 
+use super::bans::BanIndex;
 use super::blocks::BlockTables;
 use super::cipher::{OpenKeys, WrappedKeys};
 use super::database::{Database, Writes};
@@ -18,7 +19,11 @@ use super::transaction::Changes;
 use super::user_index::UserIndex;
 use super::user_list::PrefixCount;
 use super::{key, value};
-use crate::auth::{AuthenticatorRecord, ChainRules, ClusterKey, ClusterSettings, SharedKeys};
+use crate::auth::UserRecord;
+use crate::auth::{AuthenticatorRecord, ChainRules, ClusterKey, ClusterSettings, PasswordRecord, SharedKeys};
+
+/// No backend accepts it as a hash or as settings.
+const UNDECRYPTABLE: &str = "$undecryptable$";
 
 /// How far the log has been applied.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,6 +52,7 @@ pub(super) struct View {
     /// The tables that have a [`key::block_prefix`].
     pub blocks: BlockTables,
     pub users: UserIndex,
+    pub bans: BanIndex,
     /// All other records, encoded as in the database.
     records: RwLock<BTreeMap<Vec<u8>, Vec<u8>>>,
     pub decoded: ArcSwap<DecodedRecords>,
@@ -78,11 +84,31 @@ impl DecodedRecords {
                 .keys
                 .as_ref()
                 .and_then(|keys| keys.decrypt(place, text))
-                .unwrap_or_else(|| "$undecryptable$".to_owned());
+                .unwrap_or_else(|| UNDECRYPTABLE.to_owned());
+        }
+    }
+
+    /// Like [`Self::decrypt`].
+    pub(super) fn decrypt_password(&self, place: &[u8], password: &mut PasswordRecord) {
+        if self.has_key_ring {
+            let keys = self.keys.as_ref();
+            let text = keys.and_then(|keys| keys.decrypt_packed(place, &password.packed()?));
+            *password = PasswordRecord::new(text.unwrap_or_else(|| UNDECRYPTABLE.to_owned()));
+        }
+    }
+
+    /// Decrypts the password of a user, and its old one.
+    pub(super) fn decrypt_user(&self, place: &[u8], user: &mut UserRecord) {
+        self.decrypt_password(place, &mut user.password);
+        if let Some(old) = &mut user.old_password.hash {
+            self.decrypt_password(place, old);
         }
     }
 
     pub(super) fn decrypt_settings(&self, record: &mut AuthenticatorRecord) {
+        if self.has_key_ring && self.keys.is_none() {
+            return AuthenticatorRecord::SEALED.clone_into(&mut record.settings);
+        }
         self.decrypt(
             &key::authenticator(&record.key.chain, &record.key.id),
             &mut record.settings,
@@ -97,6 +123,7 @@ impl View {
             database: Arc::new(database),
             blocks: BlockTables::default(),
             users: UserIndex::default(),
+            bans: BanIndex::default(),
             records: RwLock::default(),
             decoded: ArcSwap::default(),
             applied: ArcSwap::default(),
@@ -117,6 +144,8 @@ impl View {
             found.rehash(key, None, Some(record));
             if key::is_user(key) {
                 self.users.update((key, Some(record)), None);
+            } else if key.first() == Some(&key::BANS) {
+                self.bans.update(Some(record), None);
             }
         })
     }
@@ -138,6 +167,13 @@ impl View {
         if let Some(table) = key::block_prefix(prefix) {
             let keys = self.blocks.records_from(table, prefix).map(|(key, _)| key);
             return Ok(keys.take_while(|key| key.starts_with(prefix)).collect());
+        }
+        if matches!(prefix.first(), Some(&(key::USERS | key::RULE_SETS))) {
+            let tables = self.blocks.prefixes(prefix, usize::MAX);
+            let records = tables
+                .iter()
+                .flat_map(|(table, _)| self.blocks.records_from(table, table));
+            return Ok(records.map(|(key, _)| key).collect());
         }
         let records = self.records();
         let keys = records.range(prefix.to_vec()..).map(|(key, _)| key);
@@ -184,6 +220,8 @@ impl View {
                     if key::is_user(key) {
                         self.users.update((key, new), old);
                         has_other_users |= old.is_some() != new.is_some();
+                    } else if key.first() == Some(&key::BANS) {
+                        self.bans.update(new, old);
                     }
                 })?;
         }

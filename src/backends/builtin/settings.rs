@@ -7,6 +7,7 @@ use crate::auth::AuthenticatorRecord;
 use crate::auth::UserIdType;
 use crate::fields::{self, Fields, Violation};
 use crate::hash::Algorithm;
+use crate::namespaces::check_separator;
 
 /// # Built-in database
 /// Users on every node of this cluster.
@@ -21,6 +22,17 @@ pub(crate) struct BuiltinSettings {
     /// # User ID type
     /// The value by which a client is looked up.
     pub(super) user_id_type: UserIdType,
+    /// # Name as client ID
+    /// Denies other client IDs, unless the user has one of its own.
+    // Left out unless it is set, because release 0.1.0 does not know it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schemars(extend("default" = false))]
+    pub(super) client_id_is_username: bool,
+    /// # Namespace separator
+    /// With `:`, the name `acme:ada` means the user ada of the namespace acme.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    #[schemars(extend("default" = ""))]
+    pub(super) namespace_separator: String,
     /// # Password hash
     /// For new passwords. A login replaces weaker hashes.
     pub(super) password_hash_algorithm: Algorithm,
@@ -50,6 +62,11 @@ const MAX_FILE_NAME: usize = 512;
 
 impl Fields for BuiltinSettings {
     fn check(&mut self, violations: &mut Vec<Violation>) {
+        if self.client_id_is_username && self.user_id_type == UserIdType::ClientId {
+            let why = "needs the `user_id_type` `username`: with `clientid`, each user has only one client ID anyway";
+            violations.push(Violation::new("client_id_is_username", why));
+        }
+        violations.extend(check_separator(&self.namespace_separator));
         let file = &self.bootstrap_file;
         let why = if file.is_empty() {
             return;

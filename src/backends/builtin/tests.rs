@@ -1,5 +1,7 @@
 //! Logins with users of the built-in database.
 
+mod client_ids;
+
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -12,7 +14,8 @@ use crate::auth::{
     AuthenticatorKey, AuthenticatorRecord, Credentials, OnFailure, PasswordRecord, Provider, ProviderError, Reason,
     Rehasher, Secret, TestClock, Timestamp, UserDirectory, UserKey, UserRecord, Verdict,
 };
-use crate::hash::{Algorithm, Hasher, Settings, StoredHash};
+use crate::builtin::CheckedHash;
+use crate::hash::{Algorithm, Hasher, Settings};
 use crate::testing::context;
 use crate::{Context, check};
 
@@ -57,6 +60,10 @@ fn kept_as(record: String) -> UserRecord {
         revision: 1,
         updated_at: Timestamp(0),
         acl: Vec::new(),
+        client_id: String::new(),
+        groups: Default::default(),
+        last_login: Default::default(),
+        old_password: Default::default(),
     }
 }
 
@@ -387,17 +394,24 @@ async fn too_much_work_is_neither_a_denial_nor_a_failure_of_a_backend() {
 fn a_weak_hash_lets_in_only_where_it_is_allowed_and_looks_like_a_wrong_password_elsewhere() {
     // The password is `pw`.
     let weak = user("{MD5}j+QyC4CfzFcxuTTCyRJGsg==");
-    let stored = |user: &UserRecord| StoredHash::parse(user.password.expose()).unwrap();
+    let rejection = |database: &Builtin, user: &UserRecord| {
+        database.rejection(
+            user,
+            &CheckedHash::new(&user.password, false).unwrap(),
+            &Credentials::default(),
+            Timestamp(0),
+        )
+    };
     let forbids = open(&json!({}), "main", vec![]).provider;
-    let objection = forbids.rejection(&weak, &stored(&weak)).unwrap();
+    let objection = rejection(&forbids, &weak).unwrap();
     assert_eq!(objection.reason.coarse(), Reason::BadUsernameOrPassword);
     for reported in ["one round of MD5", "allow_legacy_hashes"] {
         assert!(objection.detail.contains(reported), "{}", objection.detail);
     }
     let fit = user("$sha256$disable$$30c952fab122c3f9759f02a6d95c3758b246b4fee239957b2d4fee46e26170c4");
-    assert_eq!(forbids.rejection(&fit, &stored(&fit)), None);
+    assert_eq!(rejection(&forbids, &fit), None);
     let allows = open(&json!({"allow_legacy_hashes": true}), "main", vec![]).provider;
-    assert_eq!(allows.rejection(&weak, &stored(&weak)), None);
+    assert_eq!(rejection(&allows, &weak), None);
 }
 
 #[test]

@@ -373,13 +373,16 @@ async fn the_old_secret_stays_in_use_if_the_new_one_is_missing_or_does_not_work(
     fs::remove_file(&secret).unwrap();
     node.reconciler.reopen();
     assert!(Arc::ptr_eq(&running(), &first));
+    assert!(first.health().error.contains("cannot be read"));
     fs::write(&secret, "").unwrap();
     node.reconciler.reopen();
     assert!(Arc::ptr_eq(&running(), &first));
+    assert!(first.health().error.contains("still uses their old content"));
     assert_eq!(first.health().status, ProviderStatus::Connected);
     fs::write(&secret, "another secret of more than thirty-two bytes").unwrap();
     node.reconciler.reopen();
     assert!(!Arc::ptr_eq(&running(), &first));
+    assert_eq!(running().health().error, "");
 }
 
 #[tokio::test]

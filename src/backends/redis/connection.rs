@@ -119,8 +119,20 @@ impl RedisConnector {
 
 impl RedisConnection {
     async fn send(&mut self, command: &Cmd) -> io::Result<Reply> {
-        self.stream.write_all(&command.get_packed_command()).await?;
+        self.send_all(std::slice::from_ref(command)).await.map(last)
+    }
+
+    /// Sends commands in one write, and returns their replies.
+    async fn send_all(&mut self, commands: &[Cmd]) -> io::Result<Vec<Reply>> {
+        let mut packed = Vec::new();
+        commands
+            .iter()
+            .for_each(|command| command.write_packed_command(&mut packed));
+        self.stream.write_all(&packed).await?;
         self.stream.flush().await?;
+        // The parser does not report where a reply ends. An array header before the replies lets it parse them all at once.
+        self.pending
+            .extend_from_slice(format!("*{}\r\n", commands.len()).as_bytes());
         loop {
             if self.stream.read_buf(&mut self.pending).await? == 0 {
                 return Err(io::Error::other("the server closed the connection"));
@@ -128,12 +140,17 @@ impl RedisConnection {
             if self.pending.len() > MAX_REPLY {
                 return Err(io::ErrorKind::FileTooLarge.into());
             }
-            if let Some(reply) = parse(&self.pending)? {
+            if let Some(Reply::Array(replies)) = parse(&self.pending)? {
                 self.pending.clear();
-                return Ok(reply);
+                return Ok(replies);
             }
         }
     }
+}
+
+/// The reply to the last command.
+pub(super) fn last(mut replies: Vec<Reply>) -> Reply {
+    replies.pop().unwrap_or(Reply::Nil)
 }
 
 /// Parses a reply. `None` if it is incomplete.
@@ -152,28 +169,27 @@ fn parse(bytes: &[u8]) -> io::Result<Option<Reply>> {
 
 impl Connector for RedisConnector {
     type Connection = RedisConnection;
-    /// Commands that are sent one after the other.
+    /// Commands that are sent together.
     type Query = Vec<Cmd>;
-    /// The reply to the last command.
-    type Output = Reply;
+    /// One for each command.
+    type Output = Vec<Reply>;
 
     async fn connect(&self) -> Result<RedisConnection, String> {
         let opened = self.open().await;
         opened.map_err(|error| format!("{}: {}", self.address, in_words(error.to_string())))
     }
 
-    async fn run(&self, connection: &mut RedisConnection, commands: &Vec<Cmd>) -> Result<Reply, QueryError> {
-        let mut last = Reply::Nil;
-        for command in commands {
-            last = connection.send(command).await.map_err(|error| match error.kind() {
-                io::ErrorKind::FileTooLarge => {
-                    let why = format!("the reply has more than {MAX_REPLY} bytes");
-                    QueryError::Failed(ProviderError::new(Reason::BackendBadResponse, why))
-                }
-                _ => QueryError::ConnectionLost(format!("{}: {}", self.address, in_words(error.to_string()))),
-            })?;
+    async fn run(&self, connection: &mut RedisConnection, commands: &Vec<Cmd>) -> Result<Vec<Reply>, QueryError> {
+        if commands.is_empty() {
+            return Ok(Vec::new());
         }
-        Ok(last)
+        connection.send_all(commands).await.map_err(|error| match error.kind() {
+            io::ErrorKind::FileTooLarge => {
+                let why = format!("the reply has more than {MAX_REPLY} bytes");
+                QueryError::Failed(ProviderError::new(Reason::BackendBadResponse, why))
+            }
+            _ => QueryError::ConnectionLost(format!("{}: {}", self.address, in_words(error.to_string()))),
+        })
     }
 
     fn is_usable(connection: &RedisConnection) -> bool {

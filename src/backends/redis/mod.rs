@@ -2,6 +2,7 @@
 
 mod command;
 mod connection;
+mod pipeline;
 mod reply;
 mod servers;
 mod settings;

@@ -11,7 +11,8 @@ use futures_util::future::{select_ok, try_join_all};
 use redis::{Cmd, ServerError, Value as Reply, from_redis_value, from_redis_value_ref};
 use tokio::time::timeout;
 
-use super::connection::RedisConnector;
+use super::connection::{RedisConnector, last};
+use super::pipeline::DEPTH;
 use super::reply::provider_error;
 use super::settings::{RedisSettings, RedisType};
 use super::shard::RedisShard;
@@ -68,6 +69,10 @@ impl BackendSettings for RedisSettings {
         if self.redis_type == RedisType::Cluster {
             // Each server has `pool_size` places of its own.
             remote.pool_size *= MAX_ASKED;
+        } else {
+            // These wait in the pipeline instead of the queue.
+            let gathered = remote.max_waiting.min(remote.pool_size * (DEPTH - 1));
+            (remote.pool_size, remote.max_waiting) = (remote.pool_size + gathered, remote.max_waiting - gathered);
         }
         let servers = RedisServers::new(*self, context).map_err(unavailable)?;
         RemoteProvider::open(key, servers, (&remote, timeout), Some(hashes), context)
@@ -292,7 +297,7 @@ impl RedisServers {
         let limit = self.settings.query_timeout;
         let pool = ConnectionPool::new(connector.at(server), &self.settings.remote, limit);
         let reply = timeout(*limit, pool.run(&commands)).await;
-        match reply.map_err(|_| unavailable(format!("{server}: no reply within {:?}", *limit)))?? {
+        match last(reply.map_err(|_| unavailable(format!("{server}: no reply within {:?}", *limit)))??) {
             Reply::ServerError(error) => Err(provider_error(&error)),
             reply => Ok(reply),
         }

@@ -2,14 +2,15 @@
 
 use std::future::pending;
 use std::pin::pin;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use redis::{Cmd, Value as Reply};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::connection::RedisConnector;
+use super::connection::{RedisConnector, last};
+use super::pipeline::Pipeline;
 use super::settings::{RedisSettings, RedisType};
 use crate::address::Address;
 use crate::auth::ProviderError;
@@ -23,7 +24,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(super) struct RedisShard {
     address: Address,
-    pool: ConnectionPool<RedisConnector>,
+    connections: Arc<Pipeline>,
     /// Only in a cluster. Otherwise the limits and the circuit breaker of the authenticator are those of its one server.
     places: Option<Semaphore>,
     query_timeout: Duration,
@@ -34,9 +35,10 @@ pub(super) struct RedisShard {
 impl RedisShard {
     pub(super) fn new(connector: &RedisConnector, address: &Address, settings: &RedisSettings) -> Self {
         let is_cluster = settings.redis_type == RedisType::Cluster;
+        let pool = ConnectionPool::new(connector.at(address), &settings.remote, settings.query_timeout);
         Self {
             address: address.clone(),
-            pool: ConnectionPool::new(connector.at(address), &settings.remote, settings.query_timeout),
+            connections: Pipeline::new(pool, settings.remote.pool_size, *settings.query_timeout),
             places: is_cluster.then(|| Semaphore::new(settings.remote.pool_size)),
             query_timeout: *settings.query_timeout,
             silent_since: Mutex::default(),
@@ -46,7 +48,9 @@ impl RedisShard {
     /// Sends commands. While the server is frozen, only those that have a place wait for it; they notice when it is back.
     pub(super) async fn run(&self, commands: &Vec<Cmd>, deadline: Option<Instant>) -> Result<Reply, ProviderError> {
         let Some(places) = &self.places else {
-            return self.pool.run(commands).await;
+            // Only a cluster needs a second command.
+            let command = commands.last().cloned().unwrap_or_default();
+            return self.connections.run(command).await;
         };
         let started = Instant::now();
         let mut place = pin!(places.acquire());
@@ -69,9 +73,9 @@ impl RedisShard {
             }
         };
         tokio::select! {
-            reply = self.pool.run(commands) => {
+            reply = self.connections.pool.run(commands) => {
                 *self.silent_since() = None;
-                reply
+                reply.map(last)
             }
             error = frozen => Err(error),
         }

@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::hash::{BuildHasher as _, RandomState};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +16,8 @@ use super::limiter::Limiter;
 use super::settings::{LookupTimeout, OnMissingValue, RemoteSettings};
 use crate::Context;
 use crate::auth::{
-    AuthenticatorKey, BackendUsage, Credentials, Deadline, Health, Phase, ProviderError, ProviderStatus, Reason,
+    AuthenticatorKey, BackendUsage, Credentials, Deadline, Health, LookupName, NameKind, Phase, ProviderError,
+    ProviderStatus, Reason,
 };
 use crate::backend::unavailable;
 use crate::tasks::supervise;
@@ -142,14 +144,17 @@ impl<L: Lookup> BackendClient<L> {
 
     /// Looks a client up, or returns the cached result.
     pub(crate) async fn look_up(&self, credentials: &Credentials) -> Result<CachedResult<L::Output>, ProviderError> {
-        let lookup = self.look_up_uncached(credentials);
+        let lookup = pin!(self.look_up_uncached(credentials));
         let Some(cache) = &self.cache else {
             return Ok(CachedResult {
                 output: Arc::new(lookup.await?),
                 is_cached: false,
             });
         };
-        let result = cache.get(credentials, lookup).await?;
+        if self.inputs.contains(&Placeholder::Password) {
+            credentials.standing.mark_compared();
+        }
+        let result = Box::pin(cache.get(credentials, lookup)).await?;
         if result.is_cached {
             credentials.trace.note(|| "answered from the cache".to_owned());
         }
@@ -224,6 +229,26 @@ impl<L: Lookup> BackendClient<L> {
             return self.hasher.hash_one(name);
         }
         self.lookup_key(credentials)
+    }
+
+    /// The first name of the client that the lookup uses. `None` if it uses none, so that the password is a token.
+    pub(crate) fn lookup_name<'a>(&self, credentials: &'a Credentials) -> Option<LookupName<'a>> {
+        let names = [
+            (Placeholder::Username, NameKind::Username, &credentials.username),
+            (Placeholder::ClientId, NameKind::ClientId, &credentials.client_id),
+            (
+                Placeholder::CertCommonName,
+                NameKind::Certificate,
+                &credentials.cert_common_name,
+            ),
+            (
+                Placeholder::CertSubject,
+                NameKind::Certificate,
+                &credentials.cert_subject,
+            ),
+        ];
+        let mut used = names.into_iter().filter(|(input, ..)| self.inputs.contains(input));
+        used.find_map(|(_, kind, name)| LookupName::new(kind, name))
     }
 
     /// A hash of all inputs except the password.

@@ -56,7 +56,7 @@ pub(super) enum ChallengedUser {
         revision: u64,
     },
     /// From an HTTP server, which is not asked again.
-    Fetched(ScramUser),
+    Fetched(Box<ScramUser>),
     /// From an HTTP server, and too large for the state. The server is asked again for the rest after a valid proof. Version 0.1.0
     /// refuses such an exchange, as it refuses one that is too large.
     FetchedKeys {
@@ -71,6 +71,12 @@ pub(super) struct ScramUser {
     pub(super) record: String,
     pub(super) is_disabled: bool,
     pub(super) identity: ClientIdentity,
+    /// The only client ID of a built-in user; empty: any. An exchange never carries such a user.
+    #[serde(skip)]
+    pub(super) client_id: String,
+    /// The same built-in user with its old keys, during the overlap of a rotation.
+    #[serde(skip)]
+    pub(super) old: Option<Box<ScramUser>>,
 }
 
 impl fmt::Debug for ScramUser {
@@ -115,7 +121,7 @@ impl Exchange {
     }
 
     /// Decrypts a state that a client has returned. Clients get the same error for all reasons.
-    pub(super) fn open(sealed: &[u8], keys: &SharedKeys, now: Timestamp) -> Result<Self, ScramError> {
+    pub(super) fn decrypt(sealed: &[u8], keys: &SharedKeys) -> Result<Self, ScramError> {
         let modified = || ScramError::bad_state("the exchange is from another cluster, or was modified");
         let (header, rest) = sealed.split_at_checked(HEADER_BYTES).ok_or_else(modified)?;
         let (nonce, ciphertext) = rest.split_at_checked(NONCE_BYTES).ok_or_else(modified)?;
@@ -129,7 +135,12 @@ impl Exchange {
             let state = cipher(key)?.open_in_place(nonce, Aad::from(header), &mut state).ok()?;
             postcard::from_bytes::<Self>(state).ok()
         };
-        let exchange = decrypt().ok_or_else(modified)?;
+        decrypt().ok_or_else(modified)
+    }
+
+    /// Like [`Self::decrypt`]. Also fails if the exchange has expired.
+    pub(super) fn open(sealed: &[u8], keys: &SharedKeys, now: Timestamp) -> Result<Self, ScramError> {
+        let exchange = Self::decrypt(sealed, keys)?;
         let age = |from: Timestamp, to: Timestamp| Duration::from_millis(to.0.saturating_sub(from.0));
         if age(exchange.started_at, now) > LIFETIME || age(now, exchange.started_at) > MAX_CLOCK_DIFFERENCE {
             return Err(ScramError::bad_state(

@@ -72,6 +72,8 @@ fn read_user(fields: &Map<String, Value>, algorithm: Scram) -> Result<Option<Scr
     });
     let record = ScramRecord::new(algorithm, salt?, stored_key?, server_key?);
     Ok(Some(ScramUser {
+        client_id: String::new(),
+        old: None,
         record: record.map_err(|error| bad_response(error.to_string()))?.encode(),
         is_disabled: false,
         identity: identity(fields)?,

@@ -7,17 +7,30 @@ use crate::expected;
 use crate::fields::{Fields, KEEPS_SECRETS, Violation, marked};
 use crate::hash::Scram;
 use crate::http::HttpBackendSettings;
+use crate::namespaces::check_separator;
 
 /// # SCRAM, built-in database
 /// Users in this cluster. Their passwords are not sent over the network.
-#[derive(Clone, Copy, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[schemars(transform = marked(KEEPS_SECRETS, &["algorithm", "iteration_count", "bind_username"]))]
 #[schemars(extend(
     "x-summary" = "Users stored in Portcullis",
     "x-basic" = ["algorithm", "iteration_count"],
     "examples" = [{"algorithm": "sha256", "iteration_count": 4096}],
 ))]
+pub(crate) struct ScramDatabaseSettings {
+    #[serde(flatten)]
+    pub(super) user: ScramSettings,
+    /// # Namespace separator
+    /// With `:`, the name `acme:ada` means the user ada of the namespace acme.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    #[schemars(extend("default" = ""))]
+    pub(super) namespace_separator: String,
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(transform = marked(KEEPS_SECRETS, &["algorithm", "iteration_count", "bind_username"]))]
 pub(crate) struct ScramSettings {
     #[serde(flatten)]
     pub(super) scram: Scram,
@@ -56,7 +69,11 @@ impl Default for ScramSettings {
     }
 }
 
-impl Fields for ScramSettings {}
+impl Fields for ScramDatabaseSettings {
+    fn check(&mut self, violations: &mut Vec<Violation>) {
+        violations.extend(check_separator(&self.namespace_separator));
+    }
+}
 
 impl Fields for ScramHttpSettings {
     fn check(&mut self, violations: &mut Vec<Violation>) {

@@ -8,28 +8,29 @@ use x509_cert::der::oid::db::{rfc4519, rfc5280};
 use x509_cert::der::{Decode as _, Encode as _, EncodeValue};
 use x509_cert::ext::pkix::{BasicConstraints, ExtendedKeyUsage, KeyUsage};
 use x509_cert::name::Name;
+use x509_cert::spki::AlgorithmIdentifierOwned;
 
 /// Certificates between that of the server and a trusted one.
 const MAX_INTERMEDIATES: u8 = 4;
 
-pub(super) type SignatureAlgorithms<'a> = &'a [&'static dyn SignatureVerificationAlgorithm];
+pub(crate) type SignatureAlgorithms<'a> = &'a [&'static dyn SignatureVerificationAlgorithm];
 
-pub(super) fn parse(der: &[u8]) -> Result<Certificate, CertificateError> {
+pub(crate) fn parse(der: &[u8]) -> Result<Certificate, CertificateError> {
     Certificate::from_der(der).map_err(|_| CertificateError::BadEncoding)
 }
 
-pub(super) fn has_extension<T: AssociatedOid>(certificate: &Certificate) -> bool {
+pub(crate) fn has_extension<T: AssociatedOid>(certificate: &Certificate) -> bool {
     let mut extensions = certificate.tbs_certificate.extensions.iter().flatten();
     extensions.any(|extension| extension.extn_id == T::OID)
 }
 
-pub(super) fn common_name(name: &Name) -> Option<&str> {
+pub(crate) fn common_name(name: &Name) -> Option<&str> {
     let mut attributes = name.0.iter().flat_map(|part| part.0.iter());
     let attribute = attributes.find(|attribute| attribute.oid == rfc4519::CN)?;
     std::str::from_utf8(attribute.value.value()).ok()
 }
 
-pub(super) fn check_dates(certificate: &Certificate, now: UnixTime) -> Result<(), CertificateError> {
+pub(crate) fn check_dates(certificate: &Certificate, now: UnixTime) -> Result<(), CertificateError> {
     let validity = certificate.tbs_certificate.validity;
     if now.as_secs() < validity.not_before.to_unix_duration().as_secs() {
         Err(CertificateError::NotValidYet)
@@ -41,7 +42,7 @@ pub(super) fn check_dates(certificate: &Certificate, now: UnixTime) -> Result<()
 }
 
 /// Checks that a certificate without extensions is valid, and leads to a trusted one. The caller must rule out name constraints.
-pub(super) fn check_chain(
+pub(crate) fn check_chain(
     certificate: &Certificate,
     intermediates: &[Certificate],
     trusted: &[Certificate],
@@ -62,7 +63,7 @@ pub(super) fn check_chain(
 }
 
 /// Whether the key of a certificate has made a signature, with one of these algorithms.
-pub(super) fn has_signed(
+pub(crate) fn has_signed(
     certificate: &Certificate,
     message: &[u8],
     signature: &[u8],
@@ -77,17 +78,27 @@ pub(super) fn has_signed(
     })
 }
 
-fn has_issued(issuer: &Certificate, certificate: &Certificate, algorithms: SignatureAlgorithms<'_>) -> bool {
+pub(crate) fn has_issued(issuer: &Certificate, certificate: &Certificate, algorithms: SignatureAlgorithms<'_>) -> bool {
     let content = &certificate.tbs_certificate;
     if content.issuer != issuer.tbs_certificate.subject {
         return false;
     }
-    let mut named = algorithms.to_vec();
-    named.retain(|algorithm| is_encoded_as(&content.signature, algorithm.signature_alg_id().as_ref()));
-    let signature = certificate.signature.raw_bytes();
+    let signature = (&content.signature, certificate.signature.raw_bytes());
     content
         .to_der()
-        .is_ok_and(|content| has_signed(issuer, &content, signature, &named))
+        .is_ok_and(|content| has_signed_with(issuer, &content, signature, algorithms))
+}
+
+/// Like [`has_signed`], with the algorithm that the signed object names.
+pub(crate) fn has_signed_with(
+    issuer: &Certificate,
+    content: &[u8],
+    (named, signature): (&AlgorithmIdentifierOwned, &[u8]),
+    algorithms: SignatureAlgorithms<'_>,
+) -> bool {
+    let mut algorithms = algorithms.to_vec();
+    algorithms.retain(|algorithm| is_encoded_as(named, algorithm.signature_alg_id().as_ref()));
+    has_signed(issuer, content, signature, &algorithms)
 }
 
 /// Whether a certificate is that of a CA for servers, with `below` other CAs under it (RFC 5280, section 6.1.4).

@@ -157,6 +157,21 @@ fn add_setting(settings: &mut Map<String, Value>, name: String, value: Value) ->
     Ok(())
 }
 
+/// Reads an authenticator with its settings in either place. The errors are fields, and what is wrong with them.
+pub(in crate::cli) fn from_object(fields: Map<String, Value>) -> Result<Authenticator, Vec<(String, String)>> {
+    let (mut file, mut settings) = (AuthenticatorFile::default(), None);
+    let errors: Vec<_> = fields
+        .into_iter()
+        .filter_map(|(name, value)| file.set(&name, value, &mut settings).err().map(|why| (name, why)))
+        .collect();
+    file.authenticator.settings = serde_json::from_value(Value::Object(settings.unwrap_or_default())).ok();
+    if errors.is_empty() {
+        Ok(file.authenticator)
+    } else {
+        Err(errors)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

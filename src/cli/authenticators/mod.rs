@@ -9,3 +9,4 @@ mod types;
 mod update;
 
 pub(super) use self::command::{AuthenticatorCommand, list_all, run};
+pub(super) use self::file::from_object;

@@ -9,29 +9,16 @@ use super::delete::{self, DeleteOptions};
 use super::edit::{self, NewUserOptions, UserChanges};
 use super::export::{self, ExportOptions, TemplateOptions};
 use super::import::{self, ImportArgs};
+use super::lock;
+use super::rotate::{self, RotateOptions};
+use super::shown::{user_details, user_list};
 use crate::cli::hints::with_hint;
 use crate::cli::names::resolve_authenticator;
 use crate::cli::options::{DatabaseOptions, GlobalOptions, IfRevision};
-use crate::cli::output::{Column, brief, details, list, pairs, time, yes_no};
-use crate::cli::rules::rule_table;
-use crate::wire::pb::v1::{
-    GetUserRequest, ListUsersRequest, ListUsersResponse, RestoreUserRequest, UpdateUserRequest, User,
-};
-
-const COLUMNS: &[Column<User>] = &[
-    ("USER", |user| user.user_id.clone()),
-    ("SUPERUSER", |user| yes_no(user.is_superuser)),
-    ("DISABLED", |user| yes_no(user.disabled)),
-    ("EXPIRES", |user| time(user.expires_at.as_ref())),
-    ("HASH", |user| user.hash.clone()),
-    ("ATTRIBUTES", |user| pairs(&user.attributes)),
-    ("REVISION", |user| user.revision.to_string()),
-];
-const DETAIL_COLUMNS: &[Column<User>] = &[
-    ("UPDATED", |user| time(user.updated_at.as_ref())),
-    ("AUTHENTICATOR", |user| user.authenticator.clone()),
-    ("CHAIN", |user| user.chain.clone()),
-];
+use crate::cli::options::{NamespaceOption, duration, require_new_node};
+use crate::cli::receipt::Wait;
+use crate::wire::pb::v1::{GetUserRequest, ListUsersRequest, RestoreUserRequest, UpdateUserRequest, User};
+use std::time::Duration;
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum UserCommand {
@@ -43,10 +30,25 @@ pub(in crate::cli) enum UserCommand {
     Create(NewUserOptions),
     /// Change a user
     Update(UserChanges),
+    /// Give a user a new password while the old one still works
+    Rotate(RotateOptions),
     /// Deny all logins of a user, but keep it
-    Disable(SwitchOptions),
+    Disable {
+        #[command(flatten)]
+        options: SwitchOptions,
+        #[command(flatten)]
+        wait: Wait,
+    },
     /// Let a disabled user log in again
     Enable(SwitchOptions),
+    /// Lift the lock that wrong passwords have put on a name
+    #[command(after_help = "It applies to all chains. The name can also belong to the user of a backend.")]
+    Unlock {
+        /// User name
+        name: String,
+        #[command(flatten)]
+        namespace: NamespaceOption,
+    },
     /// Delete users
     Delete(DeleteOptions),
     /// Bring back a user that you deleted in the last 30 minutes
@@ -90,6 +92,15 @@ pub(in crate::cli) struct ListOptions {
     /// Show only superusers (true) or only other users (false)
     #[arg(long, value_name = "true|false", action = ArgAction::Set)]
     superuser: Option<bool>,
+    /// Show only the members of this group
+    #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
+    group: String,
+    /// Show only users without a login for this long, such as 90d
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    unused_for: Option<Duration>,
+    /// Show only users that still need the old password of their rotation
+    #[arg(long)]
+    old_password: bool,
     /// Users per page, at most 1000
     #[arg(long, value_name = "COUNT", default_value_t = 100, value_parser = clap::value_parser!(i32).range(1..=1000))]
     page_size: i32,
@@ -108,20 +119,30 @@ impl UserCommand {
         Some(match self {
             Self::List(options) => &mut options.database,
             Self::Get(user) | Self::Restore(user) => &mut user.database,
-            Self::Disable(options) | Self::Enable(options) => &mut options.user.database,
+            Self::Disable { options, .. } | Self::Enable(options) => &mut options.user.database,
             Self::Create(options) => &mut options.database,
+            Self::Rotate(options) => &mut options.database,
             Self::Update(options) => &mut options.database,
             Self::Delete(options) => &mut options.database,
             Self::Import(options) => &mut options.database,
             Self::Export(options) => &mut options.database,
-            Self::Template(_) => return None,
+            Self::Template(_) | Self::Unlock { .. } => return None,
         })
     }
 }
 
 pub(in crate::cli) async fn run(mut command: UserCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
-    if let Some(DatabaseOptions { authenticator, chain }) = command.database() {
+    if let Some(DatabaseOptions {
+        authenticator,
+        chain,
+        namespace,
+    }) = command.database()
+    {
         resolve_authenticator(global, chain, authenticator).await?;
+        // In this form, a node of release 0.1.0 finds nothing. It would ignore the field `namespace`.
+        if !namespace.name.is_empty() {
+            *authenticator = format!("{authenticator}/{}", namespace.name);
+        }
     }
     let database = command.database().cloned();
     match run_resolved(command, global).await {
@@ -138,27 +159,44 @@ async fn run_resolved(command: UserCommand, global: &GlobalOptions) -> anyhow::R
                 chain: database.chain,
                 authenticator: database.authenticator,
                 user_id: name,
+                ..Default::default()
             };
             let client = global.connect().await?;
             global.show(client.users().get(request).await?.get_ref(), user_details)?;
         }
         UserCommand::Create(options) => global.show(&edit::create(options, global).await?, user_details)?,
         UserCommand::Update(options) => global.show(&edit::update(options, global).await?, user_details)?,
-        UserCommand::Disable(options) => set_disabled(options, true, global).await?,
-        UserCommand::Enable(options) => set_disabled(options, false, global).await?,
+        UserCommand::Rotate(options) => return rotate::run(options, global).await,
+        UserCommand::Disable { options, wait } => {
+            let user = set_disabled(options, true, global).await?;
+            return wait
+                .show(
+                    global,
+                    &user,
+                    done("Disabled", &user),
+                    user.revision,
+                    &super::namesakes::refusal(&global.connect().await?, &user).await,
+                )
+                .await;
+        }
+        UserCommand::Enable(options) => global.show(&set_disabled(options, false, global).await?, |user| {
+            done("Enabled", user)
+        })?,
         UserCommand::Restore(UserName { name, database }) => {
             let request = RestoreUserRequest {
                 chain: database.chain,
                 authenticator: database.authenticator,
                 user_id: name,
                 request_id: global.request_id(),
+                ..Default::default()
             };
             let client = global.connect().await?;
             global.show(client.users().restore(request).await?.get_ref(), |user| {
                 done("Restored", user)
             })?;
         }
-        UserCommand::Delete(options) => delete::run(options, global).await?,
+        UserCommand::Unlock { name, namespace } => lock::unlock(name, namespace, global).await?,
+        UserCommand::Delete(options) => return delete::run(options, global).await,
         UserCommand::Import(options) => return import::run(options, global).await,
         UserCommand::Export(options) => export::export(options, global).await?,
         UserCommand::Template(options) => export::template(options, global).await?,
@@ -166,7 +204,7 @@ async fn run_resolved(command: UserCommand, global: &GlobalOptions) -> anyhow::R
     Ok(ExitCode::SUCCESS)
 }
 
-async fn set_disabled(options: SwitchOptions, disabled: bool, global: &GlobalOptions) -> anyhow::Result<()> {
+async fn set_disabled(options: SwitchOptions, disabled: bool, global: &GlobalOptions) -> anyhow::Result<User> {
     let request = UpdateUserRequest {
         user: Some(User {
             chain: options.user.database.chain,
@@ -182,8 +220,7 @@ async fn set_disabled(options: SwitchOptions, disabled: bool, global: &GlobalOpt
         if_revision: options.condition.if_revision,
         request_id: global.request_id(),
     };
-    let user = global.connect().await?.users().update(request).await?.into_inner();
-    global.show(&user, |user| done(if disabled { "Disabled" } else { "Enabled" }, user))
+    Ok(global.connect().await?.users().update(request).await?.into_inner())
 }
 
 fn done(action: &str, user: &User) -> String {
@@ -191,7 +228,18 @@ fn done(action: &str, user: &User) -> String {
 }
 
 async fn list_users(options: ListOptions, global: &GlobalOptions) -> anyhow::Result<()> {
+    let (client, with_last_login) = (
+        global.connect().await?,
+        options.unused_for.is_some() || options.old_password,
+    );
+    if with_last_login || !options.group.is_empty() {
+        require_new_node(&client, "this filter").await?;
+    }
     let mut request = ListUsersRequest {
+        group: options.group,
+        unused_for: options.unused_for.map(Into::into),
+        uses_old_password: options.old_password,
+        namespace: String::new(),
         chain: options.database.chain,
         authenticator: options.database.authenticator,
         prefix: options.prefix,
@@ -200,7 +248,7 @@ async fn list_users(options: ListOptions, global: &GlobalOptions) -> anyhow::Res
         page_size: options.page_size,
         page_token: options.page_token,
     };
-    let mut users = global.connect().await?.users();
+    let mut users = client.users();
     let mut found = users.list(request.clone()).await?.into_inner();
     while options.all && !found.next_page_token.is_empty() {
         request.page_token = found.next_page_token;
@@ -208,20 +256,5 @@ async fn list_users(options: ListOptions, global: &GlobalOptions) -> anyhow::Res
         found.users.extend(next.users);
         found.next_page_token = next.next_page_token;
     }
-    global.show(&found, user_list)
-}
-
-fn user_list(found: &ListUsersResponse) -> String {
-    let mut text = list(&brief(COLUMNS, &["ATTRIBUTES", "REVISION"]), &found.users);
-    if found.total_size > 0 {
-        text += &format!("\n{} of {} users", found.users.len(), found.total_size);
-    }
-    if !found.next_page_token.is_empty() {
-        text += &format!("\nNext page: --page-token {}, all pages: --all", found.next_page_token);
-    }
-    text
-}
-
-fn user_details(user: &User) -> String {
-    details(&[COLUMNS, DETAIL_COLUMNS].concat(), user) + &rule_table(&user.acl)
+    global.show(&found, |found| user_list(found, with_last_login))
 }

@@ -8,8 +8,11 @@ use clap::Args;
 use crate::cli::input::{confirm, read_input};
 use crate::cli::options::{DatabaseOptions, GlobalOptions, IfRevision};
 use crate::cli::output::note;
+use crate::cli::receipt::Wait;
 use crate::text::lines;
+use crate::wire::pb::v1::User;
 use crate::wire::pb::v1::{BatchDeleteUsersRequest, BatchDeleteUsersResponse, DeleteUserRequest};
+use std::process::ExitCode;
 
 /// The maximum of a request.
 const BATCH_SIZE: usize = 1000;
@@ -39,22 +42,45 @@ pub(in crate::cli) struct DeleteOptions {
     pub(super) database: DatabaseOptions,
     #[command(flatten)]
     condition: IfRevision,
+    #[command(flatten)]
+    wait: Wait,
 }
 
-pub(super) async fn run(options: DeleteOptions, global: &GlobalOptions) -> anyhow::Result<()> {
+pub(super) async fn run(options: DeleteOptions, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
     let (database, if_revision) = (options.database, options.condition.if_revision);
     if let [name] = options.names.as_slice() {
+        let (authenticator, namespace) = database
+            .authenticator
+            .split_once('/')
+            .unwrap_or((&database.authenticator, ""));
+        let user = User {
+            chain: database.chain.clone(),
+            authenticator: authenticator.to_owned(),
+            namespace: namespace.to_owned(),
+            user_id: name.clone(),
+            ..User::default()
+        };
         let request = DeleteUserRequest {
             chain: database.chain,
             authenticator: database.authenticator,
             user_id: name.clone(),
             if_revision,
             request_id: global.request_id(),
+            ..Default::default()
         };
         let client = global.connect().await?;
-        return global.show(client.users().delete(request).await?.get_ref(), |deleted| {
-            format!("Deleted `{name}` (revision {})", deleted.revision)
-        });
+        let deleted = client.users().delete(request).await?.into_inner();
+        let text = format!("Deleted `{name}` (revision {})", deleted.revision);
+        return options
+            .wait
+            .show(
+                global,
+                &deleted,
+                text,
+                deleted.revision,
+                &super::namesakes::refusal(&client, &user).await,
+            )
+            .await;
     }
     ensure!(if_revision == 0, "--if-revision works with a single user name only");
     let names = if options.stdin {
@@ -65,12 +91,14 @@ pub(super) async fn run(options: DeleteOptions, global: &GlobalOptions) -> anyho
     let is_confirmed = options.yes || names.len() == 1 || confirm(&format!("Delete {} users?", names.len()))?;
     ensure!(is_confirmed, "cancelled; no user was deleted");
     let deleted = delete_batches(&names, &database, global).await?;
-    global.show(&deleted, |deleted| {
-        format!(
-            "Deleted {} users; {} did not exist (revision {})",
-            deleted.deleted, deleted.missing, deleted.revision
-        )
-    })
+    let text = format!(
+        "Deleted {} users; {} did not exist (revision {})",
+        deleted.deleted, deleted.missing, deleted.revision
+    );
+    options
+        .wait
+        .show(global, &deleted, text, deleted.revision, "refuse them")
+        .await
 }
 
 /// Deletes one batch after the other. Each has its own request ID, so that a repeated command does not skip any.
@@ -88,6 +116,7 @@ async fn delete_batches(
             authenticator: database.authenticator.clone(),
             user_ids: batch.to_vec(),
             request_id: format!("{request_id}-{index}"),
+            ..Default::default()
         };
         let response = users.batch_delete(request).await.inspect_err(|_| {
             if index > 0 {

@@ -1,21 +1,30 @@
 //! `portcullis user create` and `update`
 
 use anyhow::{Context as _, anyhow, ensure};
+use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgAction, Args};
 use pbjson_types::{FieldMask, Timestamp};
 
+use super::namesakes;
 use crate::cli::input;
 use crate::cli::names::resolve_authenticator;
+use crate::cli::options::require_new_node;
 use crate::cli::options::{DatabaseOptions, GlobalOptions, IfRevision, NewPasswordOptions};
+use crate::cli::output::warn;
 use crate::cli::rules::rule;
+use crate::wire::pb::v1::GetAuthenticatorRequest;
 use crate::wire::pb::v1::{AclRule, CreateUserRequest, NewPassword, UpdateUserRequest, User};
+use sha2::{Digest as _, Sha256};
+use std::path::Path;
+use std::path::PathBuf;
 
-const SCRAM_DATABASE: &str = "scram:built_in_database";
+pub(super) const SCRAM_DATABASE: &str = "scram:built_in_database";
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
   portcullis user create ann
+  portcullis user create sensor-1 --generate --group sensors
   portcullis user create ann --scram --attribute site=berlin
   portcullis user create ann --hash-stdin --algorithm sha256 --salt 5f3a <hash
   portcullis user create ann --keys-stdin --authenticator scram <keys.json")]
@@ -31,6 +40,12 @@ pub(in crate::cli) struct NewUserOptions {
     /// Read the password from standard input
     #[arg(long)]
     password_stdin: bool,
+    /// Generate the password, and print it once
+    #[arg(long, conflicts_with_all = ["password_stdin", "hash_stdin", "keys_stdin"])]
+    generate: bool,
+    /// Admit only this certificate (PEM); for a certificate authenticator
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["generate", "password_stdin", "hash_stdin", "keys_stdin"])]
+    certificate: Option<PathBuf>,
     /// Read a password hash from standard input
     #[arg(long, conflicts_with = "password_stdin")]
     hash_stdin: bool,
@@ -52,6 +67,12 @@ pub(in crate::cli) struct NewUserOptions {
     /// Deny logins from this time on, such as 2030-01-31T00:00:00Z
     #[arg(long, value_name = "TIME", value_parser = time)]
     expires_at: Option<Timestamp>,
+    /// Deny logins with any other client ID
+    #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
+    client_id: Option<String>,
+    /// Group whose rules apply; repeat for more, in order
+    #[arg(long = "group", value_name = "NAME")]
+    groups: Vec<String>,
     /// Attribute that logins return to the broker; repeat for more
     #[arg(long = "attribute", value_name = "KEY=VALUE", value_parser = attribute)]
     attributes: Vec<(String, String)>,
@@ -84,6 +105,21 @@ pub(in crate::cli) struct UserChanges {
     /// Remove the expiry time
     #[arg(long, conflicts_with = "expires_at")]
     never_expires: bool,
+    /// Deny logins with any other client ID
+    #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
+    client_id: Option<String>,
+    /// Remove the user's own client ID
+    #[arg(long, conflicts_with = "client_id")]
+    any_client_id: bool,
+    /// Replace all groups; repeat for more, in order
+    #[arg(long = "group", value_name = "NAME")]
+    groups: Vec<String>,
+    /// Remove the user from all groups
+    #[arg(long, conflicts_with = "groups")]
+    no_groups: bool,
+    /// End a rotation now: the old password stops working
+    #[arg(long)]
+    end_overlap: bool,
     /// Replace all attributes; repeat for more
     #[arg(long = "attribute", value_name = "KEY=VALUE", value_parser = attribute)]
     attributes: Vec<(String, String)>,
@@ -106,11 +142,32 @@ pub(super) async fn create(mut options: NewUserOptions, global: &GlobalOptions) 
     for id in &mut options.also_in {
         resolve_authenticator(global, &options.database.chain, id).await?;
     }
+    let client = global.connect().await?;
+    if !options.groups.is_empty() || options.generate {
+        require_new_node(&client, "groups and generated passwords").await?;
+    }
+    let request = GetAuthenticatorRequest {
+        chain: options.database.chain.clone(),
+        id: options
+            .database
+            .authenticator
+            .split('/')
+            .next()
+            .unwrap_or_default()
+            .to_owned(),
+    };
+    let is_for_certificates = request.id == "certificate"
+        || !options.names_password()
+            && client
+                .authenticators()
+                .get(request)
+                .await
+                .is_ok_and(|found| found.get_ref().mechanism == "certificate");
     let request = CreateUserRequest {
         also_in: options.other_authenticators(),
         password: Some(NewPassword {
             algorithm: options.algorithm.clone(),
-            ..options.password()?
+            ..options.password(&options.name, is_for_certificates)?
         }),
         user: Some(User {
             chain: options.database.chain,
@@ -119,18 +176,20 @@ pub(super) async fn create(mut options: NewUserOptions, global: &GlobalOptions) 
             is_superuser: options.superuser,
             disabled: options.disabled,
             acl: options.rules,
+            groups: options.groups,
             expires_at: options.expires_at,
+            client_id: options.client_id.unwrap_or_default(),
             attributes: options.attributes.into_iter().collect(),
             ..User::default()
         }),
         request_id: global.request_id(),
     };
-    let client = global.connect().await?;
     Ok(client.users().create(request).await?.into_inner())
 }
 
 pub(super) async fn update(options: UserChanges, global: &GlobalOptions) -> anyhow::Result<User> {
     let paths = options.changed_fields();
+    let changed = paths.clone();
     ensure!(
         !paths.is_empty(),
         "nothing to change. See `portcullis user update --help`."
@@ -147,7 +206,9 @@ pub(super) async fn update(options: UserChanges, global: &GlobalOptions) -> anyh
             is_superuser: options.superuser.unwrap_or_default(),
             disabled: options.disabled.unwrap_or_default(),
             acl: options.rules,
+            groups: options.groups,
             expires_at: options.expires_at,
+            client_id: options.client_id.unwrap_or_default(),
             attributes: options.attributes.into_iter().collect(),
             ..User::default()
         }),
@@ -156,7 +217,22 @@ pub(super) async fn update(options: UserChanges, global: &GlobalOptions) -> anyh
         request_id: global.request_id(),
     };
     let client = global.connect().await?;
-    Ok(client.users().update(request).await?.into_inner())
+    let user = client.users().update(request).await?.into_inner();
+    let differs = |other: &User| {
+        changed.iter().any(|path| match path.as_str() {
+            "client_id" => other.client_id != user.client_id,
+            "groups" => other.groups != user.groups,
+            "acl" => other.acl != user.acl,
+            "attributes" => other.attributes != user.attributes,
+            "is_superuser" => other.is_superuser != user.is_superuser,
+            "disabled" => other.disabled != user.disabled,
+            "expires_at" => other.expires_at != user.expires_at,
+            "old_password_until" => other.old_password_until.is_some(),
+            _ => other.certificate_sha256.is_empty(),
+        })
+    };
+    namesakes::warn_about(&client, &user, differs).await;
+    Ok(user)
 }
 
 impl NewUserOptions {
@@ -169,8 +245,18 @@ impl NewUserOptions {
         ids
     }
 
-    fn password(&self) -> anyhow::Result<NewPassword> {
-        if self.keys_stdin {
+    const fn names_password(&self) -> bool {
+        self.generate || self.password_stdin || self.hash_stdin || self.keys_stdin
+    }
+
+    fn password(&self, name: &str, is_for_certificates: bool) -> anyhow::Result<NewPassword> {
+        if self.generate || self.certificate.is_some() || is_for_certificates && !self.names_password() {
+            Ok(NewPassword {
+                generate: self.generate,
+                certificate_sha256: fingerprint(self.certificate.as_deref(), name)?,
+                ..NewPassword::default()
+            })
+        } else if self.keys_stdin {
             scram_keys(&input::read_secret()?)
         } else if self.hash_stdin {
             Ok(NewPassword {
@@ -191,15 +277,33 @@ impl UserChanges {
             ("is_superuser", self.superuser.is_some()),
             ("disabled", self.disabled.is_some()),
             ("expires_at", self.expires_at.is_some() || self.never_expires),
+            ("client_id", self.client_id.is_some() || self.any_client_id),
             ("attributes", !self.attributes.is_empty() || self.no_attributes),
             ("acl", !self.rules.is_empty() || self.no_rules),
+            ("groups", !self.groups.is_empty() || self.no_groups),
+            ("old_password_until", self.end_overlap),
         ];
         let changed = fields.into_iter().filter(|(_, is_changed)| *is_changed);
         changed.map(|(field, _)| field.to_owned()).collect()
     }
 }
 
-fn new_password(from_stdin: bool) -> anyhow::Result<NewPassword> {
+/// Empty without a file.
+pub(super) fn fingerprint(certificate: Option<&Path>, name: &str) -> anyhow::Result<String> {
+    let der = certificate.map(input::read_certificate).transpose()?;
+    // Whichever field the authenticator reads, the name is in these bytes.
+    if der
+        .as_ref()
+        .is_some_and(|der| !String::from_utf8_lossy(der).contains(name))
+    {
+        warn(&[format!(
+            "the first certificate in the file does not name `{name}`, so it cannot log in as this user"
+        )]);
+    }
+    Ok(der.map(|der| hex::encode(Sha256::digest(der))).unwrap_or_default())
+}
+
+pub(super) fn new_password(from_stdin: bool) -> anyhow::Result<NewPassword> {
     Ok(NewPassword {
         password: Some(input::password(from_stdin, true)?.to_string()),
         ..NewPassword::default()

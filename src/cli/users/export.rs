@@ -74,6 +74,7 @@ pub(super) async fn export(options: ExportOptions, global: &GlobalOptions) -> an
         authenticator: options.database.authenticator,
         prefix: options.prefix,
         format: options.output.format()?.into(),
+        ..Default::default()
     };
     let client = global.connect_with_timeout(TIMEOUT).await?;
     let mut file = OutputFile::create(&options.output.file)?;

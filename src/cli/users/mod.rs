@@ -5,5 +5,10 @@ mod delete;
 mod edit;
 mod export;
 mod import;
+mod lock;
+mod namesakes;
+mod rotate;
+mod shown;
 
 pub(super) use self::command::{UserCommand, run};
+pub(super) use self::import::import_file;

@@ -13,6 +13,7 @@ use tokio::runtime::{self, Runtime};
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 
+use super::commit_notices::CommitNotices;
 use super::compaction;
 use super::error::ProposeError;
 use super::log_store::LogStore;
@@ -57,6 +58,7 @@ pub struct Handle {
 pub(super) struct RaftNode {
     pub(super) raft: Raft,
     proposals: Proposals,
+    notices: CommitNotices,
     pub(super) journal: Journal,
     pub(super) store: Store,
     pub(super) snapshots: Snapshots,
@@ -101,7 +103,8 @@ impl Handle {
             let machine = StateMachine::open(store.clone(), journal.clone(), snapshots.clone());
             let machine = machine.await.map_err(ProposeError::stopped)?;
             let log = LogStore::new(journal.clone());
-            let clients = ClientFactory::new(transport.clone(), Duration::from_millis(settings.election_min_ms));
+            let (notices, append_timeout) = (CommitNotices::new(), Duration::from_millis(settings.election_min_ms));
+            let clients = ClientFactory::new(transport.clone(), append_timeout, notices.clone());
             let raft = Raft::new(journal.identity().node_id, config, clients, log, machine);
             let raft = raft.await.map_err(ProposeError::stopped)?;
             // The metrics are empty until the first response.
@@ -124,6 +127,7 @@ impl Handle {
                 is_stopping: AtomicBool::new(false),
                 threads: runtime::Handle::current(),
                 runtime: Mutex::default(),
+                notices,
                 raft,
                 journal,
                 store,
@@ -169,6 +173,11 @@ impl Handle {
         }
         self.wait_with_quorum(timeout, self.node.proposals.commit(Proposal(envelope)))
             .await
+    }
+
+    /// Tells the followers of all commits without delay, because one of them waits for that.
+    pub fn announce_commits(&self) {
+        self.node.notices.hurry();
     }
 
     /// The encoded envelope that was committed at a revision. `None` if the log no longer has it.

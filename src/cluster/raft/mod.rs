@@ -1,5 +1,6 @@
 //! Consensus. Only this module uses openraft.
 
+mod commit_notices;
 mod compaction;
 mod error;
 mod handle;

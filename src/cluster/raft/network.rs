@@ -6,17 +6,20 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::Stream;
+use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::RPCOption;
+use openraft::network::{RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
+use super::commit_notices::CommitNotices;
 use super::compaction;
 use super::snapshots::Snapshot;
 use super::status::Member;
@@ -40,6 +43,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// While a node refuses a snapshot, its file is checked at most this often.
 const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
+type AppendResults<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>;
+
 /// Announces a snapshot. Its file follows.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct InstallSnapshotRequest {
@@ -54,13 +59,15 @@ pub(super) struct ClientFactory<T> {
     transport: T,
     /// How long a follower may take to write entries. This can be longer than a heartbeat.
     append_timeout: Duration,
+    notices: CommitNotices,
 }
 
 impl<T: Transport> ClientFactory<T> {
-    pub(super) fn new(transport: T, append_timeout: Duration) -> Self {
+    pub(super) fn new(transport: T, append_timeout: Duration, notices: CommitNotices) -> Self {
         Self {
             transport,
             append_timeout,
+            notices,
         }
     }
 }
@@ -116,6 +123,18 @@ impl<T: Transport> RaftNetworkV2<TypeConfig> for RaftClient<T> {
             self.factory.append_timeout.max(option.hard_ttl())
         };
         Ok(self.send(message_type::APPEND_ENTRIES, &request, timeout).await?)
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<AppendResults<'s>, RPCError<TypeConfig>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
+    {
+        let input = Box::pin(self.factory.notices.thin_out(input));
+        stream_append_sequential(self, input, option)
     }
 
     async fn vote(

@@ -30,11 +30,9 @@ pub(super) fn no_votes_until(contents: &JournalContents, settings: &Settings) ->
 }
 
 impl Handle {
-    /// Handles a message and returns the response.
+    /// Handles a message and returns the response. The peer port calls it on the threads of consensus.
     pub async fn receive(&self, message_type: u32, payload: Bytes) -> Result<Bytes, String> {
-        let node = Arc::clone(&self.node);
-        let response = self.run(async move { node.handle_message(message_type, &payload).await });
-        response.await.map_err(|error| error.to_string())?
+        self.node.handle_message(message_type, &payload).await
     }
 
     /// Receives a snapshot and installs it. The sender of `chunks` sends an error if the transfer is interrupted.

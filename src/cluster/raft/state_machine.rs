@@ -164,7 +164,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 if let EntryPayload::Normal(proposal) = &entry.payload {
                     bytes += proposal.len();
                 }
-                entries.push(store_entry(entry)?);
+                entries.push(store::CommittedEntry {
+                    has_caller: responder.is_some(),
+                    ..store_entry(entry)?
+                });
                 responders.push(responder);
                 let is_full = entries.len() >= MAX_ENTRIES || bytes >= MAX_BYTES;
                 // Takes only what is ready.
@@ -263,6 +266,7 @@ pub(super) fn store_entry(entry: RaftEntry) -> io::Result<store::CommittedEntry>
         index: revision(Some(&entry.log_id)),
         position: encode(&entry.log_id)?,
         payload,
+        has_caller: true,
     })
 }
 

@@ -4,6 +4,7 @@ use super::*;
 use crate::auth::{KeyRing as _, PasswordRecord};
 use crate::key_ring::random_key;
 use crate::store::{AccountChange, Envelope, NewAccount, OperatorRecord, WrappedKeys};
+use crate::wire::pb::peer::v1::membership_change::Change;
 
 async fn new_node(id: u64) -> TestNode {
     let listener = crate::net::listen("127.0.0.1:0").await.unwrap();
@@ -60,6 +61,20 @@ async fn the_next_leader_completes_a_promotion_and_a_removal_that_are_half_done(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn each_change_of_the_members_waits_for_the_one_before() {
+    let nodes = formed(1).await;
+    let leader = &nodes[0].cluster.inner;
+    let own = leader.own_member().message(1);
+    for change in [Change::Add(own.clone()), Change::Update(own), Change::Promote(1)] {
+        let lock = leader.voter_change.lock().await;
+        let mut waiting = Box::pin(leader.change_membership(change, PATIENCE));
+        assert!(futures_util::poll!(&mut waiting).is_pending());
+        drop(lock);
+        assert_eq!(waiting.await, Ok(1));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_was_admitted_at_a_wrong_address_announces_the_right_one() {
     let (nodes, two) = (formed(1).await, new_node(2).await);
     let (cluster, new) = (&nodes[0].cluster, &two.cluster.inner);
@@ -94,6 +109,7 @@ async fn a_join_token_ends_with_the_credential_of_its_author() {
             name: name.into(),
             role: Role::Admin,
             password: PasswordRecord::new("hash"),
+            namespace: Default::default(),
         };
         commit(cluster, command::CreateAccount { account }.into()).await;
         TokenAuthor::Account {

@@ -14,8 +14,9 @@ const MAX_FIRST_LOGINS: usize = 16;
 /// Logins that were allowed, denied, not found, and that failed.
 pub type LoginCounts = [u64; 4];
 
-/// What release 0.1.0 does not know of a [`LoginActivity`]: the steps of each denial, and the first logins.
-type LoginDetails = (Vec<Arc<[LoginStep]>>, VecDeque<FirstLogin>);
+/// What release 0.1.0 does not know of a [`LoginActivity`]: the steps of each denial, the first logins, and the namespace of
+/// each denial.
+type LoginDetails = (Vec<Arc<[LoginStep]>>, VecDeque<FirstLogin>, Vec<String>);
 
 /// Its encoding is that of release 0.1.0. Skipped fields are sent as [`Self::details`].
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -64,6 +65,8 @@ pub struct DeniedLogin {
     pub reason: Reason,
     /// The authenticator that denied or failed. Its id is empty if none knows the client.
     pub step: AuthenticatorKey,
+    #[serde(skip)]
+    pub namespace: String,
 }
 
 impl LoginActivity {
@@ -106,12 +109,13 @@ impl LoginActivity {
 
     pub fn details(&self) -> LoginDetails {
         let steps = self.denials.iter().map(|denial| Arc::clone(&denial.steps));
-        (steps.collect(), self.first_logins.clone())
+        let namespaces = self.denials.iter().map(|denial| denial.login.namespace.clone());
+        (steps.collect(), self.first_logins.clone(), namespaces.collect())
     }
 
-    pub fn add_details(&mut self, (steps, first_logins): LoginDetails) {
-        for (denial, steps) in self.denials.iter_mut().zip(steps) {
-            denial.steps = steps;
+    pub fn add_details(&mut self, (steps, first_logins, namespaces): LoginDetails) {
+        for ((denial, steps), namespace) in self.denials.iter_mut().zip(steps).zip(namespaces) {
+            (denial.steps, denial.login.namespace) = (steps, namespace);
         }
         self.first_logins = first_logins;
     }
@@ -132,6 +136,7 @@ mod tests {
             peer_host: String::new(),
             reason: Reason::UnknownUser,
             step: AuthenticatorKey::default(),
+            namespace: Default::default(),
         };
         let step = LoginStep {
             authenticator: "db".into(),

@@ -58,6 +58,11 @@ pub struct AuthenticatorRecord {
     pub updated_by: String,
 }
 
+impl AuthenticatorRecord {
+    /// Stands for the settings on a node that does not have the root key. No backend accepts it.
+    pub const SEALED: &str = "$sealed$";
+}
+
 /// Hides the settings, which may hold secrets.
 impl fmt::Debug for AuthenticatorRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

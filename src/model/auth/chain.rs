@@ -12,7 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use super::authenticator::{GLOBAL_CHAIN, OnFailure};
 use super::clock::{Clock, Instant};
+use super::guess::LookupName;
 use super::metrics::{LoginMetrics, LoginResult};
+use super::namespace::UserSource;
 use super::provider::{Challenge, ClientIdentity, Credentials, Provider, ProviderError, Rejection, Verdict};
 use super::reason::Reason;
 use super::rule::ClientNames;
@@ -29,7 +31,7 @@ pub struct Link {
     /// Whether it checks passwords. Then it is skipped without a password, and in MQTT 5 enhanced authentication.
     pub needs_password: bool,
     /// Set if the cluster stores its users.
-    pub users: Option<UserIdType>,
+    pub users: Option<UserSource>,
     pub on_failure: OnFailure,
     pub provider: Arc<dyn Provider>,
     pub metrics: Arc<LoginMetrics>,
@@ -142,6 +144,13 @@ pub struct LoginStep {
 }
 
 impl Chain {
+    /// The names whose password a login can check, with the positions of their links.
+    pub fn lookup_names<'a>(&self, credentials: &'a Credentials) -> impl Iterator<Item = (usize, LookupName<'a>)> {
+        let links = self.links.iter().enumerate();
+        let asked = links.filter(|(_, link)| link.skip_reason(credentials).is_none());
+        asked.filter_map(|(index, link)| Some((index, link.provider.lookup_name(credentials)?)))
+    }
+
     /// Asks the enabled authenticators in order. Counts the login, unless its trace records an explanation. `deadline` completes when
     /// the caller's time is over: then the authenticator that is being asked has failed, and the login ends.
     pub async fn decide(
@@ -160,9 +169,11 @@ impl Chain {
         };
         for (index, link) in self.links.iter().enumerate() {
             let started = clock.instant();
-            let (verdict, ended) = match link.skip_reason(credentials) {
-                Some(reason) => (Ok(Verdict::ignore(reason)), started),
-                None => {
+            let refusal = credentials.standing.refusal.filter(|refusal| refusal.link == index);
+            let (verdict, ended) = match (refusal, link.skip_reason(credentials)) {
+                (Some(refusal), _) => (refusal.verdict(), started),
+                (None, Some(reason)) => (Ok(Verdict::ignore(reason)), started),
+                (None, None) => {
                     let verdict = match select(link.provider.authenticate(credentials), deadline.as_mut()).await {
                         Either::Left((verdict, _)) => verdict,
                         Either::Right(_) => {
@@ -333,6 +344,12 @@ impl Decision {
         if self.steps.iter().any(|step| step.verdict == StepVerdict::Failed) {
             // The authenticator that failed might know the client, so its password may be right.
             Reason::BackendUnavailable
+        } else if self
+            .steps
+            .iter()
+            .any(|step| step.reason == Some(Reason::CertificateUntrusted))
+        {
+            Reason::CertificateUntrusted
         } else if self.steps.iter().any(|step| step.reason == Some(Reason::UnknownUser)) {
             Reason::UnknownUser
         } else if !credentials.exchange.is_empty() {

@@ -56,10 +56,15 @@ impl Drop for VersionGuard {
 
 /// Encodes a value so that every node of a cluster with this version can decode it.
 pub fn encode<T: Serialize>(version: u32, value: &T) -> Result<Vec<u8>, EncodingError> {
+    // Enough for most users.
+    encode_into(Vec::with_capacity(256), version, value)
+}
+
+/// Like [`encode`]. Replaces the content of a buffer, and returns that.
+pub fn encode_into<T: Serialize>(mut bytes: Vec<u8>, version: u32, value: &T) -> Result<Vec<u8>, EncodingError> {
     let _version = VersionGuard::set(version);
     IS_TOO_NEW.set(false);
-    // Enough for most users.
-    let mut bytes = Vec::with_capacity(256);
+    bytes.clear();
     let encoded = if version < 2 {
         bytes.push(POSTCARD);
         postcard::to_extend(value, bytes).map_err(invalid)

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::authenticator::AuthenticatorRecord;
 use super::chain::LoginStep;
+use super::namespace::{NAMESPACE_ATTRIBUTE, RequestedNamespace};
 use super::provider::{ClientIdentity, Credentials};
 use super::reason::Reason;
 use super::secrets::Secret;
@@ -52,6 +53,10 @@ impl LoginTest {
             cert_common_name: self.cert_common_name.clone(),
             cert_subject: self.cert_subject.clone(),
             client_attrs: self.client_attrs.clone(),
+            namespace: RequestedNamespace {
+                name: self.client_attrs.get(NAMESPACE_ATTRIBUTE).cloned().unwrap_or_default(),
+                is_from_key: false,
+            },
             ..Credentials::default()
         }
     }

@@ -39,9 +39,18 @@ struct Counters {
     not_found: u64,
     failed: u64,
     /// Indexed by [`Reason`].
-    reasons: [u64; Reason::ALL.len()],
+    reasons: ReasonCounts,
     rate: LoginRate,
     latency: Latency,
+}
+
+#[derive(Debug)]
+struct ReasonCounts([u64; Reason::ALL.len()]);
+
+impl Default for ReasonCounts {
+    fn default() -> Self {
+        Self([0; Reason::ALL.len()])
+    }
 }
 
 /// [`LoginMetrics`] at one moment, named as in the public API.
@@ -81,7 +90,7 @@ impl LoginMetrics {
             LoginResult::Failed(reason) => (&mut counters.failed, Some(reason)),
         };
         *counter += 1;
-        if let Some(counter) = reason.and_then(|reason| counters.reasons.get_mut(reason as usize)) {
+        if let Some(counter) = reason.and_then(|reason| counters.reasons.0.get_mut(reason as usize)) {
             *counter += 1;
         }
         counters.rate.record(now.second());
@@ -99,7 +108,7 @@ impl LoginMetrics {
             rate,
             latency,
         } = &*counters;
-        let reasons = Reason::ALL.iter().copied().zip(reasons.iter().copied());
+        let reasons = Reason::ALL.iter().copied().zip(reasons.0.iter().copied());
         MetricsSnapshot {
             total: allowed + denied + not_found + failed,
             success: *allowed,

@@ -2,18 +2,22 @@
 
 mod activity;
 mod authenticator;
+mod ban;
 mod cause;
 mod chain;
 mod clock;
 mod deadline;
 pub mod encoding;
+mod guess;
 mod login_test;
 mod metrics;
+mod namespace;
 mod password_record;
 mod permissions;
 mod provider;
 mod reason;
 mod rule;
+mod rule_set;
 mod scope;
 mod secrets;
 mod settings;
@@ -24,25 +28,33 @@ mod topic;
 mod trace;
 mod user;
 mod user_fields;
+mod user_history;
 
 pub use self::activity::{Denial, DeniedLogin, FirstLogin, LoginActivity, LoginCounts};
 pub use self::authenticator::{
     AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, GLOBAL_CHAIN, OnFailure, default_id,
 };
+pub use self::ban::{Ban, BanSubject, parse_address, parse_network};
 pub use self::cause::FailureCause;
 pub use self::chain::{Chain, Decision, Link, LiveChains, LoginOutcome, LoginStep, StepVerdict, UserIdType};
 pub use self::clock::{Clock, Instant, SystemClock, Timestamp};
 pub use self::deadline::{Deadline, StepLimit};
 pub use self::encoding::{Since, is_unset};
+pub use self::guess::{
+    GuessCursor, GuessEvent, GuessLimit, GuessLimitChange, GuessPage, GuessRefusal, LookupName, NameKind, Standing,
+};
 pub use self::login_test::{LoginTest, LoginTestResult};
 pub use self::metrics::{LoginMetrics, LoginResult, MetricsSnapshot};
+pub use self::namespace::{NAMESPACE_ATTRIBUTE, RequestedNamespace, UserKind, UserName, UserSource, namespace_error};
 pub use self::password_record::{PasswordRecord, SEALED_PREFIX};
 pub use self::permissions::{ChainRules, ClientRules, Grant, Permission, PermissionSource};
 pub use self::provider::{
-    BoxFuture, Challenge, ClientIdentity, Credentials, FailureScope, Provider, ProviderError, Rejection, Verdict,
+    BoxFuture, Challenge, ClientIdentity, Credentials, FailureScope, Provider, ProviderError, Rejection, UserMatch,
+    Verdict,
 };
 pub use self::reason::Reason;
-pub use self::rule::{Access, AclRule, Action, ClientNames};
+pub use self::rule::{Access, AclRule, Action, ClientNames, Placeholders};
+pub use self::rule_set::{GROUPS_ATTRIBUTE, RuleSet, RuleSetKey, RuleSetKind, group_error, groups_in};
 pub use self::scope::{Adapter, KeyScope};
 pub use self::secrets::{ClusterKey, KeyRing, SealingKey, Secret, SharedKeys, without_token};
 pub use self::settings::{ClusterSettings, NoAuthenticator};
@@ -53,3 +65,4 @@ pub use self::topic::{covers, overlaps};
 pub use self::trace::{LoginTrace, Phase, PhaseTimer, StepTimes};
 pub use self::user::{Rehasher, UserDirectory, UserKey};
 pub use self::user_fields::{NewUser, UserChange, UserRecord};
+pub use self::user_history::{LastLogin, OldPassword};

@@ -1,6 +1,8 @@
 //! A stored password hash.
 
+use std::borrow::Cow;
 use std::fmt;
+use std::sync::OnceLock;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -14,45 +16,73 @@ use super::encoding::is_cbor;
 pub const SEALED_PREFIX: &str = "sealed:1:";
 
 /// A password hash with its algorithm, parameters and salt, encoded by the `hash` module. Its `Debug` prints `***`.
-#[derive(Clone, PartialEq, Eq)]
-pub struct PasswordRecord(String);
+#[derive(Clone)]
+pub struct PasswordRecord {
+    /// An encrypted hash as format 2 stores it. Nodes mostly pass it on, so its text is made only when it is needed.
+    packed: Option<Box<[u8]>>,
+    text: OnceLock<String>,
+}
 
 impl Drop for PasswordRecord {
     fn drop(&mut self) {
-        self.0.zeroize();
+        if let Some(text) = self.text.get_mut() {
+            text.zeroize();
+        }
     }
 }
 
+impl PartialEq for PasswordRecord {
+    fn eq(&self, other: &Self) -> bool {
+        match (&self.packed, &other.packed) {
+            (Some(own), Some(others)) => own == others,
+            _ => self.expose() == other.expose(),
+        }
+    }
+}
+
+impl Eq for PasswordRecord {}
+
 impl PasswordRecord {
     pub fn new(encoded: impl Into<String>) -> Self {
-        Self(encoded.into())
+        Self {
+            packed: None,
+            text: encoded.into().into(),
+        }
     }
 
     /// For the store, which encrypts and decrypts it.
-    pub const fn expose_mut(&mut self) -> &mut String {
-        &mut self.0
+    #[expect(clippy::expect_used, reason = "`expose` has set it")]
+    pub fn expose_mut(&mut self) -> &mut String {
+        self.expose();
+        self.packed = None;
+        self.text.get_mut().expect("it has a text")
     }
 
     pub fn expose(&self) -> &str {
-        &self.0
+        self.text
+            .get_or_init(|| self.packed.as_deref().and_then(Self::unpacked).unwrap_or_default())
     }
 
     /// An encrypted hash without its prefix and without base64, which saves a third.
-    fn packed(&self) -> Option<Vec<u8>> {
-        let (id, base64) = self.0.strip_prefix(SEALED_PREFIX)?.split_once(':')?;
-        let mut bytes = Vec::with_capacity(self.0.len());
+    pub fn packed(&self) -> Option<Cow<'_, [u8]>> {
+        if let Some(packed) = &self.packed {
+            return Some(Cow::Borrowed(packed));
+        }
+        let text = self.expose();
+        let (id, base64) = text.strip_prefix(SEALED_PREFIX)?.split_once(':')?;
+        let mut bytes = Vec::with_capacity(text.len());
         bytes.extend_from_slice(id.as_bytes());
         bytes.push(b':');
         URL_SAFE_NO_PAD.decode_vec(base64, &mut bytes).ok()?;
-        Some(bytes)
+        Some(bytes.into())
     }
 
-    fn unpacked(bytes: &[u8]) -> Option<Self> {
+    fn unpacked(bytes: &[u8]) -> Option<String> {
         let (id, ciphertext) = bytes.split_at(bytes.iter().position(|byte| *byte == b':')? + 1);
         let mut text = String::with_capacity(SEALED_PREFIX.len() + bytes.len().div_ceil(3) * 4);
         text.extend([SEALED_PREFIX, str::from_utf8(id).ok()?]);
         URL_SAFE_NO_PAD.encode_string(ciphertext, &mut text);
-        Some(Self(text))
+        Some(text)
     }
 }
 
@@ -66,7 +96,7 @@ impl Serialize for PasswordRecord {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match is_cbor().then(|| self.packed()).flatten() {
             Some(bytes) => serializer.serialize_bytes(&bytes),
-            None => serializer.serialize_str(&self.0),
+            None => serializer.serialize_str(self.expose()),
         }
     }
 }
@@ -76,7 +106,7 @@ impl<'de> Deserialize<'de> for PasswordRecord {
         if is_cbor() {
             deserializer.deserialize_any(TextOrPacked)
         } else {
-            String::deserialize(deserializer).map(Self)
+            String::deserialize(deserializer).map(Self::new)
         }
     }
 }
@@ -95,7 +125,17 @@ impl Visitor<'_> for TextOrPacked {
     }
 
     fn visit_bytes<E: de::Error>(self, bytes: &[u8]) -> Result<PasswordRecord, E> {
-        PasswordRecord::unpacked(bytes).ok_or_else(|| E::custom("an encrypted hash names no key"))
+        let id = bytes
+            .iter()
+            .position(|byte| *byte == b':')
+            .and_then(|end| bytes.get(..end));
+        if id.is_none_or(|id| str::from_utf8(id).is_err()) {
+            return Err(E::custom("an encrypted hash names no key"));
+        }
+        Ok(PasswordRecord {
+            packed: Some(bytes.into()),
+            text: OnceLock::new(),
+        })
     }
 }
 

@@ -1,13 +1,16 @@
-//! Decides whether a client may use a topic: by its own rules, then those of its chain, then the chain's `no_match`.
+//! Decides whether a client may use a topic: by its own rules, those that it shares with others, those of its chain, then the chain's `no_match`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::clock::Timestamp;
-use super::provider::ClientIdentity;
+
 use super::reason::Reason;
+use super::rule::Placeholders;
 use super::rule::{Access, AclRule, Action, ClientNames, RulePart};
+use super::rule_set::{RuleSetKey, RuleSetKind};
 
 /// The rules for all clients of a chain.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,12 +27,19 @@ pub struct ChainRules {
 /// Everything that decides about the topics of one client.
 #[derive(Clone, Debug, Default)]
 pub struct ClientRules {
-    /// Set if the user is disabled, expired or deleted, or its rules have expired. Every access is then denied.
+    /// Set if the client is banned, its user is disabled, expired or deleted, or its rules have expired. Every access is then denied.
     pub blocked: Option<Reason>,
     pub is_superuser: bool,
     /// From its user, token or backend.
     pub own: Vec<AclRule>,
+    /// For its names, its groups and its namespace, in the order in which they are checked.
+    pub shared: Vec<(RuleSetKey, Vec<AclRule>)>,
     pub chain: Arc<ChainRules>,
+    pub namespace: String,
+    /// As its authenticator has returned them.
+    pub attributes: BTreeMap<String, String>,
+    /// Replaces the user name that the client has sent: the name in its certificate, or its name within its namespace.
+    pub username: Option<String>,
 }
 
 /// The decision about one access.
@@ -40,6 +50,8 @@ pub struct Permission {
     pub source: PermissionSource,
     /// The first rule that matches.
     pub rule: Option<AclRule>,
+    /// The group, name or namespace that has this rule.
+    pub source_name: String,
 }
 
 /// What has decided about an access.
@@ -50,6 +62,10 @@ pub enum PermissionSource {
     ClientRule,
     ChainRule,
     NoMatch,
+    GroupRule,
+    NameRule,
+    NamespaceRule,
+    Ban,
 }
 
 impl PermissionSource {
@@ -61,36 +77,72 @@ impl PermissionSource {
             Self::ClientRule => "CLIENT_RULE",
             Self::ChainRule => "CHAIN_RULE",
             Self::NoMatch => "NO_MATCH",
+            Self::GroupRule => "GROUP_RULE",
+            Self::NameRule => "NAME_RULE",
+            Self::NamespaceRule => "NAMESPACE_RULE",
+            Self::Ban => "BAN",
         }
     }
 }
 
 impl ClientRules {
-    /// The rules of a client that has just logged in.
-    pub fn at_login(identity: &ClientIdentity, chain: Arc<ChainRules>) -> Self {
-        Self {
-            blocked: None,
-            is_superuser: identity.is_superuser,
-            own: identity.acl.clone(),
-            chain,
+    pub fn placeholders<'a>(&'a self, names: ClientNames<'a>) -> Placeholders<'a> {
+        Placeholders {
+            names: ClientNames {
+                username: self.username.as_deref().unwrap_or(names.username),
+                ..names
+            },
+            namespace: &self.namespace,
+            attributes: &self.attributes,
         }
     }
 
+    /// All rules in the order in which they are checked.
+    pub fn in_order(&self) -> impl Iterator<Item = &AclRule> {
+        self.own
+            .iter()
+            .chain(self.shared.iter().flat_map(|(_, acl)| acl))
+            .chain(&self.chain.acl)
+    }
+
     pub fn decide(&self, access: &Access, names: ClientNames<'_>) -> Permission {
-        let first = |rules: &[AclRule]| rules.iter().find(|rule| rule.matches(access, names)).cloned();
-        let (is_allowed, source, rule) = if self.blocked.is_some() {
-            (false, PermissionSource::UserStatus, None)
+        let values = self.placeholders(names);
+        let first = |rules: &[AclRule]| rules.iter().find(|rule| rule.matches(access, values)).cloned();
+        let mut source_name = String::new();
+        let (is_allowed, source, rule) = if let Some(reason) = self.blocked {
+            (
+                false,
+                if reason == Reason::Banned {
+                    PermissionSource::Ban
+                } else {
+                    PermissionSource::UserStatus
+                },
+                None,
+            )
         } else if self.is_superuser {
             (true, PermissionSource::Superuser, None)
         } else if let Some(rule) = first(&self.own) {
             (rule.allows(), PermissionSource::ClientRule, Some(rule))
+        } else if let Some((key, rule)) = self.shared.iter().find_map(|(key, acl)| Some((key, first(acl)?))) {
+            key.subject().clone_into(&mut source_name);
+            let source = match key.kind {
+                RuleSetKind::ClientId | RuleSetKind::Username => PermissionSource::NameRule,
+                RuleSetKind::Group => PermissionSource::GroupRule,
+                RuleSetKind::Namespace => PermissionSource::NamespaceRule,
+            };
+            (rule.allows(), source, Some(rule))
         } else if let Some(rule) = first(&self.chain.acl) {
             (rule.allows(), PermissionSource::ChainRule, Some(rule))
         } else {
             (self.chain.allows_no_match, PermissionSource::NoMatch, None)
         };
         let denial = (!is_allowed).then(|| self.blocked.unwrap_or(Reason::NotAuthorized));
-        Permission { denial, source, rule }
+        Permission {
+            denial,
+            source,
+            rule,
+            source_name,
+        }
     }
 
     /// Whether the client may receive some of the topics of a subscription. That is enough for a broker that asks about each delivery.
@@ -101,10 +153,8 @@ impl ClientRules {
         }
         let mut has_part = false;
         for part in self
-            .own
-            .iter()
-            .chain(&self.chain.acl)
-            .filter_map(|rule| rule.part_of(access, names))
+            .in_order()
+            .filter_map(|rule| rule.part_of(access, self.placeholders(names)))
         {
             match part {
                 RulePart::Allows { is_whole: true } => return true,

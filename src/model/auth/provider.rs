@@ -8,11 +8,16 @@ use serde::{Deserialize, Serialize};
 
 use super::clock::Timestamp;
 use super::deadline::Deadline;
+use super::guess::{LookupName, Standing};
+use super::namespace::{NAMESPACE_ATTRIBUTE, RequestedNamespace, UserName};
 use super::reason::Reason;
 use super::rule::{AclRule, ClientNames};
+use super::rule_set::groups_in;
 use super::secrets::Secret;
 use super::status::{BackendUsage, Health};
 use super::trace::LoginTrace;
+use super::user_fields::UserRecord;
+use super::user_history::LastLogin;
 
 /// The credentials of a client and what else is known about it. An empty text means that the client has none.
 #[derive(Clone, Debug, Default)]
@@ -33,6 +38,8 @@ pub struct Credentials {
     /// The state from the last [`Challenge`] of an exchange.
     pub exchange: Vec<u8>,
     pub peer_host: String,
+    /// `peer_host` is the address of a gateway for many clients, so their guesses do not count for it.
+    pub is_behind_gateway: bool,
     /// 0 if unknown.
     pub peer_port: u16,
     pub cert_common_name: String,
@@ -43,10 +50,10 @@ pub struct Credentials {
     pub zone: String,
     /// Attributes that the broker already has for the client.
     pub client_attrs: BTreeMap<String, String>,
+    pub namespace: RequestedNamespace,
     /// Records the login if an operator wants an explanation.
     pub trace: LoginTrace,
-    /// The client has logged in with this name before. Its password is hashed before those of unknown clients.
-    pub is_known: bool,
+    pub standing: Standing,
     pub deadline: Deadline,
 }
 
@@ -69,6 +76,11 @@ pub trait Provider: Send + Sync {
 
     /// Runs after this authenticator has allowed a login, but not after an explanation. Must not block.
     fn on_allowed(&self, _credentials: &Credentials, _identity: &ClientIdentity) {}
+
+    /// The name whose password or proof [`Self::authenticate`] would check. Wrong ones count against it. `None` if there is nothing to guess.
+    fn lookup_name<'a>(&self, _credentials: &'a Credentials) -> Option<LookupName<'a>> {
+        None
+    }
 
     /// Whether it supports this method of MQTT 5 enhanced authentication.
     fn supports(&self, _auth_method: &str) -> bool {
@@ -209,24 +221,82 @@ pub struct ClientIdentity {
     pub acl: Vec<AclRule>,
     /// When the rules and the superuser flag end, if the connection may last longer.
     pub acl_expire_at: Option<Timestamp>,
-    /// The name that a token (`sub`) or a SCRAM exchange proves. It can differ from the user name of the connection.
+    /// The name that a token (`sub`), a certificate or a SCRAM exchange proves. It can differ from the user name of the connection.
     pub subject: Option<String>,
     /// The last message of an exchange.
     pub auth_data: Vec<u8>,
     /// The revision of a user whose password hash should be replaced by a stronger one. Passes from [`Provider::authenticate`] to
     /// [`Provider::on_allowed`].
     pub rehash_revision: Option<u64>,
+    /// Set if the client is a built-in user. It stays on this node.
+    #[serde(skip)]
+    pub user: Option<UserMatch>,
+    /// `subject` is the user name for rules, because the client need not send one.
+    #[serde(skip)]
+    pub is_named_by_subject: bool,
+}
+
+/// The built-in user that a client has proved to be.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct UserMatch {
+    pub namespace: String,
+    pub user_id: String,
+    pub groups: Vec<String>,
+    pub revision: u64,
+    /// Set if the user's last login must be updated.
+    pub new_login: Option<LastLogin>,
 }
 
 impl ClientIdentity {
+    /// The identity of a built-in user that logs in now.
+    pub fn of_user(name: UserName<'_>, user: &UserRecord, login: LastLogin) -> Self {
+        let mut client_attrs = user.attributes.clone();
+        if !name.namespace.is_empty() {
+            client_attrs.insert(NAMESPACE_ATTRIBUTE.to_owned(), name.namespace.to_owned());
+        }
+        Self {
+            is_superuser: user.is_superuser,
+            client_attrs,
+            expire_at: user.expires_at,
+            acl: user.acl.clone(),
+            user: Some(UserMatch {
+                namespace: name.namespace.to_owned(),
+                user_id: name.user_id.to_owned(),
+                groups: user.groups.clone(),
+                revision: user.revision,
+                new_login: (login != user.last_login).then_some(login),
+            }),
+            ..Self::default()
+        }
+    }
+
+    pub fn groups(&self) -> Vec<String> {
+        self.user
+            .as_ref()
+            .map_or_else(|| groups_in(&self.client_attrs), |user| user.groups.clone())
+    }
+
+    /// That of its built-in user. For other clients the one that the authenticator has returned, or else the requested one.
+    pub fn namespace<'a>(&'a self, requested: &'a RequestedNamespace) -> &'a str {
+        let returned = self
+            .client_attrs
+            .get(NAMESPACE_ATTRIBUTE)
+            .filter(|_| !requested.is_from_key);
+        self.user
+            .as_ref()
+            .map_or(returned.unwrap_or(&requested.name), |user| &user.namespace)
+    }
+
     /// When the rules and the superuser flag end.
     pub fn rules_end(&self) -> Option<Timestamp> {
         self.acl_expire_at.or(self.expire_at)
     }
 
-    /// The proven name, if the login was an exchange.
-    pub fn scram_username(&self) -> Option<&str> {
-        self.subject.as_deref().filter(|_| !self.auth_data.is_empty())
+    /// The name that an exchange or a certificate has proved. A broker can take it as the user name.
+    pub fn proven_username(&self) -> Option<&str> {
+        self.subject
+            .as_deref()
+            .filter(|_| self.is_named_by_subject || !self.auth_data.is_empty())
     }
 }
 

@@ -29,8 +29,8 @@ reasons! {
     UnknownUser = "UNKNOWN_USER": "no such user",
     UserDisabled = "USER_DISABLED": "the user is disabled",
     CredentialExpired = "CREDENTIAL_EXPIRED": "the user has expired, or its kind of hash is no longer accepted",
-    Locked = "LOCKED": "too many failures",
-    RateLimited = "RATE_LIMITED": "too many attempts",
+    Locked = "LOCKED": "too many wrong passwords for the name",
+    RateLimited = "RATE_LIMITED": "too many wrong passwords from the address",
     TokenExpired = "TOKEN_EXPIRED": "`exp` is in the past",
     TokenNotYetValid = "TOKEN_NOT_YET_VALID": "`nbf` or `iat` is in the future",
     TokenBadSignature = "TOKEN_BAD_SIGNATURE": "the signature is invalid",
@@ -51,13 +51,22 @@ reasons! {
     MissingCredential = "MISSING_CREDENTIAL": "the client did not send what the authenticator needs",
     MethodMismatch = "METHOD_MISMATCH": "the client uses another authentication method",
     Disabled = "DISABLED": "the authenticator is disabled",
+    ClientIdMismatch = "CLIENT_ID_MISMATCH": "the password is right, but the user is tied to another client ID",
+    CertificateUntrusted = "CERTIFICATE_UNTRUSTED": "the certificate is not from the CA, not for clients, or not the pinned one",
+    CertificateExpired = "CERTIFICATE_EXPIRED": "the certificate has expired",
+    CertificateNotYetValid = "CERTIFICATE_NOT_YET_VALID": "the certificate is not valid yet",
+    CertificateRevoked = "CERTIFICATE_REVOKED": "a revocation list names the certificate or its CA",
+    CertificateNameMismatch = "CERTIFICATE_NAME_MISMATCH": "the certificate has no usable name, or the client sends another user name",
+    Banned = "BANNED": "an operator has banned the user name, the client ID or the address",
 }
 
 impl Reason {
     /// The reason that a client may see. It does not reveal whether a user exists.
     pub const fn coarse(self) -> Self {
         match self {
-            Self::UnknownUser | Self::UserDisabled | Self::CredentialExpired => Self::BadUsernameOrPassword,
+            Self::UnknownUser | Self::UserDisabled | Self::CredentialExpired | Self::ClientIdMismatch => {
+                Self::BadUsernameOrPassword
+            }
             other => other,
         }
     }

@@ -1,6 +1,7 @@
 //! A permission rule: what it matches, and its text form.
 
 mod lines;
+mod placeholders;
 
 use std::borrow::Cow;
 use std::fmt;
@@ -8,6 +9,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::placeholders::{ClientNames, Placeholders};
 use super::topic;
 use crate::text::parse_yes_no;
 
@@ -101,20 +103,13 @@ pub(super) enum RulePart {
     Refuses,
 }
 
-/// The values of the placeholders in rules.
-#[derive(Clone, Copy, Debug)]
-pub struct ClientNames<'a> {
-    pub username: &'a str,
-    pub client_id: &'a str,
-}
-
 impl AclRule {
     pub fn allows(&self) -> bool {
         self.permission == "allow"
     }
 
     /// A rule allows a subscription if it covers the whole filter, and denies it if they have any topic in common.
-    pub(super) fn matches(&self, access: &Access, names: ClientNames<'_>) -> bool {
+    pub(super) fn matches(&self, access: &Access, names: Placeholders<'_>) -> bool {
         if !self.applies_to(access) {
             return false;
         }
@@ -135,7 +130,7 @@ impl AclRule {
     }
 
     /// What this rule means for a subscription whose messages the broker checks one by one. `None`: nothing.
-    pub(super) fn part_of(&self, subscription: &Access, names: ClientNames<'_>) -> Option<RulePart> {
+    pub(super) fn part_of(&self, subscription: &Access, names: Placeholders<'_>) -> Option<RulePart> {
         let filter = self.filter(names).filter(|_| self.action != "publish")?;
         if !topic::overlaps(&filter, &subscription.topic) {
             return None;
@@ -181,7 +176,7 @@ impl AclRule {
     }
 
     /// The topic filter with its placeholders filled in. `None` if the rule does not apply to a client with these names.
-    pub fn filter(&self, names: ClientNames<'_>) -> Option<Cow<'_, str>> {
+    pub fn filter<'v>(&self, names: impl Into<Placeholders<'v>>) -> Option<Cow<'_, str>> {
         if let Some(exact) = self.topic.strip_prefix(EXACT) {
             return Some(exact.into());
         }
@@ -189,17 +184,27 @@ impl AclRule {
         if !topic.contains("${") {
             return Some(topic);
         }
-        // A name must not extend what a rule allows, as the client ID `#` would in `devices/${clientid}`.
-        let is_unsafe = |placeholder, name: &str| {
-            (name.is_empty() || name.contains(['/', '+', '#']) || name.starts_with('$')) && topic.contains(placeholder)
-        };
-        if self.allows() && (is_unsafe(USERNAME, names.username) || is_unsafe(CLIENT_ID, names.client_id)) {
-            return None;
-        }
-        // Backends can return placeholders that only EMQX knows. Such a level allows nothing and denies everything.
-        let unknown = || (!self.allows()).then(|| "+".to_owned());
-        let levels = topic.split('/').map(|level| fill(level, names).or_else(unknown));
+        // Backends can return placeholders that only EMQX knows. A level without a value allows nothing and denies everything.
+        let (values, unknown) = (names.into(), || (!self.allows()).then(|| "+".to_owned()));
+        let levels = topic
+            .split('/')
+            .map(|level| values.fill(level, self.allows()).or_else(unknown));
         Some(levels.collect::<Option<Vec<_>>>()?.join("/").into())
+    }
+
+    /// Whether it has a placeholder that release 0.1.0 does not fill in.
+    pub fn needs_version_2(&self) -> bool {
+        self.uses_attributes() || !self.topic.starts_with(EXACT) && self.topic.contains(placeholders::NAMESPACE)
+    }
+
+    pub fn uses_attributes(&self) -> bool {
+        !self.topic.starts_with(EXACT) && self.topic.contains(placeholders::ATTRIBUTE)
+    }
+
+    /// Whether its topics begin with the level of the client's namespace, which has this name.
+    pub fn is_inside(&self, namespace: &str) -> bool {
+        let first = self.topic.strip_prefix(EXACT).unwrap_or(&self.topic).split('/').next();
+        first == Some(namespace) || first == Some(placeholders::NAMESPACE) && !self.topic.starts_with(EXACT)
     }
 
     /// Checks a rule that an operator has written.
@@ -213,8 +218,8 @@ impl AclRule {
             "`qos` must be 0, 1 or 2"
         } else if self.action == "subscribe" && self.retain.is_some() {
             "subscriptions have no `retain` flag"
-        } else if filter.replace(USERNAME, "x").replace(CLIENT_ID, "x").contains("${") {
-            "the only placeholders are `${username}` and `${clientid}`"
+        } else if placeholders::masked(filter).contains("${") {
+            "the only placeholders are `${username}`, `${clientid}`, `${namespace}` and `${client_attrs.NAME}`"
         } else if filter.starts_with("$share/") {
             "write the topic without `$share/GROUP/`"
         } else if let Some(why) = foreign_syntax(&self.topic).filter(|_| !self.topic.starts_with(EXACT)) {
@@ -231,7 +236,7 @@ impl AclRule {
 /// Finds notation of other programs. It would match only itself, so a rule that denies would deny nothing.
 fn foreign_syntax(topic: &str) -> Option<&'static str> {
     const QUOTES: [char; 7] = ['\'', '"', '`', '‘', '’', '“', '”'];
-    let topic = topic.replace(USERNAME, "x").replace(CLIENT_ID, "x");
+    let topic = placeholders::masked(topic);
     let has_level = |fits: fn(&str) -> bool| topic.split('/').any(fits);
     if topic.contains(',') {
         Some("a rule has one topic, so write one rule for each topic of the list")
@@ -273,20 +278,6 @@ fn has_foreign_placeholder(level: &str) -> bool {
     lower.split(['$', '{', '<']).skip(1).any(starts_with_name)
         || level.contains("{0}")
         || matches!(level.as_bytes(), [b'%', letter] if letter.is_ascii_alphabetic() && !b"uc".contains(letter))
-}
-
-/// Replaces placeholders. `None` if one is unknown.
-fn fill(text: &str, names: ClientNames<'_>) -> Option<String> {
-    let mut parts = text.split("${");
-    let mut filled = parts.next()?.to_owned();
-    for part in parts {
-        filled.extend(match part.split_once('}')? {
-            ("username", rest) => [names.username, rest],
-            ("clientid", rest) => [names.client_id, rest],
-            _ => return None,
-        });
-    }
-    Some(filled)
 }
 
 /// A topic with spaces is written as a JSON string.

@@ -6,6 +6,7 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 use super::clock::Timestamp;
+use super::encoding::{Since, is_unset};
 
 /// Limits of an API key within its role. `None` sets no limit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,6 +18,11 @@ pub struct KeyScope {
     /// The addresses from which the key works. Empty: all.
     pub networks: Vec<IpNet>,
     pub expires_at: Option<Timestamp>,
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<2>")]
+    pub namespace: Option<String>,
+    /// With a namespace: its rules may allow topics that do not begin with the namespace.
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<2>")]
+    pub any_topic: bool,
 }
 
 impl KeyScope {
@@ -36,6 +42,10 @@ impl KeyScope {
     pub fn allows(&self, chain: &str, authenticator: Option<&str>) -> bool {
         self.chain.as_ref().is_none_or(|own| own == chain)
             && (self.authenticator.is_none() || self.authenticator.as_deref() == authenticator)
+    }
+
+    pub fn allows_namespace(&self, namespace: &str) -> bool {
+        self.namespace.as_ref().is_none_or(|own| own == namespace)
     }
 
     /// Whether another key works no longer than this one, and from no other addresses.

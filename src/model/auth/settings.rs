@@ -5,6 +5,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::clock::Timestamp;
+use super::encoding::{Since, is_unset};
+use super::guess::GuessLimit;
 
 /// The decision of a chain without an enabled authenticator.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +36,8 @@ pub struct ClusterSettings {
     pub revision: u64,
     pub updated_at: Timestamp,
     pub updated_by: String,
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<2>")]
+    pub guess_limit: GuessLimit,
 }
 
 impl Default for ClusterSettings {
@@ -47,6 +51,7 @@ impl Default for ClusterSettings {
             revision: 0,
             updated_at: Timestamp::default(),
             updated_by: String::new(),
+            guess_limit: GuessLimit::default(),
         }
     }
 }

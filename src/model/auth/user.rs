@@ -14,7 +14,7 @@ use super::user_fields::UserRecord;
 pub struct UserKey {
     /// `global` or a listener's id.
     pub chain: String,
-    /// The authenticator's id.
+    /// The authenticator's id, and for a user of a namespace a slash and its name.
     pub authenticator: String,
     /// User name or client ID. Case matters.
     pub user_id: String,
@@ -57,6 +57,16 @@ impl UserRecord {
 /// The port to the users, which are held in memory. Never blocks.
 pub trait UserDirectory: Send + Sync {
     fn user(&self, chain: &str, authenticator: &str, user_id: &str) -> Option<Arc<UserRecord>>;
+
+    /// Whether an authenticator, or one of its namespaces, has any user.
+    fn has_users(&self, _chain: &str, _owner: &str) -> bool {
+        false
+    }
+
+    /// Whether an authenticator has users in any namespace.
+    fn has_namespaces(&self, _chain: &str, _authenticator: &str) -> bool {
+        false
+    }
 
     /// The IDs of up to `count` users of an authenticator: an arbitrary choice, but the same on every node. Can take milliseconds.
     fn sample(&self, _chain: &str, _authenticator: &str, _count: usize) -> Vec<String> {

@@ -8,6 +8,7 @@ use super::clock::Timestamp;
 use super::encoding::nested_option;
 use super::password_record::PasswordRecord;
 use super::rule::AclRule;
+use super::user_history::{LastLogin, OldPassword};
 
 /// Declares the three types of a user with the fields of format 1, and with the added ones that it is given.
 macro_rules! user_types {
@@ -120,10 +121,22 @@ macro_rules! user_methods {
 
 // A new field is a line at the end, as in the list for the next version. Its type is no `Option`, and its default means "not set".
 #[cfg(not(feature = "next-version"))]
-user_types! {}
+user_types! {
+    /// The only client ID with which the user can log in; empty: any.
+    client_id: String, "crate::auth::Since::<2>";
+    /// Their rules are checked in this order, after the user's own.
+    groups: Vec<String>, "crate::auth::Since::<2>";
+    old_password: OldPassword, "crate::auth::Since::<2>";
+    /// It changes without a new revision.
+    last_login: LastLogin, "crate::auth::Since::<2>";
+}
 
 #[cfg(feature = "next-version")]
 user_types! {
+    client_id: String, "crate::auth::Since::<2>";
+    groups: Vec<String>, "crate::auth::Since::<2>";
+    old_password: OldPassword, "crate::auth::Since::<2>";
+    last_login: LastLogin, "crate::auth::Since::<2>";
     probe: String, "crate::auth::Since::<3>";
 }
 
@@ -137,6 +150,7 @@ mod tests {
         use super::*;
 
         user_types! {
+            client_id: String, "crate::auth::Since::<2>";
             site: String, "crate::auth::Since::<3>";
         }
     }

@@ -28,6 +28,7 @@ impl Algorithm {
             Self::Bcrypt(_) => "bcrypt".to_owned(),
             Self::Argon2id(_) => "argon2id".to_owned(),
             Self::Scram(_) => "SCRAM".to_owned(),
+            Self::Certificate => "certificate".to_owned(),
         }
     }
 }

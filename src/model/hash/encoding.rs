@@ -50,7 +50,12 @@ pub(super) fn split<const N: usize>(text: &str) -> Option<[&str; N]> {
 pub(super) fn strip_prefix<'t>(text: &'t str, prefix: &str) -> Option<&'t str> {
     let (start, rest) = text.split_at_checked(prefix.len())?;
     // Each login tries about forty prefixes.
-    if start.as_bytes().first() != prefix.as_bytes().first() {
+    let head = |text: &str| {
+        text.as_bytes()
+            .first_chunk()
+            .map(|head| u16::from_le_bytes(*head) | 0x2020)
+    };
+    if head(start) != head(prefix) {
         return None;
     }
     let is_equal = start == prefix || (prefix.starts_with('{') && start.eq_ignore_ascii_case(prefix));

@@ -16,6 +16,7 @@ use super::scram::ScramRecord;
 use super::scrypt;
 use super::stored::{HashFunction, StoredHash};
 use super::{aspnet, phpass, schemes, spring, yescrypt};
+use super::{generated, pin};
 
 /// More than any format needs.
 const MAX_TEXT: usize = 4096;
@@ -59,6 +60,7 @@ static FORMATS: &[HashFormat] = &[
     ("$sha$", "sha", None, |rest| digest(digest::parse(Digest::Sha, rest))),
     ("$sha256$", "sha256", None, |rest| digest(digest::parse(Digest::Sha256, rest))),
     ("$sha512$", "sha512", None, |rest| digest(digest::parse(Digest::Sha512, rest))),
+    (generated::PREFIX, "generated", None, |rest| digest(digest::parse(Digest::Sha256, rest))),
     ("SCRAM-SHA-256$", "SCRAM-SHA-256", None, |rest| scram("SCRAM-SHA-256", rest)),
     ("SCRAM-SHA-512$", "SCRAM-SHA-512", None, |rest| scram("SCRAM-SHA-512", rest)),
     // crypt(3) and htpasswd
@@ -166,6 +168,9 @@ pub fn marked_password(text: &str) -> Option<&str> {
 
 /// The name of the algorithm for display, such as "argon2id".
 pub fn algorithm_name(text: &str) -> &'static str {
+    if text.starts_with(pin::PREFIX) {
+        return "certificate";
+    }
     format_of(text).map_or("unknown", |(_, name, ..)| name)
 }
 

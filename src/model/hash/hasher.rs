@@ -8,13 +8,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use ::argon2::Block;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::oneshot::error::TryRecvError;
 use tokio::time::{Instant, timeout, timeout_at};
 use zeroize::Zeroizing;
 
 use super::algorithm::Algorithm;
 use super::error::HashError;
 use super::memory::MemoryCache;
+use super::queue::{Lane, Permit, Queue, QueueLimits};
+use super::scram::ScramRecord;
 use super::settings::Settings;
 use super::stored::StoredHash;
 
@@ -22,6 +24,9 @@ use super::stored::StoredHash;
 const SAMPLES: usize = 512;
 /// The assumed duration of a hash until the first one has ended.
 const INITIAL_DURATION: Duration = Duration::from_millis(50);
+
+/// The unit of [`HashPool::wrong_share`].
+const ALL: u64 = 1024;
 
 /// Statistics of the pool.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -65,46 +70,35 @@ impl fmt::Debug for Hasher {
 }
 
 struct HashPool {
-    thread_count: usize,
-    threads: Arc<Semaphore>,
-    memory_kib: u32,
-    /// One permit for each KiB. The semaphore is fair, so small hashes cannot overtake a large one forever.
-    memory: Arc<Semaphore>,
+    queue: Arc<Queue>,
     cache: MemoryCache,
-    max_waiting: usize,
-    /// One permit for each place in the queue.
-    queue: Semaphore,
     max_wait: Duration,
     done: AtomicU64,
     refused: AtomicU64,
     /// Moving average of the duration of a hash, in nanoseconds.
     average_nanos: AtomicU64,
+    /// Moving average of the share of wrong passwords among slow checks.
+    wrong_share: AtomicU64,
     waits: Mutex<VecDeque<Duration>>,
-}
-
-/// The right to run a hash. Moves to its thread: a caller that gives up does not make the thread free.
-struct HashPermit {
-    _memory: OwnedSemaphorePermit,
-    _thread: OwnedSemaphorePermit,
 }
 
 impl Hasher {
     /// Creates a pool with these limits.
     pub fn new(settings: &Settings) -> Self {
-        let (thread_count, memory_kib) = (settings.thread_count(), settings.memory_kib());
-        let max_waiting = settings.queue.min(Semaphore::MAX_PERMITS);
+        let limits = QueueLimits {
+            threads: settings.thread_count(),
+            spare_threads: settings.spare_threads(),
+            memory_kib: settings.memory_kib(),
+            waiting: settings.queue,
+        };
         Self(Arc::new(HashPool {
-            thread_count,
-            threads: Arc::new(Semaphore::new(thread_count)),
-            memory_kib,
-            memory: Arc::new(Semaphore::new(memory_kib as usize)),
-            cache: MemoryCache::new(memory_kib),
-            max_waiting,
-            queue: Semaphore::new(max_waiting),
+            cache: MemoryCache::new(limits.memory_kib),
+            queue: Queue::new(limits),
             max_wait: Duration::from_millis(settings.queue_timeout_ms),
             done: AtomicU64::new(0),
             refused: AtomicU64::new(0),
             average_nanos: AtomicU64::new(nanos(INITIAL_DURATION)),
+            wrong_share: AtomicU64::new(0),
             waits: Mutex::default(),
         }))
     }
@@ -114,60 +108,65 @@ impl Hasher {
         self.check_memory(algorithm.dummy().memory_kib())
     }
 
-    /// Hashes a new password with a random salt.
+    /// Hashes a new password with a random salt, for an operator who waits.
     pub async fn hash(&self, algorithm: &Algorithm, password: &[u8]) -> Result<String, HashError> {
+        self.hash_in(Lane::Known, algorithm, password).await
+    }
+
+    /// Like [`Self::hash`], in any lane.
+    pub async fn hash_in(&self, lane: Lane, algorithm: &Algorithm, password: &[u8]) -> Result<String, HashError> {
         let dummy = algorithm.dummy();
         if dummy.is_cheap() {
             return algorithm.hash(password, &mut Vec::new());
         }
         let (hash, _) = self
-            .run(dummy.memory_kib(), None, new_hash(algorithm, password))
+            .run(lane, dummy.memory_kib(), None, new_hash(algorithm, password))
             .await?;
         Ok(hash)
     }
 
-    /// Hashes a password only if no login has to wait for it. Returns `None` otherwise.
-    pub async fn hash_if_idle(&self, algorithm: &Algorithm, password: &[u8]) -> Result<Option<String>, HashError> {
-        let dummy = algorithm.dummy();
-        if dummy.is_cheap() {
-            return algorithm.hash(password, &mut Vec::new()).map(Some);
-        }
-        self.run_if_idle(dummy.memory_kib(), new_hash(algorithm, password))
+    /// SCRAM keys with the salt and the iterations of `present`.
+    pub async fn hash_like(&self, present: ScramRecord, password: &[u8]) -> Result<String, HashError> {
+        let password = Zeroizing::new(password.to_vec());
+        let hash = move |_: &mut Vec<Block>| Ok(present.with_password(&password)?.encode());
+        Ok(self.run(Lane::Known, 0, None, hash).await?.0)
+    }
+
+    /// Checks a password against a stored hash, for an operator who waits.
+    pub async fn verify(&self, stored: &StoredHash, password: &[u8]) -> Result<PasswordCheck, HashError> {
+        self.verify_and_report(Lane::Known, stored, password, None, |_| {})
             .await
     }
 
-    /// Checks a password against a stored hash.
-    pub async fn verify(&self, stored: &StoredHash, password: &[u8]) -> Result<PasswordCheck, HashError> {
-        self.verify_and_report(stored, password, None, |_| {}).await
+    /// Checks a password on this thread. `None` if the hash is too slow for that.
+    pub fn verify_at_once(stored: &StoredHash, password: &[u8]) -> Option<Result<bool, HashError>> {
+        stored.is_cheap().then(|| stored.verify(password, &mut Vec::new()))
     }
 
     /// Like [`Self::verify`]. A hash that cannot end before the deadline fails as overload.
     /// `report` gets the result of a hash that has started, even if the caller no longer waits.
     pub async fn verify_and_report(
         &self,
+        lane: Lane,
         stored: &StoredHash,
         password: &[u8],
         deadline: Option<Instant>,
         report: impl FnOnce(bool) + Send + 'static,
     ) -> Result<PasswordCheck, HashError> {
         let report = move |is_correct: &bool| report(*is_correct);
-        let (is_correct, waited) = if stored.is_cheap() {
-            (
-                stored.verify(password, &mut Vec::new()).inspect(report)?,
-                Duration::ZERO,
-            )
-        } else {
-            let (stored, password) = (stored.clone(), Zeroizing::new(password.to_vec()));
-            self.run(stored.memory_kib(), deadline, move |memory| {
-                stored.verify(&password, memory).inspect(report)
-            })
-            .await?
-        };
+        if let Some(checked) = Self::verify_at_once(stored, password) {
+            let (is_correct, waited) = (checked.inspect(report)?, Duration::ZERO);
+            return Ok(PasswordCheck { is_correct, waited });
+        }
+        let (kib, stored, password) = (stored.memory_kib(), stored.clone(), Zeroizing::new(password.to_vec()));
+        let verify = move |memory: &mut Vec<Block>| stored.verify(&password, memory).inspect(report);
+        let (is_correct, waited) = self.run(lane, kib, deadline, verify).await?;
+        add_sample(&self.0.wrong_share, if is_correct { 0 } else { ALL });
         Ok(PasswordCheck { is_correct, waited })
     }
 
     fn check_memory(&self, kib: u32) -> Result<(), HashError> {
-        let limit_kib = self.0.memory_kib;
+        let limit_kib = self.0.queue.limits.memory_kib;
         if kib > limit_kib {
             return Err(HashError::TooLarge { kib, limit_kib });
         }
@@ -177,16 +176,14 @@ impl Hasher {
     /// Runs a hash, and returns its result and the time in the queue.
     async fn run<T: Send + 'static>(
         &self,
+        lane: Lane,
         kib: u32,
         deadline: Option<Instant>,
         hash: impl FnOnce(&mut Vec<Block>) -> Result<T, HashError> + Send + 'static,
     ) -> Result<(T, Duration), HashError> {
         self.check_memory(kib)?;
         let started = Instant::now();
-        let permit = match self.try_acquire(kib) {
-            Some(permit) => Ok(permit),
-            None => self.wait(kib, deadline).await,
-        };
+        let permit = self.acquire(lane, kib, deadline).await;
         let waited = started.elapsed();
         self.record_wait(waited);
         let result = match (permit, deadline) {
@@ -204,31 +201,35 @@ impl Hasher {
         Ok((result?, waited))
     }
 
-    /// Runs a hash only if it can start at once and no other waits.
-    async fn run_if_idle<T: Send + 'static>(
-        &self,
-        kib: u32,
-        hash: impl FnOnce(&mut Vec<Block>) -> Result<T, HashError> + Send + 'static,
-    ) -> Result<Option<T>, HashError> {
-        self.check_memory(kib)?;
-        let is_idle = self.waiting() == 0;
-        match self.try_acquire(kib).filter(|_| is_idle) {
-            Some(permit) => self.execute(kib, permit, None, hash).await.map(Some),
-            None => Ok(None),
-        }
+    /// Estimates how long the logins in the queue take.
+    pub fn expected_wait(&self) -> Duration {
+        self.time_of(self.0.queue.waiting_logins())
     }
 
-    /// Estimates how long a new hash would wait.
-    pub fn expected_wait(&self) -> Duration {
-        let (waiting, concurrent) = (self.waiting() as u64, self.running().max(1) as u64);
-        Duration::from_nanos(self.0.average_nanos.load(Ordering::Relaxed).saturating_mul(waiting) / concurrent)
+    fn time_of(&self, hashes: usize) -> Duration {
+        let total = self
+            .0
+            .average_nanos
+            .load(Ordering::Relaxed)
+            .saturating_mul(hashes as u64);
+        Duration::from_nanos(total / self.0.queue.running().max(1) as u64)
+    }
+
+    /// Whether most of the latest slow checks have found a wrong password.
+    pub fn is_flooded(&self) -> bool {
+        self.0.wrong_share.load(Ordering::Relaxed) > ALL / 2
+    }
+
+    /// The most hashes that run at once.
+    pub fn max_running(&self) -> usize {
+        self.0.queue.limits.threads + self.0.queue.limits.spare_threads
     }
 
     /// Estimates how many hashes can be completed within a time.
     pub fn capacity(&self, time: Duration) -> usize {
         let hashes = nanos(time) / self.0.average_nanos.load(Ordering::Relaxed).max(1);
         let hashes = usize::try_from(hashes).unwrap_or(usize::MAX);
-        hashes.saturating_mul(self.running().max(1))
+        hashes.saturating_mul(self.0.queue.running().max(1))
     }
 
     pub fn stats(&self) -> HashStats {
@@ -239,10 +240,10 @@ impl Hasher {
             waits.get(index).copied().unwrap_or_default()
         };
         HashStats {
-            threads: self.0.thread_count,
-            memory_bytes: u64::from(self.0.memory_kib) << 10,
-            running: self.running(),
-            waiting: self.waiting(),
+            threads: self.0.queue.limits.threads,
+            memory_bytes: u64::from(self.0.queue.limits.memory_kib) << 10,
+            running: self.0.queue.running(),
+            waiting: self.0.queue.waiting(),
             done: self.0.done.load(Ordering::Relaxed),
             refused: self.0.refused.load(Ordering::Relaxed),
             wait_p50: percentile(50),
@@ -251,39 +252,22 @@ impl Hasher {
         }
     }
 
-    /// Hashes that run now. If others wait for memory, this can be less than the number of threads.
-    fn running(&self) -> usize {
-        self.0.thread_count.saturating_sub(self.0.threads.available_permits())
-    }
-
-    fn waiting(&self) -> usize {
-        self.0.max_waiting - self.0.queue.available_permits()
-    }
-
-    /// Acquires both permits if no other hash waits for them.
-    fn try_acquire(&self, kib: u32) -> Option<HashPermit> {
-        Some(HashPermit {
-            _memory: Arc::clone(&self.0.memory).try_acquire_many_owned(kib).ok()?,
-            _thread: Arc::clone(&self.0.threads).try_acquire_owned().ok()?,
-        })
-    }
-
-    async fn wait(&self, kib: u32, deadline: Option<Instant>) -> Result<HashPermit, HashError> {
-        let max_wait = self.max_wait(deadline).ok_or(HashError::Overloaded)?;
-        let _place = self.0.queue.try_acquire().map_err(|_| HashError::Overloaded)?;
-        // Memory first: a hash that waits for it must not block a thread for hashes that need none.
-        let permit = async {
-            Some(HashPermit {
-                _memory: Arc::clone(&self.0.memory).acquire_many_owned(kib).await.ok()?,
-                _thread: Arc::clone(&self.0.threads).acquire_owned().await.ok()?,
-            })
+    async fn acquire(&self, lane: Lane, kib: u32, deadline: Option<Instant>) -> Result<Permit, HashError> {
+        let max_wait = self.max_wait(lane, deadline);
+        let mut place = self.0.queue.join(lane, kib);
+        let permit = match place.permit.try_recv() {
+            Ok(permit) => Some(permit),
+            Err(TryRecvError::Closed) => None,
+            Err(TryRecvError::Empty) => {
+                let waited = timeout(max_wait.ok_or(HashError::Overloaded)?, &mut place.permit).await;
+                waited.ok().and_then(Result::ok)
+            }
         };
-        let permit = timeout(max_wait, permit).await.map_err(|_| HashError::Overloaded)?;
-        permit.ok_or(HashError::Stopped)
+        permit.ok_or(HashError::Overloaded)
     }
 
     /// How long a hash may wait; `None` if it could not be completed before the deadline.
-    fn max_wait(&self, deadline: Option<Instant>) -> Option<Duration> {
+    fn max_wait(&self, lane: Lane, deadline: Option<Instant>) -> Option<Duration> {
         let Some(deadline) = deadline else {
             return Some(self.0.max_wait);
         };
@@ -293,13 +277,13 @@ impl Hasher {
         let remaining = deadline
             .saturating_duration_since(Instant::now())
             .checked_sub(duration)?;
-        (self.expected_wait() <= remaining).then(|| remaining.min(self.0.max_wait))
+        (self.time_of(self.0.queue.ahead_of(lane)) <= remaining).then(|| remaining.min(self.0.max_wait))
     }
 
     async fn execute<T: Send + 'static>(
         &self,
         kib: u32,
-        permit: HashPermit,
+        permit: Permit,
         deadline: Option<Instant>,
         hash: impl FnOnce(&mut Vec<Block>) -> Result<T, HashError> + Send + 'static,
     ) -> Result<T, HashError> {
@@ -312,10 +296,7 @@ impl Hasher {
                 return Err(HashError::Overloaded);
             }
             let result = hash(&mut pool.cache.take(kib).blocks);
-            // If two threads do this at once, one sample is lost.
-            let average = pool.average_nanos.load(Ordering::Relaxed);
-            let average = average - average / 8 + nanos(started.elapsed()) / 8;
-            pool.average_nanos.store(average, Ordering::Relaxed);
+            add_sample(&pool.average_nanos, nanos(started.elapsed()));
             pool.done.fetch_add(1, Ordering::Relaxed);
             result
         };
@@ -336,6 +317,12 @@ impl Hasher {
     fn waits(&self) -> MutexGuard<'_, VecDeque<Duration>> {
         self.0.waits.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Updates a moving average. If two threads do this at once, one sample is lost.
+fn add_sample(average: &AtomicU64, sample: u64) {
+    let before = average.load(Ordering::Relaxed);
+    average.store(before - before / 8 + sample / 8, Ordering::Relaxed);
 }
 
 fn nanos(duration: Duration) -> u64 {

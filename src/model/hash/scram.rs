@@ -250,6 +250,12 @@ impl ScramRecord {
         &self.salt
     }
 
+    /// The keys of another password with the same salt and iterations. Clients then get the same challenge for both.
+    pub(super) fn with_password(&self, password: &[u8]) -> Result<Self, HashError> {
+        let password = prepare_scram_password(password).map_err(HashError::Prohibited)?;
+        Ok(self.parameters.record(&password, &self.salt))
+    }
+
     /// Checks the proof of a client and returns the signature of the server. A wrong proof takes as long.
     pub fn prove(&self, auth_message: &[u8], proof: &[u8]) -> Option<Vec<u8>> {
         let hash = self.parameters.hash;

@@ -60,6 +60,12 @@ impl Settings {
         }
     }
 
+    /// Imports may use the remaining core too, unless the operator has set the number of threads.
+    pub(super) fn spare_threads(&self) -> usize {
+        let cores = thread::available_parallelism().map_or(1, NonZero::get);
+        usize::from(self.threads == 0 && cores > 1)
+    }
+
     /// In KiB, as Argon2 counts.
     pub(super) fn memory_kib(&self) -> u32 {
         let mib = match self.memory_mib {

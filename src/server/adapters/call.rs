@@ -11,15 +11,47 @@ use tonic::Status;
 use crate::auth::{Access, ClientIdentity, Credentials, LoginOutcome, Reason};
 use crate::fields::Violation;
 use crate::login::{BrokerChecks, CallSpan, LoginError, LoginRequest, LoginService};
+use crate::login::{LoginResponse, PastLogin};
 
 /// Why a request is not allowed.
 #[derive(Debug)]
 pub(super) enum CallError {
     Denied,
+    /// A denial by the limits on guesses.
+    Limited(Limit),
     /// The program gets a denial, and the log gets this text.
     Malformed(String),
     /// This node or a backend has failed.
     Undecided(Reason),
+}
+
+/// Why a password was not checked, and when the next one will be.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Limit {
+    pub(super) reason: Reason,
+    retry_after: Duration,
+}
+
+impl Limit {
+    pub(super) const fn of<T>(result: &CallResult<T>) -> Option<Self> {
+        match result {
+            Err(CallError::Limited(limit)) => Some(*limit),
+            _ => None,
+        }
+    }
+
+    /// For the header `Retry-After`.
+    pub(super) fn seconds(self) -> String {
+        self.retry_after.as_millis().div_ceil(1000).to_string()
+    }
+}
+
+/// The text of a denial, for programs that log one.
+pub(super) fn denial_text(limit: Option<Limit>) -> String {
+    limit.map_or_else(
+        || "denied".to_owned(),
+        |limit| format!("{}: retry in {} s", limit.reason, limit.seconds()),
+    )
 }
 
 pub(super) type CallResult<T = ()> = Result<T, CallError>;
@@ -40,7 +72,7 @@ impl From<LoginError> for CallError {
                     .collect::<Vec<_>>()
                     .join("; "),
             ),
-            LoginError::OtherChain { .. } => Self::Malformed(error.to_string()),
+            LoginError::OtherChain { .. } | LoginError::OtherNamespace(_) => Self::Malformed(error.to_string()),
             LoginError::Undecided { reason, .. } => Self::Undecided(reason),
         }
     }
@@ -75,6 +107,10 @@ pub(super) struct AdapterCall<'a> {
     pub(super) broker: Arc<str>,
     /// The chain that the caller's key is limited to.
     pub(super) only_chain: Option<String>,
+    /// The same for its namespace.
+    pub(super) only_namespace: Option<String>,
+    /// What the broker has kept of the login of the client.
+    pub(super) past_login: PastLogin,
     /// Whether the program asks about topics after a login.
     pub(super) keeps_rules: bool,
     pub(super) checks: BrokerChecks,
@@ -84,17 +120,19 @@ pub(super) struct AdapterCall<'a> {
 
 impl AdapterCall<'_> {
     /// Decides a login, or one step of an exchange.
-    pub(super) async fn exchange(&self, credentials: Credentials) -> CallResult<LoginOutcome> {
+    pub(super) async fn exchange(&self, credentials: Credentials) -> CallResult<LoginResponse> {
+        let mut request = self.request(credentials);
         // Boxed, because otherwise the large future would be part of every request.
-        let response = Box::pin(self.login.authenticate(self.request(credentials))).await?;
-        match response.decision.outcome {
-            LoginOutcome::Deny(reason) if reason.is_failure() => Err(CallError::Undecided(reason)),
-            outcome => Ok(outcome),
+        let response = Box::pin(self.login.authenticate(&mut request)).await?;
+        match (&response.decision.outcome, response.retry_after) {
+            (&LoginOutcome::Deny(reason), _) if reason.is_failure() => Err(CallError::Undecided(reason)),
+            (&LoginOutcome::Deny(reason), Some(retry_after)) => Err(CallError::Limited(Limit { reason, retry_after })),
+            _ => Ok(response),
         }
     }
 
     pub(super) async fn log_in(&self, credentials: Credentials) -> CallResult<Box<ClientIdentity>> {
-        match self.exchange(credentials).await? {
+        match self.exchange(credentials).await?.decision.outcome {
             LoginOutcome::Allow(identity) => Ok(identity),
             LoginOutcome::Deny(_) | LoginOutcome::Continue(_) => Err(CallError::Denied),
         }
@@ -127,7 +165,7 @@ impl AdapterCall<'_> {
     pub(super) fn outcome<T>(&self, result: CallResult<T>) -> Result<Option<T>, NoDecision> {
         match result {
             Ok(allowed) => Ok(Some(allowed)),
-            Err(CallError::Denied) => Ok(None),
+            Err(CallError::Denied | CallError::Limited(_)) => Ok(None),
             Err(CallError::Malformed(error)) => {
                 self.login
                     .log
@@ -138,13 +176,15 @@ impl AdapterCall<'_> {
         }
     }
 
-    fn request(&self, mut credentials: Credentials) -> LoginRequest {
+    pub(super) fn request(&self, mut credentials: Credentials) -> LoginRequest {
         if credentials.listener.is_empty() {
             credentials.listener = self.only_chain.as_deref().unwrap_or(self.name).to_owned();
         }
         LoginRequest {
             credentials,
             only_chain: self.only_chain.clone(),
+            only_namespace: self.only_namespace.clone(),
+            login: self.past_login.clone(),
             default_chain: Some(self.name),
             keeps_rules: self.keeps_rules,
             broker: Some(Arc::clone(&self.broker)),

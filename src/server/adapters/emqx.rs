@@ -52,12 +52,18 @@ async fn authorize(call: &AdapterCall<'_>, request: Request) -> CallResult<Value
 }
 
 fn client(fields: &RequestFields) -> CallResult<Credentials> {
+    let mut client = fields.client()?;
+    // EMQX writes this for a placeholder without a value.
+    if client.namespace.name == "undefined" {
+        client.namespace.name.clear();
+    }
     Ok(Credentials {
         listener: fields.text(&["listener"])?.into(),
         zone: fields.text(&["zone"])?.into(),
         peer_port: fields.parsed("peerport")?.unwrap_or_default(),
         cert_common_name: fields.text(&["cert_common_name"])?.into(),
         cert_subject: fields.text(&["cert_subject"])?.into(),
-        ..fields.client()?
+        cert_pem: fields.certificate("cert_pem")?,
+        ..client
     })
 }

@@ -6,7 +6,7 @@ use axum::extract::Request;
 use axum::response::Response;
 use tonic::{Code, Status};
 
-use super::call::AdapterCall;
+use super::call::{AdapterCall, Limit};
 use super::forward_auth::{CHALLENGE, USER_HEADER, log_in};
 use super::messages::{not_found, unary};
 use crate::auth::Credentials;
@@ -26,6 +26,8 @@ async fn check(call: &AdapterCall<'_>, mut sent: AttributeContext) -> Result<Che
     let visitor = Credentials {
         listener: sent.extensions.remove("listener").unwrap_or_default(),
         peer_host: source.address,
+        // Envoy takes it from the TLS connection, with `include_peer_certificate`.
+        cert_pem: percent_encoding::percent_decode_str(&sent.source.certificate).collect(),
         peer_port: source.port.try_into().unwrap_or_default(),
         ..Credentials::default()
     };
@@ -38,7 +40,14 @@ async fn check(call: &AdapterCall<'_>, mut sent: AttributeContext) -> Result<Che
     let raw = raw.map(|header| String::from_utf8_lossy(&header.raw_value).into_owned());
     let authorization = http.headers.remove("authorization").or(raw).unwrap_or_default();
     let mut response = CheckResponse::default();
-    if let Some(user) = call.outcome(log_in(call, &authorization, visitor).await)? {
+    let result = log_in(call, &authorization, visitor).await;
+    if let Some(limit) = Limit::of(&result) {
+        response.status.code = Code::ResourceExhausted as i32;
+        response.denied = Some(DeniedHttpResponse {
+            status: EnvoyStatus { code: 429 },
+            headers: vec![set_header("retry-after", &limit.seconds())],
+        });
+    } else if let Some(user) = call.outcome(result)? {
         response.allowed = Some(OkHttpResponse {
             headers: vec![set_header(USER_HEADER, &user), set_header("x-auth-user", &user)],
             headers_to_remove: vec!["authorization".to_owned()],
@@ -89,6 +98,8 @@ struct AttributeContext {
 struct EnvoyPeer {
     #[prost(message, required, tag = "1")]
     address: EnvoyAddress,
+    #[prost(string, tag = "5")]
+    certificate: String,
 }
 
 #[derive(prost::Message)]

@@ -1,11 +1,11 @@
 //! Forward authentication of nginx, Caddy and Traefik, and the HTTP service of Envoy.
 
 use axum::response::IntoResponse as _;
-use http::header::WWW_AUTHENTICATE;
+use http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderMap, StatusCode};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
-use super::call::{AdapterCall, CallResult, HttpResult};
+use super::call::{AdapterCall, CallResult, HttpResult, Limit};
 use super::messages::{authorization, header};
 use crate::auth::Credentials;
 
@@ -25,13 +25,14 @@ pub(super) async fn serve(call: &AdapterCall<'_>, headers: &HeaderMap) -> HttpRe
         peer_host: address.trim().to_owned(),
         ..Credentials::default()
     };
-    Ok(
-        match call.outcome(log_in(call, header(headers, "authorization"), visitor).await)? {
-            // Envoy takes 204 for a denial.
-            Some(user) => (StatusCode::OK, [(USER_HEADER, user)]).into_response(),
-            None => (StatusCode::UNAUTHORIZED, [(WWW_AUTHENTICATE, CHALLENGE)]).into_response(),
-        },
-    )
+    let result = log_in(call, header(headers, "authorization"), visitor).await;
+    // nginx would turn status 429 into 500.
+    let retry_after = Limit::of(&result).map(|limit| [(RETRY_AFTER, limit.seconds())]);
+    Ok(match call.outcome(result)? {
+        // Envoy takes 204 for a denial.
+        Some(user) => (StatusCode::OK, [(USER_HEADER, user)]).into_response(),
+        None => (StatusCode::UNAUTHORIZED, retry_after, [(WWW_AUTHENTICATE, CHALLENGE)]).into_response(),
+    })
 }
 
 /// Decides about a visitor with this `Authorization` header. Returns the value of [`USER_HEADER`].

@@ -5,7 +5,7 @@ use axum::response::IntoResponse as _;
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use super::call::{AdapterCall, CallResult, HttpResult};
+use super::call::{AdapterCall, CallResult, HttpResult, Limit};
 use super::messages::{RequestFields, json_response, not_found, password};
 use crate::auth::Credentials;
 
@@ -22,6 +22,10 @@ pub(super) async fn serve(call: &AdapterCall<'_>, endpoint: &str, request: Reque
         Ok(client) => call.log_in(client).await,
         Err(error) => Err(error),
     };
+    // `rlm_rest` returns `userlock` for this status.
+    if Limit::of(&result).is_some() {
+        return Ok(StatusCode::FORBIDDEN.into_response());
+    }
     let Some(identity) = call.outcome(result)? else {
         return Ok(StatusCode::UNAUTHORIZED.into_response());
     };
@@ -56,6 +60,7 @@ async fn credentials(request: Request) -> CallResult<Credentials> {
         password: password(fields.text(&["User-Password"])?),
         client_id: fields.text(&["Calling-Station-Id"])?.into(),
         peer_host: fields.text(&["NAS-IP-Address", "NAS-IPv6-Address"])?.into(),
+        is_behind_gateway: true,
         ..Credentials::default()
     })
 }

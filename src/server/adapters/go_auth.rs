@@ -7,7 +7,7 @@ use axum::response::{IntoResponse as _, Response};
 use http::StatusCode;
 use serde_json::json;
 
-use super::call::{AdapterCall, CallError, CallResult, HttpResult};
+use super::call::{AdapterCall, CallError, CallResult, HttpResult, Limit, denial_text};
 use super::messages::{RequestFields, json_response, not_found, password, unary};
 use crate::auth::{Access, Action, Credentials};
 
@@ -39,13 +39,15 @@ pub(super) async fn serve(call: &AdapterCall<'_>, endpoint: &str, request: Reque
             }
         }
     };
-    Ok(match (call.outcome(result.await)?, is_text) {
+    let result = result.await;
+    let limit = Limit::of(&result);
+    Ok(match (call.outcome(result)?, is_text) {
         (Some(()), true) => "ok".into_response(),
         (Some(()), false) => json_response(&json!({"ok": true, "error": ""})),
-        (None, true) => (StatusCode::FORBIDDEN, "denied").into_response(),
+        (None, true) => (StatusCode::FORBIDDEN, denial_text(limit)).into_response(),
         (None, false) => (
             StatusCode::FORBIDDEN,
-            json_response(&json!({"ok": false, "error": "denied"})),
+            json_response(&json!({"ok": false, "error": denial_text(limit)})),
         )
             .into_response(),
     })

@@ -15,6 +15,7 @@ use tonic::server::Grpc;
 use tonic_prost::ProstCodec;
 
 use super::call::{CallError, CallResult};
+use crate::auth::RequestedNamespace;
 use crate::auth::{Access, Action, Credentials, Secret};
 
 /// Enough for the longest topic or certificate in any encoding.
@@ -87,7 +88,21 @@ impl RequestFields {
                 .text(&["clientid", "client_id", "clientId", "variable_map.client_id"])?
                 .into(),
             peer_host: self.text(&["peerhost", "peer_host", "peer_addr", "ip"])?.into(),
+            namespace: RequestedNamespace {
+                name: self.text(&["namespace"])?.into(),
+                is_from_key: false,
+            },
             ..Credentials::default()
+        })
+    }
+
+    /// A certificate in PEM, or its DER in base64. Other text is no certificate: EMQX sends `undefined` for a client without one.
+    pub(super) fn certificate(&self, name: &str) -> CallResult<Vec<u8>> {
+        let text = self.text(&[name])?;
+        Ok(if text.starts_with("-----") {
+            text.into()
+        } else {
+            STANDARD.decode(text).unwrap_or_default()
         })
     }
 

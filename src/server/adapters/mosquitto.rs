@@ -7,17 +7,27 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-use super::call::{AdapterCall, CallError, CallResult, HttpResult};
+use super::call::{AdapterCall, CallError, CallResult, HttpResult, Limit};
 use super::messages::{RequestFields, json_response, not_found};
 use crate::auth::{Action, Credentials, LoginOutcome};
+use crate::auth::{BanSubject, Reason};
 use crate::login::BrokerChecks;
+use crate::login::{LoginRequest, LoginResponse, PastLogin, RevocationFeed};
+use std::collections::BTreeSet;
+
+/// The plugin reads responses of at most 32 KiB. With more names, it checks all its clients.
+const MAX_NAME_BYTES: usize = 16 << 10;
 
 pub(super) async fn serve(mut call: AdapterCall<'_>, endpoint: &str, request: Request) -> HttpResult {
     let result = match endpoint {
         "login" => log_in(&mut call, request).await,
         "authorize" => authorize(&mut call, request).await,
+        "revocations" => revocations(&call, request).await,
         _ => return Ok(not_found()),
     };
+    if let Some(limit) = Limit::of(&result) {
+        return Ok(json_response(&json!({"result": "deny", "reason": limit.reason.name()})));
+    }
     Ok(json_response(
         &call.outcome(result)?.unwrap_or_else(|| json!({"result": "deny"})),
     ))
@@ -33,14 +43,30 @@ async fn log_in(call: &mut AdapterCall<'_>, request: Request) -> CallResult<Valu
         auth_method: fields.text(&["auth_method"])?.into(),
         auth_data: fields.base64("auth_data")?,
         exchange: fields.base64("exchange")?,
+        cert_pem: fields.certificate("certificate")?,
         ..client(&fields)?
     };
-    match call.exchange(credentials).await? {
+    let LoginResponse {
+        decision, freshness, ..
+    } = call.exchange(credentials).await?;
+    match decision.outcome {
         LoginOutcome::Allow(identity) => {
+            let subject = identity
+                .subject
+                .clone()
+                .or_else(|| Some(identity.user.as_ref()?.user_id.clone()))
+                .unwrap_or_default();
+            let session = PastLogin {
+                revision: Some(freshness.revision),
+                at: None,
+                authenticator: decision.authenticator,
+                subject,
+            };
             let fields = [
                 ("result", json!("allow")),
                 ("auth_data", json!(STANDARD.encode(&identity.auth_data))),
-                ("username", json!(identity.scram_username())),
+                ("username", json!(identity.proven_username())),
+                ("session", json!(session.to_string())),
             ];
             // A duration, because the broker's clock can differ.
             let time_left = identity
@@ -54,6 +80,7 @@ async fn log_in(call: &mut AdapterCall<'_>, request: Request) -> CallResult<Valu
             "auth_data": STANDARD.encode(challenge.auth_data),
             "exchange": STANDARD.encode(challenge.exchange),
         })),
+        LoginOutcome::Deny(Reason::Banned) => Ok(json!({"result": "deny", "reason": Reason::Banned.name()})),
         LoginOutcome::Deny(_) => Err(CallError::Denied),
     }
 }
@@ -66,12 +93,50 @@ async fn authorize(call: &mut AdapterCall<'_>, request: Request) -> CallResult<V
         "receive" => Action::Receive,
         _ => return Err(CallError::malformed("action", "must be publish, subscribe or receive")),
     };
+    call.past_login = PastLogin::parse(fields.text(&["session"])?);
     call.checks = BrokerChecks {
         filters_deliveries: fields.parsed("filters_deliveries")?.unwrap_or_default(),
         is_offline: fields.parsed("is_offline")?.unwrap_or_default(),
     };
     call.authorize(client(&fields)?, vec![fields.access(action)?]).await?;
     Ok(json!({"result": "allow"}))
+}
+
+/// Returns the names in the revocations after a revision, and which of the given clients must be disconnected.
+async fn revocations(call: &AdapterCall<'_>, request: Request) -> CallResult<Value> {
+    let mut fields = RequestFields::read(request).await?;
+    let mut feed = RevocationFeed {
+        after: fields.parsed("after")?,
+        only_chain: call.only_chain.clone(),
+        only_namespace: call.only_namespace.clone(),
+    };
+    let news = call.login.read_revocations(&mut feed).await?;
+    let (mut names, mut everybody) = (BTreeSet::new(), news.check_everybody);
+    for revocation in news.revocations {
+        match revocation.clients {
+            Some(BanSubject::Username(name) | BanSubject::ClientId(name)) => drop(names.insert(name)),
+            Some(BanSubject::Network(_)) | None => everybody = true,
+        }
+    }
+    if everybody || json!(names).to_string().len() > MAX_NAME_BYTES {
+        (names, everybody) = (BTreeSet::new(), true);
+    }
+    let clients = serde_json::from_value::<Option<Vec<_>>>(fields.0.remove("clients").unwrap_or_default());
+    let clients = clients
+        .map_err(|_| CallError::malformed("clients", "must be a list of objects"))?
+        .into_iter()
+        .flatten()
+        .map(RequestFields);
+    let clients = clients.map(|sent| {
+        Ok(LoginRequest {
+            login: PastLogin::parse(sent.text(&["session"])?),
+            ..call.request(client(&sent)?)
+        })
+    });
+    let revoked = call.login.revoked_clients(clients.collect::<CallResult<_>>()?).await?;
+    Ok(
+        json!({"revision": news.revision, "names": names, "everybody": everybody, "has_more": news.has_more, "revoked": revoked}),
+    )
 }
 
 fn client(fields: &RequestFields) -> CallResult<Credentials> {

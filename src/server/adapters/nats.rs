@@ -13,10 +13,11 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-use super::call::{AdapterCall, CallError, CallResult};
+use super::call::{AdapterCall, CallError, CallResult, Limit, denial_text};
 use super::messages::password;
 use super::settings::Settings;
 use crate::auth::{Access, Action, ClientIdentity, ClientNames, ClientRules, Credentials, Reason, covers, overlaps};
+use crate::login::PastLogin;
 use crate::login::{BrokerChecks, LoginService};
 use crate::net::repaired_client;
 use crate::text::{read_key_file, shown_path};
@@ -127,15 +128,19 @@ impl NatsCallout {
             name: LISTENER,
             broker: LISTENER.into(),
             only_chain: None,
+            only_namespace: None,
+            past_login: PastLogin::default(),
             keeps_rules: false,
             checks: BrokerChecks::default(),
             timeout: self.timeout,
             traceparent: Arc::default(),
         };
         let request = claims(&message.payload).unwrap_or_default();
-        let (field, value) = match call.outcome(self.user_token(&call, &request).await) {
+        let result = self.user_token(&call, &request).await;
+        let limit = Limit::of(&result);
+        let (field, value) = match call.outcome(result) {
             Ok(Some(token)) => ("jwt", token),
-            Ok(None) => ("error", "denied".to_owned()),
+            Ok(None) => ("error", denial_text(limit)),
             Err(error) => ("error", error.to_string()),
         };
         let response = json!({"type": "authorization_response", "version": 2, field: value});
@@ -159,6 +164,7 @@ impl NatsCallout {
             client_id: field("/nats/client_info/mqtt_id"),
         };
         let credentials = Credentials {
+            listener: LISTENER.into(),
             username: names.username.into(),
             client_id: names.client_id.into(),
             password: password(field("/nats/connect_opts/pass"))
@@ -166,8 +172,8 @@ impl NatsCallout {
             peer_host: field("/nats/client_info/host").into(),
             ..Credentials::default()
         };
-        let identity = self.log_in(call, credentials, server_timeout(request)).await?;
-        let rules = self.login.rules_at_login(LISTENER, &identity);
+        let identity = self.log_in(call, &credentials, server_timeout(request)).await?;
+        let rules = self.login.rules_at_login(&credentials, &identity);
         let is_mqtt = field("/nats/client_info/type") == "mqtt";
         let user = json!({
             "type": "user", "version": 2, "subs": -1, "data": -1, "payload": -1,
@@ -191,7 +197,7 @@ impl NatsCallout {
     async fn log_in(
         &self,
         call: &AdapterCall<'_>,
-        credentials: Credentials,
+        credentials: &Credentials,
         limit: Duration,
     ) -> CallResult<Box<ClientIdentity>> {
         let deadline = Instant::now() + limit.saturating_sub(RESPONSE_MARGIN);
@@ -256,12 +262,8 @@ fn permissions(rules: &ClientRules, action: Action, names: ClientNames<'_>, need
         return json!({});
     }
     let access = Access::new(action, "");
-    let applicable = rules
-        .own
-        .iter()
-        .chain(&rules.chain.acl)
-        .filter(|rule| rule.applies_to(&access));
-    let filters = applicable.filter_map(|rule| Some((rule.allows(), rule.filter(names)?)));
+    let applicable = rules.in_order().filter(|rule| rule.applies_to(&access));
+    let filters = applicable.filter_map(|rule| Some((rule.allows(), rule.filter(rules.placeholders(names))?)));
     let (mut allowed, mut denied) = (Vec::<String>::new(), Vec::<(String, bool)>::new());
     for (allows, filter) in filters.chain(rules.chain.allows_no_match.then_some((true, "#".into()))) {
         if !allows {

@@ -16,6 +16,7 @@ use super::settings::Settings;
 use super::{emqx, envoy, exhook, forward_auth, freeradius, go_auth, mosquitto, rabbitmq, vernemq};
 use crate::admin::{AccessError, Admin, Caller, Policy, op};
 use crate::auth::Adapter;
+use crate::login::PastLogin;
 use crate::login::{BrokerChecks, LoginService};
 use crate::net::{ClientCertificate, Port, PortLimits, PortRoutes, PortTls, client_address};
 
@@ -74,6 +75,8 @@ impl Adapters {
             name: adapter.name(),
             broker: caller.id.into(),
             only_chain: caller.scope.chain,
+            only_namespace: caller.scope.namespace,
+            past_login: PastLogin::default(),
             keeps_rules: !matches!(adapter, Adapter::Envoy | Adapter::ForwardAuth | Adapter::FreeRadius),
             checks: BrokerChecks::default(),
             timeout: self.timeout,

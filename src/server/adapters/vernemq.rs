@@ -23,6 +23,7 @@ async fn decide(call: &AdapterCall<'_>, request: Request) -> CallResult<Value> {
     let client = Credentials {
         listener: fields.text(&["mountpoint"])?.into(),
         peer_port: fields.parsed("peer_port")?.unwrap_or_default(),
+        cert_pem: fields.certificate("client_cert")?,
         ..fields.client()?
     };
     match hook.trim_end_matches("_m5") {

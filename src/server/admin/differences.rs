@@ -3,7 +3,10 @@
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::iter::successors;
 
+use super::history::FieldValues;
 use crate::audit::Difference;
+use crate::auth::AclRule;
+use std::collections::BTreeSet;
 
 /// Values up to this size are shown whole. Longer ones would fill the audit files, and 50 versions would not fit a response.
 const MAX_SHOWN_BYTES: usize = 16 << 10;
@@ -104,6 +107,40 @@ fn cut(text: String) -> String {
         (_, "") => text,
         (shown, rest) => format!("{shown}… ({} more bytes)", rest.len()),
     }
+}
+
+pub(super) fn field_differences(before: &FieldValues, after: &FieldValues) -> Vec<Difference> {
+    let fields: BTreeSet<_> = before
+        .keys()
+        .chain(after.keys())
+        .filter(|field| before.get(*field) != after.get(*field))
+        .collect();
+    let differ = |field: &String| {
+        let [before, after] = [before, after].map(|values| values.get(field).map_or("", String::as_str));
+        difference(field, before, after)
+    };
+    fields.into_iter().map(differ).collect()
+}
+
+/// The rules that go and those that come, one on each line. `None` if they are the same.
+pub(super) fn rule_difference(before: &[AclRule], after: &[AclRule]) -> Option<Difference> {
+    let texts = [before, after].map(|rules| rules.iter().map(ToString::to_string).collect::<Vec<_>>());
+    let [old, new] = texts
+        .each_ref()
+        .map(|texts| texts.iter().map(String::as_str).collect::<Vec<_>>());
+    let (same_before, same_after) = unchanged(&old, &new);
+    let changed = |all: &[&str], same: &HashSet<usize>| {
+        let lines = (0..).zip(all).filter(|(at, _)| !same.contains(at));
+        cut(lines
+            .map(|(at, rule)| format!("{}. {rule}", at + 1))
+            .collect::<Vec<_>>()
+            .join("\n"))
+    };
+    (before != after).then(|| Difference {
+        field: "rules".into(),
+        before: changed(&old, &same_before),
+        after: changed(&new, &same_after),
+    })
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ use crate::admin::users::export::MAX_EXPORTS;
 use crate::admin::users::import::ImportJobs;
 use crate::audit::{self, AuditLog};
 use crate::auth::{AuthenticatorRecord, Clock, KeyRing as _, KeyScope, Secret, SharedKeys};
+use crate::backends::GuessLimiter;
 use crate::cluster::{Cluster, ReadRequirement, TypedRequest};
 use crate::hash::{Algorithm, Hasher};
 pub(crate) use crate::store::WriteOptions;
@@ -24,8 +25,8 @@ use crate::store::{Command, Outcome, Reply, Role, SecretHash, Store};
 /// Of a read that waits for a quorum, and of a write that waits until this node has applied it.
 const READ_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// Wrong passwords a minute for each account and for each address.
-const MAX_SIGN_INS: usize = 5;
+/// Continues a text that ends with "needs".
+pub(crate) const FINALISED: &str = "a finalised cluster: upgrade all nodes, then run `portcullis cluster finalise`";
 /// Test logins a minute for each operator.
 pub(crate) const MAX_LOGIN_TESTS: usize = 30;
 
@@ -75,7 +76,7 @@ pub struct Admin {
     pub(crate) imports: Arc<ImportJobs>,
     /// One permit for each export that may run at once.
     pub(crate) exports: Arc<Semaphore>,
-    pub(crate) sign_in_limit: Arc<RateLimit>,
+    pub(crate) guesses: Arc<GuessLimiter>,
     pub(crate) login_test_limit: Arc<RateLimit>,
     /// Sessions that are being renewed.
     pub(crate) renewals: Arc<Mutex<HashSet<SecretHash>>>,
@@ -98,7 +99,7 @@ impl Admin {
         store: Store,
         hasher: Hasher,
         clock: Arc<dyn Clock>,
-        (imports, audit): (Arc<ImportJobs>, Arc<AuditLog>),
+        (imports, audit, guesses): (Arc<ImportJobs>, Arc<AuditLog>, Arc<GuessLimiter>),
         first_admin: FirstAdmin,
         dashboard_url: &str,
     ) -> Self {
@@ -110,7 +111,7 @@ impl Admin {
             clock,
             imports,
             exports: Arc::new(Semaphore::new(MAX_EXPORTS)),
-            sign_in_limit: Arc::new(RateLimit::new(MAX_SIGN_INS)),
+            guesses,
             login_test_limit: Arc::new(RateLimit::new(MAX_LOGIN_TESTS)),
             renewals: Arc::default(),
             audit,
@@ -205,6 +206,17 @@ impl Admin {
             Box::pin(self.check_retry(first, &outcome, command, plain)).await?;
         }
         accepted(outcome)
+    }
+
+    /// Refuses what nodes of release 0.1.0 would misread. `what` ends with its verb, such as "bans need".
+    pub async fn require_finalised(&self, what: &str) -> Result<(), AdminError> {
+        if self.store.cluster_version() < 2 {
+            self.ensure_linearizable().await?;
+        }
+        if self.store.cluster_version() < 2 {
+            return Err(AdminError::Precondition(format!("{what} {FINALISED}")));
+        }
+        Ok(())
     }
 
     /// The role of an API key or an account.

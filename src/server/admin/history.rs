@@ -1,17 +1,19 @@
 //! Recorded changes, and the versions of authenticators, chains and cluster settings: list, compare, restore.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
 use super::access::{Call, op};
 use super::authenticators::secrets::{hide, schema_of};
-use super::differences::{RULE_SEPARATOR, difference};
+use super::configuration::object_name;
+use super::differences::RULE_SEPARATOR;
+use super::differences::field_differences;
 use super::error::AdminError;
 use super::handle::{Admin, WriteOptions};
 use super::reads::chain_part;
 use crate::audit::{self, AuditEvent, AuditFilter, Difference};
-use crate::auth::{AuthenticatorRecord, ChainRules, ClusterSettings, Timestamp};
+use crate::auth::{AuthenticatorRecord, ChainRules, ClusterSettings, GuessLimitChange, Timestamp};
 use crate::backends::ParsedSettings;
 use crate::fields::is_empty;
 use crate::store::{
@@ -20,8 +22,11 @@ use crate::store::{
 use crate::wire::pb::timestamp;
 use crate::wire::pb::v1::{ChainPart, ObjectVersion, RestoreResponse};
 
+/// Of one change. An audit event must fit into a response.
+const MAX_DIFFERENCES: usize = 100;
+
 /// Values by the path of their field.
-type FieldValues = BTreeMap<String, String>;
+pub(super) type FieldValues = BTreeMap<String, String>;
 
 impl Admin {
     /// The newest changes, as `role` may see them. Reads memory only.
@@ -120,10 +125,28 @@ impl Admin {
 
     /// What a change did to its object, if that has versions.
     pub(crate) fn differences_at(&self, revision: u64, role: Role) -> Vec<Difference> {
-        let version = self.store.version(None, revision);
-        version
-            .and_then(|version| self.differences(&version, version.previous, role))
-            .unwrap_or_default()
+        let mut versions = self.store.versions_at(revision);
+        // A new or deleted authenticator changes the order too, which goes without saying.
+        if let [first, second] = &versions[..]
+            && matches!(
+                (&first.object, &second.object),
+                (VersionedObject::Authenticator(_), VersionedObject::Order(_))
+            )
+            && (first.content.is_none()
+                || self
+                    .content(&first.object, first.previous)
+                    .is_ok_and(|old| old.is_none()))
+        {
+            versions.pop();
+        }
+        let of = |version: &Version| {
+            let mut differences = self.differences(version, version.previous, role).unwrap_or_default();
+            for difference in differences.iter_mut().filter(|_| versions.len() > 1) {
+                difference.field = format!("{}: {}", object_name(&version.object), difference.field);
+            }
+            differences
+        };
+        versions.iter().flat_map(of).take(MAX_DIFFERENCES).collect()
     }
 
     /// The versions of an object, newest first, with their differences from the revision `compare_to`, or from the version before.
@@ -173,19 +196,10 @@ impl Admin {
             values(self.content(&version.object, base).ok()?.as_ref()),
             values(version.content.as_ref()),
         );
-        let fields: BTreeSet<_> = before
-            .keys()
-            .chain(after.keys())
-            .filter(|field| before.get(*field) != after.get(*field))
-            .collect();
-        let differ = |field: &String| {
-            let [before, after] = [&before, &after].map(|values| values.get(field).map_or("", String::as_str));
-            difference(field, before, after)
-        };
-        Some(fields.into_iter().map(differ).collect())
+        Some(field_differences(&before, &after))
     }
 
-    fn values(&self, content: &VersionContent, role: Role) -> FieldValues {
+    pub(super) fn values(&self, content: &VersionContent, role: Role) -> FieldValues {
         let word = |value: &dyn std::fmt::Debug| format!("{value:?}").to_lowercase();
         let mut values = FieldValues::new();
         let fields = match content {
@@ -209,6 +223,7 @@ impl Admin {
                 "max_staleness": word(&settings.max_staleness),
                 "session_idle": word(&settings.session_idle),
                 "session_lifetime": word(&settings.session_lifetime),
+                "guess_limit": settings.guess_limit,
             }),
         };
         values.extend(flatten("", &fields));
@@ -297,6 +312,7 @@ impl Admin {
                     max_staleness: Some(old.max_staleness),
                     session_idle: Some(old.session_idle),
                     session_lifetime: Some(old.session_lifetime),
+                    guess_limit: GuessLimitChange::between(self.store.settings().guess_limit, old.guess_limit),
                 },
             }),
             _ => {

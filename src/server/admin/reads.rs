@@ -91,8 +91,14 @@ impl Admin {
         token: &str,
     ) -> Result<(ListPage<ClusterDenial>, Timestamp), AdminError> {
         filter.chain.clone_from(&call.target.0);
+        filter.namespace = call.namespace(&filter.namespace)?;
         self.collect_denials();
-        Ok((self.denials(&filter, size, token)?, self.denials_known_since()))
+        let mut page = self.denials(&filter, size, token)?;
+        if call.scope.namespace.is_some() {
+            // They describe the shared chain and its backends.
+            page.items.iter_mut().for_each(|denial| denial.steps = Arc::default());
+        }
+        Ok((page, self.denials_known_since()))
     }
 
     pub fn get_nodes(&self, _: &Call<op::ListNodes>) -> NodeList {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::admin::access::{Call, op};
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::handle::{Admin, already_applied};
+use crate::auth::KeyScope;
 use crate::auth::{AclRule, ChainRules};
 use crate::fields::Violation;
 use crate::store::{Reply, command};
@@ -26,6 +27,15 @@ impl Admin {
         Ok(self.store.chain_rules(chain))
     }
 
+    /// Older nodes would decide differently with these placeholders.
+    pub(crate) async fn require_placeholders(&self, acl: &[AclRule]) -> Result<(), AdminError> {
+        if acl.iter().any(AclRule::needs_version_2) {
+            self.require_finalised("`${namespace}` and `${client_attrs.NAME}` need")
+                .await?;
+        }
+        Ok(())
+    }
+
     /// Changes the rules of a chain. `None` keeps a value.
     pub async fn update_chain_rules(
         &self,
@@ -36,6 +46,7 @@ impl Admin {
         let mut violations = check_chain_rules(acl.as_deref().unwrap_or_default());
         violations.extend((acl.is_none() && allows_no_match.is_none()).then(nothing_to_change));
         AdminError::unless_empty(violations)?;
+        self.require_placeholders(acl.as_deref().unwrap_or_default()).await?;
         let (options, chain) = (&call.options, call.target.0.as_str());
         let command = command::UpdateChainRules {
             chain: chain.to_owned(),
@@ -63,11 +74,23 @@ pub(crate) fn rule_bytes(rules: &[AclRule]) -> usize {
 }
 
 /// Checks the rules of a user.
-pub(crate) fn check_rules(rules: &[AclRule]) -> Vec<Violation> {
+pub fn check_rules(rules: &[AclRule]) -> Vec<Violation> {
     check_within(rules, MAX_BYTES, "move common rules to the chain")
 }
 
-fn check_chain_rules(rules: &[AclRule]) -> Vec<Violation> {
+/// Keeps the operator of a namespace from giving its users the topics of others.
+pub(crate) fn check_rules_inside(scope: &KeyScope, rules: &[AclRule]) -> Option<Violation> {
+    let namespace = scope.namespace.as_ref().filter(|_| !scope.any_topic)?;
+    let at = rules
+        .iter()
+        .position(|rule| rule.allows() && !rule.is_inside(namespace))?;
+    Some(Violation::new(
+        format!("acl[{at}]"),
+        format!("may allow only topics that begin with `{namespace}/`"),
+    ))
+}
+
+pub fn check_chain_rules(rules: &[AclRule]) -> Vec<Violation> {
     let (count, advice) = (rules.len(), "give users their own rules");
     if count > MAX_CHAIN_RULES {
         return too_many(count, &format!("is {MAX_CHAIN_RULES}"), advice);

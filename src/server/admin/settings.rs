@@ -4,13 +4,25 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Settings {
     /// Folder of the bootstrap files of built-in databases. Empty: `bootstrap` in the data folder.
     pub bootstrap_dir: PathBuf,
     /// Contains the API key of the first admin of a new cluster.
     pub first_key_file: PathBuf,
+    /// How often the node writes which users have logged in, in seconds.
+    pub last_login_interval_s: std::num::NonZeroU32,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            bootstrap_dir: PathBuf::new(),
+            first_key_file: PathBuf::new(),
+            last_login_interval_s: std::num::NonZeroU32::MIN.saturating_add(299),
+        }
+    }
 }
 
 impl Settings {

@@ -8,7 +8,6 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use crate::admin::handle::MAX_LOGIN_TESTS;
-use crate::admin::operators::rate_limit::LimitKey;
 use crate::admin::{
     AccountPatch, Admin, AdminError, AuthenticatorDraft, Bootstrapper, BrowserInfo, Call, Operation, Role, SecretToken,
     SignInError, UnavailableReason, WholeCluster,
@@ -89,6 +88,10 @@ impl TestNode {
             Arc::clone(&time),
             services,
         );
+        let guesses = Arc::new(crate::backends::GuessLimiter::new(
+            Arc::new(store.clone()),
+            time.clone(),
+        ));
         let hasher = Hasher::new(&hash::Settings::default());
         let first_admin = super::FirstAdmin::prepare(dir.path(), "".as_ref(), true).unwrap();
         Self {
@@ -98,7 +101,7 @@ impl TestNode {
                 store,
                 hasher,
                 time,
-                (Arc::default(), audit),
+                (Arc::default(), audit, guesses),
                 first_admin,
                 "",
             ),
@@ -140,7 +143,7 @@ impl TestNode {
 
     async fn create_account(&self, name: &str, role: Role) {
         let call = call();
-        let made = self.admin.create_account(&call, name, role, secret(PASSWORD));
+        let made = self.admin.create_account(&call, name, role, secret(PASSWORD), "");
         made.await.unwrap();
     }
 
@@ -173,6 +176,7 @@ fn browser() -> BrowserInfo {
     BrowserInfo {
         address: "10.0.0.1".into(),
         agent: "a browser".into(),
+        id: "first browser".into(),
     }
 }
 

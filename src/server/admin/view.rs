@@ -3,6 +3,7 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
+use super::access::ChainName;
 use super::access::{Operation as _, Policy, WholeCluster, op};
 use super::authenticators::chains::EffectiveChain;
 use super::authenticators::list::AuthenticatorView;
@@ -17,8 +18,14 @@ use super::paging::ListPage;
 use super::users::import::{ImportFormat, ImportOptions, NodeImport, PasswordType};
 use super::users::list::{User, UserList, UserListRequest};
 use crate::audit::{AuditEvent, Difference};
+use crate::auth::ClientIdentity;
+use crate::auth::ClientRules;
+use crate::auth::Credentials;
+use crate::auth::UserDirectory as _;
 use crate::auth::{AuthenticatorKey, ChainRules, Timestamp};
+use crate::backends::user_source;
 use crate::cluster::NodeStatus;
+use crate::login::rules_at_login;
 use crate::store::{AccountRecord, OperatorRecord, Role, SessionRecord, VersionedObject};
 use crate::wire::pb::v1::{Finding, ImportTemplate, ObjectVersion};
 
@@ -54,6 +61,50 @@ impl ClusterView {
         Ok(Self { admin, caller })
     }
 
+    /// For pages that keep the account of a namespace within it. Its view has no authenticators, and no other users or denials.
+    pub fn of_namespace(admin: &Admin, caller: Caller) -> Result<Self, AdminError> {
+        admin.call(op::ListDatabases, caller.clone(), ())?;
+        Ok(Self {
+            admin: admin.clone(),
+            caller,
+        })
+    }
+
+    pub fn has_bans(&self) -> bool {
+        self.admin.store.has_bans()
+    }
+
+    pub fn has_rule_sets(&self) -> bool {
+        self.admin.store.has_rule_sets()
+    }
+
+    /// The users of one namespace, or those without one.
+    pub fn count_listed_users(&self, owner: &AuthenticatorKey) -> u64 {
+        self.own(owner).map_or(0, |owner| self.admin.store.users_of(&owner))
+    }
+
+    fn own(&self, owner: &AuthenticatorKey) -> Result<AuthenticatorKey, AdminError> {
+        Ok(self
+            .admin
+            .call(op::ListUsers, self.caller.clone(), owner.clone())?
+            .target)
+    }
+
+    pub fn denials(
+        &self,
+        filter: &DenialFilter,
+        size: i32,
+        token: &str,
+    ) -> Result<ListPage<ClusterDenial>, AdminError> {
+        if self.caller.scope.namespace.is_none() {
+            return self.admin.denials(filter, size, token);
+        }
+        let call = self
+            .admin
+            .call(op::ListDenials, self.caller.clone(), ChainName(filter.chain.clone()))?;
+        Ok(self.admin.list_denials(&call, filter.clone(), size, token)?.0)
+    }
+
     /// The view of the lowest role that has one, for parts of pages that are rendered once for all sessions.
     pub fn shared(admin: Admin) -> Self {
         let caller = Caller::account(String::new(), Role::Viewer);
@@ -81,7 +132,7 @@ impl ClusterView {
         settings() -> SettingsView;
         diagnose() -> Vec<Finding>;
         collect_denials();
-        denials(filter: &DenialFilter, size: i32, token: &str) -> Result<ListPage<ClusterDenial>, AdminError>;
+
         denials_known_since() -> Timestamp;
         setting_changes() -> impl Iterator<Item = (Timestamp, String, VersionedObject)>;
         changed_nothing(revision: u64) -> bool;
@@ -91,20 +142,52 @@ impl ClusterView {
 
     /// The authenticators of a chain as a viewer sees them. An empty name means all chains.
     pub fn authenticators(&self, chain: &str) -> Vec<AuthenticatorView> {
-        self.admin.authenticators(Role::Viewer, chain)
+        self.only_for(
+            op::ListAuthenticators::POLICY,
+            self.admin.authenticators(Role::Viewer, chain),
+        )
     }
 
     pub fn authenticator(&self, key: &AuthenticatorKey) -> Result<AuthenticatorView, AdminError> {
         self.admin.authenticator(self.caller.role, key)
     }
 
+    pub fn has_namespaces(&self, key: &AuthenticatorKey) -> bool {
+        self.admin.store.has_namespaces(&key.chain, key.authenticator_id())
+    }
+
+    /// The rules that a client gets after a test of its login. The node that has decided does not say which user it has found.
+    pub fn rules_after_test(
+        &self,
+        key: &AuthenticatorKey,
+        client: &Credentials,
+        identity: &ClientIdentity,
+    ) -> ClientRules {
+        let (store, mut identity) = (&self.admin.store, identity.clone());
+        if let Some(source) = store.authenticator(key).and_then(|record| user_source(&record)) {
+            let sent = identity
+                .subject
+                .clone()
+                .unwrap_or_else(|| source.id_type.pick(client.names()).to_owned());
+            let name = source.locate(store, (&key.chain, &key.id), &client.namespace, &sent);
+            identity.user = name
+                .find(store, &key.chain, &key.id)
+                .and_then(|user| ClientIdentity::of_user(name, &user, user.last_login).user);
+        }
+        rules_at_login(store, &key.chain, client.names(), &client.namespace, &identity)
+    }
+
     /// Counting all users can take as long as reading them.
-    pub async fn local_users(&self, request: UserListRequest, with_total: bool) -> Result<UserList, AdminError> {
+    pub async fn local_users(&self, mut request: UserListRequest, with_total: bool) -> Result<UserList, AdminError> {
+        request.owner = self.own(&request.owner)?;
         self.admin.local_users(self.caller.role, request, with_total).await
     }
 
     pub fn local_user(&self, owner: &AuthenticatorKey, user_id: &str) -> Result<User, AdminError> {
-        Ok(self.admin.local_user(owner, user_id)?.seen_by(self.caller.role))
+        Ok(self
+            .admin
+            .local_user(&self.own(owner)?, user_id)?
+            .seen_by(self.caller.role))
     }
 
     /// The bad rows of an import as CSV, without a header: line, user, column, reason.

@@ -205,7 +205,7 @@ fn list(views: Vec<AuthenticatorView>, next_page_token: String) -> pb::ListAuthe
     }
 }
 
-fn authenticator(view: AuthenticatorView) -> pb::Authenticator {
+pub(super) fn authenticator(view: AuthenticatorView) -> pb::Authenticator {
     let AuthenticatorView { record, warnings, .. } = view;
     let on_failure = match record.on_failure {
         OnFailure::Next => PbOnFailure::Next,
@@ -230,7 +230,7 @@ fn authenticator(view: AuthenticatorView) -> pb::Authenticator {
     }
 }
 
-fn draft(sent: pb::Authenticator) -> AuthenticatorDraft {
+pub(super) fn draft(sent: pb::Authenticator) -> AuthenticatorDraft {
     let mut faults = Vec::new();
     let timeout = sent.timeout.map(|timeout| duration_from(timeout, "timeout"));
     let on_failure = on_failure(sent.on_failure).map_err(|violation| faults.push(violation));
@@ -397,7 +397,7 @@ fn every_node(nodes: Vec<NodeResult<()>>) -> pb::EveryNodeResponse {
     }
 }
 
-fn chain_rules(rules: &ChainRules, chain: String) -> pb::ChainRules {
+pub(super) fn chain_rules(rules: &ChainRules, chain: String) -> pb::ChainRules {
     let no_match = if rules.allows_no_match {
         pb::Decision::Allow
     } else {

@@ -45,8 +45,8 @@ pub(super) fn named_authenticator(chain: &str, id: &str) -> AuthenticatorKey {
 }
 
 /// The same for a request about users.
-pub(super) fn named_database(chain: &str, id: &str) -> AuthenticatorKey {
-    let key = user_database(chain, id);
+pub(super) fn named_database(chain: &str, id: &str, namespace: &str) -> AuthenticatorKey {
+    let key = user_database(chain, id).in_namespace(namespace);
     audit_object(&key, "");
     key
 }
@@ -140,7 +140,7 @@ fn value_to_json(message: pbjson_types::Value) -> Value {
     clippy::cast_possible_truncation,
     reason = "whole, and within the bounds of both types"
 )]
-fn double_to_json(number: f64) -> Value {
+pub(super) fn double_to_json(number: f64) -> Value {
     if number.fract() == 0.0 && number.abs() <= MAX_EXACT_INTEGER {
         return Value::Number(Number::from(number as i64));
     }

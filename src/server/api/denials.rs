@@ -3,7 +3,7 @@
 use tonic::Request;
 
 use super::convert::{RpcResult, timestamp, timestamp_from, with_caller};
-use super::login::{reason, step};
+use super::login_messages::{reason, step};
 use crate::admin::{Admin, AdminError, ChainName, ClusterDenial, DenialFilter, op};
 use crate::auth::Reason;
 use crate::wire::pb::v1 as pb;
@@ -37,6 +37,7 @@ impl Denials for Admin {
             authenticator: request.authenticator,
             chain: request.chain,
             id: request.id,
+            namespace: request.namespace,
         };
         let (page, known_since) = self.list_denials(&call, filter, request.page_size, &request.page_token)?;
         let response = pb::ListDenialsResponse {
@@ -57,6 +58,7 @@ fn denial(denial: ClusterDenial) -> pb::Denial {
         steps: denial.steps.iter().cloned().map(step).collect(),
         id: denial.id,
         username: denial.login.username,
+        namespace: denial.login.namespace,
         client_id: denial.login.client_id,
         listener: denial.login.listener,
         peer_host: denial.login.peer_host,

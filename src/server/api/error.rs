@@ -60,7 +60,9 @@ impl From<LoginError> for Status {
     fn from(error: LoginError) -> Self {
         match error {
             LoginError::Invalid(violations) => AdminError::Invalid(violations).into(),
-            LoginError::OtherChain { .. } => permission_denied("CLIENT", error.to_string()),
+            LoginError::OtherChain { .. } | LoginError::OtherNamespace(_) => {
+                permission_denied("CLIENT", error.to_string())
+            }
             LoginError::Undecided { reason, message } => {
                 let code = match reason {
                     Reason::DeadlineExceeded => Code::DeadlineExceeded,

@@ -34,6 +34,10 @@ fn limit_body(path: &str, body: RequestBody) -> RequestBody {
     limit_request_body(body, if is_public { PUBLIC_REQUEST_BYTES } else { usize::MAX })
 }
 
+/// The name in audit events of an interface that translates to gRPC. An extension of the request.
+#[derive(Clone, Copy)]
+pub(super) struct Interface(pub(super) &'static str);
+
 /// Checks the access of every call.
 pub(super) struct Guard {
     pub(super) admin: admin::Admin,
@@ -68,7 +72,11 @@ impl Guard {
             address: address
                 .map(|address| address.to_canonical().to_string())
                 .unwrap_or_default(),
-            interface: if is_cli { "cli" } else { "grpc" }.to_owned(),
+            interface: request
+                .extensions()
+                .get::<Interface>()
+                .map_or(if is_cli { "cli" } else { "grpc" }, |named| named.0)
+                .to_owned(),
             ..actor
                 .as_ref()
                 .map(|caller| self.admin.event_by(&caller.id))
@@ -162,7 +170,7 @@ fn refused(key: &str, has: Role, why: admin::AccessError) -> Status {
     permission_denied(role(has).as_str_name(), format!("the API key `{key}` {why}"))
 }
 
-fn bearer(headers: &HeaderMap) -> Option<&str> {
+pub(super) fn bearer(headers: &HeaderMap) -> Option<&str> {
     let (scheme, key) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| key.trim())
 }

@@ -2,15 +2,24 @@
 
 mod audit;
 mod authenticators;
+mod bans;
+mod configuration;
 mod convert;
 mod denials;
+mod emqx;
 mod error;
+mod gateway;
 mod guard;
+mod json;
 mod login;
+mod login_messages;
 mod mask;
 mod nodes;
+mod openapi;
 mod operators;
 mod pipeline;
+mod revocations;
+mod rule_sets;
 mod server;
 mod settings;
 mod user_files;

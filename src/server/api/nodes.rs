@@ -10,18 +10,22 @@ use super::guard::while_key_works;
 use super::mask::UpdateMask;
 use super::user_files::ResponseStream;
 use crate::admin::{Admin, AdminError, SettingsChange, SettingsView, Violation, WholeCluster, op};
-use crate::auth::NoAuthenticator;
+use crate::auth::{GuessLimitChange, NoAuthenticator};
 use crate::cluster::{NodeReport, NodeStatus};
 use crate::wire::pb::v1 as pb;
 use crate::wire::pb::v1::cluster_settings::NoAuthenticator as PbNoAuthenticator;
 use crate::wire::pb::v1::nodes_server::Nodes;
 
-const UPDATABLE: [&str; 5] = [
+const UPDATABLE: [&str; 9] = [
     "no_authenticator",
     "detailed_reasons",
     "max_staleness",
     "session_idle",
     "session_lifetime",
+    "guess_limit",
+    "guess_limit.unknown",
+    "guess_limit.known",
+    "guess_limit.address",
 ];
 
 #[tonic::async_trait]
@@ -244,7 +248,7 @@ fn signed_duration(millis: i64) -> pbjson_types::Duration {
     }
 }
 
-fn settings(view: SettingsView) -> pb::ClusterSettings {
+pub(super) fn settings(view: SettingsView) -> pb::ClusterSettings {
     let SettingsView { settings, warnings } = view;
     let no_authenticator = match settings.no_authenticator {
         NoAuthenticator::Allow => PbNoAuthenticator::Allow,
@@ -256,6 +260,11 @@ fn settings(view: SettingsView) -> pb::ClusterSettings {
         max_staleness: Some(settings.max_staleness.into()),
         session_idle: Some(settings.session_idle.into()),
         session_lifetime: Some(settings.session_lifetime.into()),
+        guess_limit: Some(pb::GuessLimit {
+            unknown: Some(settings.guess_limit.unknown),
+            known: Some(settings.guess_limit.known),
+            address: Some(settings.guess_limit.address),
+        }),
         revision: settings.revision,
         updated_at: known_timestamp(settings.updated_at),
         updated_by: settings.updated_by.clone(),
@@ -263,7 +272,7 @@ fn settings(view: SettingsView) -> pb::ClusterSettings {
     }
 }
 
-fn change(sent: &pb::ClusterSettings, paths: &[String]) -> (SettingsChange, Vec<Violation>) {
+pub(super) fn change(sent: &pb::ClusterSettings, paths: &[String]) -> (SettingsChange, Vec<Violation>) {
     let mut mask = UpdateMask::new(paths, &UPDATABLE);
     let no_authenticator = match PbNoAuthenticator::try_from(sent.no_authenticator) {
         Ok(PbNoAuthenticator::Unspecified) => None,
@@ -273,6 +282,14 @@ fn change(sent: &pb::ClusterSettings, paths: &[String]) -> (SettingsChange, Vec<
     };
     let no_authenticator = mask.replaced("no_authenticator", no_authenticator);
     let detailed_reasons = mask.replaced("detailed_reasons", sent.detailed_reasons.map(Ok));
+    let limits = sent.guess_limit.unwrap_or_default();
+    let has_all_limits = paths.iter().any(|path| path == "guess_limit");
+    let mut limit = |field, sent: Option<u32>| mask.replaced(field, sent.map(Ok)).or(sent.filter(|_| has_all_limits));
+    let guess_limit = GuessLimitChange {
+        unknown: limit("guess_limit.unknown", limits.unknown),
+        known: limit("guess_limit.known", limits.known),
+        address: limit("guess_limit.address", limits.address),
+    };
     let mut duration = |field: &str, sent: Option<pbjson_types::Duration>| {
         mask.replaced(field, sent.map(|sent| duration_from(sent, field)))
     };
@@ -282,6 +299,7 @@ fn change(sent: &pb::ClusterSettings, paths: &[String]) -> (SettingsChange, Vec<
         max_staleness: duration("max_staleness", sent.max_staleness),
         session_idle: duration("session_idle", sent.session_idle),
         session_lifetime: duration("session_lifetime", sent.session_lifetime),
+        guess_limit,
     };
     (change, mask.violations)
 }

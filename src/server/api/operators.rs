@@ -108,7 +108,9 @@ impl Operators for Admin {
             role_from(sent.role).map_err(AdminError::from)?,
             Secret::new(request.password),
         );
-        let created = self.create_account(&call, &sent.name, role, password).await?;
+        let created = self
+            .create_account(&call, &sent.name, role, password, &sent.namespace)
+            .await?;
         Ok(account(self, &call, &created).into())
     }
 
@@ -178,6 +180,8 @@ fn operator(record: &OperatorRecord) -> pb::Operator {
             authenticator: record.scope.authenticator.clone().unwrap_or_default(),
             from: record.scope.networks.iter().map(ToString::to_string).collect(),
             chain: record.scope.chain.clone().unwrap_or_default(),
+            namespace: record.scope.namespace.clone().unwrap_or_default(),
+            any_topic: record.scope.any_topic,
             adapter: record.scope.adapter.map_or("", Adapter::name).to_owned(),
         }),
         certificate_sha256: record.certificate.map(hex::encode).unwrap_or_default(),
@@ -192,6 +196,7 @@ fn operator(record: &OperatorRecord) -> pb::Operator {
 fn account<O: Operation>(admin: &Admin, call: &Call<O>, record: &AccountRecord) -> pb::Account {
     pb::Account {
         name: record.name.clone(),
+        namespace: record.namespace.clone().unwrap_or_default(),
         role: role(record.role).into(),
         revision: record.revision,
         created_at: known_timestamp(record.created_at),

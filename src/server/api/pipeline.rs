@@ -2,8 +2,9 @@
 
 use std::task::Poll;
 
-use futures_util::stream::{FuturesUnordered, poll_fn};
+use futures_util::stream::poll_fn;
 use futures_util::{FutureExt as _, Stream, StreamExt as _};
+use tokio::task::JoinSet;
 use tonic::Status;
 
 /// Responds to each request of a stream as soon as its response is ready. While `limit` requests are in progress, it reads no further ones, so
@@ -14,17 +15,19 @@ pub(super) fn pipeline<Request, Response, F>(
     limit: impl Fn() -> usize + Send + 'static,
 ) -> impl Stream<Item = Result<Response, Status>> + Send
 where
-    F: Future<Output = Response> + Send,
+    F: Future<Output = Response> + Send + 'static,
+    Response: Send + 'static,
 {
     let mut requests = Box::pin(requests.fuse());
-    let mut in_progress = FuturesUnordered::new();
+    // Tasks, so that the lookups of one stream use all cores. They end with the stream.
+    let mut in_progress = JoinSet::new();
     poll_fn(move |context| {
         loop {
             // Polled before the next request is read, so that `limit` sees the load of the last one.
             if !in_progress.is_empty()
-                && let Poll::Ready(Some(response)) = in_progress.poll_next_unpin(context)
+                && let Poll::Ready(Some(response)) = in_progress.poll_join_next(context)
             {
-                return Poll::Ready(Some(Ok(response)));
+                return Poll::Ready(Some(response.map_err(|_| Status::internal("a request has failed"))));
             }
             if !in_progress.is_empty() && in_progress.len() >= limit() {
                 return Poll::Pending;
@@ -35,7 +38,7 @@ where
                     let mut pending = Box::pin(respond(request));
                     match pending.poll_unpin(context) {
                         Poll::Ready(response) => return Poll::Ready(Some(Ok(response))),
-                        Poll::Pending => in_progress.push(pending),
+                        Poll::Pending => drop(in_progress.spawn(pending)),
                     }
                 }
                 Poll::Ready(Some(Err(status))) => return Poll::Ready(Some(Err(status))),

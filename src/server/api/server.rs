@@ -17,8 +17,10 @@ use tonic_health::server::HealthReporter;
 use tower::Service as _;
 
 use super::Settings;
+use super::gateway::Gateway;
 use super::guard::{Guard, PUBLIC_REQUEST_BYTES};
 use super::login::LoginApi;
+use super::{emqx, json};
 use crate::admin::Admin;
 use crate::login::LoginService;
 use crate::net::{ConnectionLimits, Connections, Port, PortLimits, PortRoutes, PortTls, RequestBody, TlsError};
@@ -26,10 +28,13 @@ use crate::tasks::supervise;
 use crate::wire::pb::DESCRIPTORS;
 use crate::wire::pb::v1::audit_server::{self, AuditServer};
 use crate::wire::pb::v1::authenticators_server::{self, AuthenticatorsServer};
+use crate::wire::pb::v1::bans_server::{self, BansServer};
+use crate::wire::pb::v1::configuration_server::{self, ConfigurationServer};
 use crate::wire::pb::v1::denials_server::{self, DenialsServer};
 use crate::wire::pb::v1::login_server::{self, LoginServer};
 use crate::wire::pb::v1::nodes_server::{self, NodesServer};
 use crate::wire::pb::v1::operators_server::{self, OperatorsServer};
+use crate::wire::pb::v1::rule_sets_server::{self, RuleSetsServer};
 use crate::wire::pb::v1::users_server::{self, UsersServer};
 
 const PUBLIC_SERVICES: &[&str] = &[
@@ -40,6 +45,9 @@ const PUBLIC_SERVICES: &[&str] = &[
     nodes_server::SERVICE_NAME,
     audit_server::SERVICE_NAME,
     denials_server::SERVICE_NAME,
+    rule_sets_server::SERVICE_NAME,
+    bans_server::SERVICE_NAME,
+    configuration_server::SERVICE_NAME,
 ];
 
 #[derive(Debug, thiserror::Error)]
@@ -48,6 +56,8 @@ pub enum ServeError {
     Tls(#[from] TlsError),
     #[error("reflection: {0}")]
     Reflection(#[from] tonic_reflection::server::Error),
+    #[error("descriptors: {0}")]
+    Descriptors(#[from] prost_reflect::DescriptorError),
 }
 
 /// A running server. It ends at shutdown.
@@ -84,13 +94,13 @@ impl Services {
     }
 }
 
-/// Serves clients and operators. All calls pass the [`Guard`].
+/// Serves clients and operators, and returns the same services as routes for JSON. All calls pass the [`Guard`].
 pub fn public_server(
     settings: &Settings,
     listener: TcpListener,
     connections: Connections,
     parts: PublicParts,
-) -> Result<Serving, ServeError> {
+) -> Result<(Serving, Router), ServeError> {
     let PublicParts { admin, login, shutdown } = parts;
     let cluster = login.cluster.clone();
     let (health, health_service) = tonic_health::server::health_reporter();
@@ -106,6 +116,9 @@ pub fn public_server(
         .add_service(OperatorsServer::new(admin.clone()).max_decoding_message_size(max))
         .add_service(AuditServer::new(admin.clone()).max_decoding_message_size(max))
         .add_service(DenialsServer::new(admin.clone()).max_decoding_message_size(max))
+        .add_service(RuleSetsServer::new(admin.clone()).max_decoding_message_size(max))
+        .add_service(BansServer::new(admin.clone()).max_decoding_message_size(max))
+        .add_service(ConfigurationServer::new(admin.clone()).max_decoding_message_size(max))
         .add_service(NodesServer::new(admin).max_decoding_message_size(max))
         .add_service(health_service.max_decoding_message_size(PUBLIC_REQUEST_BYTES))
         .add_service(reflection().build_v1()?.max_decoding_message_size(PUBLIC_REQUEST_BYTES))
@@ -116,6 +129,11 @@ pub fn public_server(
         );
     let others = routes.prepare().into_axum_router();
     let api = Arc::new((guard, Services { logins, others }));
+    let gateway = Gateway {
+        api: Arc::clone(&api),
+        max_message_bytes: max,
+    };
+    let routes = json::routes(&gateway)?.merge(emqx::routes(gateway));
     let port = Port {
         name: "api",
         listener,
@@ -138,7 +156,7 @@ pub fn public_server(
         },
     };
     let serving = port.serve(connections, shutdown.clone())?;
-    Ok(Box::pin(async move {
+    let serving = Box::pin(async move {
         // The reporter starts with SERVING, so this must come before the first call.
         set_health(&health, false).await;
         let state = (health, cluster.watch_ready(), shutdown);
@@ -146,7 +164,8 @@ pub fn public_server(
             follow_readiness(health, ready, shutdown)
         }));
         serving.await
-    }))
+    });
+    Ok((serving, routes))
 }
 
 /// Describes the public services, but not those between nodes.

@@ -27,6 +27,8 @@ pub struct Settings {
     pub max_pipelined: usize,
     /// Maximum size of a request, in bytes.
     pub max_message_bytes: usize,
+    /// Whether the HTTP port serves this API as JSON, and EMQX's paths.
+    pub json: bool,
     /// Default timeout of logins, in milliseconds.
     pub default_timeout_ms: u64,
     /// Denied logins to log per second. The next line says how many were omitted. 0: all.
@@ -46,6 +48,7 @@ impl Default for Settings {
             max_streams: 1024,
             max_pipelined: 256,
             max_message_bytes: 1 << 20,
+            json: true,
             default_timeout_ms: 5000,
             logged_denials_per_second: 100,
             logged_names: LoggedNames::Plain,

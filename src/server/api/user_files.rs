@@ -34,7 +34,7 @@ pub(super) async fn import(
 ) -> Result<ResponseStream<pb::ImportUsersProgress>, Status> {
     let (call, options) = match upload.message().await?.and_then(|first| first.part) {
         Some(Part::Header(header)) => {
-            let owner = named_database(&header.chain, &header.authenticator);
+            let owner = named_database(&header.chain, &header.authenticator, &header.namespace);
             (
                 admin.call(op::ImportUsers, caller.clone(), owner)?,
                 ImportOptions::from(header),
@@ -99,7 +99,7 @@ pub(super) async fn export(
     request: pb::ExportUsersRequest,
 ) -> Result<ResponseStream<pb::ExportUsersResponse>, AdminError> {
     let (owner, format) = (
-        user_database(&request.chain, &request.authenticator),
+        user_database(&request.chain, &request.authenticator).in_namespace(&request.namespace),
         file_format(request.format()),
     );
     let call = admin.call(op::ExportUsers, caller.clone(), owner)?;

@@ -2,36 +2,51 @@
 
 use tonic::{Request, Status, Streaming};
 
+use super::convert::duration_from;
 use super::convert::{
     RpcResult, known_timestamp, named_database, required, revision_from, timestamp, timestamp_from, with_caller,
 };
 use super::mask::UpdateMask;
 use super::user_files::{self, ResponseStream};
-use crate::admin::{Admin, AdminError, NewPassword, User, UserDraft, UserListRequest, UserPatch, Violation, op};
+use crate::admin::{
+    Admin, AdminError, NameLock, NewPassword, User, UserDraft, UserListRequest, UserPatch, Violation, WholeCluster, op,
+};
+use crate::admin::{ListPage, UserRotation};
 use crate::auth::{AuthenticatorKey, Secret};
 use crate::wire::pb::v1 as pb;
+use crate::wire::pb::v1::rotate_user_request::Keep;
 use crate::wire::pb::v1::users_server::Users;
 
-const UPDATABLE: [&str; 6] = [
+const UPDATABLE: [&str; 9] = [
     "is_superuser",
     "disabled",
     "expires_at",
     "attributes",
     "acl",
     "password",
+    "client_id",
+    "groups",
+    "old_password_until",
 ];
 
 #[tonic::async_trait]
 impl Users for Admin {
     async fn list(&self, request: Request<pb::ListUsersRequest>) -> RpcResult<pb::ListUsersResponse> {
         let (caller, request) = with_caller(request)?;
-        let owner = named_database(&request.chain, &request.authenticator);
+        let owner = named_database(&request.chain, &request.authenticator, &request.namespace);
         let call = self.call(op::ListUsers, caller, owner)?;
         let filter = UserListRequest {
             prefix: request.prefix,
             contains: request.contains,
             is_superuser: request.is_superuser,
             page_size: request.page_size,
+            group: request.group,
+            unused_for: request
+                .unused_for
+                .map(|time| duration_from(time, "unused_for"))
+                .transpose()
+                .map_err(AdminError::from)?,
+            uses_old_password: request.uses_old_password,
             page_token: request.page_token,
             ..UserListRequest::default()
         };
@@ -46,7 +61,7 @@ impl Users for Admin {
 
     async fn get(&self, request: Request<pb::GetUserRequest>) -> RpcResult<pb::User> {
         let (caller, request) = with_caller(request)?;
-        let owner = named_database(&request.chain, &request.authenticator);
+        let owner = named_database(&request.chain, &request.authenticator, &request.namespace);
         let call = self.call(op::GetUser, caller, owner)?;
         Ok(message(self.get_user(&call, &request.user_id).await?).into())
     }
@@ -71,9 +86,71 @@ impl Users for Admin {
         Ok(message(self.update_user(&call, &user_id, patch).await?).into())
     }
 
+    async fn rotate(&self, request: Request<pb::RotateUserRequest>) -> RpcResult<pb::User> {
+        let (caller, request) = with_caller(request)?;
+        let (owner, keep) = (
+            named_database(&request.chain, &request.authenticator, &request.namespace),
+            request.keep(),
+        );
+        let call = self
+            .call(op::RotateUser, caller, owner)?
+            .request_id(request.request_id)
+            .if_revision(revision_from(request.if_revision));
+        let rotation = UserRotation {
+            password: new_password(request.password.unwrap_or_default()),
+            overlap: duration_from(request.overlap.unwrap_or_default(), "overlap").map_err(AdminError::from)?,
+            also_in: request.also_in,
+            keeps_old: (keep != Keep::Unspecified).then_some(keep == Keep::Old),
+        };
+        Ok(message(self.rotate_user(&call, &request.user_id, rotation).await?).into())
+    }
+
+    async fn list_namespaces(
+        &self,
+        request: Request<pb::ListNamespacesRequest>,
+    ) -> RpcResult<pb::ListNamespacesResponse> {
+        let (caller, request) = with_caller(request)?;
+        let call = self.call(op::ListNamespaces, caller, WholeCluster)?;
+        self.ensure_linearizable().await?;
+        let page = ListPage::new(self.list_namespaces(&call), request.page_size, &request.page_token)?;
+        Ok(pb::ListNamespacesResponse {
+            namespaces: page
+                .items
+                .into_iter()
+                .map(|(name, users)| pb::Namespace { name, users })
+                .collect(),
+            next_page_token: page.next_page_token,
+        }
+        .into())
+    }
+
+    async fn delete_namespace(
+        &self,
+        request: Request<pb::DeleteNamespaceRequest>,
+    ) -> RpcResult<pb::DeleteNamespaceResponse> {
+        let (caller, request) = with_caller(request)?;
+        let call = self
+            .call(op::DeleteNamespace, caller, WholeCluster)?
+            .request_id(request.request_id);
+        let (users_deleted, revision) = self.delete_namespace(&call, &request.name).await?;
+        Ok(pb::DeleteNamespaceResponse {
+            users_deleted,
+            revision,
+        }
+        .into())
+    }
+
+    async fn get_receipt(&self, request: Request<pb::GetReceiptRequest>) -> RpcResult<pb::Receipt> {
+        let (caller, request) = with_caller(request)?;
+        Ok(self
+            .receipt(&self.call(op::GetReceipt, caller, ())?, request.revision)
+            .await?
+            .into())
+    }
+
     async fn delete(&self, request: Request<pb::DeleteUserRequest>) -> RpcResult<pb::DeleteUserResponse> {
         let (caller, request) = with_caller(request)?;
-        let owner = named_database(&request.chain, &request.authenticator);
+        let owner = named_database(&request.chain, &request.authenticator, &request.namespace);
         let call = self
             .call(op::DeleteUsers, caller, owner)?
             .request_id(request.request_id)
@@ -84,11 +161,19 @@ impl Users for Admin {
 
     async fn restore(&self, request: Request<pb::RestoreUserRequest>) -> RpcResult<pb::User> {
         let (caller, request) = with_caller(request)?;
-        let owner = named_database(&request.chain, &request.authenticator);
+        let owner = named_database(&request.chain, &request.authenticator, &request.namespace);
         let call = self
             .call(op::RestoreUser, caller, owner)?
             .request_id(request.request_id);
         Ok(message(self.restore_last_deleted_user(&call, &request.user_id).await?).into())
+    }
+
+    async fn unlock(&self, request: Request<pb::UnlockUserRequest>) -> RpcResult<pb::UnlockUserResponse> {
+        let (caller, request) = with_caller(request)?;
+        let call = self.call(op::UnlockUser, caller, WholeCluster)?;
+        let unlocked = self.unlock_user(&call, &request.namespace, &request.user_id).await?;
+        let (lifted, warnings) = (lock(unlocked.lock), unlocked.warnings);
+        Ok(pb::UnlockUserResponse { lifted, warnings }.into())
     }
 
     async fn batch_delete(
@@ -96,7 +181,7 @@ impl Users for Admin {
         request: Request<pb::BatchDeleteUsersRequest>,
     ) -> RpcResult<pb::BatchDeleteUsersResponse> {
         let (caller, request) = with_caller(request)?;
-        let owner = named_database(&request.chain, &request.authenticator);
+        let owner = named_database(&request.chain, &request.authenticator, &request.namespace);
         let call = self
             .call(op::DeleteUsers, caller, owner)?
             .request_id(request.request_id);
@@ -128,14 +213,24 @@ impl Users for Admin {
 
 /// A request without a user names no chain, so it is outside every scope.
 fn database_of(user: Option<&pb::User>) -> AuthenticatorKey {
-    user.map(|user| named_database(&user.chain, &user.authenticator))
+    user.map(|user| named_database(&user.chain, &user.authenticator, &user.namespace))
         .unwrap_or_default()
 }
 
 fn message(user: User) -> pb::User {
+    let owner = user.key.owner();
     pb::User {
         chain: user.key.chain,
-        authenticator: user.key.authenticator,
+        authenticator: owner.authenticator_id().to_owned(),
+        namespace: owner.namespace().to_owned(),
+        groups: user.groups,
+        old_password_until: user.old_password_until.map(timestamp),
+        last_login: user.last_login.map(timestamp),
+        uses_old_password: user.uses_old_password,
+        certificate_sha256: user.certificate_sha256.unwrap_or_default(),
+        generated: user.generated.map(|password| pb::GeneratedPassword {
+            password: String::from_utf8_lossy(password.expose()).into_owned(),
+        }),
         user_id: user.key.user_id,
         is_superuser: user.is_superuser,
         disabled: user.disabled,
@@ -145,7 +240,17 @@ fn message(user: User) -> pb::User {
         hash: user.hash,
         revision: user.revision,
         updated_at: known_timestamp(user.updated_at),
+        lock: lock(user.lock),
+        client_id: user.client_id,
     }
+}
+
+fn lock(lock: NameLock) -> Option<pb::UserLock> {
+    (lock.wrong_passwords > 0).then(|| pb::UserLock {
+        wrong_passwords: lock.wrong_passwords,
+        until: lock.until.map(timestamp),
+        known_clients: lock.known_clients,
+    })
 }
 
 fn draft(request: pb::CreateUserRequest) -> Result<UserDraft, Violation> {
@@ -161,6 +266,8 @@ fn draft(request: pb::CreateUserRequest) -> Result<UserDraft, Violation> {
         is_superuser: user.is_superuser,
         disabled: user.disabled,
         expires_at,
+        client_id: user.client_id,
+        groups: user.groups,
         attributes: user.attributes,
         acl: user.acl.into_iter().map(Into::into).collect(),
     })
@@ -172,10 +279,18 @@ fn patch(user: pb::User, password: Option<pb::NewPassword>, paths: &[String]) ->
     let expires_at = expires_at
         .transpose()
         .map_err(|violation| mask.violations.push(violation));
+    let ends_overlap = paths.iter().any(|path| path == "old_password_until");
+    if ends_overlap && user.old_password_until.is_some() {
+        mask.violations
+            .push(Violation::new("old_password_until", "can only be cleared"));
+    }
     let patch = UserPatch {
+        ends_overlap,
+        groups: mask.changed("groups", user.groups),
         is_superuser: mask.changed("is_superuser", user.is_superuser),
         disabled: mask.changed("disabled", user.disabled),
         expires_at: mask.changed("expires_at", expires_at.unwrap_or_default()),
+        client_id: mask.changed("client_id", user.client_id),
         attributes: mask.changed("attributes", user.attributes),
         acl: mask.changed("acl", user.acl.into_iter().map(Into::into).collect()),
         password: mask
@@ -196,6 +311,8 @@ fn new_password(sent: pb::NewPassword) -> NewPassword {
         stored_key: given(sent.stored_key),
         server_key: given(sent.server_key),
         algorithm: sent.algorithm,
+        generate: sent.generate,
+        certificate_sha256: sent.certificate_sha256,
     }
 }
 

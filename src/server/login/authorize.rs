@@ -2,7 +2,8 @@
 
 use std::sync::atomic::Ordering;
 
-use super::service::{LoginError, LoginRequest, LoginService};
+use super::request::LoginRequest;
+use super::service::{LoginError, LoginService};
 use crate::auth::{ClientRules, Permission};
 use crate::cluster::Freshness;
 
@@ -31,8 +32,8 @@ impl LoginService {
         let (chain, freshness) = self.admit(&mut request).await?;
         let names = request.credentials.names();
         let rules = self
-            .rule_sources(&request.credentials.listener, &chain)
-            .find(names, checks.is_offline);
+            .rule_sources(&request.credentials, &chain)
+            .find(&request.login, checks.is_offline);
         let permissions = request.accesses.iter().map(|access| {
             let mut permission = rules.decide(access, names);
             if checks.filters_deliveries && permission.denial.is_some() && rules.allows_part_of(access, names) {
@@ -53,7 +54,7 @@ impl LoginService {
     /// The rules of a client that has logged in earlier.
     pub async fn client_rules(&self, request: &mut LoginRequest) -> Result<(ClientRules, Freshness), LoginError> {
         let (chain, freshness) = self.admit(request).await?;
-        let sources = self.rule_sources(&request.credentials.listener, &chain);
-        Ok((sources.find(request.credentials.names(), false), freshness))
+        let sources = self.rule_sources(&request.credentials, &chain);
+        Ok((sources.find(&request.login, false), freshness))
     }
 }

@@ -1,17 +1,18 @@
-//! What nodes remember of logins and copy from each other: verified passwords, and the rules of tokens and backends.
+//! What nodes remember of logins and copy from each other: verified passwords, wrong ones, and the rules of tokens and backends.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::grants::Grants;
+use super::last_logins::LastLogins;
 use super::removals::Removals;
-use crate::auth::{AuthenticatorKey, CachePages, Clock};
-use crate::backends::CredentialCache;
+use crate::auth::{AuthenticatorKey, CachePages, Clock, GuessCursor};
+use crate::backends::{CredentialCache, GuessLimiter};
 use crate::cluster::{CacheCursor, Cluster, request};
 
 /// How often a node asks the others for new entries, and how long it waits for a page.
@@ -21,8 +22,10 @@ const ROUND_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The caches of this node.
 pub struct LoginCaches {
+    pub guesses: Arc<GuessLimiter>,
     pub(super) grants: Grants,
     pub(super) removals: Removals,
+    pub(super) last_logins: LastLogins,
     passwords: Arc<CredentialCache>,
     /// Random for each start.
     run: u64,
@@ -31,10 +34,12 @@ pub struct LoginCaches {
 }
 
 impl LoginCaches {
-    pub fn new(passwords: Arc<CredentialCache>, clock: Arc<dyn Clock>) -> Self {
+    pub fn new(passwords: Arc<CredentialCache>, guesses: Arc<GuessLimiter>, clock: Arc<dyn Clock>) -> Self {
         Self {
+            guesses,
             grants: Grants::new(),
             removals: Removals::default(),
+            last_logins: LastLogins::default(),
             passwords,
             run: uuid::Uuid::new_v4().as_u64_pair().1,
             is_filled: AtomicBool::new(false),
@@ -78,7 +83,7 @@ impl LoginCaches {
     /// Copies all entries of the other nodes once, and then their new ones every second.
     pub async fn keep_copying(self: Arc<Self>, cluster: Cluster) {
         cluster.caught_up().await;
-        let mut cursors = BTreeMap::<u64, CacheCursor>::new();
+        let mut cursors = BTreeMap::<u64, (CacheCursor, GuessCursor)>::new();
         let mut ticks = interval(INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -91,15 +96,29 @@ impl LoginCaches {
             cursors = others
                 .map(|id| (id, cursors.get(&id).copied().unwrap_or_default()))
                 .collect();
-            join_all(
-                cursors
-                    .iter_mut()
-                    .map(|(id, cursor)| self.copy_from(&cluster, *id, cursor)),
-            )
-            .await;
+            let copies = cursors.iter_mut().map(|(id, (caches, guesses))| {
+                join(
+                    self.copy_from(&cluster, *id, caches),
+                    self.copy_guesses(&cluster, *id, guesses),
+                )
+            });
+            join_all(copies).await;
             if !self.is_filled.swap(true, Ordering::AcqRel) {
                 cluster.update_readiness();
             }
+        }
+    }
+
+    /// A node of release 0.1.0 answers with an error.
+    async fn copy_guesses(&self, cluster: &Cluster, node: u64, cursor: &mut GuessCursor) {
+        let (started, mut has_more) = (Instant::now(), true);
+        while has_more && started.elapsed() < ROUND_TIMEOUT {
+            let request = request::ReadGuesses { cursor: *cursor };
+            let Some((_, Ok(page))) = cluster.send_to(Some(node), request, INTERVAL).await.pop() else {
+                return;
+            };
+            (*cursor, has_more) = (page.next, page.has_more);
+            self.guesses.merge(page.events);
         }
     }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::auth::{AclRule, AuthenticatorKey, CacheTag, ClientIdentity, Grant, SharedCache, Timestamp};
+use std::collections::BTreeMap;
 
 const MAX_GRANTS: usize = 100_000;
 /// Of two entries for one client, all nodes keep the one that expires later. So these times also set an order: a login wins over a
@@ -15,6 +16,59 @@ const MIN_TIME_LEFT: Duration = Duration::from_secs(24 * 3600);
 
 /// The action of the rule that carries a [`GrantOrigin`]. It matches no access, and no backend can return it.
 const ORIGIN: &str = "origin";
+/// The same for the rules that carry an attribute, the name from a certificate, and the subject of a token.
+const ATTRIBUTE: &str = "attribute";
+const USERNAME: &str = "username";
+const SUBJECT: &str = "subject";
+
+/// What rules and bans need to know of a client that is no built-in user. It travels as rules before the origin.
+#[derive(Default)]
+pub(super) struct GrantFacts {
+    pub(super) attributes: BTreeMap<String, String>,
+    pub(super) username: Option<String>,
+    pub(super) subject: Option<String>,
+}
+
+impl GrantFacts {
+    /// Whether the client would get other rules without them.
+    pub(super) fn are_needed(&self) -> bool {
+        !self.attributes.is_empty() || self.username.is_some()
+    }
+
+    fn rules(&self) -> impl Iterator<Item = AclRule> {
+        let attributes = self
+            .attributes
+            .iter()
+            .filter(|(name, _)| !name.contains('\0'))
+            .map(|(name, value)| (ATTRIBUTE, format!("{name}\0{value}")));
+        let names = [(USERNAME, &self.username), (SUBJECT, &self.subject)]
+            .into_iter()
+            .filter_map(|(action, name)| Some((action, name.clone()?)));
+        attributes.chain(names).map(|(action, topic)| AclRule {
+            permission: "deny".to_owned(),
+            action: action.to_owned(),
+            topic,
+            ..AclRule::default()
+        })
+    }
+
+    /// Removes them from the rules of a grant, whose origin is taken.
+    pub(super) fn take(acl: &mut Vec<AclRule>) -> Self {
+        let mut facts = Self::default();
+        while let Some(rule) = acl.pop_if(|rule| [ATTRIBUTE, USERNAME, SUBJECT].contains(&rule.action.as_str())) {
+            match rule.action.as_str() {
+                USERNAME => facts.username = Some(rule.topic),
+                SUBJECT => facts.subject = Some(rule.topic),
+                _ => facts.attributes.extend(
+                    rule.topic
+                        .split_once('\0')
+                        .map(|(name, value)| (name.to_owned(), value.to_owned())),
+                ),
+            }
+        }
+        facts
+    }
+}
 
 /// The authenticator that has given a client its rules.
 ///
@@ -28,9 +82,9 @@ pub(super) struct GrantOrigin {
 
 impl GrantOrigin {
     /// The grant of a client that is no built-in user. Without rights of its own, it has nothing to lose and needs no origin.
-    pub(super) fn grant(&self, identity: &ClientIdentity) -> Grant {
+    pub(super) fn grant(&self, identity: &ClientIdentity, facts: &GrantFacts) -> Grant {
         let AuthenticatorKey { chain, id } = &self.authenticator;
-        let origin = (identity.is_superuser || !identity.acl.is_empty()).then(|| AclRule {
+        let origin = (identity.is_superuser || !identity.acl.is_empty() || facts.are_needed()).then(|| AclRule {
             permission: "deny".to_owned(),
             action: ORIGIN.to_owned(),
             topic: format!("{}\0{chain}\0{id}", self.revision),
@@ -38,7 +92,13 @@ impl GrantOrigin {
         });
         Grant::Rules {
             is_superuser: identity.is_superuser,
-            acl: identity.acl.iter().cloned().chain(origin).collect(),
+            acl: identity
+                .acl
+                .iter()
+                .cloned()
+                .chain(facts.rules())
+                .chain(origin)
+                .collect(),
             expires_at: identity.rules_end(),
         }
     }
@@ -119,10 +179,13 @@ mod tests {
     }
 
     fn superuser(id: &str) -> Grant {
-        origin(id).grant(&ClientIdentity {
-            is_superuser: true,
-            ..ClientIdentity::default()
-        })
+        origin(id).grant(
+            &ClientIdentity {
+                is_superuser: true,
+                ..ClientIdentity::default()
+            },
+            &GrantFacts::default(),
+        )
     }
 
     fn exchange(one: &Grants, other: &Grants, now: Timestamp) {

@@ -12,6 +12,7 @@ use crate::auth::{
     Access, AuthenticatorKey, Clock, Credentials, Decision, DeniedLogin, FirstLogin, Instant, LoginActivity,
     LoginOutcome, LoginStep, Permission, Reason, StepVerdict, Timestamp, without_token,
 };
+use crate::auth::{Chain, namespace_error};
 
 /// Longer topics are cut off in the log.
 const MAX_TOPIC_CHARS: usize = 256;
@@ -75,6 +76,19 @@ fn shortened(text: &str, max_chars: usize) -> String {
     text.chars().take(max_chars).collect()
 }
 
+/// The namespace that the caller or the client's name selects, whether it exists or not.
+fn claimed_namespace<'a>(chain: &Chain, client: &'a Credentials) -> &'a str {
+    let sources = chain.links.iter().filter_map(|link| link.users);
+    let mut claimed = sources.map(|source| {
+        source
+            .claimed(&client.namespace, source.id_type.pick(client.names()))
+            .namespace
+    });
+    claimed
+        .find(|name| namespace_error(name).is_none())
+        .unwrap_or(&client.namespace.name)
+}
+
 /// Of a longer chain, a denial keeps the steps up to the last one that was asked.
 fn recorded_steps(steps: &[LoginStep]) -> Arc<[LoginStep]> {
     let last_asked = steps.iter().rposition(|step| step.verdict.was_asked()).unwrap_or(0);
@@ -126,7 +140,7 @@ impl LoginLog {
     /// Counts a login for the dashboard. Keeps it if it was denied, or if its broker has had no allowed login before.
     pub(super) fn add_activity(
         &self,
-        chain: &str,
+        chain: &Chain,
         broker: Option<&str>,
         client: &Credentials,
         decision: &Decision,
@@ -134,7 +148,7 @@ impl LoginLog {
     ) {
         let new_broker = {
             let Activity { report, brokers } = &mut *self.lock_activity();
-            report.count(chain, &decision.outcome, !decision.authenticator.is_empty());
+            report.count(&chain.name, &decision.outcome, !decision.authenticator.is_empty());
             broker.filter(|broker| !brokers.contains(*broker))
         };
         let denial = match decision.outcome {
@@ -161,25 +175,27 @@ impl LoginLog {
         }
     }
 
-    fn denied_login(&self, chain: &str, client: &Credentials, decision: &Decision, reason: Reason) -> DeniedLogin {
+    fn denied_login(&self, chain: &Chain, client: &Credentials, decision: &Decision, reason: Reason) -> DeniedLogin {
         let short = |text: &str| shortened(text, MAX_REPORTED_CHARS);
-        let (username, client_id) = (
-            short(&self.name(&client.username)),
-            short(&self.name(&client.client_id)),
-        );
+        let in_certificate = (client.username.is_empty() && !client.cert_pem.is_empty())
+            .then(|| crate::backends::claimed_name(&client.cert_pem))
+            .flatten();
+        let sent_name = in_certificate.as_ref().unwrap_or(&client.username);
+        let (username, client_id) = (short(&self.name(sent_name)), short(&self.name(&client.client_id)));
         let step = decision
             .steps
             .iter()
             .rfind(|step| matches!(step.verdict, StepVerdict::Denied | StepVerdict::Failed));
         DeniedLogin {
-            has_real_names: username == client.username && client_id == client.client_id,
+            has_real_names: username == *sent_name && client_id == client.client_id,
             username,
             client_id,
             listener: short(&client.listener),
+            namespace: short(claimed_namespace(chain, client)),
             peer_host: short(&client.peer_host),
             reason: step.and_then(|step| step.reason).unwrap_or(reason),
             step: AuthenticatorKey {
-                chain: chain.to_owned(),
+                chain: chain.name.clone(),
                 id: step.map(|step| step.authenticator.clone()).unwrap_or_default(),
             },
         }
@@ -237,6 +253,7 @@ impl LoginLog {
             client_id = self.name(&credentials.client_id),
             listener = credentials.listener,
             peer_host = credentials.peer_host,
+            namespace = Some(&credentials.namespace.name).filter(|name| !name.is_empty()),
             reason = reason.name(),
             detail,
             authenticator,
@@ -339,7 +356,7 @@ mod tests {
     fn a_denial_keeps_a_limited_number_of_steps_with_the_one_that_denied() {
         let (log, clock) = (LoginLog::new(LoggedNames::Plain, 0, &[0; 32]), TestClock::at(5000));
         let denied = decision(LoginOutcome::Deny(Reason::Locked), 100);
-        log.add_activity("global", None, &Credentials::default(), &denied, &clock);
+        log.add_activity(&Chain::default(), None, &Credentials::default(), &denied, &clock);
         let activity = log.activity(clock.now());
         let steps = &activity.denials[0].steps;
         assert_eq!((steps.len(), &*steps[MAX_STEPS - 1].authenticator), (MAX_STEPS, "100"));
@@ -360,7 +377,13 @@ mod tests {
                 username: name.into(),
                 ..Credentials::default()
             };
-            log.add_activity("global", Some("key"), &client, &decision(outcome.clone(), 1), &clock);
+            log.add_activity(
+                &Chain::default(),
+                Some("key"),
+                &client,
+                &decision(outcome.clone(), 1),
+                &clock,
+            );
             let first = log.activity(clock.now()).first_logins;
             let first: Vec<_> = first
                 .iter()

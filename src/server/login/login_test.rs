@@ -1,33 +1,37 @@
-//! Tests a login for an operator, also with an unsaved authenticator. Nothing is stored, counted or logged.
+//! Tests a login for an operator, also with an unsaved authenticator. Nothing is stored or logged, and only a wrong password is counted.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::service::ask_chain;
-use crate::auth::{
-    Chain, Clock, Credentials, Deadline, Decision, LoginOutcome, LoginTest, LoginTestResult, LoginTrace,
-    NoAuthenticator, Reason,
-};
-use crate::backends::Reconciler;
+use super::chain::LimitedChain;
+use crate::auth::{Clock, Credentials, Decision, LoginOutcome, LoginTest, LoginTestResult, LoginTrace, Reason};
+use crate::backends::{GuessLimiter, Reconciler};
 use crate::hash::{ScramClient, ScramHash};
+use crate::store::Store;
 
 /// Asks the chain as a client would. `limit` applies to each message of an exchange.
 pub async fn test_login(
     authenticators: &Reconciler,
+    guesses: &GuessLimiter,
+    store: &Store,
     test: &LoginTest,
-    no_authenticator: NoAuthenticator,
     limit: Duration,
 ) -> Result<LoginTestResult, String> {
     let chain = match &test.draft {
         Some(draft) => authenticators.chain_with_draft(draft, &test.listener, limit).await?,
         None => authenticators.chain(&test.listener),
     };
-    let clock = authenticators.clock();
+    let (clock, settings) = (authenticators.clock(), store.settings());
     let client = TestClient {
-        chain: &chain,
-        no_authenticator,
+        chain: LimitedChain {
+            chain: &chain,
+            guesses,
+            settings: &settings,
+            store,
+            clock: &**clock,
+        },
         clock,
         limit,
     };
@@ -51,22 +55,16 @@ pub async fn test_login(
 }
 
 struct TestClient<'a> {
-    chain: &'a Chain,
-    no_authenticator: NoAuthenticator,
+    chain: LimitedChain<'a>,
     clock: &'a Arc<dyn Clock>,
     limit: Duration,
 }
 
 impl TestClient<'_> {
     async fn send(&self, credentials: Credentials) -> Decision {
-        let credentials = Credentials {
-            trace: LoginTrace::recording(Arc::clone(self.clock)),
-            // The operator waits for the result.
-            is_known: true,
-            deadline: Deadline::at((Instant::now() + self.limit).into_std()),
-            ..credentials
-        };
-        ask_chain(self.chain, &credentials, self.no_authenticator, &**self.clock).await
+        let trace = LoginTrace::recording(Arc::clone(self.clock));
+        let mut credentials = Credentials { trace, ..credentials };
+        self.chain.ask(&mut credentials, Instant::now() + self.limit).await
     }
 
     /// Runs a SCRAM exchange. Returns its decision, and a warning if the server did not prove that it knows the user.

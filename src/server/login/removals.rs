@@ -1,16 +1,21 @@
-//! Knows from the recorded changes what was deleted or disabled while clients may still be connected.
+//! Knows from the recorded changes and revocations what was deleted or disabled while clients may still be connected.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
 use crate::auth::{AuthenticatorKey, Timestamp};
+use crate::auth::{UserKey, UserName};
 use crate::store::{ChangeRecord, ChangeSummary, Store};
+use crate::store::{Revocation, RevocationCause, Revoked};
 
 /// How long the name of a deleted user is denied, unless it was disabled first. The user can have moved to another authenticator.
 const DENIED_FOR: Duration = Duration::from_secs(24 * 3600);
 /// Beyond this, the index is built again from the changes that the store still has.
-const MAX_ENTRIES: usize = 100_000;
+const MAX_ENTRIES: usize = 400_000;
+
+/// The revision and the time of a change.
+pub(super) type Moment = (u64, Timestamp);
 
 /// An index of the recorded changes. They are replicated, so all nodes agree, also after a restart.
 #[derive(Default)]
@@ -20,28 +25,61 @@ pub(super) struct Removals(RwLock<RemovalIndex>);
 pub(super) struct RemovalIndex {
     /// Of the newest change in the index.
     revision: u64,
+    /// The same for revocations.
+    revoked_until: u64,
+    /// The store's count of changes and revocations, which is cheaper to compare.
+    count: u64,
     /// The revision of the last deletion.
     authenticators: HashMap<AuthenticatorKey, u64>,
     /// For each user ID, the authenticators that have disabled or deleted it, and until when that counts.
     users: HashMap<String, BTreeMap<AuthenticatorKey, Timestamp>>,
+    /// The same by namespace, for deletions of too many users to name them.
+    all_users: HashMap<String, BTreeMap<AuthenticatorKey, Timestamp>>,
+    /// The last revocation of each user.
+    pub(super) revoked_users: HashMap<UserKey, Moment>,
+    /// The last revocation of users that it does not name.
+    pub(super) revoked_owners: HashMap<AuthenticatorKey, Moment>,
+    /// The last deletion of each authenticator.
+    pub(super) revoked_authenticators: HashMap<AuthenticatorKey, Moment>,
+    /// Revocations before this one are not known.
+    pub(super) oldest: Option<Moment>,
 }
 
 impl Removals {
     /// Adds new changes first, so that a deletion counts as soon as it is applied.
     pub(super) fn read<T>(&self, store: &Store, read: impl FnOnce(&RemovalIndex) -> T) -> T {
-        let newest = store.changes().next().map_or(0, |change| change.revision);
+        let count = store.change_count() + store.revocation_count();
         let index = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        if index.revision >= newest {
+        if index.count >= count {
             return read(&index);
         }
         drop(index);
         let mut index = self.0.write().unwrap_or_else(PoisonError::into_inner);
-        if index.authenticators.len() + index.users.len() > MAX_ENTRIES {
+        if index.authenticators.len() + index.users.len() + index.revoked_users.len() + index.revoked_owners.len()
+            > MAX_ENTRIES
+        {
             *index = RemovalIndex::default();
         }
         let known = index.revision;
         let changes: Vec<_> = store.changes().take_while(|change| change.revision > known).collect();
-        changes.into_iter().rev().for_each(|change| index.add(change));
+        let page = store.revocations_after(index.revoked_until, usize::MAX);
+        index.oldest = page
+            .after_gap
+            .map(|oldest| (oldest.revision, oldest.at))
+            .or(index.oldest);
+        let mut revocations = page.revocations.into_iter().peekable();
+        for change in changes.into_iter().rev() {
+            while let Some(revocation) = revocations.next_if(|next| next.revision <= change.revision) {
+                index.add_revocation(revocation);
+            }
+            index.add(change);
+        }
+        revocations.for_each(|revocation| index.add_revocation(revocation));
+        index.revoked_until = page.revision;
+        // The records of an entry are counted a moment before its revocations can be read.
+        if page.is_complete {
+            index.count = index.count.max(count);
+        }
         read(&index)
     }
 }
@@ -55,9 +93,54 @@ impl RemovalIndex {
     }
 
     /// The authenticators whose user of this ID stays denied, also if its record is gone.
-    pub(super) fn owners_of(&self, user_id: &str, now: Timestamp) -> impl Iterator<Item = &AuthenticatorKey> {
-        let owners = self.users.get(user_id).into_iter().flatten();
-        owners.filter(move |(_, end)| now < **end).map(|(owner, _)| owner)
+    pub(super) fn owners_of(&self, user: UserName<'_>, now: Timestamp) -> impl Iterator<Item = &AuthenticatorKey> {
+        let named = self
+            .users
+            .get(user.user_id)
+            .into_iter()
+            .flatten()
+            .filter(move |(owner, _)| owner.namespace() == user.namespace);
+        let unnamed = ["", user.namespace]
+            .into_iter()
+            .filter_map(|namespace| self.all_users.get(namespace))
+            .flatten();
+        named
+            .chain(unnamed)
+            .filter(move |(_, end)| now < **end)
+            .map(|(owner, _)| owner)
+    }
+
+    fn add_revocation(
+        &mut self,
+        Revocation {
+            revision,
+            at,
+            cause,
+            revoked,
+        }: Revocation,
+    ) {
+        use RevocationCause::{AuthenticatorDeleted, NamespaceDeleted, UserDeleted};
+        match (cause, revoked) {
+            (_, Revoked::User(user)) => {
+                if matches!(cause, UserDeleted | AuthenticatorDeleted | NamespaceDeleted) {
+                    self.deny(&user.user_id, &user.owner(), at.plus(DENIED_FOR));
+                }
+                self.revoked_users.insert(user, (revision, at));
+            }
+            (AuthenticatorDeleted, Revoked::Owner(owner)) => {
+                self.revoked_authenticators.insert(owner, (revision, at));
+            }
+            (_, Revoked::Owner(owner)) => {
+                if cause == UserDeleted {
+                    self.all_users
+                        .entry(owner.namespace().to_owned())
+                        .or_default()
+                        .insert(owner.clone(), at.plus(DENIED_FOR));
+                }
+                self.revoked_owners.insert(owner, (revision, at));
+            }
+            (_, Revoked::Ban(..)) => {}
+        }
     }
 
     fn add(&mut self, change: ChangeRecord) {
@@ -136,7 +219,20 @@ mod tests {
                 users: 0,
             });
         }
-        let denied = |now| ["ann", "bob", "cid", "dan"].map(|name| index.owners_of(name, now).count() == 1);
+        let denied = |now| {
+            ["ann", "bob", "cid", "dan"].map(|name| {
+                index
+                    .owners_of(
+                        UserName {
+                            namespace: "",
+                            user_id: name,
+                        },
+                        now,
+                    )
+                    .count()
+                    == 1
+            })
+        };
         assert_eq!(denied(Timestamp(1)), [true, true, true, false]);
         assert_eq!(denied(Timestamp(0).plus(DENIED_FOR)), [true, false, false, false]);
     }

@@ -3,16 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
 use super::caches::LoginCaches;
+use super::chain::{LimitedChain, retry_after};
 use super::log::LoginLog;
+use super::request::{CallSpan, LoginRequest, check_accesses, check_limits};
+use super::shared_rules::rules_at_login;
 use crate::auth::{
-    self, Access, Chain, ClientIdentity, ClientRules, Clock, Credentials, Deadline, Decision, LoginMetrics,
-    LoginOutcome, LoginResult, LoginStep, LoginTrace, NoAuthenticator, Permission, Reason,
+    self, Chain, ClientIdentity, ClientRules, Clock, Credentials, Decision, LoginMetrics, LoginOutcome, LoginResult,
+    LoginStep, LoginTrace, Permission, Reason,
 };
-use crate::backends::{Reconciler, Violation, with_dummy_hash};
-use crate::cluster::{Cluster, Freshness, ReadRequirement};
+use crate::backends::{Reconciler, Violation};
+use crate::cluster::{Cluster, Freshness};
 use crate::hash::Hasher;
 use crate::store::Store;
 use crate::telemetry::{AuthorizationCounts, LoginSpan, Traces};
@@ -21,51 +24,6 @@ use crate::telemetry::{AuthorizationCounts, LoginSpan, Traces};
 const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
 /// The fewest logins that each stream may have in progress, if the node can decide that many.
 const MIN_SHARE: usize = 4;
-
-const MAX_NAME_BYTES: usize = 1024;
-/// User names and passwords can be tokens.
-const MAX_TOKEN_BYTES: usize = 16 << 10;
-const MAX_EXCHANGE_BYTES: usize = 8 << 10;
-const MAX_SUBJECT_BYTES: usize = 4 << 10;
-/// A certificate with its chain.
-const MAX_CERTIFICATE_BYTES: usize = 64 << 10;
-const MAX_ATTRIBUTES: usize = 64;
-/// Names and values together.
-const MAX_ATTRIBUTE_BYTES: usize = 16 << 10;
-
-/// Topics in one request.
-const MAX_ACCESSES: usize = 1000;
-
-/// A login or an authorization to decide.
-#[derive(Default)]
-pub struct LoginRequest {
-    /// The topics of an authorization or an explanation.
-    pub accesses: Vec<Access>,
-    /// The only chain that the caller's API key may use.
-    pub only_chain: Option<String>,
-    /// The chain that comes before `global` if the listener has none: that of the caller's adapter.
-    pub default_chain: Option<&'static str>,
-    /// Whether the caller may ask about topics later. The rules of an allowed login are then kept.
-    pub keeps_rules: bool,
-    /// The broker or proxy that asks: the id of its API key, or `nats`.
-    pub broker: Option<Arc<str>>,
-    pub credentials: Credentials,
-    pub requirement: ReadRequirement,
-    /// How long the caller waits for the response.
-    pub timeout: Duration,
-    pub call: CallSpan,
-    /// Errors that the interface found. They are reported together with fields that are too long.
-    pub violations: Vec<Violation>,
-}
-
-/// The call that a login belongs to, for its trace span.
-#[derive(Clone, Debug, Default)]
-pub struct CallSpan {
-    /// Name of the RPC.
-    pub method: &'static str,
-    /// The caller's `traceparent` header (W3C Trace Context); empty if there is none.
-    pub traceparent: Arc<str>,
-}
 
 /// Decides the logins of this node.
 pub struct LoginService {
@@ -88,6 +46,8 @@ pub struct LoginResponse {
     pub decision: Decision,
     /// How old the data can be that the decision is based on.
     pub freshness: Freshness,
+    /// Set if the limits on guesses have denied the login.
+    pub retry_after: Option<Duration>,
 }
 
 /// How a login would be decided, for operators.
@@ -105,6 +65,8 @@ pub enum LoginError {
     Invalid(Vec<Violation>),
     #[error("the API key is limited to the chain `{allowed}`, but the chain `{requested}` decides for this listener")]
     OtherChain { allowed: String, requested: String },
+    #[error("the API key is limited to the namespace `{0}`")]
+    OtherNamespace(String),
     /// This node cannot decide now. A retry or another node may succeed.
     #[error("{message}")]
     Undecided { reason: Reason, message: String },
@@ -119,10 +81,10 @@ struct Decided {
 
 impl LoginService {
     /// Decides a login. Unless the cluster setting `detailed_reasons` is on, the response does not reveal whether a user exists.
-    pub async fn authenticate(&self, mut request: LoginRequest) -> Result<LoginResponse, LoginError> {
+    pub async fn authenticate(&self, request: &mut LoginRequest) -> Result<LoginResponse, LoginError> {
         let traces = self.traces.as_ref();
         let traces = traces.map(|traces| (traces, (self.clock.since_epoch(), self.clock.instant())));
-        let decided = self.decide(&mut request).await;
+        let decided = self.decide(request).await;
         if let Some((traces, started)) = traces {
             traces.record(&span(&request.call, started, self.clock.instant(), &decided));
         }
@@ -134,14 +96,14 @@ impl LoginService {
         Ok(response.unless_undecided()?.for_client(detailed_reasons))
     }
 
-    /// Shows an operator how a login would be decided. Counts and changes nothing.
+    /// Shows an operator how a login would be decided. Only a wrong password leaves a trace: it counts as a guess.
     pub async fn explain(&self, mut request: LoginRequest) -> Result<Explanation, LoginError> {
         request.credentials.trace = LoginTrace::recording(Arc::clone(&self.clock));
         let mut response = self.decide(&mut request).await?.response;
         let steps = std::mem::take(&mut response.decision.steps);
         let mut permissions = Vec::new();
         if let LoginOutcome::Allow(identity) = &response.decision.outcome {
-            let rules = self.rules_at_login(&request.credentials.listener, identity);
+            let rules = self.rules_at_login(&request.credentials, identity);
             permissions.extend(
                 request
                     .accesses
@@ -164,6 +126,7 @@ impl LoginService {
         if !violations.is_empty() {
             return Err(LoginError::Invalid(violations));
         }
+        request.choose_namespace()?;
         let fresh = self.cluster.before_read(request.requirement, request.timeout).await;
         let freshness = fresh.map_err(|error| LoginError::Undecided {
             reason: error.reason,
@@ -190,41 +153,52 @@ impl LoginService {
     }
 
     /// The rules of a client that has just logged in.
-    pub fn rules_at_login(&self, listener: &str, identity: &ClientIdentity) -> ClientRules {
-        ClientRules::at_login(
-            identity,
-            self.store.chain_rules(&self.authenticators.chain(listener).name),
-        )
+    pub fn rules_at_login(&self, client: &Credentials, identity: &ClientIdentity) -> ClientRules {
+        let chain = self.authenticators.chain(&client.listener);
+        rules_at_login(&self.store, &chain.name, client.names(), &client.namespace, identity)
     }
 
     async fn decide(&self, request: &mut LoginRequest) -> Result<Decided, LoginError> {
         let deadline = Instant::now() + request.timeout.min(MAX_TIMEOUT);
-        request.credentials.deadline = Deadline::at(deadline.into_std());
         let (chain, freshness) = self.admit(request).await?;
-        let credentials = &request.credentials;
         // Read after the chain: if the last authenticator was just deleted, this setting is what the operator chose for that.
         let settings = self.store.settings();
         let chain_started = self.clock.instant();
-        let decision = ask_chain(&chain, credentials, settings.no_authenticator, &*self.clock).await;
+        let limited = LimitedChain {
+            chain: &chain,
+            guesses: &self.caches.guesses,
+            settings: &settings,
+            store: &self.store,
+            clock: &*self.clock,
+        };
+        let decision = limited.ask(&mut request.credentials, deadline).await;
+        let credentials = &request.credentials;
         if !credentials.trace.is_recording() {
             self.count_and_log(credentials, &decision, chain_started);
             let broker = request.broker.as_deref();
             self.log
-                .add_activity(&chain.name, broker, credentials, &decision, &*self.clock);
-            if request.keeps_rules
-                && let LoginOutcome::Allow(identity) = &decision.outcome
-            {
-                let sources = self.rule_sources(&credentials.listener, &chain);
-                sources.remember(
-                    credentials.names(),
-                    &decision.authenticator,
-                    freshness.revision,
-                    identity,
-                );
+                .add_activity(&chain, broker, credentials, &decision, &*self.clock);
+            if let LoginOutcome::Allow(identity) = &decision.outcome {
+                if let Some(user) = identity.user.as_ref().filter(|user| user.new_login.is_some())
+                    && self.store.cluster_version() >= 2
+                {
+                    self.caches.last_logins.add(&chain.name, &decision.authenticator, user);
+                }
+                if request.keeps_rules {
+                    self.rule_sources(credentials, &chain).remember(
+                        &decision.authenticator,
+                        freshness.revision,
+                        identity,
+                    );
+                }
             }
         }
         Ok(Decided {
-            response: LoginResponse { decision, freshness },
+            response: LoginResponse {
+                retry_after: retry_after(credentials, &decision),
+                decision,
+                freshness,
+            },
             detailed_reasons: settings.detailed_reasons,
             chain_started,
         })
@@ -243,32 +217,16 @@ impl LoginService {
     }
 
     /// How many logins each of several streams may have in progress, so that their passwords can be hashed within a quarter of
-    /// `timeout`. `None` if the queue for hashing is short.
+    /// `timeout`. `None` if the queue for hashing is short, or full of guesses: then the owners' logins must not wait behind them.
     pub fn share_of_stream(&self, streams: usize, timeout: Duration) -> Option<usize> {
         let limit = timeout / 4;
-        (self.hasher.expected_wait() >= limit).then(|| share(self.hasher.capacity(limit), streams))
+        let is_slow = self.hasher.expected_wait() >= limit && !self.hasher.is_flooded();
+        is_slow.then(|| share(self.hasher.capacity(limit), streams))
     }
 }
 
 fn share(logins: usize, streams: usize) -> usize {
     (logins / streams.max(1)).max(MIN_SHARE.min(logins)).max(1)
-}
-
-/// Asks a chain until the deadline of the credentials.
-pub(super) async fn ask_chain(
-    chain: &Chain,
-    credentials: &Credentials,
-    no_authenticator: NoAuthenticator,
-    clock: &dyn Clock,
-) -> Decision {
-    let timer = async {
-        match credentials.deadline.callers() {
-            Some(deadline) => sleep_until(deadline.into()).await,
-            None => std::future::pending().await,
-        }
-    };
-    let decision = chain.decide(credentials, no_authenticator, clock, timer);
-    with_dummy_hash(credentials, clock, decision).await
 }
 
 impl LoginResponse {
@@ -306,54 +264,6 @@ impl LoginResponse {
     }
 }
 
-/// Returns the fields that are too long.
-fn check_limits(credentials: &Credentials) -> Vec<Violation> {
-    let attributes = &credentials.client_attrs;
-    let attribute_bytes = attributes.iter().map(|(name, value)| name.len() + value.len()).sum();
-    let password = credentials
-        .password
-        .as_ref()
-        .map_or(0, |password| password.expose().len());
-    let lengths = [
-        ("listener", credentials.listener.len(), MAX_NAME_BYTES),
-        ("client_id", credentials.client_id.len(), MAX_NAME_BYTES),
-        ("username", credentials.username.len(), MAX_TOKEN_BYTES),
-        ("password", password, MAX_TOKEN_BYTES),
-        ("auth_method", credentials.auth_method.len(), MAX_NAME_BYTES),
-        ("auth_data", credentials.auth_data.len(), MAX_EXCHANGE_BYTES),
-        ("exchange", credentials.exchange.len(), MAX_EXCHANGE_BYTES),
-        ("peer_host", credentials.peer_host.len(), MAX_NAME_BYTES),
-        ("cert_common_name", credentials.cert_common_name.len(), MAX_NAME_BYTES),
-        ("cert_subject", credentials.cert_subject.len(), MAX_SUBJECT_BYTES),
-        ("cert_pem", credentials.cert_pem.len(), MAX_CERTIFICATE_BYTES),
-        ("zone", credentials.zone.len(), MAX_NAME_BYTES),
-        ("client_attrs", attribute_bytes, MAX_ATTRIBUTE_BYTES),
-    ];
-    let too_long = lengths.into_iter().filter(|(_, bytes, max)| bytes > max);
-    let mut violations: Vec<_> = too_long
-        .map(|(field, bytes, max)| Violation::new(field, format!("has {bytes} bytes, the maximum is {max}")))
-        .collect();
-    if attributes.len() > MAX_ATTRIBUTES {
-        let why = format!("has {} entries, the maximum is {MAX_ATTRIBUTES}", attributes.len());
-        violations.push(Violation::new("client_attrs", why));
-    }
-    violations
-}
-
-/// Returns the first mistake.
-fn check_accesses(accesses: &[Access]) -> Option<Violation> {
-    if accesses.len() > MAX_ACCESSES {
-        return Some(Violation::new(
-            "accesses",
-            format!("must have at most {MAX_ACCESSES} entries"),
-        ));
-    }
-    accesses.iter().enumerate().find_map(|(at, access)| {
-        let (field, why) = access.check().err()?;
-        Some(Violation::new(format!("accesses[{at}].{field}"), why))
-    })
-}
-
 fn span<'a>(
     call: &'a CallSpan,
     (since_epoch, started): (Duration, auth::Instant),
@@ -385,7 +295,7 @@ fn span<'a>(
             };
         }
         Err(LoginError::Undecided { reason, .. }) => span.reason = Some(*reason),
-        Err(LoginError::Invalid(_) | LoginError::OtherChain { .. }) => {}
+        Err(LoginError::Invalid(_) | LoginError::OtherChain { .. } | LoginError::OtherNamespace(_)) => {}
     }
     span
 }
@@ -394,6 +304,7 @@ fn span<'a>(
 mod tests {
     use super::*;
     use crate::auth::{Secret, StepVerdict, TestClock};
+    use crate::login::request::{MAX_ATTRIBUTES, MAX_NAME_BYTES, MAX_TOKEN_BYTES};
 
     #[test]
     fn all_fields_that_are_too_long_are_reported_at_once() {
@@ -429,6 +340,7 @@ mod tests {
             times: Default::default(),
         };
         LoginResponse {
+            retry_after: None,
             decision: Decision {
                 outcome: LoginOutcome::Deny(reason),
                 authenticator: authenticator.into(),

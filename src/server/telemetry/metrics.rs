@@ -16,7 +16,7 @@ use rustix::time::{ClockId, clock_gettime};
 use super::exposition::{Exposition, Labels};
 use super::logging::dropped_lines;
 use crate::auth::{AuthenticatorReport, Clock, LoginMetrics, ProviderStatus, Reason};
-use crate::backends::Reconciler;
+use crate::backends::{GuessLimiter, Reconciler};
 use crate::cluster::{Cluster, NodeReport};
 use crate::net::Connections;
 use crate::store::Store;
@@ -48,10 +48,12 @@ portcullis_decisions_total{decision,reason} counter Logins by decision and exact
 portcullis_disk_bytes gauge Disk space used by state and journal, in bytes.
 portcullis_disk_free_bytes gauge Free space on the disk of the data folder, in bytes.
 portcullis_disk_low gauge Whether new data is refused because the disk is almost full.
+portcullis_guesses_total counter Different wrong passwords that this node has checked.
 portcullis_hash_jobs{state} gauge Passwords that are being hashed (running) and that wait for a thread (waiting).
 portcullis_hash_jobs_total{result} counter Passwords that were hashed or verified (done) and refused because of overload (refused).
 portcullis_hash_threads gauge Threads that hash passwords.
 portcullis_last_backup_timestamp_seconds gauge When this node last sent a complete backup; 0 if it never has.
+portcullis_locked_names gauge Names that refuse some clients now because of wrong passwords.
 portcullis_log_lines_dropped_total counter Log lines dropped because standard error was not read fast enough.
 portcullis_node_info{node} gauge The id of this node.
 portcullis_raft_applied_index gauge Index of the last log entry applied by this node.
@@ -64,7 +66,7 @@ portcullis_raft_voter gauge Whether this node votes.
 portcullis_raft_voters gauge Voters of the cluster.
 portcullis_ready gauge Whether this node answers logins.
 portcullis_rehashes_total{result} counter Password hashes replaced by stronger ones (done) and postponed to the next login (dropped).
-portcullis_remembered{kind} gauge Verified passwords, and clients with rules from their login, in the memory of this node.
+portcullis_remembered{kind} gauge Verified passwords, clients with rules from their login, and clients that have logged in before, in the memory of this node.
 portcullis_sealed gauge Whether this node lacks the root key.
 portcullis_snapshot_failing gauge Whether the last snapshot failed.
 portcullis_staleness_seconds gauge Maximum age of the data on this node, in seconds.
@@ -113,6 +115,7 @@ pub struct Sources {
     pub authorizations: Arc<AuthorizationCounts>,
     /// Counts verified passwords, and clients with rules from their login.
     pub remembered: Arc<dyn Fn() -> (usize, usize) + Send + Sync>,
+    pub guesses: Arc<GuessLimiter>,
     pub authenticators: Arc<Reconciler>,
     /// The connections of all ports.
     pub connections: Connections,
@@ -164,6 +167,10 @@ impl Sources {
         let (passwords, rules) = (self.remembered)();
         exposition.add("portcullis_remembered", &[("kind", "passwords")], passwords);
         exposition.add("portcullis_remembered", &[("kind", "rules")], rules);
+        let guesses = self.guesses.counts(self.store.settings().guess_limit);
+        exposition.add("portcullis_remembered", &[("kind", "clients")], guesses.known_clients);
+        exposition.add("portcullis_guesses_total", &[], guesses.guesses);
+        exposition.add("portcullis_locked_names", &[], guesses.locked_names);
         for authenticator in &self.cluster.authenticators() {
             add_authenticator(&mut exposition, authenticator);
         }

@@ -31,6 +31,14 @@ pub(super) fn record(tx: &mut Transaction<'_>, command: &Command, reply: &Reply)
         Reply::Imported(counts) => counts.created + counts.replaced,
         _ => 0,
     };
+    // Logins learn from these records whose clients have lost their authenticator.
+    if let Command::ApplyConfiguration(all) = command {
+        let mut deletions = all
+            .steps
+            .iter()
+            .filter(|(_, step)| matches!(step, Command::DeleteAuthenticator(_)));
+        deletions.try_for_each(|(_, step)| record_change(tx, step, 0))?;
+    }
     record_change(tx, command, users)?;
     let objects = command.versioned_objects();
     // Keys rotate daily, so versions also expire in a cluster without changes.

@@ -158,11 +158,16 @@ fn creation(account: &NewAccount) -> ChangeSummary {
 }
 
 fn create(tx: &mut Transaction<'_>, account: &NewAccount) -> ApplyResult {
-    let NewAccount { name, role, password } = account;
+    let NewAccount {
+        name,
+        role,
+        password,
+        namespace,
+    } = account;
     if let Some(error) = account_name_error(name) {
         return Err(Refusal::invalid("name", error).into());
     }
-    check_role(*role)?;
+    check_role(*role, namespace.as_deref())?;
     let key = key::account(name);
     if tx.exists(&key) {
         return Err(Refusal::already_exists("account", name).into());
@@ -183,6 +188,7 @@ fn create(tx: &mut Transaction<'_>, account: &NewAccount) -> ApplyResult {
         created_by: tx.options.by.clone(),
         password_changed_at: tx.at,
         password_revision: tx.index,
+        namespace: namespace.clone(),
     };
     tx.put("password", key, &record)?;
     tx.remove(vec![key::SETUP_TOKEN]);
@@ -221,7 +227,7 @@ impl Definition for UpdateAccount {
         let mut account: AccountRecord = tx.require("account", name, &key)?;
         tx.check_revision("account", name, account.revision)?;
         if let Some(role) = change.role {
-            check_role(role)?;
+            check_role(role, account.namespace.as_deref())?;
             if account.role == Role::Admin && role != Role::Admin && !operators::has_other_admin(tx, &key)? {
                 return Err(Refusal::invalid("role", "the last admin must stay an admin").into());
             }
@@ -288,7 +294,10 @@ fn check_no_account(tx: &Transaction<'_>) -> Result<(), ApplyError> {
     }
 }
 
-fn check_role(role: Role) -> Result<(), Refusal> {
+fn check_role(role: Role, namespace: Option<&str>) -> Result<(), Refusal> {
+    if role == Role::Admin && namespace.is_some() {
+        return Err(Refusal::invalid("role", "must not be `admin` in a namespace"));
+    }
     match role {
         Role::Client => Err(Refusal::invalid("role", "must be viewer, editor or admin")),
         Role::Viewer | Role::Editor | Role::Admin => Ok(()),

@@ -12,6 +12,7 @@ use crate::error::StoreError;
 use crate::history::{ChangeSummary, VersionedObject};
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply, shortened};
+use crate::revocations::RevocationCause;
 use crate::transaction::{ApplyError, Transaction};
 use crate::{key, secrets};
 
@@ -174,9 +175,9 @@ impl Definition for DeleteAuthenticator {
             });
         };
         tx.check_revision("authenticator", id, record.revision)?;
-        let users = tx.keys_with(&key::users_of(owner))?;
-        let deleted = users.len() as u64;
-        users.into_iter().for_each(|user| tx.remove(user));
+        let mut users = tx.keys_with(&key::users_of(owner))?;
+        users.extend(tx.keys_with(&key::namespaces_of(chain, id))?);
+        let deleted = super::users::remove_all(tx, owner, users, RevocationCause::AuthenticatorDeleted)?;
         tx.remove(key);
         tx.remove(key::bootstraps(owner));
         let mut ids = order(tx, chain)?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets};
-use crate::auth::{ClusterKey, ClusterSettings, NoAuthenticator, SealingKey, SharedKeys};
+use crate::auth::{ClusterKey, ClusterSettings, GuessLimitChange, NoAuthenticator, SealingKey, SharedKeys};
 use crate::cipher::WrappedKeys;
 use crate::error::StoreError;
 use crate::history::{ChangeSummary, VersionedObject};
@@ -28,6 +28,26 @@ pub struct SettingsChange {
     pub session_idle: Option<Duration>,
     #[serde(default, with = "crate::auth::encoding::duration")]
     pub session_lifetime: Option<Duration>,
+    #[serde(
+        default,
+        skip_serializing_if = "crate::auth::is_unset",
+        with = "crate::auth::Since::<2>"
+    )]
+    pub guess_limit: GuessLimitChange,
+}
+
+impl SettingsChange {
+    pub fn applied_to(&self, old: &ClusterSettings) -> ClusterSettings {
+        ClusterSettings {
+            no_authenticator: self.no_authenticator.unwrap_or(old.no_authenticator),
+            detailed_reasons: self.detailed_reasons.unwrap_or(old.detailed_reasons),
+            max_staleness: self.max_staleness.unwrap_or(old.max_staleness),
+            session_idle: self.session_idle.unwrap_or(old.session_idle),
+            session_lifetime: self.session_lifetime.unwrap_or(old.session_lifetime),
+            guess_limit: self.guess_limit.applied_to(old.guess_limit),
+            ..old.clone()
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,22 +82,16 @@ impl Definition for UpdateSettings {
         let Self { change } = self;
         let mut settings: ClusterSettings = tx.get(&[key::SETTINGS])?.unwrap_or_default();
         tx.check_revision("settings", "cluster", settings.revision)?;
-        for (field, value, new) in [
-            ("max_staleness", &mut settings.max_staleness, change.max_staleness),
-            ("session_idle", &mut settings.session_idle, change.session_idle),
-            (
-                "session_lifetime",
-                &mut settings.session_lifetime,
-                change.session_lifetime,
-            ),
+        settings = change.applied_to(&settings);
+        for (field, value) in [
+            ("max_staleness", settings.max_staleness),
+            ("session_idle", settings.session_idle),
+            ("session_lifetime", settings.session_lifetime),
         ] {
-            *value = new.unwrap_or(*value);
             if value.is_zero() {
                 return Err(Refusal::invalid(field, "must be more than zero").into());
             }
         }
-        settings.no_authenticator = change.no_authenticator.unwrap_or(settings.no_authenticator);
-        settings.detailed_reasons = change.detailed_reasons.unwrap_or(settings.detailed_reasons);
         settings.revision = tx.index;
         settings.updated_at = tx.at;
         settings.updated_by.clone_from(&tx.options.by);
@@ -258,6 +272,9 @@ impl Definition for SetClusterVersion {
         if tx.get(&[key::CLUSTER_VERSION])? < Some(version) {
             // In format 1, so that every release can read it.
             tx.set(vec![key::CLUSTER_VERSION], Some(value::encode(&version)?));
+            if version >= 2 && !tx.exists(&[key::LOGINS_SINCE]) {
+                tx.set(vec![key::LOGINS_SINCE], Some(value::encode(&tx.at)?));
+            }
         }
         Ok(Reply::Done)
     }

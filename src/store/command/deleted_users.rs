@@ -103,3 +103,12 @@ pub(crate) fn drop_expired(tx: &mut Transaction<'_>) -> Result<(), StoreError> {
     }
     Ok(())
 }
+
+pub(super) fn drop_of_namespace(tx: &mut Transaction<'_>, namespace: &str) -> Result<(), StoreError> {
+    for (key, deleted) in tx.list::<DeletedUser>(DELETED_USERS)? {
+        if deleted.key.owner().namespace() == namespace {
+            tx.remove(key);
+        }
+    }
+    Ok(())
+}

@@ -1,23 +1,29 @@
 //! Imports many users at once, all or none. The last row of a name wins.
 
+use std::borrow::Cow;
 use std::ops::AddAssign;
 
 use serde::{Deserialize, Serialize};
 
+use super::check_namespace;
 use super::users::{check_authenticator, record};
 use super::{ApplyResult, Definition, Secrets, check_name};
 use crate::auth::{AuthenticatorKey, NewUser, UserRecord};
+use crate::auth::{Since, is_unset};
 use crate::error::StoreError;
 use crate::history::ChangeSummary;
 use crate::key;
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply};
 use crate::requests::{RememberedRequest, import_of};
+use crate::revocations::{self, RevocationCause, Revoked};
 use crate::secrets::SecretField;
 use crate::transaction::{ApplyError, Transaction};
 
 /// Bootstrap files that are remembered for an authenticator.
 const MAX_SOURCES: usize = 16;
+/// A batch that revokes more users does not name them, or a large import would displace all other revocations.
+const MAX_NAMED_IN_IMPORT: usize = 100;
 
 /// What an import does with a user that existed before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,27 +65,53 @@ pub struct ImportUsers {
     pub owner: AuthenticatorKey,
     pub rows: Vec<(String, NewUser)>,
     pub on_conflict: OnConflict,
+    /// The namespace of each row. Empty if all have that of `owner`.
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<2>")]
+    pub namespaces: Vec<String>,
 }
 
 impl Definition for ImportUsers {
     const SINCE: u32 = 1;
     const ROLE: Option<Role> = Some(Role::Editor);
-    const SECRETS: Secrets<Self> = Some(|command| passwords(&command.owner, &mut command.rows));
+    const SECRETS: Secrets<Self> =
+        Some(|command| passwords(RowOwners(&command.owner, &command.namespaces), &mut command.rows));
 
     fn summary(&self) -> Option<ChangeSummary> {
         Some(ChangeSummary::new("imported users", self.owner.clone(), ""))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
-        import(tx, &self.owner, &self.rows, self.on_conflict)
+        import(
+            tx,
+            RowOwners(&self.owner, &self.namespaces),
+            &self.rows,
+            self.on_conflict,
+        )
     }
 
     /// The batches of an import share one record.
     fn is_other_change(&self, tx: &Transaction<'_>, first: &Reply) -> Option<bool> {
         let Reply::Imported(counts) = first else { return None };
-        let Self { owner, rows, .. } = self;
-        let exists = |name: &str| tx.exists(&key::user(&owner.chain, &owner.id, name));
-        Some(counts.total() != rows.len() as u64 || !rows.iter().all(|(name, _)| exists(name)))
+        let (owners, rows) = (RowOwners(&self.owner, &self.namespaces), &self.rows);
+        let exists = |(row, (name, _)): (usize, &(String, NewUser))| tx.exists(&owners.key(row, name));
+        Some(counts.total() != rows.len() as u64 || !rows.iter().enumerate().all(exists))
+    }
+}
+
+/// The owner of an import, and the namespaces of its rows.
+#[derive(Clone, Copy)]
+struct RowOwners<'a>(&'a AuthenticatorKey, &'a [String]);
+
+impl<'a> RowOwners<'a> {
+    fn of(self, row: usize) -> Cow<'a, AuthenticatorKey> {
+        self.1.get(row).map_or(Cow::Borrowed(self.0), |namespace| {
+            Cow::Owned(self.0.in_namespace(namespace))
+        })
+    }
+
+    fn key(self, row: usize, name: &str) -> Vec<u8> {
+        let owner = self.of(row);
+        key::user(&owner.chain, &owner.id, name)
     }
 }
 
@@ -87,29 +119,52 @@ impl Definition for ImportUsers {
 /// has written, in this batch or an earlier one.
 fn import(
     tx: &mut Transaction<'_>,
-    owner: &AuthenticatorKey,
+    owners: RowOwners<'_>,
     rows: &[(String, NewUser)],
     on_conflict: OnConflict,
 ) -> ApplyResult {
-    check_authenticator(tx, owner)?;
-    let mut counts = ImportCounts::default();
+    check_authenticator(tx, owners.0)?;
+    owners.1.iter().try_for_each(|name| check_namespace(name))?;
+    let (mut counts, mut revoked) = (ImportCounts::default(), Vec::new());
     for (row, (user_id, user)) in rows.iter().enumerate() {
         check_name("user_id", user_id).map_err(|refusal| in_row(row, refusal.into()))?;
-        let key = key::user(&owner.chain, &owner.id, user_id);
+        let (key, mut last_login) = (owners.key(row, user_id), user.last_login);
         match tx.get::<UserRecord>(&key)? {
             Some(old) if on_conflict == OnConflict::Skip && !is_of_this_import(tx, &old)? => {
                 counts.skipped += 1;
                 continue;
             }
-            Some(old) if user.equals(&old) => {
+            Some(old) if user.adds_nothing_to(&old) => {
                 counts.unchanged += 1;
                 continue;
             }
-            Some(_) => counts.replaced += 1,
+            Some(old) => {
+                counts.replaced += 1;
+                if old.last_login.day >= last_login.day {
+                    last_login = old.last_login;
+                }
+                let is_kept = [Some(&user.password), user.old_password.hash.as_ref()].contains(&Some(&old.password));
+                let cause = if user.disabled && !old.disabled {
+                    Some(RevocationCause::UserDisabled)
+                } else {
+                    (!is_kept).then_some(RevocationCause::PasswordReplaced)
+                };
+                revoked.extend(cause.map(|cause| (cause, owners.of(row).user(user_id))));
+            }
             None => counts.created += 1,
         }
-        let record = record(tx, user);
+        let record = UserRecord {
+            last_login,
+            ..record(tx, user)
+        };
         tx.put("attributes", key, &record).map_err(|error| in_row(row, error))?;
+    }
+    if revoked.len() > MAX_NAMED_IN_IMPORT {
+        revocations::record(tx, RevocationCause::UsersImported, Revoked::Owner(owners.0.clone()))?;
+    } else {
+        for (cause, user) in revoked {
+            revocations::record(tx, cause, Revoked::User(user))?;
+        }
     }
     Ok(Reply::Imported(counts))
 }
@@ -124,12 +179,16 @@ pub struct BootstrapUsers {
     pub source: String,
     pub rows: Vec<(String, NewUser)>,
     pub is_last: bool,
+    /// As in [`ImportUsers`].
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<2>")]
+    pub namespaces: Vec<String>,
 }
 
 impl Definition for BootstrapUsers {
     const SINCE: u32 = 1;
     const ROLE: Option<Role> = Some(Role::Admin);
-    const SECRETS: Secrets<Self> = Some(|command| passwords(&command.owner, &mut command.rows));
+    const SECRETS: Secrets<Self> =
+        Some(|command| passwords(RowOwners(&command.owner, &command.namespaces), &mut command.rows));
 
     fn summary(&self) -> Option<ChangeSummary> {
         (!self.rows.is_empty()).then(|| ChangeSummary::new("imported users", self.owner.clone(), ""))
@@ -141,6 +200,7 @@ impl Definition for BootstrapUsers {
             source,
             rows,
             is_last,
+            namespaces,
         } = self;
         check_name("source", source)?;
         let key = key::bootstraps(owner);
@@ -148,7 +208,7 @@ impl Definition for BootstrapUsers {
         if sources.iter().any(|other| other == source) {
             return Err(Refusal::already_exists("bootstrap", source).into());
         }
-        let reply = import(tx, owner, rows, OnConflict::Skip)?;
+        let reply = import(tx, RowOwners(owner, namespaces), rows, OnConflict::Skip)?;
         if *is_last {
             sources.push(source.to_owned());
             sources.drain(..sources.len().saturating_sub(MAX_SOURCES));
@@ -163,10 +223,20 @@ impl Definition for BootstrapUsers {
     }
 }
 
-fn passwords<'a>(owner: &AuthenticatorKey, rows: &'a mut [(String, NewUser)]) -> Vec<SecretField<'a>> {
-    rows.iter_mut()
-        .map(|(name, user)| (key::user(&owner.chain, &owner.id, name), user.password.expose_mut()))
-        .collect()
+/// Old passwords come last, so that each row keeps its position.
+fn passwords<'a>(owners: RowOwners<'_>, rows: &'a mut [(String, NewUser)]) -> Vec<SecretField<'a>> {
+    let (mut current, mut old) = (Vec::with_capacity(rows.len()), Vec::new());
+    for (row, (name, user)) in rows.iter_mut().enumerate() {
+        old.extend(
+            user.old_password
+                .hash
+                .as_mut()
+                .map(|hash| (owners.key(row, name), hash.expose_mut())),
+        );
+        current.push((owners.key(row, name), user.password.expose_mut()));
+    }
+    current.append(&mut old);
+    current
 }
 
 /// Whether the last change of the user was made by this batch, or by an earlier batch of the same import.

@@ -1,14 +1,19 @@
 //! Creates, changes and deletes users.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
+use super::check_namespace;
 use super::{ApplyResult, Definition, Secrets, check_name, deleted_users};
+use crate::auth::OldPassword;
 use crate::auth::{AuthenticatorKey, NewUser, PasswordRecord, UserChange, UserKey, UserRecord};
 use crate::error::StoreError;
 use crate::history::{ChangeSummary, named};
 use crate::key;
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply, shortened};
+use crate::revocations::{self, MAX_NAMED_USERS, RevocationCause, Revoked};
 use crate::transaction::{ApplyError, Transaction};
 
 /// A stronger hash of the same password.
@@ -107,7 +112,19 @@ impl Definition for UpdateUser {
         let key = to_key(user_key);
         let user: UserRecord = tx.require("user", &user_key.user_id, &key)?;
         tx.check_revision("user", &user_key.user_id, user.revision)?;
-        let user = user.changed(change.clone(), tx.index, tx.at);
+        let was_disabled = user.disabled;
+        let mut user = user.changed(change.clone(), tx.index, tx.at);
+        if change.password.is_some() {
+            user.old_password = OldPassword::default();
+        }
+        let cause = if user.disabled && !was_disabled {
+            Some(RevocationCause::UserDisabled)
+        } else {
+            change.password.as_ref().map(|_| RevocationCause::PasswordReplaced)
+        };
+        if let Some(cause) = cause {
+            revocations::record(tx, cause, Revoked::User(user_key.clone()))?;
+        }
         tx.put("attributes", key, &user)?;
         Ok(Reply::Done)
     }
@@ -144,6 +161,7 @@ impl Definition for DeleteUser {
             deleted_users::keep(tx, user_key, user)?;
         }
         tx.remove(key);
+        revocations::record(tx, RevocationCause::UserDeleted, Revoked::User(user_key.clone()))?;
         Ok(Reply::Done)
     }
 }
@@ -174,6 +192,7 @@ impl Definition for DeleteUsers {
             let key = key::user(&owner.chain, &owner.id, user_id);
             if tx.exists(&key) {
                 tx.remove(key);
+                revocations::record(tx, RevocationCause::UserDeleted, Revoked::User(owner.user(user_id)))?;
                 deleted += 1;
             } else {
                 missing += 1;
@@ -240,11 +259,42 @@ pub(super) fn insert(tx: &mut Transaction<'_>, user_key: &UserKey, user: &UserRe
 pub(super) fn check_authenticator(tx: &Transaction<'_>, owner: &AuthenticatorKey) -> Result<(), Refusal> {
     check_name("chain", &owner.chain)?;
     check_name("authenticator", &owner.id)?;
-    if tx.exists(&key::authenticator(&owner.chain, &owner.id)) {
+    // Nodes of release 0.1.0 know no namespaces, and must get the same result.
+    let id = if tx.version < 2 {
+        &owner.id
+    } else {
+        owner.authenticator_id()
+    };
+    if id != owner.id {
+        check_name("namespace", owner.namespace())?;
+        check_namespace(owner.namespace())?;
+    }
+    if tx.exists(&key::authenticator(&owner.chain, id)) {
         Ok(())
     } else {
-        Err(Refusal::not_found("authenticator", &owner.id))
+        Err(Refusal::not_found("authenticator", id))
     }
+}
+
+/// Deletes the users of an authenticator or a namespace, and revokes all its clients. Returns the number of users.
+pub(super) fn remove_all(
+    tx: &mut Transaction<'_>,
+    owner: &AuthenticatorKey,
+    keys: BTreeSet<Vec<u8>>,
+    cause: RevocationCause,
+) -> Result<u64, StoreError> {
+    let count = keys.len();
+    for key in keys {
+        if let Some(user) = (count <= MAX_NAMED_USERS).then(|| key::to_user(&key)).flatten() {
+            revocations::record(tx, cause, Revoked::User(user))?;
+        }
+        tx.remove(key);
+    }
+    if count > MAX_NAMED_USERS {
+        revocations::record(tx, RevocationCause::UserDeleted, Revoked::Owner(owner.clone()))?;
+    }
+    revocations::record(tx, cause, Revoked::Owner(owner.clone()))?;
+    Ok(count as u64)
 }
 
 pub(super) fn record(tx: &Transaction<'_>, user: &NewUser) -> UserRecord {

@@ -129,6 +129,7 @@ pub(super) fn convert(bytes: &[u8]) -> Result<CommittedEntry, StoreError> {
         index: id.index + 1,
         position: value::encode(&id)?.into(),
         payload: envelope.map_or(Payload::Blank, Payload::Command),
+        has_caller: true,
     })
 }
 
@@ -189,11 +190,13 @@ impl OldCommand {
             }),
             Self::DeleteUsers(owner, user_ids) => command::DeleteUsers { owner, user_ids }.into(),
             Self::ImportUsers(owner, rows, on_conflict) => Command::from(command::ImportUsers {
+                namespaces: Vec::new(),
                 owner,
                 rows: users(rows),
                 on_conflict,
             }),
             Self::BootstrapUsers(owner, source, rows, is_last) => Command::from(command::BootstrapUsers {
+                namespaces: Vec::new(),
                 owner,
                 source,
                 rows: users(rows),

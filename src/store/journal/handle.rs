@@ -34,7 +34,7 @@ impl Default for Settings {
     fn default() -> Self {
         Self {
             commit_bytes: 4 << 20,
-            tail_bytes: 32 << 20,
+            tail_bytes: 8 << 20,
         }
     }
 }

@@ -37,6 +37,7 @@ pub(super) fn new_account(name: &str, role: Role) -> NewAccount {
         name: name.into(),
         role,
         password: PasswordRecord::new("$old$"),
+        namespace: Default::default(),
     }
 }
 

@@ -11,6 +11,7 @@ fn bootstrap(source: &str, rows: &[(&str, &str)], is_last: bool) -> Command {
         source: source.into(),
         rows,
         is_last,
+        namespaces: Default::default(),
     })
 }
 

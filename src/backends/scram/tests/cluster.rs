@@ -13,7 +13,7 @@ use crate::auth::{
 use crate::backend::BackendSettings as _;
 use crate::fields::read;
 use crate::hash::{Algorithm, Hasher, Settings};
-use crate::scram::ScramSettings;
+use crate::scram::ScramDatabaseSettings;
 
 /// Users of the authenticator `scram` in `global`, and the keys of the cluster.
 pub(super) struct InMemoryCluster {
@@ -75,7 +75,9 @@ pub(super) async fn cluster() -> Arc<InMemoryCluster> {
 impl InMemoryCluster {
     pub(super) async fn put(&self, name: &str, password: &str, algorithm: &str) {
         let hasher = hasher();
-        let settings = read::<ScramSettings>(&json!({ "algorithm": algorithm })).ok().unwrap();
+        let settings = read::<ScramDatabaseSettings>(&json!({ "algorithm": algorithm }))
+            .ok()
+            .unwrap();
         let made = settings.password_algorithm().unwrap();
         assert!(matches!(made, Algorithm::Scram(_)));
         let record = hasher.hash(&made, password.as_bytes()).await.unwrap();
@@ -88,6 +90,10 @@ impl InMemoryCluster {
             revision: 4,
             updated_at: Timestamp(0),
             acl: Vec::new(),
+            client_id: String::new(),
+            groups: Default::default(),
+            last_login: Default::default(),
+            old_password: Default::default(),
         };
         self.users.lock().unwrap().insert(name.to_owned(), user);
     }
@@ -106,7 +112,7 @@ impl InMemoryCluster {
     }
 
     pub(super) fn node_of(self: &Arc<Self>, chain: &str, id: &str, settings: Value) -> Arc<dyn Provider> {
-        let settings = Box::new(read::<ScramSettings>(&settings).ok().unwrap());
+        let settings = Box::new(read::<ScramDatabaseSettings>(&settings).ok().unwrap());
         let key = AuthenticatorKey {
             chain: chain.to_owned(),
             id: id.to_owned(),

@@ -5,4 +5,5 @@ mod file;
 mod run;
 mod summary;
 
+pub(in crate::cli) use self::run::import_file;
 pub(super) use self::run::{ImportArgs, format_of, format_parser, password_type_parser, run};

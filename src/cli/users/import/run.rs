@@ -24,6 +24,7 @@ use crate::cli::options::{DatabaseOptions, GlobalOptions, described, duration, o
 use crate::cli::output::{OutputFormat, note};
 use crate::wire::Client;
 use crate::wire::pb::v1::ImportUsersHeader;
+use crate::wire::pb::v1::ImportUsersProgress;
 use crate::wire::pb::v1::import_users_header::{Format, OnConflict, PasswordType};
 
 /// Hashing a million plain passwords takes hours.
@@ -174,6 +175,7 @@ pub(in crate::cli) async fn run(options: ImportArgs, global: &GlobalOptions) -> 
             algorithm,
             request_id: options.import_id.unwrap_or_else(|| global.request_id()),
             skip_rows: options.skip_rows,
+            namespace: String::new(),
         },
     };
     let result = import.run(client, global, options.retry_for).await;
@@ -195,6 +197,32 @@ pub(in crate::cli) async fn run(options: ImportArgs, global: &GlobalOptions) -> 
         0 => ExitCode::SUCCESS,
         _ => ExitCode::FAILURE,
     })
+}
+
+/// Imports a file as a part of another command, and returns the counts.
+pub(in crate::cli) async fn import_file(
+    file: &Path,
+    header: ImportUsersHeader,
+    global: &GlobalOptions,
+) -> anyhow::Result<ImportUsersProgress> {
+    let mut source = SourceFile::open(file).await?;
+    let mut import = FileImport {
+        bar: progress_bar(&mut source).await?,
+        source,
+        summary: Summary::new(0, None)?,
+        has_begun: false,
+        header,
+    };
+    let result = import
+        .run(
+            global.connect_with_timeout(TIMEOUT).await?,
+            global,
+            Duration::from_secs(60),
+        )
+        .await;
+    import.bar.finish_and_clear();
+    result.map_err(|error| in_words(error, file))?;
+    Ok(import.summary.total)
 }
 
 /// Names the file and the options instead of the fields of the API.

@@ -39,7 +39,7 @@ fn a_rule_matches_by_action_and_topic() {
         ("deny subscribe a qos=2", Receive, "a", false),
     ] {
         assert_eq!(
-            rule(text).matches(&Access::new(action, topic), ANN),
+            rule(text).matches(&Access::new(action, topic), ANN.into()),
             expected,
             "{text}: {action:?} {topic}"
         );
@@ -62,7 +62,7 @@ fn an_unknown_qos_or_retain_flag_never_allows_more() {
             retain,
             ..Access::new(Publish, "a")
         };
-        assert_eq!(rule(text).matches(&access, ANN), expected, "{text}");
+        assert_eq!(rule(text).matches(&access, ANN.into()), expected, "{text}");
     }
 }
 
@@ -77,7 +77,7 @@ fn a_client_cannot_extend_or_escape_a_rule_by_its_name() {
     ] {
         let (access, names) = (Access::new(Publish, topic), ClientNames { client_id, ..ANN });
         for filter in ["${clientid}/#", "%c/#"] {
-            let matches = |permission| rule(&format!("{permission} all {filter}")).matches(&access, names);
+            let matches = |permission| rule(&format!("{permission} all {filter}")).matches(&access, names.into());
             assert!(!matches("allow") && matches("deny"), "{filter} {client_id}");
         }
     }

@@ -10,7 +10,9 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::{Algorithm, Block, HashError, HashStats, Hasher, Ordering, PasswordCheck, Settings, StoredHash, nanos};
+use super::{
+    Algorithm, Block, HashError, HashStats, Hasher, Lane, Ordering, PasswordCheck, Settings, StoredHash, nanos,
+};
 
 /// With a MiB of memory.
 fn pool(threads: usize, queue: usize, queue_timeout_ms: u64) -> Hasher {
@@ -29,7 +31,7 @@ async fn run<T: Send + 'static>(
     kib: u32,
     hash: impl FnOnce() -> Result<T, HashError> + Send + 'static,
 ) -> Result<T, HashError> {
-    let (result, _) = pool.run(kib, None, |_: &mut Vec<Block>| hash()).await?;
+    let (result, _) = pool.run(Lane::Known, kib, None, |_: &mut Vec<Block>| hash()).await?;
     Ok(result)
 }
 
@@ -38,7 +40,7 @@ async fn run_until(
     deadline: Instant,
     hash: impl FnOnce() -> Result<(), HashError> + Send + 'static,
 ) -> Result<(), HashError> {
-    pool.run(0, Some(deadline), |_| hash()).await.map(drop)
+    pool.run(Lane::Known, 0, Some(deadline), |_| hash()).await.map(drop)
 }
 
 /// A hash that runs until the test releases it.
@@ -215,7 +217,7 @@ async fn small_hashes_do_not_overtake_a_large_one() {
     waiting(&pool, 2).await;
     // Enough for the small one, but it came later.
     one.end().await;
-    assert_eq!(soon(pool.run_if_idle(100, |_| Ok(()))).await, Ok(None));
+    assert_eq!(pool.stats().waiting, 2);
     assert!(large_begun.try_recv().is_err() && small_begun.try_recv().is_err());
     two.end().await;
     soon(large_begun).await.unwrap();
@@ -232,18 +234,20 @@ async fn a_hash_larger_than_the_memory_limit_is_refused() {
         kib: 1025,
         limit_kib: 1024,
     };
-    assert_eq!(run(&pool, 1025, || Ok(())).await, Err(refused.clone()));
-    assert_eq!(pool.run_if_idle(1025, |_| Ok(())).await, Err(refused));
+    assert_eq!(run(&pool, 1025, || Ok(())).await, Err(refused));
     assert_eq!(run(&pool, 1024, || Ok(7)).await, Ok(7));
 }
 
 #[tokio::test]
-async fn background_hashes_run_only_if_the_pool_is_idle() {
+async fn a_run_of_wrong_passwords_counts_as_a_flood_until_right_ones_follow() {
     let pool = pool(1, 8, 60_000);
-    assert_eq!(soon(pool.run_if_idle(0, |_| Ok(7))).await, Ok(Some(7)));
-    let running = hold(&pool, 0).await;
-    assert_eq!(soon(pool.run_if_idle(0, |_| Ok(7))).await, Ok(None));
-    running.end().await;
+    let stored = StoredHash::parse(&pool.hash(&argon2id(8), b"right").await.unwrap()).unwrap();
+    for (password, is_flooded) in [(b"wrong", true), (b"right", false)] {
+        for _ in 0..8 {
+            pool.verify(&stored, password).await.unwrap();
+        }
+        assert_eq!(pool.is_flooded(), is_flooded);
+    }
 }
 
 #[tokio::test]
@@ -326,9 +330,9 @@ async fn cheap_hashes_do_not_wait_for_the_pool() {
         waited: Duration::ZERO,
     };
     assert_eq!(pool.verify(&stored, b"x").await, Ok(at_once));
-    assert!(matches!(pool.hash_if_idle(&sha512, b"x").await, Ok(Some(_))));
+
     assert_eq!(pool.hash(&argon2id(8), b"x").await, Err(HashError::Overloaded));
-    assert_eq!(pool.hash_if_idle(&argon2id(8), b"x").await, Ok(None));
+
     running.end().await;
 }
 
@@ -352,6 +356,6 @@ async fn new_passwords_that_are_too_long_are_refused() {
     let result = hasher.hash(&argon2id(8), &[b'x'; 1025]).await;
     assert_eq!(result, Err(HashError::TooLong { limit: 1024 }));
     let bcrypt = Algorithm::parse(&json!({"name": "bcrypt", "salt_rounds": 4})).unwrap();
-    let result = hasher.hash_if_idle(&bcrypt, &[b'x'; 73]).await;
+    let result = hasher.hash_in(Lane::Background, &bcrypt, &[b'x'; 73]).await;
     assert_eq!(result, Err(HashError::TooLong { limit: 72 }));
 }

@@ -6,6 +6,7 @@ use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, Caller, WriteOptions};
 use crate::audit;
 use crate::auth::KeyScope;
+use crate::auth::namespace_error;
 use crate::store::{Role, SecretHash};
 
 /// A call of the operation `O` that the table allows. Only [`Admin::call`] creates one for an operator.
@@ -18,15 +19,18 @@ pub struct Call<O: Operation> {
     pub(in crate::admin) target: O::Target,
     /// `None` for an account.
     pub(in crate::admin) key_hash: Option<SecretHash>,
-    scope: KeyScope,
+    pub(in crate::admin) scope: KeyScope,
 }
 
 impl Admin {
     /// Checks the role of the caller, the target against its scope, and whether this node can take the call now.
-    pub fn call<O: Operation>(&self, _: O, caller: Caller, target: O::Target) -> Result<Call<O>, AdminError> {
+    pub fn call<O: Operation>(&self, _: O, caller: Caller, mut target: O::Target) -> Result<Call<O>, AdminError> {
         O::POLICY
             .check(&caller)
             .map_err(|why| self.forbidden(&caller.id, caller.is_key(), why))?;
+        if let Some(namespace) = &caller.scope.namespace {
+            target.enter(namespace);
+        }
         check_target(&target, &caller.scope)?;
         self.check_node_for(O::POLICY, Some(&caller))?;
         Ok(Call {
@@ -96,6 +100,19 @@ impl<O: Operation> Call<O> {
         &self.target
     }
 
+    /// The namespace that the call works in: the requested one, or else that of the caller. Empty: none.
+    pub fn namespace(&self, requested: &str) -> Result<String, AdminError> {
+        match (
+            &self.scope.namespace,
+            namespace_error(requested).filter(|_| !requested.is_empty()),
+        ) {
+            (Some(own), _) if requested.is_empty() || requested == own => Ok(own.clone()),
+            (Some(own), _) => Err(outside_namespace(own)),
+            (None, Some(why)) => Err(AdminError::invalid("namespace", why)),
+            (None, None) => Ok(requested.to_owned()),
+        }
+    }
+
     /// Fails unless a further object of this call is within the caller's scope too.
     pub(in crate::admin) fn require_within(&self, target: &impl Target) -> Result<(), AdminError> {
         check_target(target, &self.scope)
@@ -106,6 +123,14 @@ fn check_target(target: &impl Target, scope: &KeyScope) -> Result<(), AdminError
     if target.is_within(scope) {
         return Ok(());
     }
+    if let Some(own) = &scope.namespace
+        && target.is_within(&KeyScope {
+            namespace: None,
+            ..scope.clone()
+        })
+    {
+        return Err(outside_namespace(own));
+    }
     let chain = scope.chain.as_deref().unwrap_or_default();
     let authenticator = scope
         .authenticator
@@ -114,4 +139,8 @@ fn check_target(target: &impl Target, scope: &KeyScope) -> Result<(), AdminError
     Err(AdminError::Forbidden(format!(
         "the API key is limited to {authenticator}the chain `{chain}`: name it in the request"
     )))
+}
+
+fn outside_namespace(own: &str) -> AdminError {
+    AdminError::Forbidden(format!("the caller is limited to the namespace `{own}`"))
 }

@@ -33,6 +33,7 @@ pub struct Policy {
     reach: Reach,
     pub class: AuditClass,
     pub(super) needs_fresh_node: bool,
+    works_in_namespaces: bool,
 }
 
 /// Why a caller may not call an operation at all. The text follows the name of the caller.
@@ -44,6 +45,8 @@ pub enum AccessError {
     HasLimits,
     #[error("is limited to a chain")]
     Chain,
+    #[error("is limited to a namespace")]
+    Namespace,
     #[error("is limited to an authenticator")]
     Authenticator,
     #[error("is limited to the adapter `{}`", .0.name())]
@@ -61,12 +64,19 @@ impl Policy {
             reach,
             class,
             needs_fresh_node: false,
+            works_in_namespaces: false,
         }
     }
 
     /// For reads that need no quorum: a stale node does not know whether the caller's API key was deleted.
     pub(super) const fn on_fresh_node(mut self) -> Self {
         self.needs_fresh_node = true;
+        self
+    }
+
+    /// For operations that keep a caller within its namespace. All others refuse such a caller.
+    pub(super) const fn in_namespaces(mut self) -> Self {
+        self.works_in_namespaces = true;
         self
     }
 
@@ -88,6 +98,7 @@ impl Policy {
             (Roles::Logins, _) if has == Role::Viewer => needs(Role::Client),
             (Roles::UnlimitedAdmin, _) if has < Role::Admin => needs(Role::Admin),
             (Roles::UnlimitedAdmin, _) if *scope != KeyScope::default() => Err(AccessError::HasLimits),
+            _ if scope.namespace.is_some() && !self.works_in_namespaces => Err(AccessError::Namespace),
             (_, Reach::Cluster) if scope.chain.is_some() => Err(AccessError::Chain),
             (_, Reach::Listener) if scope.authenticator.is_some() => Err(AccessError::Authenticator),
             _ => scope.adapter.map(AccessError::Adapter).map_or(Ok(()), Err),

@@ -9,7 +9,7 @@ use crate::store::Role::{Admin, Editor, Viewer};
 
 /// A line is `Operation [its gRPC methods] on Target: roles, audit class;`.
 macro_rules! operations {
-    ($($name:ident [$($method:literal)*] on $target:ty: $roles:expr, $class:expr $(, $condition:ident)?;)+) => {
+    ($($name:ident [$($method:literal)*] on $target:ty: $roles:expr, $class:expr $(, $condition:ident)*;)+) => {
         /// One type for each operation.
         pub mod op {
             $(#[derive(Clone, Copy, Debug)] pub struct $name;)+
@@ -17,7 +17,7 @@ macro_rules! operations {
 
         $(impl Operation for op::$name {
             type Target = $target;
-            const POLICY: Policy = Policy::new($roles, <$target as Target>::REACH, $class)$(.$condition())?;
+            const POLICY: Policy = Policy::new($roles, <$target as Target>::REACH, $class)$(.$condition())*;
         })+
 
         impl Policy {
@@ -37,26 +37,40 @@ macro_rules! operations {
 }
 
 operations! {
-    Authenticate ["Login/Authenticate" "Login/AuthenticateStream"] on Listener: Logins, Unrecorded;
-    Authorize ["Login/Authorize" "Login/AuthorizeStream"] on Listener: Logins, Unrecorded;
+    Authenticate ["Login/Authenticate" "Login/AuthenticateStream"] on Listener: Logins, Unrecorded, in_namespaces;
+    Authorize ["Login/Authorize" "Login/AuthorizeStream"] on Listener: Logins, Unrecorded, in_namespaces;
+    WatchRevocations ["Login/WatchRevocations" "Login/CheckClients"] on Listener: Logins, Unrecorded, in_namespaces;
     ExplainLogin ["Login/Explain"] on Listener: AtLeast(Viewer), Sensitive;
     TestLogin [] on WholeCluster: AtLeast(Viewer), Sensitive;
     // In addition to the two above, if the login has a secret.
     TestPassword [] on Listener: AtLeast(Editor), Sensitive;
-    ListDenials ["Denials/List"] on ChainName: AtLeast(Viewer), Read, on_fresh_node;
+    ListDenials ["Denials/List"] on ChainName: AtLeast(Viewer), Read, on_fresh_node, in_namespaces;
     // All reads of `ClusterView`.
     ViewCluster [] on WholeCluster: AtLeast(Viewer), Unrecorded;
 
-    ListUsers ["Users/List"] on AuthenticatorKey: AtLeast(Viewer), Read;
-    GetUser ["Users/Get"] on AuthenticatorKey: AtLeast(Viewer), Read;
-    CreateUser ["Users/Create"] on AuthenticatorKey: AtLeast(Editor), Change;
-    UpdateUser ["Users/Update"] on AuthenticatorKey: AtLeast(Editor), Change;
-    DeleteUsers ["Users/Delete" "Users/BatchDelete"] on AuthenticatorKey: AtLeast(Editor), Change;
-    RestoreUser ["Users/Restore"] on AuthenticatorKey: AtLeast(Editor), Change;
+    ListUsers ["Users/List"] on AuthenticatorKey: AtLeast(Viewer), Read, in_namespaces;
+    GetUser ["Users/Get"] on AuthenticatorKey: AtLeast(Viewer), Read, in_namespaces;
+    CreateUser ["Users/Create"] on AuthenticatorKey: AtLeast(Editor), Change, in_namespaces;
+    UpdateUser ["Users/Update"] on AuthenticatorKey: AtLeast(Editor), Change, in_namespaces;
+    RotateUser ["Users/Rotate"] on AuthenticatorKey: AtLeast(Editor), Change, in_namespaces;
+    DeleteUsers ["Users/Delete" "Users/BatchDelete"] on AuthenticatorKey: AtLeast(Editor), Change, in_namespaces;
+    RestoreUser ["Users/Restore"] on AuthenticatorKey: AtLeast(Editor), Change, in_namespaces;
+    UnlockUser ["Users/Unlock"] on WholeCluster: AtLeast(Editor), Change, in_namespaces;
     ImportUsers ["Users/Import"] on AuthenticatorKey: AtLeast(Editor), Change;
     // An export contains the password hashes.
     ExportUsers ["Users/Export"] on AuthenticatorKey: AtLeast(Admin), Sensitive;
     GetImportTemplate ["Users/GetImportTemplate"] on (): AtLeast(Viewer), Read;
+
+    // The databases that have users, without their settings.
+    ListDatabases [] on (): AtLeast(Viewer), Unrecorded, in_namespaces;
+    ListNamespaces ["Users/ListNamespaces"] on WholeCluster: AtLeast(Viewer), Read, in_namespaces;
+    DeleteNamespace ["Users/DeleteNamespace"] on WholeCluster: AtLeast(Admin), Change;
+    GetReceipt ["Users/GetReceipt"] on (): AtLeast(Viewer), Read, in_namespaces;
+
+    ListRuleSets ["RuleSets/List" "RuleSets/Get"] on ChainName: AtLeast(Viewer), Read, in_namespaces;
+    SetRuleSets ["RuleSets/Set"] on ChainName: AtLeast(Editor), Change, in_namespaces;
+    ListBans ["Bans/List"] on WholeCluster: AtLeast(Viewer), Read, in_namespaces;
+    ChangeBans ["Bans/Add" "Bans/Remove"] on WholeCluster: AtLeast(Editor), Change, in_namespaces;
 
     ListBackends ["Authenticators/ListBackends"] on (): AtLeast(Viewer), Read;
     ListAuthenticators ["Authenticators/List"] on ChainName: AtLeast(Viewer), Read;
@@ -74,6 +88,10 @@ operations! {
     // For the order and the rules of a chain, the id is empty.
     ListVersions ["Authenticators/ListVersions"] on AuthenticatorKey: AtLeast(Viewer), Read;
     RestoreVersion ["Authenticators/Restore"] on AuthenticatorKey: AtLeast(Editor), Change;
+
+    DumpConfiguration ["Configuration/Dump"] on WholeCluster: AtLeast(Viewer), Read;
+    // Cluster settings also need `UpdateSettings`.
+    ApplyConfiguration ["Configuration/Apply"] on WholeCluster: AtLeast(Editor), Change;
 
     ListKeys ["Operators/List"] on WholeCluster: AtLeast(Admin), Sensitive;
     CreateKey ["Operators/Create"] on WholeCluster: AtLeast(Admin), Change;

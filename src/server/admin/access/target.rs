@@ -18,6 +18,9 @@ pub trait Target {
     const REACH: Reach = Reach::Any;
 
     fn is_within(&self, scope: &KeyScope) -> bool;
+
+    /// Gives it the namespace of the caller, if it can have one and has none.
+    fn enter(&mut self, _namespace: &str) {}
 }
 
 /// Constants, which are the same in every cluster.
@@ -30,7 +33,13 @@ impl Target for () {
 /// An authenticator with its users.
 impl Target for AuthenticatorKey {
     fn is_within(&self, scope: &KeyScope) -> bool {
-        scope.allows(&self.chain, Some(&self.id))
+        scope.allows(&self.chain, Some(self.authenticator_id())) && scope.allows_namespace(self.namespace())
+    }
+
+    fn enter(&mut self, namespace: &str) {
+        if self.namespace().is_empty() {
+            *self = self.in_namespace(namespace);
+        }
     }
 }
 

@@ -85,12 +85,12 @@ impl fmt::Debug for AuthenticatorDraft {
 }
 
 /// A draft that can be stored.
-struct CheckedDraft {
+pub(crate) struct CheckedDraft {
     /// Without a revision.
-    record: AuthenticatorRecord,
-    settings: ParsedSettings,
+    pub(crate) record: AuthenticatorRecord,
+    pub(crate) settings: ParsedSettings,
     /// The settings that it would replace.
-    before: Option<ParsedSettings>,
+    pub(crate) before: Option<ParsedSettings>,
 }
 
 impl Admin {
@@ -111,11 +111,21 @@ impl Admin {
         let CheckedDraft { record, settings, .. } = check_draft(draft, |_| None)?;
         self.check_references(&options.by, &record.key, None, &settings)?;
         self.check_hash_cost(&settings)?;
+        self.check_cluster_version(&settings)?;
         let chain = record.key.chain.clone();
         let command = command::CreateAuthenticator(Box::new(record));
         let outcome = self.write(options, command).await?;
         self.warn_if_open(options, &chain);
         self.authenticator_from_outcome(options, outcome, &settings)
+    }
+
+    /// Refuses a setting that a node of the previous release would not obey.
+    pub(super) fn check_cluster_version(&self, settings: &ParsedSettings) -> Result<(), AdminError> {
+        let why = "cannot be used until the upgrade is finalised: run `portcullis cluster finalise`";
+        let setting = settings.newer_than(self.store.cluster_version());
+        setting.map_or(Ok(()), |setting| {
+            Err(AdminError::invalid(format!("settings.{setting}"), why))
+        })
     }
 
     /// Checks the name for a chain that does not exist yet. Its first authenticator creates it.
@@ -210,7 +220,7 @@ impl Admin {
 }
 
 /// `stored` finds the authenticator whose secrets the draft may refer to.
-fn check_draft(
+pub(crate) fn check_draft(
     mut draft: AuthenticatorDraft,
     stored: impl FnOnce(&AuthenticatorKey) -> Option<AuthenticatorRecord>,
 ) -> Result<CheckedDraft, AdminError> {

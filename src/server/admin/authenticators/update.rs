@@ -74,6 +74,7 @@ impl Admin {
         if let Some(settings) = &settings {
             self.check_references(&options.by, key, Some(&stored), settings)?;
             self.check_hash_cost(settings)?;
+            self.check_cluster_version(settings)?;
             weaker_passwords = settings.weaker_passwords(&stored);
         }
         let command = command::UpdateAuthenticator {

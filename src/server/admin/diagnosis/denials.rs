@@ -53,7 +53,9 @@ impl ClusterDenial {
 
 /// The same on every node.
 pub fn denial_id(login: &DeniedLogin) -> String {
-    let hash = Sha256::digest(serde_json::to_vec(login).unwrap_or_default());
+    let hash = Sha256::new_with_prefix(serde_json::to_vec(login).unwrap_or_default())
+        .chain_update(&login.namespace)
+        .finalize();
     hex::encode(hash.get(..8).unwrap_or_default())
 }
 
@@ -69,6 +71,7 @@ pub struct DenialFilter {
     /// An id, or the title or backend of an authenticator that has the default id.
     pub authenticator: String,
     pub chain: String,
+    pub namespace: String,
     pub id: String,
 }
 
@@ -87,6 +90,7 @@ impl DenialFilter {
             self.since.is_none_or(|since| since <= denial.last_at)
                 && self.until.is_none_or(|until| denial.first_at <= until)
                 && (self.id.is_empty() || self.id == denial.id)
+                && (self.namespace.is_empty() || self.namespace == login.namespace)
                 && (self.chain.is_empty() || self.chain == login.step.chain)
                 && (self.reasons.is_empty() || self.reasons.contains(&login.reason))
                 && (authenticator.is_empty() || authenticator == login.step.id || ids.contains(&login.step.id))
@@ -242,6 +246,7 @@ mod tests {
                 chain: "global".into(),
                 id: authenticator.into(),
             },
+            namespace: Default::default(),
         };
         Denial {
             login,

@@ -50,6 +50,12 @@ impl Admin {
             let advice = "Run `portcullis settings set --no-authenticator deny`.";
             findings.push(Finding::new(Severity::Ok, "security", CLUSTER, found, advice));
         }
+        findings.extend(self.check_client_ids());
+        findings.extend(self.check_shared_topics());
+        for warning in crate::admin::nodes::settings::limit_warnings(&settings) {
+            let advice = "Set it again; see `portcullis settings set --help`.";
+            findings.push(Finding::new(Severity::Warning, "settings", CLUSTER, &warning, advice));
+        }
         if settings.detailed_reasons {
             let found = "clients get the exact reason of a denial, which shows attackers which users exist";
             let advice = "Run `portcullis settings set --detailed-reasons false`.";

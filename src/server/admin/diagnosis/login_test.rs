@@ -6,7 +6,6 @@ use crate::admin::access::{Call, op};
 use crate::admin::authenticators::create::AuthenticatorDraft;
 use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::handle::{Admin, MAX_LOGIN_TESTS, NodeResult};
-use crate::admin::operators::rate_limit::LimitKey;
 use crate::auth::{LoginTest, LoginTestResult, without_token};
 use crate::cluster::request;
 use crate::fields::Violation;
@@ -40,9 +39,7 @@ impl Admin {
         crate::audit::annotate(|event| {
             (event.chain, event.name) = (login.listener.clone(), without_token(&login.username).into())
         });
-        let admitted = self
-            .login_test_limit
-            .begin(&[LimitKey::Account(operator)], self.clock.instant());
+        let admitted = self.login_test_limit.begin(operator, self.clock.instant());
         admitted.map_err(|retry_after| AdminError::Unavailable {
             reason: UnavailableReason::Overloaded,
             why: format!("at most {MAX_LOGIN_TESTS} logins can be tested in a minute"),

@@ -1,6 +1,7 @@
 //! Health checks of the cluster, and test logins that show why a client is denied.
 
 pub(crate) mod backends;
+mod client_ids;
 pub(crate) mod denials;
 pub(crate) mod findings;
 pub(crate) mod login_test;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::admin::access::{Call, op};
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::handle::{Admin, already_applied};
-use crate::auth::ClusterSettings;
+use crate::auth::{ClusterSettings, GuessLimit, GuessLimitChange};
 use crate::fields::Violation;
 use crate::store::{Reply, SettingsChange, command};
 
@@ -19,7 +19,7 @@ const fn days(days: u64) -> Duration {
     Duration::from_secs(days * 24 * 3600)
 }
 
-/// The cluster settings, with a warning for each chain that lets every client in.
+/// The cluster settings, with a warning for each chain that lets every client in and each limit that is off.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SettingsView {
     pub settings: Arc<ClusterSettings>,
@@ -31,7 +31,7 @@ impl Admin {
     pub(crate) fn settings(&self) -> SettingsView {
         SettingsView {
             settings: self.store.settings(),
-            warnings: self.open_chain_warnings(),
+            warnings: [self.open_chain_warnings(), limit_warnings(&self.store.settings())].concat(),
         }
     }
 
@@ -39,24 +39,41 @@ impl Admin {
     pub async fn update_settings(
         &self,
         call: &Call<op::UpdateSettings>,
-        change: SettingsChange,
+        mut change: SettingsChange,
         violations: Vec<Violation>,
     ) -> Result<SettingsView, AdminError> {
         let options = &call.options;
         check(&change, violations)?;
+        // Until the cluster is finalised, the limits have their defaults. A program that sends back what it has read must not be refused.
+        if self.store.cluster_version() < 2 {
+            let defaults = GuessLimit::default();
+            change.guess_limit = GuessLimitChange::between(defaults, change.guess_limit.applied_to(defaults));
+        }
         let outcome = self.write(options, command::UpdateSettings { change }).await?;
         let Reply::Settings(settings) = outcome.reply else {
             return Err(already_applied(options, outcome.revision));
         };
-        let warnings = self.open_chain_warnings();
+        let mut warnings = self.open_chain_warnings();
         for warning in &warnings {
             tracing::warn!(by = options.by, warning, "settings let every client in");
         }
+        warnings.extend(limit_warnings(&settings));
         Ok(SettingsView { settings, warnings })
     }
 }
 
-fn check(change: &SettingsChange, mut violations: Vec<Violation>) -> Result<(), AdminError> {
+/// One for each limit on guesses that is off.
+pub(crate) fn limit_warnings(settings: &ClusterSettings) -> Vec<String> {
+    let off = settings
+        .guess_limit
+        .named()
+        .into_iter()
+        .filter(|(_, limit)| *limit == 0);
+    off.map(|(name, _)| format!("`{name}` is 0: this limit on wrong passwords is off"))
+        .collect()
+}
+
+pub(crate) fn check(change: &SettingsChange, mut violations: Vec<Violation>) -> Result<(), AdminError> {
     let (idle, lifetime) = (change.session_idle, change.session_lifetime);
     for (field, value, range, range_text) in [
         ("max_staleness", change.max_staleness, STALENESS, "100 ms and 7 days"),
@@ -67,6 +84,9 @@ fn check(change: &SettingsChange, mut violations: Vec<Violation>) -> Result<(), 
             violations.push(Violation::new(field, format!("must be between {range_text}")));
         }
     }
+    let limits = change.guess_limit.applied_to(GuessLimit::default()).named().into_iter();
+    let too_high = limits.filter(|(_, limit)| *limit > GuessLimit::MAX);
+    violations.extend(too_high.map(|(field, _)| Violation::new(field, format!("must be at most {}", GuessLimit::MAX))));
     if violations.is_empty() && *change == SettingsChange::default() {
         violations.push(nothing_to_change());
     }

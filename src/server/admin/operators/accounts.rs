@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::admin::access::{Call, op};
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::handle::{Admin, WriteOptions, already_applied};
+use crate::admin::operators::sign_in::account_name;
 use crate::auth::{PasswordRecord, Secret};
 use crate::fields::Violation;
 use crate::hash::Algorithm;
@@ -30,13 +31,14 @@ impl Admin {
         self.store.accounts()
     }
 
-    /// Creates an account.
+    /// Creates an account. An empty namespace means none.
     pub async fn create_account(
         &self,
         call: &Call<op::CreateAccount>,
         name: &str,
         role: Role,
         password: Secret,
+        namespace: &str,
     ) -> Result<Arc<AccountRecord>, AdminError> {
         let options = &call.options;
         let mut violations = Vec::new();
@@ -47,6 +49,7 @@ impl Admin {
         let account = NewAccount {
             name: name.to_owned(),
             role,
+            namespace: Some(call.namespace(namespace)?).filter(|name| !name.is_empty()),
             password: self.hash_account_password(&password).await?,
         };
         let command = command::CreateAccount { account };
@@ -55,7 +58,7 @@ impl Admin {
         account_from_outcome(options, outcome)
     }
 
-    /// Changes an account. Refused if no admin would be left.
+    /// Changes an account. Refused if no admin would be left. A new password lifts a lock.
     pub async fn update_account(
         &self,
         call: &Call<op::UpdateAccount>,
@@ -87,6 +90,9 @@ impl Admin {
         };
         let new_password = password.is_some();
         let outcome = self.write_with_passwords(options, command, &[password]).await?;
+        if new_password {
+            self.unlock(&account_name(name)).await;
+        }
         tracing::info!(account = name, ?role, new_password, by = options.by, "account changed");
         account_from_outcome(options, outcome)
     }

@@ -11,6 +11,7 @@ use crate::admin::access::{Call, Operation, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, Caller, WriteOptions};
 use crate::admin::operators::tokens::{SecretToken, random_bytes};
+use crate::auth::namespace_error;
 use crate::auth::{KeyScope, Timestamp};
 use crate::fields::Violation;
 use crate::store::{Command, OperatorRecord, Reply, Role, SecretHash, command};
@@ -281,6 +282,7 @@ impl Admin {
 }
 
 fn check_scope(role: Role, scope: &KeyScope, has_certificate: bool, now: Timestamp) -> Result<(), AdminError> {
+    let namespace_fault = scope.namespace.as_deref().and_then(namespace_error);
     let faults = [
         (
             role != Role::Client && (scope.adapter.is_some() || has_certificate),
@@ -298,6 +300,21 @@ fn check_scope(role: Role, scope: &KeyScope, has_certificate: bool, now: Timesta
             "must be `viewer` or `editor` with an authenticator",
         ),
         (scope.has_expired(now), "expires_at", "must be in the future"),
+        (
+            role == Role::Admin && scope.namespace.is_some(),
+            "role",
+            "must not be `admin` in a namespace",
+        ),
+        (
+            scope.any_topic && scope.namespace.is_none(),
+            "scope.any_topic",
+            "needs a namespace",
+        ),
+        (
+            namespace_fault.is_some(),
+            "scope.namespace",
+            namespace_fault.unwrap_or_default(),
+        ),
     ];
     let faults = faults.into_iter().filter(|(is_fault, ..)| *is_fault);
     AdminError::unless_empty(faults.map(|(_, field, why)| Violation::new(field, why)).collect())

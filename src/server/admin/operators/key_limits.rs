@@ -27,6 +27,8 @@ pub fn key_scope(sent: KeyLimits, expires_at: Option<Timestamp>) -> Result<KeySc
         networks,
         expires_at,
         adapter,
+        namespace: Some(sent.namespace).filter(|name| !name.is_empty()),
+        any_topic: sent.any_topic,
     })
 }
 

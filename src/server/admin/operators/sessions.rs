@@ -23,6 +23,8 @@ pub struct BrowserInfo {
     pub address: String,
     /// The `User-Agent` header.
     pub agent: String,
+    /// A random cookie from its last sign-in, or a new one. With it, wrong passwords of others do not lock the browser out.
+    pub id: String,
 }
 
 impl BrowserInfo {
@@ -53,7 +55,9 @@ pub struct OperatorSession {
 
 impl OperatorSession {
     pub fn caller(&self) -> Caller {
-        Caller::account(self.account.name.clone(), self.account.role)
+        let mut caller = Caller::account(self.account.name.clone(), self.account.role);
+        caller.scope.namespace.clone_from(&self.account.namespace);
+        caller
     }
 }
 
@@ -173,6 +177,7 @@ mod tests {
     #[test]
     fn browser_details_are_stored_short_and_without_control_characters() {
         let browser = BrowserInfo {
+            id: String::new(),
             address: "10.0.0.1".into(),
             agent: format!("a\u{1b}[31m\n{}", "é".repeat(300)),
         };

@@ -9,6 +9,7 @@ use crate::admin::operators::accounts::{check_name, check_password};
 use crate::admin::operators::sessions::BrowserInfo;
 use crate::admin::operators::tokens::{SecretToken, new_token, token_hash};
 use crate::auth::{Secret, Timestamp};
+use crate::backends::AttemptResult;
 use crate::fields::Violation;
 use crate::store::{NewAccount, Role, SecretHash, SetupTokenRecord, command};
 
@@ -46,6 +47,7 @@ impl Admin {
         let account = NewAccount {
             name: name.to_owned(),
             role: Role::Admin,
+            namespace: None,
             password: self.hash_account_password(&password).await?,
         };
         let command = command::CreateFirstAccount {
@@ -54,6 +56,9 @@ impl Admin {
             session: Box::new(browser.session(hash)),
         };
         self.write(&WriteOptions::by(name), command).await?;
+        self.admit_browser(name, &password, &browser)
+            .await
+            .end(AttemptResult::Right(Some(0)));
         tracing::info!(account = name, address = browser.address, "first account created");
         Ok(cookie)
     }

@@ -8,25 +8,50 @@ use std::time::Duration;
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, WriteOptions};
 use crate::admin::operators::accounts::{ALGORITHM, check_password};
-use crate::admin::operators::rate_limit::LimitKey;
 use crate::admin::operators::sessions::{BrowserInfo, session_ended};
 use crate::admin::operators::tokens::{SecretToken, new_token};
 use crate::audit::{self, AuditEvent};
-use crate::auth::Secret;
+use crate::auth::{LookupName, NameKind, Secret};
+use crate::backends::{Attempt, AttemptResult, Ticket};
 use crate::hash::StoredHash;
 use crate::store::{AccountChange, AccountRecord, SessionRecord, command};
+
+/// How long a password waits for other checks of the same account.
+const TURN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why a password was not accepted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SignInError {
     #[error("wrong user name or password")]
     Wrong,
-    /// Too many wrong passwords for this name or address in a minute, on this node.
+    /// Too many wrong passwords for this name or address.
     #[error("too many attempts: try again in {} s", retry_after.as_secs_f64().ceil())]
     TooMany { retry_after: Duration },
     /// The password could not be checked, or another field is invalid.
     #[error(transparent)]
     Unavailable(#[from] AdminError),
+}
+
+/// The case of an account's name makes no difference.
+pub(super) fn account_name(name: &str) -> LookupName<'static> {
+    LookupName {
+        namespace: "".into(),
+        kind: NameKind::Account,
+        text: name.to_ascii_lowercase().into(),
+    }
+}
+
+fn attempt<'a>(password: &'a Secret, client_id: &'a str, address: &'a str) -> Attempt<'a> {
+    Attempt {
+        chain: "",
+        secret: password.expose(),
+        client_id,
+        address,
+        is_behind_gateway: false,
+        has_secret_id: true,
+        is_signed_in: false,
+        deadline: (tokio::time::Instant::now() + TURN_TIMEOUT).into_std(),
+    }
 }
 
 impl Admin {
@@ -37,8 +62,8 @@ impl Admin {
         password: Secret,
         browser: BrowserInfo,
     ) -> Result<SecretToken, SignInError> {
-        let limits = [LimitKey::Account(name), LimitKey::Address(&browser.address)];
-        let result = match self.check_account_password(&limits, name, &password).await {
+        let ticket = self.admit_browser(name, &password, &browser).await;
+        let result = match self.check_account_password(ticket, name, &password).await {
             Ok(account) => self.open_session(&account, &browser).await,
             Err(error) => Err(error),
         };
@@ -131,8 +156,14 @@ impl Admin {
         password: &Secret,
     ) -> Result<(Arc<SessionRecord>, Arc<AccountRecord>), SignInError> {
         let session = self.find_session(cookie).ok_or_else(session_ended)?;
-        let limits = [LimitKey::Session(&session.id())];
-        let account = self.check_account_password(&limits, &session.account, password).await;
+        // Each session has its own budget, so that wrong passwords of others cannot lock out the owner.
+        let id = session.id();
+        let attempt = Attempt {
+            is_signed_in: true,
+            ..attempt(password, &id, "")
+        };
+        let ticket = self.admit(&session.account, &attempt).await;
+        let account = self.check_account_password(ticket, &session.account, password).await;
         if matches!(account, Err(SignInError::Wrong)) {
             tracing::info!(
                 account = session.account,
@@ -143,19 +174,37 @@ impl Admin {
         Ok((session, account?))
     }
 
-    /// Returns the account if the password is right. Only wrong passwords count for the rate limit.
+    pub(super) async fn admit_browser(&self, name: &str, password: &Secret, browser: &BrowserInfo) -> Ticket<'_> {
+        self.admit(name, &attempt(password, &browser.id, &browser.address))
+            .await
+    }
+
+    async fn admit(&self, name: &str, attempt: &Attempt<'_>) -> Ticket<'_> {
+        let names = [(0, account_name(name))].into_iter();
+        self.guesses
+            .admit(attempt, names, self.store.settings().guess_limit)
+            .await
+    }
+
+    /// Returns the account if the password is right. Only wrong passwords count for the limits.
     async fn check_account_password(
         &self,
-        limits: &[LimitKey<'_>],
+        ticket: Ticket<'_>,
         name: &str,
         password: &Secret,
     ) -> Result<Arc<AccountRecord>, SignInError> {
-        let attempt = self.sign_in_limit.begin(limits, self.clock.instant());
-        let attempt = attempt.map_err(|retry_after| SignInError::TooMany { retry_after })?;
-        let account = self.verify_account(name, password).await;
-        if !matches!(account, Ok(None)) {
-            self.sign_in_limit.forgive(&attempt);
+        if let Some(refusal) = ticket.refusal {
+            ticket.end(AttemptResult::Unchecked);
+            return Err(SignInError::TooMany {
+                retry_after: refusal.retry_after,
+            });
         }
+        let account = self.verify_account(name, password).await;
+        ticket.end(match account {
+            Ok(Some(_)) => AttemptResult::Right(Some(0)),
+            Ok(None) => AttemptResult::Wrong,
+            Err(_) => AttemptResult::Unchecked,
+        });
         account?.ok_or_else(|| {
             audit::annotate(|event| (event.outcome, event.reason) = (audit::DENIED.into(), "WRONG_PASSWORD".into()));
             SignInError::Wrong

@@ -98,25 +98,30 @@ async fn an_unknown_name_has_the_same_error_and_cost_as_a_wrong_password() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_wrong_passwords_count_for_the_sign_in_limit() {
+async fn guesses_at_an_account_lock_out_all_browsers_but_those_that_have_signed_in() {
     let (node, _) = TestNode::with_ann().await;
+    let from_new_browser = async |name: &str, password: &str| {
+        let id = uuid::Uuid::new_v4().to_string();
+        let browser = crate::admin::BrowserInfo { id, ..super::browser() };
+        node.admin.sign_in(name, secret(password), browser).await.map(drop)
+    };
     for name in ["ann", "nobody"] {
-        node.clock.advance(Duration::from_secs(60));
-        for _ in 0..6 {
-            assert!(node.sign_in("ann", PASSWORD).await.is_ok());
+        for number in 0..5 {
+            assert_eq!(
+                from_new_browser(name, &format!("guess {number}")).await,
+                Err(SignInError::Wrong)
+            );
         }
-        for _ in 0..5 {
-            let refused = node.sign_in(name, OTHER_PASSWORD).await;
-            assert_eq!(refused.unwrap_err(), SignInError::Wrong);
-        }
-        let retry_after = Duration::from_secs(60);
-        let too_many = SignInError::TooMany { retry_after };
-        assert_eq!(node.sign_in(name, PASSWORD).await.unwrap_err(), too_many);
-        // The limit also applies to the address.
-        assert_eq!(node.sign_in("bob", PASSWORD).await.unwrap_err(), too_many);
+        let (hashes, retry_after) = (node.hasher.stats().done, Duration::from_secs(1));
+        assert_eq!(
+            from_new_browser(name, PASSWORD).await,
+            Err(SignInError::TooMany { retry_after })
+        );
+        assert_eq!(node.hasher.stats().done, hashes);
     }
-    node.clock.advance(Duration::from_secs(60));
-    assert!(node.sign_in("ann", PASSWORD).await.is_ok());
+    assert!(node.sign_in("ANN", PASSWORD).await.is_ok());
+    node.clock.advance(Duration::from_secs(1));
+    assert_eq!(from_new_browser("ann", PASSWORD).await, Ok(()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -160,8 +165,8 @@ async fn a_repeated_password_confirms_the_session_for_five_minutes() {
     assert!(node.admin.is_confirmed(cookie.reveal()) && !node.admin.is_confirmed(other.reveal()));
     node.clock.advance(Duration::from_secs(5 * 60));
     assert!(!node.admin.is_confirmed(cookie.reveal()));
-    for _ in 0..5 {
-        assert_eq!(confirm(OTHER_PASSWORD).await, Err(SignInError::Wrong));
+    for number in 1..10 {
+        assert_eq!(confirm(&format!("guess {number}")).await, Err(SignInError::Wrong));
     }
     assert!(matches!(confirm(PASSWORD).await, Err(SignInError::TooMany { .. })));
     let nobody = node.admin.confirm_password("nonsense", secret(PASSWORD)).await;
@@ -226,18 +231,18 @@ async fn all_violations_of_an_account_are_reported_together() {
     let (node, _) = TestNode::with_ann().await;
     let admin = &node.admin;
     let long = secret(&"x".repeat(1025));
-    let refused = admin.create_account(&call(), "a b", Role::Client, long).await;
+    let refused = admin.create_account(&call(), "a b", Role::Client, long, "").await;
     assert_eq!(fields_at_fault(refused), ["name", "role", "password"]);
     for password in ["x".repeat(11), "x".repeat(1025), String::new()] {
         let refused = admin
-            .create_account(&call(), "bob", Role::Viewer, secret(&password))
+            .create_account(&call(), "bob", Role::Viewer, secret(&password), "")
             .await;
         assert_eq!(fields_at_fault(refused), ["password"]);
     }
     for password in ["x".repeat(12), "x".repeat(1024)] {
         let name = format!("user{}", password.len());
         admin
-            .create_account(&call(), &name, Role::Viewer, secret(&password))
+            .create_account(&call(), &name, Role::Viewer, secret(&password), "")
             .await
             .unwrap();
         assert!(node.sign_in(&name, &password).await.is_ok());
@@ -272,8 +277,7 @@ async fn without_a_quorum_sessions_continue_and_sign_in_fails() {
     assert!(node.is_open(&cookie));
     assert!(node.admin.sign_out(cookie.reveal()).await.is_err());
     // Errors do not count as failed attempts.
-    let (limit, now) = (&node.admin.sign_in_limit, node.clock.instant());
-    assert!(limit.begin(&[LimitKey::Account("ann")], now).is_ok());
+    assert_eq!(node.admin.guesses.counts(Default::default()).guesses, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

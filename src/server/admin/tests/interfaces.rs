@@ -12,11 +12,12 @@ const WITHOUT_CALL: &[&str] = &[
     "init_cluster setup_is_open set_up sign_in sign_out renew confirm_password is_confirmed change_own_password",
     "end_session end_other_sessions",
     // They change nothing, and return nothing for a caller.
-    "ensure_linearizable catch_up revision dashboard_url shared_keys reserve_import",
+    "ensure_linearizable catch_up revision dashboard_url shared_keys reserve_import require_finalised",
     // They only validate a draft.
     "check_authenticator draft_warnings",
     // The node itself calls them.
     "new with_adapter_timeout recover_admin found_cluster audit_other_nodes keep_recording_key_use keep_collecting_denials",
+    "keep_removing_expired_bans",
 ];
 
 fn sources(folder: &str) -> Vec<(PathBuf, String)> {

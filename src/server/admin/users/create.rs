@@ -6,15 +6,20 @@ use crate::admin::access::{Call, ChainName, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
 use crate::admin::rules::check_rules;
+use crate::admin::rules::check_rules_inside;
 use crate::admin::users::list::User;
 use crate::admin::users::names::stored_name;
 use crate::admin::users::passwords::{CheckedPassword, NewPassword};
 use crate::auth::{AclRule, AuthenticatorKey, Timestamp, UserKey};
+use crate::auth::{NAMESPACE_ATTRIBUTE, group_error};
 use crate::fields::Violation;
 use crate::hash::Algorithm;
 use crate::store::{NewUser, command};
 
 const MAX_FURTHER_DATABASES: usize = 7;
+/// As long as that of a login.
+const MAX_CLIENT_ID_BYTES: usize = 1024;
+const MAX_GROUPS: usize = 32;
 const MAX_ATTRIBUTES: usize = 64;
 const MAX_ATTRIBUTE_NAME_BYTES: usize = 128;
 const MAX_ATTRIBUTE_BYTES: usize = 1024;
@@ -32,18 +37,34 @@ pub struct UserDraft {
     pub expires_at: Option<Timestamp>,
     pub attributes: BTreeMap<String, String>,
     pub acl: Vec<AclRule>,
+    /// Empty: any.
+    pub client_id: String,
+    pub groups: Vec<String>,
 }
 
 impl Admin {
     /// Creates a user in the database of the call and in those that the draft names, or in none. Returns the user in the first one.
-    pub async fn create_user(&self, call: &Call<op::CreateUser>, draft: UserDraft) -> Result<User, AdminError> {
+    pub async fn create_user(&self, call: &Call<op::CreateUser>, mut draft: UserDraft) -> Result<User, AdminError> {
         let (options, owner) = (&call.options, &call.target);
         if !draft.also_in.is_empty() {
             call.require_within(&ChainName(owner.chain.clone()))?;
         }
-        let databases = self.databases(owner, &draft).await?;
+        if !owner.namespace().is_empty() {
+            self.require_finalised("namespaces need").await?;
+        }
+        self.require_placeholders(&draft.acl).await?;
+        let generated = self.generate(&mut draft.password).await?;
+        let databases = self.databases(owner, &draft.also_in, &draft.password).await?;
         let mut violations = check_attributes(&draft.attributes);
         violations.extend(check_rules(&draft.acl));
+        violations.extend(check_client_id(&draft.client_id));
+        violations.extend(check_groups(&draft.groups));
+        violations.extend(check_rules_inside(&call.scope, &draft.acl));
+        violations.extend(check_in_namespace(
+            owner.namespace(),
+            draft.is_superuser,
+            &draft.attributes,
+        ));
         let checked = check_in_databases(&draft, &databases, &mut violations);
         AdminError::unless_empty(violations)?;
         let plain: Vec<_> = checked.iter().map(|(_, password)| password.plain()).collect();
@@ -55,32 +76,36 @@ impl Admin {
                 expires_at: draft.expires_at,
                 attributes: draft.attributes.clone(),
                 acl: draft.acl.clone(),
+                client_id: draft.client_id.clone(),
+                groups: draft.groups.clone(),
                 ..NewUser::new(self.hash_password(password).await?)
             };
             users.push((key, user));
         }
         let command = command::CreateUsers { users };
-        User::from_outcome(options, self.write_with_passwords(options, command, &plain).await?)
+        self.write_user(options, command, &plain, generated).await
     }
 
     /// The databases in which the user is created, with the algorithms of their passwords.
-    async fn databases(
+    pub(super) async fn databases(
         &self,
         first: &AuthenticatorKey,
-        draft: &UserDraft,
+        also_in: &[String],
+        password: &NewPassword,
     ) -> Result<Vec<(AuthenticatorKey, Algorithm)>, AdminError> {
-        check_further_databases(&first.id, &draft.also_in)?;
+        check_further_databases(first.authenticator_id(), also_in)?;
         // A hash that names its algorithm does not depend on the settings of the authenticator.
-        let needs_settings = !draft.also_in.is_empty() || !draft.password.names_algorithm();
-        if needs_settings || self.store.authenticator(first).is_none() {
+        let needs_settings = !also_in.is_empty() || !password.names_algorithm();
+        if needs_settings || self.store.authenticator(&first.authenticator()).is_none() {
             self.ensure_linearizable().await?;
         }
         let mut databases = vec![(first.clone(), self.algorithm_of(first)?)];
-        for (at, id) in draft.also_in.iter().enumerate() {
+        for (at, id) in also_in.iter().enumerate() {
             let key = AuthenticatorKey {
                 id: id.clone(),
                 ..first.clone()
-            };
+            }
+            .in_namespace(first.namespace());
             let algorithm = self.password_algorithm(&key, &format!("also_in[{at}]"))?;
             databases.push((key, algorithm));
         }
@@ -98,7 +123,7 @@ fn check_further_databases(first: &str, also_in: &[String]) -> Result<(), AdminE
     }
     let mut violations = Vec::new();
     for (at, id) in also_in.iter().enumerate() {
-        let why = if id.is_empty() {
+        let why = if id.is_empty() || id.contains('/') {
             "must be the id of an authenticator".to_owned()
         } else if id == first || also_in.iter().take(at).any(|other| other == id) {
             format!("names `{id}` twice")
@@ -134,6 +159,55 @@ fn check_in_databases(
         }
     }
     users
+}
+
+pub(crate) fn check_groups(groups: &[String]) -> Option<Violation> {
+    if groups.len() > MAX_GROUPS {
+        return Some(Violation::new(
+            "groups",
+            format!("must have at most {MAX_GROUPS} entries"),
+        ));
+    }
+    groups.iter().find_map(|name| {
+        Some(Violation::new(
+            "groups",
+            format!("has a name that is not valid: it {}", group_error(name)?),
+        ))
+    })
+}
+
+/// A user of a namespace must have no right that reaches beyond it.
+pub(crate) fn check_in_namespace(
+    namespace: &str,
+    is_superuser: bool,
+    attributes: &BTreeMap<String, String>,
+) -> Option<Violation> {
+    if namespace.is_empty() {
+        return None;
+    }
+    if is_superuser {
+        return Some(Violation::new("is_superuser", "must be false in a namespace"));
+    }
+    let reserved = [NAMESPACE_ATTRIBUTE, "rabbitmq_tags"]
+        .into_iter()
+        .find(|name| attributes.contains_key(*name))?;
+    Some(Violation::new(
+        format!("attributes.{reserved}"),
+        "cannot be set in a namespace",
+    ))
+}
+
+pub(crate) fn check_client_id(client_id: &str) -> Option<Violation> {
+    let why = if client_id.len() > MAX_CLIENT_ID_BYTES {
+        format!("must have at most {MAX_CLIENT_ID_BYTES} bytes")
+    } else if client_id.chars().any(char::is_control) {
+        "must not contain control characters".to_owned()
+    } else if !client_id.is_empty() && client_id.trim().is_empty() {
+        "must not be only spaces".to_owned()
+    } else {
+        return None;
+    };
+    Some(Violation::new("client_id", why))
 }
 
 pub(crate) fn check_attributes(attributes: &BTreeMap<String, String>) -> Vec<Violation> {

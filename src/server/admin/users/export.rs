@@ -15,6 +15,7 @@ use crate::admin::handle::Admin;
 use crate::admin::users::file::UserFile;
 use crate::admin::users::import::{ImportFormat, PasswordType};
 use crate::auth::AuthenticatorKey;
+use crate::auth::UserName;
 use crate::store::{Store, UserQuery};
 use crate::wire::pb::v1::ExportUsersResponse;
 
@@ -31,7 +32,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(60);
 type ExportResult = Result<ExportUsersResponse, AdminError>;
 
 impl Admin {
-    /// Exports the users whose names begin with `prefix`, in the order of their names. Users that exist during the whole export are in
+    /// Exports the users whose names begin with `prefix`, by namespace and name. Users that exist during the whole export are in
     /// the file once; users that are created or deleted meanwhile may be missing. The file is complete if the channel ends without an
     /// error.
     pub async fn export_users(
@@ -110,21 +111,32 @@ impl Export {
 
     fn send_file(&mut self) -> Result<(), AdminError> {
         let mut text = self.file.head().as_bytes().to_vec();
+        let mut namespaces = self.store.namespaces_of(&self.owner).into_iter();
         loop {
             let page = self.store.users(&self.query)?;
             // Deleting an authenticator deletes its users. What is left of them must not look like a complete file.
-            if self.store.authenticator(&self.owner).is_none() {
+            if self.store.authenticator(&self.owner.authenticator()).is_none() {
                 return Err(AdminError::not_found("authenticator", &self.owner.id));
             }
             for (key, record) in &page.users {
-                self.file.write(&mut text, &key.user_id, record)?;
+                self.file.write(
+                    &mut text,
+                    UserName {
+                        namespace: self.query.owner.namespace(),
+                        user_id: &key.user_id,
+                    },
+                    record,
+                )?;
             }
-            if !page.more {
+            if page.more {
+                self.query.after = page.next_after;
+            } else if let Some((owner, _)) = namespaces.next() {
+                (self.query.owner, self.query.after) = (owner, String::new());
+            } else {
                 text.extend(self.file.foot().as_bytes());
                 return self.send(text);
             }
             self.send(std::mem::take(&mut text))?;
-            self.query.after = page.next_after;
         }
     }
 

@@ -11,12 +11,15 @@ use serde_json::Value;
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
 use crate::admin::users::import::{ImportFormat, PasswordType};
-use crate::auth::{AuthenticatorKey, PasswordRecord, Timestamp, UserRecord};
+use crate::auth::UserName;
+use crate::auth::{AuthenticatorKey, NewUser, PasswordRecord, Timestamp, UserRecord};
 use crate::backends::rules_to_json;
 use crate::hash::Algorithm;
 use crate::wire::pb::v1::ImportTemplate;
 
-pub(crate) const EXPORT_HEADER: &str = "user_id,password_hash,salt,is_superuser,disabled,expires_at,attributes,acl\r\n";
+/// Each release adds its columns at the end.
+pub(crate) const EXPORT_HEADER: &str = "user_id,password_hash,salt,is_superuser,disabled,expires_at,attributes,acl,client_id,\
+    namespace,groups,old_hash,overlap_end,last_login\r\n";
 /// In the column `salt`, which an export leaves empty otherwise: the apostrophe before the name is no part of it. Without this mark,
 /// the name could not be told from one that begins with an apostrophe.
 pub(crate) const ESCAPED_NAME: &str = "name escaped";
@@ -49,6 +52,19 @@ struct FileUser<'a> {
     expires_at: Option<String>,
     attributes: &'a BTreeMap<String, String>,
     acl: Value,
+    client_id: Option<Cow<'a, str>>,
+    /// A template leaves them out.
+    #[serde(flatten)]
+    fleet: Option<FleetColumns<'a>>,
+}
+
+#[derive(Serialize)]
+struct FleetColumns<'a> {
+    namespace: Option<&'a str>,
+    groups: &'a [String],
+    old_hash: Option<&'a str>,
+    overlap_end: Option<String>,
+    last_login: Option<String>,
 }
 
 /// A file that is written piece by piece: the head, the users, the foot.
@@ -57,6 +73,7 @@ pub(crate) struct UserFile {
     password_type: PasswordType,
     /// Users written so far.
     pub(crate) users: u64,
+    is_template: bool,
 }
 
 impl UserFile {
@@ -65,14 +82,18 @@ impl UserFile {
             format,
             password_type,
             users: 0,
+            is_template: false,
         }
     }
 
     pub(crate) const fn head(&self) -> &'static str {
         match (self.format, self.password_type) {
+            (ImportFormat::Csv, PasswordType::Hash) if self.is_template => {
+                "user_id,password_hash,salt,is_superuser,disabled,expires_at,attributes,acl,client_id\r\n"
+            }
             (ImportFormat::Csv, PasswordType::Hash) => EXPORT_HEADER,
             (ImportFormat::Csv, PasswordType::Plain) => {
-                "user_id,password,is_superuser,disabled,expires_at,attributes,acl\r\n"
+                "user_id,password,is_superuser,disabled,expires_at,attributes,acl,client_id\r\n"
             }
             (ImportFormat::Json, _) => "[",
             (ImportFormat::Ndjson, _) => "",
@@ -80,7 +101,12 @@ impl UserFile {
     }
 
     /// Appends a user to the text. With [`PasswordType::Plain`], the record holds a plain password.
-    pub(crate) fn write(&mut self, text: &mut Vec<u8>, user_id: &str, record: &UserRecord) -> Result<(), AdminError> {
+    pub(crate) fn write(
+        &mut self,
+        text: &mut Vec<u8>,
+        UserName { namespace, user_id }: UserName<'_>,
+        record: &UserRecord,
+    ) -> Result<(), AdminError> {
         let password = record.password.expose();
         let (hash, plain) = match self.password_type {
             PasswordType::Hash => (Some(password), None),
@@ -90,6 +116,7 @@ impl UserFile {
             ImportFormat::Csv => as_spreadsheet_text(user_id),
             ImportFormat::Json | ImportFormat::Ndjson => user_id.into(),
         };
+        let client_id = Some(record.client_id.as_str()).filter(|id| !id.is_empty());
         let user = FileUser {
             user_id: &name,
             password_hash: hash,
@@ -100,6 +127,21 @@ impl UserFile {
             expires_at: record.expires_at.map(time),
             attributes: &record.attributes,
             acl: rules_to_json(&record.acl),
+            fleet: (!self.is_template && hash.is_some()).then(|| FleetColumns {
+                namespace: Some(namespace).filter(|name| !name.is_empty()),
+                groups: &record.groups,
+                old_hash: record.old_password.hash.as_ref().map(PasswordRecord::expose),
+                overlap_end: record
+                    .old_password
+                    .hash
+                    .as_ref()
+                    .map(|_| time(record.old_password.until)),
+                last_login: record.last_login.time().map(time),
+            }),
+            client_id: client_id.map(|id| match self.format {
+                ImportFormat::Csv => escaped_client_id(id),
+                ImportFormat::Json | ImportFormat::Ndjson => id.into(),
+            }),
         };
         // The error itself could quote a user.
         let failed = |_| AdminError::Internal("a user cannot be written to the file".into());
@@ -145,6 +187,15 @@ pub fn as_spreadsheet_text(cell: &str) -> Cow<'_, str> {
         format!("'{cell}").into()
     } else {
         cell.into()
+    }
+}
+
+/// Puts an apostrophe before a client ID that could be taken for a formula or a missing value. An import removes it.
+fn escaped_client_id(id: &str) -> Cow<'_, str> {
+    if id.starts_with(char::is_alphanumeric) && !id.eq_ignore_ascii_case("null") {
+        id.into()
+    } else {
+        format!("'{id}").into()
     }
 }
 
@@ -203,6 +254,7 @@ impl Admin {
     ) -> Result<ImportTemplate, AdminError> {
         let algorithm = owner.map(|owner| self.algorithm_of(owner)).transpose()?;
         let passwords = match (password_type, algorithm) {
+            (PasswordType::Hash, Some(Algorithm::Certificate)) => ["0", "f"].map(|digit| digit.repeat(64)),
             (PasswordType::Plain, _) => SAMPLE_PASSWORDS.map(str::to_owned),
             (PasswordType::Hash, Some(Algorithm::Scram(scram))) => {
                 SAMPLE_NAMES.map(|name| scram.decoy(b"template", name).encode())
@@ -213,28 +265,37 @@ impl Admin {
     }
 }
 
-/// The second user shows every column. It is disabled, in case the file is imported as it is.
+/// The second user shows every column but the client ID, which a cluster takes only after it is finalised.
+/// It is disabled, in case the file is imported as it is.
 fn template(
     format: ImportFormat,
     password_type: PasswordType,
     passwords: [String; 2],
 ) -> Result<ImportTemplate, AdminError> {
-    let mut file = UserFile::new(format, password_type);
+    let mut file = UserFile {
+        is_template: true,
+        ..UserFile::new(format, password_type)
+    };
     let mut text = file.head().as_bytes().to_vec();
     for (name, password) in SAMPLE_NAMES.into_iter().zip(passwords) {
         let is_second = file.users == 1;
         let tenant = is_second.then(|| ("tenant".to_owned(), "a".to_owned()));
-        let record = UserRecord {
-            password: PasswordRecord::new(password),
+        let user = NewUser {
             is_superuser: is_second,
             disabled: is_second,
             expires_at: is_second.then_some(SAMPLE_EXPIRY),
             attributes: tenant.into_iter().collect(),
             acl: SAMPLE_RULE.parse().into_iter().filter(|_| is_second).collect(),
-            revision: 0,
-            updated_at: Timestamp(0),
+            ..NewUser::new(PasswordRecord::new(password))
         };
-        file.write(&mut text, name, &record)?;
+        file.write(
+            &mut text,
+            UserName {
+                namespace: "",
+                user_id: name,
+            },
+            &user.into_record(0, Timestamp(0)),
+        )?;
     }
     text.extend(file.foot().as_bytes());
     let kind = match password_type {
@@ -263,11 +324,16 @@ mod tests {
             revision: 0,
             updated_at: Timestamp(0),
             acl: Vec::new(),
+            client_id: String::new(),
+            groups: Default::default(),
+            last_login: Default::default(),
+            old_password: Default::default(),
         };
         let mut file = UserFile::new(format, PasswordType::Hash);
         let mut text = file.head().as_bytes().to_vec();
         for user_id in names {
-            file.write(&mut text, user_id, &record).unwrap();
+            file.write(&mut text, UserName { namespace: "", user_id }, &record)
+                .unwrap();
         }
         text.extend(file.foot().as_bytes());
         String::from_utf8(text).unwrap()
@@ -276,9 +342,10 @@ mod tests {
     #[test]
     fn csv_quotes_what_rfc_4180_says_must_be_quoted() {
         let rest = "$sha256$prefix$c2FsdA$ab,,true,false,2030-01-01T00:00:00.123Z,\
-                    \"{\"\"tenant\"\":\"\"a \\\"\"b\\\"\",\\r\\nc\"\"}\",\r\n";
+                    \"{\"\"tenant\"\":\"\"a \\\"\"b\\\"\",\\r\\nc\"\"}\",,,,,,,\r\n";
         let expected = format!(
-            "user_id,password_hash,salt,is_superuser,disabled,expires_at,attributes,acl\r\n\
+            "user_id,password_hash,salt,is_superuser,disabled,expires_at,attributes,acl,client_id,\
+             namespace,groups,old_hash,overlap_end,last_login\r\n\
              \"a, \"\"b\"\"\",{rest}\"of\nold\",{rest}"
         );
         assert_eq!(file(ImportFormat::Csv, ["a, \"b\"", "of\nold"]), expected);

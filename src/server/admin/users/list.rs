@@ -8,9 +8,12 @@ use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, WriteOptions, already_applied};
 use crate::admin::paging::{name_before, page_size, token_after};
+use crate::auth::Secret;
 use crate::auth::{AclRule, AuthenticatorKey, Reason, Timestamp, UserDirectory as _, UserKey, UserRecord};
+use crate::backends::NameLock;
 use crate::hash;
 use crate::store::{Outcome, Reply, Role, UserQuery};
+use std::time::Duration;
 
 /// Algorithms that `password_hash_algorithm` offers, but that are fast to guess.
 const FAST_HASHES: [&str; 5] = ["plain", "md5", "sha", "sha256", "sha512"];
@@ -24,15 +27,29 @@ pub struct User {
     pub expires_at: Option<Timestamp>,
     pub attributes: BTreeMap<String, String>,
     pub acl: Vec<AclRule>,
+    /// Empty: any.
+    pub client_id: String,
     /// The name of the hash algorithm.
     pub hash: String,
     pub has_weak_hash: bool,
     pub revision: u64,
     pub updated_at: Timestamp,
+    /// Not in lists.
+    pub lock: NameLock,
+    pub groups: Vec<String>,
+    /// Set during the overlap of a rotation.
+    pub old_password_until: Option<Timestamp>,
+    pub uses_old_password: bool,
+    /// The start of that day.
+    pub last_login: Option<Timestamp>,
+    /// Set for a user of a certificate authenticator; empty if it is not pinned.
+    pub certificate_sha256: Option<String>,
+    /// Only from the change that has generated it.
+    pub generated: Option<Secret>,
 }
 
 impl User {
-    fn new(key: UserKey, record: &UserRecord) -> Self {
+    fn new(key: UserKey, record: &UserRecord, now: Timestamp) -> Self {
         let algorithm = hash::algorithm_name(record.password.expose());
         Self {
             key,
@@ -41,10 +58,18 @@ impl User {
             expires_at: record.expires_at,
             attributes: record.attributes.clone(),
             acl: record.acl.clone(),
+            client_id: record.client_id.clone(),
             hash: algorithm.to_owned(),
             has_weak_hash: FAST_HASHES.contains(&algorithm) || hash::weakness(record.password.expose()).is_some(),
             revision: record.revision,
             updated_at: record.updated_at,
+            lock: NameLock::default(),
+            groups: record.groups.clone(),
+            old_password_until: record.old_password_at(now).map(|_| record.old_password.until),
+            uses_old_password: record.uses_old_password(now),
+            last_login: record.last_login.time(),
+            certificate_sha256: hash::pinned_certificate(record.password.expose()).map(str::to_owned),
+            generated: None,
         }
     }
 
@@ -54,14 +79,6 @@ impl User {
             self.attributes.clear();
         }
         self
-    }
-
-    /// The user that a write has stored.
-    pub(crate) fn from_outcome(options: &WriteOptions, outcome: Outcome) -> Result<Self, AdminError> {
-        match outcome.reply {
-            Reply::User { key, user } => Ok(Self::new(key, &user)),
-            _ => Err(already_applied(options, outcome.revision)),
-        }
     }
 }
 
@@ -74,6 +91,10 @@ pub struct UserListRequest {
     pub is_superuser: Option<bool>,
     /// Why the users cannot log in; `Some(None)` selects those that can.
     pub blocked: Option<Option<Reason>>,
+    pub group: String,
+    /// Selects users without a login for this long.
+    pub unused_for: Option<Duration>,
+    pub uses_old_password: bool,
     /// 0: the default.
     pub page_size: i32,
     pub page_token: String,
@@ -113,12 +134,22 @@ impl Admin {
         let after = name_before(&request.page_token, &mut violations);
         AdminError::unless_empty(violations)?;
         self.algorithm_of(&request.owner)?;
+        if request.unused_for.is_some() {
+            self.require_finalised("the last login needs").await?;
+        }
+        let now = self.clock.now();
+        let unused_since = request
+            .unused_for
+            .map(|time| Timestamp(now.0.saturating_sub(Timestamp(0).plus(time).0)));
         let query = UserQuery {
+            group: request.group,
+            unused_since,
+            with_old_password_at: request.uses_old_password.then_some(now),
             owner: request.owner,
             prefix: request.prefix,
             contains: request.contains,
             is_superuser: request.is_superuser,
-            blocked: request.blocked.map(|reason| (reason, self.clock.now())),
+            blocked: request.blocked.map(|reason| (reason, now)),
             after,
             limit,
             with_total,
@@ -129,7 +160,7 @@ impl Admin {
         let users = page
             .users
             .into_iter()
-            .map(|(key, record)| User::new(key, &record).seen_by(role));
+            .map(|(key, record)| User::new(key, &record, now).seen_by(role));
         Ok(UserList {
             users: users.collect(),
             // A filtered page can be empty although more pages follow.
@@ -151,18 +182,33 @@ impl Admin {
 
     /// Returns a user as this node has it. Needs no quorum.
     pub(crate) fn local_user(&self, owner: &AuthenticatorKey, user_id: &str) -> Result<User, AdminError> {
-        self.authenticator_record(owner)?;
+        self.authenticator_record(&owner.authenticator())?;
         self.stored_user(owner.user(user_id))
     }
 
     fn stored_user(&self, key: UserKey) -> Result<User, AdminError> {
         let record = self.store.user(&key.chain, &key.authenticator, &key.user_id);
         let record = record.ok_or_else(|| AdminError::not_found("user", &key.user_id))?;
-        Ok(User::new(key, &record))
+        Ok(self.user_with_lock(key, &record))
     }
 
-    /// The number of users of an authenticator on this node.
+    /// The user that a write has stored.
+    pub(crate) fn user_from_outcome(&self, options: &WriteOptions, outcome: Outcome) -> Result<User, AdminError> {
+        match outcome.reply {
+            Reply::User { key, user } => Ok(self.user_with_lock(key, &user)),
+            _ => Err(already_applied(options, outcome.revision)),
+        }
+    }
+
+    fn user_with_lock(&self, key: UserKey, record: &UserRecord) -> User {
+        User {
+            lock: self.lock_of(key.owner().namespace(), &key.user_id),
+            ..User::new(key, record, self.clock.now())
+        }
+    }
+
+    /// The number of users of a namespace on this node, or of an authenticator with all its namespaces.
     pub(crate) fn count_users(&self, owner: &AuthenticatorKey) -> u64 {
-        self.store.users_of(owner)
+        self.store.all_users_of(owner)
     }
 }

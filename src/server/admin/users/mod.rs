@@ -1,4 +1,4 @@
-//! Built-in users: create, read, update, delete, import, export, rehash.
+//! Built-in users: create, read, update, delete, import, export, rehash, unlock.
 
 pub(crate) mod bootstrap;
 pub(crate) mod create;
@@ -7,7 +7,9 @@ pub(crate) mod file;
 pub(crate) mod foreign;
 pub(crate) mod import;
 pub(crate) mod list;
+pub(crate) mod locks;
 pub(crate) mod names;
 pub(crate) mod passwords;
 pub(crate) mod rehash;
+pub(crate) mod rotate;
 pub(crate) mod update;

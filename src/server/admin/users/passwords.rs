@@ -2,12 +2,17 @@
 
 use serde_json::Value;
 
+use super::list::User;
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
+use crate::admin::handle::WriteOptions;
+use crate::auth::namespace_error;
 use crate::auth::{AuthenticatorKey, PasswordRecord, Secret};
 use crate::backends;
 use crate::fields::Violation;
 use crate::hash::{Algorithm, ScramRecord, marked_password, prepare_scram_password};
+use crate::hash::{generate_password, hash_generated};
+use crate::store::Command;
 
 /// A plain password, a hash, or the keys of a SCRAM user. Exactly one must be given.
 #[derive(Clone, Debug, Default)]
@@ -24,6 +29,10 @@ pub struct NewPassword {
     pub server_key: Option<Secret>,
     /// JSON as in `password_hash_algorithm`, or a name. Empty: that of the authenticator.
     pub algorithm: String,
+    /// The node chooses the password.
+    pub generate: bool,
+    /// For a user of a certificate authenticator. Empty: any certificate of the CA.
+    pub certificate_sha256: String,
 }
 
 /// A valid new password.
@@ -67,6 +76,20 @@ impl NewPassword {
 
     /// Checks the password for an authenticator that hashes with `default`.
     pub(crate) fn check(&self, default: &Algorithm) -> Result<CheckedPassword, Vec<Violation>> {
+        if *default == Algorithm::Certificate {
+            return self.check_pin();
+        }
+        if !self.certificate_sha256.is_empty() {
+            return Err(vec![Violation::new(
+                "password.certificate_sha256",
+                "is for users of a certificate authenticator, and this is another: choose one such as `certificate`",
+            )]);
+        }
+        if let Some(password) = self.password.as_ref().filter(|_| self.generate && !default.is_scram()) {
+            return Ok(CheckedPassword::Record(PasswordRecord::new(hash_generated(
+                password.expose(),
+            ))));
+        }
         let algorithm = choose_algorithm(&self.algorithm, default).map_err(in_password)?;
         let scram_fields = self.scram_fields();
         match (&self.password, &self.password_hash, scram_fields.is_empty()) {
@@ -99,6 +122,25 @@ impl NewPassword {
                 Err(vec![Violation::new("password", why)])
             }
         }
+    }
+
+    fn check_pin(&self) -> Result<CheckedPassword, Vec<Violation>> {
+        if self.password.is_some() || !self.scram_fields().is_empty() {
+            return Err(vec![Violation::new(
+                "password",
+                "must be empty: a user of a certificate authenticator has none",
+            )]);
+        }
+        let text = self
+            .password_hash
+            .as_ref()
+            .map_or(self.certificate_sha256.as_str().into(), |hash| {
+                String::from_utf8_lossy(hash.expose())
+            });
+        let record = Algorithm::Certificate
+            .import(&text, "")
+            .map_err(|fault| vec![Violation::new("password.certificate_sha256", fault.why)])?;
+        Ok(CheckedPassword::Record(PasswordRecord::new(record)))
     }
 
     fn check_plain(&self, password: &Secret, algorithm: Algorithm) -> Result<CheckedPassword, Vec<Violation>> {
@@ -144,6 +186,7 @@ pub(crate) fn choose_algorithm(requested: &str, default: &Algorithm) -> Result<A
     let requested = requested.trim();
     let algorithm = match default {
         _ if requested.is_empty() => return Ok(default.clone()),
+        Algorithm::Certificate => return Ok(Algorithm::Certificate),
         // Only the hash function can be chosen: records of other algorithms would not work with SCRAM.
         Algorithm::Scram(scram) => scram
             .with_hash(requested)
@@ -166,7 +209,10 @@ impl Admin {
 
     /// The same. `field` is where the request names the authenticator.
     pub(crate) fn password_algorithm(&self, key: &AuthenticatorKey, field: &str) -> Result<Algorithm, AdminError> {
-        let record = self.authenticator_record(key)?;
+        if let Some(why) = namespace_error(key.namespace()).filter(|_| key.id.contains('/')) {
+            return Err(AdminError::invalid("namespace", why));
+        }
+        let record = self.authenticator_record(&key.authenticator())?;
         if let Some((known, algorithm)) = self.last_algorithm.load().as_deref()
             && *known == record
         {
@@ -178,6 +224,37 @@ impl Admin {
             .ok_or_else(|| AdminError::invalid(field, format!("`{}` has no built-in database", key.id)))?;
         self.last_algorithm.store(Some((record, algorithm.clone()).into()));
         Ok(algorithm)
+    }
+
+    /// Fills in the password if the request asks for a generated one, and returns it.
+    pub(crate) async fn generate(&self, new: &mut NewPassword) -> Result<Option<Secret>, AdminError> {
+        if !new.generate {
+            return Ok(None);
+        }
+        if !new.is_missing() || !new.salt.is_empty() || !new.algorithm.is_empty() {
+            return Err(AdminError::invalid(
+                "password.generate",
+                "cannot be used together with a password, a hash or an algorithm",
+            ));
+        }
+        self.require_finalised("generated passwords need").await?;
+        new.password = Some(Secret::new(generate_password()?.as_str()));
+        Ok(new.password.clone())
+    }
+
+    /// Commits a change of a user, and returns the user with its generated password.
+    pub(crate) async fn write_user(
+        &self,
+        options: &WriteOptions,
+        command: impl Into<Command>,
+        plain: &[Option<Secret>],
+        generated: Option<Secret>,
+    ) -> Result<User, AdminError> {
+        match self.write_with_passwords(options, command, plain).await {
+Err(AdminError::Invalid(faults)) if generated.is_some() && faults.iter().any(|fault| fault.field == "request_id") => Err(AdminError::Precondition(
+"an earlier request had this id, and a generated password cannot be shown again: rotate the password with a new request id".to_owned())),
+outcome => Ok(User { generated, ..self.user_from_outcome(options, outcome?)? }),
+}
     }
 
     /// Hashes a plain password on the hashing threads.

@@ -1,6 +1,6 @@
 //! Replaces a stored password hash after a login if the authenticator's algorithm is stronger by now.
 //!
-//! This runs in the background, at a bounded rate, and only while logins leave the hashing threads idle. Dropped requests are harmless:
+//! This runs in the background, at a bounded rate, and behind the hashes of logins. Dropped requests are harmless:
 //! the next login of the user repeats them.
 
 use std::collections::HashSet;
@@ -14,13 +14,11 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 use crate::admin::handle::Admin;
 use crate::auth::{PasswordRecord, Rehasher, Secret, UserDirectory as _, UserKey};
 use crate::backends;
-use crate::hash::{HashError, StoredHash};
+use crate::hash::{HashError, Lane, StoredHash};
 use crate::store::{PasswordUpgrade, WriteOptions, command};
 
 /// Waiting requests. Few, because each holds a plain password.
 const MAX_WAITING: usize = 256;
-/// Attempts to find an idle hashing thread for a request.
-const MAX_ATTEMPTS: u32 = 20;
 
 /// Accepts requests from logins.
 pub struct RehashQueue {
@@ -136,7 +134,7 @@ async fn rehash(admin: &Admin, request: &Request, ticks: &mut Interval) -> Resul
         authenticator,
         user_id,
     } = &request.user;
-    let record = admin.store.authenticator(&request.user.owner());
+    let record = admin.store.authenticator(&request.user.owner().authenticator());
     let algorithm = record.and_then(|record| backends::ParsedSettings::stored(&record).password_algorithm().cloned());
     let (Some(user), Some(algorithm)) = (admin.store.user(chain, authenticator, user_id), algorithm) else {
         return Ok(false);
@@ -145,28 +143,26 @@ async fn rehash(admin: &Admin, request: &Request, ticks: &mut Interval) -> Resul
     if user.revision != request.revision || !is_weaker {
         return Ok(false);
     }
-    for _ in 0..MAX_ATTEMPTS {
-        ticks.tick().await;
-        let password = match admin.hasher.hash_if_idle(&algorithm, request.password.expose()).await {
-            Ok(Some(hash)) => PasswordRecord::new(hash),
-            // Logins need all hashing threads.
-            Ok(None) => continue,
-            // The old algorithm accepts longer passwords than the new one.
-            Err(HashError::TooLong { .. }) => return Ok(false),
-            Err(error) => return Err(error.to_string()),
-        };
-        let command = command::UpgradePasswords {
-            owner: request.user.owner(),
-            upgrades: vec![PasswordUpgrade {
-                user_id: user_id.clone(),
-                if_revision: request.revision,
-                password,
-            }],
-        };
-        let written = admin.cluster.write(&WriteOptions::system(), command).await;
-        return written.map(|_| true).map_err(|error| error.to_string());
-    }
-    Err("no hashing thread was idle".into())
+    ticks.tick().await;
+    let hashed = admin
+        .hasher
+        .hash_in(Lane::Background, &algorithm, request.password.expose());
+    let password = match hashed.await {
+        Ok(hash) => PasswordRecord::new(hash),
+        // The old algorithm accepts longer passwords than the new one.
+        Err(HashError::TooLong { .. }) => return Ok(false),
+        Err(error) => return Err(error.to_string()),
+    };
+    let command = command::UpgradePasswords {
+        owner: request.user.owner(),
+        upgrades: vec![PasswordUpgrade {
+            user_id: user_id.clone(),
+            if_revision: request.revision,
+            password,
+        }],
+    };
+    let written = admin.cluster.write(&WriteOptions::system(), command).await;
+    written.map(|_| true).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

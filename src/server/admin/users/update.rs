@@ -2,14 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::create::{check_groups, check_in_namespace};
 use crate::admin::access::{Call, op};
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::handle::{Admin, already_applied};
 use crate::admin::rules::check_rules;
-use crate::admin::users::create::check_attributes;
+use crate::admin::rules::check_rules_inside;
+use crate::admin::users::create::{check_attributes, check_client_id};
 use crate::admin::users::list::User;
 use crate::admin::users::names::stored_user_id_error;
 use crate::admin::users::passwords::NewPassword;
+use crate::auth::OldPassword;
 use crate::auth::{AclRule, Timestamp};
 use crate::fields::Violation;
 use crate::store::{Command, Reply, UserChange, command};
@@ -30,6 +33,11 @@ pub struct UserPatch {
     pub attributes: Option<BTreeMap<String, String>>,
     /// Replaces all rules.
     pub acl: Option<Vec<AclRule>>,
+    /// Empty text lets the user have any client ID.
+    pub client_id: Option<String>,
+    pub groups: Option<Vec<String>>,
+    /// The old password of a rotation stops working.
+    pub ends_overlap: bool,
 }
 
 impl Admin {
@@ -38,25 +46,45 @@ impl Admin {
         &self,
         call: &Call<op::UpdateUser>,
         user_id: &str,
-        patch: UserPatch,
+        mut patch: UserPatch,
     ) -> Result<User, AdminError> {
         let (options, owner) = (&call.options, &call.target);
         let key = self.find_user_key(owner, user_id).await?;
         // Only a new password depends on the settings of the authenticator.
-        if patch.password.is_some() || self.store.authenticator(owner).is_none() {
+        if patch.password.is_some() || self.store.authenticator(&owner.authenticator()).is_none() {
             self.ensure_linearizable().await?;
         }
         let algorithm = self.algorithm_of(owner)?;
+        self.require_placeholders(patch.acl.as_deref().unwrap_or_default())
+            .await?;
+        let generated = match &mut patch.password {
+            Some(password) => self.generate(password).await?,
+            None => None,
+        };
         let mut change = UserChange {
             is_superuser: patch.is_superuser,
             disabled: patch.disabled,
             expires_at: patch.expires_at,
             attributes: patch.attributes,
             acl: patch.acl,
+            client_id: patch.client_id,
+            groups: patch.groups,
+            old_password: patch.ends_overlap.then(OldPassword::default),
             ..UserChange::default()
         };
         let mut violations = change.attributes.as_ref().map(check_attributes).unwrap_or_default();
         violations.extend(check_rules(change.acl.as_deref().unwrap_or_default()));
+        violations.extend(change.client_id.as_deref().and_then(check_client_id));
+        violations.extend(change.groups.as_deref().and_then(check_groups));
+        violations.extend(check_rules_inside(
+            &call.scope,
+            change.acl.as_deref().unwrap_or_default(),
+        ));
+        violations.extend(check_in_namespace(
+            owner.namespace(),
+            change.is_superuser == Some(true),
+            change.attributes.as_ref().unwrap_or(&BTreeMap::new()),
+        ));
         if patch.password.is_none() && change == UserChange::default() {
             violations.push(nothing_to_change());
         }
@@ -73,7 +101,7 @@ impl Admin {
             change.password = Some(self.hash_password(password).await?);
         }
         let command = command::UpdateUser { key, change };
-        User::from_outcome(options, self.write_with_passwords(options, command, &plain).await?)
+        self.write_user(options, command, &plain, generated).await
     }
 
     /// Deletes a user. Returns the revision. The same operator can undo it for half an hour.
@@ -94,7 +122,7 @@ impl Admin {
         let (options, owner) = (&call.options, &call.target);
         let key = owner.user(user_id);
         let command = command::RestoreUser { key, deletion };
-        User::from_outcome(options, self.write(options, command).await?)
+        self.user_from_outcome(options, self.write(options, command).await?)
     }
 
     /// The same for the last deletion of this name by the same operator.

@@ -34,6 +34,7 @@ fn apply(store: &Store, command: Command) {
         required_role: None,
     };
     let entry = CommittedEntry {
+        has_caller: true,
         index,
         position: Bytes::from(index.to_string()),
         payload: Payload::Command(envelope),
@@ -49,6 +50,10 @@ fn user(attributes: BTreeMap<String, String>) -> NewUser {
         expires_at: None,
         attributes,
         acl: Vec::new(),
+        client_id: String::new(),
+        groups: Default::default(),
+        last_login: Default::default(),
+        old_password: Default::default(),
     }
 }
 
@@ -57,6 +62,7 @@ fn import(store: &Store, rows: Vec<(String, NewUser)>) {
         owner: owner(),
         rows,
         on_conflict: OnConflict::Replace,
+        namespaces: Default::default(),
     });
     apply(store, command);
 }

@@ -135,6 +135,8 @@ pub(super) fn read(document: &Document<'_>, sink: &mut EntrySink<'_>) -> Result<
                     Ok(ForeignUser {
                         disabled: client.disabled,
                         acl: rules,
+                        is_stricter,
+                        client_id: client.clientid.clone().unwrap_or_default(),
                         ..ForeignUser::with_hash(hash)
                     })
                 });
@@ -183,13 +185,7 @@ fn note_left_out(document: &Document<'_>, roles: &[MosquittoRole], sink: &mut En
     sink(ForeignEntry::Note(text.to_owned()))
 }
 
-/// The client's hash, if a user with it would be allowed no more than the client.
 fn hash(client: &MosquittoClient) -> Result<String, String> {
-    if client.clientid.as_ref().is_some_and(|id| !id.is_empty()) {
-        let why = "may use only one client ID, which a user here cannot be bound to: to import it without that limit, \
-                   remove its `clientid` from the file";
-        return Err(why.to_owned());
-    }
     match (
         &client.encoded_password,
         client.iterations,

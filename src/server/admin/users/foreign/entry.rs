@@ -9,7 +9,7 @@ use crate::auth::AclRule;
 pub(crate) type EntrySink<'a> = dyn FnMut(ForeignEntry) -> Result<(), AdminError> + 'a;
 
 /// One part of another program's file. `line` counts from 1. In a JSON document, it is the number of the user.
-pub(crate) enum ForeignEntry {
+pub enum ForeignEntry {
     /// The import validates it like a row of a table.
     User { line: u64, user: ForeignUser },
     /// A user that cannot be imported. `why` never quotes a password or a hash.
@@ -20,16 +20,19 @@ pub(crate) enum ForeignEntry {
 
 /// A user of another program.
 #[derive(Default)]
-pub(crate) struct ForeignUser {
-    pub(crate) user_id: String,
+pub struct ForeignUser {
+    pub user_id: String,
     /// A hash, unless `is_plain` is set. A hash that does not name its algorithm is read with that of the import.
-    pub(crate) password: String,
-    pub(crate) is_plain: bool,
-    pub(crate) salt: String,
-    pub(crate) is_superuser: bool,
-    pub(crate) disabled: bool,
-    pub(crate) attributes: BTreeMap<String, String>,
-    pub(crate) acl: Vec<AclRule>,
+    pub password: String,
+    pub is_plain: bool,
+    pub salt: String,
+    pub is_superuser: bool,
+    pub disabled: bool,
+    pub attributes: BTreeMap<String, String>,
+    pub acl: Vec<AclRule>,
+    pub client_id: String,
+    /// Its rules can allow less than in its program.
+    pub is_stricter: bool,
 }
 
 impl ForeignEntry {

@@ -9,8 +9,9 @@ mod programs;
 mod rabbitmq;
 mod roles;
 
-pub(crate) use self::entry::{ForeignEntry, ForeignUser};
-pub(crate) use self::programs::{ForeignFormat, recognise, refuse_binary};
+pub use self::entry::{ForeignEntry, ForeignUser};
+pub use self::programs::ForeignFormat;
+pub(crate) use self::programs::{recognise, refuse_binary};
 
 #[cfg(test)]
 mod tests;

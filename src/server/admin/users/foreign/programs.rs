@@ -8,9 +8,7 @@ use super::{dynamic_security, emqx_4, password_file, rabbitmq};
 use crate::admin::error::AdminError;
 use crate::text::{Syntax, lines, other_syntax};
 
-const EMQX_5_WAY_OUT: &str = "import the CSV or JSON file that EMQX's users came from, or write them to a file \
-                              as docs/other-programs.md shows";
-
+const EMQX_5_WAY_OUT: &str = "give the whole archive to `portcullis migrate emqx`";
 /// Offset, first bytes, and the name of a file that is no text.
 const BINARY_FILES: [(usize, &[u8], &str); 6] = [
     (0, b"\x1f\x8b", "a gzip archive"),
@@ -24,7 +22,7 @@ const MNESIA_TABLE: &[u8] = b"\x01\x02\x03\x04cXM\x0b";
 
 /// A file of another program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ForeignFormat {
+pub enum ForeignFormat {
     PasswordFile,
     DynamicSecurity,
     RabbitMq,
@@ -37,10 +35,10 @@ pub(crate) fn refuse_binary(start: &[u8]) -> Result<(), AdminError> {
     let why = match BINARY_FILES.into_iter().find(|(offset, bytes, _)| has(*offset, bytes)) {
         Some((.., name)) => format!(
             "is {name}: unpack it, and import the file inside. If it is the export of EMQX 5 or later \
-             (`emqx-export-….tar.gz`), its users cannot be read yet: {EMQX_5_WAY_OUT}"
+             (`emqx-export-….tar.gz`), {EMQX_5_WAY_OUT}"
         ),
         None if has(0, MNESIA_TABLE) => {
-            format!("is a Mnesia table from the export of EMQX 5 or later, which cannot be read yet: {EMQX_5_WAY_OUT}")
+            format!("is a Mnesia table from the export of EMQX 5 or later: {EMQX_5_WAY_OUT}")
         }
         None => return Ok(()),
     };
@@ -61,8 +59,8 @@ pub(crate) fn recognise(start: &str) -> Result<Option<ForeignFormat>, AdminError
              columns `user_id` and `password_hash`"
         }
         _ if is_acl_file(&content) => {
-            "is an ACL file of Mosquitto or VerneMQ, which has rules and no users: import the password file, and \
-             write the rules with `portcullis rules set`"
+            "is an ACL file of Mosquitto or VerneMQ, which has rules and no users: run `portcullis migrate \
+             mosquitto`, or write the rules with `portcullis rules set`"
         }
         Some(Syntax::Hocon) => {
             "is HOCON, as in `emqx.conf`, which has settings and no users: import a file of users, such as the one \
@@ -136,7 +134,7 @@ impl ForeignFormat {
     }
 
     /// Reads the whole file, as UTF-8 without a mark. Blocking.
-    pub(crate) fn read(self, file: &mut dyn BufRead, sink: &mut EntrySink<'_>) -> Result<(), AdminError> {
+    pub fn read(self, file: &mut dyn BufRead, sink: &mut EntrySink<'_>) -> Result<(), AdminError> {
         let read = match self {
             Self::PasswordFile => return password_file::read(file, sink),
             Self::DynamicSecurity => dynamic_security::read,

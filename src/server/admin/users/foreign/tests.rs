@@ -332,12 +332,11 @@ async fn mosquitto_clients_are_never_allowed_more_than_before() {
         "anonymousGroup": "last",
     });
     let entries = read(&file.to_string());
-    assert_eq!(entries.names(), ["1 ann", "2 bob!"]);
+    assert_eq!(entries.names(), ["1 ann", "2 bob!", "4 bound"]);
     let rules = ["c", "a", "b", "e", "d"].map(|topic| format!("allow publish {topic}"));
     assert_eq!(entries.rules(0), rules);
     let refused = [
         "3 bob: is repeated",
-        "4 bound: may use only one client ID",
         "5 exact: has a role that forbids wildcards",
         "6 odd: has a field",
         "7 certificate: has no password",

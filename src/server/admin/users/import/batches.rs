@@ -26,6 +26,7 @@ const MAX_SLOW_ROWS: usize = 128;
 /// … and their bytes, well below the largest Raft entry.
 const MAX_BYTES: usize = 512 << 10;
 const PREVIEW_ROWS: usize = 5;
+const MAX_CHECKED_BAD_ROWS: usize = 10;
 
 /// Rows that are written in one Raft entry.
 #[derive(Default)]
@@ -307,6 +308,27 @@ pub fn count_rows(format: super::ImportFormat, password_type: super::PasswordTyp
     Some(batches.fold((0, 0), |(good, bad), batch| {
         (good + batch.users.len() as u64, bad + batch.bad_rows.len() as u64)
     }))
+}
+
+/// Checks a file without a cluster, for a database with this algorithm. Returns the number of its rows, and the first bad ones. Blocking.
+pub fn check_user_file(
+    file: File,
+    options: &ImportOptions,
+    algorithm: Algorithm,
+) -> Result<(u64, Vec<BadRow>), AdminError> {
+    let (algorithms, (sender, mut batches)) = (Algorithms::new(options, algorithm)?, mpsc::channel(1));
+    std::thread::scope(|threads| {
+        let reader = threads.spawn(|| read_batches(Box::new(file), options, &algorithms, sender));
+        let (mut rows, mut bad_rows) = (0, Vec::new());
+        while let Some(batch) = batches.blocking_recv() {
+            rows += batch.rows;
+            bad_rows.extend(batch.bad_rows.into_iter().take(MAX_CHECKED_BAD_ROWS - bad_rows.len()));
+        }
+        reader
+            .join()
+            .map_err(|_| AdminError::Internal("cannot read the file".into()))??;
+        Ok((rows, bad_rows))
+    })
 }
 
 #[cfg(test)]

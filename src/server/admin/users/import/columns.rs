@@ -26,15 +26,20 @@ pub(super) enum Column {
     ExpiresAt,
     Attributes,
     Acl,
+    ClientId,
     Namespace,
+    Groups,
+    OldHash,
+    OverlapEnd,
+    LastLogin,
 }
 
 /// Each column with its name, and its synonyms as [`simplified`] writes them.
 #[rustfmt::skip]
-const COLUMNS: [(Column, &str, &[&str]); 14] = [
+const COLUMNS: [(Column, &str, &[&str]); 19] = [
     (Column::UserId, "user_id", &["userid", "username", "user", "login", "loginname", "clientid", "usename", "rolname", "benutzer", "benutzername"]),
     (Column::Password, "password", &["password", "pass", "passwd", "pwd", "pw", "plainpassword", "passwort", "kennwort"]),
-    (Column::PasswordHash, "password_hash", &["passwordhash", "hash", "hashedpassword", "passhash", "pwhash", "pwdhash", "passworddigest", "encryptedpassword", "rolpassword"]),
+    (Column::PasswordHash, "password_hash", &["passwordhash", "hash", "hashedpassword", "passhash", "pwhash", "pwdhash", "passworddigest", "encryptedpassword", "rolpassword", "certificatesha256"]),
     (Column::Salt, "salt", &["salt", "passwordsalt"]),
     (Column::Iterations, "iterations", &["iterations", "iterationcount"]),
     (Column::StoredKey, "stored_key", &["storedkey"]),
@@ -46,9 +51,16 @@ const COLUMNS: [(Column, &str, &[&str]); 14] = [
     (Column::ExpiresAt, "expires_at", &["expiresat", "expireat", "expires", "expire", "expireson", "expiry", "expirydate", "expiration", "expirationdate", "validuntil", "validto", "rolvaliduntil", "gültigbis"]),
     (Column::Attributes, "attributes", &["attributes", "attrs", "clientattrs"]),
     (Column::Acl, "acl", &["acl", "acls", "rules"]),
+    // `clientid` means it only beside another column with the name.
+    (Column::ClientId, "client_id", &[]),
     (Column::Namespace, "namespace", &["namespace"]),
+    (Column::Groups, "groups", &["groups"]),
+    (Column::OldHash, "old_hash", &["oldhash"]),
+    (Column::OverlapEnd, "overlap_end", &["overlapend"]),
+    (Column::LastLogin, "last_login", &["lastlogin"]),
 ];
 
+const CLIENT_ID: &str = "clientid";
 /// Columns that name the user if no other does.
 const OTHER_NAMES: [&str; 7] = [
     "name",
@@ -99,7 +111,12 @@ impl Column {
             Self::ExpiresAt => &mut row.expires_at,
             Self::Attributes => &mut row.attributes,
             Self::Acl => &mut row.acl,
+            Self::ClientId => &mut row.client_id,
             Self::Namespace => &mut row.namespace,
+            Self::Groups => &mut row.groups,
+            Self::OldHash => &mut row.old_hash,
+            Self::OverlapEnd => &mut row.overlap_end,
+            Self::LastLogin => &mut row.last_login,
         };
         *field = value;
     }
@@ -135,11 +152,17 @@ impl Layout {
     pub(super) fn new(names: &[&str]) -> Self {
         let simple: Vec<_> = names.iter().map(|name| simplified(name)).collect();
         let has_name = simple.iter().any(|name| Column::of(name) == Some(Column::UserId));
+        let is_username = |name: &String| name != CLIENT_ID && Column::of(name) == Some(Column::UserId);
+        let has_username = simple.iter().any(is_username);
         let mut layout = Self::default();
         let (mut known, mut unknown) = (Vec::<(Column, &str)>::new(), Vec::new());
         for (name, simple) in names.iter().zip(&simple) {
             let is_other_name = !has_name && OTHER_NAMES.contains(&simple.as_str());
-            let column = Column::of(simple).or(is_other_name.then_some(Column::UserId));
+            let column = if has_username && simple == CLIENT_ID {
+                Some(Column::ClientId)
+            } else {
+                Column::of(simple).or(is_other_name.then_some(Column::UserId))
+            };
             layout.columns.push(column);
             if is_other_name {
                 let warning = format!("the user names are taken from the column {}", shown(name));
@@ -154,6 +177,12 @@ impl Layout {
                 None if simple.is_empty() || simple.starts_with('#') => {}
                 None => {
                     layout.check_unknown(name, simple);
+                    if OTHER_NAMES.contains(&simple.as_str()) && has_name && !has_username {
+                        let name = shown(name);
+                        layout.warn(format!(
+                            "the client IDs are taken as user names. To tie users to them, rename {name} to `user_id`"
+                        ));
+                    }
                     unknown.push(*name);
                 }
             }
@@ -182,6 +211,18 @@ impl Layout {
         } else if RESTRICTING.split(' ').any(|part| simple.contains(part)) {
             self.faults.push(format!(
                 "{name} is unknown, and may restrict users as `disabled`, `expires_at` and `acl` do. {way_out}"
+            ));
+        } else if simple.contains(CLIENT_ID) || (simple.len() > 5 && closest(simple, &[CLIENT_ID]).is_some()) {
+            self.warn(format!(
+                "{name} ties no user to a client ID: only the column `client_id` does"
+            ));
+        } else if simple.contains("group") {
+            self.warn(format!(
+                "{name} puts no user into a group: only the column `groups` does"
+            ));
+        } else if simple.contains("tenant") {
+            self.warn(format!(
+                "{name} puts no user into a namespace: only the column `namespace` does"
             ));
         } else if GRANTING.contains(&simple) {
             self.warn(format!(

@@ -22,6 +22,7 @@ mod upload;
 mod values;
 mod workbook;
 
+pub use self::batches::check_user_file;
 #[cfg(fuzzing)]
 pub use self::batches::count_rows;
 pub use self::estimate::RowEstimate;

@@ -78,6 +78,8 @@ pub struct ImportOptions {
     pub skip_rows: u64,
     /// Report the first rows as they were read.
     pub has_preview: bool,
+    /// The import sets it if the cluster cannot store namespaces, groups and rotations yet.
+    pub is_before_finalising: bool,
 }
 
 impl From<ImportUsersHeader> for ImportOptions {
@@ -97,7 +99,8 @@ impl From<ImportUsersHeader> for ImportOptions {
                 header::OnConflict::Skip => OnConflict::Skip,
                 header::OnConflict::Replace | header::OnConflict::Unspecified => OnConflict::Replace,
             },
-            owner: user_database(&header.chain, &header.authenticator),
+            owner: user_database(&header.chain, &header.authenticator).in_namespace(&header.namespace),
+            is_before_finalising: false,
             dry_run: header.dry_run,
             all_or_nothing: header.all_or_nothing,
             algorithm: header.algorithm,

@@ -218,6 +218,7 @@ fn foreign_row(user: ForeignUser) -> FileRow {
         disabled: user.disabled.into(),
         attributes: user.attributes.into_iter().collect(),
         acl: rules_to_json(&user.acl),
+        client_id: user.client_id.into(),
         is_plain: user.is_plain,
         ..FileRow::default()
     };

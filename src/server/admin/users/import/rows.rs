@@ -9,14 +9,19 @@ use serde_json::Value;
 use super::options::{Algorithms, ImportOptions, PasswordType};
 use super::sink::{FileRow, Warnings, bad_row};
 use super::suspects::{HashLikeness, check_text, hash_likeness, is_placeholder};
+use super::values::groups;
 use super::values::{attributes, enabled, flag, is_missing, number, rules, text, time};
 use crate::admin::error::AdminError;
+use crate::admin::handle::FINALISED;
 use crate::admin::rules::{check_rules, rule_bytes};
-use crate::admin::users::create::check_attributes;
+use crate::admin::users::create::{check_attributes, check_client_id};
+use crate::admin::users::create::{check_groups, check_in_namespace};
 use crate::admin::users::names::stored_name;
 use crate::admin::users::passwords::{CheckedPassword, NewPassword};
+use crate::auth::{AclRule, LastLogin, OldPassword, namespace_error};
 use crate::auth::{PasswordRecord, Secret};
 use crate::fields::Violation;
+use crate::hash::Algorithm;
 use crate::hash::names_algorithm;
 use crate::store::NewUser;
 use crate::wire::pb::v1::BadRow;
@@ -34,6 +39,8 @@ const SAMPLE_SALT: &str = "de1024f462fb83910fd13151bd4bd235";
 
 /// A valid row.
 pub(super) struct ImportedUser {
+    /// Empty: that of the import.
+    pub(super) namespace: String,
     pub(super) user_id: String,
     /// Has an empty password record while `plain_password` is set.
     pub(super) record: NewUser,
@@ -62,7 +69,19 @@ impl ImportedUser {
             .attributes
             .iter()
             .map(|(name, value)| name.len() + value.len() + 6);
-        self.user_id.len() + password + attributes.sum::<usize>() + rule_bytes(&self.record.acl)
+        self.user_id.len()
+            + self.record.client_id.len()
+            + self.namespace.len()
+            + self.record.groups.iter().map(|name| name.len() + 2).sum::<usize>()
+            + self
+                .record
+                .old_password
+                .hash
+                .as_ref()
+                .map_or(0, |hash| hash.expose().len())
+            + password
+            + attributes.sum::<usize>()
+            + rule_bytes(&self.record.acl)
     }
 }
 
@@ -85,6 +104,9 @@ struct RowPassword {
 pub(super) struct RowChecker {
     password_type: Option<PasswordType>,
     algorithms: Algorithms,
+    /// Of all rows; empty if each names its own.
+    namespace: String,
+    is_before_finalising: bool,
     /// The first refused hash means that the whole file was made by another algorithm.
     expects_other_hashes: bool,
     /// Line and content of the last row of each user, by hashes: the names would take too much memory.
@@ -98,10 +120,13 @@ impl RowChecker {
     pub(super) fn new(options: &ImportOptions, algorithms: Algorithms) -> Self {
         Self {
             password_type: options.password_type,
+            namespace: options.owner.namespace().to_owned(),
+            is_before_finalising: options.is_before_finalising,
             // A SCRAM authenticator accepts no other hashes, so another algorithm would not help.
             expects_other_hashes: options.algorithm.is_empty()
                 && options.skip_rows == 0
                 && !algorithms.of_hashes.is_scram()
+                && algorithms.of_hashes != Algorithm::Certificate
                 && algorithms.of_hashes.import(SAMPLE_HASH, SAMPLE_SALT).is_err(),
             algorithms,
             seen: HashMap::new(),
@@ -126,6 +151,7 @@ impl RowChecker {
         }
         check_text(line, &name, &mut self.warnings);
         let password = self.choose_password(line, &mut row, &mut faults);
+        let (namespace, mut record) = self.fleet_columns(line, &mut row, &mut faults);
         let is_superuser = take("is_superuser", flag(&row.is_superuser), &mut faults);
         let is_enabled = row
             .enabled
@@ -136,8 +162,23 @@ impl RowChecker {
         faults.extend(check_attributes(&attributes));
         let acl = take("acl", rules(row.acl), &mut faults);
         faults.extend(check_rules(&acl));
-        if !is_missing(&row.namespace) {
-            faults.push(Violation::new("namespace", "is not supported: it must be empty"));
+        let client_id = take("client_id", text(row.client_id), &mut faults).unwrap_or_default();
+        faults.extend(check_client_id(&client_id));
+        check_text(line, &client_id, &mut self.warnings);
+        faults.extend(check_in_namespace(
+            if namespace.is_empty() {
+                &self.namespace
+            } else {
+                &namespace
+            },
+            is_superuser,
+            &attributes,
+        ));
+        if self.is_before_finalising && acl.iter().any(AclRule::needs_version_2) {
+            faults.push(Violation::new(
+                "acl",
+                format!("has a placeholder that needs {FINALISED}"),
+            ));
         }
         if !faults.is_empty() {
             return Ok(Err(bad_row(line, &name, &faults)));
@@ -147,7 +188,9 @@ impl RowChecker {
             Ok(CheckedPassword::Plain(password, _)) => (PasswordRecord::new(""), Some(password)),
             Err(faults) => return Ok(Err(bad_row(line, &name, &faults))),
         };
+        record.password = password;
         let mut user = ImportedUser {
+            namespace,
             user_id: user_id.unwrap_or_default(),
             record: NewUser {
                 is_superuser,
@@ -155,7 +198,8 @@ impl RowChecker {
                 expires_at,
                 attributes,
                 acl,
-                ..NewUser::new(password)
+                client_id,
+                ..record
             },
             plain_password,
             earlier: None,
@@ -167,6 +211,67 @@ impl RowChecker {
         }
         user.earlier = self.remember(line, &user);
         Ok(Ok(user))
+    }
+
+    /// The namespace of a row, and a user with its groups, its rotation and its last login.
+    fn fleet_columns(&mut self, line: u64, row: &mut FileRow, faults: &mut Vec<Violation>) -> (String, NewUser) {
+        let mut user = NewUser::new(PasswordRecord::new(""));
+        if [&row.namespace, &row.groups, &row.old_hash, &row.last_login]
+            .into_iter()
+            .all(is_missing)
+        {
+            return (String::new(), user);
+        }
+        let mut optional = |column, value: &mut Value| {
+            if is_missing(value) {
+                None
+            } else {
+                take(column, text(value.take()), faults)
+            }
+        };
+        let (namespace, old_hash) = (
+            optional("namespace", &mut row.namespace).map(|name| name.trim().to_owned()),
+            optional("old_hash", &mut row.old_hash),
+        );
+        let namespace = namespace.filter(|name| *name != self.namespace).unwrap_or_default();
+        if !namespace.is_empty() {
+            let why = namespace_error(&namespace)
+                .or((!self.namespace.is_empty()).then_some("differs from the namespace of the import"));
+            faults.extend(why.map(|why| Violation::new("namespace", why)));
+        }
+        user.groups = take("groups", groups(row.groups.take()), faults);
+        faults.extend(check_groups(&user.groups));
+        if let Some(hash) = old_hash {
+            let until = time(&row.overlap_end)
+                .map_err(|why| why.to_string())
+                .and_then(|end| end.ok_or("is needed with `old_hash`".to_owned()));
+            let hash = take(
+                "old_hash",
+                self.algorithms.of_hashes.import(&hash, "").map_err(|fault| fault.why),
+                faults,
+            );
+            user.old_password = OldPassword {
+                hash: Some(PasswordRecord::new(hash)),
+                until: take("overlap_end", until, faults),
+            };
+        }
+        match time(&row.last_login) {
+            Ok(Some(at)) if !self.is_before_finalising => {
+                user.last_login = LastLogin::at(at, user.old_password.hash.is_some())
+            }
+            Ok(_) => {}
+            Err(_) => self.warnings.add(line, "`last_login` is no time, and is left out"),
+        }
+        let used = [
+            ("namespace", !namespace.is_empty()),
+            ("groups", !user.groups.is_empty()),
+            ("old_hash", user.old_password.hash.is_some()),
+        ];
+        let too_new = used
+            .into_iter()
+            .filter(|(_, is_used)| *is_used && self.is_before_finalising);
+        faults.extend(too_new.map(|(column, _)| Violation::new(column, format!("needs {FINALISED}"))));
+        (namespace, user)
     }
 
     /// Decides whether the row has a plain password or a hash.
@@ -282,7 +387,7 @@ impl RowChecker {
     /// Checks a password. The outer error ends the import.
     fn check_password(&mut self, given: &RowPassword) -> Result<Result<CheckedPassword, Vec<Violation>>, AdminError> {
         let (password, column) = (&given.password, given.column);
-        if password.is_missing() {
+        if password.is_missing() && self.algorithms.of_hashes != Algorithm::Certificate {
             return Ok(Err(vec![Violation::new(column, "is missing")]));
         }
         let algorithm = match password.password {
@@ -297,6 +402,7 @@ impl RowChecker {
         if let Some(hash) = &password.password_hash
             && self.bare_hash.is_none()
             && !algorithm.is_scram()
+            && *algorithm != Algorithm::Certificate
             && !names_algorithm(&String::from_utf8_lossy(hash.expose()))
         {
             let (length, has_salt) = (hash.expose().len(), !password.salt.is_empty());
@@ -315,7 +421,7 @@ impl RowChecker {
 
     /// Remembers the row, and returns the one before it for the same user.
     fn remember(&mut self, line: u64, user: &ImportedUser) -> Option<EarlierRow> {
-        let name = self.hasher.hash_one(&user.user_id);
+        let name = self.hasher.hash_one((&user.namespace, &user.user_id));
         if self.is_full() && !self.seen.contains_key(&name) {
             return None;
         }
@@ -324,7 +430,13 @@ impl RowChecker {
             Some(_) => line,
             None => {
                 let record = &user.record;
-                let flags = (record.is_superuser, record.disabled, record.expires_at);
+                let flags = (
+                    record.is_superuser,
+                    record.disabled,
+                    record.expires_at,
+                    &record.client_id,
+                    &record.groups,
+                );
                 self.hasher
                     .hash_one((record.password.expose(), flags, &record.attributes, &record.acl))
             }

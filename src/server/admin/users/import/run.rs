@@ -19,7 +19,7 @@ use crate::admin::audit::audit_object;
 use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::handle::{Admin, WriteOptions, accepted};
 use crate::auth::{PasswordRecord, Secret, UserDirectory as _, UserRecord};
-use crate::hash::HashError;
+use crate::hash::{HashError, Lane};
 use crate::store::{self, Command, ImportCounts, NewUser, OnConflict, Outcome, command};
 use crate::wire::pb::v1::ImportUsersProgress;
 
@@ -27,8 +27,6 @@ use crate::wire::pb::v1::ImportUsersProgress;
 const BATCHES_AHEAD: usize = 2;
 /// Batches that are written at once.
 const MAX_WRITES: u32 = 4;
-/// Passwords hashed at once: few, because logins have priority.
-const HASHES_AT_ONCE: usize = 4;
 const HASH_RETRY: Duration = Duration::from_millis(200);
 const HASH_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a batch waits for a leader with a quorum.
@@ -74,6 +72,9 @@ impl Admin {
         file: ImportFile,
     ) -> Result<ImportMessages, AdminError> {
         self.ensure_linearizable().await?;
+        if !options.owner.namespace().is_empty() {
+            self.require_finalised("namespaces need").await?;
+        }
         self.start_import(permit, author, options, None, file)
     }
 
@@ -98,6 +99,7 @@ impl Admin {
             source: source.to_owned(),
             rows: Vec::new(),
             is_last: true,
+            namespaces: Vec::new(),
         });
         let source = Some(source.to_owned());
         let mut messages = self.start_import(permit, write_options.clone(), options, source, Box::new(file))?;
@@ -127,11 +129,12 @@ impl Admin {
         &self,
         permit: ImportPermit,
         author: WriteOptions,
-        options: ImportOptions,
+        mut options: ImportOptions,
         bootstrap_file: Option<String>,
         file: ImportFile,
     ) -> Result<ImportMessages, AdminError> {
         audit_object(&options.owner, "");
+        options.is_before_finalising = self.store.cluster_version() < 2;
         let algorithms = Algorithms::new(&options, self.algorithm_of(&options.owner)?)?;
         let id = match options.request_id.as_str() {
             "" => uuid::Uuid::new_v4().to_string(),
@@ -156,8 +159,8 @@ impl Admin {
     }
 }
 
-/// A row to write, and its password if the file has it in plain text.
-type HashedUser = ((String, NewUser), Option<Secret>);
+/// A row to write, its password if the file has it in plain text, and its namespace.
+type HashedUser = ((String, NewUser), Option<Secret>, String);
 
 /// An import that is running.
 struct ImportTask {
@@ -223,14 +226,16 @@ impl ImportTask {
     async fn prepare(&self, mut batch: Batch) -> Result<(Batch, Vec<HashedUser>), AdminError> {
         let users = std::mem::take(&mut batch.users);
         if self.options.dry_run {
-            let owner = &self.options.owner;
             for user in &users {
+                let owner = self.options.owner.in_namespace(&user.namespace);
                 let stored = self.admin.store.user(&owner.chain, &owner.id, &user.user_id);
                 predict(user, stored.as_deref(), self.options.on_conflict, &mut batch.counts);
             }
             return Ok((batch, Vec::new()));
         }
-        let users = stream::iter(users).map(|user| self.hash(user)).buffered(HASHES_AT_ONCE);
+        // Each thread has its next password waiting.
+        let at_once = 2 * self.admin.hasher.max_running();
+        let users = stream::iter(users).map(|user| self.hash(user)).buffered(at_once);
         Ok((batch, users.try_collect().await?))
     }
 
@@ -246,7 +251,7 @@ impl ImportTask {
                 match self
                     .admin
                     .hasher
-                    .hash(&self.algorithms.of_passwords, password.expose())
+                    .hash_in(Lane::Background, &self.algorithms.of_passwords, password.expose())
                     .await
                 {
                     Err(HashError::Overloaded) if Instant::now() < deadline => tokio::time::sleep(HASH_RETRY).await,
@@ -255,7 +260,7 @@ impl ImportTask {
             };
             self.hashed.fetch_add(1, Ordering::Relaxed);
         }
-        Ok(((user.user_id, record), user.plain_password))
+        Ok(((user.user_id, record), user.plain_password, user.namespace))
     }
 
     /// Commits a batch, and waits for a new leader if there is none. The request id makes sure that it is applied once.
@@ -272,18 +277,23 @@ impl ImportTask {
         if users.is_empty() {
             return Ok(None);
         }
-        let (users, plain): (Vec<_>, Vec<_>) = users.into_iter().unzip();
+        let (users, plain, mut namespaces): (Vec<_>, Vec<_>, Vec<String>) = users.into_iter().collect();
+        if namespaces.iter().all(String::is_empty) {
+            namespaces.clear();
+        }
         let owner = self.options.owner.clone();
         let command = match self.bootstrap_file.clone() {
             Some(source) => Command::from(command::BootstrapUsers {
                 owner,
                 source,
                 rows: users,
+                namespaces,
                 is_last: false,
             }),
             None => Command::from(command::ImportUsers {
                 owner,
                 rows: users,
+                namespaces,
                 on_conflict: self.options.on_conflict,
             }),
         };
@@ -324,7 +334,7 @@ pub(super) fn predict(
 ) {
     let is_equal = match (user.earlier, stored) {
         (Some(earlier), _) => earlier.is_equal,
-        (None, Some(stored)) => user.record.equals(stored),
+        (None, Some(stored)) => user.record.adds_nothing_to(stored),
         (None, None) => false,
     };
     let count = if stored.is_some() && on_conflict == OnConflict::Skip {

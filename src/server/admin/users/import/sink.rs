@@ -43,8 +43,12 @@ pub(super) struct FileRow {
     pub(super) expires_at: Value,
     pub(super) attributes: Value,
     pub(super) acl: Value,
-    /// EMQX has namespaces, Portcullis does not.
+    pub(super) client_id: Value,
     pub(super) namespace: Value,
+    pub(super) groups: Value,
+    pub(super) old_hash: Value,
+    pub(super) overlap_end: Value,
+    pub(super) last_login: Value,
     /// The format says that `password` is plain text, whatever it looks like.
     pub(super) is_plain: bool,
 }

@@ -124,12 +124,14 @@ impl Table {
         AdminError::unless_empty(layout.faults.iter().map(in_header).collect())?;
         layout.warnings.iter().for_each(|warning| warnings.note(warning));
         let texts = header.iter().map(|cell| cell.text.as_str());
+        // Release 0.1.0 exported only the first eight columns.
+        let exported = EXPORT_HEADER.trim_end().split(',').take(header.len().max(8));
         Ok(Self {
             layout,
             names: simplified_names(header),
             separator,
             is_padded: header.iter().any(Cell::is_padded),
-            is_export: texts.eq(EXPORT_HEADER.trim_end().split(',')),
+            is_export: texts.eq(exported),
             is_past_marks: false,
         })
     }
@@ -305,6 +307,10 @@ impl Table {
             faults.retain(|fault| fault.field != "password");
         }
         unescape_name(line, &mut row, warnings);
+        let unescaped = row.client_id.as_str().and_then(|id| id.strip_prefix('\''));
+        if let Some(id) = unescaped.filter(|id| !id.is_empty()) {
+            row.client_id = Value::from(id);
+        }
         if faults.is_empty() {
             Ok(row)
         } else {
@@ -320,10 +326,13 @@ impl Table {
         cell: &mut Cell,
         warnings: &mut Warnings,
     ) -> Result<(), &'static str> {
-        if column == Column::PasswordHash && is_null(&cell.text) {
+        if matches!(column, Column::PasswordHash | Column::ClientId) && is_null(&cell.text) {
             cell.text.clear();
         }
-        let is_exact = matches!(column, Column::UserId | Column::Password | Column::Salt);
+        let is_exact = matches!(
+            column,
+            Column::UserId | Column::Password | Column::Salt | Column::ClientId
+        );
         if !is_exact || (self.is_export && self.separator.is_some() && column == Column::UserId) {
             return Ok(());
         }

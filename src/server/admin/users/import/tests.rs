@@ -157,7 +157,7 @@ fn every_column_is_read_from_every_format() {
 #[test]
 fn a_bad_row_is_reported_with_line_column_and_user_and_the_others_are_kept() {
     let text = "user_id,password,is_superuser,namespace,expires_at\n\
-        ,x,,,\nann,,,,\nbob,x,maybe,,\ncid,x,,t1,\n\"d\ne\",x,,,\nfay,x,,,soon\nguy,x,1,,\n\"hal\"x,x,,,\nian,\"x\"y,,,\njoe\n";
+        ,x,,,\nann,,,,\nbob,x,maybe,,\ncid,x,,t/1,\n\"d\ne\",x,,,\nfay,x,,,soon\nguy,x,1,,\n\"hal\"x,x,,,\nian,\"x\"y,,,\njoe\n";
     let rows = read(CSV, PLAIN, text);
     let found: Vec<_> = rows
         .bad
@@ -399,6 +399,10 @@ fn a_dry_run_counts_what_an_import_would_do() {
         revision: 1,
         updated_at: Timestamp(1),
         acl: Vec::new(),
+        client_id: String::new(),
+        groups: Default::default(),
+        last_login: Default::default(),
+        old_password: Default::default(),
     };
     for (on_conflict, expected) in [(OnConflict::Replace, [1, 2, 2, 0]), (OnConflict::Skip, [1, 1, 1, 2])] {
         let mut counts = ImportCounts::default();

@@ -99,6 +99,24 @@ pub(super) fn attributes(value: Value) -> Result<BTreeMap<String, String>, &'sta
     read.map_err(|_| "must be a JSON object whose values are text")
 }
 
+/// A JSON list, or names with commas between them.
+pub(super) fn groups(value: Value) -> Result<Vec<String>, &'static str> {
+    let read = match value {
+        _ if scalar(&value).is_some_and(|text| text.is_empty()) => return Ok(Vec::new()),
+        Value::String(text) if text.trim_start().starts_with('[') => serde_json::from_str(&text),
+        Value::String(text) => {
+            return Ok(text
+                .split([',', '\n'])
+                .map(str::trim)
+                .filter(|name| !name.is_empty())
+                .map(str::to_owned)
+                .collect());
+        }
+        other => serde_json::from_value(other),
+    };
+    read.map_err(|_| "must be a JSON list of names, or names with commas between them")
+}
+
 /// EMQX's list of rules in JSON. In a table its text, or a rule on each line.
 pub(super) fn rules(value: Value) -> Result<Vec<AclRule>, &'static str> {
     let expected = "must be a JSON list of rules, or rules such as `allow publish a/#`, one on each line";

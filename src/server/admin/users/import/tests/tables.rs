@@ -358,15 +358,28 @@ fn an_export_has_no_formulas_and_imports_without_loss() {
         expires_at: None,
         attributes: BTreeMap::new(),
         acl: Vec::new(),
+        client_id: String::new(),
         revision: 1,
         updated_at: Timestamp(1),
+        groups: Default::default(),
+        last_login: Default::default(),
+        old_password: Default::default(),
     };
     let mut file = UserFile::new(CSV, PasswordType::Hash);
     let mut text = file.head().as_bytes().to_vec();
     // Release 0.1.0 wrote each name as it is.
-    let mut old = csv::Writer::from_writer(EXPORT_HEADER.as_bytes().to_vec());
+    let mut old =
+        csv::Writer::from_writer(format!("{}\r\n", EXPORT_HEADER.split(",client_id").next().unwrap()).into_bytes());
     for name in names {
-        file.write(&mut text, name, &record).unwrap();
+        file.write(
+            &mut text,
+            crate::auth::UserName {
+                namespace: "",
+                user_id: name,
+            },
+            &record,
+        )
+        .unwrap();
         old.write_record([name, BCRYPT, "", "false", "false", "", "", ""])
             .unwrap();
     }
@@ -387,7 +400,7 @@ fn an_export_has_no_formulas_and_imports_without_loss() {
     for file in [text, saved.into_inner().unwrap(), old.into_bytes()] {
         assert_eq!(read(CSV, None, file).passwords(), names.map(|name| (name, BCRYPT)));
     }
-    let row = |name| format!("{name},{BCRYPT},,true,false,,,\n");
+    let row = |name| format!("{name},{BCRYPT},,true,false,,,,,,,,,\n");
     let edited = format!("{EXPORT_HEADER}{}{}", row("ann"), row("#bob"));
     assert_eq!(read(CSV, None, edited).passwords(), [("ann", BCRYPT)]);
 }

@@ -1,0 +1,197 @@
+//! Admits clients by their TLS certificates. The broker has checked that the client has the private key.
+
+mod settings;
+
+mod trust;
+
+use std::future::ready;
+use std::sync::Arc;
+
+use sha2::{Digest as _, Sha256};
+
+pub(super) use self::settings::CertificateSettings;
+use self::settings::NameSource;
+use self::trust::{ClientCertificate, Trust};
+use super::backend::{BackendSettings, Context, Opened, unavailable};
+use super::client_id::wrong_client_id;
+use crate::auth::{
+    AuthenticatorKey, BoxFuture, ClientIdentity, Credentials, Health, LastLogin, PasswordRecord, Provider,
+    ProviderError, Reason, Rejection, Timestamp, UserRecord, UserSource, Verdict,
+};
+use crate::hash::{Algorithm, pinned_certificate};
+
+impl BackendSettings for CertificateSettings {
+    fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened {
+        Ok(Arc::new(Certificates {
+            trust: self
+                .trust(&context.secrets_dir)
+                .map_err(|violation| unavailable(violation.to_string()))?,
+            name_from: self.name_from,
+            require_user: self.require_user,
+            source: self.source(),
+            key: key.clone(),
+            context: context.clone(),
+            opened: context.clock.now(),
+        }))
+    }
+
+    fn is_remote(&self) -> bool {
+        false
+    }
+
+    fn user_source(&self) -> Option<UserSource> {
+        Some(self.source())
+    }
+
+    fn since(&self) -> Option<(&'static str, u32)> {
+        Some(("mechanism", 2))
+    }
+
+    fn password_algorithm(&self) -> Option<Algorithm> {
+        Some(Algorithm::Certificate)
+    }
+}
+
+/// The common name that a certificate claims, for the report of a denial.
+pub fn claimed_name(certificate: &[u8]) -> Option<String> {
+    NameSource::CommonName
+        .names(&ClientCertificate::read(certificate).ok()?.content)
+        .pop()
+}
+
+/// An open authenticator.
+struct Certificates {
+    trust: Trust,
+    name_from: NameSource,
+    require_user: bool,
+    source: UserSource,
+    key: AuthenticatorKey,
+    context: Context,
+    opened: Timestamp,
+}
+
+impl Certificates {
+    /// A foreign certificate passes to the next authenticator, which can have its CA. Only a trusted one learns more.
+    fn decide(&self, credentials: &Credentials) -> Result<Box<ClientIdentity>, Verdict> {
+        let deny = |reason, why: &str| Verdict::Deny(Rejection::new(reason, why));
+        let foreign = |why: &str| Verdict::Ignore(Rejection::new(Reason::CertificateUntrusted, why));
+        if credentials.cert_pem.is_empty() {
+            return Err(Verdict::Ignore(Rejection::new(
+                Reason::MissingCredential,
+                "the broker has sent no certificate",
+            )));
+        }
+        let certificate = ClientCertificate::read(&credentials.cert_pem).map_err(|why| foreign(&why))?;
+        let (now, fingerprint) = (self.context.clock.now(), hex::encode(Sha256::digest(&certificate.der)));
+        let (chain, id, users) = (&*self.key.chain, &*self.key.id, &*self.context.users);
+
+        let names = self.name_from.names(&certificate.content);
+        let proven = names
+            .iter()
+            .find(|name| **name == credentials.username)
+            .or(names.first());
+        let name = proven.map(|name| self.source.locate(users, (chain, id), &credentials.namespace, name));
+        let user = name.and_then(|name| name.find(users, chain, id));
+        let pin = user
+            .as_deref()
+            .map_or(Pin::None, |user| Pin::of(user, &fingerprint, now));
+        if !matches!(pin, Pin::Matches { .. }) {
+            self.trust.check_issuer(&certificate, now).map_err(foreign)?;
+        }
+        self.trust.check_status(&certificate, now).map_err(Verdict::Deny)?;
+
+        let (Some(proven), Some(name)) = (proven, name) else {
+            return Err(deny(
+                Reason::CertificateNameMismatch,
+                &format!("the certificate has no {}", self.name_from.label()),
+            ));
+        };
+        credentials
+            .trace
+            .note(|| format!("the certificate names `{proven}`, and has the SHA-256 {fingerprint}"));
+        // Rules and the broker's log trust the user name.
+        if !credentials.username.is_empty() && credentials.username != *proven {
+            return Err(deny(
+                Reason::CertificateNameMismatch,
+                "the client sends another user name than its certificate has: send that one, or none",
+            ));
+        }
+        let mut identity = match (user, pin) {
+            (None, _) if self.require_user => return Err(Verdict::ignore(Reason::UnknownUser)),
+            (None, _) => ClientIdentity::default(),
+            (Some(_), Pin::Differs) => {
+                return Err(deny(
+                    Reason::CertificateUntrusted,
+                    "the user is pinned to another certificate",
+                ));
+            }
+            (Some(user), pin) => {
+                if let Some(reason) = user.blocked(now) {
+                    return Err(Verdict::deny(reason));
+                }
+                if let Some(why) = wrong_client_id(&user.client_id, &credentials.client_id) {
+                    return Err(deny(Reason::ClientIdMismatch, why));
+                }
+                ClientIdentity::of_user(
+                    name,
+                    &user,
+                    LastLogin::at(
+                        now,
+                        matches!(pin, Pin::Matches { is_old: true } | Pin::NoneUntilOverlapEnds),
+                    ),
+                )
+            }
+        };
+        identity.expire_at = identity.expire_at.into_iter().chain([certificate.end()]).min();
+        (identity.subject, identity.is_named_by_subject) = (Some(proven.clone()), true);
+        Ok(Box::new(identity))
+    }
+}
+
+/// What a user says about a certificate.
+#[derive(Clone, Copy)]
+enum Pin {
+    /// The CA decides.
+    None,
+    /// The CA decides, because the user had no pin before its rotation.
+    NoneUntilOverlapEnds,
+    Matches {
+        is_old: bool,
+    },
+    Differs,
+}
+
+impl Pin {
+    fn of(user: &UserRecord, fingerprint: &str, now: Timestamp) -> Self {
+        fn read(record: &PasswordRecord) -> Option<&str> {
+            pinned_certificate(record.expose())
+        }
+        match (read(&user.password), user.old_password_at(now).and_then(read)) {
+            (Some(pin), _) if pin == fingerprint => Self::Matches { is_old: false },
+            (_, Some(pin)) if pin == fingerprint => Self::Matches { is_old: true },
+            (Some(""), _) => Self::None,
+            (_, Some("")) => Self::NoneUntilOverlapEnds,
+            _ => Self::Differs,
+        }
+    }
+}
+
+impl Provider for Certificates {
+    fn authenticate<'a>(&'a self, credentials: &'a Credentials) -> BoxFuture<'a, Result<Verdict, ProviderError>> {
+        Box::pin(ready(Ok(self
+            .decide(credentials)
+            .map_or_else(|verdict| verdict, Verdict::Allow))))
+    }
+
+    fn health(&self) -> Health {
+        Health {
+            error: self.trust.warning(self.context.clock.now()).unwrap_or_default(),
+            ..Health::connected(self.opened)
+        }
+    }
+
+    /// Only computing takes time here.
+    fn timeout_reason(&self) -> Reason {
+        Reason::Overloaded
+    }
+}

@@ -1,0 +1,42 @@
+//! The clients that have logged in with a name.
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use super::tables::{Shards, Times, lock};
+use crate::auth::{GuessEvent, Timestamp};
+
+const KNOWN_FOR: Duration = Duration::from_secs(30 * 24 * 3600);
+/// A login renews its entry at most this often, so that most logins write nothing.
+const RENEWED_AFTER: Duration = Duration::from_secs(3600);
+/// As many as a hash table of 32,768 slots holds: 1,835,008 in all shards.
+const MAX_IN_SHARD: usize = 28_672;
+
+#[derive(Default)]
+pub(super) struct KnownClients(Shards<Mutex<Times<MAX_IN_SHARD>>>);
+
+impl KnownClients {
+    /// The last recorded login, if the client is known.
+    pub(super) fn last_login(&self, client: u64, now: Timestamp) -> Option<Timestamp> {
+        let last = lock(self.0.of(client)).get(client);
+        last.filter(|at| now < at.plus(KNOWN_FOR))
+    }
+
+    pub(super) fn add(&self, client: u64, at: Timestamp) {
+        lock(self.0.of(client)).raise(client, at);
+    }
+
+    /// Includes expired entries, which stay until their room is needed.
+    pub(super) fn count(&self) -> usize {
+        self.0.0.iter().map(|shard| lock(shard).0.len()).sum()
+    }
+
+    pub(super) fn copy_shard(&self, shard: u64, events: &mut Vec<GuessEvent>) {
+        let clients = lock(self.0.of(shard));
+        events.extend(clients.0.iter().map(|(&client, &at)| GuessEvent::Known { client, at }));
+    }
+}
+
+pub(super) fn needs_renewal(last_login: Option<Timestamp>, now: Timestamp) -> bool {
+    last_login.is_none_or(|at| at.plus(RENEWED_AFTER) <= now)
+}

@@ -1,0 +1,109 @@
+//! Keyed hashes of names, clients, passwords and addresses. They are equal on all nodes, and an attacker cannot predict them.
+
+use std::borrow::Cow;
+use std::hash::Hasher as _;
+use std::net::IpAddr;
+
+use siphasher::sip::SipHasher24;
+use stringprep::tables::{case_fold_for_nfkc, commonly_mapped_to_nothing};
+use unicode_normalization::UnicodeNormalization as _;
+
+use crate::auth::{LookupName, NameKind, SharedKeys};
+
+pub(super) use crate::auth::parse_address;
+
+/// Shorter text is not exempt as a token, because a password could look like it.
+const MIN_TOKEN_BYTES: usize = 64;
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct Tags(SipHasher24);
+
+impl Tags {
+    pub(super) fn new(keys: &SharedKeys) -> Self {
+        // The only shared key that never changes.
+        let key = keys.decoy.derive(b"guesses");
+        Self(SipHasher24::new_with_key(
+            &key.expose().first_chunk().copied().unwrap_or_default(),
+        ))
+    }
+
+    /// The same for all chains, and for all spellings that a backend could take for the same user.
+    pub(super) fn name(self, name: &LookupName<'_>) -> u64 {
+        let purpose = if name.kind == NameKind::Account { b'a' } else { b'n' };
+        self.of(purpose, &[folded(&name.text).as_bytes(), name.namespace.as_bytes()])
+    }
+
+    /// The tag of a known client. It covers the chain and the exact name, so a login as `Ada` does not make a client known for `ada`.
+    /// `None` if nothing distinguishes the client from an attacker.
+    pub(super) fn client(
+        self,
+        chain: &str,
+        name: &LookupName<'_>,
+        client_id: &str,
+        address: Option<IpAddr>,
+    ) -> Option<u64> {
+        let network = address.map(|address| prefix(address, 3)).unwrap_or_default();
+        let parts = [
+            chain.as_bytes(),
+            name.text.as_bytes(),
+            client_id.as_bytes(),
+            &network,
+            name.namespace.as_bytes(),
+        ];
+        (address.is_some() || !client_id.is_empty()).then(|| self.of(name.kind as u8, &parts))
+    }
+
+    pub(super) fn secret(self, name: u64, secret: &[u8]) -> u64 {
+        self.of(b's', &[&name.to_le_bytes(), secret])
+    }
+
+    pub(super) fn address(self, address: IpAddr) -> u64 {
+        self.of(b'i', &[&prefix(address, 4)])
+    }
+
+    /// Never 0, which means "none" between nodes.
+    fn of(self, purpose: u8, parts: &[&[u8]]) -> u64 {
+        let mut hasher = self.0;
+        hasher.write(&[purpose]);
+        for part in parts {
+            hasher.write(&(part.len() as u32).to_le_bytes());
+            hasher.write(part);
+        }
+        hasher.finish().max(1)
+    }
+}
+
+/// The version, and this many bytes of an IPv4 address or the /64 prefix of an IPv6 address.
+fn prefix(address: IpAddr, ipv4_bytes: u32) -> [u8; 9] {
+    let (version, bits) = match address {
+        IpAddr::V4(address) => (4, u64::from(address.to_bits() >> (32 - 8 * ipv4_bytes))),
+        IpAddr::V6(address) => (6, (address.to_bits() >> 64) as u64),
+    };
+    let [a, b, c, d, e, f, g, h] = bits.to_be_bytes();
+    [version, a, b, c, d, e, f, g, h]
+}
+
+/// Without case, spaces, accents and compatibility forms: LDAP and the collations of SQL ignore some of these.
+fn folded(name: &str) -> Cow<'_, str> {
+    if name
+        .bytes()
+        .all(|byte| byte.is_ascii_graphic() && !byte.is_ascii_uppercase())
+    {
+        return name.into();
+    }
+    let is_ignored = |c: &char| {
+        c.is_whitespace() || c.is_control() || commonly_mapped_to_nothing(*c) || ('\u{300}'..='\u{36f}').contains(c)
+    };
+    let letters = name.nfkd().flat_map(case_fold_for_nfkc).flat_map(char::to_lowercase);
+    letters.nfkd().filter(|c| !is_ignored(c)).collect::<String>().into()
+}
+
+/// Whether a password has the form of a JWT. Such a guess can only match a password that is too long to guess.
+pub(super) fn is_token(password: &[u8]) -> bool {
+    let is_base64 = |part: &[u8]| {
+        part.iter()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"-_=".contains(byte))
+    };
+    let parts = || password.split(|byte| *byte == b'.');
+    password.len() >= MIN_TOKEN_BYTES && password.starts_with(b"ey") && parts().count() == 3 && parts().all(is_base64)
+}

@@ -1,0 +1,25 @@
+//! The setting with which the name of a built-in user selects its namespace.
+
+use crate::fields::Violation;
+
+/// Release 0.1.0 does not know it, so it is left out of the stored settings while it is empty.
+pub(super) const SEPARATOR: &str = "namespace_separator";
+
+pub(super) fn separator(setting: &str) -> Option<char> {
+    setting.chars().next()
+}
+
+/// A character that namespaces can have would make names ambiguous.
+pub(super) fn check_separator(setting: &str) -> Option<Violation> {
+    let is_valid = match setting.as_bytes() {
+        [] => true,
+        [sign] => sign.is_ascii_punctuation() && !b"._-".contains(sign),
+        _ => false,
+    };
+    (!is_valid).then(|| {
+        Violation::new(
+            SEPARATOR,
+            "must be one character such as `:` or `/`, but not `.`, `_` or `-`",
+        )
+    })
+}

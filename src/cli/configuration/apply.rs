@@ -1,0 +1,279 @@
+//! `portcullis apply`
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use anyhow::Context as _;
+use clap::Args;
+use serde::Serialize;
+use tonic::{Code, Status};
+use tonic_types::StatusExt as _;
+
+use super::difference::{FileOutcome, describe};
+use super::files::Files;
+use super::source::Mistakes;
+use crate::cli::confirmation::Confirmation;
+use crate::cli::options::GlobalOptions;
+use crate::cli::output::{OutputFormat, count, note, print, time, warn};
+use crate::wire::Client;
+use crate::wire::pb::v1 as pb;
+use crate::wire::pb::v1::authenticator_status::Status as BackendStatus;
+use crate::wire::pb::v1::planned_change::Action;
+
+const HAS_DIFFERENCE: u8 = 2;
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Authenticators, rules and settings change together or not at all. Files of
+users, of the rules of names and of bans are checked before, and added after.
+
+Examples:
+  portcullis apply -f config/ --dry-run
+  portcullis apply -f config/ --prune
+
+Exit codes: 0 success, 1 error, 2 --dry-run has found a difference")]
+pub(in crate::cli) struct ApplyOptions {
+    /// A YAML file, or a folder with such files
+    #[arg(short, long, value_name = "DIR")]
+    file: PathBuf,
+    /// Show the difference and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Delete the authenticators, rules and groups that the files lack
+    #[arg(long)]
+    prune: bool,
+    /// Let --prune delete authenticators that have users, with these users
+    #[arg(long, requires = "prune")]
+    delete_users: bool,
+    /// Also replace what somebody has changed since the dump
+    #[arg(long)]
+    overwrite: bool,
+    /// Do not test new and changed authenticators on the nodes
+    #[arg(long)]
+    no_test: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+#[derive(Serialize)]
+struct Outcome {
+    #[serde(flatten)]
+    response: pb::ApplyResponse,
+    files: Vec<FileOutcome>,
+}
+
+pub(in crate::cli) async fn apply(options: ApplyOptions, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
+    let (mut files, mut mistakes) = (Files::read(&options.file)?, Mistakes::default());
+    files.lists.iter().for_each(|list| list.check(&mut mistakes));
+    for users in &mut files.users {
+        users.check(&mut mistakes).await?;
+    }
+    mistakes.check()?;
+
+    let client = global.connect().await?;
+    let mut request = pb::ApplyRequest {
+        state: Some(files.state.clone()),
+        dry_run: true,
+        prune: options.prune,
+        delete_users: options.delete_users,
+        overwrite: options.overwrite,
+        plan: String::new(),
+    };
+    let mut response = client
+        .configuration()
+        .apply(request.clone())
+        .await
+        .map_err(|error| located(error, &files))?
+        .into_inner();
+    if global.output == OutputFormat::Table {
+        response
+            .changes
+            .iter()
+            .try_for_each(|change| print(&describe(change)))?;
+    }
+    warn(&response.warnings);
+    let open: Vec<_> = response
+        .open_chains
+        .iter()
+        .map(|chain| format!("chain `{chain}` will allow every client, with any password"))
+        .collect();
+    let mut obstacles = obstacles(&response, &options);
+    for list in &files.lists {
+        let planned = list.add(&client, true, options.overwrite).await?;
+        obstacles.0.extend(planned.conflicts().filter(|_| !options.overwrite));
+    }
+    if options.dry_run {
+        warn(obstacles.0.iter().chain(&open));
+    } else {
+        obstacles.check()?;
+    }
+    if !options.no_test {
+        test_backends(&client, &files, &response).await?;
+    }
+    if !options.dry_run && !response.changes.is_empty() {
+        let deleted = response.changes.iter().filter(|change| change.users_deleted > 0);
+        let deleted = deleted.map(|change| {
+            format!(
+                "the {} loses {} for good",
+                change.object,
+                count(change.users_deleted, "user")
+            )
+        });
+        options.confirmation.accept(&deleted.chain(open).collect::<Vec<_>>())?;
+        (request.dry_run, request.plan) = (false, response.plan);
+        response = client
+            .configuration()
+            .apply(request)
+            .await
+            .map_err(|error| located(error, &files))?
+            .into_inner();
+    }
+
+    let added = add_files(&client, &files, &options, global).await;
+    let added = if options.dry_run {
+        added?
+    } else {
+        added
+            .context("the configuration is applied, but not all of its files; run the command again to add the rest")?
+    };
+    let outcome = Outcome { response, files: added };
+    let changes = outcome.response.changes.len() + outcome.files.iter().filter(|file| file.changes()).count();
+    global.show(&outcome, |outcome| {
+        let last = match (changes, count(changes as u64, "change")) {
+            (0, _) if !files.users.is_empty() => "No changes; users that exist were not compared".to_owned(),
+            (0, _) => "No changes: the cluster matches the files".to_owned(),
+            (_, changes) if options.dry_run => format!("Dry run: {changes} to apply"),
+            (_, changes) => format!("Applied {changes}"),
+        };
+        outcome
+            .files
+            .iter()
+            .map(|file| file.line() + "\n")
+            .chain([last])
+            .collect()
+    })?;
+    Ok(ExitCode::from(if options.dry_run && changes > 0 {
+        HAS_DIFFERENCE
+    } else {
+        0
+    }))
+}
+
+/// Names file and line instead of the fields of the request.
+fn located(error: Status, files: &Files) -> anyhow::Error {
+    let details = error.get_error_details();
+    let Some(invalid) = details.bad_request() else {
+        return error.into();
+    };
+    let lines = invalid
+        .field_violations
+        .iter()
+        .map(|violation| match files.place_of(&violation.field) {
+            Some(place) if violation.description == "must be text" => place.mistake("must be text: put it in quotes"),
+            Some(place) => place.mistake(&violation.description),
+            None => format!("`{}`: {}", violation.field, violation.description),
+        });
+    Mistakes(lines.collect()).into_error()
+}
+
+/// The changes that need another flag.
+fn obstacles(planned: &pb::ApplyResponse, options: &ApplyOptions) -> Mistakes {
+    let mut lines = Vec::new();
+    for change in &planned.changes {
+        if let Some(conflict) = change.conflict.as_ref().filter(|_| !options.overwrite) {
+            lines.push(format!(
+                "`{}` has {} the {} meanwhile, at {}. Take that change into the files, or undo it with --overwrite.",
+                conflict.changed_by,
+                if change.action() == Action::Create {
+                    "deleted"
+                } else {
+                    "changed"
+                },
+                change.object,
+                time(conflict.changed_at.as_ref())
+            ));
+        }
+        if change.users_deleted > 0 && !options.delete_users {
+            lines.push(format!(
+                "The {} has {}. Add it to the files, or delete them with --delete-users.",
+                change.object,
+                count(change.users_deleted, "user")
+            ));
+        }
+    }
+    Mistakes(lines)
+}
+
+async fn test_backends(client: &Client, files: &Files, planned: &pb::ApplyResponse) -> anyhow::Result<()> {
+    let mut mistakes = Mistakes::default();
+    for (chain_at, chain) in files.state.chains.iter().enumerate() {
+        for (at, authenticator) in chain
+            .authenticators
+            .iter()
+            .enumerate()
+            .filter(|(_, one)| one.enabled != Some(false))
+        {
+            let path = format!("chains[{chain_at}].authenticators[{at}]");
+            let Some(place) = files
+                .place_of(&path)
+                .filter(|_| planned.changes.iter().any(|change| change.path == path))
+            else {
+                continue;
+            };
+            let request = pb::TestAuthenticatorRequest {
+                authenticator: Some(authenticator.clone()),
+                warnings_only: false,
+            };
+            for node in client.authenticators().test(request).await?.into_inner().nodes {
+                if !node.answered {
+                    note(&format!(
+                        "warning: node {} has not tested {}: {}",
+                        node.node,
+                        place.line(),
+                        node.error
+                    ));
+                } else if node.status() != BackendStatus::Connected {
+                    mistakes.add(
+                        &place,
+                        &format!(
+                            "fails on node {}: {} (--no-test skips this test)",
+                            node.node, node.error
+                        ),
+                    );
+                }
+            }
+        }
+    }
+    mistakes.check()
+}
+
+/// Rules and bans come first, so that no user can log in without them.
+async fn add_files(
+    client: &Client,
+    files: &Files,
+    options: &ApplyOptions,
+    global: &GlobalOptions,
+) -> anyhow::Result<Vec<FileOutcome>> {
+    let (mut outcomes, dry_run) = (Vec::new(), options.dry_run);
+    for list in &files.lists {
+        outcomes.push(list.add(client, dry_run, options.overwrite).await?);
+    }
+    for users in &files.users {
+        let request = pb::GetAuthenticatorRequest {
+            chain: users.header.chain.clone(),
+            id: users.header.authenticator.clone(),
+        };
+        let is_new = dry_run
+            && client
+                .authenticators()
+                .get(request)
+                .await
+                .is_err_and(|error| error.code() == Code::NotFound);
+        outcomes.push(if is_new {
+            users.all_new()
+        } else {
+            users.import(dry_run, global).await?
+        });
+    }
+    Ok(outcomes)
+}

@@ -1,0 +1,12 @@
+//! `portcullis dump` and `portcullis apply`: the configuration as YAML files.
+
+mod apply;
+mod difference;
+mod dump;
+mod files;
+mod lists;
+mod source;
+mod users;
+
+pub(super) use self::apply::{ApplyOptions, apply};
+pub(super) use self::dump::{DumpOptions, dump};

@@ -1,0 +1,155 @@
+//! The files of users that an authenticator names.
+
+use std::fs::File;
+use std::path::PathBuf;
+
+use anyhow::Context as _;
+use serde_json::Value;
+
+use super::difference::FileOutcome;
+use super::files::text;
+use super::source::{Mistakes, Place};
+use crate::admin::{AdminError, ParsedSettings, check_user_file, default_id};
+use crate::cli::options::GlobalOptions;
+use crate::cli::output::normalize;
+use crate::cli::users::import_file;
+use crate::hash::Algorithm;
+use crate::text::shown_path;
+use crate::wire::pb::v1 as pb;
+use crate::wire::pb::v1::import_users_header::{Format, OnConflict};
+
+pub(super) struct UserFile {
+    path: PathBuf,
+    place: Place,
+    pub(super) header: pb::ImportUsersHeader,
+    /// Of the authenticator.
+    algorithm: Algorithm,
+    /// Known after the check.
+    rows: u64,
+}
+
+impl UserFile {
+    /// `value` is the name of the file, or has it with options.
+    pub(super) fn new(
+        authenticator: &pb::Authenticator,
+        place: &Place,
+        value: &Value,
+        mistakes: &mut Mistakes,
+    ) -> Option<Self> {
+        let mut header = pb::ImportUsersHeader {
+            chain: authenticator.chain.clone(),
+            authenticator: Some(authenticator.id.clone())
+                .filter(|id| !id.is_empty())
+                .unwrap_or_else(|| default_id(&authenticator.mechanism, &authenticator.backend)),
+            format: Format::Csv.into(),
+            on_conflict: OnConflict::Skip.into(),
+            ..Default::default()
+        };
+        let options = if value.is_string() {
+            Vec::new()
+        } else {
+            mistakes.fields(place, value, &["file", "algorithm", "on_conflict"])
+        };
+        for (key, place, value) in options {
+            match (key, value.as_str()) {
+                ("algorithm", name) => header.algorithm = name.map_or_else(|| value.to_string(), str::to_owned),
+                ("on_conflict", Some("replace")) => header.set_on_conflict(OnConflict::Replace),
+                ("on_conflict", word) if word != Some("skip") => mistakes.add(&place, "must be `skip` or `replace`"),
+                _ => {}
+            }
+        }
+        let name = mistakes.take(
+            place,
+            text(value.get("file").unwrap_or(value)).map_err(|_| "must name a file"),
+        )?;
+        let mut settings = serde_json::to_value(&authenticator.settings).unwrap_or_default();
+        normalize(&mut settings);
+        // The cluster names the mistakes in settings.
+        let settings = ParsedSettings::new(&authenticator.mechanism, &authenticator.backend, &settings).ok()?;
+        let algorithm = mistakes.take(
+            place,
+            settings
+                .password_algorithm()
+                .cloned()
+                .ok_or("only a built-in database has users"),
+        )?;
+        Some(Self {
+            path: place.beside(name),
+            place: place.clone(),
+            header,
+            algorithm,
+            rows: 0,
+        })
+    }
+
+    /// Reads the whole file as the cluster will.
+    pub(super) async fn check(&mut self, mistakes: &mut Mistakes) -> anyhow::Result<()> {
+        let name = shown_path(&self.path);
+        let file = File::open(&self.path).map_err(|error| format!("cannot open `{name}`: {error}"));
+        let Some(file) = mistakes.take(&self.place, file) else {
+            return Ok(());
+        };
+        let (options, algorithm) = (self.header.clone().into(), self.algorithm.clone());
+        match tokio::task::spawn_blocking(move || check_user_file(file, &options, algorithm)).await? {
+            Ok((rows, bad_rows)) => {
+                self.rows = rows;
+                let column = |row: &pb::BadRow| {
+                    if row.column.is_empty() {
+                        String::new()
+                    } else {
+                        format!("`{}` ", row.column)
+                    }
+                };
+                mistakes.0.extend(
+                    bad_rows
+                        .iter()
+                        .map(|row| format!("{name}:{}: {}{}", row.line, column(row), row.reason)),
+                );
+            }
+            Err(AdminError::Invalid(violations)) => {
+                for violation in violations {
+                    let subject = if violation.field == "data" {
+                        &name
+                    } else {
+                        &violation.field
+                    };
+                    mistakes.add(&self.place, &format!("`{subject}` {}", violation.why));
+                }
+            }
+            Err(error) => return Err(error.into()),
+        }
+        Ok(())
+    }
+
+    /// What a dry run says if the authenticator does not exist yet.
+    pub(super) fn all_new(&self) -> FileOutcome {
+        FileOutcome {
+            added: self.rows,
+            ..FileOutcome::new(&self.path, "user")
+        }
+    }
+
+    pub(super) async fn import(&self, dry_run: bool, global: &GlobalOptions) -> anyhow::Result<FileOutcome> {
+        // The users of an earlier run may have been deleted since, so this is never a retry of it.
+        let header = pb::ImportUsersHeader {
+            dry_run,
+            request_id: uuid::Uuid::new_v4().to_string(),
+            ..self.header.clone()
+        };
+        let counts = import_file(&self.path, header, global)
+            .await
+            .with_context(|| format!("cannot import `{}`", shown_path(&self.path)))?;
+        anyhow::ensure!(
+            counts.failed == 0,
+            "the cluster refuses {} rows of `{}`; `portcullis user import --dry-run` lists them",
+            counts.failed,
+            shown_path(&self.path)
+        );
+        Ok(FileOutcome {
+            added: counts.created,
+            replaced: counts.replaced,
+            kept: counts.skipped + counts.unchanged,
+            ..FileOutcome::new(&self.path, "user")
+        })
+    }
+}

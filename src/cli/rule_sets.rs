@@ -1,0 +1,159 @@
+//! `portcullis rules` for groups, user names, client IDs and namespaces.
+
+use clap::Args;
+
+use super::options::{GlobalOptions, NamespaceOption};
+use super::output::{fields, table, time};
+use super::rules::rule_table;
+use crate::wire::Client;
+use crate::wire::pb::v1::rule_set::Kind;
+use crate::wire::pb::v1::{
+    AclRule, GetRuleSetRequest, ListRuleSetsRequest, ListRuleSetsResponse, RuleSet, SetRuleSetsRequest,
+};
+
+pub(super) const KINDS: [Kind; 4] = [Kind::ClientId, Kind::Username, Kind::Group, Kind::Namespace];
+
+/// Selects rules for some clients instead of those of the chain.
+#[derive(Args, Debug)]
+pub(super) struct RuleOwner {
+    /// The rules of this group instead of those of the chain
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["username", "client_id"])]
+    group: Option<String>,
+    /// The rules for this user name, which needs no built-in user
+    #[arg(long, value_name = "NAME", conflicts_with = "client_id")]
+    username: Option<String>,
+    /// The rules for this client ID
+    #[arg(long, value_name = "ID")]
+    client_id: Option<String>,
+    /// Namespace of the group or name; alone: the rules for all its clients
+    #[arg(long, value_name = "NAME")]
+    namespace: Option<String>,
+}
+
+impl RuleOwner {
+    /// `None` if the rules of the chain are meant.
+    pub(super) fn key(&self, chain: &str) -> Option<GetRuleSetRequest> {
+        let named = [
+            (Kind::Group, &self.group),
+            (Kind::Username, &self.username),
+            (Kind::ClientId, &self.client_id),
+        ];
+        let named = named.into_iter().find_map(|(kind, name)| Some((kind, name.clone()?)));
+        let (kind, name) = named.or(self.namespace.as_ref().map(|_| (Kind::Namespace, String::new())))?;
+        Some(GetRuleSetRequest {
+            chain: chain.to_owned(),
+            namespace: self.namespace.clone().unwrap_or_default(),
+            kind: kind.into(),
+            name,
+        })
+    }
+}
+
+pub(super) fn noun(kind: Kind) -> String {
+    kind.as_str_name().to_ascii_lowercase().replace('_', "-")
+}
+
+pub(super) async fn get(key: GetRuleSetRequest, global: &GlobalOptions) -> anyhow::Result<()> {
+    let namespace = key.namespace.clone();
+    let set = global.connect().await?.rule_sets().get(key).await?;
+    global.show(set.get_ref(), |set| {
+        let name = if set.kind() == Kind::Namespace {
+            namespace
+        } else {
+            set.name.clone()
+        };
+        fields([
+            (noun(set.kind()), name),
+            ("revision".into(), set.revision.to_string()),
+            ("updated".into(), time(set.updated_at.as_ref())),
+            ("updated by".into(), set.updated_by.clone()),
+        ]) + &rule_table(&set.acl)
+    })
+}
+
+pub(super) async fn set(
+    key: GetRuleSetRequest,
+    acl: Vec<AclRule>,
+    if_revision: u64,
+    global: &GlobalOptions,
+) -> anyhow::Result<()> {
+    let owner = format!(
+        "the {} `{}`",
+        noun(key.kind()),
+        if key.kind() == Kind::Namespace {
+            &key.namespace
+        } else {
+            &key.name
+        }
+    );
+    let sets = vec![RuleSet {
+        kind: key.kind,
+        name: key.name,
+        acl: acl.clone(),
+        ..RuleSet::default()
+    }];
+    let request = SetRuleSetsRequest {
+        chain: key.chain,
+        namespace: key.namespace,
+        sets,
+        only_new: false,
+        if_revision,
+        request_id: global.request_id(),
+    };
+    let changed = global.connect().await?.rule_sets().set(request).await?;
+    global.show(changed.get_ref(), |changed| {
+        format!(
+            "{} the rules of {owner} (revision {}){}",
+            if acl.is_empty() { "Removed" } else { "Set" },
+            changed.revision,
+            rule_table(&acl)
+        )
+    })
+}
+
+/// The sets of all kinds, in the order in which they are checked.
+pub(super) async fn list_all(client: &Client, chain: &str, namespace: &str) -> anyhow::Result<Vec<RuleSet>> {
+    let mut sets = Vec::new();
+    for kind in KINDS {
+        let mut request = ListRuleSetsRequest {
+            chain: chain.to_owned(),
+            namespace: namespace.to_owned(),
+            kind: kind.into(),
+            page_size: 1000,
+            page_token: String::new(),
+        };
+        loop {
+            let page = client.rule_sets().list(request.clone()).await?.into_inner();
+            sets.extend(page.sets);
+            request.page_token = page.next_page_token;
+            if request.page_token.is_empty() {
+                break;
+            }
+        }
+    }
+    Ok(sets)
+}
+
+pub(super) async fn list(chain: &str, namespace: NamespaceOption, global: &GlobalOptions) -> anyhow::Result<()> {
+    let sets = list_all(&global.connect().await?, chain, &namespace.name).await?;
+    global.show(
+        &ListRuleSetsResponse {
+            total_size: sets.len() as u64,
+            sets,
+            next_page_token: String::new(),
+        },
+        |all| {
+            table(
+                ["KIND", "NAME", "RULES", "UPDATED"],
+                all.sets.iter().map(|set| {
+                    [
+                        noun(set.kind()),
+                        set.name.clone(),
+                        set.acl.len().to_string(),
+                        time(set.updated_at.as_ref()),
+                    ]
+                }),
+            )
+        },
+    )
+}

@@ -1,0 +1,117 @@
+//! `portcullis user rotate`
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Args;
+
+use super::edit::{SCRAM_DATABASE, fingerprint, new_password};
+use super::shown::user_details;
+use crate::cli::names::resolve_authenticator;
+use crate::cli::options::{DatabaseOptions, GlobalOptions, IfRevision, one_of};
+use crate::cli::output::warn;
+use crate::cli::receipt::Wait;
+use crate::fields::parse_duration;
+use crate::wire::pb::v1::rotate_user_request::Keep;
+use crate::wire::pb::v1::{GetUserRequest, NewPassword, RotateUserRequest};
+use anyhow::ensure;
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  portcullis user rotate sensor-1 --generate --overlap 7d
+  portcullis user rotate stolen-1 --generate --overlap 0s --wait")]
+pub(in crate::cli) struct RotateOptions {
+    /// User name
+    name: String,
+    /// How long the old password still works; 0s also revokes connected clients
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    overlap: Duration,
+    /// Generate the password, and print it once
+    #[arg(long)]
+    generate: bool,
+    /// Read the password from standard input
+    #[arg(long, conflicts_with = "generate")]
+    password_stdin: bool,
+    /// Pin this certificate (PEM); for a certificate authenticator
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["generate", "password_stdin"])]
+    certificate: Option<PathBuf>,
+    /// If an overlap is still running: which of its passwords stays valid
+    #[arg(long, value_parser = one_of(["current", "old"], Keep::from_str_name))]
+    keep: Option<Keep>,
+    /// Also rotate the user of this name in the SCRAM database
+    #[arg(long)]
+    scram: bool,
+    /// Also rotate it in this authenticator; repeat for more
+    #[arg(long, value_name = "ID")]
+    also_in: Vec<String>,
+    #[command(flatten)]
+    pub(super) database: DatabaseOptions,
+    #[command(flatten)]
+    condition: IfRevision,
+    #[command(flatten)]
+    wait: Wait,
+}
+
+pub(super) async fn run(mut options: RotateOptions, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
+    ensure!(
+        options.certificate.is_some() || options.database.authenticator.split('/').next() != Some("certificate"),
+        "give the new certificate with --certificate"
+    );
+    let password = match options.generate || options.certificate.is_some() {
+        true => NewPassword {
+            generate: options.generate,
+            certificate_sha256: fingerprint(options.certificate.as_deref(), &options.name)?,
+            ..NewPassword::default()
+        },
+        false => new_password(options.password_stdin)?,
+    };
+    let DatabaseOptions {
+        chain,
+        authenticator,
+        namespace,
+    } = options.database;
+    for id in &mut options.also_in {
+        resolve_authenticator(global, &chain, id).await?;
+    }
+    let has_scram = authenticator.starts_with(SCRAM_DATABASE) || options.also_in.iter().any(|id| id == SCRAM_DATABASE);
+    options
+        .also_in
+        .extend((options.scram && !has_scram).then(|| SCRAM_DATABASE.to_owned()));
+    let twin = GetUserRequest {
+        chain: chain.clone(),
+        authenticator: SCRAM_DATABASE.to_owned(),
+        user_id: options.name.clone(),
+        namespace: namespace.name,
+    };
+    let request = RotateUserRequest {
+        chain,
+        authenticator,
+        namespace: String::new(),
+        user_id: options.name,
+        password: Some(password),
+        overlap: Some(options.overlap.into()),
+        also_in: options.also_in,
+        keep: options.keep.unwrap_or_default().into(),
+        if_revision: options.condition.if_revision,
+        request_id: global.request_id(),
+    };
+    let mut users = global.connect().await?.users();
+    let user = users.rotate(request).await?.into_inner();
+    let misses_twin = !has_scram && !options.scram && options.certificate.is_none() && users.get(twin).await.is_ok();
+    if misses_twin {
+        warn(&["the SCRAM user of this name keeps its password: `--scram` rotates both".to_owned()]);
+    }
+    let effect = match (options.overlap.is_zero(), options.certificate.is_some()) {
+        (true, true) => "refuse the old certificate",
+        (false, true) => "accept the new certificate",
+        (true, false) if misses_twin => "refuse the old password, except with SCRAM",
+        (true, false) => "refuse the old password",
+        (false, false) => "accept the new password",
+    };
+    options
+        .wait
+        .show(global, &user, user_details(&user), user.revision, effect)
+        .await
+}

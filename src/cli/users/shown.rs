@@ -1,0 +1,84 @@
+//! Formats users. Fields that a user does not have are left out.
+
+use super::lock;
+use crate::cli::output::{Column, brief, details, list, pairs, time, yes_no};
+use crate::cli::rules::rule_table;
+use crate::wire::pb::v1::{ListUsersResponse, User};
+
+const COLUMNS: &[Column<User>] = &[
+    ("USER", |user| user.user_id.clone()),
+    ("SUPERUSER", |user| yes_no(user.is_superuser)),
+    ("DISABLED", |user| yes_no(user.disabled)),
+    ("EXPIRES", |user| time(user.expires_at.as_ref())),
+    ("HASH", |user| user.hash.clone()),
+    ("ATTRIBUTES", |user| pairs(&user.attributes)),
+    ("REVISION", |user| user.revision.to_string()),
+];
+const OPTIONAL_COLUMNS: &[Column<User>] = &[
+    ("CLIENT ID", |user| user.client_id.clone()),
+    ("NAMESPACE", |user| user.namespace.clone()),
+    ("GROUPS", |user| user.groups.join(", ")),
+    ("CERTIFICATE", |user| user.certificate_sha256.clone()),
+    LAST_LOGIN,
+    ("OLD PASSWORD", |user| overlap(user, user.certificate_sha256.is_empty())),
+    ("OLD CERTIFICATE", |user| {
+        overlap(user, !user.certificate_sha256.is_empty())
+    }),
+];
+const LAST_LOGIN: Column<User> = ("LAST LOGIN", |user| {
+    time(user.last_login.as_ref()).chars().take(10).collect()
+});
+
+const DETAIL_COLUMNS: &[Column<User>] = &[
+    ("UPDATED", |user| time(user.updated_at.as_ref())),
+    ("AUTHENTICATOR", |user| user.authenticator.clone()),
+    ("CHAIN", |user| user.chain.clone()),
+];
+
+fn overlap(user: &User, applies: bool) -> String {
+    let Some(until) = user.old_password_until.as_ref().filter(|_| applies) else {
+        return String::new();
+    };
+    let usage = if user.uses_old_password {
+        "the new one is not in use yet"
+    } else {
+        "the last login used the new one"
+    };
+    format!("works until {}; {usage}", time(Some(until)))
+}
+
+pub(super) fn user_list(found: &ListUsersResponse, with_last_login: bool) -> String {
+    let mut columns = brief(
+        COLUMNS,
+        if with_last_login {
+            &["ATTRIBUTES", "REVISION", "EXPIRES", "HASH", "SUPERUSER"]
+        } else {
+            &["ATTRIBUTES", "REVISION"]
+        },
+    );
+    columns.extend(with_last_login.then_some(LAST_LOGIN));
+    let mut text = list(&columns, &found.users);
+    if found.total_size > 0 {
+        text += &format!("\n{} of {} users", found.users.len(), found.total_size);
+    }
+    if !found.next_page_token.is_empty() {
+        text += &format!("\nNext page: --page-token {}, all pages: --all", found.next_page_token);
+    }
+    text
+}
+
+pub(super) fn user_details(user: &User) -> String {
+    let lock = user.lock.map_or(&[][..], |_| lock::COLUMNS);
+    let optional: Vec<_> = OPTIONAL_COLUMNS
+        .iter()
+        .filter(|(_, cell)| !cell(user).is_empty())
+        .copied()
+        .collect();
+    let password = user
+        .generated
+        .as_ref()
+        .map(|generated| format!("\n\nPassword (it is not shown again):\n{}", generated.password));
+    details(&[COLUMNS, &optional, DETAIL_COLUMNS, lock].concat(), user)
+        + &rule_table(&user.acl)
+        + &password.unwrap_or_default()
+}

@@ -1,0 +1,82 @@
+//! Tells the operator which nodes refuse a client that was just cut off.
+
+use super::flash::Flash;
+use super::format;
+use super::request::Session;
+use super::ui::{node_count, node_name};
+use crate::admin::{millis, op};
+use crate::auth::{AuthenticatorKey, UserKind};
+
+impl Session {
+    /// A message with the receipt of a change. `effect` continues "3 of 3 nodes". A cluster that is not finalised gives none.
+    pub(super) async fn flash_with_receipt(&self, text: String, revision: u64, effect: &str) -> Flash {
+        let receipt = async {
+            self.admin()
+                .receipt(&self.form_call(op::GetReceipt, ())?, revision)
+                .await
+        };
+        let Ok(receipt) = receipt.await else {
+            return Flash::new(text);
+        };
+        let (confirmed, silent) = (receipt.confirmed_nodes.len(), &receipt.silent_nodes);
+        let warnings = silent.iter().map(|node| {
+            // Rounded up, because it is a promise.
+            let until = node
+                .may_accept_until
+                .map(millis)
+                .unwrap_or_default()
+                .plus(std::time::Duration::from_secs(1));
+            format!(
+                " {} is silent, and can still accept until {}.",
+                node_name(node.node),
+                format::time(until, "%-d %b %T")
+            )
+        });
+        let effect = if confirmed == 1 {
+            effect.replacen(' ', "s ", 1)
+        } else {
+            effect.to_owned()
+        };
+        Flash {
+            is_warning: !silent.is_empty(),
+            ..Flash::new(format!(
+                "{text} {} {effect}.{}",
+                node_count(confirmed, confirmed + silent.len()),
+                warnings.collect::<String>()
+            ))
+        }
+    }
+}
+
+impl Session {
+    /// The other databases of the chain in which a user of this name can log in, as the second user of a SCRAM pair can.
+    pub(super) fn namesakes(&self, owner: &AuthenticatorKey, user_id: &str) -> Vec<(AuthenticatorKey, UserKind)> {
+        let databases = self
+            .form_call(op::ListDatabases, ())
+            .map(|call| self.admin().list_databases(&call))
+            .unwrap_or_default();
+        let others = databases
+            .into_iter()
+            .map(|(key, kind)| (key.in_namespace(owner.namespace()), kind))
+            .filter(|(key, _)| key.chain == owner.chain && key != owner);
+        others
+            .filter(|(key, _)| self.admin().local_user(key, user_id).is_ok_and(|user| !user.disabled))
+            .collect()
+    }
+
+    /// Adds to the receipt of these users that they are not out everywhere.
+    pub(super) fn warn_of_namesakes(&self, mut flash: Flash, owner: &AuthenticatorKey, names: &[String]) -> Flash {
+        if let Some((name, (other, _))) = names
+            .iter()
+            .find_map(|name| Some((name, self.namesakes(owner, name).pop()?)))
+        {
+            flash.is_warning = true;
+            flash.text += format!(
+                " But {name} of {} is unchanged, and can still log in.",
+                super::words::authenticator(other.authenticator_id())
+            )
+            .as_str();
+        }
+        flash
+    }
+}

@@ -1,0 +1,62 @@
+//! A place in a text, for the two parsers.
+
+use anyhow::anyhow;
+
+/// Of lists, objects and tuples.
+pub(super) const MAX_DEPTH: usize = 64;
+
+pub(super) struct Cursor<'a> {
+    pub(super) rest: &'a str,
+    pub(super) line: usize,
+}
+
+impl<'a> Cursor<'a> {
+    pub(super) const fn new(text: &'a str) -> Self {
+        Self { rest: text, line: 1 }
+    }
+
+    /// Its text has nothing of the file, which can contain secrets.
+    pub(super) fn error(&self, why: &str) -> anyhow::Error {
+        anyhow!("line {}: {why}", self.line)
+    }
+
+    pub(super) fn check_depth(&self, depth: usize) -> anyhow::Result<()> {
+        if depth > MAX_DEPTH {
+            Err(self.error(&format!("nested deeper than {MAX_DEPTH} levels")))
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(super) fn take(&mut self, bytes: usize) -> &'a str {
+        let (taken, rest) = self.rest.split_at_checked(bytes).unwrap_or((self.rest, ""));
+        self.rest = rest;
+        self.line += taken.matches('\n').count();
+        taken
+    }
+
+    pub(super) fn take_while(&mut self, fits: impl Fn(char) -> bool) -> &'a str {
+        self.take(self.rest.find(|letter| !fits(letter)).unwrap_or(self.rest.len()))
+    }
+
+    pub(super) fn letter(&mut self) -> Option<char> {
+        let letter = self.rest.chars().next()?;
+        self.take(letter.len_utf8());
+        Some(letter)
+    }
+
+    pub(super) fn eat(&mut self, text: &str) -> bool {
+        let is_there = self.rest.starts_with(text);
+        self.take(if is_there { text.len() } else { 0 });
+        is_there
+    }
+
+    /// Skips white space, and comments that begin with one of the marks.
+    pub(super) fn skip(&mut self, marks: &[&str]) {
+        self.take_while(char::is_whitespace);
+        while marks.iter().any(|mark| self.rest.starts_with(mark)) {
+            self.take_while(|letter| letter != '\n');
+            self.take_while(char::is_whitespace);
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! Reads the files of other programs.
+
+use std::path::Path;
+
+use anyhow::{Context as _, anyhow};
+
+use crate::admin::{ForeignEntry, ForeignFormat};
+use crate::text::{self, shown_path};
+
+/// Files of users and rules that are read at once. Their programs hold them in memory too.
+pub(super) const MAX_DOCUMENT_BYTES: usize = 256 << 20;
+
+/// Reads a file with the reader that imports use.
+pub(super) fn read_entries(format: ForeignFormat, path: &Path, content: &str) -> anyhow::Result<Vec<ForeignEntry>> {
+    let mut entries = Vec::new();
+    let read = format.read(&mut content.as_bytes(), &mut |entry| {
+        entries.push(entry);
+        Ok(())
+    });
+    read.map_err(|error| {
+        anyhow!(
+            "`{}` {}",
+            shown_path(path),
+            error
+                .to_string()
+                .trim_start_matches("invalid request: `data`")
+                .trim_start_matches([':', ' '])
+        )
+    })?;
+    Ok(entries)
+}
+
+pub(super) fn read_text(path: &Path, limit: usize) -> anyhow::Result<zeroize::Zeroizing<String>> {
+    text::read_text_file(path, limit).with_context(|| format!("cannot read `{}`", shown_path(path)))
+}
+
+/// For files whose program compares bytes.
+pub(super) fn read_bytes(path: &Path) -> anyhow::Result<zeroize::Zeroizing<Vec<u8>>> {
+    text::read_file(path, MAX_DOCUMENT_BYTES).with_context(|| format!("cannot read `{}`", shown_path(path)))
+}

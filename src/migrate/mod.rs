@@ -1,0 +1,15 @@
+//! Converts the files of other programs to those of `apply`. The result never allows more than the original.
+
+mod emqx;
+mod input;
+mod mosquitto;
+mod output;
+mod rabbitmq;
+mod rules;
+
+#[cfg(fuzzing)]
+pub use self::emqx::read_every_format;
+pub use self::emqx::{EmqxFiles, emqx};
+pub use self::mosquitto::mosquitto;
+pub use self::output::{BROKER_FILE, LOSSES_FILE, Output, Report, chain_file};
+pub use self::rabbitmq::rabbitmq;

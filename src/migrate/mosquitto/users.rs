@@ -1,0 +1,123 @@
+//! The users of a password file or of dynamic security.
+
+use std::collections::HashSet;
+use std::path::Path;
+
+use anyhow::anyhow;
+use serde_json::Value;
+
+use crate::admin::{ForeignEntry, ForeignFormat};
+use crate::hash::Algorithm;
+use crate::migrate::input::read_bytes;
+use crate::migrate::input::{MAX_DOCUMENT_BYTES, read_entries, read_text};
+use crate::migrate::output::{Chain, Output};
+use crate::migrate::rules::{convert, rule};
+use crate::text::{self, shown_path};
+
+/// `schemes` are the beginnings of the hashes that the broker could check.
+pub(super) fn password_file(path: &Path, schemes: &[&str], file: &str, output: &mut Output) -> anyhow::Result<()> {
+    let (entries, mut names) = (
+        read_entries(ForeignFormat::PasswordFile, path, &read_text(path, MAX_DOCUMENT_BYTES)?)?,
+        HashSet::new(),
+    );
+    let bytes = read_bytes(path)?;
+    let as_written: HashSet<_> = bytes
+        .split(|byte| *byte == b'\n')
+        .filter_map(|line| line.split(|byte| *byte == b':').next())
+        .map(<[u8]>::trim_ascii)
+        .collect();
+    for mut entry in entries {
+        if let ForeignEntry::User { line, user } = &mut entry {
+            let place = format!("{}:{line}: the user `{}`", shown_path(path), user.user_id);
+            if !schemes.iter().any(|scheme| user.password.starts_with(scheme)) {
+                output.loss(format!(
+                    "{place} is left out: the broker could not check its hash either."
+                ))?;
+                continue;
+            }
+            if !as_written.contains(user.user_id.as_bytes()) {
+                user.disabled = true;
+                output.loss(format!("{place} is disabled: the broker did not know this name, because the file has a byte order mark, another encoding or an unusual space."))?;
+            }
+            // Versions of the broker differ in which line counts.
+            if !names.insert(user.user_id.clone()) {
+                user.disabled = true;
+                output.loss(format!("{place} is disabled, because it is there twice."))?;
+            }
+        }
+        write(entry, path, file, output)?;
+    }
+    Ok(())
+}
+
+/// Each user gets the ACLs of its roles as its own rules, and the chain gets the default access.
+pub(super) fn dynamic_security(
+    path: &Path,
+    file: &str,
+    chain: &mut Chain,
+    output: &mut Output,
+) -> anyhow::Result<bool> {
+    let content = read_text(path, MAX_DOCUMENT_BYTES)?;
+    let entries = read_entries(ForeignFormat::DynamicSecurity, path, &content)?;
+    let document = text::parse_json(&content).map_err(|error| anyhow!("`{}` {error}", shown_path(path)))?;
+    // Only version 2.1 writes this key. Before it, `%u` and `%c` were text.
+    let (knows_placeholders, mut has_placeholders) = (document.get("changeIndex").is_some(), false);
+    for mut entry in entries {
+        match &mut entry {
+            ForeignEntry::Note(text) if text.starts_with("`%u`") => continue,
+            ForeignEntry::User { user, .. } => {
+                if user.is_stricter {
+                    output.loss(format!("The user `{}` can be refused subscriptions that overlap with a denial, or of which it would receive only a part.", user.user_id))?;
+                }
+                for own in std::mem::take(&mut user.acl) {
+                    let has_one = own.with_long_placeholders() != own.topic;
+                    has_placeholders |= has_one && knows_placeholders;
+                    if has_one && !knows_placeholders {
+                        output.loss(format!(
+                            "`{own}`: Mosquitto 2.0 took `%u` and `%c` as text, so they do not become placeholders."
+                        ))?;
+                        user.acl.extend(convert(own, false).rule);
+                    } else {
+                        user.acl.push(own);
+                    }
+                }
+            }
+            _ => {}
+        }
+        write(entry, path, file, output)?;
+    }
+    let allows = |right: &str| document.pointer(&format!("/defaultACLAccess/{right}")) == Some(&Value::Bool(true));
+    chain
+        .rules
+        .extend(allows("publishClientSend").then(|| rule(true, "publish", "#")));
+    chain
+        .rules
+        .extend((allows("subscribe") && allows("publishClientReceive")).then(|| rule(true, "subscribe", "#")));
+    if !allows("unsubscribe") {
+        output.loss("`defaultACLAccess` forbids unsubscribing, which is always allowed here.")?;
+    }
+    if allows("subscribe") || allows("publishClientSend") {
+        output.loss(
+            "`defaultACLAccess` no longer allows topics that begin with `$`, or subscriptions that get no messages.",
+        )?;
+    }
+    Ok(has_placeholders)
+}
+
+fn write(entry: ForeignEntry, path: &Path, file: &str, output: &mut Output) -> anyhow::Result<()> {
+    let (name, why) = match entry {
+        ForeignEntry::User { user, .. } => match Algorithm::recommended().import(&user.password, "") {
+            Ok(_) => return output.user(file, "", user),
+            Err(fault) => (user.user_id, format!("has a hash that {}", fault.why)),
+        },
+        ForeignEntry::Refused { line, user_id, why } if user_id.is_empty() => {
+            return output.loss(format!("{}:{line} {why}.", shown_path(path)));
+        }
+        ForeignEntry::Refused { user_id, why, .. } => (user_id, why),
+        ForeignEntry::Note(text) => return output.loss(format!("{}: {text}.", shown_path(path))),
+    };
+    output.loss(format!(
+        "{}: the user `{name}` is left out: it {why}.",
+        shown_path(path)
+    ))
+}

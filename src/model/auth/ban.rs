@@ -1,0 +1,98 @@
+//! Bans: user names, client IDs and networks that may neither log in nor use a topic.
+
+use std::fmt;
+use std::net::{IpAddr, SocketAddr};
+
+use ipnet::{IpNet, Ipv4Net};
+use serde::{Deserialize, Serialize};
+
+use super::clock::Timestamp;
+
+/// Whom a ban applies to.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum BanSubject {
+    Username(String),
+    ClientId(String),
+    Network(IpNet),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ban {
+    /// Empty: it applies in every namespace, because a client could otherwise escape into one.
+    pub namespace: String,
+    pub subject: BanSubject,
+    pub until: Option<Timestamp>,
+    pub reason: String,
+    pub created_at: Timestamp,
+    pub created_by: String,
+}
+
+impl Ban {
+    pub fn is_active(&self, now: Timestamp) -> bool {
+        self.until.is_none_or(|end| now < end)
+    }
+}
+
+impl BanSubject {
+    pub const fn kind(&self) -> &'static str {
+        match self {
+            Self::Username(_) => "user name",
+            Self::ClientId(_) => "client ID",
+            Self::Network(_) => "address",
+        }
+    }
+}
+
+/// The name, or the network. A single address has no prefix length.
+impl fmt::Display for BanSubject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Username(name) | Self::ClientId(name) => f.write_str(name),
+            Self::Network(network) if network.prefix_len() == network.max_prefix_len() => network.addr().fmt(f),
+            Self::Network(network) => network.fmt(f),
+        }
+    }
+}
+
+/// Reads an address as brokers and proxies write it: also with a port, brackets or a zone.
+pub fn parse_address(text: &str) -> Option<IpAddr> {
+    let with_port = || text.parse::<SocketAddr>().ok().map(|address| address.ip());
+    let bare = || text.trim_matches(['[', ']', ' ']).split('%').next()?.parse().ok();
+    let address: IpAddr = text.parse().ok().or_else(with_port).or_else(bare)?;
+    Some(address.to_canonical())
+}
+
+/// Reads a network or an address in the one form that matches the addresses of clients.
+pub fn parse_network(text: &str) -> Option<IpNet> {
+    let Ok(network) = text.trim().parse::<IpNet>() else {
+        return parse_address(text).map(IpNet::from);
+    };
+    Some(match (network.addr().to_canonical(), network) {
+        (IpAddr::V4(address), IpNet::V6(mapped)) => Ipv4Net::new(address, mapped.prefix_len().checked_sub(96)?)
+            .ok()?
+            .trunc()
+            .into(),
+        _ => network.trunc(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_network_has_one_form() {
+        for (text, expected) in [
+            ("10.1.2.3/8", Some("10.0.0.0/8")),
+            ("10.1.2.3:1883", Some("10.1.2.3")),
+            ("::ffff:10.1.2.3", Some("10.1.2.3")),
+            ("::ffff:10.1.2.3/120", Some("10.1.2.0/24")),
+            ("[2001:DB8::1]", Some("2001:db8::1")),
+            ("10.0.0.0/33", None),
+            ("example.com", None),
+        ] {
+            let found = parse_network(text).map(|network| BanSubject::Network(network).to_string());
+            assert_eq!(found.as_deref(), expected, "{text}");
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! Namespaces separate the built-in users, rules and bans of tenants. All namespaces share the chains.
+//!
+//! The users of a namespace have the owner `ID/NAMESPACE`, and the id of an authenticator has no slash. So all that is keyed by the
+//! owner of a user is keyed by its namespace too.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use super::authenticator::AuthenticatorKey;
+use super::chain::UserIdType;
+use super::user::UserDirectory;
+use super::user_fields::UserRecord;
+
+/// The client attribute in which EMQX keeps the namespace.
+pub const NAMESPACE_ATTRIBUTE: &str = "tns";
+const MAX_NAMESPACE_BYTES: usize = 64;
+/// Programs write these for "no namespace".
+const RESERVED: [&str; 4] = ["global", "undefined", "null", "none"];
+
+/// Why a namespace cannot have this name.
+pub fn namespace_error(name: &str) -> Option<&'static str> {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    let begins_well = name.starts_with(|first: char| first.is_ascii_alphanumeric());
+    if name.len() > MAX_NAMESPACE_BYTES || !begins_well || !name.bytes().all(is_plain) {
+        Some("must have 1 to 64 letters, digits, dots, underscores or hyphens, and begin with a letter or a digit")
+    } else if RESERVED.iter().any(|reserved| reserved.eq_ignore_ascii_case(name)) {
+        Some("is reserved: leave the namespace empty for users without one")
+    } else {
+        None
+    }
+}
+
+impl AuthenticatorKey {
+    /// The owner of its users in this namespace. An empty name changes nothing.
+    #[must_use]
+    pub fn in_namespace(&self, namespace: &str) -> Self {
+        match namespace {
+            "" => self.clone(),
+            _ => Self {
+                chain: self.chain.clone(),
+                id: format!("{}/{namespace}", self.authenticator_id()),
+            },
+        }
+    }
+
+    /// Empty if it has none.
+    pub fn namespace(&self) -> &str {
+        self.id.split_once('/').map_or("", |(_, namespace)| namespace)
+    }
+
+    pub fn authenticator_id(&self) -> &str {
+        self.id.split_once('/').map_or(&self.id, |(id, _)| id)
+    }
+
+    /// The authenticator itself, without a namespace.
+    #[must_use]
+    pub fn authenticator(&self) -> Self {
+        Self {
+            chain: self.chain.clone(),
+            id: self.authenticator_id().to_owned(),
+        }
+    }
+}
+
+/// The namespace that the caller of a login names.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RequestedNamespace {
+    /// Empty: none. It can be any text.
+    pub name: String,
+    /// The caller's API key is limited to it, so users outside of it must not be found.
+    pub is_from_key: bool,
+}
+
+/// What the built-in users of an authenticator prove.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum UserKind {
+    #[default]
+    Password,
+    Scram,
+    Certificate,
+}
+
+/// How an authenticator finds the built-in user of a client.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct UserSource {
+    pub id_type: UserIdType,
+    /// A name `NAMESPACE` `separator` `USER` selects the namespace.
+    pub separator: Option<char>,
+    pub kind: UserKind,
+}
+
+/// A built-in user within its authenticator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UserName<'a> {
+    pub namespace: &'a str,
+    pub user_id: &'a str,
+}
+
+impl UserName<'_> {
+    /// The id of its owner at this authenticator.
+    pub fn owner<'i>(self, id: &'i str) -> Cow<'i, str> {
+        match self.namespace {
+            "" => id.into(),
+            namespace => format!("{id}/{namespace}").into(),
+        }
+    }
+
+    pub fn find(self, users: &dyn UserDirectory, chain: &str, id: &str) -> Option<Arc<UserRecord>> {
+        users.user(chain, &self.owner(id), self.user_id)
+    }
+}
+
+impl UserSource {
+    /// The user that a client names, whether its namespace exists or not.
+    pub fn claimed<'a>(self, requested: &'a RequestedNamespace, name: &'a str) -> UserName<'a> {
+        let parts = self.separator.and_then(|separator| name.split_once(separator));
+        let (namespace, user_id) = match (requested.name.as_str(), parts) {
+            (requested, Some(parts @ (prefix, _)))
+                if !prefix.is_empty() && (requested.is_empty() || requested == prefix) =>
+            {
+                parts
+            }
+            (requested, _) => (requested, name),
+        };
+        UserName { namespace, user_id }
+    }
+
+    /// Where the user of a client is looked up. As in EMQX, logins fall back to the users without a namespace if the namespace
+    /// has none. SCRAM does so only while the authenticator has no namespace at all.
+    pub fn locate<'a>(
+        self,
+        users: &dyn UserDirectory,
+        (chain, id): (&str, &str),
+        requested: &'a RequestedNamespace,
+        name: &'a str,
+    ) -> UserName<'a> {
+        let claimed = self.claimed(requested, name);
+        let is_final = claimed.namespace.is_empty()
+            || requested.is_from_key
+            || users.has_users(chain, &claimed.owner(id))
+            || self.kind == UserKind::Scram && !requested.name.is_empty() && users.has_namespaces(chain, id);
+        if is_final {
+            claimed
+        } else {
+            UserName {
+                namespace: "",
+                user_id: name,
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct Acme;
+
+    impl UserDirectory for Acme {
+        fn user(&self, _: &str, _: &str, _: &str) -> Option<Arc<UserRecord>> {
+            None
+        }
+
+        fn has_users(&self, _: &str, owner: &str) -> bool {
+            owner == "db/acme"
+        }
+
+        fn has_namespaces(&self, _: &str, id: &str) -> bool {
+            id == "db"
+        }
+    }
+
+    #[test]
+    fn only_a_namespace_without_users_falls_back_and_never_for_its_own_key() {
+        use UserKind::{Password, Scram};
+        for (kind, id, requested, is_from_key, name, expected) in [
+            (Password, "db", "", false, "ada", ("", "ada")),
+            (Password, "db", "", false, "acme:ada", ("acme", "ada")),
+            (Password, "db", "", false, "other:ada", ("", "other:ada")),
+            (Password, "db", "", false, ":ada", ("", ":ada")),
+            (Password, "db", "acme", false, "ada", ("acme", "ada")),
+            (Password, "db", "acme", false, "acme:ada", ("acme", "ada")),
+            (Password, "db", "other", false, "ada", ("", "ada")),
+            (Password, "db", "other", true, "ada", ("other", "ada")),
+            (Password, "db", "other", true, "acme:ada", ("other", "acme:ada")),
+            (Scram, "db", "other", false, "ada", ("other", "ada")),
+            (Scram, "old", "other", false, "ada", ("", "ada")),
+        ] {
+            let source = UserSource {
+                separator: Some(':'),
+                kind,
+                ..UserSource::default()
+            };
+            let requested = RequestedNamespace {
+                name: requested.into(),
+                is_from_key,
+            };
+            let found = source.locate(&Acme, ("global", id), &requested, name);
+            assert_eq!((found.namespace, found.user_id), expected, "{requested:?} {name}");
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! The placeholders in the topics of rules, and their values for one client.
+
+use std::collections::BTreeMap;
+
+pub(super) const NAMESPACE: &str = "${namespace}";
+pub(super) const ATTRIBUTE: &str = "${client_attrs.";
+
+static NO_ATTRIBUTES: BTreeMap<String, String> = BTreeMap::new();
+
+/// The names that a client has sent.
+#[derive(Clone, Copy, Debug)]
+pub struct ClientNames<'a> {
+    pub username: &'a str,
+    pub client_id: &'a str,
+}
+
+/// The values of the placeholders in rules.
+#[derive(Clone, Copy, Debug)]
+pub struct Placeholders<'a> {
+    pub names: ClientNames<'a>,
+    pub namespace: &'a str,
+    /// Only those that an authenticator has returned. A client can choose those of its broker.
+    pub attributes: &'a BTreeMap<String, String>,
+}
+
+impl<'a> From<ClientNames<'a>> for Placeholders<'a> {
+    fn from(names: ClientNames<'a>) -> Self {
+        Self {
+            names,
+            namespace: "",
+            attributes: &NO_ATTRIBUTES,
+        }
+    }
+}
+
+impl Placeholders<'_> {
+    /// Replaces the placeholders of a level. `None` if one has no value, or none with which a rule may allow.
+    pub(super) fn fill(self, level: &str, allows: bool) -> Option<String> {
+        let mut parts = level.split("${");
+        let mut filled = parts.next()?.to_owned();
+        for part in parts {
+            let (name, rest) = part.split_once('}')?;
+            let value = self.value(name)?;
+            // A value must not extend what a rule allows, as the client ID `#` would in `devices/${clientid}`.
+            if allows && (value.is_empty() || value.contains(['/', '+', '#']) || value.starts_with('$')) {
+                return None;
+            }
+            filled.extend([value, rest]);
+        }
+        Some(filled)
+    }
+
+    fn value(&self, name: &str) -> Option<&str> {
+        let value = match name {
+            "username" => return Some(self.names.username),
+            "clientid" => return Some(self.names.client_id),
+            "namespace" => self.namespace,
+            _ => self.attributes.get(attribute_name(name)?)?,
+        };
+        Some(value).filter(|value| !value.is_empty())
+    }
+}
+
+fn attribute_name(placeholder: &str) -> Option<&str> {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
+    placeholder
+        .strip_prefix("client_attrs.")
+        .filter(|name| !name.is_empty() && name.bytes().all(is_plain))
+}
+
+/// The topic with a letter in place of each known placeholder.
+pub(super) fn masked(topic: &str) -> String {
+    let is_known = |name: &str| ["username", "clientid", "namespace"].contains(&name) || attribute_name(name).is_some();
+    let mut parts = topic.split("${");
+    let mut masked = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        masked.extend(match part.split_once('}') {
+            Some((name, rest)) if is_known(name) => ["x", rest],
+            _ => ["${", part],
+        });
+    }
+    masked
+}

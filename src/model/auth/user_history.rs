@@ -1,0 +1,73 @@
+//! What a user keeps of its past: the password before a rotation, and the day of its last login.
+
+use serde::{Deserialize, Serialize};
+
+use super::clock::Timestamp;
+use super::password_record::PasswordRecord;
+use super::user_fields::{NewUser, UserRecord};
+
+const DAY_MS: u64 = 24 * 3600 * 1000;
+
+/// The password that still works during the overlap of a rotation.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OldPassword {
+    pub hash: Option<PasswordRecord>,
+    pub until: Timestamp,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastLogin {
+    /// Days since 1970 in UTC; 0: none is known.
+    pub day: u32,
+    /// It used the password from before the last rotation.
+    pub is_old_password: bool,
+}
+
+impl LastLogin {
+    pub fn at(time: Timestamp, is_old_password: bool) -> Self {
+        Self {
+            day: u32::try_from(time.0 / DAY_MS).unwrap_or(u32::MAX),
+            is_old_password,
+        }
+    }
+
+    /// The start of its day.
+    pub fn time(self) -> Option<Timestamp> {
+        (self.day > 0).then(|| Timestamp(u64::from(self.day) * DAY_MS))
+    }
+}
+
+impl UserRecord {
+    /// The old password, while the overlap lasts.
+    pub fn old_password_at(&self, now: Timestamp) -> Option<&PasswordRecord> {
+        self.old_password
+            .hash
+            .as_ref()
+            .filter(|_| now < self.old_password.until)
+    }
+
+    /// Whether an overlap is running, and the last login did not use the new password.
+    pub fn uses_old_password(&self, now: Timestamp) -> bool {
+        self.old_password_at(now).is_some() && (self.last_login.is_old_password || self.last_login.day == 0)
+    }
+
+    /// The latest time at which it can have logged in. The cluster records logins from `known_since` on.
+    pub fn used_until(&self, known_since: Timestamp) -> Timestamp {
+        let end_of_day = self.last_login.time().map(|day| Timestamp(day.0 + DAY_MS));
+        end_of_day.unwrap_or(self.updated_at.max(known_since))
+    }
+}
+
+impl NewUser {
+    /// Whether importing it would change nothing. An import does not take back a login.
+    pub fn adds_nothing_to(&self, stored: &UserRecord) -> bool {
+        if stored.last_login == self.last_login || stored.last_login.day < self.last_login.day {
+            return self.equals(stored);
+        }
+        Self {
+            last_login: stored.last_login,
+            ..self.clone()
+        }
+        .equals(stored)
+    }
+}

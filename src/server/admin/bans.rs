@@ -1,0 +1,230 @@
+//! Adds, lists and removes bans.
+
+use std::time::Duration;
+
+use tokio::task::spawn_blocking;
+
+use super::access::{Call, op};
+use super::error::AdminError;
+use super::handle::{Admin, WriteOptions, already_applied};
+use super::paging::{ListPage, name_before, page_size, token_after};
+use crate::auth::{Ban, BanSubject, Timestamp, parse_network};
+use crate::fields::Violation;
+use crate::store::{Reply, command};
+pub use crate::wire::pb::v1::ban::Kind as BanKind;
+
+/// In one request.
+const MAX_CHANGED: usize = 1000;
+/// In the cluster. Operators of namespaces are refused at half of it, so that they cannot keep others from banning.
+const MAX_BANS: u64 = 1_000_000;
+const MAX_VALUE_BYTES: usize = 1024;
+const MAX_REASON_BYTES: usize = 256;
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(600);
+
+/// Whom to ban, until when, and why.
+pub type NewBan = (BanSubject, Option<Timestamp>, String);
+
+/// Empty fields match every ban.
+#[derive(Clone, Debug, Default)]
+pub struct BanFilter {
+    pub namespace: String,
+    pub kind: BanKind,
+    pub contains: String,
+}
+
+pub fn ban_subject(kind: BanKind, value: &str) -> Result<BanSubject, Violation> {
+    let invalid = |why: &str| Violation::new("value", why);
+    match kind {
+        BanKind::Unspecified => Err(Violation::new("kind", "must be USERNAME, CLIENT_ID or ADDRESS")),
+        BanKind::Address => parse_network(value)
+            .map(BanSubject::Network)
+            .ok_or_else(|| invalid("must be an IP address, or a network such as 10.0.0.0/8")),
+        _ if value.is_empty() || value.len() > MAX_VALUE_BYTES => Err(invalid("must have 1 to 1024 bytes")),
+        _ if value.contains('\0') => Err(invalid("must not contain NUL")),
+        BanKind::Username => Ok(BanSubject::Username(value.to_owned())),
+        BanKind::ClientId => Ok(BanSubject::ClientId(value.to_owned())),
+    }
+}
+
+pub const fn ban_kind(subject: &BanSubject) -> BanKind {
+    match subject {
+        BanSubject::Username(_) => BanKind::Username,
+        BanSubject::ClientId(_) => BanKind::ClientId,
+        BanSubject::Network(_) => BanKind::Address,
+    }
+}
+
+impl Admin {
+    /// The bans that have not expired, as this node has them.
+    pub async fn list_bans(
+        &self,
+        call: &Call<op::ListBans>,
+        filter: BanFilter,
+        size: i32,
+        token: &str,
+    ) -> Result<ListPage<Ban>, AdminError> {
+        let mut violations = Vec::new();
+        let (size, after) = (page_size(size, &mut violations), name_before(token, &mut violations));
+        AdminError::unless_empty(violations)?;
+        let (namespace, store, now) = (call.namespace(&filter.namespace)?, self.store.clone(), self.clock.now());
+        let read = spawn_blocking(move || {
+            let (mut page, mut last) = (
+                ListPage {
+                    items: Vec::new(),
+                    next_page_token: String::new(),
+                },
+                String::new(),
+            );
+            store.visit_bans(
+                Some(namespace.as_str()).filter(|name| !name.is_empty()),
+                &after,
+                |position, ban| {
+                    let has_kind = [BanKind::Unspecified, ban_kind(&ban.subject)].contains(&filter.kind);
+                    if !ban.is_active(now) || !has_kind || !ban.subject.to_string().contains(&filter.contains) {
+                        return true;
+                    }
+                    if page.items.len() == size {
+                        page.next_page_token = token_after(&last);
+                        return false;
+                    }
+                    position.clone_into(&mut last);
+                    page.items.push(ban);
+                    true
+                },
+            );
+            page
+        });
+        read.await
+            .map_err(|error| AdminError::Internal(format!("cannot read the bans: {error}")))
+    }
+
+    /// Returns the bans as they are stored, and the revision.
+    pub async fn add_bans(
+        &self,
+        call: &Call<op::ChangeBans>,
+        namespace: &str,
+        bans: Vec<NewBan>,
+        only_new: bool,
+    ) -> Result<(Vec<Ban>, u64), AdminError> {
+        let (namespace, now) = (call.namespace(namespace)?, self.clock.now());
+        check_count(bans.len())?;
+        let faults = bans.iter().flat_map(|(_, until, reason)| {
+            [
+                until
+                    .is_some_and(|end| end <= now)
+                    .then(|| Violation::new("until", "must be in the future")),
+                (reason.len() > MAX_REASON_BYTES || reason.contains(char::is_control))
+                    .then(|| Violation::new("reason", "must have at most 256 bytes, and no control characters")),
+            ]
+        });
+        AdminError::unless_empty(faults.flatten().take(1).collect())?;
+        self.require_finalised("bans need").await?;
+        let limit = if call.scope.namespace.is_some() {
+            MAX_BANS / 2
+        } else {
+            MAX_BANS
+        };
+        if self.store.ban_count() >= limit {
+            return Err(AdminError::Precondition(format!(
+                "the cluster has {limit} bans: remove some, or ban networks instead"
+            )));
+        }
+        let stored = |(subject, until, reason): NewBan| Ban {
+            namespace: namespace.clone(),
+            subject,
+            until,
+            reason,
+            created_at: now,
+            created_by: call.options.by.clone(),
+        };
+        let added: Vec<Ban> = bans.iter().cloned().map(stored).collect();
+        let revision = self
+            .write(
+                &call.options,
+                command::AddBans {
+                    namespace,
+                    bans,
+                    only_new,
+                },
+            )
+            .await?
+            .revision;
+        // One that lasts longer has stayed.
+        let stored = added
+            .into_iter()
+            .map(|ban| self.store.ban(&ban.namespace, &ban.subject).unwrap_or(ban));
+        Ok((stored.collect(), revision))
+    }
+
+    /// Returns their number, and the revision.
+    pub async fn remove_bans(
+        &self,
+        call: &Call<op::ChangeBans>,
+        namespace: &str,
+        subjects: Vec<BanSubject>,
+    ) -> Result<(u64, u64), AdminError> {
+        let namespace = call.namespace(namespace)?;
+        check_count(subjects.len())?;
+        self.require_finalised("bans need").await?;
+        let bans = subjects
+            .into_iter()
+            .map(|subject| (namespace.clone(), subject))
+            .collect();
+        let outcome = self
+            .write(
+                &call.options,
+                command::RemoveBans {
+                    bans,
+                    only_expired: false,
+                },
+            )
+            .await?;
+        match outcome.reply {
+            Reply::Removed(count) => Ok((count, outcome.revision)),
+            _ => Err(already_applied(&call.options, outcome.revision)),
+        }
+    }
+
+    /// They no longer apply, but they take memory.
+    pub async fn keep_removing_expired_bans(self) {
+        let mut ticks = tokio::time::interval(EXPIRY_INTERVAL);
+        loop {
+            ticks.tick().await;
+            if !self.cluster.is_leader() || !self.store.has_bans() {
+                continue;
+            }
+            let (store, now) = (self.store.clone(), self.clock.now());
+            let expired = spawn_blocking(move || {
+                let mut expired = Vec::new();
+                store.visit_bans(None, "", |_, ban| {
+                    expired.extend((!ban.is_active(now)).then_some((ban.namespace, ban.subject)));
+                    true
+                });
+                expired
+            });
+            for bans in expired.await.unwrap_or_default().chunks(MAX_CHANGED / 2) {
+                let command = command::RemoveBans {
+                    bans: bans.to_vec(),
+                    only_expired: true,
+                };
+                if Box::pin(self.cluster.write(&WriteOptions::system(), command))
+                    .await
+                    .is_err()
+                {
+                    break;
+                }
+            }
+        }
+    }
+}
+
+fn check_count(count: usize) -> Result<(), AdminError> {
+    if (1..=MAX_CHANGED).contains(&count) {
+        Ok(())
+    } else {
+        Err(AdminError::invalid(
+            "bans",
+            format!("must have 1 to {MAX_CHANGED} entries"),
+        ))
+    }
+}

@@ -1,0 +1,201 @@
+//! Compares a declared state with the cluster, and makes all changes in one write.
+
+use std::collections::BTreeSet;
+
+use prost::Message as _;
+use sha2::{Digest as _, Sha256};
+
+use super::plan::{Plan, Step, object_name};
+use crate::admin::differences::field_differences;
+use crate::admin::nodes::settings;
+use crate::admin::{Admin, AdminError, AuthenticatorDraft, Call, EffectiveChain, Violation, effective_chain, op};
+use crate::auth::{AclRule, ClusterSettings, GLOBAL_CHAIN, NoAuthenticator};
+use crate::store::{Role, SettingsChange, VersionContent, VersionedObject, command};
+use crate::wire::pb::v1::planned_change::Action;
+use crate::wire::pb::v1::{ApplyRequest, ApplyResponse, DeclaredRules, PlannedChange};
+use portcullis_model::auth::AuthenticatorFeed as _;
+
+/// Each has its settings checked, and that can take milliseconds.
+const MAX_AUTHENTICATORS: usize = 500;
+
+#[derive(Default)]
+pub struct DeclaredState {
+    /// Of the dump that it comes from; 0: there was none.
+    pub revision: u64,
+    pub settings: SettingsChange,
+    pub chains: Vec<DeclaredChain>,
+    /// What the interface found wrong; reported together with all other violations.
+    pub faults: Vec<Violation>,
+}
+
+#[derive(Default)]
+pub struct DeclaredChain {
+    pub name: String,
+    pub authenticators: Vec<AuthenticatorDraft>,
+    /// With whether an access that matches none is allowed.
+    pub rules: Option<(Vec<AclRule>, bool)>,
+    pub rule_sets: Vec<DeclaredRules>,
+}
+
+impl Admin {
+    /// Takes only the flags from `request`.
+    pub async fn apply_configuration(
+        &self,
+        call: &Call<op::ApplyConfiguration>,
+        state: DeclaredState,
+        request: &ApplyRequest,
+    ) -> Result<ApplyResponse, AdminError> {
+        self.ensure_linearizable().await?;
+        let (mut response, steps) = self.plan(call, state, request)?;
+        if request.dry_run || steps.is_empty() {
+            return Ok(response);
+        }
+        self.require_finalised("`apply` needs").await?;
+        check_changes(&response, request)?;
+        let objects = response.changes.iter().map(|change| change.object.clone()).collect();
+        let command = command::ApplyConfiguration {
+            steps,
+            deletes_users: request.delete_users,
+            objects,
+        };
+        response.revision = self.write(&call.options, command).await?.revision;
+        for chain in &response.open_chains {
+            self.warn_if_open(&call.options, chain);
+        }
+        Ok(response)
+    }
+
+    fn plan(
+        &self,
+        call: &Call<op::ApplyConfiguration>,
+        mut state: DeclaredState,
+        request: &ApplyRequest,
+    ) -> Result<(ApplyResponse, Vec<Step>), AdminError> {
+        if state
+            .chains
+            .len()
+            .max(state.chains.iter().map(|chain| chain.authenticators.len()).sum())
+            > MAX_AUTHENTICATORS
+        {
+            return Err(AdminError::invalid(
+                "chains",
+                format!("can have at most {MAX_AUTHENTICATORS} chains, and as many authenticators"),
+            ));
+        }
+        let (before, old_settings) = (self.store.authenticators(), self.store.settings());
+        let mut plan = Plan {
+            admin: self,
+            call,
+            request,
+            dumped_at: state.revision,
+            changes: Vec::new(),
+            steps: Vec::new(),
+            violations: state.faults,
+            warnings: Vec::new(),
+            after: before.clone(),
+        };
+        let when_empty = state.settings.no_authenticator.unwrap_or(old_settings.no_authenticator);
+        plan.settings(&old_settings, state.settings)?;
+
+        let absent: Vec<_> = self
+            .chains()
+            .into_iter()
+            .filter(|name| request.prune && state.chains.iter().all(|chain| chain.name != *name))
+            .collect();
+        state.chains.extend(absent.into_iter().map(|name| DeclaredChain {
+            name,
+            ..DeclaredChain::default()
+        }));
+        let mut names = BTreeSet::new();
+        for (at, chain) in state.chains.into_iter().enumerate() {
+            let path = format!("chains[{at}]");
+            if !names.insert(chain.name.clone()) {
+                plan.refuse(&path, [Violation::new("name", "is there twice")]);
+            }
+            plan.chain(&path, chain)?;
+        }
+        AdminError::unless_empty(plan.violations)?;
+
+        names.extend(self.chains());
+        let open = EffectiveChain::Empty(NoAuthenticator::Allow);
+        let opens = |chain: &String| {
+            effective_chain(&before, chain, old_settings.no_authenticator) != open
+                && effective_chain(&plan.after, chain, when_empty) == open
+        };
+        let mut response = ApplyResponse {
+            open_chains: names.into_iter().filter(opens).collect(),
+            changes: plan.changes,
+            ..ApplyResponse::default()
+        };
+        response.plan = hex::encode(Sha256::digest(response.encode_to_vec()));
+        response.warnings = plan.warnings;
+        Ok((response, plan.steps))
+    }
+}
+
+impl Plan<'_> {
+    fn chain(&mut self, path: &str, chain: DeclaredChain) -> Result<(), AdminError> {
+        let name = &chain.name;
+        let has_others = !self.request.prune && self.after.iter().any(|record| record.key.chain == *name);
+        if (chain.rules.is_some() || !chain.rule_sets.is_empty())
+            && chain.authenticators.is_empty()
+            && !has_others
+            && name != GLOBAL_CHAIN
+        {
+            self.refuse(
+                path,
+                [Violation::new(
+                    "name",
+                    "has rules, but no authenticator: only `global` exists without one",
+                )],
+            );
+        }
+        // Rules need their chain, so they come after its first authenticator and before the deletion of its last.
+        let ids = self.authenticators(name, path, chain.authenticators)?;
+        self.chain_rules(name, path, chain.rules);
+        self.rule_sets(name, path, chain.rule_sets);
+        self.order(name, &ids);
+        Ok(())
+    }
+
+    fn settings(&mut self, old: &ClusterSettings, change: SettingsChange) -> Result<(), AdminError> {
+        let new = change.applied_to(old);
+        if new == *old
+            || self
+                .checked("settings", settings::check(&change, Vec::new()))?
+                .is_none()
+        {
+            return Ok(());
+        }
+        self.admin.require_also(self.call, op::UpdateSettings)?;
+        self.warnings.extend(settings::limit_warnings(&new));
+        let [before, after] =
+            [old.clone(), new].map(|settings| self.admin.values(&VersionContent::Settings(settings), Role::Viewer));
+        let object = VersionedObject::Settings;
+        let last = self.last_change(&object, Some((old.revision, old.updated_at, &old.updated_by)));
+        self.add(
+            (Action::Update, object_name(&object), "settings"),
+            field_differences(&before, &after),
+            &last,
+            command::UpdateSettings { change }.into(),
+        );
+        Ok(())
+    }
+}
+
+fn check_changes(planned: &ApplyResponse, request: &ApplyRequest) -> Result<(), AdminError> {
+    let first = |is_refused: fn(&PlannedChange) -> bool| planned.changes.iter().find(|change| is_refused(change));
+    let why = if !request.plan.is_empty() && request.plan != planned.plan {
+        "the cluster has changed since the dry run: look at the difference again".to_owned()
+    } else if let Some(change) = first(|change| change.conflict.is_some()).filter(|_| !request.overwrite) {
+        format!(
+            "somebody has changed the {} meanwhile: dump it again, or set `overwrite`",
+            change.object
+        )
+    } else if let Some(change) = first(|change| change.users_deleted > 0).filter(|_| !request.delete_users) {
+        format!("the {} has users: declare it, or set `delete_users`", change.object)
+    } else {
+        return Ok(());
+    };
+    Err(AdminError::Precondition(format!("nothing was changed, because {why}")))
+}

@@ -1,0 +1,91 @@
+//! Reads all that can be declared.
+
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use crate::admin::{Admin, AdminError, AuthenticatorView, Call, SettingsView, op};
+use crate::auth::{AuthenticatorRecord, ChainRules, RuleSet, RuleSetKey};
+use crate::backends;
+use crate::store::Role;
+use portcullis_model::auth::AuthenticatorFeed as _;
+
+pub struct DumpedChain {
+    pub name: String,
+    pub authenticators: Vec<AuthenticatorView>,
+    pub rules: Arc<ChainRules>,
+    pub rule_sets: Vec<(RuleSetKey, RuleSet)>,
+}
+
+impl Admin {
+    /// Also returns the revision of the last change. Every caller gets what a viewer may see, because dumps go into Git.
+    pub async fn dump(
+        &self,
+        _: &Call<op::DumpConfiguration>,
+    ) -> Result<(u64, SettingsView, Vec<DumpedChain>), AdminError> {
+        self.ensure_linearizable().await?;
+        // What changes while the dump is read counts as later.
+        let (seen, records) = (self.store.applied().index, self.store.authenticators());
+        let dump = |name: String| DumpedChain {
+            authenticators: records
+                .iter()
+                .filter(|record| record.key.chain == name)
+                .map(|record| self.authenticator_view(without_defaults(record), Role::Viewer))
+                .collect(),
+            rules: self.store.chain_rules(&name),
+            rule_sets: self.declarable_sets(&name),
+            name,
+        };
+        let chains: Vec<_> = self.chains().into_iter().map(dump).collect();
+        let settings = self.settings();
+        let of_sets = chains.iter().flat_map(|chain| {
+            chain
+                .rule_sets
+                .iter()
+                .map(|(_, set)| set.revision)
+                .chain([chain.rules.revision])
+        });
+        let last = of_sets
+            .chain(records.iter().map(|record| record.revision))
+            .chain(self.store.version_revisions())
+            .fold(settings.settings.revision, u64::max);
+        Ok((last.min(seen).max(1), settings, chains))
+    }
+
+    /// The sets of groups and namespaces. Those of names are data, as users are.
+    pub(super) fn declarable_sets(&self, chain: &str) -> Vec<(RuleSetKey, RuleSet)> {
+        let is_declarable = |table: &RuleSetKey| table.chain == chain && table.kind.is_declarable();
+        let tables = self.store.rule_set_tables().into_iter().filter(is_declarable);
+        tables
+            .flat_map(|table| self.store.rule_sets(&table, usize::MAX).0)
+            .collect()
+    }
+}
+
+/// Leaves out each setting whose absence gives the same settings.
+pub(super) fn without_defaults(record: &AuthenticatorRecord) -> AuthenticatorRecord {
+    let check = |settings: &Value| backends::check(&record.mechanism, &record.backend, settings).ok();
+    let mut settings: Value = serde_json::from_str(&record.settings).unwrap_or_default();
+    let complete = check(&settings);
+    let mut objects = Vec::from_iter(complete.as_ref().map(|_| String::new()));
+    while let Some(pointer) = objects.pop() {
+        let fields = settings.pointer(&pointer).and_then(Value::as_object);
+        let names: Vec<_> = fields.into_iter().flat_map(|fields| fields.keys().cloned()).collect();
+        for name in names {
+            let mut shorter = settings.clone();
+            shorter
+                .pointer_mut(&pointer)
+                .and_then(Value::as_object_mut)
+                .map(|fields| fields.shift_remove(&name));
+            if check(&shorter) == complete {
+                settings = shorter;
+            } else if pointer.is_empty() {
+                objects.push(format!("/{name}"));
+            }
+        }
+    }
+    AuthenticatorRecord {
+        settings: settings.to_string(),
+        ..record.clone()
+    }
+}

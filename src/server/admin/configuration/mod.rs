@@ -1,0 +1,11 @@
+//! The authenticators, rules and settings as a whole: dumps them, and applies a declared state.
+
+mod apply;
+mod authenticators;
+mod dump;
+mod plan;
+mod rules;
+
+pub use self::apply::{DeclaredChain, DeclaredState};
+pub use self::dump::DumpedChain;
+pub(super) use self::plan::object_name;

@@ -1,0 +1,125 @@
+//! The changes that lead to a declared state, and their conflicts with changes of others.
+
+use crate::admin::{Admin, AdminError, Call, Violation, op};
+use crate::auth::{AuthenticatorRecord, GLOBAL_CHAIN, Timestamp};
+use crate::store::{Command, VersionedObject};
+use crate::wire::pb::timestamp;
+use crate::wire::pb::v1::planned_change::Action;
+use crate::wire::pb::v1::{ApplyRequest, Conflict, Difference, PlannedChange};
+
+/// A command with the revision that its object must have.
+pub(super) type Step = (Option<u64>, Command);
+
+pub(super) struct Plan<'a> {
+    pub(super) admin: &'a Admin,
+    pub(super) call: &'a Call<op::ApplyConfiguration>,
+    /// Only its flags count.
+    pub(super) request: &'a ApplyRequest,
+    /// The revision of the dump; 0: there was none.
+    pub(super) dumped_at: u64,
+    pub(super) changes: Vec<PlannedChange>,
+    pub(super) steps: Vec<Step>,
+    pub(super) violations: Vec<Violation>,
+    pub(super) warnings: Vec<String>,
+    /// The authenticators after the changes, in no order.
+    pub(super) after: Vec<AuthenticatorRecord>,
+}
+
+/// The last change of an object.
+#[derive(Default)]
+pub(super) struct LastChange {
+    pub(super) revision: u64,
+    pub(super) at: Timestamp,
+    pub(super) by: String,
+    /// The revision at which it was last applied; 0: never.
+    pub(super) applied_at: u64,
+    /// The object does not exist, so its command must expect the revision 0.
+    pub(super) is_deletion: bool,
+}
+
+impl Plan<'_> {
+    /// `recorded` is what the object itself says. Its versions also know of its deletion, but old ones are dropped.
+    pub(super) fn last_change(&self, object: &VersionedObject, recorded: Option<(u64, Timestamp, &str)>) -> LastChange {
+        let store = &self.admin.store;
+        let recorded = recorded.map(|(revision, at, by)| (revision, at, by.to_owned()));
+        let newest = || {
+            store
+                .versions(object)
+                .into_iter()
+                .next()
+                .map(|version| (version.revision, version.at, version.by))
+        };
+        let (revision, at, by) = recorded.or_else(newest).unwrap_or_default();
+        LastChange {
+            revision,
+            at,
+            by,
+            applied_at: store.applied_at(object),
+            is_deletion: false,
+        }
+    }
+
+    pub(super) fn add(
+        &mut self,
+        (action, object, path): (Action, String, &str),
+        differences: Vec<Difference>,
+        last: &LastChange,
+        command: Command,
+    ) {
+        let is_known = match self.dumped_at {
+            // Files that somebody has written know an object once they were applied to it.
+            0 => last.applied_at == 0 || last.applied_at == last.revision,
+            dumped_at => {
+                last.revision <= dumped_at || last.applied_at == last.revision && last.by == self.call.options.by
+            }
+        };
+        let conflict = (!is_known && last.revision > 0).then(|| Conflict {
+            changed_by: self.admin.event_by(&last.by).actor,
+            changed_at: Some(timestamp(last.at)),
+        });
+        self.changes.push(PlannedChange {
+            action: action.into(),
+            object,
+            path: path.to_owned(),
+            differences,
+            revision: last.revision,
+            users_deleted: 0,
+            conflict,
+        });
+        let expected = if last.is_deletion { 0 } else { last.revision };
+        self.steps.push((Some(expected), command));
+    }
+
+    pub(super) fn refuse(&mut self, path: &str, violations: impl IntoIterator<Item = Violation>) {
+        self.violations
+            .extend(violations.into_iter().map(|violation| violation.within(path)));
+    }
+
+    /// Collects the violations of a result, so that the caller learns of all at once. Other errors end the plan.
+    pub(super) fn checked<T>(&mut self, path: &str, result: Result<T, AdminError>) -> Result<Option<T>, AdminError> {
+        match result {
+            Err(AdminError::Invalid(violations)) => {
+                self.refuse(path, violations);
+                Ok(None)
+            }
+            result => result.map(Some),
+        }
+    }
+}
+
+pub(in crate::admin) fn object_name(object: &VersionedObject) -> String {
+    match object {
+        VersionedObject::Authenticator(key) => format!("authenticator `{}`{}", key.id, of_chain(&key.chain)),
+        VersionedObject::Order(chain) => format!("order of chain `{chain}`"),
+        VersionedObject::Rules(chain) => format!("rules of chain `{chain}`"),
+        VersionedObject::Settings => "cluster settings".to_owned(),
+    }
+}
+
+pub(super) fn of_chain(chain: &str) -> String {
+    if chain == GLOBAL_CHAIN {
+        String::new()
+    } else {
+        format!(" of chain `{chain}`")
+    }
+}

@@ -1,0 +1,87 @@
+//! Finds rules that trust a name which another client can have too.
+
+use std::sync::Arc;
+
+use crate::admin::handle::Admin;
+use crate::auth::{AclRule, AuthenticatorFeed as _, AuthenticatorRecord, UserDirectory as _, UserRecord};
+use crate::backends::ParsedSettings;
+use crate::wire::pb::v1::Finding;
+use crate::wire::pb::v1::finding::Severity;
+
+/// Users of each database that are looked at.
+const SAMPLED_USERS: usize = 32;
+
+impl Admin {
+    pub(super) fn check_client_ids(&self) -> Vec<Finding> {
+        let finding = |record: &AuthenticatorRecord| {
+            let (key, rule) = (&record.key, self.open_rule(record)?);
+            let about = format!("{} in {}", key.id, key.chain);
+            let found = format!("`{rule}` trusts the client ID, which clients can choose");
+            let advice = "Tie users to their client IDs; see “Client IDs” in docs/permissions.md.";
+            Some(Finding::new(Severity::Warning, "rules", &about, found, advice))
+        };
+        let all = self.store.authenticators();
+        all.iter().filter(|record| record.enabled).filter_map(finding).collect()
+    }
+
+    /// The same user name can exist in each namespace.
+    pub(super) fn check_shared_topics(&self) -> Vec<Finding> {
+        let all = self.store.authenticators();
+        let with_namespaces = all
+            .iter()
+            .filter(|record| self.store.has_namespaces(&record.key.chain, &record.key.id));
+        let chains: std::collections::BTreeSet<_> = with_namespaces.map(|record| &record.key.chain).collect();
+        let finding = |chain: &String| {
+            let rules = self.store.chain_rules(chain);
+            let rule = rules.acl.iter().find(|rule| {
+                rule.allows()
+                    && rule.topic.contains("${")
+                    && !rule.topic.contains("${namespace}")
+                    && !rule.topic.contains("${client_attrs.tns}")
+            })?;
+            let advice =
+                "Begin its topic with `${namespace}/`, unless each namespace has a broker or a mountpoint of its own.";
+            Some(Finding::new(
+                Severity::Warning,
+                "rules",
+                chain,
+                format!("`{rule}` gives equal names of different namespaces the same topics"),
+                advice,
+            ))
+        };
+        chains.into_iter().filter_map(finding).collect()
+    }
+
+    /// A rule through which a client of this authenticator gets the topics of another by taking its client ID.
+    fn open_rule(&self, record: &AuthenticatorRecord) -> Option<AclRule> {
+        let key = &record.key;
+        let names = self.store.sample(&key.chain, &key.id, SAMPLED_USERS);
+        let users = names
+            .iter()
+            .filter_map(|name| self.store.user(&key.chain, &key.id, name));
+        let free_users: Vec<Arc<UserRecord>> = users
+            .filter(|user| user.client_id.is_empty() && !user.is_superuser)
+            .collect();
+        if record.backend == "built_in_database" && free_users.is_empty() {
+            return None;
+        }
+        let chain = self.store.chain_rules(&key.chain);
+        let mut rules = chain.acl.iter().chain(free_users.iter().flat_map(|user| &user.acl));
+        let rule = rules.find(|rule| trusts_client_id(rule))?;
+        (!checks_client_id(record)).then(|| rule.clone())
+    }
+}
+
+fn trusts_client_id(rule: &AclRule) -> bool {
+    let has = |placeholder| rule.topic.contains(placeholder);
+    rule.allows() && !rule.topic.starts_with("eq ") && has("${clientid}") && !has("${username}")
+}
+
+/// A precondition, query or claim that names the client ID is taken to check it.
+fn checks_client_id(record: &AuthenticatorRecord) -> bool {
+    ["clientid", "client_id"]
+        .iter()
+        .any(|name| record.precondition.contains(name))
+        || record.settings.contains("${clientid}")
+        || ParsedSettings::stored(record).ties_client_ids()
+}

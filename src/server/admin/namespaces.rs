@@ -1,0 +1,48 @@
+//! Lists and deletes namespaces, and tells their operators where users are kept.
+
+use super::access::{Call, Target as _, op};
+use super::error::AdminError;
+use super::handle::{Admin, already_applied};
+use crate::auth::{AuthenticatorKey, UserKind};
+use crate::backends::user_source;
+use crate::store::{Reply, command};
+use portcullis_model::auth::AuthenticatorFeed as _;
+
+impl Admin {
+    /// Those that the caller may see, with the number of their users, as this node has them.
+    pub fn list_namespaces(&self, call: &Call<op::ListNamespaces>) -> Vec<(String, u64)> {
+        self.store
+            .namespaces()
+            .into_iter()
+            .filter(|(name, _)| call.scope.allows_namespace(name))
+            .collect()
+    }
+
+    /// Returns the number of its users, and the revision.
+    pub async fn delete_namespace(
+        &self,
+        call: &Call<op::DeleteNamespace>,
+        name: &str,
+    ) -> Result<(u64, u64), AdminError> {
+        self.require_finalised("namespaces need").await?;
+        let outcome = self
+            .write(&call.options, command::DeleteNamespace(name.to_owned()))
+            .await?;
+        match outcome.reply {
+            Reply::UsersDeleted { deleted, .. } => Ok((deleted, outcome.revision)),
+            _ => Err(already_applied(&call.options, outcome.revision)),
+        }
+    }
+
+    /// The authenticators with built-in users, each in the namespace of the caller.
+    pub fn list_databases(&self, call: &Call<op::ListDatabases>) -> Vec<(AuthenticatorKey, UserKind)> {
+        let (records, namespace) = (
+            self.store.authenticators(),
+            call.scope.namespace.as_deref().unwrap_or_default(),
+        );
+        let databases = records
+            .iter()
+            .filter_map(|record| Some((record.key.in_namespace(namespace), user_source(record)?.kind)));
+        databases.filter(|(owner, _)| owner.is_within(&call.scope)).collect()
+    }
+}

@@ -1,0 +1,135 @@
+//! Reads and changes the rules of groups, user names, client IDs and namespaces.
+
+use std::collections::BTreeSet;
+
+use super::access::{Call, op};
+use super::error::AdminError;
+use super::handle::Admin;
+use super::paging::{ListPage, name_before, page_size, token_after};
+use super::rules::{check_rules, check_rules_inside};
+use crate::auth::{AclRule, RuleSet, RuleSetKey, RuleSetKind, group_error};
+use crate::fields::Violation;
+use crate::store::command;
+
+/// In one request.
+const MAX_SETS: usize = 1000;
+const MAX_NAME_BYTES: usize = 512;
+
+/// The new rules of one set. None delete it.
+pub type NewRuleSet = (RuleSetKind, String, Vec<AclRule>);
+
+impl Admin {
+    /// A page of the sets of one kind, and their number, as this node has them.
+    pub fn list_rule_sets(
+        &self,
+        call: &Call<op::ListRuleSets>,
+        namespace: &str,
+        kind: RuleSetKind,
+        (size, token): (i32, &str),
+    ) -> Result<(ListPage<(String, RuleSet)>, u64), AdminError> {
+        let mut violations = Vec::new();
+        let (size, name) = (page_size(size, &mut violations), name_before(token, &mut violations));
+        AdminError::unless_empty(violations)?;
+        let after = RuleSetKey {
+            chain: call.target.0.clone(),
+            namespace: call.namespace(namespace)?,
+            kind,
+            name,
+        };
+        let (mut sets, total) = self.store.rule_sets(&after, size + 1);
+        let has_more = sets.len() > size;
+        sets.truncate(size);
+        let next_page_token = sets
+            .last()
+            .filter(|_| has_more)
+            .map(|(key, _)| token_after(&key.name))
+            .unwrap_or_default();
+        Ok((
+            ListPage {
+                items: sets.into_iter().map(|(key, set)| (key.name, set)).collect(),
+                next_page_token,
+            },
+            total,
+        ))
+    }
+
+    /// As this node has it.
+    pub fn get_rule_set(
+        &self,
+        call: &Call<op::ListRuleSets>,
+        namespace: &str,
+        kind: RuleSetKind,
+        name: &str,
+    ) -> Result<RuleSet, AdminError> {
+        let namespace = call.namespace(namespace)?;
+        let set = self.store.rule_set(&call.target.0, &namespace, kind, name);
+        set.ok_or_else(|| {
+            AdminError::not_found(
+                &format!("rule set of the {}", kind.noun()),
+                if kind == RuleSetKind::Namespace {
+                    &namespace
+                } else {
+                    name
+                },
+            )
+        })
+    }
+
+    /// Returns the revision.
+    pub async fn set_rule_sets(
+        &self,
+        call: &Call<op::SetRuleSets>,
+        namespace: &str,
+        sets: Vec<NewRuleSet>,
+        only_new: bool,
+    ) -> Result<u64, AdminError> {
+        let namespace = call.namespace(namespace)?;
+        AdminError::unless_empty(check_sets(call, &namespace, &sets))?;
+        self.require_finalised("rules of groups, names and namespaces need")
+            .await?;
+        let command = command::SetRuleSets {
+            chain: call.target.0.clone(),
+            namespace,
+            sets,
+            only_new,
+        };
+        Ok(self.write(&call.options, command).await?.revision)
+    }
+}
+
+pub(super) fn check_sets(call: &Call<op::SetRuleSets>, namespace: &str, sets: &[NewRuleSet]) -> Vec<Violation> {
+    if sets.is_empty() || sets.len() > MAX_SETS {
+        return vec![Violation::new("sets", format!("must have 1 to {MAX_SETS} entries"))];
+    }
+    let (mut violations, mut seen) = (Vec::new(), BTreeSet::new());
+    for (at, (kind, name, acl)) in sets.iter().enumerate() {
+        let why = name_error(*kind, namespace, name).or((!seen.insert((kind, name))).then_some("is there twice"));
+        let found = why
+            .map(|why| Violation::new("name", why))
+            .into_iter()
+            .chain(check_rules(acl))
+            .chain(check_rules_inside(&call.scope, acl));
+        violations.extend(found.map(|violation| {
+            if sets.len() == 1 {
+                violation
+            } else {
+                violation.within(&format!("sets[{at}]"))
+            }
+        }));
+    }
+    violations
+}
+
+pub(super) fn name_error(kind: RuleSetKind, namespace: &str, name: &str) -> Option<&'static str> {
+    match kind {
+        RuleSetKind::Group => group_error(name),
+        RuleSetKind::Namespace if namespace.is_empty() => {
+            Some("needs a namespace: the rules for all clients are those of the chain")
+        }
+        RuleSetKind::Namespace => (!name.is_empty()).then_some("must be empty for the rules of a namespace"),
+        _ if name.is_empty() || name.len() > MAX_NAME_BYTES => Some("must have 1 to 512 bytes"),
+        _ => name
+            .contains(char::is_control)
+            .then_some("must not contain control characters"),
+    }
+}

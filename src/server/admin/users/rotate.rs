@@ -1,0 +1,109 @@
+//! Gives a user a new password while its old one still works.
+
+use std::time::Duration;
+
+use super::list::User;
+use super::passwords::{CheckedPassword, NewPassword};
+use crate::admin::access::{Call, ChainName, op};
+use crate::admin::error::AdminError;
+use crate::admin::handle::Admin;
+use crate::auth::{PasswordRecord, UserDirectory as _, UserKey};
+use crate::hash::{Algorithm, ScramRecord};
+use crate::store::command::{RotatePasswords, Rotation};
+
+const MAX_OVERLAP: Duration = Duration::from_secs(366 * 24 * 3600);
+
+#[derive(Clone, Debug, Default)]
+pub struct UserRotation {
+    pub password: NewPassword,
+    /// Zero ends the old password now.
+    pub overlap: Duration,
+    /// Further authenticators of the chain that have this user.
+    pub also_in: Vec<String>,
+    /// During an overlap: whether the old password stays valid instead of the current one.
+    pub keeps_old: Option<bool>,
+}
+
+impl Admin {
+    /// Rotates in all databases or in none. Returns the user in the first one.
+    pub async fn rotate_user(
+        &self,
+        call: &Call<op::RotateUser>,
+        user_id: &str,
+        mut rotation: UserRotation,
+    ) -> Result<User, AdminError> {
+        if !rotation.also_in.is_empty() {
+            call.require_within(&ChainName(call.target.chain.clone()))?;
+        }
+        if rotation.overlap > MAX_OVERLAP {
+            return Err(AdminError::invalid("overlap", "must be at most 366 days"));
+        }
+        self.require_finalised("rotation needs").await?;
+        self.ensure_linearizable().await?;
+        let generated = self.generate(&mut rotation.password).await?;
+        let (mut users, mut plain) = (Vec::new(), Vec::new());
+        for (owner, algorithm) in self
+            .databases(&call.target, &rotation.also_in, &rotation.password)
+            .await?
+        {
+            // An empty pin would admit every certificate of the CA.
+            if algorithm == Algorithm::Certificate && rotation.password.certificate_sha256.trim().is_empty() {
+                return Err(AdminError::invalid("password.certificate_sha256", "is needed"));
+            }
+            let (key, checked) = (
+                self.find_user_key(&owner, user_id).await?,
+                rotation.password.check(&algorithm).map_err(AdminError::Invalid)?,
+            );
+            if self.store.user(&key.chain, &key.authenticator, &key.user_id).is_none() {
+                return Err(match users.is_empty() {
+                    true => AdminError::not_found("user", &key.user_id),
+                    false => AdminError::invalid(
+                        "also_in",
+                        format!("`{}` has no user `{user_id}`", owner.authenticator_id()),
+                    ),
+                });
+            }
+            plain.push(checked.plain());
+            let password = match algorithm {
+                Algorithm::Scram(_) if !rotation.overlap.is_zero() => {
+                    self.keys_for_same_challenge(&key, checked).await?
+                }
+                _ => self.hash_password(checked).await?,
+            };
+            users.push(Rotation { key, password });
+        }
+        let overlap_ms = u64::try_from(rotation.overlap.as_millis()).unwrap_or(u64::MAX);
+        self.write_user(
+            &call.options,
+            RotatePasswords {
+                users,
+                overlap_ms,
+                keeps_old: rotation.keeps_old,
+            },
+            &plain,
+            generated,
+        )
+        .await
+    }
+
+    /// A SCRAM client gets the salt before it says which password it has. So both need the same salt and iterations.
+    async fn keys_for_same_challenge(&self, key: &UserKey, new: CheckedPassword) -> Result<PasswordRecord, AdminError> {
+        let user = self
+            .store
+            .user(&key.chain, &key.authenticator, &key.user_id)
+            .ok_or_else(|| AdminError::not_found("user", &key.user_id))?;
+        fn challenge(record: &PasswordRecord) -> Option<&str> {
+            Some(record.expose().rsplit_once('$')?.0)
+        }
+        match (new, ScramRecord::parse(user.password.expose())) {
+            (CheckedPassword::Plain(password, _), Ok(present)) => Ok(PasswordRecord::new(
+                self.hasher.hash_like(present, password.expose()).await?,
+            )),
+            (CheckedPassword::Record(keys), _) if challenge(&keys) == challenge(&user.password) => Ok(keys),
+            _ => Err(AdminError::invalid(
+                "password",
+                "must have the hash, the salt and the iterations of the present keys during an overlap",
+            )),
+        }
+    }
+}

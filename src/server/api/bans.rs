@@ -1,0 +1,78 @@
+//! The `Bans` service.
+
+use tonic::Request;
+
+use super::convert::{RpcResult, timestamp, timestamp_from, with_caller};
+use crate::admin::{Admin, AdminError, BanFilter, Violation, WholeCluster, ban_kind, ban_subject, op};
+use crate::auth::Ban;
+use crate::wire::pb::v1 as pb;
+use crate::wire::pb::v1::bans_server::Bans;
+
+#[tonic::async_trait]
+impl Bans for Admin {
+    async fn list(&self, request: Request<pb::ListBansRequest>) -> RpcResult<pb::ListBansResponse> {
+        let (caller, request) = with_caller(request)?;
+        let call = self.call(op::ListBans, caller, WholeCluster)?;
+        self.ensure_linearizable().await?;
+        let filter = BanFilter {
+            kind: request.kind(),
+            namespace: request.namespace,
+            contains: request.contains,
+        };
+        let page = self
+            .list_bans(&call, filter, request.page_size, &request.page_token)
+            .await?;
+        Ok(pb::ListBansResponse {
+            bans: page.items.into_iter().map(|ban| message(self, ban)).collect(),
+            next_page_token: page.next_page_token,
+        }
+        .into())
+    }
+
+    async fn add(&self, request: Request<pb::AddBansRequest>) -> RpcResult<pb::AddBansResponse> {
+        let (caller, request) = with_caller(request)?;
+        let call = self
+            .call(op::ChangeBans, caller, WholeCluster)?
+            .request_id(request.request_id);
+        let bans = each(request.bans, |ban| {
+            Ok((
+                ban_subject(ban.kind(), &ban.value)?,
+                ban.until.map(|until| timestamp_from(&until, "until")).transpose()?,
+                ban.reason,
+            ))
+        })?;
+        let (bans, revision) = self.add_bans(&call, &request.namespace, bans, request.only_new).await?;
+        Ok(pb::AddBansResponse {
+            bans: bans.into_iter().map(|ban| message(self, ban)).collect(),
+            revision,
+        }
+        .into())
+    }
+
+    async fn remove(&self, request: Request<pb::RemoveBansRequest>) -> RpcResult<pb::RemoveBansResponse> {
+        let (caller, request) = with_caller(request)?;
+        let call = self
+            .call(op::ChangeBans, caller, WholeCluster)?
+            .request_id(request.request_id);
+        let subjects = each(request.bans, |ban| ban_subject(ban.kind(), &ban.value))?;
+        let (removed, revision) = self.remove_bans(&call, &request.namespace, subjects).await?;
+        Ok(pb::RemoveBansResponse { removed, revision }.into())
+    }
+}
+
+fn each<T>(bans: Vec<pb::Ban>, read: impl Fn(pb::Ban) -> Result<T, Violation>) -> Result<Vec<T>, AdminError> {
+    let read = |(at, ban)| read(ban).map_err(|violation| violation.within(&format!("bans[{at}]")).into());
+    bans.into_iter().enumerate().map(read).collect()
+}
+
+fn message(admin: &Admin, ban: Ban) -> pb::Ban {
+    pb::Ban {
+        kind: ban_kind(&ban.subject).into(),
+        value: ban.subject.to_string(),
+        until: ban.until.map(timestamp),
+        reason: ban.reason,
+        namespace: ban.namespace,
+        created_at: Some(timestamp(ban.created_at)),
+        created_by: admin.event_by(&ban.created_by).actor,
+    }
+}

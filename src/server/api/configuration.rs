@@ -1,0 +1,91 @@
+//! The `Configuration` service.
+
+use tonic::Request;
+
+use super::convert::{RpcResult, required, with_caller};
+use super::{authenticators, nodes};
+use crate::admin::{
+    Admin, AdminError, DeclaredChain, DeclaredState, DumpedChain, Violation, WholeCluster, chain_or_global, op,
+};
+use crate::wire::pb::v1 as pb;
+use crate::wire::pb::v1::configuration_server::Configuration;
+
+#[tonic::async_trait]
+impl Configuration for Admin {
+    async fn dump(&self, request: Request<pb::DumpRequest>) -> RpcResult<pb::DeclaredState> {
+        let (caller, _) = with_caller(request)?;
+        let (revision, settings, chains) = self
+            .dump(&self.call(op::DumpConfiguration, caller, WholeCluster)?)
+            .await?;
+        Ok(pb::DeclaredState {
+            revision,
+            settings: Some(nodes::settings(settings)),
+            chains: chains.into_iter().map(dumped).collect(),
+        }
+        .into())
+    }
+
+    async fn apply(&self, request: Request<pb::ApplyRequest>) -> RpcResult<pb::ApplyResponse> {
+        let (caller, mut request) = with_caller(request)?;
+        let call = self.call(op::ApplyConfiguration, caller, WholeCluster)?;
+        let sent = required(request.state.take(), "state").map_err(AdminError::from)?;
+        let (settings, faults) = nodes::change(&sent.settings.unwrap_or_default(), &[]);
+        let mut faults: Vec<_> = faults.into_iter().map(|fault| fault.within("settings")).collect();
+        let chains = sent
+            .chains
+            .into_iter()
+            .enumerate()
+            .map(|(at, chain)| declared(at, chain, &mut faults))
+            .collect();
+        let state = DeclaredState {
+            revision: sent.revision,
+            settings,
+            chains,
+            faults,
+        };
+        Ok(self.apply_configuration(&call, state, &request).await?.into())
+    }
+}
+
+fn dumped(chain: DumpedChain) -> pb::DeclaredChain {
+    let sets = chain.rule_sets.into_iter().map(|(key, set)| pb::DeclaredRules {
+        namespace: key.namespace,
+        group: key.name,
+        acl: set.acl.into_iter().map(Into::into).collect(),
+    });
+    pb::DeclaredChain {
+        authenticators: chain
+            .authenticators
+            .into_iter()
+            .map(authenticators::authenticator)
+            .collect(),
+        rules: Some(authenticators::chain_rules(&chain.rules, chain.name.clone())),
+        rule_sets: sets.collect(),
+        name: chain.name,
+    }
+}
+
+fn declared(at: usize, sent: pb::DeclaredChain, faults: &mut Vec<Violation>) -> DeclaredChain {
+    let rules = sent.rules.map(|rules| {
+        let no_match = pb::Decision::try_from(rules.no_match);
+        if !matches!(
+            no_match,
+            Ok(pb::Decision::Unspecified | pb::Decision::Allow | pb::Decision::Deny)
+        ) {
+            faults.push(Violation::new(
+                format!("chains[{at}].rules.no_match"),
+                "must be ALLOW or DENY",
+            ));
+        }
+        (
+            rules.acl.into_iter().map(Into::into).collect(),
+            no_match == Ok(pb::Decision::Allow),
+        )
+    });
+    DeclaredChain {
+        name: chain_or_global(&sent.name),
+        authenticators: sent.authenticators.into_iter().map(authenticators::draft).collect(),
+        rules,
+        rule_sets: sent.rule_sets,
+    }
+}

@@ -1,0 +1,210 @@
+//! `/authentication`: the authenticators of the global chain.
+
+use pbjson_types::FieldMask;
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+
+use super::paging::PAGE_SIZE;
+use super::request::{Caller, Reply, bad_request, no_content, ok};
+use crate::api::convert::{json_to_struct, struct_to_json};
+use crate::api::gateway::Channel;
+use crate::auth::GLOBAL_CHAIN;
+use crate::wire::pb::v1 as pb;
+use crate::wire::pb::v1::authenticator_status::Status;
+use crate::wire::pb::v1::authenticators_client::AuthenticatorsClient;
+use crate::wire::pb::v1::move_authenticator_request::Position;
+
+fn client(caller: &Caller) -> AuthenticatorsClient<Channel> {
+    AuthenticatorsClient::new(caller.channel.clone())
+}
+
+pub(super) async fn list(caller: Caller) -> Reply {
+    let request = pb::ListAuthenticatorsRequest {
+        chain: GLOBAL_CHAIN.into(),
+        page_size: PAGE_SIZE,
+        ..Default::default()
+    };
+    ok(&client(&caller)
+        .list(request)
+        .await?
+        .into_inner()
+        .authenticators
+        .into_iter()
+        .map(flat)
+        .collect())
+}
+
+pub(super) async fn get(caller: Caller) -> Reply {
+    ok(&flat(
+        client(&caller)
+            .get(pb::GetAuthenticatorRequest {
+                id: caller.path("id"),
+                ..Default::default()
+            })
+            .await?
+            .into_inner(),
+    ))
+}
+
+pub(super) async fn create(mut caller: Caller) -> Reply {
+    let authenticator = Some(pb::Authenticator {
+        settings: Some(json_to_struct(caller.json().await?)),
+        ..Default::default()
+    });
+    ok(&flat(
+        client(&caller)
+            .create(pb::CreateAuthenticatorRequest {
+                authenticator,
+                ..Default::default()
+            })
+            .await?
+            .into_inner(),
+    ))
+}
+
+/// Replaces all that EMQX knows of an authenticator.
+pub(super) async fn update(mut caller: Caller) -> Reply {
+    let mut settings: Map<String, Value> = caller.json().await?;
+    settings.entry("enable").or_insert(true.into());
+    settings.entry("precondition").or_insert("".into());
+    let request = pb::UpdateAuthenticatorRequest {
+        authenticator: Some(pb::Authenticator {
+            id: caller.path("id"),
+            settings: Some(json_to_struct(settings)),
+            ..Default::default()
+        }),
+        update_mask: Some(FieldMask {
+            paths: vec!["settings".into()],
+        }),
+        ..Default::default()
+    };
+    client(&caller).update(request).await?;
+    no_content()
+}
+
+pub(super) async fn delete(caller: Caller) -> Reply {
+    client(&caller)
+        .delete(pb::DeleteAuthenticatorRequest {
+            id: caller.path("id"),
+            ..Default::default()
+        })
+        .await?;
+    no_content()
+}
+
+pub(super) async fn position(caller: Caller) -> Reply {
+    let text = caller.path("position");
+    let position = match text.split_once(':').unwrap_or((&text, "")) {
+        ("front", "") => Position::Front(true),
+        ("rear", "") => Position::Rear(true),
+        ("before", id) => Position::Before(id.to_owned()),
+        ("after", id) => Position::After(id.to_owned()),
+        _ => {
+            return Err(bad_request(
+                "the position must be `front`, `rear`, `before:ID` or `after:ID`",
+            ));
+        }
+    };
+    client(&caller)
+        .r#move(pb::MoveAuthenticatorRequest {
+            id: caller.path("id"),
+            position: Some(position),
+            ..Default::default()
+        })
+        .await?;
+    no_content()
+}
+
+#[derive(Deserialize)]
+struct Named {
+    id: String,
+}
+
+pub(super) async fn reorder(mut caller: Caller) -> Reply {
+    let ids = caller
+        .json::<Vec<Named>>()
+        .await?
+        .into_iter()
+        .map(|named| named.id)
+        .collect();
+    client(&caller)
+        .reorder(pb::ReorderAuthenticatorsRequest {
+            ids,
+            ..Default::default()
+        })
+        .await?;
+    no_content()
+}
+
+pub(super) async fn reset_metrics(caller: Caller) -> Reply {
+    client(&caller)
+        .reset_metrics(pb::ResetMetricsRequest {
+            id: caller.path("id"),
+            ..Default::default()
+        })
+        .await?;
+    no_content()
+}
+
+pub(super) async fn status(caller: Caller) -> Reply {
+    let status = client(&caller)
+        .get_status(pb::GetAuthenticatorStatusRequest {
+            id: caller.path("id"),
+            ..Default::default()
+        })
+        .await?
+        .into_inner();
+    let of_nodes = |field: &str, value: &dyn Fn(&pb::NodeAuthenticatorStatus) -> Option<Value>| -> Value {
+        status
+            .nodes
+            .iter()
+            .filter_map(|node| Some(json!({"node": format!("portcullis@{}", node.node), field: value(node)?})))
+            .collect()
+    };
+    ok(&json!({
+        "status": status_word(status.status()),
+        "node_status": of_nodes("status", &|node| Some(status_word(node.status()).into())),
+        "metrics": status.total.as_ref().map(metrics),
+        "node_metrics": of_nodes("metrics", &|node| node.metrics.as_ref().map(metrics)),
+        "node_error": of_nodes("reason", &|node| (!node.error.is_empty()).then(|| node.error.clone().into())),
+        "resource_metrics": status.total.as_ref().map(resource_metrics),
+        "node_resource_metrics": of_nodes("metrics", &|node| node.metrics.as_ref().map(resource_metrics)),
+    }))
+}
+
+const fn status_word(status: Status) -> &'static str {
+    match status {
+        Status::Connected => "connected",
+        Status::Connecting | Status::Unspecified => "connecting",
+        Status::Disconnected | Status::Failing => "disconnected",
+        Status::Disabled => "stopped",
+        Status::Inconsistent => "inconsistent",
+    }
+}
+
+/// EMQX counts an error of the backend as no match.
+fn metrics(of: &pb::Metrics) -> Value {
+    json!({"total": of.total, "success": of.success, "failed": of.failed, "nomatch": of.nomatch + of.failures, "rate": of.rate, "rate_last5m": of.rate_last5m, "rate_max": of.rate_max})
+}
+
+fn resource_metrics(of: &pb::Metrics) -> Value {
+    json!({"matched": of.total, "success": of.total.saturating_sub(of.failures), "failed": of.failures, "rate": of.rate, "rate_last5m": of.rate_last5m, "rate_max": of.rate_max})
+}
+
+fn flat(authenticator: pb::Authenticator) -> Value {
+    let common = [
+        ("enable", Value::from(authenticator.enabled())),
+        ("id", authenticator.id.into()),
+        ("mechanism", authenticator.mechanism.into()),
+        ("backend", authenticator.backend.into()),
+        ("precondition", authenticator.precondition.into()),
+    ];
+    let common = common
+        .into_iter()
+        .filter(|(_, value)| value != "")
+        .map(|(name, value)| (name.to_owned(), value));
+    let settings = struct_to_json(authenticator.settings.unwrap_or_default())
+        .into_iter()
+        .filter(|(_, value)| !value.is_null());
+    common.chain(settings).collect()
+}

@@ -1,0 +1,195 @@
+//! `/banned`
+
+use axum::http::StatusCode;
+use pbjson_types::Timestamp;
+use regex::RegexBuilder;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tonic::Code;
+
+use super::paging::{PAGE_SIZE, Page};
+use super::request::{Caller, EmqxError, Reply, bad_request, no_content, ok};
+use crate::api::gateway::Channel;
+use crate::wire::pb::v1 as pb;
+use crate::wire::pb::v1::ban::Kind;
+use crate::wire::pb::v1::bans_client::BansClient;
+
+const KINDS: [(&str, Kind); 4] = [
+    ("username", Kind::Username),
+    ("clientid", Kind::ClientId),
+    ("peerhost", Kind::Address),
+    ("peerhost_net", Kind::Address),
+];
+const MAX_PATTERN_BYTES: usize = 1 << 20;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewBan {
+    r#as: String,
+    who: String,
+    #[serde(default)]
+    reason: String,
+    #[serde(default)]
+    until: Value,
+    /// The node records author and time itself.
+    #[serde(default, rename = "by")]
+    _by: Value,
+    #[serde(default, rename = "at")]
+    _at: Value,
+}
+
+fn client(caller: &Caller) -> BansClient<Channel> {
+    BansClient::new(caller.channel.clone())
+}
+
+fn subject(kind: &str, value: String) -> Result<pb::Ban, EmqxError> {
+    let why =
+        "`as` must be `username`, `clientid`, `peerhost` or `peerhost_net`; there are no bans by regular expression";
+    let (_, kind) = KINDS
+        .into_iter()
+        .find(|(name, _)| *name == kind)
+        .ok_or_else(|| bad_request(why))?;
+    Ok(pb::Ban {
+        kind: kind.into(),
+        value,
+        ..Default::default()
+    })
+}
+
+pub(super) async fn list(caller: Caller) -> Reply {
+    let mut page = Page::of(&caller)?;
+    let filters = KINDS.into_iter().flat_map(|(kind, _)| {
+        let exact = Some(caller.query(kind))
+            .filter(|text| !text.is_empty())
+            .map(|text| format!("^{}$", regex::escape(&text)));
+        let like = Some(caller.query(&format!("like_{kind}"))).filter(|text| !text.is_empty());
+        exact
+            .into_iter()
+            .chain(like)
+            .map(move |pattern| (kind, RegexBuilder::new(&pattern).size_limit(MAX_PATTERN_BYTES).build()))
+    });
+    let filter = match &filters.collect::<Vec<_>>()[..] {
+        [] => None,
+        [(kind, Ok(pattern))] => Some((*kind, pattern.clone())),
+        _ => {
+            return Err(bad_request(
+                "give at most one filter, and a valid regular expression for `like_…`",
+            ));
+        }
+    };
+    let mut request = pb::ListBansRequest {
+        page_size: PAGE_SIZE,
+        ..Default::default()
+    };
+    loop {
+        let found = client(&caller).list(request.clone()).await?.into_inner();
+        let fits = |ban: &&pb::Ban| {
+            filter
+                .as_ref()
+                .is_none_or(|(kind, pattern)| kind_name(ban) == *kind && pattern.is_match(&ban.value))
+        };
+        page.add(found.bans.iter().filter(fits), shown);
+        if found.next_page_token.is_empty() {
+            let count = page.seen();
+            return page.reply(Some(count));
+        }
+        request.page_token = found.next_page_token;
+    }
+}
+
+pub(super) async fn create(mut caller: Caller) -> Reply {
+    let sent: NewBan = caller.json().await?;
+    let ban = pb::Ban {
+        reason: sent.reason,
+        until: until(&sent.until)?,
+        ..subject(&sent.r#as, sent.who)?
+    };
+    match client(&caller)
+        .add(pb::AddBansRequest {
+            bans: vec![ban],
+            only_new: true,
+            ..Default::default()
+        })
+        .await
+    {
+        Err(error) if error.code() == Code::AlreadyExists => Err(EmqxError {
+            status: StatusCode::BAD_REQUEST,
+            ..error.into()
+        }),
+        added => ok(&added?.get_ref().bans.first().map(shown).unwrap_or_default()),
+    }
+}
+
+pub(super) async fn delete(caller: Caller) -> Reply {
+    let bans = vec![subject(&caller.path("as"), caller.path("who"))?];
+    client(&caller)
+        .remove(pb::RemoveBansRequest {
+            bans,
+            ..Default::default()
+        })
+        .await?;
+    no_content()
+}
+
+pub(super) async fn delete_all(caller: Caller) -> Reply {
+    // Half a page of the longest values fits into a request.
+    let mut request = pb::ListBansRequest {
+        page_size: PAGE_SIZE / 2,
+        ..Default::default()
+    };
+    loop {
+        let found = client(&caller).list(request.clone()).await?.into_inner();
+        for bans in found.bans.chunk_by(|one, other| one.namespace == other.namespace) {
+            let namespace = bans.first().map(|ban| ban.namespace.clone()).unwrap_or_default();
+            match client(&caller)
+                .remove(pb::RemoveBansRequest {
+                    bans: bans.to_vec(),
+                    namespace,
+                    ..Default::default()
+                })
+                .await
+            {
+                Err(error) if error.code() != Code::NotFound => return Err(error.into()),
+                _ => {}
+            }
+        }
+        if found.next_page_token.is_empty() {
+            return no_content();
+        }
+        request.page_token = found.next_page_token;
+    }
+}
+
+fn until(sent: &Value) -> Result<Option<Timestamp>, EmqxError> {
+    let seconds = match sent {
+        _ if sent.is_null() || sent == "infinity" => return Ok(None),
+        Value::String(text) => text
+            .parse()
+            .ok()
+            .or_else(|| Some(text.parse::<jiff::Timestamp>().ok()?.as_second())),
+        _ => sent.as_i64(),
+    };
+    let seconds =
+        seconds.ok_or_else(|| bad_request("`until` must be Unix seconds, a time as in RFC 3339, or \"infinity\""))?;
+    Ok(Some(Timestamp { seconds, nanos: 0 }))
+}
+
+fn kind_name(ban: &pb::Ban) -> &'static str {
+    match ban.kind() {
+        Kind::Address if ban.value.contains('/') => "peerhost_net",
+        kind => KINDS
+            .into_iter()
+            .find(|(_, own)| *own == kind)
+            .map_or("", |(name, _)| name),
+    }
+}
+
+fn shown(ban: &pb::Ban) -> Value {
+    let time = |at: Option<Timestamp>| {
+        at.and_then(|at| jiff::Timestamp::from_second(at.seconds).ok())
+            .map_or("infinity".to_owned(), |at| {
+                at.strftime("%Y-%m-%dT%H:%M:%S+00:00").to_string()
+            })
+    };
+    json!({"as": kind_name(ban), "who": ban.value, "by": ban.created_by, "reason": ban.reason, "at": time(ban.created_at), "until": time(ban.until)})
+}

@@ -1,0 +1,92 @@
+//! `/authentication/ID/import_users`
+
+use axum::body::{Body, Bytes};
+use axum::extract::{DefaultBodyLimit, FromRequest as _, Multipart, Request};
+use axum::http::header::CONTENT_TYPE;
+use serde_json::json;
+
+use super::request::{Caller, EmqxError, Reply, bad_request, ok};
+use crate::api::gateway::read_body;
+use crate::wire::pb::v1 as pb;
+use crate::wire::pb::v1::import_users_header::{Format, PasswordType};
+use crate::wire::pb::v1::import_users_request::Part;
+use crate::wire::pb::v1::users_client::UsersClient;
+
+/// The file is held in memory. `portcullis user import` takes larger ones.
+const MAX_FILE_BYTES: usize = 32 << 20;
+const CHUNK_BYTES: usize = 16 << 10;
+const LISTED_BAD_ROWS: usize = 5;
+
+/// One bad row refuses the whole file.
+pub(super) async fn import(mut caller: Caller) -> Reply {
+    let password_type = match caller.query("type").as_str() {
+        "" | "hash" => PasswordType::Hash,
+        "plain" => PasswordType::Plain,
+        _ => return Err(bad_request("`type` must be `plain` or `hash`")),
+    };
+    let header = pb::ImportUsersHeader {
+        authenticator: caller.path("id"),
+        namespace: caller.query("ns"),
+        // Only a hint: the content decides.
+        format: Format::Csv.into(),
+        password_type: password_type.into(),
+        all_or_nothing: true,
+        ..Default::default()
+    };
+    let file = read_file(&mut caller).await?;
+    let chunks: Vec<_> = file
+        .chunks(CHUNK_BYTES)
+        .map(|chunk| Part::Data(file.slice_ref(chunk)))
+        .collect();
+    let parts: Vec<_> = [Part::Header(header)]
+        .into_iter()
+        .chain(chunks)
+        .map(|part| pb::ImportUsersRequest { part: Some(part) })
+        .collect();
+    let mut messages = UsersClient::new(caller.channel)
+        .import(tokio_stream::iter(parts))
+        .await?
+        .into_inner();
+    let (mut last, mut bad_rows) = (pb::ImportUsersProgress::default(), Vec::new());
+    while let Some(progress) = messages.message().await? {
+        let listed = progress.bad_rows.iter().take(LISTED_BAD_ROWS - bad_rows.len());
+        bad_rows.extend(listed.map(|row| format!("line {}: {} {}", row.line, row.column, row.reason)));
+        last = progress;
+    }
+    if last.failed > 0 {
+        return Err(bad_request(format!(
+            "nothing was imported, because the file has invalid rows: {}",
+            bad_rows.join("; ")
+        )));
+    }
+    ok(
+        &json!({"total": last.total, "success": last.created, "override": last.replaced, "skipped": last.unchanged + last.skipped, "failed": last.failed}),
+    )
+}
+
+async fn read_file(caller: &mut Caller) -> Result<Bytes, EmqxError> {
+    let body = read_body(caller.take_body(), MAX_FILE_BYTES).await?;
+    let Some(content_type) = caller
+        .content_type
+        .take()
+        .filter(|value| value.as_bytes().starts_with(b"multipart/"))
+    else {
+        return Ok(body);
+    };
+    let mut request = Request::new(Body::from(body));
+    request.headers_mut().insert(CONTENT_TYPE, content_type);
+    DefaultBodyLimit::disable().apply(&mut request);
+    let mut form = Multipart::from_request(request, &())
+        .await
+        .map_err(|error| bad_request(error.body_text()))?;
+    while let Some(field) = form
+        .next_field()
+        .await
+        .map_err(|error| bad_request(error.body_text()))?
+    {
+        if field.name() == Some("filename") {
+            return field.bytes().await.map_err(|error| bad_request(error.body_text()));
+        }
+    }
+    Err(bad_request("the form has no field `filename`"))
+}

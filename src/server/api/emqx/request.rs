@@ -1,0 +1,198 @@
+//! The caller and the input of a request, and errors in EMQX's form.
+
+use axum::RequestPartsExt as _;
+use axum::body::Body;
+use axum::extract::{FromRequest, Query, RawPathParams, Request};
+use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::response::{IntoResponse, Response};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use std::collections::HashMap;
+use tonic::{Code, Status};
+
+use crate::api::gateway::{Channel, Gateway, connect_code, json_response, parse_body, read_body, refuse_browsers};
+use crate::api::guard::bearer;
+use crate::net::client_address;
+use crate::text;
+use crate::wire::pb::v1::ListNamespacesRequest;
+use crate::wire::pb::v1::users_client::UsersClient;
+
+pub(super) type Reply = Result<Response, EmqxError>;
+
+#[derive(Debug)]
+pub(super) struct EmqxError {
+    pub(super) status: StatusCode,
+    pub(super) code: &'static str,
+    pub(super) message: String,
+}
+
+impl EmqxError {
+    pub(super) fn new(status: StatusCode, code: &'static str, message: impl Into<String>) -> Self {
+        Self {
+            status,
+            code,
+            message: message.into(),
+        }
+    }
+}
+
+pub(super) fn bad_request(message: impl Into<String>) -> EmqxError {
+    EmqxError::new(StatusCode::BAD_REQUEST, "BAD_REQUEST", message)
+}
+
+pub(super) fn not_found(message: impl Into<String>) -> EmqxError {
+    EmqxError::new(StatusCode::NOT_FOUND, "NOT_FOUND", message)
+}
+
+impl From<Status> for EmqxError {
+    fn from(error: Status) -> Self {
+        let code = match error.code() {
+            Code::NotFound => "NOT_FOUND",
+            Code::AlreadyExists => "ALREADY_EXISTS",
+            Code::Unauthenticated => "BAD_API_KEY_OR_SECRET",
+            Code::PermissionDenied => "UNAUTHORIZED_ROLE",
+            Code::Aborted => "CONFLICT",
+            Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => "BAD_REQUEST",
+            Code::Unavailable | Code::DeadlineExceeded | Code::ResourceExhausted => "SERVICE_UNAVAILABLE",
+            _ => "INTERNAL_ERROR",
+        };
+        Self::new(connect_code(error.code()).1, code, error.message())
+    }
+}
+
+impl IntoResponse for EmqxError {
+    fn into_response(self) -> Response {
+        json_response(self.status, &json!({"code": self.code, "message": self.message}))
+    }
+}
+
+pub(super) fn ok(body: &Value) -> Reply {
+    Ok(json_response(StatusCode::OK, body))
+}
+
+pub(super) fn no_content() -> Reply {
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// A request with a valid key. The services check its role and scope.
+pub(super) struct Caller {
+    pub(super) channel: Channel,
+    /// The variables of the path, decoded.
+    path: HashMap<String, String>,
+    query: HashMap<String, String>,
+    pub(super) content_type: Option<HeaderValue>,
+    /// In a mutex only because a body is not `Sync`.
+    body: std::sync::Mutex<Body>,
+    max_json_bytes: usize,
+}
+
+impl FromRequest<Gateway> for Caller {
+    type Rejection = EmqxError;
+
+    async fn from_request(request: Request, gateway: &Gateway) -> Result<Self, EmqxError> {
+        let (mut head, body) = request.into_parts();
+        refuse_browsers(&head.headers)?;
+        let (key, code) = key_of(&head.headers).ok_or_else(|| {
+            EmqxError::new(
+                StatusCode::UNAUTHORIZED,
+                "AUTHORIZATION_HEADER_ERROR",
+                "send an API key of Portcullis as the password of Basic authentication, or as a bearer token",
+            )
+        })?;
+        let channel = channel_for(gateway, &key, &head.extensions, code).await?;
+        let path: RawPathParams = head.extract().await.map_err(|_| bad_request("the path is not UTF-8"))?;
+        let Query(query) = Query::try_from_uri(&head.uri).map_err(|_| bad_request("the query is invalid"))?;
+        Ok(Self {
+            channel,
+            path: path
+                .iter()
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .collect(),
+            query,
+            content_type: head.headers.remove(CONTENT_TYPE),
+            body: body.into(),
+            max_json_bytes: gateway.max_json_bytes(),
+        })
+    }
+}
+
+/// Fails with `code` unless the key is valid.
+pub(super) async fn channel_for(
+    gateway: &Gateway,
+    key: &str,
+    extensions: &axum::http::Extensions,
+    code: &'static str,
+) -> Result<Channel, EmqxError> {
+    let channel = gateway.channel("emqx", Some(key), extensions.clone());
+    if client_address(extensions)
+        .and_then(|address| gateway.api.0.admin.authenticate(key, address))
+        .is_none()
+    {
+        // The guard records the refusal, and knows whether this node may just not have heard of the key yet.
+        let refused = UsersClient::new(channel.clone())
+            .list_namespaces(ListNamespacesRequest::default())
+            .await;
+        refused.map_err(|error| match error.code() {
+            Code::Unauthenticated => EmqxError { code, ..error.into() },
+            _ => error.into(),
+        })?;
+    }
+    Ok(channel)
+}
+
+/// With the code for a wrong one.
+fn key_of(headers: &HeaderMap) -> Option<(String, &'static str)> {
+    if let Some(token) = bearer(headers) {
+        return Some((token.to_owned(), "BAD_TOKEN"));
+    }
+    let (_, encoded) = headers
+        .get(AUTHORIZATION)?
+        .to_str()
+        .ok()?
+        .split_once(' ')
+        .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"))?;
+    let pair = text::decode_base64(encoded)?;
+    Some((
+        str::from_utf8(&pair).ok()?.split_once(':')?.1.trim().to_owned(),
+        "BAD_API_KEY_OR_SECRET",
+    ))
+}
+
+impl Caller {
+    pub(super) fn path(&self, name: &str) -> String {
+        self.path.get(name).cloned().unwrap_or_default()
+    }
+
+    /// Empty if it is absent.
+    pub(super) fn query(&self, name: &str) -> String {
+        self.query.get(name).cloned().unwrap_or_default()
+    }
+
+    /// The one of `ns` or of the body.
+    pub(super) fn namespace(&self, in_body: Option<String>) -> Result<String, EmqxError> {
+        match (self.query("ns"), in_body.unwrap_or_default()) {
+            (one, other) if one.is_empty() || one == other => Ok(other),
+            (one, other) if other.is_empty() => Ok(one),
+            _ => Err(bad_request("`ns` and `namespace` differ")),
+        }
+    }
+
+    pub(super) fn take_body(&mut self) -> Body {
+        self.body.get_mut().map(std::mem::take).unwrap_or_default()
+    }
+
+    pub(super) async fn json<T: DeserializeOwned>(&mut self) -> Result<T, EmqxError> {
+        read_json(self.take_body(), self.max_json_bytes).await
+    }
+}
+
+pub(super) async fn read_json<T: DeserializeOwned>(body: Body, limit: usize) -> Result<T, EmqxError> {
+    serde_path_to_error::deserialize(parse_body(&read_body(body, limit).await?)?).map_err(|error| {
+        let why = error.inner().to_string();
+        bad_request(match error.path().to_string().as_str() {
+            "." => text::without_value(&why).to_owned(),
+            path => format!("`{path}`: {}", text::without_value(&why)),
+        })
+    })
+}

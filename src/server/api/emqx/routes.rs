@@ -1,0 +1,120 @@
+//! The list of paths, and the two that need no key.
+
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::{delete, get, post, put};
+use serde::Deserialize;
+use serde_json::json;
+
+use super::request::{EmqxError, Reply, channel_for, not_found, ok, read_json};
+use super::{authenticators, bans, import, rules, users};
+use crate::api::gateway::{Gateway, json_response, refuse_browsers};
+use crate::api::guard::PUBLIC_REQUEST_BYTES;
+
+pub(in crate::api) fn routes(gateway: Gateway) -> Router {
+    let built_in = Router::new()
+        .route("/", get(rules::get_source).put(rules::put_source))
+        .route("/rules", delete(rules::purge))
+        .route(
+            "/rules/all",
+            get(rules::get_all).post(rules::set_all).delete(rules::delete_all),
+        )
+        .route("/rules/{kind}", get(rules::list).post(rules::create))
+        .route(
+            "/rules/{kind}/{name}",
+            get(rules::get).put(rules::put).delete(rules::delete),
+        );
+    let paths = Router::new()
+        .route("/status", get(status))
+        .route("/login", post(login))
+        .route(
+            "/authentication",
+            get(authenticators::list).post(authenticators::create),
+        )
+        .route("/authentication/order", put(authenticators::reorder))
+        .route(
+            "/authentication/{id}",
+            get(authenticators::get)
+                .put(authenticators::update)
+                .delete(authenticators::delete),
+        )
+        .route("/authentication/{id}/status", get(authenticators::status))
+        .route(
+            "/authentication/{id}/position/{position}",
+            put(authenticators::position),
+        )
+        .route(
+            "/authentication/{id}/metrics/reset",
+            post(authenticators::reset_metrics),
+        )
+        .route("/authentication/{id}/users", get(users::list).post(users::create))
+        .route(
+            "/authentication/{id}/users/{name}",
+            get(users::get).put(users::update).delete(users::delete),
+        )
+        .route("/authentication/{id}/import_users", post(import::import))
+        .route(
+            "/authorization/sources",
+            get(rules::list_sources).post(rules::put_source),
+        )
+        .nest("/authorization/sources/built_in_database", built_in)
+        .route("/banned", get(bans::list).post(bans::create).delete(bans::delete_all))
+        .route("/banned/{as}/{who}", delete(bans::delete))
+        .method_not_allowed_fallback(async || {
+            EmqxError::new(
+                StatusCode::METHOD_NOT_ALLOWED,
+                "METHOD_NOT_ALLOWED",
+                "this path does not take this method",
+            )
+        })
+        .fallback(async || {
+            not_found(
+                "Portcullis has only the paths for authentication, built-in rules and bans; send others to the broker",
+            )
+        });
+    Router::new()
+        .route("/status", get(status))
+        .nest("/api/v5", paths)
+        .with_state(gateway)
+}
+
+/// Scripts wait for these words.
+async fn status(State(gateway): State<Gateway>, request: Request) -> Response {
+    let cluster = &gateway.api.0.cluster;
+    let (code, state) = match cluster.ready() {
+        Ok(()) => (StatusCode::OK, "running"),
+        Err(_) => (StatusCode::SERVICE_UNAVAILABLE, "not_running"),
+    };
+    let node = format!("portcullis@{}", cluster.node_id());
+    if request.uri().query().is_some_and(|query| query.contains("format=json")) {
+        return json_response(
+            code,
+            &json!({"node_name": node, "rel_vsn": env!("CARGO_PKG_VERSION"), "broker_status": "started", "app_status": state}),
+        );
+    }
+    (code, format!("Node {node} is started\nemqx is {state}")).into_response()
+}
+
+#[derive(Deserialize)]
+struct Login {
+    password: String,
+}
+
+/// The password is an API key, and so is the token.
+async fn login(State(gateway): State<Gateway>, request: Request) -> Reply {
+    let (head, body) = request.into_parts();
+    refuse_browsers(&head.headers)?;
+    let Login { password } = read_json(body, PUBLIC_REQUEST_BYTES).await?;
+    channel_for(&gateway, password.trim(), &head.extensions, "BAD_USERNAME_OR_PWD")
+        .await
+        .map_err(|error| match error.status {
+            StatusCode::UNAUTHORIZED => EmqxError {
+                message: "`password` must be a valid API key of Portcullis".into(),
+                ..error
+            },
+            _ => error,
+        })?;
+    ok(&json!({"token": password.trim(), "version": env!("CARGO_PKG_VERSION")}))
+}

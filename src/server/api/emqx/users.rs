@@ -1,0 +1,159 @@
+//! `/authentication/ID/users`: built-in users.
+
+use axum::http::StatusCode;
+use pbjson_types::FieldMask;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::paging::{PAGE_SIZE, Page};
+use super::request::{Caller, Reply, bad_request, no_content, ok};
+use crate::api::gateway::{Channel, json_response};
+use crate::wire::pb::v1 as pb;
+use crate::wire::pb::v1::users_client::UsersClient;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewUser {
+    user_id: String,
+    password: String,
+    #[serde(default)]
+    is_superuser: bool,
+    namespace: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct UserChange {
+    password: String,
+    is_superuser: Option<bool>,
+    namespace: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct InNamespace {
+    namespace: Option<String>,
+}
+
+fn client(caller: &Caller) -> UsersClient<Channel> {
+    UsersClient::new(caller.channel.clone()).max_decoding_message_size(usize::MAX)
+}
+
+pub(super) async fn list(caller: Caller) -> Reply {
+    let mut page = Page::of(&caller)?;
+    let is_superuser = Some(caller.query("is_superuser"))
+        .filter(|text| !text.is_empty())
+        .map(|text| text.parse());
+    let mut request = pb::ListUsersRequest {
+        authenticator: caller.path("id"),
+        namespace: caller.query("ns"),
+        contains: caller.query("like_user_id"),
+        is_superuser: is_superuser
+            .transpose()
+            .map_err(|_| bad_request("`is_superuser` must be true or false"))?,
+        page_size: PAGE_SIZE,
+        ..Default::default()
+    };
+    // Only a list without filters knows its length.
+    let (has_count, must_count) = (
+        request.contains.is_empty(),
+        request.contains.is_empty() && request.is_superuser.is_some(),
+    );
+    loop {
+        let found = client(&caller).list(request.clone()).await?.into_inner();
+        page.add(&found.users, shown);
+        if found.next_page_token.is_empty() || page.has_next() && !must_count {
+            let count = found.total_size.max(page.seen());
+            return page.reply(has_count.then_some(count));
+        }
+        request.page_token = found.next_page_token;
+    }
+}
+
+pub(super) async fn get(caller: Caller) -> Reply {
+    let request = pb::GetUserRequest {
+        authenticator: caller.path("id"),
+        namespace: caller.query("ns"),
+        user_id: caller.path("name"),
+        ..Default::default()
+    };
+    ok(&shown(client(&caller).get(request).await?.get_ref()))
+}
+
+pub(super) async fn create(mut caller: Caller) -> Reply {
+    let NewUser {
+        user_id,
+        password,
+        is_superuser,
+        namespace,
+    } = caller.json().await?;
+    let user = Some(pb::User {
+        authenticator: caller.path("id"),
+        namespace: caller.namespace(namespace)?,
+        user_id,
+        is_superuser,
+        ..Default::default()
+    });
+    let user = client(&caller)
+        .create(pb::CreateUserRequest {
+            user,
+            password: Some(plain(password)),
+            ..Default::default()
+        })
+        .await?
+        .into_inner();
+    let namespace = Some(user.namespace).filter(|name| !name.is_empty());
+    Ok(json_response(
+        StatusCode::CREATED,
+        &json!({"user_id": user.user_id, "is_superuser": user.is_superuser, "namespace": namespace}),
+    ))
+}
+
+pub(super) async fn update(mut caller: Caller) -> Reply {
+    let UserChange {
+        password,
+        is_superuser,
+        namespace,
+    } = caller.json().await?;
+    let paths = [Some("password"), is_superuser.map(|_| "is_superuser")]
+        .into_iter()
+        .flatten()
+        .map(str::to_owned)
+        .collect();
+    let user = pb::User {
+        authenticator: caller.path("id"),
+        namespace: caller.namespace(namespace)?,
+        user_id: caller.path("name"),
+        is_superuser: is_superuser.unwrap_or_default(),
+        ..Default::default()
+    };
+    let request = pb::UpdateUserRequest {
+        user: Some(user),
+        password: Some(plain(password)),
+        update_mask: Some(FieldMask { paths }),
+        ..Default::default()
+    };
+    ok(&shown(client(&caller).update(request).await?.get_ref()))
+}
+
+pub(super) async fn delete(mut caller: Caller) -> Reply {
+    let InNamespace { namespace } = caller.json().await?;
+    let request = pb::DeleteUserRequest {
+        authenticator: caller.path("id"),
+        namespace: caller.namespace(namespace)?,
+        user_id: caller.path("name"),
+        ..Default::default()
+    };
+    client(&caller).delete(request).await?;
+    no_content()
+}
+
+fn plain(password: String) -> pb::NewPassword {
+    pb::NewPassword {
+        password: Some(password),
+        ..Default::default()
+    }
+}
+
+fn shown(user: &pb::User) -> Value {
+    json!({"user_id": user.user_id, "is_superuser": user.is_superuser})
+}

@@ -1,0 +1,129 @@
+//! The stream of revocations, and the check of connected clients.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::stream::{self, Stream};
+use tokio::time::{Instant, timeout_at};
+use tonic::Status;
+
+use super::convert::timestamp;
+use super::login_messages::from_caller;
+use crate::admin::Caller;
+use crate::auth::Adapter;
+use crate::auth::{BanSubject, Credentials, RequestedNamespace};
+use crate::cluster::ReadRequirement;
+use crate::login::{ClientRevocation, LoginRequest, LoginService, PastLogin, RevocationFeed};
+use crate::store::RevocationCause;
+use crate::wire::pb::v1::revocation::Cause;
+use crate::wire::pb::{millis, v1};
+
+/// A reader that hears nothing for longer knows that this node hangs.
+const HEARTBEAT: Duration = Duration::from_secs(1);
+
+/// Reads a page only when the reader takes it.
+pub(super) fn watch(
+    login: Arc<LoginService>,
+    caller: &Caller,
+    after: Option<u64>,
+) -> impl Stream<Item = Result<v1::Revocations, Status>> + use<> {
+    let feed = RevocationFeed {
+        after,
+        only_chain: caller.scope.chain.clone(),
+        only_namespace: caller.scope.namespace.clone(),
+    };
+    stream::try_unfold((login, feed, Instant::now()), |(login, mut feed, due)| async move {
+        let mut applied = login.store.watch_applied();
+        loop {
+            applied.mark_unchanged();
+            let news = login.read_revocations(&mut feed).await?;
+            if news.check_everybody || !news.revocations.is_empty() || due <= Instant::now() {
+                let message = v1::Revocations {
+                    revocations: news.revocations.into_iter().map(revocation).collect(),
+                    revision: news.revision,
+                    check_everybody: news.check_everybody,
+                    node: login.cluster.node_id().to_string(),
+                    staleness: news.freshness.staleness.map(Into::into),
+                };
+                return Ok(Some((message, (login, feed, Instant::now() + HEARTBEAT))));
+            }
+            if !news.has_more && matches!(timeout_at(due, applied.changed()).await, Ok(Err(_))) {
+                return Ok(None);
+            }
+        }
+    })
+}
+
+fn revocation(revocation: ClientRevocation) -> v1::Revocation {
+    let cause = match revocation.cause {
+        RevocationCause::UserDisabled => Cause::UserDisabled,
+        RevocationCause::UserDeleted => Cause::UserDeleted,
+        RevocationCause::PasswordReplaced => Cause::PasswordReplaced,
+        RevocationCause::Banned => Cause::Banned,
+        RevocationCause::AuthenticatorDeleted => Cause::AuthenticatorDeleted,
+        RevocationCause::NamespaceDeleted => Cause::NamespaceDeleted,
+        RevocationCause::UsersImported => Cause::UsersImported,
+    };
+    let mut message = v1::Revocation {
+        revision: revocation.revision,
+        time: Some(timestamp(revocation.at)),
+        cause: cause.into(),
+        authenticator: revocation.user.owner().authenticator_id().to_owned(),
+        chain: revocation.user.chain,
+        namespace: revocation.namespace,
+        ..v1::Revocation::default()
+    };
+    match revocation.clients {
+        Some(BanSubject::Username(name)) => message.username = name,
+        Some(BanSubject::ClientId(id)) => message.client_id = id,
+        Some(network @ BanSubject::Network(_)) => message.network = network.to_string(),
+        None => {}
+    }
+    message
+}
+
+pub(super) async fn check(
+    login: &LoginService,
+    caller: &Caller,
+    request: v1::CheckClientsRequest,
+    timeout: Duration,
+) -> Result<v1::CheckClientsResponse, Status> {
+    let requirement = ReadRequirement {
+        linearizable: false,
+        min_revision: request.min_revision,
+    };
+    let revision = login.cluster.freshness().revision.max(request.min_revision);
+    let default_chain = Adapter::named(&request.adapter).map(Adapter::name);
+    let client = |sent: v1::ConnectedClient| {
+        from_caller(
+            caller,
+            LoginRequest {
+                credentials: Credentials {
+                    listener: sent.listener,
+                    username: sent.username,
+                    client_id: sent.client_id,
+                    peer_host: sent.peer_host,
+                    namespace: RequestedNamespace {
+                        name: sent.namespace,
+                        is_from_key: false,
+                    },
+                    ..Credentials::default()
+                },
+                login: PastLogin {
+                    revision: Some(sent.login_revision).filter(|revision| *revision > 0),
+                    at: sent.connected_at.map(millis),
+                    authenticator: sent.authenticator,
+                    subject: String::new(),
+                },
+                requirement,
+                timeout,
+                default_chain,
+                ..LoginRequest::default()
+            },
+        )
+    };
+    let revoked = login
+        .revoked_clients(request.clients.into_iter().map(client).collect())
+        .await?;
+    Ok(v1::CheckClientsResponse { revoked, revision })
+}

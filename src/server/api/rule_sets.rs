@@ -1,0 +1,103 @@
+//! The `RuleSets` service.
+
+use tonic::Request;
+
+use super::convert::{RpcResult, known_timestamp, revision_from, with_caller};
+use crate::admin::{Admin, AdminError, ChainName, NewRuleSet, chain_or_global, op};
+use crate::auth::{RuleSet, RuleSetKind};
+use crate::wire::pb::v1 as pb;
+use crate::wire::pb::v1::rule_set::Kind;
+use crate::wire::pb::v1::rule_sets_server::RuleSets;
+
+const KINDS: [(Kind, RuleSetKind); 5] = [
+    (Kind::ClientId, RuleSetKind::ClientId),
+    (Kind::Username, RuleSetKind::Username),
+    (Kind::Group, RuleSetKind::Group),
+    (Kind::Namespace, RuleSetKind::Namespace),
+    (Kind::Unspecified, RuleSetKind::Group),
+];
+
+#[tonic::async_trait]
+impl RuleSets for Admin {
+    async fn list(&self, request: Request<pb::ListRuleSetsRequest>) -> RpcResult<pb::ListRuleSetsResponse> {
+        let (caller, request) = with_caller(request)?;
+        let (call, kind) = (
+            self.call(op::ListRuleSets, caller, ChainName(chain_or_global(&request.chain)))?,
+            kind_from(request.kind)?,
+        );
+        self.ensure_linearizable().await?;
+        let (page, total_size) = self.list_rule_sets(
+            &call,
+            &request.namespace,
+            kind,
+            (request.page_size, &request.page_token),
+        )?;
+        let sets = page
+            .items
+            .into_iter()
+            .map(|(name, set)| message(kind, name, set))
+            .collect();
+        Ok(pb::ListRuleSetsResponse {
+            sets,
+            next_page_token: page.next_page_token,
+            total_size,
+        }
+        .into())
+    }
+
+    async fn get(&self, request: Request<pb::GetRuleSetRequest>) -> RpcResult<pb::RuleSet> {
+        let (caller, request) = with_caller(request)?;
+        let (call, kind) = (
+            self.call(op::ListRuleSets, caller, ChainName(chain_or_global(&request.chain)))?,
+            kind_from(request.kind)?,
+        );
+        self.ensure_linearizable().await?;
+        let set = self.get_rule_set(&call, &request.namespace, kind, &request.name)?;
+        Ok(message(kind, request.name, set).into())
+    }
+
+    async fn set(&self, request: Request<pb::SetRuleSetsRequest>) -> RpcResult<pb::SetRuleSetsResponse> {
+        let (caller, request) = with_caller(request)?;
+        let call = self
+            .call(op::SetRuleSets, caller, ChainName(chain_or_global(&request.chain)))?
+            .request_id(request.request_id)
+            .if_revision(revision_from(request.if_revision));
+        let sets = request.sets.into_iter().map(new_set).collect::<Result<_, _>>()?;
+        Ok(pb::SetRuleSetsResponse {
+            revision: self
+                .set_rule_sets(&call, &request.namespace, sets, request.only_new)
+                .await?,
+        }
+        .into())
+    }
+}
+
+pub(super) fn new_set(sent: pb::RuleSet) -> Result<NewRuleSet, AdminError> {
+    Ok((
+        kind_from(sent.kind)?,
+        sent.name,
+        sent.acl.into_iter().map(Into::into).collect(),
+    ))
+}
+
+fn kind_from(sent: i32) -> Result<RuleSetKind, AdminError> {
+    let found = KINDS.into_iter().find(|(kind, _)| i32::from(*kind) == sent);
+    found
+        .map(|(_, kind)| kind)
+        .ok_or_else(|| AdminError::invalid("kind", "is not known"))
+}
+
+pub(super) fn message(kind: RuleSetKind, name: String, set: RuleSet) -> pb::RuleSet {
+    let kind = KINDS
+        .into_iter()
+        .find(|(_, own)| *own == kind)
+        .map_or(0, |(kind, _)| kind.into());
+    pb::RuleSet {
+        kind,
+        name,
+        acl: set.acl.into_iter().map(Into::into).collect(),
+        revision: set.revision,
+        updated_at: known_timestamp(set.updated_at),
+        updated_by: set.updated_by,
+    }
+}

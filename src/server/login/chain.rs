@@ -1,0 +1,109 @@
+//! Asks a chain within the limits on guesses and the deadline.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep_until};
+
+use super::bans;
+use crate::auth::NAMESPACE_ATTRIBUTE;
+use crate::auth::{
+    Chain, Clock, ClusterSettings, Credentials, Deadline, Decision, LoginOutcome, Reason, Secret, StepVerdict,
+};
+use crate::backends::{Attempt, AttemptResult, GuessLimiter, with_dummy_hash};
+use crate::store::Store;
+
+/// A chain with all that it needs to decide.
+pub(super) struct LimitedChain<'a> {
+    pub(super) chain: &'a Chain,
+    pub(super) guesses: &'a GuessLimiter,
+    pub(super) settings: &'a ClusterSettings,
+    pub(super) store: &'a Store,
+    pub(super) clock: &'a dyn Clock,
+}
+
+impl LimitedChain<'_> {
+    /// Sets the deadline and the standing of the credentials.
+    pub(super) async fn ask(&self, credentials: &mut Credentials, deadline: Instant) -> Decision {
+        let has_bans = self.store.has_bans();
+        if has_bans && let Some(ban) = bans::of_client(self.store, credentials, self.clock.now()) {
+            return bans::denial(&ban, Vec::new());
+        }
+        credentials.deadline = Deadline::at(deadline.into_std());
+        let secret = match credentials.auth_method.is_empty() {
+            true => credentials.password.as_ref().map(Secret::expose),
+            false => Some(credentials.auth_data.as_slice()),
+        };
+        let attempt = Attempt {
+            chain: &self.chain.name,
+            secret: secret.unwrap_or_default(),
+            client_id: &credentials.client_id,
+            address: &credentials.peer_host,
+            is_behind_gateway: credentials.is_behind_gateway,
+            has_secret_id: false,
+            is_signed_in: false,
+            deadline: deadline.into_std(),
+        };
+        let names = secret
+            .map(|_| self.chain.lookup_names(credentials))
+            .into_iter()
+            .flatten();
+        let ticket = self.guesses.admit(&attempt, names, self.settings.guess_limit).await;
+        let standing = &mut credentials.standing;
+        (standing.is_known, standing.name, standing.refusal) = (ticket.is_known(), ticket.name(), ticket.refusal);
+
+        // Most logins end before the timer is first polled, and then it is never created.
+        let timer = pin!(async { sleep_until(deadline).await });
+        // Pinned here, because each layer that takes the future by value would hold a copy of it.
+        let decision = pin!(
+            self.chain
+                .decide(credentials, self.settings.no_authenticator, self.clock, timer)
+        );
+        let decision = with_dummy_hash(credentials, self.clock, decision).await;
+        ticket.end(attempt_result(credentials, &decision));
+        let LoginOutcome::Allow(identity) = &decision.outcome else {
+            return decision;
+        };
+        if has_bans && let Some(ban) = bans::of_identity(self.store, credentials, identity, self.clock.now()) {
+            return bans::denial(&ban, decision.steps);
+        }
+        let namespace = &credentials.namespace;
+        if namespace.is_from_key
+            && identity
+                .client_attrs
+                .get(NAMESPACE_ATTRIBUTE)
+                .is_some_and(|own| *own != namespace.name)
+        {
+            let why = "the client belongs to another namespace than the API key of its broker";
+            return bans::refusal("Namespace", Reason::NotAuthorized, why.to_owned(), decision.steps);
+        }
+        decision
+    }
+}
+
+fn attempt_result(credentials: &Credentials, decision: &Decision) -> AttemptResult {
+    match decision.outcome {
+        LoginOutcome::Allow(_) => {
+            let link = decision
+                .steps
+                .iter()
+                .position(|step| step.verdict == StepVerdict::Allowed);
+            // An operator can claim any client ID and address.
+            AttemptResult::Right(link.filter(|_| !credentials.trace.is_recording()))
+        }
+        LoginOutcome::Deny(reason) if !reason.is_failure() && !is_refusal(reason) => AttemptResult::Wrong,
+        _ if credentials.standing.is_compared() => AttemptResult::Inconclusive,
+        LoginOutcome::Deny(_) | LoginOutcome::Continue(_) => AttemptResult::Unchecked,
+    }
+}
+
+const fn is_refusal(reason: Reason) -> bool {
+    matches!(reason, Reason::Locked | Reason::RateLimited)
+}
+
+/// When the client may try again, if the limits have denied it.
+pub(super) fn retry_after(credentials: &Credentials, decision: &Decision) -> Option<Duration> {
+    let refusal = credentials.standing.refusal?;
+    (decision.outcome == LoginOutcome::Deny(refusal.reason) && is_refusal(refusal.reason))
+        .then_some(refusal.retry_after)
+}

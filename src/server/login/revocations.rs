@@ -1,0 +1,157 @@
+//! Reads the revocations that concern one caller, with the names under which its clients are connected.
+
+use std::time::Duration;
+
+use super::service::{LoginError, LoginService};
+use crate::auth::{BanSubject, Timestamp, UserIdType, UserKey};
+use crate::cluster::{Freshness, ReadRequirement};
+use crate::store::{Revocation, RevocationCause, Revoked};
+
+const PAGE: usize = 500;
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The position of a reader. It is all that a node keeps for it, so a slow reader costs nothing.
+#[derive(Clone, Debug, Default)]
+pub struct RevocationFeed {
+    /// `None`: it begins now.
+    pub after: Option<u64>,
+    pub only_chain: Option<String>,
+    pub only_namespace: Option<String>,
+}
+
+/// Clients that must be disconnected.
+#[derive(Clone, Debug)]
+pub struct ClientRevocation {
+    pub revision: u64,
+    pub at: Timestamp,
+    pub cause: RevocationCause,
+    /// Its parts are empty if the revocation has none.
+    pub user: UserKey,
+    pub namespace: String,
+    /// `None`: any client can be meant.
+    pub clients: Option<BanSubject>,
+}
+
+#[derive(Clone, Debug)]
+pub struct RevocationNews {
+    pub revocations: Vec<ClientRevocation>,
+    /// The next call continues after it.
+    pub revision: u64,
+    pub check_everybody: bool,
+    pub has_more: bool,
+    pub freshness: Freshness,
+}
+
+impl LoginService {
+    /// Reads the next revocations, and advances the feed. Does not wait for new ones.
+    pub async fn read_revocations(&self, feed: &mut RevocationFeed) -> Result<RevocationNews, LoginError> {
+        // This node lags, or the cluster was restored from a backup and counts its revisions again. A quorum tells which.
+        let linearizable = feed.after > Some(self.cluster.freshness().revision);
+        let fresh = self
+            .cluster
+            .before_read(
+                ReadRequirement {
+                    linearizable,
+                    min_revision: 0,
+                },
+                READ_TIMEOUT,
+            )
+            .await;
+        let freshness = fresh.map_err(|error| LoginError::Undecided {
+            reason: error.reason,
+            message: error.why,
+        })?;
+        let after = feed.after.filter(|after| *after <= freshness.revision);
+        let page = self.store.revocations_after(after.unwrap_or(freshness.revision), PAGE);
+        feed.after = Some(page.revision);
+        let mut news = RevocationNews {
+            revocations: Vec::new(),
+            revision: page.revision,
+            check_everybody: after.is_none() || page.after_gap.is_some(),
+            has_more: page.revocations.len() >= PAGE,
+            freshness,
+        };
+        for revocation in page.revocations {
+            self.add_revocation(feed, revocation, &mut news);
+        }
+        Ok(news)
+    }
+
+    fn add_revocation(
+        &self,
+        feed: &RevocationFeed,
+        Revocation {
+            revision,
+            at,
+            cause,
+            revoked,
+        }: Revocation,
+        news: &mut RevocationNews,
+    ) {
+        let (user, namespace, clients) = match revoked {
+            // The next revocation covers them all.
+            Revoked::User(_)
+                if matches!(
+                    cause,
+                    RevocationCause::AuthenticatorDeleted | RevocationCause::NamespaceDeleted
+                ) =>
+            {
+                return;
+            }
+            Revoked::User(user) => (
+                user.clone(),
+                user.owner().namespace().to_owned(),
+                self.sent_names(&user),
+            ),
+            Revoked::Owner(owner) => (owner.user(""), owner.namespace().to_owned(), vec![None]),
+            Revoked::Ban(namespace, subject) => (
+                crate::auth::AuthenticatorKey::default().user(""),
+                namespace,
+                vec![Some(subject)],
+            ),
+        };
+        if feed
+            .only_chain
+            .as_ref()
+            .is_some_and(|chain| !user.chain.is_empty() && user.chain != *chain)
+        {
+            return;
+        }
+        if feed.only_namespace.as_ref().is_some_and(|own| *own != namespace) {
+            // It applies in every namespace, but its names are not this caller's business.
+            news.check_everybody |= namespace.is_empty() && user.user_id.is_empty();
+            return;
+        }
+        news.check_everybody |= clients.contains(&None);
+        news.revocations
+            .extend(clients.into_iter().map(|clients| ClientRevocation {
+                revision,
+                at,
+                cause,
+                user: user.clone(),
+                namespace: namespace.clone(),
+                clients,
+            }));
+    }
+
+    /// The names that the clients of a user can have sent.
+    fn sent_names(&self, user: &UserKey) -> Vec<Option<BanSubject>> {
+        let (chain, owner) = (self.authenticators.chain(&user.chain), user.owner());
+        let link = chain.links.iter().find(|link| link.id == owner.authenticator_id());
+        let source = link.and_then(|link| link.users).unwrap_or_default();
+        let with_prefix = source
+            .separator
+            .filter(|_| !owner.namespace().is_empty())
+            .map(|separator| format!("{}{separator}{}", owner.namespace(), user.user_id));
+        let subject = match source.id_type {
+            UserIdType::Username => BanSubject::Username,
+            UserIdType::ClientId => BanSubject::ClientId,
+        };
+        with_prefix
+            .into_iter()
+            .chain([user.user_id.clone()])
+            .map(subject)
+            .map(Some)
+            .collect()
+    }
+}

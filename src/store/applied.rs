@@ -1,0 +1,37 @@
+//! Reads what was last applied from a configuration.
+
+use super::{Store, Version, VersionedObject, key};
+use crate::auth::{RuleSet, RuleSetKey};
+
+impl Store {
+    /// The revision at which an object was last applied; 0: never.
+    pub fn applied_at(&self, object: &VersionedObject) -> u64 {
+        self.get(&key::applied(&object.key())).unwrap_or(0)
+    }
+
+    /// The same for a rule set.
+    pub fn rule_set_applied_at(&self, set: &RuleSetKey) -> u64 {
+        self.get(&key::applied(&key::rule_set(
+            &set.chain,
+            &set.namespace,
+            set.kind,
+            &set.name,
+        )))
+        .unwrap_or(0)
+    }
+
+    /// Who has deleted the rules of a group or a namespace, and when, as a set without rules.
+    pub fn deleted_rule_set(&self, set: &RuleSetKey) -> Option<RuleSet> {
+        let record = key::rule_set(&set.chain, &set.namespace, set.kind, &set.name);
+        self.get(&key::deleted_rule_set(&record))
+    }
+
+    /// The versions of all objects that a change has touched.
+    pub fn versions_at(&self, revision: u64) -> Vec<Version> {
+        let keys = self.view().keys_with(&key::version(revision, &[])).unwrap_or_default();
+        let objects = keys.iter().filter_map(|key| Some(self.get::<Version>(key)?.object));
+        objects
+            .filter_map(|object| self.version(Some(&object), revision))
+            .collect()
+    }
+}

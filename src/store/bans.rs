@@ -1,0 +1,161 @@
+//! Finds the ban of a client without a search through the stored records, and lists bans.
+
+use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{PoisonError, RwLock};
+
+use ipnet::IpNet;
+
+use super::handle::Store;
+use super::{key, value};
+use crate::auth::{Ban, BanSubject, Timestamp, parse_address};
+
+const FOR_GOOD: Timestamp = Timestamp(u64::MAX);
+
+/// What bans can match of a client. Empty values match none.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct BannedNames<'a> {
+    pub namespace: &'a str,
+    pub username: &'a str,
+    pub client_id: &'a str,
+    pub address: &'a str,
+}
+
+/// When each ban of one namespace ends.
+#[derive(Default)]
+struct Ends {
+    usernames: HashMap<String, Timestamp>,
+    client_ids: HashMap<String, Timestamp>,
+    /// By whether they are IPv6, and their prefix length. So an address costs one lookup for each length in use.
+    networks: BTreeMap<(bool, u8), HashMap<IpNet, Timestamp>>,
+}
+
+impl Ends {
+    fn set(&mut self, subject: BanSubject, end: Option<Timestamp>) {
+        fn set<K: std::hash::Hash + Eq>(ends: &mut HashMap<K, Timestamp>, key: K, end: Option<Timestamp>) {
+            match end {
+                Some(end) => ends.insert(key, end),
+                None => ends.remove(&key),
+            };
+        }
+        match subject {
+            BanSubject::Username(name) => set(&mut self.usernames, name, end),
+            BanSubject::ClientId(id) => set(&mut self.client_ids, id, end),
+            BanSubject::Network(network) => {
+                let length = (network.addr().is_ipv6(), network.prefix_len());
+                set(self.networks.entry(length).or_default(), network, end);
+                self.networks.retain(|_, networks| !networks.is_empty());
+            }
+        }
+    }
+
+    fn find(&self, names: BannedNames<'_>, now: Timestamp) -> Option<BanSubject> {
+        let is_active = |end: Option<&Timestamp>| end.is_some_and(|end| now < *end);
+        if is_active(self.usernames.get(names.username)) {
+            return Some(BanSubject::Username(names.username.to_owned()));
+        }
+        if is_active(self.client_ids.get(names.client_id)) {
+            return Some(BanSubject::ClientId(names.client_id.to_owned()));
+        }
+        if self.networks.is_empty() {
+            return None;
+        }
+        let address: IpAddr = parse_address(names.address)?;
+        let mut lengths = self
+            .networks
+            .iter()
+            .filter(|((is_v6, _), _)| *is_v6 == address.is_ipv6());
+        lengths.find_map(|((_, length), ends)| {
+            let network = IpNet::new(address, *length).ok()?.trunc();
+            is_active(ends.get(&network)).then_some(BanSubject::Network(network))
+        })
+    }
+
+    fn is_empty(&self) -> bool {
+        self.usernames.is_empty() && self.client_ids.is_empty() && self.networks.is_empty()
+    }
+}
+
+#[derive(Default)]
+pub(super) struct BanIndex {
+    /// Lets logins skip the lock in a cluster without bans.
+    namespaces: AtomicUsize,
+    by_namespace: RwLock<BTreeMap<String, Ends>>,
+}
+
+impl BanIndex {
+    /// Follows the change of a stored ban.
+    pub(super) fn update(&self, new: Option<&[u8]>, old: Option<&[u8]>) {
+        let Some(Ok(ban)) = new.or(old).map(value::decode::<Ban>) else {
+            return;
+        };
+        let mut by_namespace = self.by_namespace.write().unwrap_or_else(PoisonError::into_inner);
+        let ends = by_namespace.entry(ban.namespace.clone()).or_default();
+        ends.set(ban.subject, new.map(|_| ban.until.unwrap_or(FOR_GOOD)));
+        if ends.is_empty() {
+            by_namespace.remove(&ban.namespace);
+        }
+        self.namespaces.store(by_namespace.len(), Ordering::Release);
+    }
+
+    pub(super) fn namespaces(&self) -> Vec<String> {
+        self.by_namespace
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .keys()
+            .cloned()
+            .collect()
+    }
+}
+
+impl Store {
+    pub fn has_bans(&self) -> bool {
+        self.view().bans.namespaces.load(Ordering::Acquire) > 0
+    }
+
+    /// A ban that applies to the client now: one without a namespace, or one of its own.
+    pub fn ban_of(&self, names: BannedNames<'_>, now: Timestamp) -> Option<Ban> {
+        let view = self.view();
+        let by_namespace = view.bans.by_namespace.read().unwrap_or_else(PoisonError::into_inner);
+        let mut namespaces = std::iter::once("").chain(Some(names.namespace).filter(|name| !name.is_empty()));
+        let (namespace, subject) =
+            namespaces.find_map(|name| Some((name, by_namespace.get(name)?.find(names, now)?)))?;
+        drop(by_namespace);
+        self.get(&key::ban(namespace, &subject))
+    }
+
+    pub fn ban(&self, namespace: &str, subject: &BanSubject) -> Option<Ban> {
+        self.get(&key::ban(namespace, subject))
+    }
+
+    /// Also counts those that have expired, until they are deleted.
+    pub fn ban_count(&self) -> u64 {
+        self.view().blocks.count(&[key::BANS])
+    }
+
+    /// Shows the bans behind a position to `visit`, with their positions, until it returns false. Blocking.
+    pub fn visit_bans(&self, namespace: Option<&str>, after: &str, mut visit: impl FnMut(&str, Ban) -> bool) {
+        let prefix = namespace.map_or_else(|| vec![key::BANS], key::bans_of);
+        let from = prefix.clone().max(
+            [
+                &[key::BANS][..],
+                after.as_bytes(),
+                if after.is_empty() { &[][..] } else { &[0] },
+            ]
+            .concat(),
+        );
+        let view = self.view_for_long();
+        for (key, bytes) in view
+            .blocks
+            .records_from(&[key::BANS], &from)
+            .take_while(|(key, _)| key.starts_with(&prefix))
+        {
+            if let (Some(position), Ok(ban)) = (key::name_after(&key, &[key::BANS]), value::decode(&bytes))
+                && !visit(position, ban)
+            {
+                return;
+            }
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! Records the last logins of users, without a new revision and without a record of the change.
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyResult, Definition, Secrets};
+use crate::auth::{AuthenticatorKey, LastLogin, OldPassword, UserRecord};
+use crate::history::ChangeSummary;
+use crate::key;
+use crate::operators::Role;
+use crate::reply::Reply;
+use crate::transaction::Transaction;
+use crate::value;
+
+/// A user ID, the revision of that user at the login, and the login.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordedLogin(pub String, pub u64, pub LastLogin);
+
+/// Skips users that no longer exist.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordLogins(pub Vec<(AuthenticatorKey, Vec<RecordedLogin>)>);
+
+impl Definition for RecordLogins {
+    const SINCE: u32 = 2;
+    const ROLE: Option<Role> = Some(Role::Admin);
+    const SECRETS: Secrets<Self> = None;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        None
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        for (owner, logins) in &self.0 {
+            for RecordedLogin(user_id, revision, login) in logins {
+                let key = key::user(&owner.chain, &owner.id, user_id);
+                let Some(mut user) = tx
+                    .get::<UserRecord>(&key)?
+                    .filter(|user| user.last_login.day <= login.day)
+                else {
+                    continue;
+                };
+                if user.old_password_at(tx.at).is_none() {
+                    user.old_password = OldPassword::default();
+                }
+                // A rotation since the login can have made its password the old one.
+                let is_old = login.is_old_password || user.revision != *revision && user.uses_old_password(tx.at);
+                user.last_login = LastLogin {
+                    is_old_password: is_old && user.old_password.hash.is_some(),
+                    ..*login
+                };
+                // Not `put`: a user at the size limit must not keep the others from being recorded.
+                tx.set(key, Some(value::encode_for(tx.version, &user)?));
+            }
+        }
+        Ok(Reply::Done)
+    }
+}

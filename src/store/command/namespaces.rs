@@ -1,0 +1,68 @@
+//! Deletes a namespace with all that belongs to it, so that nothing comes back with a later one of the same name.
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyResult, Definition, Secrets, check_name, check_namespace, deleted_users, rule_sets, sessions, users};
+use crate::auth::AuthenticatorRecord;
+use crate::history::ChangeSummary;
+use crate::key;
+use crate::operators::Role;
+use crate::operators::{AccountRecord, OperatorRecord};
+use crate::reply::{Refusal, Reply};
+use crate::revocations::RevocationCause;
+use crate::transaction::Transaction;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteNamespace(pub String);
+
+impl Definition for DeleteNamespace {
+    const SINCE: u32 = 2;
+    const ROLE: Option<Role> = Some(Role::Admin);
+    const SECRETS: Secrets<Self> = None;
+    const IS_ALLOWED_ON_LOW_DISK: bool = true;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        Some(ChangeSummary::of_cluster("deleted namespace", &self.0))
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        let Self(name) = self;
+        check_name("namespace", name)?;
+        check_namespace(name)?;
+        let mut deleted = 0;
+        for (_, authenticator) in tx.list::<AuthenticatorRecord>(key::AUTHENTICATORS)? {
+            let owner = authenticator.key.in_namespace(name);
+            let keys = tx.keys_with(&key::users_of(&owner))?;
+            if !keys.is_empty() {
+                deleted += users::remove_all(tx, &owner, keys, RevocationCause::NamespaceDeleted)?;
+            }
+        }
+        deleted_users::drop_of_namespace(tx, name)?;
+
+        let mut has_rules = false;
+        for key in tx.keys_with(&[key::RULE_SETS])? {
+            if let Some(set) = key::to_rule_set(&key).filter(|set| set.namespace == *name) {
+                rule_sets::remove(tx, set.kind, key)?;
+                has_rules = true;
+            }
+        }
+        let mut others = tx.keys_with(&key::bans_of(name))?;
+        let operators = tx.list::<OperatorRecord>(key::OPERATORS)?.into_iter();
+        others.extend(
+            operators
+                .filter(|(_, operator)| operator.scope.namespace.as_ref() == Some(name))
+                .map(|(key, _)| key),
+        );
+        for (key, account) in tx.list::<AccountRecord>(key::ACCOUNTS)? {
+            if account.namespace.as_ref() == Some(name) {
+                sessions::end_all_except(tx, &account.name, None)?;
+                others.insert(key);
+            }
+        }
+        if deleted == 0 && !has_rules && others.is_empty() {
+            return Err(Refusal::not_found("namespace", name).into());
+        }
+        others.into_iter().for_each(|key| tx.remove(key));
+        Ok(Reply::UsersDeleted { deleted, missing: 0 })
+    }
+}

@@ -1,0 +1,88 @@
+//! Gives users a new password, and keeps an old one valid for a while.
+
+use serde::{Deserialize, Serialize};
+
+use crate::history::ChangeSummary;
+
+use super::users::{stored, to_key};
+use super::{ApplyResult, Definition, Secrets};
+use crate::auth::{OldPassword, PasswordRecord, Timestamp, UserKey, UserRecord};
+use crate::error::StoreError;
+use crate::operators::Role;
+use crate::reply::{Refusal, Reply};
+use crate::revocations::{self, RevocationCause, Revoked};
+use crate::transaction::Transaction;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rotation {
+    pub key: UserKey,
+    pub password: PasswordRecord,
+}
+
+/// Rotates the passwords of one name in several authenticators, or in none.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RotatePasswords {
+    pub users: Vec<Rotation>,
+    /// 0 ends the old password now, and revokes its clients.
+    pub overlap_ms: u64,
+    /// During an overlap: whether the old password stays valid instead of the current one. `None` refuses the rotation then.
+    pub keeps_old: Option<bool>,
+}
+
+impl Definition for RotatePasswords {
+    const SINCE: u32 = 2;
+    const ROLE: Option<Role> = Some(Role::Editor);
+    const SECRETS: Secrets<Self> = Some(|command| {
+        let users = command.users.iter_mut();
+        users
+            .map(|user| (to_key(&user.key), user.password.expose_mut()))
+            .collect()
+    });
+    const IS_ALLOWED_ON_LOW_DISK: bool = true;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        let (first, others) = self.users.split_first()?;
+        let others = others
+            .iter()
+            .map(|other| Some(format!("also in {}", other.key.authenticator)));
+        Some(ChangeSummary::new("rotated user", first.key.owner(), &first.key.user_id).with_detail(others))
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        for (at, Rotation { key, password }) in self.users.iter().enumerate() {
+            let mut user: UserRecord = tx.require("user", &key.user_id, &to_key(key))?;
+            if at == 0 {
+                tx.check_revision("user", &key.user_id, user.revision)?;
+            }
+            let running = user.old_password_at(tx.at).cloned();
+            let current = std::mem::replace(&mut user.password, password.clone());
+            let kept = match (running, self.keeps_old) {
+                _ if self.overlap_ms == 0 => None,
+                (Some(old), Some(true)) => Some(old),
+                (Some(_), None) => {
+                    let why = "is needed, because the overlap of the last rotation is still running: say whether the `current` or the `old` one stays valid";
+                    return Err(Refusal::invalid("keep", why).into());
+                }
+                (None, _) | (Some(_), Some(false)) => Some(current),
+            };
+            user.last_login.is_old_password = kept.is_some() && user.last_login.day > 0;
+            user.old_password = match kept {
+                Some(hash) => OldPassword {
+                    hash: Some(hash),
+                    until: Timestamp(tx.at.0.saturating_add(self.overlap_ms)),
+                },
+                None => {
+                    revocations::record(tx, RevocationCause::PasswordReplaced, Revoked::User(key.clone()))?;
+                    OldPassword::default()
+                }
+            };
+            (user.revision, user.updated_at) = (tx.index, tx.at);
+            tx.put("password", to_key(key), &user)?;
+        }
+        Ok(Reply::Done)
+    }
+
+    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Reply>, StoreError> {
+        self.users.first().map_or(Ok(None), |first| stored(tx, &first.key))
+    }
+}

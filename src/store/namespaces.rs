@@ -1,0 +1,62 @@
+//! Lists namespaces. A namespace has no record: it exists while something belongs to it.
+
+use std::collections::BTreeMap;
+
+use super::handle::Store;
+use super::key;
+use crate::auth::AuthenticatorKey;
+
+impl Store {
+    /// Each namespace with the number of its users.
+    pub fn namespaces(&self) -> BTreeMap<String, u64> {
+        let of_keys = self
+            .operators()
+            .into_iter()
+            .filter_map(|key| key.scope.namespace.clone());
+        let of_accounts = self
+            .accounts()
+            .into_iter()
+            .filter_map(|account| account.namespace.clone());
+        let of_rules = self.rule_set_tables().into_iter().map(|table| table.namespace);
+        let names = of_keys
+            .chain(of_accounts)
+            .chain(of_rules)
+            .chain(self.view().bans.namespaces());
+        let mut namespaces: BTreeMap<_, _> = names.map(|name| (name, 0)).collect();
+        for (owner, users) in self.owners(&[key::USERS]) {
+            *namespaces.entry(owner.namespace().to_owned()).or_default() += users;
+        }
+        namespaces.remove("");
+        namespaces
+    }
+
+    /// The namespaces in which an authenticator has users, as their owners, with the number of these.
+    pub fn namespaces_of(&self, authenticator: &AuthenticatorKey) -> Vec<(AuthenticatorKey, u64)> {
+        self.owners(&key::namespaces_of(&authenticator.chain, &authenticator.id))
+    }
+
+    /// The users of an authenticator in all namespaces, and those without one.
+    pub fn all_users_of(&self, authenticator: &AuthenticatorKey) -> u64 {
+        self.users_of(authenticator)
+            + self
+                .view()
+                .blocks
+                .count(&key::namespaces_of(&authenticator.chain, &authenticator.id))
+    }
+
+    fn owners(&self, start: &[u8]) -> Vec<(AuthenticatorKey, u64)> {
+        let tables = self.view().blocks.prefixes(start, usize::MAX);
+        tables
+            .iter()
+            .filter_map(|(table, users)| Some((key::to_user(table)?.owner(), *users)))
+            .collect()
+    }
+}
+
+impl Store {
+    /// The users of an authenticator, with those of its namespaces.
+    pub fn count_users_in_all_namespaces(&self, owner: &crate::auth::AuthenticatorKey) -> u64 {
+        let view = self.view();
+        view.blocks.count(&key::users_of(owner)) + view.blocks.count(&key::namespaces_of(&owner.chain, &owner.id))
+    }
+}

@@ -1,0 +1,137 @@
+//! The log of changes after which connected clients must be disconnected. Apply writes it, so it is the same on every node.
+
+use serde::{Deserialize, Serialize};
+
+use super::error::StoreError;
+use super::handle::Store;
+use super::transaction::Transaction;
+use super::{key, value};
+use crate::auth::{AuthenticatorKey, BanSubject, Timestamp, UserKey};
+
+const MAX_REVOCATIONS: u64 = 100_000;
+/// A change of more users is recorded for their whole authenticator or namespace.
+pub(super) const MAX_NAMED_USERS: usize = 1000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RevocationCause {
+    UserDisabled,
+    UserDeleted,
+    PasswordReplaced,
+    Banned,
+    AuthenticatorDeleted,
+    NamespaceDeleted,
+    UsersImported,
+}
+
+/// Whom a revocation concerns.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Revoked {
+    User(UserKey),
+    /// Clients of an authenticator, or of one of its namespaces, that are not named. With the cause
+    /// [`RevocationCause::UserDeleted`], too many users were deleted to name them.
+    Owner(AuthenticatorKey),
+    /// With its namespace.
+    Ban(String, BanSubject),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Revocation {
+    pub revision: u64,
+    pub at: Timestamp,
+    pub cause: RevocationCause,
+    pub revoked: Revoked,
+}
+
+/// The revocations of some whole revisions.
+#[derive(Clone, Debug, Default)]
+pub struct RevocationPage {
+    pub revocations: Vec<Revocation>,
+    /// The next page begins after it.
+    pub revision: u64,
+    /// No later revocation is recorded yet.
+    pub is_complete: bool,
+    /// The oldest one that is kept, if some of the requested ones can have been deleted.
+    pub after_gap: Option<Revocation>,
+}
+
+/// Does nothing in a cluster of version 1, whose older nodes would get another state.
+pub(super) fn record(tx: &mut Transaction<'_>, cause: RevocationCause, revoked: Revoked) -> Result<(), StoreError> {
+    if tx.version < 2 {
+        return Ok(());
+    }
+    let (number, revocation) = (
+        tx.last_number(key::REVOCATIONS) + 1,
+        Revocation {
+            revision: tx.index,
+            at: tx.at,
+            cause,
+            revoked,
+        },
+    );
+    tx.set(
+        key::numbered(key::REVOCATIONS, &[number]),
+        Some(value::encode_for(tx.version, &revocation)?),
+    );
+    if number > MAX_REVOCATIONS {
+        tx.remove(key::numbered(key::REVOCATIONS, &[number - MAX_REVOCATIONS]));
+    }
+    Ok(())
+}
+
+impl Store {
+    /// Grows with each revocation.
+    pub fn revocation_count(&self) -> u64 {
+        self.view().last_number(key::REVOCATIONS)
+    }
+
+    /// The revocations after a revision. A page ends with the revision in which it reaches `limit`.
+    pub fn revocations_after(&self, revision: u64, limit: usize) -> RevocationPage {
+        let view = self.view_for_long();
+        // Read first: the records of a run of entries are visible before its index is.
+        let applied = view.applied.load().index;
+        let last = view.last_number(key::REVOCATIONS);
+        let oldest = last.saturating_sub(MAX_REVOCATIONS) + 1;
+        let read = |number| {
+            view.get::<Revocation>(&key::numbered(key::REVOCATIONS, &[number]))
+                .ok()
+                .flatten()
+        };
+        let mut numbers = oldest..last + 1;
+        while !numbers.is_empty() {
+            let middle = numbers.start.midpoint(numbers.end);
+            // A record that is missing has just been deleted, so it is among the oldest.
+            if read(middle).is_some_and(|found| found.revision > revision) {
+                numbers.end = middle;
+            } else {
+                numbers.start = middle + 1;
+            }
+        }
+        let mut page = RevocationPage {
+            revision: applied.max(revision),
+            ..RevocationPage::default()
+        };
+        let mut is_after_gap = numbers.start > 1 && read(numbers.start - 1).is_none();
+        for number in numbers.start..=last {
+            let Some(next) = read(number) else {
+                is_after_gap = true;
+                continue;
+            };
+            if std::mem::take(&mut is_after_gap) {
+                page.after_gap = Some(next.clone());
+            }
+            let newest = page.revocations.last().map_or(revision, |newest| newest.revision);
+            if next.revision > applied {
+                return page;
+            }
+            if page.revocations.len() >= limit && next.revision > newest {
+                page.revision = newest;
+                return page;
+            }
+            page.revocations.push(next);
+        }
+        RevocationPage {
+            is_complete: true,
+            ..page
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! Reads the rules of groups, names and namespaces.
+
+use super::handle::Store;
+use super::{key, value};
+use crate::auth::{RuleSet, RuleSetKey, RuleSetKind};
+
+impl Store {
+    /// Whether the cluster has any set, so that most authorizations need no further search.
+    pub fn has_rule_sets(&self) -> bool {
+        self.view().blocks.has_table(&[key::RULE_SETS])
+    }
+
+    pub fn rule_set(&self, chain: &str, namespace: &str, kind: RuleSetKind, name: &str) -> Option<RuleSet> {
+        self.get(&key::rule_set(chain, namespace, kind, name))
+    }
+
+    /// Up to `limit` sets of the kind of `after` that follow its name, and the number of all sets of that kind.
+    pub fn rule_sets(&self, after: &RuleSetKey, limit: usize) -> (Vec<(RuleSetKey, RuleSet)>, u64) {
+        let (view, table) = (
+            self.view_for_long(),
+            key::rule_set(&after.chain, &after.namespace, after.kind, ""),
+        );
+        let from = [
+            table.as_slice(),
+            after.name.as_bytes(),
+            if after.name.is_empty() { &[] } else { &[0] },
+        ]
+        .concat();
+        let records = view.blocks.records_from(&table, &from).take(limit);
+        let sets = records.filter_map(|(key, bytes)| Some((key::to_rule_set(&key)?, value::decode(&bytes).ok()?)));
+        (sets.collect(), view.blocks.count(&table))
+    }
+
+    /// Each chain, namespace and kind that has sets. The names are empty.
+    pub fn rule_set_tables(&self) -> Vec<RuleSetKey> {
+        let tables = self.view().blocks.prefixes(&[key::RULE_SETS], usize::MAX);
+        tables.iter().filter_map(|(table, _)| key::to_rule_set(table)).collect()
+    }
+}

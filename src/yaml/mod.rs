@@ -1,0 +1,9 @@
+//! The YAML of `apply`: reads it with the line of each value, and writes it.
+
+mod read;
+#[cfg(test)]
+mod tests;
+mod write;
+
+pub use self::read::{Document, YamlError, read};
+pub use self::write::write;

@@ -1,0 +1,161 @@
+//! Reads one YAML document as JSON. Aliases are refused, because a few of them can stand for gigabytes.
+
+use std::collections::HashMap;
+use std::str::Chars;
+
+use serde_json::{Map, Value};
+use yaml_rust2::parser::{Event, Parser};
+use yaml_rust2::scanner::TScalarStyle;
+
+const MAX_DEPTH: usize = 24;
+/// Each value keeps its path, which contains the keys above it.
+const MAX_PATH_BYTES: usize = 1024;
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("line {line}: {why}")]
+pub struct YamlError {
+    pub line: usize,
+    pub why: String,
+}
+
+#[derive(Debug, Default)]
+pub struct Document {
+    pub value: Value,
+    /// By paths such as `authenticators[0].settings.server`.
+    lines: HashMap<String, usize>,
+}
+
+impl Document {
+    /// The line of the value at a path, or else of the nearest one around it, with the length of that one's path.
+    pub fn line_of(&self, path: &str) -> (usize, usize) {
+        let ends = path.match_indices(['.', '[']).map(|(at, _)| at).chain([path.len()]);
+        ends.rev()
+            .find_map(|end| Some((*self.lines.get(path.get(..end)?)?, end)))
+            .unwrap_or((1, 0))
+    }
+}
+
+/// An empty document is null.
+pub fn read(text: &str) -> Result<Document, YamlError> {
+    let mut reader = Reader {
+        parser: Parser::new_from_str(text),
+        lines: HashMap::new(),
+        line: 1,
+    };
+    let mut value = Value::Null;
+    loop {
+        match reader.next()? {
+            Event::StreamEnd => {
+                return Ok(Document {
+                    value,
+                    lines: reader.lines,
+                });
+            }
+            Event::StreamStart | Event::DocumentStart | Event::DocumentEnd | Event::Nothing => {}
+            event => {
+                let line = reader.line;
+                match reader.value(event, "", 0)? {
+                    Value::Null => {}
+                    first if value.is_null() => value = first,
+                    _ => {
+                        return Err(YamlError {
+                            line,
+                            why: "a second document begins: put it into a file of its own".into(),
+                        });
+                    }
+                }
+            }
+        }
+    }
+}
+
+struct Reader<'a> {
+    parser: Parser<Chars<'a>>,
+    lines: HashMap<String, usize>,
+    /// Of the last event.
+    line: usize,
+}
+
+impl Reader<'_> {
+    fn next(&mut self) -> Result<Event, YamlError> {
+        let (event, place) = self.parser.next_token().map_err(|error| YamlError {
+            line: error.marker().line(),
+            why: format!("invalid YAML: {}", error.info()),
+        })?;
+        self.line = place.line();
+        Ok(event)
+    }
+
+    fn error(&self, why: impl Into<String>) -> YamlError {
+        YamlError {
+            line: self.line,
+            why: why.into(),
+        }
+    }
+
+    fn value(&mut self, event: Event, path: &str, depth: usize) -> Result<Value, YamlError> {
+        if depth > MAX_DEPTH || path.len() > MAX_PATH_BYTES {
+            return Err(self.error(format!(
+                "is nested deeper than {MAX_DEPTH} levels, or has keys of more than {MAX_PATH_BYTES} bytes"
+            )));
+        }
+        self.lines.entry(path.to_owned()).or_insert(self.line);
+        match event {
+            Event::Scalar(text, TScalarStyle::Plain, _, None) => Ok(plain(text)),
+            Event::Scalar(text, _, _, None) => Ok(text.into()),
+            Event::SequenceStart(_, None) => self.list(path, depth),
+            Event::MappingStart(_, None) => self.map(path, depth),
+            _ => Err(self.error("aliases (`*`) and tags (`!`) are not supported; if this is text, put it in quotes")),
+        }
+    }
+
+    fn list(&mut self, path: &str, depth: usize) -> Result<Value, YamlError> {
+        let mut items = Vec::new();
+        loop {
+            match self.next()? {
+                Event::SequenceEnd => return Ok(items.into()),
+                event => items.push(self.value(event, &format!("{path}[{}]", items.len()), depth + 1)?),
+            }
+        }
+    }
+
+    fn map(&mut self, path: &str, depth: usize) -> Result<Value, YamlError> {
+        let mut fields = Map::new();
+        loop {
+            let key = match self.next()? {
+                Event::MappingEnd => return Ok(fields.into()),
+                Event::Scalar(key, ..) if fields.contains_key(&key) => {
+                    return Err(self.error(format!("`{key}` is there twice")));
+                }
+                Event::Scalar(key, ..) => key,
+                _ => return Err(self.error("a key must be text; put a value that begins with `{` in quotes")),
+            };
+            let path = if path.is_empty() {
+                key.clone()
+            } else {
+                format!("{path}.{key}")
+            };
+            self.lines.insert(path.clone(), self.line);
+            let (line, event) = (self.line, self.next()?);
+            // In `{secret: a,b}`, the end of the secret would be such a key. So the error does not name it.
+            if matches!(&event, Event::Scalar(text, TScalarStyle::Plain, ..) if text.is_empty()) {
+                return Err(YamlError { line, why: "a key has no value: write `[]` for an empty list, and put a value with a comma or a `#` in quotes".into() });
+            }
+            fields.insert(key, self.value(event, &path, depth + 1)?);
+        }
+    }
+}
+
+/// A number must be written as it is printed, so that the password `007` stays text.
+pub(super) fn plain(text: String) -> Value {
+    match text.as_str() {
+        "" | "~" | "null" | "Null" | "NULL" => Value::Null,
+        "true" | "True" | "TRUE" => true.into(),
+        "false" | "False" | "FALSE" => false.into(),
+        _ => text
+            .parse::<serde_json::Number>()
+            .ok()
+            .filter(|number| number.to_string() == text)
+            .map_or_else(|| text.into(), Value::Number),
+    }
+}

@@ -1,0 +1,46 @@
+//! Tests of the reader and the writer.
+
+use serde_json::json;
+
+use super::{read, write};
+
+#[test]
+fn every_text_is_read_as_it_was_written() {
+    let pieces = [
+        "a", " ", "\n", "#", ":", "- ", "\"", "'", "\\", "*", "&", "!", "{", "[", "|", "%", "\t", "\r", "é", "\u{85}",
+        "\0", "1", "true", "null", "---", "${x}", "?", ",",
+    ];
+    for one in pieces {
+        for two in pieces {
+            for three in pieces {
+                let text = format!("{one}{two}{three}");
+                let value = json!({&text: [text, {"key": text, "empty": [], "n": 1.5}], "last": text});
+                assert_eq!(read(&write(&value)).map(|read| read.value), Ok(value));
+            }
+        }
+    }
+}
+
+#[test]
+fn values_know_their_lines_and_passwords_stay_text() {
+    let document = read("# note\r\nlist:\r\n  - a: 007\r\n    b:\r\n      c: 1e3\r\n  - no\r\n").unwrap();
+    assert_eq!(document.value, json!({"list": [{"a": "007", "b": {"c": "1e3"}}, "no"]}));
+    let lines = ["list[0].b.c", "list[0].b.absent", "list[1]", "other"].map(|path| document.line_of(path).0);
+    assert_eq!(lines, [5, 4, 6, 1]);
+}
+
+#[test]
+fn what_would_be_misread_or_explode_is_refused_with_its_line() {
+    for (text, line, why) in [
+        ("a: 1\nb: 2\na: 3", 3, "twice"),
+        ("a: 1\nb: {secret: abc,def}", 2, "no value"),
+        ("a: &x [1]\nb: *x", 2, "aliases"),
+        ("a: 1\n---\nb: 2", 3, "second document"),
+        ("a:\n  b: 1\n c: 2", 3, "invalid YAML"),
+        (&"- ".repeat(100_000), 1, "nested"),
+        (&"[".repeat(100_000), 1, ""),
+    ] {
+        let error = read(text).unwrap_err();
+        assert!(error.line == line && error.why.contains(why), "{error}");
+    }
+}
