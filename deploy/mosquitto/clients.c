@@ -5,6 +5,17 @@
 /* How often the plugin looks for expired clients at most. */
 #define EXPIRY_INTERVAL_MS 100
 
+cJSON *new_request(struct plugin *plugin, struct mosquitto *connection)
+{
+    cJSON *request = cJSON_CreateObject();
+    add_text(request, "listener", plugin->listener);
+    add_text(request, "namespace", plugin->namespace);
+    add_text(request, "username", mosquitto_client_username(connection));
+    add_text(request, "client_id", mosquitto_client_id(connection));
+    add_text(request, "peer_host", mosquitto_client_address(connection));
+    return request;
+}
+
 static int compare_clients(const void *one, const void *other)
 {
     const struct client *a = one, *b = other;
@@ -24,6 +35,7 @@ static void free_client(void *pointer)
     free(client->pending_address);
     free(client->auth_method);
     free(client->exchange);
+    cJSON_Delete(client->names);
     free(client);
 }
 
@@ -46,6 +58,7 @@ void forget_client(struct plugin *plugin, struct mosquitto *connection)
     struct client *client = find_client(plugin, connection);
     if (!client) return;
     tdelete(client, &plugin->clients, compare_clients);
+    plugin->client_count--;
     clear_expiry(client);
     free_client(client);
 }
@@ -63,8 +76,12 @@ struct client *new_client(struct plugin *plugin, struct mosquitto *connection, b
         .login = ++plugin->login_count,
         .pending_address = is_pending ? strdup(address ? address : "") : NULL,
         .expires_at = NEVER,
+        .names = new_request(plugin, connection),
     };
-    if (client->id && (client->pending_address || !is_pending) && tsearch(client, &plugin->clients, compare_clients)) return client;
+    if (client->id && client->names && (client->pending_address || !is_pending) && tsearch(client, &plugin->clients, compare_clients)) {
+        plugin->client_count++;
+        return client;
+    }
     free_client(client);
     return NULL;
 }
@@ -76,6 +93,12 @@ void admit_client(struct plugin *plugin, struct client *client, const cJSON *res
     free(client->pending_address);
     client->pending_address = NULL;
     clear_expiry(client);
+    if (!*text_of(client->names, "username") && *text_of(response, "username")) {
+        cJSON_DeleteItemFromObject(client->names, "username");
+        add_text(client->names, "username", text_of(response, "username"));
+    }
+    add_text(client->names, "session", text_of(response, "session"));
+    note_login(plugin, client);
     if (!cJSON_IsNumber(time_left) || !(time_left->valuedouble >= 0 && time_left->valuedouble < 1e15)) return;
     client->expires_at = now_ms() + (int64_t)time_left->valuedouble;
     plugin->next_expiry = least(plugin->next_expiry, client->expires_at);
@@ -110,6 +133,19 @@ void end_connection(struct plugin *plugin, struct mosquitto *connection)
     }
 }
 
+/* Without its will, which the holder of a stolen device has chosen. */
+void disconnect_revoked_client(struct plugin *plugin, struct client *client)
+{
+    char *id = strdup(client->id);
+    if (!id) return;
+    forget_client(plugin, client->connection);
+    mosquitto_log_printf(MOSQ_LOG_NOTICE, "portcullis: client %s is revoked", id);
+    plugin->is_disconnecting = true;
+    mosquitto_kick_client_by_clientid(id, false);
+    plugin->is_disconnecting = false;
+    free(id);
+}
+
 /* The clients send their will, and their session queues messages. */
 void disconnect_expired_clients(struct plugin *plugin)
 {
@@ -123,6 +159,7 @@ void disconnect_expired_clients(struct plugin *plugin)
             continue;
         }
         tdelete(client, &plugin->clients, compare_clients);
+        plugin->client_count--;
         clear_expiry(client);
         client->next = expired;
         expired = client;

@@ -76,6 +76,10 @@ struct client {
     /* Set if the login expires. The client is then in the list of such clients. */
     int64_t expires_at;
     struct client *next, **link;
+    /* The body of a check of this client: its names, and the session that the node has returned for its login. */
+    cJSON *names;
+    /* Whether a node must be asked if it is revoked. */
+    bool is_suspect;
 };
 
 struct cached_decision {
@@ -94,12 +98,14 @@ struct plugin {
     int node_count;
     int current_node;
     char *listener;
+    char *namespace;
     long timeout_ms;
     long login_ms_per_second;
     long pause_ms;
     long cache_ms;
     long stale_ms;
     bool filter_subscriptions;
+    bool refuses_shared;
     /* The broker waits for a node until then. */
     int64_t pause_end;
     /* 0 if the last request got a decision. */
@@ -107,11 +113,13 @@ struct plugin {
     int64_t next_warning;
     /* A tree of struct client. */
     void *clients;
+    long client_count;
     struct client *expiring;
     int64_t next_expiry;
     bool is_disconnecting;
     uint64_t login_count;
     struct logins *logins;
+    struct revocations *revocations;
     struct transfer topic_transfer;
     struct cached_decision cache[CACHE_SLOTS];
 };
@@ -145,6 +153,11 @@ static inline const char *text_of(const cJSON *object, const char *name)
     return text ? text : "";
 }
 
+static inline void add_text(cJSON *request, const char *name, const char *text)
+{
+    if (text) cJSON_AddStringToObject(request, name, text);
+}
+
 static inline bool is_allowed(const cJSON *response)
 {
     return !strcmp(text_of(response, "result"), "allow");
@@ -164,6 +177,8 @@ cJSON *ask_about_topic(struct plugin *plugin, const char *body);
 struct client *new_client(struct plugin *plugin, struct mosquitto *connection, bool is_pending);
 struct client *find_client(struct plugin *plugin, struct mosquitto *connection);
 void admit_client(struct plugin *plugin, struct client *client, const cJSON *response);
+void disconnect_revoked_client(struct plugin *plugin, struct client *client);
+cJSON *new_request(struct plugin *plugin, struct mosquitto *connection);
 bool is_stranger(struct plugin *plugin, struct mosquitto *connection);
 void forget_client(struct plugin *plugin, struct mosquitto *connection);
 void end_connection(struct plugin *plugin, struct mosquitto *connection);
@@ -175,6 +190,12 @@ bool start_logins(struct plugin *plugin);
 int log_in(struct plugin *plugin, cJSON *request, struct mosquitto *delayable, cJSON **response);
 bool continue_logins(struct plugin *plugin);
 void free_logins(struct plugin *plugin);
+
+/* revocations.c */
+bool start_revocations(struct plugin *plugin);
+void note_login(struct plugin *plugin, struct client *client);
+bool follow_revocations(struct plugin *plugin);
+void free_revocations(struct plugin *plugin);
 
 #pragma GCC visibility pop
 

@@ -10,19 +10,27 @@
 /* The time until the next tick while logins are in the background. Builds with WebSockets ignore it, and tick every 100 ms. */
 #define TICK_MS 5
 
-static void add_text(cJSON *request, const char *name, const char *text)
+/* Adds the certificate whose key the client has proved in the TLS handshake. Returns whether it has one. */
+static bool add_certificate(cJSON *request, struct mosquitto *connection)
 {
-    if (text) cJSON_AddStringToObject(request, name, text);
+    X509 *certificate = mosquitto_client_certificate(connection);
+    if (!certificate) return false;
+    unsigned char *der = NULL;
+    int length = i2d_X509(certificate, &der);
+    unsigned char *base64 = length > 0 ? malloc((size_t)length / 3 * 4 + 5) : NULL;
+    if (base64) EVP_EncodeBlock(base64, der, length);
+    add_text(request, "certificate", (const char *)base64);
+    free(base64);
+    OPENSSL_free(der);
+    X509_free(certificate);
+    return true;
 }
 
-static cJSON *new_request(struct plugin *plugin, struct mosquitto *connection)
+/* A client that has proved a name need not send it. */
+static int take_proven_name(struct mosquitto *connection, const cJSON *response)
 {
-    cJSON *request = cJSON_CreateObject();
-    add_text(request, "listener", plugin->listener);
-    add_text(request, "username", mosquitto_client_username(connection));
-    add_text(request, "client_id", mosquitto_client_id(connection));
-    add_text(request, "peer_host", mosquitto_client_address(connection));
-    return request;
+    const char *claimed = mosquitto_client_username(connection), *proven = text_of(response, "username");
+    return *proven && !(claimed && *claimed) ? mosquitto_set_username(connection, proven) : MOSQ_ERR_SUCCESS;
 }
 
 /* After MOSQ_ERR_UNKNOWN, Mosquitto closes the connection without blaming the client. */
@@ -48,7 +56,8 @@ static bool is_offline(const struct client *client, struct mosquitto *connection
 static int on_tick(struct plugin *plugin, struct mosquitto_evt_tick *event)
 {
     disconnect_expired_clients(plugin);
-    if (!continue_logins(plugin)) return MOSQ_ERR_SUCCESS;
+    bool is_busy = follow_revocations(plugin);
+    if (!continue_logins(plugin) && !is_busy) return MOSQ_ERR_SUCCESS;
 #if LIBMOSQUITTO_VERSION_NUMBER < 2001000
     /* Mosquitto 2.0 does not read this field. 2.1 calls it `next_ms`. */
     event->next_ns = TICK_MS;
@@ -62,7 +71,7 @@ static int on_tick(struct plugin *plugin, struct mosquitto_evt_tick *event)
 static int reason_of(const cJSON *response)
 {
     const char *reason = text_of(response, "reason");
-    if (!strcmp(reason, "LOCKED")) return ERR_BANNED;
+    if (!strcmp(reason, "LOCKED") || !strcmp(reason, "BANNED")) return ERR_BANNED;
     return strcmp(reason, "RATE_LIMITED") ? MOSQ_ERR_AUTH : ERR_CONNECTION_RATE_EXCEEDED;
 }
 
@@ -77,9 +86,12 @@ static int on_password(struct plugin *plugin, struct mosquitto_evt_basic_auth *e
 
     cJSON *request = new_request(plugin, event->client), *response;
     add_text(request, "password", event->password);
+    /* A delayed login cannot set the user name. */
+    if (add_certificate(request, event->client) && !event->username) may_delay = false;
     int result = log_in(plugin, request, may_delay ? event->client : NULL, &response);
     if (result) return result == ERR_AUTH_DELAYED || has_reason_codes ? result : MOSQ_ERR_UNKNOWN;
     result = result_of(response, has_reason_codes ? reason_of(response) : MOSQ_ERR_AUTH);
+    if (result == MOSQ_ERR_SUCCESS) result = take_proven_name(event->client, response);
     if (result == MOSQ_ERR_SUCCESS) {
         struct client *client = new_client(plugin, event->client, false);
         if (client) admit_client(plugin, client, response);
@@ -122,7 +134,6 @@ static int on_exchange(struct plugin *plugin, struct mosquitto_evt_extended_auth
     client->exchange = NULL;
 
     int result = result_of(response, MOSQ_ERR_AUTH);
-    const char *claimed = mosquitto_client_username(event->client), *proven = text_of(response, "username");
     if (!strcmp(text_of(response, "result"), "continue")) {
         client->exchange = strdup(text_of(response, "exchange"));
         result = MOSQ_ERR_AUTH_CONTINUE;
@@ -130,7 +141,7 @@ static int on_exchange(struct plugin *plugin, struct mosquitto_evt_extended_auth
         forget_client(plugin, event->client);
     } else {
         admit_client(plugin, client, response);
-        if (*proven && !(claimed && *claimed)) result = mosquitto_set_username(event->client, proven);
+        result = take_proven_name(event->client, response);
     }
     cJSON_Delete(response);
     return result;
@@ -158,6 +169,7 @@ static int on_topic(struct plugin *plugin, struct mosquitto_evt_acl_check *event
     if (event->access == MOSQ_ACL_UNSUBSCRIBE) return MOSQ_ERR_SUCCESS;
     if (is_stranger(plugin, event->client)) return MOSQ_ERR_ACL_DENIED;
     bool is_delivery = event->access == MOSQ_ACL_READ, is_subscription = event->access == MOSQ_ACL_SUBSCRIBE;
+    if (is_subscription && plugin->refuses_shared && !strncmp(event->topic, "$share/", 7)) return MOSQ_ERR_ACL_DENIED;
     struct client *client = find_client(plugin, event->client);
     int64_t now = now_ms();
     bool has_expired = client && now >= client->expires_at;
@@ -170,6 +182,7 @@ static int on_topic(struct plugin *plugin, struct mosquitto_evt_acl_check *event
     cJSON *request = new_request(plugin, event->client);
     add_text(request, "action", is_delivery ? "receive" : is_subscription ? "subscribe" : "publish");
     add_text(request, "topic", event->topic);
+    if (client) add_text(request, "session", text_of(client->names, "session"));
     cJSON_AddNumberToObject(request, "qos", event->qos);
     cJSON_AddBoolToObject(request, "retain", event->retain);
     if (is_subscription && plugin->filter_subscriptions) cJSON_AddTrueToObject(request, "filters_deliveries");
@@ -232,6 +245,8 @@ static const char *set_option(struct plugin *plugin, const char *name, const cha
         plugin->headers = curl_slist_append(NULL, header);
     } else if (!strcmp(name, "listener") && !plugin->listener) {
         plugin->listener = strdup(value);
+    } else if (!strcmp(name, "namespace") && !plugin->namespace) {
+        if (!(plugin->namespace = strdup(value))) return "does not fit into memory";
     } else if (!strcmp(name, "ca_file")) {
         free(plugin->ca_file);
         if (!(plugin->ca_file = strdup(value))) return "does not fit into memory";
@@ -245,6 +260,9 @@ static const char *set_option(struct plugin *plugin, const char *name, const cha
         if (!read_number(value, 0, 60000, &plugin->pause_ms)) return "must be between 0 and 60000";
     } else if (!strcmp(name, "stale_ms")) {
         if (!read_number(value, 0, 3600000, &plugin->stale_ms)) return "must be between 0 and 3600000";
+    } else if (!strcmp(name, "shared_subscriptions")) {
+        plugin->refuses_shared = !strcmp(value, "false");
+        if (!plugin->refuses_shared && strcmp(value, "true")) return "must be true or false";
     } else if (!strcmp(name, "filter_subscriptions")) {
         plugin->filter_subscriptions = !strcmp(value, "true");
         if (!plugin->filter_subscriptions && strcmp(value, "false")) return "must be true or false";
@@ -285,7 +303,7 @@ int mosquitto_plugin_init(mosquitto_plugin_id_t *id, void **userdata, struct mos
         return MOSQ_ERR_INVAL;
     }
     plugin->headers = curl_slist_append(plugin->headers, "Content-Type: application/json");
-    if (!plugin->headers || curl_global_init(CURL_GLOBAL_DEFAULT) || !start_logins(plugin)) return MOSQ_ERR_NOMEM;
+    if (!plugin->headers || curl_global_init(CURL_GLOBAL_DEFAULT) || !start_logins(plugin) || !start_revocations(plugin)) return MOSQ_ERR_NOMEM;
     for (size_t i = 0; i < sizeof EVENTS / sizeof *EVENTS; i++) {
         int error = mosquitto_callback_register(id, EVENTS[i], on_event, NULL, plugin);
         if (error && EVENTS[i] != EVT_CLIENT_OFFLINE) return error;
@@ -302,12 +320,14 @@ int mosquitto_plugin_cleanup(void *userdata, struct mosquitto_opt *options, int 
         mosquitto_callback_unregister(plugin->id, EVENTS[i], on_event, NULL);
     }
     free_logins(plugin);
+    free_revocations(plugin);
     free_clients(plugin);
     curl_easy_cleanup(plugin->topic_transfer.curl);
     curl_slist_free_all(plugin->headers);
     free(plugin->ca_file);
     free(plugin->urls);
     free(plugin->listener);
+    free(plugin->namespace);
     free(plugin);
     return MOSQ_ERR_SUCCESS;
 }

@@ -1,0 +1,236 @@
+/* Disconnects clients that an operator has revoked. The broker never waits for these requests.
+ *
+ * The plugin asks every node for new revocations, so a frozen one delays nothing. A revocation makes the clients with its name
+ * suspects. The next request lists them, and the node says which are revoked. */
+
+#include "plugin.h"
+
+#define POLL_INTERVAL_MS 400
+#define POLL_TIMEOUT_MS 1000
+/* After a response that is no list, as from a node of release 0.1.0. */
+#define REFUSED_INTERVAL_MS 10000
+#define MIN_TICK_MS 4
+#define MAX_BATCH 500
+/* A node reads at most 1 MiB, and a user name can be a token. */
+#define MAX_BATCH_BYTES 400000
+
+struct suspect {
+    struct mosquitto *connection;
+    uint64_t login;
+};
+
+/* The requests to one node. */
+struct watch {
+    struct transfer transfer;
+    /* Set while a request is in flight. */
+    char *body;
+    double after;
+    int64_t next_poll;
+    /* Whether it has answered its last request, and has no other one. */
+    bool is_current;
+    struct suspect batch[MAX_BATCH];
+    int batch_length;
+};
+
+struct revocations {
+    CURLM *multi;
+    struct watch watches[MAX_NODES];
+    /* All revocations up to this revision have made their suspects. Negative: none is known. */
+    double revision;
+    bool has_suspects;
+    int64_t last_tick;
+};
+
+/* Finding suspects */
+
+struct search {
+    /* Sorted; NULL means everybody. */
+    const char **names;
+    size_t count;
+};
+
+static int compare_names(const void *one, const void *other)
+{
+    return strcmp(*(const char *const *)one, *(const char *const *)other);
+}
+
+static void suspect_if_named(const void *node, VISIT visit, void *data)
+{
+    struct client *client = *(struct client *const *)node;
+    const struct search *search = data;
+    if ((visit != postorder && visit != leaf) || client->pending_address) return;
+    /* A session is the revision, the authenticator and the proven name, with spaces between them. */
+    const char *authenticator = strchr(text_of(client->names, "session"), ' ');
+    const char *subject = authenticator ? strchr(authenticator + 1, ' ') : NULL;
+    const char *own[] = {client->id, text_of(client->names, "username"), subject ? subject + 1 : ""};
+    for (int i = 0; i < 3; i++) {
+        client->is_suspect |= !search->names || bsearch(&own[i], search->names, search->count, sizeof *own, compare_names);
+    }
+}
+
+static void find_suspects(struct plugin *plugin, const cJSON *response)
+{
+    const cJSON *names = cJSON_GetObjectItem(response, "names"), *name;
+    struct search search = {0};
+    if (!cJSON_IsTrue(cJSON_GetObjectItem(response, "everybody"))) {
+        if (!cJSON_GetArraySize(names)) return;
+        search.names = calloc((size_t)cJSON_GetArraySize(names), sizeof *search.names);
+        cJSON_ArrayForEach(name, names) {
+            if (search.names && cJSON_IsString(name)) search.names[search.count++] = name->valuestring;
+        }
+        if (search.names) qsort((void *)search.names, search.count, sizeof *search.names, compare_names);
+    }
+    twalk_r(plugin->clients, suspect_if_named, &search);
+    free((void *)search.names);
+    plugin->revocations->has_suspects = true;
+}
+
+/* A node that lags can admit a client whose revocation the plugin has seen already. */
+void note_login(struct plugin *plugin, struct client *client)
+{
+    client->is_suspect = strtod(text_of(client->names, "session"), NULL) < plugin->revocations->revision;
+    plugin->revocations->has_suspects |= client->is_suspect;
+}
+
+/* Requests */
+
+struct batch {
+    struct watch *watch;
+    cJSON *clients;
+    size_t bytes;
+    bool is_full;
+};
+
+static void add_if_suspect(const void *node, VISIT visit, void *data)
+{
+    struct client *client = *(struct client *const *)node;
+    struct batch *batch = data;
+    if ((visit != postorder && visit != leaf) || batch->is_full || !client->is_suspect) return;
+    batch->is_full = batch->watch->batch_length == MAX_BATCH || batch->bytes > MAX_BATCH_BYTES
+                     || !cJSON_AddItemReferenceToArray(batch->clients, client->names);
+    if (batch->is_full) return;
+    const cJSON *field;
+    cJSON_ArrayForEach(field, client->names) batch->bytes += strlen(field->valuestring) + 20;
+    client->is_suspect = false;
+    batch->watch->batch[batch->watch->batch_length++] = (struct suspect){client->connection, client->login};
+}
+
+/* Disconnects the revoked clients of a request. Without a response they all stay suspects. */
+static void end_batch(struct plugin *plugin, struct watch *watch, const cJSON *response)
+{
+    bool is_revoked[MAX_BATCH] = {false};
+    const cJSON *position;
+    cJSON_ArrayForEach(position, cJSON_GetObjectItem(response, "revoked")) {
+        if (position->valueint >= 0 && position->valueint < MAX_BATCH) is_revoked[position->valueint] = true;
+    }
+    for (int i = 0; i < watch->batch_length; i++) {
+        struct client *client = find_client(plugin, watch->batch[i].connection);
+        if (!client || client->login != watch->batch[i].login) continue;
+        if (!response) client->is_suspect = plugin->revocations->has_suspects = true;
+        if (is_revoked[i]) disconnect_revoked_client(plugin, client);
+    }
+    watch->batch_length = 0;
+}
+
+static void begin_request(struct plugin *plugin, int index)
+{
+    struct revocations *state = plugin->revocations;
+    struct watch *watch = &state->watches[index];
+    cJSON *request = cJSON_CreateObject();
+    watch->after = state->revision;
+    watch->next_poll = now_ms() + POLL_INTERVAL_MS;
+    if (watch->after >= 0) cJSON_AddNumberToObject(request, "after", watch->after);
+    if (state->has_suspects && watch->is_current) {
+        struct batch batch = {.watch = watch, .clients = cJSON_AddArrayToObject(request, "clients")};
+        twalk_r(plugin->clients, add_if_suspect, &batch);
+        state->has_suspects = batch.is_full;
+    }
+    watch->is_current = false;
+    watch->body = cJSON_PrintUnformatted(request);
+    cJSON_Delete(request);
+    if (watch->body && prepare_transfer(plugin, &watch->transfer, &plugin->nodes[index], "revocations", watch->body, POLL_TIMEOUT_MS)
+        && !curl_multi_add_handle(state->multi, watch->transfer.curl)) {
+        return;
+    }
+    cJSON_free(watch->body);
+    watch->body = NULL;
+    end_batch(plugin, watch, NULL);
+}
+
+static void end_request(struct plugin *plugin, struct watch *watch, CURLcode error)
+{
+    struct revocations *state = plugin->revocations;
+    long status = 0;
+    curl_easy_getinfo(watch->transfer.curl, CURLINFO_RESPONSE_CODE, &status);
+    curl_multi_remove_handle(state->multi, watch->transfer.curl);
+    cJSON_free(watch->body);
+    watch->body = NULL;
+    cJSON *response = !error && status == 200 ? cJSON_ParseWithLength(watch->transfer.response, watch->transfer.response_bytes) : NULL;
+    const cJSON *revision = cJSON_GetObjectItem(response, "revision");
+    bool is_list = cJSON_IsNumber(revision);
+    if (!is_list && !error && status != 503) watch->next_poll = now_ms() + REFUSED_INTERVAL_MS;
+    /* A node goes back only if the cluster was restored from a backup. */
+    if (is_list && (revision->valuedouble > state->revision || revision->valuedouble < watch->after)) {
+        find_suspects(plugin, response);
+        state->revision = revision->valuedouble;
+        if (cJSON_IsTrue(cJSON_GetObjectItem(response, "has_more"))) watch->next_poll = 0;
+    }
+    watch->is_current = is_list;
+    end_batch(plugin, watch, is_list ? response : NULL);
+    cJSON_Delete(response);
+}
+
+/* Call it from a tick only. Returns whether the next tick should come soon. */
+bool follow_revocations(struct plugin *plugin)
+{
+    struct revocations *state = plugin->revocations;
+    /* A busy broker ticks thousands of times a second. */
+    if (now_ms() - state->last_tick < MIN_TICK_MS) return false;
+    state->last_tick = now_ms();
+    int count, running = 0;
+    curl_multi_perform(state->multi, &count);
+    for (CURLMsg *message; (message = curl_multi_info_read(state->multi, &count));) {
+        struct watch *watch = state->watches;
+        while (watch->transfer.curl != message->easy_handle) watch++;
+        end_request(plugin, watch, message->data.result);
+    }
+    /* The node with the newest response gets the suspects, because an older one can have frozen since. */
+    int newest = -1;
+    for (int index = 0; index < plugin->node_count; index++) {
+        struct watch *watch = &state->watches[index];
+        if (watch->is_current && (newest < 0 || watch->next_poll > state->watches[newest].next_poll)) newest = index;
+    }
+    if (state->has_suspects && newest >= 0) begin_request(plugin, newest);
+    int64_t now = now_ms();
+    for (int index = 0; index < plugin->node_count; index++) {
+        struct watch *watch = &state->watches[index];
+        if (plugin->client_count && !watch->body && now >= watch->next_poll) begin_request(plugin, index);
+        running += watch->body && now - watch->transfer.started < POLL_INTERVAL_MS / 4;
+    }
+    if (running) curl_multi_perform(state->multi, &count);
+    return running;
+}
+
+/* Start and stop */
+
+bool start_revocations(struct plugin *plugin)
+{
+    struct revocations *state = plugin->revocations = calloc(1, sizeof *state);
+    if (!state || !(state->multi = curl_multi_init())) return false;
+    curl_multi_setopt(state->multi, CURLMOPT_MAXCONNECTS, (long)MAX_NODES);
+    state->revision = -1;
+    return true;
+}
+
+void free_revocations(struct plugin *plugin)
+{
+    struct revocations *state = plugin->revocations;
+    if (!state) return;
+    for (struct watch *watch = state->watches; watch < state->watches + MAX_NODES; watch++) {
+        if (watch->body) curl_multi_remove_handle(state->multi, watch->transfer.curl);
+        curl_easy_cleanup(watch->transfer.curl);
+        cJSON_free(watch->body);
+    }
+    curl_multi_cleanup(state->multi);
+    free(state);
+}
