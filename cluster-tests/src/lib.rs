@@ -7,6 +7,7 @@ pub mod calls; // short forms of gRPC calls
 pub mod cluster; // a cluster of node processes
 pub mod collector; // an OpenTelemetry collector
 pub mod conformance; // tests that every backend with password hashes must pass
+pub mod guesses;
 pub mod journal_fault; // disk faults for the journal
 pub mod jwks_server; // a server for JSON Web Key Sets
 pub mod load; // background writes during faults

@@ -105,6 +105,30 @@ impl MqttClient {
             .await
     }
 
+    /// Returns whether the broker accepts the subscription. MQTT 3.1.1 only.
+    pub async fn may_subscribe(&mut self, filter: &str) -> Result<bool> {
+        self.send(SUBSCRIBE, &[vec![0, 1], text(filter), vec![0]].concat())
+            .await?;
+        let (_, body) = self.receive().await?.context("the broker has closed the connection")?;
+        Ok(body.last() == Some(&0))
+    }
+
+    /// Sends a message without a payload, and returns when the broker has handled it. MQTT 3.1.1 only.
+    pub async fn publish(&mut self, topic: &str) -> Result<()> {
+        self.send(PUBLISH, &text(topic)).await?;
+        self.ping().await
+    }
+
+    /// The topics of the messages that the broker has sent so far. They must have no payload.
+    pub async fn received_topics(&mut self) -> Result<Vec<String>> {
+        self.send(PINGREQ, &[]).await?;
+        let mut topics = Vec::new();
+        while let (PUBLISH, body) = self.receive().await?.context("the broker has closed the connection")? {
+            topics.push(String::from_utf8_lossy(body.get(2..).unwrap_or_default()).into_owned());
+        }
+        Ok(topics)
+    }
+
     /// The topic of the next message. It must have no payload, like the wills of this client.
     pub async fn next_topic(&mut self) -> Result<String> {
         let (kind, body) = self.receive().await?.context("the broker has closed the connection")?;
@@ -124,7 +148,8 @@ impl MqttClient {
         self.closed().await
     }
 
-    async fn closed(mut self) -> Result<()> {
+    /// Returns when the broker has closed the connection.
+    pub async fn closed(mut self) -> Result<()> {
         ensure!(self.receive().await?.is_none(), "the broker has sent a packet");
         Ok(())
     }

@@ -25,7 +25,7 @@ JWT_SECRET = "the secret of the sample, which protects nothing"
 # Of the password "U*U", from crypt(3).
 BCRYPT = "$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW"
 # Fields of the output that depend on the time or on the node that answers.
-VARYING = {"lastUsedAt", "warnings", "staleness", "node", "sessions", "nextPageToken"}
+VARYING = {"lastUsedAt", "warnings", "staleness", "node", "sessions", "nextPageToken", "lastLogin", "oldPasswordUntil"}
 
 
 def free_address() -> str:
@@ -146,6 +146,17 @@ def remove_a_compromised_node(node: Node, second: Node) -> None:
     wait_for(lambda: "all records use the newest data key" in (node.folder / "node.log").read_text())
 
 
+def add_a_fleet(node: Node) -> None:
+    """Writes the records that format 2 has added."""
+    node.run("user", "create", "tied", "--password-stdin", "--client-id", "tied-1", "--group", "sensors", text="old")
+    node.run("user", "rotate", "tied", "--password-stdin", "--overlap", "366d", text="tied")
+    node.run("user", "create", "ada", "--namespace", "acme", "--password-stdin", text="acme")
+    node.run("rules", "set", "--username", "token", "deny all secret")
+    node.run("ban", "add", "--username", "eve", "--address", "203.0.113.0/24", "--reason", "stolen")
+    (node.folder / "groups.yaml").write_text("groups: {sensors: [allow publish data]}")
+    node.run("apply", "-f", str(node.folder / "groups.yaml"))
+
+
 def fill(node: Node, second: Node) -> list[str]:
     """Writes every kind of record. Returns API keys of clients."""
     add_authenticators(node)
@@ -165,6 +176,7 @@ def fill(node: Node, second: Node) -> list[str]:
     node.run("rules", "set", "allow all devices/${username}/#")
     node.run("settings", "set", "--no-authenticator", "deny", "--max-staleness", "10m")
     node.run("cluster", "finalise")
+    add_a_fleet(node)
     remove_a_compromised_node(node, second)
     node.run("cluster", "snapshot")
 
@@ -196,6 +208,9 @@ def record(node: Node, client_keys: list[str]) -> list[dict[str, Any]]:
         "authenticator history jwt",
         "operator list",
         "operator account list",
+        "user list --namespace acme",
+        "ban list",
+        "rules list",
         "rules get",
         "rules history",
         "settings get",
@@ -206,6 +221,7 @@ def record(node: Node, client_keys: list[str]) -> list[dict[str, Any]]:
     reads = [(command.split(), "") for command in lists]
     passwords = {"ada": "lovelace", "zoë m": "zwei drei", "off": "off", "argon": "slow", "first": "from the file"}
     passwords |= {"digest": "digest", "blowfish": "U*U", "gone": "digest", "late": "late"}
+    passwords["tied"] = "tied"
     passwords["token"] = token({"exp": 7_000_000_000})
     login = ["login", "--password-stdin", "--username"]
     reads += [([*login, name], password) for name, password in passwords.items()]
@@ -235,7 +251,13 @@ def write_sample(node: Node, second: Node, output: Path) -> None:
     node.start()
     node.key = wait_for((node.data / "first-admin.key").read_text).strip()
     wait_for(lambda: node.run("status", "--wait", "5s"))
-    reads = record(node, fill(node, second))
+    client_keys = fill(node, second)
+    # A node writes who has logged in when it stops. So the second time changes nothing.
+    record(node, client_keys)
+    node.stop()
+    node.start()
+    wait_for(lambda: node.run("status", "--wait", "5s"))
+    reads = record(node, client_keys)
     status = node.documents("cluster", "status")[0]["nodes"][0]
     node.stop()
     with tarfile.open(output / "data.tar.gz", "w:gz") as archive:

@@ -42,6 +42,8 @@ impl TestNode {
     pub async fn start(binary: impl AsRef<Path>) -> Result<Self> {
         let cluster = Cluster::start(binary, 1).await?;
         let client = cluster.patient_client(1).await?;
+        // A lock would keep hostile passwords from reaching the backend.
+        crate::guesses::turn_limits_off(&client).await?;
         Ok(Self {
             cluster,
             client,

@@ -43,6 +43,14 @@ access to attrs=userPassword by dn.exact=cn=reader,dc=test read by anonymous aut
 access to * by dn.exact=cn=reader,dc=test read by dn.exact=cn=blind,dc=test read by * none
 ";
 
+/// No overlay and no rule costs a bind any time.
+const PLAIN_DATABASE: &str = "\
+database mdb
+suffix dc=test
+maxsize 1073741824
+loglevel none
+";
+
 const ROOT_ENTRIES: &str = "\
 dn: dc=test
 objectClass: dcObject
@@ -85,6 +93,15 @@ pub struct OpenLdap {
 impl OpenLdap {
     /// Starts a server with these LDIF entries below `dc=test`. With a certificate, it also serves LDAPS.
     pub async fn start(entries: &str, certificate: Option<&CertifiedKey>) -> Result<Self> {
+        Self::start_database(DATABASE, entries, certificate).await
+    }
+
+    /// For benchmarks: without password policy and access rules.
+    pub async fn start_plain(entries: &str) -> Result<Self> {
+        Self::start_database(PLAIN_DATABASE, entries, None).await
+    }
+
+    async fn start_database(database: &str, entries: &str, certificate: Option<&CertifiedKey>) -> Result<Self> {
         let mut ports = PortBlock::reserve()?;
         let (plain, tls) = (ports.take()?, ports.take()?);
         let folder = tempfile::Builder::new().prefix("portcullis-openldap-").tempdir()?;
@@ -92,7 +109,7 @@ impl OpenLdap {
         fs::create_dir(root.join("data"))?;
         fs::write(root.join("mqtt.schema"), SCHEMA)?;
         fs::write(root.join("entries.ldif"), [ROOT_ENTRIES, entries].concat())?;
-        fs::write(root.join("slapd.conf"), config(root, certificate)?)?;
+        fs::write(root.join("slapd.conf"), config(root, database, certificate)?)?;
         let mut urls = format!("ldap://{plain}/");
         if certificate.is_some() {
             urls.push_str(&format!(" ldaps://{tls}/"));
@@ -107,7 +124,10 @@ impl OpenLdap {
             user: "openldap",
         };
         launch.change_owner()?;
-        launch.run(&find("slapadd", PACKAGE)?, &["-f", "slapd.conf", "-l", "entries.ldif"])?;
+        launch.run(
+            &find("slapadd", PACKAGE)?,
+            &["-q", "-f", "slapd.conf", "-l", "entries.ldif"],
+        )?;
         let program = ServerProcess::start(launch, async || ping(plain).await).await?;
         Ok(Self {
             program,
@@ -121,6 +141,10 @@ impl OpenLdap {
     /// Address for plain LDAP and StartTLS.
     pub fn address(&self) -> SocketAddr {
         self.plain
+    }
+
+    pub fn pid(&self) -> Result<i32> {
+        self.program.pid()
     }
 
     /// Address for LDAPS.
@@ -145,7 +169,7 @@ async fn ping(address: SocketAddr) -> Result<()> {
     Ok(())
 }
 
-fn config(root: &Path, certificate: Option<&CertifiedKey>) -> Result<String> {
+fn config(root: &Path, database: &str, certificate: Option<&CertifiedKey>) -> Result<String> {
     let mut lines: Vec<String> = ["core.schema", "cosine.schema"]
         .map(|schema| format!("include /etc/ldap/schema/{schema}"))
         .to_vec();
@@ -157,7 +181,7 @@ fn config(root: &Path, certificate: Option<&CertifiedKey>) -> Result<String> {
         lines.push(format!("TLSCertificateFile {}", certificate.display()));
         lines.push(format!("TLSCertificateKeyFile {}", key.display()));
     }
-    lines.push(DATABASE.into());
+    lines.push(database.into());
     lines.push(format!("directory {}/data\n", root.display()));
     Ok(lines.join("\n"))
 }

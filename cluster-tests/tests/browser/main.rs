@@ -13,6 +13,7 @@ mod chain_order;
 mod cluster_pages;
 mod escaping; // HTML injection
 mod fixtures; // example data
+mod fleets; // bans, groups and rotation
 mod harness; // the checks of these tests
 mod large_settings;
 mod links; // every page, for every role

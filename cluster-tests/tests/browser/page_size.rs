@@ -33,6 +33,8 @@ const PAGES: &[&str] = &[
     "/authenticators/new",
     "/",
     "/denials",
+    "/bans",
+    "/groups",
     "/changes",
     "/authenticators/new/password_based/postgresql",
     "/authenticators/new/jwt/none",

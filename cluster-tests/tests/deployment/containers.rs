@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use cluster_tests::manual::Page;
 use cluster_tests::node_binary;
 
@@ -13,7 +13,15 @@ use crate::ROOT;
 /// Prefers Compose from conda-forge. Debian's version 1 takes a second for each command; `compose.sh` tests it.
 const CURRENT_COMPOSE: &str = "PATH=$ROOT/target/tests-conda/docker-compose/bin:$PATH";
 /// The manual leaves it to the reader how commands reach the cluster.
-const COMMAND_LINE: &str = r#"portcullis() { docker compose exec -T node1 portcullis "$@"; }"#;
+///
+/// The leader refuses a removal if a voter is silent for a second, which happens on a busy machine. The reader then repeats it.
+/// A new address shows a moment after its node is ready.
+const COMMAND_LINE: &str = r#"
+in_node() { docker compose exec -T node1 portcullis --timeout 90s "$@"; }
+portcullis() {
+  if [ -n "${moved_to:-}" ]; then eventually prints "$moved_to" in_node cluster status; moved_to=; fi
+  if [ "$1 ${2:-}" = "cluster remove" ]; then eventually in_node "$@" 2>&1; else in_node "$@"; fi
+}"#;
 
 const INSTALL: &str = "docs/install.md";
 const OPERATE: &str = "docs/operate.md";
@@ -26,7 +34,7 @@ const KUBERNETES: &str = "Kubernetes";
 
 const CREATE_USER: &str = "portcullis user create ada --password-stdin <<<lovelace";
 const LOG_IN: &str = "portcullis login --username ada --password-stdin <<<lovelace";
-const MOVE_NODE: &str = "sed -i 's/hostname: node4/hostname: spare/' compose.yaml";
+const MOVE_NODE: &str = "sed -i 's/hostname: node4/hostname: spare/' compose.yaml; moved_to=spare:7601";
 const LOSE_MAJORITY: &str =
     "docker compose rm --stop --force node2 node3; docker volume rm portcullis_node2 portcullis_node3";
 
@@ -89,13 +97,14 @@ impl Task {
     }
 }
 
-/// Runs a script after `setup.sh`. Prints its output with the seconds since the start, and returns it.
+/// Runs a script after `setup.sh`. Prints when each section begins, and returns the output.
 fn run(script: &str, guide: &str) -> Result<String> {
     let (folder, name, started) = (
         tempfile::tempdir()?,
         format!("portcullis-test-{:x}", uuid::Uuid::new_v4().as_fields().0),
         Instant::now(),
     );
+    let errors = tempfile::NamedTempFile::new()?;
     let mut shell = Command::new("bash")
         .arg("-c")
         .arg(format!(". \"$HERE/setup.sh\"\n{script}"))
@@ -110,14 +119,29 @@ fn run(script: &str, guide: &str) -> Result<String> {
         .current_dir(&folder)
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
+        .stderr(errors.reopen()?)
         .spawn()?;
     let mut output = String::new();
     for line in BufReader::new(shell.stdout.take().context("no output")?).lines() {
         let line = line? + "\n";
-        print!("{:5.1} {line}", started.elapsed().as_secs_f64());
+        if line.starts_with("== ") {
+            print!("{:5.1} {line}", started.elapsed().as_secs_f64());
+        }
         output += &line;
     }
-    ensure!(shell.wait()?.success(), "the script failed");
+    let last_lines = |text: &str| {
+        let lines: Vec<_> = text.lines().collect();
+        lines.split_at(lines.len().saturating_sub(30)).1.join("\n")
+    };
+    if !shell.wait()?.success() {
+        let errors = std::fs::read_to_string(errors.path())?;
+        let (errors, logs) = errors.split_once("== Logs").unwrap_or((&errors, ""));
+        bail!(
+            "the script failed\n{}\n{}\n{logs}",
+            last_lines(&output),
+            last_lines(errors)
+        );
+    }
     Ok(output)
 }
 
@@ -151,6 +175,7 @@ fn every_command_of_the_guide_works() -> Result<()> {
             script
                 .replace("portcullis_node", "${NAME}_node")
                 .replace(" || break", "")
+                .replace("--wait 60s", "--wait 180s")
         ),
         "",
     )?;

@@ -14,10 +14,13 @@ clean_up() {
   local status=$?
   set +e
   trap - ERR
-  for container in $(docker ps -aq --filter "name=$NAME"); do
-    [ "$status" = 0 ] || docker logs --tail 15 "$container"
-    docker rm --force "$container"
+  echo "== Logs"
+  # All logs first: a node reports each missed heartbeat of a removed one.
+  [ "$status" = 0 ] || for container in $(docker ps -a --format '{{.Names}}' --filter "name=$NAME"); do
+    echo "$container"
+    docker logs --tail 15 "$container"
   done
+  docker ps -aq --filter "name=$NAME" | xargs -r docker rm --force
   for kind in network volume; do docker $kind ls -q --filter "name=$NAME" | xargs -r docker $kind rm; done
   docker rmi "$NAME" >/dev/null
 } >&2

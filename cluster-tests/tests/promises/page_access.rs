@@ -22,6 +22,9 @@ const FOR_ALL: &[&str] = &[
     "/",
     "/?range=24h&view=table",
     "/denials",
+    "/bans",
+    "/groups",
+    "/namespaces",
     "/connect",
     "/connect/envoy",
     "/changes",
@@ -136,6 +139,7 @@ async fn forbidden_changes_are_refused(web_clients: &[(Role, WebClient)]) -> Res
         (path("/users"), &[("user", "ada"), ("action", "disable")]),
         (path("/delete"), &[]),
         (path("/users/new"), &[]),
+        (path("/users/ada/unlock"), &[]),
         (path("/users/ada/delete"), &[]),
         (
             "/authenticators/order".into(),

@@ -87,7 +87,10 @@ async fn allowed_methods(cluster: &Cluster, options: &str) -> Result<BTreeSet<St
                 )
                 .await;
             let is_denied = code(response) == Code::PermissionDenied;
-            expected_events.extend((is_denied || !name.starts_with("Login/Auth")).then(|| (name.clone(), is_denied)));
+            expected_events.extend(
+                (is_denied || !name.starts_with("Login/") || name == "Login/Explain")
+                    .then(|| (name.clone(), is_denied)),
+            );
             allowed.extend((!is_denied).then_some(name));
         }
     }
@@ -102,15 +105,18 @@ async fn allowed_methods(cluster: &Cluster, options: &str) -> Result<BTreeSet<St
 }
 
 async fn every_method_checks_role_and_scope(cluster: &Cluster) -> Result<()> {
-    const LOGINS: &str = "Login/Authenticate Login/AuthenticateStream Login/Authorize Login/AuthorizeStream";
-    const CONSTANTS: &str = "Users/GetImportTemplate Authenticators/ListBackends";
+    const LOGINS: &str = "Login/Authenticate Login/AuthenticateStream Login/Authorize Login/AuthorizeStream \
+        Login/WatchRevocations Login/CheckClients";
+    const CONSTANTS: &str = "Users/GetImportTemplate Authenticators/ListBackends Users/GetReceipt";
     const READS: &str = "Login/Explain Users/List Users/Get Authenticators/List Authenticators/Get Authenticators/GetStatus \
         Authenticators/GetRules Nodes/ListNodes Nodes/GetNodeStatus Nodes/Diagnose Nodes/GetSettings \
-        Authenticators/ListVersions Nodes/ListSettingsVersions Audit/ListChanges Denials/List";
+        Authenticators/ListVersions Nodes/ListSettingsVersions Audit/ListChanges Denials/List \
+        Users/ListNamespaces RuleSets/List RuleSets/Get Bans/List Configuration/Dump";
     const WRITES: &str = "Users/Create Users/Update Users/Delete Users/BatchDelete Users/Import Authenticators/Create \
         Authenticators/Update Authenticators/Delete Authenticators/SetEnabled Authenticators/Move Authenticators/Reorder \
         Authenticators/Test Authenticators/ResetMetrics Authenticators/PurgeCache Authenticators/UpdateRules \
-        Authenticators/Restore Users/Restore";
+        Authenticators/Restore Users/Restore Users/Unlock Users/Rotate RuleSets/Set Bans/Add Bans/Remove \
+        Configuration/Apply";
     create_built_in(&cluster.client(1).await?, json!({"chain": "shop"})).await?;
     for (options, expected) in [
         ("client", &[LOGINS][..]),

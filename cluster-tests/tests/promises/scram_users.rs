@@ -91,7 +91,10 @@ async fn a_user_is_created_in_both_databases_or_in_neither() -> Result<()> {
         );
     }
     assert_eq!(
-        create(&clients[0], bob).await?,
+        v1::User {
+            lock: None,
+            ..create(&clients[0], bob).await?
+        },
         created,
         "the repeated request was applied again"
     );

@@ -204,6 +204,7 @@ async fn a_root_key_comes_from_any_source_and_a_node_without_it_only_votes() -> 
     }
     cluster.node_ready(3).await?;
     assert!(is_allowed(&sealed, "ada", "pw").await? && is_allowed(&sealed, "No such file", "pw").await?);
+    assert!(!cluster.node(3)?.log().contains("authenticator cannot be opened"));
     cluster.passed()
 }
 

@@ -14,9 +14,8 @@ use serde_json::{Value, json};
 
 use crate::sample::has_all_lines;
 
-/// The numbers of commands and tables in format 1. Table 0 is not part of a snapshot.
-const COMMANDS: usize = 37;
-const TABLES: usize = 19;
+/// The numbers of commands and tables in each format. Table 0 is not part of a snapshot.
+const COMMANDS_AND_TABLES: [(usize, usize); 2] = [(37, 19), (44, 25)];
 /// The first byte of a record with texts for people.
 const UNHASHED: &str = "82";
 
@@ -68,6 +67,31 @@ fn account(name: &str, role: &str) -> Value {
 
 fn session(byte: u8) -> Value {
     json!({"hash": bytes(byte), "address": "10.0.0.1", "agent": "browser"})
+}
+
+/// They follow [`accepted_commands`].
+fn commands_of_version_2() -> Vec<Value> {
+    let key = |id: &str| json!({"chain": "global", "authenticator": id, "user_id": "device"});
+    let mut device = user("hash of device", false, false);
+    (device["client_id"], device["groups"]) = (json!("device-1"), json!(["sensors"]));
+    let subjects = [
+        json!({"Username": "eve"}),
+        json!({"ClientId": "c"}),
+        json!({"Network": "10.0.0.0/8"}),
+    ];
+    let sets = ["ClientId", "Username", "Group"].map(|kind| json!([kind, "name", rules()]));
+    let set = json!({"SetRuleSets": {"chain": "global", "namespace": "acme", "sets": sets, "only_new": false}});
+    vec![
+        authenticator("fleet", "Deny"),
+        json!({"CreateUsers": {"users": [[key("fleet"), device], [key("fleet/acme"), device]]}}),
+        json!({"RotatePasswords": {"users": [{"key": key("fleet"), "password": "new hash"}], "overlap_ms": 60_000, "keeps_old": null}}),
+        json!({"RecordLogins": [[owner("fleet"), [["device", 1000, {"day": 12, "is_old_password": true}]]]]}),
+        set.clone(),
+        json!({"AddBans": {"namespace": "", "bans": subjects.each_ref().map(|subject| json!([subject, 9_000_000, "stolen"])), "only_new": true}}),
+        json!({"RemoveBans": {"bans": [["", subjects[0]]], "only_expired": false}}),
+        json!({"ApplyConfiguration": {"steps": [[null, set], [0, authenticator("applied", "Next")]], "deletes_users": false, "objects": ["text"]}}),
+        json!({"DeleteNamespace": "acme"}),
+    ]
 }
 
 /// Commands that are accepted, in this order. The first one has the revision 1.
@@ -183,6 +207,7 @@ fn entry(index: u64, envelope: Envelope) -> CommittedEntry {
         index,
         position: "position".into(),
         payload: Payload::Command(envelope),
+        has_caller: true,
     }
 }
 
@@ -259,7 +284,10 @@ fn encodings(version: u32) -> Result<Vec<String>> {
         first.options = WriteOptions::system();
         store.apply(&[entry(0, first)])?;
     }
-    let accepted = accepted_commands();
+    let mut accepted = accepted_commands();
+    if version > 1 {
+        accepted.extend(commands_of_version_2());
+    }
     let commands = accepted.iter().cloned().chain(refused_commands());
     let mut envelopes: Vec<_> = (1..)
         .zip(commands)
@@ -304,6 +332,6 @@ fn encodings(version: u32) -> Result<Vec<String>> {
     };
     lines.push(format!("member {}", hex::encode(encode(&member)?)));
     let tables: BTreeSet<_> = records.iter().map(|(key, _)| &key[..2]).collect();
-    assert_eq!((kinds.len(), tables.len()), (COMMANDS, TABLES));
+    assert_eq!((kinds.len(), tables.len()), COMMANDS_AND_TABLES[version as usize - 1]);
     Ok(lines)
 }

@@ -1,4 +1,4 @@
-//! The sizes of rules and settings before and after an upgrade is finalised.
+//! Sizes and features before and after an upgrade is finalised.
 
 use anyhow::{Result, ensure};
 use cluster_tests::authority::rsa_authorities;
@@ -24,6 +24,63 @@ async fn large_rules_and_settings_are_refused_with_advice_until_the_upgrade_is_f
         let errors = String::from_utf8(node.run(arguments, input).await?.stderr)?;
         let advice = "the limit is 16384 until the upgrade is finalised: run `portcullis cluster finalise`";
         ensure!(errors.contains(advice), "{arguments:?}: {errors}");
+    }
+    node.succeed(&["cluster", "finalise"], "").await?;
+    for (arguments, input) in &changes {
+        node.succeed(arguments, input).await?;
+    }
+    node.cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_features_for_fleets_are_refused_with_advice_until_the_upgrade_is_finalised() -> Result<()> {
+    let mut node = SampleNode::with_folder("format-1").await?;
+    node.start().await?;
+    let database = json!({"id": "tied", "mechanism": "password_based", "backend": "built_in_database",
+        "settings": {"client_id_is_username": true}});
+    let changes = [
+        (
+            "user create tied --client-id pump --password-stdin",
+            "pencil".to_owned(),
+        ),
+        (
+            "user import -",
+            "user_id,password,client_id\nimported,pencil,valve\n".to_owned(),
+        ),
+        ("authenticator create -f -", database.to_string()),
+        ("user create generated --generate", String::new()),
+        (
+            "user create member --group sensors --password-stdin",
+            "pencil".to_owned(),
+        ),
+        (
+            "user create tenant --namespace acme --password-stdin",
+            "pencil".to_owned(),
+        ),
+        (
+            "user import -",
+            "user_id,password,namespace\nimported,pencil,acme\n".to_owned(),
+        ),
+        ("user rotate tied --generate --overlap 1d", String::new()),
+        ("user list --unused-for 1d", String::new()),
+        ("rules set -f -", "allow all ${namespace}/#".to_owned()),
+        ("rules set --group sensors -f -", "allow all a".to_owned()),
+        (
+            "authenticator create -f -",
+            json!({"mechanism": "certificate"}).to_string(),
+        ),
+        ("operator create tenant --role editor --namespace acme", String::new()),
+        ("ban add --username thief", String::new()),
+        ("namespace delete acme", String::new()),
+    ];
+    let changes = changes.map(|(command, input)| (command.split(' ').collect::<Vec<_>>(), input));
+    for (arguments, input) in &changes {
+        let output = node.run(arguments, input).await?;
+        let errors = String::from_utf8([output.stderr, output.stdout].concat())?;
+        ensure!(
+            !output.status.success() && errors.contains("portcullis cluster finalise"),
+            "{arguments:?}: {errors}"
+        );
     }
     node.succeed(&["cluster", "finalise"], "").await?;
     for (arguments, input) in &changes {

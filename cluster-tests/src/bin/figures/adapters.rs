@@ -8,7 +8,6 @@ use argon2::{Algorithm, Argon2, Params, Version};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use bytes::Bytes;
-use cluster_tests::Options;
 use cluster_tests::calls::{set_algorithm, set_rules};
 use portcullis::wire::pb::v1;
 use prost::encoding::bytes::encode;
@@ -16,7 +15,7 @@ use reqwest::Client;
 use serde_json::json;
 
 use crate::echo::EchoProcess;
-use crate::fleet::{Fleet, PASSWORD, client_id, name, patient_client, salt};
+use crate::fleet::{Fleet, PASSWORD, client_id, name, patient_client, salt, start_nodes};
 use crate::logins::{IN_FLIGHT, Measured};
 use crate::process_figures::processor_time;
 use crate::rate::{self, Rate};
@@ -111,7 +110,7 @@ fn grpc(path: &[u32], fields: &[(u32, &[u8])]) -> Bytes {
 
 /// The users have argon2id hashes, and the node has verified each password before.
 pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Result<()> {
-    let cluster = Options::as_shipped(std::env::current_exe()?, 1).start().await?;
+    let cluster = start_nodes(1).await?;
     let (client, fleet) = (patient_client(&cluster).await?, Fleet::of_at_most(users));
     set_algorithm(&client, json!({"name": "argon2id", "memory_kib": 8, "iterations": 1})).await?;
     fleet

@@ -94,6 +94,22 @@ fn response(request: &v1::AuthenticateRequest) -> v1::AuthenticateResponse {
 
 #[tonic::async_trait]
 impl Login for Echo {
+    type WatchRevocationsStream = futures_util::stream::Empty<Result<portcullis::wire::pb::v1::Revocations, Status>>;
+
+    async fn watch_revocations(
+        &self,
+        _: Request<portcullis::wire::pb::v1::WatchRevocationsRequest>,
+    ) -> Result<tonic::Response<Self::WatchRevocationsStream>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
+    async fn check_clients(
+        &self,
+        _: Request<portcullis::wire::pb::v1::CheckClientsRequest>,
+    ) -> Result<tonic::Response<portcullis::wire::pb::v1::CheckClientsResponse>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
     type AuthenticateStreamStream = Answers;
 
     async fn authenticate(

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
-use cluster_tests::Cluster;
 use cluster_tests::calls::{credentials, import};
+use cluster_tests::{Cluster, Options, wait_for};
 use futures_util::TryStreamExt as _;
 use portcullis::wire::pb::v1;
 use portcullis::wire::pb::v1::import_users_header::{Format, PasswordType};
@@ -30,6 +30,10 @@ impl Fleet {
         Self {
             size: users.clamp(1, MAX_USERS),
         }
+    }
+
+    pub(crate) const fn size(self) -> u64 {
+        self.size
     }
 
     /// The user of the nth login. Each has its turn, in another order than that of the import.
@@ -65,14 +69,29 @@ impl Fleet {
         Ok(())
     }
 
-    /// Logs each user in, so that the measured logins are those of returning devices.
+    /// Logs each user in and waits until that is recorded, so that the measured logins are those of returning devices.
     pub(crate) async fn log_in_once(self, client: &Client) -> Result<()> {
         let logins = tokio_stream::iter((0..self.size).map(move |login| self.login(login)));
         let mut responses = client.login().authenticate_stream(logins).await?.into_inner();
         while let Some(response) = responses.try_next().await? {
             require_allowed(&response)?;
         }
-        Ok(())
+        let unused = v1::ListUsersRequest {
+            unused_for: Some(Duration::from_millis(1).into()),
+            page_size: 1,
+            ..v1::ListUsersRequest::default()
+        };
+        wait_for("the last logins to be recorded", async || {
+            Ok(client
+                .users()
+                .list(unused.clone())
+                .await?
+                .get_ref()
+                .users
+                .is_empty()
+                .then_some(()))
+        })
+        .await
     }
 }
 
@@ -87,6 +106,12 @@ pub(crate) fn client_id(user: u64) -> String {
 /// 16 bytes that differ for each user.
 pub(crate) fn salt(user: u64) -> String {
     format!("{:016x}", user.wrapping_mul(0x9e37_79b9_7f4a_7c15))
+}
+
+/// Nodes with the shipped settings, except that [`Fleet::log_in_once`] need not wait minutes for them.
+pub(crate) async fn start_nodes(nodes: u64) -> Result<Cluster> {
+    let options = Options::as_shipped(std::env::current_exe()?, nodes);
+    options.set("admin", "last_login_interval_s", 1).start().await
 }
 
 /// A client with time for an import.

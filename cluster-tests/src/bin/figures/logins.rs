@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
-use cluster_tests::Options;
+
 use portcullis::wire::Client;
 use portcullis::wire::pb::v1;
 use sha2::{Digest as _, Sha256};
@@ -13,14 +13,14 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::echo::EchoProcess;
-use crate::fleet::{Fleet, PASSWORD, patient_client, salt};
+use crate::fleet::{Fleet, PASSWORD, patient_client, salt, start_nodes};
 use crate::process_figures::processor_time;
 use crate::rate::{self, per_second};
 use crate::table::Table;
 
 pub(crate) const IN_FLIGHT: u64 = 64;
 /// Connections that share the calls, in the second measurement of unary logins.
-const CONNECTIONS: usize = 8;
+pub(crate) const CONNECTIONS: usize = 8;
 
 /// Count, rate and server processor time.
 pub(crate) struct Measured {
@@ -39,13 +39,16 @@ impl Measured {
 
 /// Logins with a SHA-256 hash on one of three nodes, compared to the empty service.
 pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Result<()> {
-    let cluster = Options::as_shipped(std::env::current_exe()?, 3).start().await?;
+    let cluster = start_nodes(3).await?;
     let (client, fleet) = (patient_client(&cluster).await?, Fleet::of_at_most(users));
     let header = v1::ImportUsersHeader::default();
     fleet.import(&client, header, |user| Ok(sha256_hash(user))).await?;
     cluster.agree().await?;
-    fleet.log_in_once(&client).await?;
     let (node, echo) = (cluster.pid(1)?, EchoProcess::start()?);
+    let before = processor_time(node)?;
+    fleet.log_in_once(&client).await?;
+    cluster.agree().await?;
+    let first_micros = 1_000_000.0 / per_second(fleet.size(), processor_time(node)? - before);
     let (mut clients, mut echo_clients) = (Vec::new(), Vec::new());
     for _ in 0..CONNECTIONS {
         clients.push(cluster.client(1).await?);
@@ -63,6 +66,13 @@ pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Re
     let measured = streamed_each(&client, login, node, span).await?;
     let reference = streamed_each(&echo_client, login, echo.pid()?, span).await?;
     report(table, "streamed", &measured, &reference, "≤ 2.5");
+    table.compare(
+        "first streamed login with its record, beside a later one",
+        "µs",
+        first_micros,
+        measured.micros_each,
+        "",
+    );
     cluster.passed()
 }
 
@@ -96,7 +106,7 @@ pub(crate) async fn unary(
 }
 
 /// The same for different logins, on several connections. `login` gets the number of each.
-async fn unary_each(
+pub(crate) async fn unary_each(
     clients: Vec<Client>,
     server: i32,
     span: Duration,
@@ -137,17 +147,7 @@ pub(crate) fn require_allowed(response: &v1::AuthenticateResponse) -> Result<()>
     Ok(())
 }
 
-/// Repeats a login on one stream with a bounded number of pending requests.
-pub(crate) async fn streamed(
-    client: &Client,
-    login: &v1::AuthenticateRequest,
-    server: i32,
-    span: Duration,
-) -> Result<Measured> {
-    streamed_each(client, |_| login.clone(), server, span).await
-}
-
-/// The same for different logins. `login` gets the number of each.
+/// Sends logins on one stream, with a bounded number of pending requests. `login` gets the number of each.
 pub(crate) async fn streamed_each(
     client: &Client,
     login: impl Fn(u64) -> v1::AuthenticateRequest,

@@ -9,9 +9,11 @@ mod echo;
 mod etcd;
 mod fleet;
 mod imports;
+mod ldap;
 mod logins;
 mod lookups;
 mod mosquitto;
+mod namespaces;
 mod pages;
 mod process_figures;
 mod rate;
@@ -19,6 +21,7 @@ mod redis;
 mod scale;
 mod scram;
 mod sql;
+mod storm;
 mod table;
 mod tokens;
 mod writes;
@@ -54,6 +57,7 @@ struct Arguments {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum Section {
     Logins,
+    Namespaces,
     Adapters,
     Argon,
     Scram,
@@ -65,12 +69,15 @@ enum Section {
     Redis,
     Pages,
     Mosquitto,
+    Ldap,
+    Storm,
 }
 
 impl Section {
     async fn measure(self, table: &mut Table, span: Duration, users: u64) -> Result<()> {
         match self {
             Self::Logins => logins::measure(table, span, users).await,
+            Self::Namespaces => namespaces::measure(table, span, users).await,
             Self::Adapters => adapters::measure(table, span, users).await,
             Self::Argon => argon::measure(table, users).await,
             Self::Scram => scram::measure(table, span, users).await,
@@ -78,9 +85,11 @@ impl Section {
             Self::Import => imports::measure(table, users).await,
             Self::Scale => scale::measure(table, users).await,
             Self::Tokens => tokens::measure(table, span).await,
-            Self::Sql => sql::measure(table, span).await,
-            Self::Redis => redis::measure(table, span).await,
+            Self::Sql => sql::measure(table, span, users).await,
+            Self::Redis => redis::measure(table, span, users).await,
             Self::Pages => pages::measure(table, span, users).await,
+            Self::Ldap => ldap::measure(table, span, users).await,
+            Self::Storm => storm::measure(table, users).await,
             Self::Mosquitto => mosquitto::measure(table, span, users).await,
         }
     }

@@ -9,24 +9,38 @@ use cluster_tests::servers::postgresql::PASSWORD;
 use serde_json::json;
 use tokio_postgres::{Client, Config, NoTls, Statement};
 
-use crate::lookups::{Lookup, NAME, POOL, compare};
+use crate::fleet::{Fleet, name, salt};
+use crate::lookups::{Lookup, POOL, compare, hash};
 use crate::table::Table;
 
 const QUERY: &str = "SELECT password_hash, salt, is_superuser FROM users WHERE username = ";
 
 /// Logins with a SHA-256 hash in an indexed table.
-pub(crate) async fn measure(table: &mut Table, span: Duration) -> Result<()> {
+pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Result<()> {
     let server = PostgreSql::start().await?;
+    let fleet = Fleet::of_at_most(users);
+    let rows: Vec<_> = (0..fleet.size())
+        .map(|user| format!("('{}', '{}', '{}')", name(user), hash(&salt(user)), salt(user)))
+        .collect();
+    let insert = format!(
+        "INSERT INTO users (username, password_hash, salt) VALUES {}",
+        rows.join(", ")
+    );
     // Separate queries: `CREATE DATABASE` cannot run in a transaction.
     for statement in [
         "CREATE INDEX ON users (username)",
         "ALTER SYSTEM SET log_statement = 'none'",
         "SELECT pg_reload_conf()",
+        &insert,
+        "ANALYZE users",
     ] {
         server.execute(statement).await?;
     }
     let overrides = json!({"query": format!("{QUERY}${{username}}"), "pool_size": POOL});
-    compare(table, span, &server, overrides, async || connections(&server).await).await
+    compare(table, span, (&server, fleet), overrides, async || {
+        connections(&server).await
+    })
+    .await
 }
 
 /// A connection with its prepared statement.
@@ -55,8 +69,8 @@ async fn connections(server: &PostgreSql) -> Result<Vec<Prepared>> {
 }
 
 impl Lookup for Prepared {
-    async fn look_up(&self) -> Result<(String, String)> {
-        let row = self.client.query_one(&self.statement, &[&NAME]).await?;
+    async fn look_up(&self, name: String) -> Result<(String, String)> {
+        let row = self.client.query_one(&self.statement, &[&name]).await?;
         Ok((row.try_get(0)?, row.try_get(1)?))
     }
 }

@@ -33,7 +33,30 @@ async fn each_adapter_allows_denies_and_fails_in_the_form_of_its_program() -> Re
     rabbitmq(&test, &http).await?;
     malformed_requests_are_denied_and_the_log_names_the_field(&test, &http).await?;
     a_listener_without_a_chain_uses_that_of_its_adapter(&test, &http).await?;
+    a_lock_has_the_form_of_each_program(&test, &http).await?;
     test.passed()
+}
+
+async fn a_lock_has_the_form_of_each_program(test: &AdapterTest, http: &Client) -> Result<()> {
+    cluster_tests::guesses::set_limits(&test.cluster.client(1).await?, [1, 1, 30]).await?;
+    let deny = ok(&json!({"result": "deny"}));
+    for (path, password, expected) in [
+        ("/mosquitto/login", "first", deny.as_str()),
+        (
+            "/mosquitto/login",
+            "second",
+            &ok(&json!({"result": "deny", "reason": "LOCKED"})),
+        ),
+        ("/emqx/authenticate", "second", &deny),
+        ("/rabbitmq/user", "second", "200 deny"),
+        ("/go-auth/user/text", "second", "403 LOCKED: retry in 86"),
+        ("/freeradius/authenticate", "second", "403"),
+    ] {
+        let login = json!({"username": "eve", "password": password, "User-Name": "eve", "User-Password": password});
+        let response = send(http.post(test.url(path)).bearer_auth(&test.key).body(login.to_string())).await?;
+        assert!(response.starts_with(expected), "{path}: {response}");
+    }
+    Ok(())
 }
 
 async fn a_listener_without_a_chain_uses_that_of_its_adapter(test: &AdapterTest, http: &Client) -> Result<()> {
@@ -211,10 +234,17 @@ async fn go_auth(test: &AdapterTest, http: &Client) -> Result<()> {
 async fn mosquitto(test: &AdapterTest, http: &Client) -> Result<()> {
     let (allow, deny) = (ok(&json!({"result": "allow"})), ok(&json!({"result": "deny"})));
     let post = |path, body: Value| send(http.post(test.url(path)).bearer_auth(&test.key).body(body.to_string()));
-    let allowed_login = ok(&json!({"result": "allow", "auth_data": "", "username": null}));
+    let revision = regex::Regex::new(r#""session":"\d+ "#)?;
+    let allowed_login = ok(
+        &json!({"result": "allow", "auth_data": "", "username": null, "session": "N password_based:built_in_database ada"}),
+    );
     for ((name, password), expected) in LOGINS.into_iter().zip([&allowed_login, &deny, &deny, UNDECIDED]) {
         let login = json!({"username": name, "client_id": "c1", "password": password, "timeout_ms": 5000});
-        assert_eq!(post("/mosquitto/login", login).await?, expected, "{name}");
+        // The session begins with the revision of the login.
+        let response = revision
+            .replace(&post("/mosquitto/login", login).await?, r#""session":"N "#)
+            .into_owned();
+        assert_eq!(response, expected, "{name}");
     }
     for action in ["publish", "subscribe", "receive"] {
         for (topic, expected) in [("devices/ada/a", &allow), ("devices/bob/a", &deny)] {

@@ -1,6 +1,10 @@
 //! Brokers and proxies, configured with the lines from `docs/brokers.md`.
 
 mod contracts;
+mod disconnects;
+mod dynamic_security;
+mod fleets;
+mod migrate;
 mod more_programs;
 mod mosquitto;
 mod mosquitto_logins;

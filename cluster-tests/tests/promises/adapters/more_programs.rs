@@ -16,11 +16,15 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio::process::Command;
 
-use super::mqtt::{Subscriber, check_broker, publish, publish_with};
-use super::proxies::{application, check_proxy, check_without_nodes};
+use super::disconnects::{check_clients_stay, check_expiry};
+use super::disconnects::{check_disconnects, follow};
+use super::mqtt::{Subscriber, check_broker, check_client_id, publish, publish_with};
+use super::proxies::{application, check_cut_off, check_proxy, check_without_nodes, visit_locked};
 use super::setup::{
     ADA, AdapterTest, LOGINS, Login, ROOT, SUPERUSER, documented, output_of, python_program, run, values,
 };
+use crate::certificates::Certificates;
+use crate::shell::Shell;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rabbitmq_3_checks_mqtt_and_amqp_clients() -> Result<()> {
@@ -37,12 +41,22 @@ async fn rabbitmq_4_checks_mqtt_and_amqp_clients() -> Result<()> {
 /// The Erlang that the server needs is in the folder of `port_mapper`.
 async fn check_rabbitmq(server: &Path, port_mapper: PathBuf, has_mqtt_5: bool) -> Result<()> {
     let mut test = AdapterTest::start().await?;
-    let [amqp, mqtt, epmd, erlang] = [(); 4].map(|()| test.ports.take().unwrap());
+    let [amqp, mqtt, epmd, erlang, management] = [(); 5].map(|()| test.ports.take().unwrap());
     let listeners = format!(
         "listeners.tcp.1 = {amqp}\nmqtt.listeners.tcp.1 = {mqtt}\ndistribution.listener.interface = 127.0.0.1\n"
     );
-    test.write("rabbitmq.conf", &(listeners + test.lines("RabbitMQ", 0).as_str()))?;
-    test.write("plugins", "[rabbitmq_auth_backend_http, rabbitmq_mqtt].")?;
+    let api = format!(
+        "management.tcp.ip = 127.0.0.1\nmanagement.tcp.port = {}\n",
+        management.port()
+    );
+    test.write(
+        "rabbitmq.conf",
+        &(listeners + api.as_str() + test.lines("RabbitMQ", 0).as_str()),
+    )?;
+    test.write(
+        "plugins",
+        "[rabbitmq_auth_backend_http, rabbitmq_mqtt, rabbitmq_management].",
+    )?;
     // Otherwise Erlang starts a daemon that outlives the test.
     let (port, erlang, folder) = (epmd.port().to_string(), erlang.port(), test.folder.path().display());
     let programs = port_mapper.parent().context("no folder")?.display();
@@ -59,6 +73,7 @@ async fn check_rabbitmq(server: &Path, port_mapper: PathBuf, has_mqtt_5: bool) -
         .serve(find("env", "coreutils")?, &command.split(' ').collect::<Vec<_>>(), amqp)
         .await?;
     check_broker(mqtt).await?;
+    check_client_id(&test, mqtt).await?;
 
     let succeeds = async |(name, password): Login<'_>, command: &str| {
         let (program, arguments) = command.split_once(' ').unwrap();
@@ -97,6 +112,14 @@ async fn check_rabbitmq(server: &Path, port_mapper: PathBuf, has_mqtt_5: bool) -
         drop(Subscriber::start_with(mqtt, ADA, "devices/ada/#", will).await?);
         assert_eq!(observer.next_topic().await?, "devices/ada/gone");
     }
+    drop(observer);
+    Shell::new(&test.cluster, 1)?
+        .text("user create follower --attribute rabbitmq_tags=administrator --password-stdin <<< pw")
+        .await?;
+    let _follower = follow(&mut test, "rabbitmq", management, "follower:pw").await?;
+    tokio::try_join!(check_disconnects(&test, mqtt, false), check_expiry(mqtt, false))?;
+    let control = command.strip_suffix("rabbitmq-server").context("another server")?;
+    super::migrate::check_rabbitmq(&test, &format!("{control}rabbitmqctl"), mqtt).await?;
     test.stop_nodes().await?;
     assert!(!publish(mqtt, ADA, "other").await?);
     test.passed()
@@ -186,6 +209,7 @@ async fn nats_checks_its_clients_while_any_node_runs() -> Result<()> {
     logins_work().await?;
 
     check_broker(mqtt).await?;
+    check_client_id(&test, mqtt).await?;
     for (login, commands, expected) in [
         (
             ADA,
@@ -201,6 +225,8 @@ async fn nats_checks_its_clients_while_any_node_runs() -> Result<()> {
     }
     a_wide_rule_delivers_with_qos_all_but_the_denied_topics(mqtt).await?;
     a_response_needs_a_rule(nats).await?;
+    check_expiry(mqtt, true).await?;
+    check_clients_stay(&test, mqtt).await?;
     logins_wait_while_the_node_is_overloaded(nats, &slow_users).await?;
     test.cluster.node_mut(1)?.kill().await?;
     logins_work().await?;
@@ -256,6 +282,7 @@ async fn caddy_checks_its_visitors() -> Result<()> {
     )?;
     let _caddy = test.serve(find("caddy", "caddy")?, &["run"], proxy).await?;
     check_proxy(proxy, 503).await?;
+    check_cut_off(&test, proxy).await?;
     check_without_nodes(&mut test, proxy).await?;
     test.passed()
 }
@@ -281,6 +308,7 @@ async fn traefik_checks_its_visitors() -> Result<()> {
     })
     .await?;
     check_proxy(proxy, 503).await?;
+    check_cut_off(&test, proxy).await?;
     check_without_nodes(&mut test, proxy).await?;
     test.passed()
 }
@@ -322,9 +350,56 @@ async fn envoy_checks_its_visitors_over_grpc_and_http() -> Result<()> {
         let arguments = ["-c", "envoy.yaml", "--disable-hot-restart", "--concurrency", "1"];
         proxies.push((proxy, test.serve(python_program("envoy")?, &arguments, proxy).await?));
         check_proxy(proxy, 503).await?;
+        check_cut_off(&test, proxy).await?;
+    }
+    for ((proxy, _), status) in proxies.iter().zip([429, 429, 401]) {
+        assert_eq!(visit_locked(&test, *proxy).await?, (status, true));
     }
     for (proxy, _envoy) in proxies {
         check_without_nodes(&mut test, proxy).await?;
+    }
+    test.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn envoy_passes_the_certificate_of_the_connection_and_none_from_a_header() -> Result<()> {
+    let (mut test, (_application, port)) = (AdapterTest::start().await?, application().await?);
+    let (files, proxy) = (
+        Certificates::create(&Shell::new(&test.cluster, 1)?).await?,
+        test.ports.take()?,
+    );
+    let file = |name| json!({"filename": files.path(name)});
+    let tls = json!({"name": "tls", "typed_config": {"@type": "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.DownstreamTlsContext", "common_tls_context": {
+"tls_certificates": [{"certificate_chain": file("server.crt"), "private_key": file("device.key")}], "validation_context": {"trusted_ca": file("ca.crt")}}}});
+    let filter = test.lines("Envoy", 1) + "    include_peer_certificate: true";
+    let config = ENVOY
+        .replace("PROXY", &proxy.port().to_string())
+        .replace("APPLICATION", &port.to_string())
+        .replace("FILTER", &filter.replace('\n', "\n          "))
+        .replace("CLUSTER", &test.lines("Envoy", 0).replace('\n', "\n  "));
+    test.write(
+        "envoy.yaml",
+        &config.replace("- filters:", &format!("- transport_socket: {tls}\n      filters:")),
+    )?;
+    let arguments = ["-c", "envoy.yaml", "--disable-hot-restart", "--concurrency", "1"];
+    let _envoy = test.serve(python_program("envoy")?, &arguments, proxy).await?;
+    let forged = format!("Cert=\"{}\"", files.read("ada.crt")?.replace('\n', "%0A"));
+    for (certificate, status) in [(Some("ada.crt"), 200), (Some("revoked.crt"), 401), (None, 401)] {
+        let mut visitor = reqwest::Client::builder()
+            .tls_certs_only([reqwest::Certificate::from_pem(files.read("ca.crt")?.as_bytes())?]);
+        if let Some(name) = certificate {
+            visitor = visitor.identity(reqwest::Identity::from_pem(
+                (files.read(name)? + files.read("device.key")?.as_str()).as_bytes(),
+            )?);
+        }
+        let response = visitor
+            .build()?
+            .get(format!("https://{proxy}/"))
+            .header("x-forwarded-client-cert", &forged)
+            .send()
+            .await?;
+        assert_eq!(response.status(), status, "{certificate:?}");
+        assert_eq!(response.text().await?.contains("ada"), status == 200);
     }
     test.passed()
 }
@@ -384,6 +459,13 @@ async fn freeradius_checks_passwords_in_either_section() -> Result<()> {
             );
         }
     }
+    // The wrong password above is the one guess that this limit allows.
+    cluster_tests::guesses::set_limits(&test.cluster.client(1).await?, [1, 1, 30]).await?;
+    for (server, _) in &servers {
+        assert!(!is_accepted(&test, *server, ADA).await?);
+    }
+    cluster_tests::guesses::turn_limits_off(&test.cluster.client(1).await?).await?;
+    assert!(is_accepted(&test, servers[0].0, ADA).await?);
     test.stop_nodes().await?;
     assert!(!is_accepted(&test, servers[0].0, ADA).await?);
     test.passed()

@@ -14,7 +14,7 @@ use portcullis::wire::pb::v1::{Role, UpdateRulesRequest};
 use serde_json::json;
 use tokio::process::Command;
 
-use super::mqtt::{Publisher, Subscriber, check_broker, publish, publish_with};
+use super::mqtt::{Publisher, Subscriber, check_broker, check_client_id, publish, publish_with};
 use super::setup::{ADA, AdapterTest, ROOT, SUPERUSER, output_of, python_program};
 
 async fn start_with_plugin() -> Result<AdapterTest> {
@@ -115,6 +115,7 @@ async fn mosquitto_checks_passwords_scram_and_topics() -> Result<()> {
     let mut test = start_with_plugin().await?;
     let (_mosquitto, broker) = start_broker(&mut test, &["timeout_ms 5000", "cache_ms 600000"]).await?;
     check_broker(broker).await?;
+    check_client_id(&test, broker).await?;
     a_wide_subscription_delivers_the_permitted_part(broker).await?;
     an_expired_token_keeps_its_will_and_its_queue(broker).await?;
 

@@ -4,14 +4,16 @@ use std::net::SocketAddr;
 use std::process::Stdio;
 
 use anyhow::{Context as _, Result, ensure};
-use cluster_tests::TIMEOUT;
+use cluster_tests::calls::message;
 use cluster_tests::servers::find;
 use cluster_tests::token_fixtures::hs256_token;
+use cluster_tests::{TIMEOUT, wait_for};
+use portcullis::wire::pb::v1::CreateUserRequest;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 
-use super::setup::{ADA, LOGINS, Login, SUPERUSER, run};
+use super::setup::{ADA, AdapterTest, LOGINS, Login, SUPERUSER, run};
 
 fn client(
     program: &str,
@@ -50,6 +52,18 @@ pub(super) async fn publish(broker: SocketAddr, login: Login<'_>, topic: &str) -
 pub(super) async fn publish_with(broker: SocketAddr, login: Login<'_>, topic: &str, options: &str) -> Result<bool> {
     let output = run(client("mosquitto_pub", broker, login, topic, options)?.args(["-m", "x"])).await?;
     Ok(String::from_utf8_lossy(&output.stdout).contains("received CONNACK (0)"))
+}
+
+/// A user that is tied to a client ID connects with that one, and with no other.
+pub(super) async fn check_client_id(test: &AdapterTest, broker: SocketAddr) -> Result<()> {
+    let request = json!({"user": {"userId": "tied", "clientId": "pump"}, "password": {"password": "pencil"}});
+    let client = test.cluster.client(1).await?;
+    client.users().create(message::<CreateUserRequest>(request)?).await?;
+    let connects = async |option| publish_with(broker, ("tied", "pencil"), "devices/tied/a", option).await;
+    // The broker can ask a node that does not have the user yet.
+    wait_for("the tied user", async || Ok(connects("-i pump").await?.then_some(()))).await?;
+    ensure!(!connects("-i valve").await?, "another client ID is accepted");
+    Ok(())
 }
 
 pub(super) struct Subscriber {

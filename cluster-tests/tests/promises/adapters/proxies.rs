@@ -6,12 +6,14 @@ use anyhow::Result;
 use cluster_tests::TIMEOUT;
 use cluster_tests::auth_server::{AuthServer, Reply};
 use cluster_tests::calls::update_authenticator;
+use cluster_tests::guesses::set_limits;
 use cluster_tests::servers::find;
 use cluster_tests::token_fixtures::{hs256_authenticator, hs256_token};
 use reqwest::{Client, RequestBuilder, Url};
 use serde_json::json;
 
 use super::setup::{ADA, AdapterTest, LOGINS};
+use crate::shell::Shell;
 
 /// The application behind the proxy, and its port. It responds with all `Remote-User` headers that it gets.
 pub(super) async fn application() -> Result<(AuthServer, u16)> {
@@ -66,6 +68,52 @@ pub(super) async fn check_proxy(proxy: SocketAddr, undecided: u16) -> Result<()>
     Ok(())
 }
 
+/// Locks a name of its own with one guess. Returns the status of the next one, and whether that says when to retry.
+pub(super) async fn visit_locked(test: &AdapterTest, proxy: SocketAddr) -> Result<(u16, bool)> {
+    set_limits(&test.cluster.client(1).await?, [1, 10, 30]).await?;
+    let guess = |password| visit(proxy).basic_auth(proxy.port(), Some(password)).send();
+    assert_eq!(guess("first").await?.status(), 401);
+    let locked = guess("second").await?;
+    Ok((locked.status().as_u16(), locked.headers().contains_key("retry-after")))
+}
+
+/// A visitor that is cut off is refused its next request, on the same connection to the proxy or another.
+pub(super) async fn check_cut_off(test: &AdapterTest, proxy: SocketAddr) -> Result<()> {
+    let (shell, name) = (Shell::new(&test.cluster, 1)?, format!("cut{}", proxy.port()));
+    for command in [
+        "user disable NAME",
+        "user rotate NAME --generate --overlap 0s",
+        "ban add --username NAME",
+    ] {
+        let name = format!("{name}-{}", command.len());
+        shell
+            .text(&format!("user create {name} --password-stdin <<< pw"))
+            .await?;
+        let status = async || {
+            anyhow::Ok(
+                visit(proxy)
+                    .basic_auth(&name, Some("pw"))
+                    .send()
+                    .await?
+                    .status()
+                    .as_u16(),
+            )
+        };
+        assert_eq!(status().await?, 200);
+        shell.text(&command.replace("NAME", &name)).await?;
+        assert!([401, 403].contains(&status().await?), "{command}");
+    }
+    assert_eq!(
+        visit(proxy)
+            .bearer_auth(hs256_token(&json!({"exp": 1_700_000_000})))
+            .send()
+            .await?
+            .status(),
+        401
+    );
+    Ok(())
+}
+
 pub(super) async fn check_without_nodes(test: &mut AdapterTest, proxy: SocketAddr) -> Result<()> {
     test.stop_nodes().await?;
     assert!(
@@ -96,6 +144,9 @@ async fn nginx_checks_its_visitors() -> Result<()> {
         .serve(find("nginx", "nginx")?, &["-p", ".", "-c", "nginx.conf"], proxy)
         .await?;
     check_proxy(proxy, 500).await?;
+    check_cut_off(&test, proxy).await?;
+    // nginx keeps the other headers to itself.
+    assert_eq!(visit_locked(&test, proxy).await?, (401, false));
 
     // The advised check of the user name must not refuse bearer tokens, which have none.
     let mut checked = hs256_authenticator();

@@ -25,6 +25,35 @@ async fn redis_logins_follow_the_conformance_table_and_recover_after_outages() -
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lookups_that_share_a_connection_get_their_own_replies() -> Result<()> {
+    let (server, node) = (Redis::start().await?, TestNode::start(node_binary!()).await?);
+    let names: Vec<_> = (0..60).map(|number| format!("user {number}")).collect();
+    for (number, name) in names.iter().enumerate() {
+        let value = match number % 20 {
+            7 => "x".repeat(1 << 20),
+            _ => json!({"password": format!("{{noop}}{name}")}).to_string(),
+        };
+        server.command::<()>(&["SET", &format!("mqtt:{name}"), &value]).await?;
+    }
+    let settings =
+        json!({"cmd": "GET mqtt:${username}", "pool_size": 1, "allow_legacy_hashes": true, "query_timeout": "30s"});
+    let redis = node.create_for(&server, settings, json!({"timeout": "30s"})).await?;
+    node.wait_for_status(&redis, Status::Connected).await?;
+    // The commands gather while the first one has no reply.
+    server.command::<()>(&["CLIENT", "PAUSE", "500"]).await?;
+    let steps = try_join_all(names.iter().map(|name| node.step(&redis, name, name))).await?;
+    for (number, step) in steps.iter().enumerate() {
+        let expected = if number % 20 == 7 {
+            Verdict::Failed
+        } else {
+            Verdict::Allowed
+        };
+        ensure!(step.verdict() == expected, "{number}: {step:?}");
+    }
+    node.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn redis_commands_return_users_or_fail() -> Result<()> {
     let server = Redis::start().await?;
     let node = TestNode::start(node_binary!()).await?;

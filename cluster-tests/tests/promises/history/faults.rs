@@ -13,6 +13,7 @@ use portcullis::journal::{Journal, JournalContents};
 use portcullis::raft::{decode, encode};
 use portcullis::wire::Transport as _;
 use portcullis::wire::pb::v1;
+use portcullis::wire::pb::v1::ListUsersRequest;
 
 use super::clients::Clients;
 use super::operation::Violation;
@@ -69,6 +70,8 @@ pub(super) struct Step {
 pub(super) struct FaultyCluster {
     pub cluster: Cluster,
     disks: BTreeMap<u64, SimulatedDisk>,
+    /// Users that were created just before a fault. No later write can hide their loss.
+    witnesses: Vec<String>,
 }
 
 impl FaultyCluster {
@@ -89,7 +92,13 @@ impl FaultyCluster {
         cluster.initialize().await?;
         cluster.ready().await?;
         cluster.create_built_in().await?;
-        Ok(Self { cluster, disks })
+        // Logins try old passwords to find out which write they see.
+        cluster_tests::guesses::turn_limits_off(&cluster.client(1).await?).await?;
+        Ok(Self {
+            cluster,
+            disks,
+            witnesses: Vec::new(),
+        })
     }
 
     /// Begins a fault, and ends it when the other nodes have made progress. Returns whether the clients have noticed it.
@@ -100,6 +109,7 @@ impl FaultyCluster {
         } else {
             self.cluster.follower().await?
         };
+        self.add_witness(node).await;
         // The moment after an acknowledgement is the worst one for a fault.
         wait_for_writes(clients, 1).await?;
         let failures = clients.look(|recording| recording.failures.get(&node).copied());
@@ -123,6 +133,39 @@ impl FaultyCluster {
         self.cluster.node(node)?.resume()?;
         self.recover().await?;
         Ok(is_noticed)
+    }
+
+    async fn add_witness(&mut self, node: u64) {
+        let name = format!("witness-{}", uuid::Uuid::new_v4());
+        let create = async {
+            let client = self.cluster.try_client(node).await?;
+            anyhow::Ok(calls::create_user(&client, &name, "witness").await?)
+        };
+        // A write without a response may be lost.
+        if create.await.is_ok() {
+            self.witnesses.push(name);
+        }
+    }
+
+    pub(super) async fn check_witnesses(&self) -> Result<()> {
+        ensure!(!self.witnesses.is_empty(), "no witness was created");
+        for id in self.cluster.ids() {
+            let users = wait_for("the witnesses", async || {
+                let request = ListUsersRequest {
+                    prefix: "witness-".into(),
+                    page_size: 1000,
+                    ..ListUsersRequest::default()
+                };
+                let client = self.cluster.try_client(id).await?;
+                Ok(Some(calls::list_users(&client, request).await?))
+            })
+            .await?;
+            let is_lost = |name: &&String| users.iter().all(|user| user.user_id != **name);
+            if let Some(lost) = self.witnesses.iter().find(is_lost) {
+                bail!(Violation(format!("node {id} has lost the acknowledged user {lost}")));
+            }
+        }
+        Ok(())
     }
 
     async fn begin(&mut self, step: Step, node: u64, clients: &Clients) -> Result<()> {

@@ -93,6 +93,7 @@ impl Plan {
         has_enough.await?;
 
         let history = clients.finish().await?;
+        nodes.check_witnesses().await?;
         let undecided = check::check(&history)?;
         // A write without a response may still be on its way, so the nodes can be at different revisions for a moment.
         wait_for("equal states", async || nodes.cluster.agree().await.map(Some)).await?;
@@ -175,13 +176,22 @@ async fn a_long_history_is_linearizable() -> Result<()> {
 #[ignore = "`cluster-tests/history` builds the program for it"]
 async fn the_short_run_finds_every_planted_fault() -> Result<()> {
     for fault in PLANTED_FAULTS {
-        let mut nodes = FaultyCluster::start(&program(), Some(fault)).await?;
-        let Err(error) = Plan::short(number("HISTORY_SEED")?).run(&mut nodes).await else {
-            bail!("the planted fault `{fault}` was not found");
-        };
-        // A timeout is no finding.
-        eprintln!("found `{fault}`: {}", error.downcast::<Violation>()?);
-        nodes.stop().await?;
+        find_planted_fault(fault).await?;
     }
     Ok(())
+}
+
+/// Some faults show only if a power cut hits the right moment, so one run can miss them.
+async fn find_planted_fault(fault: &str) -> Result<()> {
+    const RUNS: usize = 3;
+    for run in 1..=RUNS {
+        let mut nodes = FaultyCluster::start(&program(), Some(fault)).await?;
+        if let Err(error) = Plan::short(number("HISTORY_SEED")?).run(&mut nodes).await {
+            // A timeout is no finding.
+            eprintln!("found `{fault}` in run {run}: {}", error.downcast::<Violation>()?);
+            return nodes.stop().await;
+        }
+        nodes.stop().await?;
+    }
+    bail!("{RUNS} runs have not found the planted fault `{fault}`")
 }

@@ -49,7 +49,7 @@ async fn the_first_message_passes_through_mosquitto() -> Result<()> {
     for line in Page::read("README.md")?.code("Your first login", "sh").lines() {
         ensure!(script.contains(line), "`{line}` of README.md is not tested");
     }
-    for (documented, offset) in [("7603", 3), ("7613", 13), ("7623", 23), ("1884", 40)] {
+    for (documented, offset) in [("7602", 2), ("7603", 3), ("7613", 13), ("7623", 23), ("1884", 40)] {
         script = script.replace(documented, &(first + offset).to_string());
     }
     let (before, after) = script.split_once(BROKER).context("the page starts no broker")?;
@@ -65,6 +65,7 @@ async fn the_first_message_passes_through_mosquitto() -> Result<()> {
         "clients.c",
         "logins.c",
         "nodes.c",
+        "revocations.c",
     ] {
         let file = &format!("deploy/mosquitto/{name}");
         fs::copy(in_repository(file), clone.join(file))?;
@@ -74,7 +75,8 @@ async fn the_first_message_passes_through_mosquitto() -> Result<()> {
     let is_ready = async || Ok(clone.join("portcullis-dev/dev.json").exists().then_some(()));
     cluster_tests::wait_at_most("dev.json", DEADLINE, is_ready).await?;
 
-    run(&format!("{before}{PATIENCE}"), clone).await?;
+    let output = run(&format!("{before}{PATIENCE}"), clone).await?;
+    ensure!(output.contains(r#""decision":"ALLOW""#), "{output}");
     let launch = Launch {
         name: "Mosquitto",
         program: find("mosquitto", "mosquitto")?,

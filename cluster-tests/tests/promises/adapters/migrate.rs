@@ -1,0 +1,270 @@
+//! Gives the same requests to Mosquitto with its own files, and with our plugin after `migrate` and `apply`.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use anyhow::Result;
+use cluster_tests::mqtt::Connect;
+use cluster_tests::servers::{Mosquitto, find};
+use tokio::process::Command;
+
+use super::dynamic_security::{allowed, start_dynamic_security};
+use super::fleets::plugin_lines;
+use super::mqtt::{Subscriber, publish};
+use super::setup::{AdapterTest, output_of};
+use crate::shell::Shell;
+use std::net::SocketAddr;
+
+const TOPICS: [&str; 12] = [
+    "a", "a/b", "a/c", "a/b/c", "b/u1", "b/u2", "b/c1/x", "b/%u", "c/u3-x", "c d/e", "d/*", "news",
+];
+const FILTERS: [&str; 12] = [
+    "#", "a/#", "a/+", "a/b", "a/b/#", "b/+", "b/u1", "b/%u", "+/+/x", "c d/#", "d/*", "news",
+];
+
+/// Migrates and applies a configuration. Returns the broker with our plugin, and the list of what was not carried over.
+async fn moved(test: &AdapterTest, lines: &str) -> Result<(Mosquitto, String)> {
+    let (shell, folder) = (Shell::new(&test.cluster, 1)?, test.folder.path().display());
+    fs::write(test.folder.path().join("old.conf"), lines)?;
+    shell
+        .text("authenticator delete password_based:built_in_database --yes")
+        .await?;
+    let listed = shell
+        .text(&format!("migrate mosquitto {folder}/old.conf --out {folder}/moved"))
+        .await?;
+    shell.text(&format!("apply -f {folder}/moved")).await?;
+    let written = fs::read_to_string(test.folder.path().join("moved/broker.conf"))?;
+    let options: Vec<_> = written
+        .lines()
+        .filter(|line| line.contains("_subscriptions "))
+        .collect();
+    Ok((
+        Mosquitto::start(&(plugin_lines(test)? + options.join("\n").as_str())).await?,
+        listed,
+    ))
+}
+
+/// What only the old broker has allowed, and what the new one allows.
+async fn lost(
+    old: &Mosquitto,
+    new: &Mosquitto,
+    logins: &[Connect<'_>],
+) -> Result<(BTreeSet<String>, BTreeSet<String>)> {
+    let filters = [&FILTERS[..], &["$share/workers/a/b", "$share/workers/news"]].concat();
+    let (before, after) = tokio::try_join!(
+        allowed(old.address(), logins, &TOPICS, &filters),
+        allowed(new.address(), logins, &TOPICS, &filters)
+    )?;
+    assert_eq!(&after - &before, BTreeSet::new(), "allowed only now");
+    println!(
+        "{} requests, {} allowed before, {} now",
+        logins.len() * (1 + 2 * TOPICS.len() + filters.len()),
+        before.len(),
+        after.len()
+    );
+    assert!(after.len() > 60, "{after:?}");
+    Ok((&before - &after, after))
+}
+
+fn covers(filter: &str, topic: &str) -> bool {
+    let pattern = filter
+        .replace("/#", "(/.*)?")
+        .replace('#', ".*")
+        .replace("/*", "/\\*")
+        .replace('+', "[^/]*");
+    regex::Regex::new(&format!("^{pattern}$")).unwrap().is_match(topic)
+}
+
+fn logins(names: &[String]) -> Vec<Connect<'_>> {
+    let mut logins: Vec<_> = names
+        .iter()
+        .map(|name| Connect {
+            client_id: "c1",
+            ..Connect::new(name, "pw")
+        })
+        .collect();
+    logins.extend([
+        Connect::new("u1", "wrong"),
+        Connect::new("nobody", "pw"),
+        Connect {
+            client_id: "c#",
+            ..Connect::new("u2", "pw")
+        },
+    ]);
+    logins
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn password_and_acl_files_allow_no_more_after_a_migration() -> Result<()> {
+    let (test, mut random) = (AdapterTest::start().await?, fastrand::Rng::with_seed(31));
+    let names: Vec<_> = (1..=12)
+        .map(|number| format!("u{number}"))
+        .chain(["u+".to_owned(), "c1/x".to_owned()])
+        .collect();
+    let [passwords, acl] = ["passwd", "acl"].map(|name| test.folder.path().join(name));
+    fs::write(
+        &passwords,
+        names
+            .iter()
+            .map(|name| format!("{name}:pw\n"))
+            .chain(["root:pw\n".to_owned()])
+            .collect::<String>(),
+    )?;
+    output_of(
+        Command::new(find("mosquitto_passwd", "mosquitto")?)
+            .arg("-U")
+            .arg(&passwords),
+    )
+    .await?;
+    let mut text =
+        "topic readwrite #\nuser root\ntopic #\npattern write b/%u\npattern read b/%c/#\npattern c/%u-x\n".to_owned();
+    for name in &names {
+        text += format!("# {name}\nuser {name}\n").as_str();
+        for _ in 0..4 {
+            let (access, filter) = (
+                random.choice(["read", "write", "readwrite", "deny"]),
+                random.choice(FILTERS),
+            );
+            text += format!("topic {} {}\n", access.unwrap(), filter.unwrap()).as_str();
+        }
+    }
+    fs::write(&acl, text + "pattern deny a/c\npattern read news\npattern write a/#\n")?;
+    let lines = format!("password_file {}\nacl_file {}\n", passwords.display(), acl.display());
+    let (old, (new, listed)) = (Mosquitto::start(&lines).await?, moved(&test, &lines).await?);
+
+    let (lost, kept) = lost(&old, &new, &logins(&names)).await?;
+    for one in &lost {
+        let (login, topic) = [" publishes ", " receives ", " subscribes "]
+            .iter()
+            .find_map(|verb| one.split_once(verb))
+            .unwrap_or((one, ""));
+
+        let widened = ["b/%u", "d/*"]
+            .iter()
+            .any(|odd| topic.starts_with(&odd[..2]) && listed.contains(&format!("deny {odd}` becomes")));
+        let cause = match () {
+            () if login.contains(['+', '#']) => "Clients with `+` or `#`",
+            () if login.contains('/') && topic.contains("c1/x") => "contains `/`",
+            () if topic.starts_with("$share/") => "and a shared one",
+            () if widened => "becomes `deny all",
+            () if one.contains(" subscribes ")
+                && !TOPICS
+                    .iter()
+                    .filter(|name| covers(topic, name))
+                    .any(|name| kept.contains(&format!("{login} receives {name}"))) =>
+            {
+                "A subscription is refused"
+            }
+            () => panic!("`{one}` is lost without a cause in:\n{listed}"),
+        };
+        assert!(listed.contains(cause), "{one}: {listed}");
+    }
+    assert!(listed.contains("acl:1: `topic readwrite #` is left out"), "{listed}");
+    test.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dynamic_security_allows_no_more_after_a_migration() -> Result<()> {
+    let (test, mut random) = (AdapterTest::start().await?, fastrand::Rng::with_seed(31));
+    let names: Vec<_> = (1..=10).map(|number| format!("u{number}")).collect();
+    let mut commands = "setDefaultACLAccess publishClientSend allow\ncreateGroup all\n".to_owned();
+    for role in 0..5 {
+        commands += format!("createRole r{role}\n").as_str();
+        let mut filters: Vec<_> = FILTERS
+            .into_iter()
+            .filter(|filter| !filter.contains([' ', '*']))
+            .collect();
+        random.shuffle(&mut filters);
+        for (filter, kind) in filters.into_iter().zip([
+            "publishClientSend",
+            "publishClientSend",
+            "publishClientReceive",
+            "subscribePattern",
+            "subscribePattern",
+            "subscribeLiteral",
+        ]) {
+            commands += format!(
+                "addRoleACL r{role} {kind} {filter} {} {}\n",
+                if random.u8(..3) == 0 { "deny" } else { "allow" },
+                random.u8(..3)
+            )
+            .as_str();
+        }
+    }
+    for name in &names {
+        commands += format!(
+            "createClient {name} -p pw\naddClientRole {name} r{} {}\naddGroupClient all {name}\n",
+            random.u8(..4),
+            random.u8(..3)
+        )
+        .as_str();
+    }
+    let (old, lines) = start_dynamic_security(
+        &test,
+        &(commands + "addGroupRole all r4\ndisableClient u9\nsetClientId u10 other"),
+    )
+    .await?;
+    let (new, listed) = moved(&test, &lines).await?;
+
+    for one in lost(&old, &new, &logins(&names)).await?.0 {
+        let cause = match () {
+            () if one.contains(" subscribes ") || one.contains(" receives ") => "can allow less than in Mosquitto",
+            () if one.contains(" publishes b/") => "took `%u` and `%c` as text",
+            () => panic!("`{one}` is lost without a cause in:\n{listed}"),
+        };
+        assert!(listed.contains(cause), "{one}: {listed}");
+    }
+    test.passed()
+}
+
+/// `control` is `rabbitmqctl` with its variables. The broker asks Portcullis, so its own users work only after the migration.
+pub(super) async fn check_rabbitmq(test: &AdapterTest, control: &str, mqtt: SocketAddr) -> Result<()> {
+    let (shell, folder) = (Shell::new(&test.cluster, 1)?, test.folder.path().display());
+    let commands = format!(
+        "add_user full pw\nset_permissions full .* .* .*\nset_user_tags full monitoring\n\
+         add_user part pw\nset_permissions part ^a ^a ^a\nadd_user none pw\nexport_definitions {folder}/definitions.json"
+    );
+    for line in commands.lines() {
+        output_of(
+            Command::new("env")
+                .env("HOME", test.folder.path())
+                .args(control.split(' '))
+                .args(line.split(' ')),
+        )
+        .await?;
+    }
+    assert!(!publish(mqtt, ("full", "pw"), "moved").await?);
+    let listed = shell
+        .text(&format!(
+            "migrate rabbitmq {folder}/definitions.json --out {folder}/moved"
+        ))
+        .await?;
+    for part in [
+        "`part` can log in, but has no rules",
+        "`none` is disabled",
+        "`guest` is disabled",
+    ] {
+        assert!(listed.contains(part), "{listed}");
+    }
+    shell.text(&format!("apply -f {folder}/moved")).await?;
+    for (name, logs_in, subscribes) in [("full", true, true), ("part", true, false), ("none", false, false)] {
+        assert_eq!(
+            shell
+                .login(&format!("--username {name} --password-stdin <<< pw"))
+                .await?
+                == "ALLOW",
+            logs_in,
+            "{name}"
+        );
+        assert_eq!(
+            logs_in && Subscriber::start(mqtt, (name, "pw"), "moved").await?.is_some(),
+            subscribes,
+            "{name}"
+        );
+    }
+    assert_eq!(
+        shell.json("user get full").await?["attributes"]["rabbitmq_tags"],
+        "monitoring"
+    );
+    Ok(())
+}

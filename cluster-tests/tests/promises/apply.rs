@@ -1,0 +1,276 @@
+//! `dump` and `apply`.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::Result;
+use serde_json::json;
+
+use super::json_api::{send, start};
+
+const FILE: &str = "\
+settings:
+  max_staleness: 90s
+authenticators:
+  - mechanism: jwt
+    algorithm: hmac-based
+    secret: 0123456789abcdef0123456789abcdef
+    timeout: 1500ms
+  - mechanism: password_based
+    backend: built_in_database
+    settings:
+      password_hash_algorithm: {name: sha256}
+    users: [users.csv]
+rules:
+  - allow all devices/${username}/#
+  - 'deny subscribe #'
+groups:
+  staff: [allow all staff]
+namespaces:
+  acme:
+    rules: [allow all acme/#]
+    groups: {staff: [deny all x]}
+name_rules: names.ndjson
+bans: bans.ndjson
+";
+
+fn write_files(folder: &Path) -> Result<()> {
+    for (name, text) in [
+        ("main.yaml", FILE),
+        ("users.csv", "user_id,password\nada,pw\neve,pw\n"),
+        (
+            "names.ndjson",
+            "{\"username\": \"ada\", \"rules\": [\"allow all own\"]}\n",
+        ),
+        (
+            "bans.ndjson",
+            "{\"username\": \"eve\"}\n{\"address\": \"10.0.0.1\", \"until\": \"2001-01-01T00:00:00Z\"}\n",
+        ),
+    ] {
+        fs::write(folder.join(name), text)?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_mistake_names_its_file_and_line_and_changes_nothing() -> Result<()> {
+    let ((cluster, shell, http, url), folder) = (start().await?, tempfile::tempdir()?);
+    let (apply, state) = (format!("apply -f {}", folder.path().display()), async || {
+        send(
+            http.post(format!("{url}/portcullis.v1.Configuration/Dump"))
+                .bearer_auth(shell.key()),
+        )
+        .await
+    });
+    let before = state().await?;
+    let unreachable = "  - {mechanism: password_based, backend: redis, server: '127.0.0.1:1', cmd: 'HMGET u:${username} password_hash'}\nrules:";
+    for (file, old, new, why) in [
+        (
+            "main.yaml",
+            "90s",
+            "90",
+            "main.yaml:2: `settings.max_staleness`: must have a unit",
+        ),
+        (
+            "main.yaml",
+            "90s",
+            "9000h",
+            "main.yaml:2: `settings.max_staleness`: must be between",
+        ),
+        ("main.yaml", "hmac-based", "hmac", "main.yaml:5:"),
+        ("main.yaml", "{name: sha256}", "{name: sha257}", "main.yaml:11:"),
+        (
+            "main.yaml",
+            "'deny subscribe #'",
+            "deny subscribe #",
+            "main.yaml:15: `rules[1]`: has no topic",
+        ),
+        (
+            "main.yaml",
+            "groups:\n",
+            "gruops:\n",
+            "main.yaml:16: `gruops`: is not known; did you mean `groups`?",
+        ),
+        ("main.yaml", "  acme:", "  a/b:", "main.yaml:20:"),
+        (
+            "main.yaml",
+            "  staff: [allow",
+            "\tstaff: [allow",
+            "main.yaml:17: invalid YAML",
+        ),
+        (
+            "main.yaml",
+            "\nrules:",
+            &format!("\n{unreachable}"),
+            "main.yaml:13: `authenticators[2]`: fails on node 1",
+        ),
+        ("main.yaml", FILE, "# nothing", "only empty files"),
+        ("users.csv", "eve,pw", "eve,", "users.csv:3:"),
+        ("names.ndjson", "allow all", "permit all", "names.ndjson:1:"),
+    ] {
+        write_files(folder.path())?;
+        let path = folder.path().join(file);
+        fs::write(&path, fs::read_to_string(&path)?.replacen(old, new, 1))?;
+        shell.refused(&apply, why).await?;
+    }
+    write_files(folder.path())?;
+    shell
+        .with_new_key("editor --role editor")
+        .await?
+        .refused(&apply, "admin")
+        .await?;
+    let dry = shell.run(&format!("{apply} --dry-run")).await?;
+    let shown = String::from_utf8(dry.stdout)?;
+    assert_eq!(
+        (dry.status.code(), state().await?, shell.users("").await?.as_str()),
+        (Some(2), before, "")
+    );
+    for part in [
+        "+ authenticator `jwt`",
+        "- max_staleness: 300s",
+        "+ 2. deny subscribe #",
+        "+ order: jwt, ",
+        "2 new users",
+        "1 new ban",
+    ] {
+        assert!(
+            shown.contains(part) && !shown.contains("0123456789"),
+            "{part} in {shown}"
+        );
+    }
+
+    shell.text(&apply).await?;
+    assert_eq!(
+        shell.permission("--username ada publish own").await?,
+        "ALLOW NAME_RULE ada"
+    );
+    assert_eq!(
+        (
+            shell.login("--username ada --password-stdin <<< pw").await? == "ALLOW",
+            shell.login("--username eve --password-stdin <<< pw").await? == "ALLOW"
+        ),
+        (true, false)
+    );
+    shell.text("user update ada --password-stdin <<< changed").await?;
+    assert!(shell.text(&format!("{apply} --dry-run")).await?.contains("No changes"));
+
+    let (names, denial) = (
+        folder.path().join("names.ndjson"),
+        "{\"username\": \"ada\", \"rules\": [\"deny all own\"]}\n",
+    );
+    fs::write(&names, fs::read_to_string(&names)? + denial)?;
+    shell
+        .refused(&format!("{apply} --overwrite"), "two different lines for `ada`")
+        .await?;
+    fs::write(&names, denial)?;
+    shell
+        .script("ban remove --username eve\nban add --username eve --for 1h")
+        .await?;
+    assert_eq!(shell.run(&format!("{apply} --dry-run")).await?.status.code(), Some(2));
+    for why in ["another rule set for `ada`", "another ban for `eve`"] {
+        shell.refused(&apply, why).await?;
+    }
+    shell.text(&format!("{apply} --overwrite")).await?;
+    assert_eq!(
+        shell.permission("--username ada publish own").await?,
+        "DENY NAME_RULE ada"
+    );
+    assert!(shell.text(&apply).await?.contains("No changes"));
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dump_changes_nothing_and_overwrites_or_deletes_nothing_in_silence() -> Result<()> {
+    let ((cluster, shell, http, url), folder) = (start().await?, tempfile::tempdir()?);
+    write_files(folder.path())?;
+    let (first, dumped) = (folder.path().display(), folder.path().join("dump"));
+    shell
+        .script(&format!(
+            "apply -f {first}\nauthenticator create -f - <<< {}\ndump {}",
+            json!({"chain": "ws:..:x", "mechanism": "scram", "backend": "built_in_database"}),
+            dumped.display()
+        ))
+        .await?;
+    shell.refused(&format!("dump {first}"), "is not from a dump").await?;
+    let (apply, global) = (format!("apply -f {}", dumped.display()), dumped.join("global.yaml"));
+    let edit = |old: &str, new: &str| fs::write(&global, fs::read_to_string(&global)?.replace(old, new));
+    assert!(fs::read_to_string(&global)?.contains("secret: \"******\""));
+    assert!(shell.text(&format!("{apply} --prune")).await?.contains("No changes"));
+
+    // The same files can be changed and applied again and again.
+    for (old, new) in [("devices/", "things/"), ("things/", "stuff/"), ("1500ms", "2s")] {
+        edit(old, new)?;
+        assert!(shell.text(&apply).await?.contains("Applied 1 change"));
+    }
+    let colleague = shell.with_new_key("grace --role editor").await?;
+    for change in [
+        "rules set 'deny all x'",
+        "rules set --group staff 'deny all x'",
+        "rules set --group staff --no-rules",
+        "authenticator disable jwt",
+        "authenticator move jwt rear",
+    ] {
+        colleague.text(change).await?;
+        let verb = if change.contains("--no-rules") {
+            "deleted"
+        } else {
+            "changed"
+        };
+        shell.refused(&apply, &format!("`grace` has {verb}")).await?;
+        assert_eq!(shell.run(&format!("{apply} --dry-run")).await?.status.code(), Some(2));
+        shell.text(&format!("{apply} --overwrite")).await?;
+    }
+
+    shell.text("namespace delete acme").await?;
+    shell.refused(&apply, "group `staff` in namespace `acme`").await?;
+    shell.text(&format!("{apply} --overwrite")).await?;
+
+    // Only edits that the cluster lacks are kept beside a new dump.
+    let (dump, kept) = (format!("dump {}", dumped.display()), dumped.join("global.yaml.edited"));
+    shell
+        .script(&format!("{dump}\nrules set --group other 'deny all y'\n{dump}"))
+        .await?;
+    assert!(!kept.exists());
+    edit("stuff/", "unapplied/")?;
+    shell.text(&dump).await?;
+    assert!(fs::read_to_string(&kept)?.contains("unapplied/") && fs::read_to_string(&global)?.contains("stuff/"));
+
+    // A change between the dry run and the write.
+    let call = async |body: serde_json::Value| {
+        send(
+            http.post(format!("{url}/portcullis.v1.Configuration/Apply"))
+                .bearer_auth(shell.key())
+                .body(body.to_string()),
+        )
+        .await
+    };
+    let state = json!({"chains": [{"ruleSets": [{"group": "new", "acl": [{"permission": "allow", "action": "all", "topic": "a"}]}]}]});
+    let (_, planned) = call(json!({"state": state, "dryRun": true})).await?;
+    colleague.text("rules set --group new 'deny all a'").await?;
+    assert_eq!(
+        call(json!({"state": state, "plan": planned["plan"]})).await?.1["code"],
+        "failed_precondition"
+    );
+
+    fs::write(&global, "authenticators: []")?;
+    assert!(shell.text(&apply).await?.contains("No changes"));
+    shell
+        .refused(&format!("{apply} --prune --overwrite"), "has 2 users")
+        .await?;
+    assert_eq!(call(json!({"state": {}, "prune": true})).await?.0, 400);
+    assert_eq!(shell.users("").await?, "ada eve");
+    let pruned = shell
+        .run(&format!("{apply} --prune --overwrite --delete-users"))
+        .await?;
+    assert!(
+        pruned.status.success() && String::from_utf8(pruned.stderr)?.contains("chain `global` will allow every client")
+    );
+    assert_eq!(
+        shell.json("authenticator list").await?["authenticators"]
+            .as_array()
+            .map(Vec::len),
+        Some(1)
+    );
+    assert!(shell.text("audit changes").await?.contains("applied configuration"));
+    cluster.passed()
+}

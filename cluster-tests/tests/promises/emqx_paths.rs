@@ -1,0 +1,168 @@
+//! Scripts that were written for EMQX's REST API.
+
+use anyhow::{Context as _, Result};
+use serde_json::{Value, json};
+
+use super::json_api::{send, start};
+
+/// Each line has a request, and after `=>` its status and a part of its response.
+const SCRIPT: &str = r#"
+GET /api/v5/status => 200 emqx is running
+POST U {"user_id": "a/b c", "password": "one"} => 201 {"user_id":"a/b c","is_superuser":false,"namespace":null}
+POST U {"user_id": "a/b c", "password": "two"} => 409 "code":"ALREADY_EXISTS"
+PUT U/a%2Fb%20c {"password": "two", "is_superuser": true} => 200 {"user_id":"a/b c","is_superuser":true}
+PUT U/a%2Fb%20c {"password": "three"} => 200 "is_superuser":true
+PUT U/a%2Fb%20c {"user_id": "x", "password": "x"} => 400 "code":"BAD_REQUEST"
+PUT U/nobody {"password": "x"} => 404 "code":"NOT_FOUND"
+POST U {"user_id": "dev", "password": "pw"} => 201 dev
+POST U?ns=acme {"user_id": "dev", "password": "pw"} => 201 "namespace":"acme"
+POST U?ns=acme {"user_id": "x", "password": "pw", "namespace": "beta"} => 400 differ
+DELETE U/dev {"namespace": "acme"} => 204
+GET U?limit=1 => 200 {"data":[{"user_id":"a/b c","is_superuser":true}],"meta":{"page":1,"limit":1,"hasnext":true,"count":2}}
+GET U?limit=1&page=2 => 200 "dev","is_superuser":false}],"meta":{"page":2,"limit":1,"hasnext":false,"count":2}}
+GET U?like_user_id=ev => 200 "hasnext":false}}
+GET U?is_superuser=true => 200 "count":1
+GET U?limit=10001 => 400 INVALID_PARAMETER
+POST /api/v5/authentication/password_based:built_in_database/import_users?type=plain [{"user_id": "dev", "password": "pw"}, {"user_id": "new", "password": "x"}] => 200 {"total":2,"success":1,"override":1,"skipped":0,"failed":0}
+POST /api/v5/authentication/password_based:built_in_database/import_users?type=plain [{"user_id": "ok", "password": "x"}, {"user_id": "bad"}] => 400 nothing was imported
+GET U/ok => 404 NOT_FOUND
+POST /api/v5/authorization/sources {"type": "built_in_database", "enable": true} => 204
+POST /api/v5/authorization/sources {"type": "mysql"} => 400 only source
+POST R/users [{"username": "dev", "rules": [{"topic": "t/${clientid}", "permission": "allow", "action": "all"}]}] => 204
+POST R/users [{"username": "other", "rules": [{"topic": "x", "permission": "deny", "action": "all"}]}, {"username": "dev", "rules": []}] => 409 ALREADY_EXISTS
+GET R/users/other => 404 NOT_FOUND
+GET R/users?like_username=de => 200 [{"username":"dev","rules":[{"topic":"t/${clientid}","permission":"allow","action":"all","qos":[0,1,2],"retain":"all"}]}]
+PUT R/clients/c2 {"clientid": "c2", "rules": [{"topic": "t/#", "permission": "deny", "action": "publish", "qos": [0], "retain": false}]} => 204
+PUT R/clients/c2 {"clientid": "c3", "rules": []} => 400 differ
+PUT R/users/dev {"username": "dev", "rules": [{"topic": "x", "permission": "allow", "action": "all", "ipaddr": "10.0.0.1"}]} => 400 `ipaddr` is not supported
+PUT R/users/dev {"username": "dev", "rules": [{"topic": "%u", "permission": "allow", "action": "all"}]} => 400 text in EMQX 5
+POST R/all {"rules": [{"topic": "news", "permission": "allow", "action": "subscribe", "retain": true}]} => 204
+GET R/all => 200 "topic":"news"
+GET R/all?ns=acme => 200 {"rules":[]}
+DELETE R => 400 always enabled
+POST /api/v5/authentication {"mechanism": "jwt", "use_jwks": false, "algorithm": "hmac-based", "secret": "0123456789abcdef0123456789abcdef"} => 200 "secret":"******"
+POST /api/v5/authentication {"mechanism": "jwt", "algorithm": "hmac-based", "secret": "0123456789abcdef0123456789abcdef"} => 409 ALREADY_EXISTS
+PUT /api/v5/authentication/jwt/position/before:password_based%3Abuilt_in_database => 204
+GET /api/v5/authentication => 200 [{"enable":true,"id":"jwt"
+PUT /api/v5/authentication/jwt {"mechanism": "jwt", "enable": false, "use_jwks": false, "algorithm": "hmac-based", "secret": "******"} => 204
+GET /api/v5/authentication/jwt => 200 "enable":false
+GET /api/v5/authentication/jwt/status => 200 "node_status":[{"node":"portcullis@1"
+GET /api/v5/authentication/jwt/users => 400 BAD_REQUEST
+PUT /api/v5/authentication/order [{"id": "password_based:built_in_database"}, {"id": "jwt"}] => 204
+POST /api/v5/authentication/jwt/metrics/reset => 204
+DELETE /api/v5/authentication/jwt => 204
+DELETE /api/v5/authentication/jwt => 204
+POST /api/v5/banned {"as": "peerhost_net", "who": "10.0.0.0/8", "by": "me", "until": 4102444800} => 200 "until":"2100-01-01T00:00:00+00:00"
+POST /api/v5/banned {"as": "username", "who": "new"} => 200 "until":"infinity"
+POST /api/v5/banned {"as": "username", "who": "new"} => 400 ALREADY_EXISTS
+POST /api/v5/banned {"as": "clientid", "who": "c", "until": "2001-01-01T00:00:00Z"} => 400 future
+POST /api/v5/banned {"as": "clientid_re", "who": "c.*"} => 400 regular expression
+GET /api/v5/banned?like_username=^n => 200 "count":1
+DELETE /api/v5/banned/peerhost_net/10.0.0.0%2F8 => 204
+DELETE /api/v5/banned/clientid/c => 404 NOT_FOUND
+GET /api/v5/clients => 404 to the broker
+"#;
+
+const CLEANUP: &str = "
+DELETE /api/v5/banned => 204
+GET /api/v5/banned => 200 \"count\":0
+DELETE R/users/dev => 204
+DELETE R/users/dev => 404 NOT_FOUND
+DELETE U/dev => 204
+DELETE U/dev => 404 NOT_FOUND
+";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_script_for_emqx_works_with_another_address_and_key() -> Result<()> {
+    let (cluster, shell, http, url) = start().await?;
+    let users = "/api/v5/authentication/password_based%3Abuilt_in_database/users";
+    let run = async |script: &str| {
+        for line in script.lines().filter(|line| !line.is_empty()) {
+            let (request, expected) = line.split_once(" => ").context("no result")?;
+            let mut words = request.splitn(3, ' ');
+            let (method, path) = (words.next().context("no method")?, words.next().context("no path")?);
+            let path = match path.split_at(1) {
+                ("U", rest) => format!("{users}{rest}"),
+                ("R", rest) => format!("/api/v5/authorization/sources/built_in_database/rules{rest}"),
+                _ => path.to_owned(),
+            };
+            let request = http
+                .request(method.parse()?, format!("{url}{path}"))
+                .basic_auth("any", Some(shell.key()));
+            let (status, body) = send(request.body(words.next().unwrap_or_default().to_owned())).await?;
+            assert!(
+                status.to_string() == expected[..3] && body.to_string().contains(expected[3..].trim()),
+                "{line}\n{status} {body}"
+            );
+        }
+        anyhow::Ok(())
+    };
+    assert_eq!(
+        send(http.get(format!("{url}/status"))).await?,
+        (200, json!("Node portcullis@1 is started\nemqx is running"))
+    );
+    run(SCRIPT).await?;
+    assert_eq!(
+        shell.login("--username 'a/b c' --password-stdin <<< three").await?,
+        "ALLOW"
+    );
+    assert_ne!(shell.login("--username new --password-stdin <<< x").await?, "ALLOW");
+    assert_eq!(
+        shell.permission("--username dev --client-id c1 publish t/c1").await?,
+        "ALLOW NAME_RULE dev"
+    );
+    assert_eq!(
+        shell.permission("--username dev --client-id c2 publish t/c2").await?,
+        "DENY NAME_RULE c2"
+    );
+    run(CLEANUP).await?;
+
+    let form = "--x\r\nContent-Disposition: form-data; name=\"filename\"; filename=\"u.csv\"\r\n\r\nuser_id,password,is_superuser\nzed,pw,false\r\n--x--\r\n";
+    let import = http
+        .post(format!("{url}{}?type=plain", users.replace("/users", "/import_users")))
+        .header("content-type", "multipart/form-data; boundary=x");
+    let log_in = |password: &str| {
+        http.post(format!("{url}/api/v5/login"))
+            .body(json!({"username": "admin", "password": password}).to_string())
+    };
+    let (_, token) = send(log_in(shell.key())).await?;
+    assert_eq!(
+        send(
+            import
+                .bearer_auth(token["token"].as_str().context("no token")?)
+                .body(form)
+        )
+        .await?
+        .1["success"],
+        1
+    );
+
+    let (viewer, tenant) = (
+        shell.with_new_key("v --role viewer").await?,
+        shell.with_new_key("t --role editor --namespace acme").await?,
+    );
+    let delete = || http.delete(format!("{url}{users}/zed"));
+    for (request, status, code) in [
+        (delete(), 401, "AUTHORIZATION_HEADER_ERROR"),
+        (delete().basic_auth("a", Some("b")), 401, "BAD_API_KEY_OR_SECRET"),
+        (delete().bearer_auth("b"), 401, "BAD_TOKEN"),
+        (log_in("public"), 401, "BAD_USERNAME_OR_PWD"),
+        (delete().bearer_auth(viewer.key()), 403, "UNAUTHORIZED_ROLE"),
+        (delete().bearer_auth(tenant.key()), 404, "NOT_FOUND"),
+        (
+            http.get(format!("{url}{users}?ns=beta")).bearer_auth(tenant.key()),
+            403,
+            "UNAUTHORIZED_ROLE",
+        ),
+        (
+            delete().bearer_auth(shell.key()).header("origin", "null"),
+            403,
+            "UNAUTHORIZED_ROLE",
+        ),
+    ] {
+        let (found, error) = send(request).await?;
+        assert_eq!((found, &error["code"]), (status, &Value::from(code)), "{error}");
+    }
+    assert_eq!(shell.users("").await?, "a/b c new zed");
+    cluster.passed()
+}

@@ -1,0 +1,115 @@
+//! Runs the command line as a script would.
+
+use std::process::Output;
+
+use anyhow::{Context as _, Result, ensure};
+use cluster_tests::Cluster;
+use serde_json::Value;
+
+use super::cli;
+
+pub(super) struct Shell {
+    endpoint: String,
+    key: String,
+}
+
+impl Shell {
+    /// Talks to a node with the admin key.
+    pub(super) fn new(cluster: &Cluster, node: u64) -> Result<Self> {
+        Ok(Self {
+            endpoint: format!("http://{}", cluster.node(node)?.api),
+            key: cluster.api_key().to_owned(),
+        })
+    }
+
+    /// The same node with a new key, which `operator create` makes with these arguments.
+    pub(super) async fn with_new_key(&self, arguments: &str) -> Result<Self> {
+        let created = self.json(&format!("operator create {arguments}")).await?;
+        Ok(Self {
+            endpoint: self.endpoint.clone(),
+            key: created["apiKey"].as_str().context("no key")?.to_owned(),
+        })
+    }
+
+    pub(super) fn key(&self) -> &str {
+        &self.key
+    }
+
+    /// The text after ` <<< ` is the standard input.
+    pub(super) async fn run(&self, line: &str) -> Result<Output> {
+        let (command, input) = line.split_once(" <<< ").unwrap_or((line, ""));
+        let words = shlex::split(command).context("unbalanced quotes")?;
+        let arguments: Vec<_> = words.iter().map(String::as_str).collect();
+        cli::run(
+            &arguments,
+            &[
+                ("PORTCULLIS_ENDPOINT", &self.endpoint),
+                ("PORTCULLIS_API_KEY", &self.key),
+            ],
+            input,
+        )
+        .await
+    }
+
+    /// The output of a command that must succeed.
+    pub(super) async fn text(&self, line: &str) -> Result<String> {
+        let output = self.run(line).await?;
+        ensure!(output.status.success(), "{line}: {output:?}");
+        Ok(String::from_utf8(output.stdout)?)
+    }
+
+    /// Runs each line that is not empty.
+    pub(super) async fn script(&self, lines: &str) -> Result<()> {
+        for line in lines.lines().map(str::trim).filter(|line| !line.is_empty()) {
+            self.text(line).await?;
+        }
+        Ok(())
+    }
+
+    /// The JSON output, whatever the exit code.
+    pub(super) async fn json(&self, line: &str) -> Result<Value> {
+        cli::json(&self.run(&format!("--output json {line}")).await?).with_context(|| line.to_owned())
+    }
+
+    /// The command must fail with this text in its error.
+    pub(super) async fn refused(&self, line: &str, why: &str) -> Result<()> {
+        let output = self.run(line).await?;
+        ensure!(
+            !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(why),
+            "{line}: no `{why}` in {output:?}"
+        );
+        Ok(())
+    }
+
+    /// `ALLOW`, or the reason of the denial.
+    pub(super) async fn login(&self, options: &str) -> Result<String> {
+        let response = self.json(&format!("login {options}")).await?;
+        Ok(response["reason"]
+            .as_str()
+            .or(response["decision"].as_str())
+            .context("no decision")?
+            .to_owned())
+    }
+
+    /// The decision about a topic and what has made it, such as `ALLOW GROUP_RULE sensors`.
+    pub(super) async fn permission(&self, options: &str) -> Result<String> {
+        let response = self.json(&format!("authorize {options}")).await?;
+        Ok(["decision", "source", "sourceName"]
+            .iter()
+            .filter_map(|field| response["permissions"][0][field].as_str())
+            .collect::<Vec<_>>()
+            .join(" "))
+    }
+
+    /// The names that `user list` shows with these options, with spaces between them.
+    pub(super) async fn users(&self, options: &str) -> Result<String> {
+        let list = self.json(&format!("user list {options}")).await?;
+        Ok(list["users"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(|user| user["userId"].as_str())
+            .collect::<Vec<_>>()
+            .join(" "))
+    }
+}
