@@ -155,6 +155,8 @@ def add_a_fleet(node: Node) -> None:
     node.run("ban", "add", "--username", "eve", "--address", "203.0.113.0/24", "--reason", "stolen")
     (node.folder / "groups.yaml").write_text("groups: {sensors: [allow publish data]}")
     node.run("apply", "-f", str(node.folder / "groups.yaml"))
+    node.run("rules", "set", "--namespace", "gone", "allow all gone/#")
+    node.run("namespace", "delete", "gone", "--yes")
 
 
 def fill(node: Node, second: Node) -> list[str]:
