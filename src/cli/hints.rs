@@ -9,6 +9,7 @@ use super::error::Hint;
 use super::names::{Named, suggestion};
 use super::operators::{list_accounts, list_operators};
 use super::options::{DatabaseOptions, GlobalOptions};
+use super::users::found_elsewhere;
 use crate::wire::pb::v1::{Authenticator, ListUsersRequest};
 use crate::wire::{Client, ClientError};
 
@@ -72,7 +73,10 @@ pub(super) async fn near_miss(
             let all = list_accounts(&client).await.ok()?.accounts;
             all.into_iter().map(|account| Named::plain(account.name)).collect()
         }
-        "user" => similar_users(&client, name, database?).await?,
+        "user" => match found_elsewhere(&client, name, database?).await {
+            Some(hint) => return Some(hint),
+            None => similar_users(&client, name, database?).await?,
+        },
         "deleted user" => {
             let rule = "A user can be restored for 30 minutes, with the key that has deleted it by its name alone. \
                         Each key keeps its last 8 users.";

@@ -248,3 +248,40 @@ async fn a_certificate_is_admitted_by_its_ca_or_its_pin_and_denied_with_its_reas
     .await?;
     cluster.passed()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn commands_and_receipts_name_the_other_database_that_has_a_user() -> Result<()> {
+    let cluster = Cluster::start(node_binary!(), 1).await?;
+    let shell = Shell::new(&cluster, 1)?;
+    Certificates::create(&shell).await?;
+    shell
+        .text("user create tenant --authenticator certificate --namespace acme")
+        .await?;
+    for command in [
+        "disable ada",
+        "delete ada",
+        "get ada",
+        "disable tenant --namespace acme",
+    ] {
+        shell
+            .refused(&format!("user {command}"), "`--authenticator certificate`")
+            .await?;
+    }
+    let in_no_namespace = String::from_utf8(shell.run("user get tenant").await?.stderr)?;
+    assert!(
+        in_no_namespace.contains("tenant") && !in_no_namespace.contains("--authenticator"),
+        "{in_no_namespace}"
+    );
+
+    shell
+        .script("user create ada --generate\nuser create bob --generate")
+        .await?;
+    let one = shell.text("user disable ada --wait").await?;
+    assert!(one.contains("another authenticator"), "{one}");
+    let several = shell.text("user delete ada bob --yes --wait").await?;
+    assert!(
+        several.contains("refuses them in `password_based:built_in_database`"),
+        "{several}"
+    );
+    cluster.passed()
+}

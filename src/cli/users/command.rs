@@ -30,7 +30,7 @@ pub(in crate::cli) enum UserCommand {
     Create(NewUserOptions),
     /// Change a user
     Update(UserChanges),
-    /// Give a user a new password while the old one still works
+    /// Give a user a new password or certificate while the old one still works
     Rotate(RotateOptions),
     /// Deny all logins of a user, but keep it
     Disable {
@@ -98,7 +98,7 @@ pub(in crate::cli) struct ListOptions {
     /// Show only users without a login for this long, such as 90d
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     unused_for: Option<Duration>,
-    /// Show only users that still need the old password of their rotation
+    /// Show only users that still need their old password or certificate
     #[arg(long)]
     old_password: bool,
     /// Users per page, at most 1000

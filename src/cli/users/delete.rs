@@ -95,9 +95,11 @@ pub(super) async fn run(options: DeleteOptions, global: &GlobalOptions) -> anyho
         "Deleted {} users; {} did not exist (revision {})",
         deleted.deleted, deleted.missing, deleted.revision
     );
+    // Other authenticators can have users of these names.
+    let effect = format!("refuse them in `{}`", database.authenticator);
     options
         .wait
-        .show(global, &deleted, text, deleted.revision, "refuse them")
+        .show(global, &deleted, text, deleted.revision, &effect)
         .await
 }
 

@@ -117,7 +117,7 @@ pub(in crate::cli) struct UserChanges {
     /// Remove the user from all groups
     #[arg(long, conflicts_with = "groups")]
     no_groups: bool,
-    /// End a rotation now: the old password stops working
+    /// End a rotation now: the old password or certificate stops working
     #[arg(long)]
     end_overlap: bool,
     /// Replace all attributes; repeat for more

@@ -12,3 +12,4 @@ mod shown;
 
 pub(super) use self::command::{UserCommand, run};
 pub(super) use self::import::import_file;
+pub(super) use self::namesakes::found_elsewhere;

@@ -1,5 +1,8 @@
 //! Users of the same name in other databases of a chain, such as the second user of `user create --scram`.
 
+use tonic::Response;
+
+use crate::cli::options::DatabaseOptions;
 use crate::cli::output::warn;
 use crate::wire::Client;
 use crate::wire::pb::v1::{GetUserRequest, ListAuthenticatorsRequest, User};
@@ -11,8 +14,8 @@ const USUAL_DATABASES: [&str; 3] = [
     "certificate",
 ];
 
-/// Warns about each that a change of `user` has not reached, as far as the key may read it. Returns whether there is one.
-pub(super) async fn warn_about(client: &Client, user: &User, is_missed: impl Fn(&User) -> bool) -> bool {
+/// The users of this name in the other databases of its chain, as far as the key may read them.
+async fn namesakes(client: &Client, user: &User) -> Vec<User> {
     let request = ListAuthenticatorsRequest {
         chain: user.chain.clone(),
         ..ListAuthenticatorsRequest::default()
@@ -26,27 +29,43 @@ pub(super) async fn warn_about(client: &Client, user: &User, is_missed: impl Fn(
         }
         Err(_) => USUAL_DATABASES.map(str::to_owned).into(),
     };
-    let mut warnings = Vec::new();
+    let mut found = Vec::new();
     for id in databases.into_iter().filter(|id| *id != user.authenticator) {
         let request = GetUserRequest {
             chain: user.chain.clone(),
-            authenticator: id.clone(),
+            authenticator: id,
             namespace: user.namespace.clone(),
             user_id: user.user_id.clone(),
         };
-        if client
-            .users()
-            .get(request)
-            .await
-            .is_ok_and(|other| is_missed(other.get_ref()))
-        {
-            warnings.push(format!(
-                "the user of this name in `{id}` is unchanged: repeat the command with `--authenticator {id}`"
-            ));
-        }
+        found.extend(client.users().get(request).await.map(Response::into_inner));
     }
+    found
+}
+
+/// Warns about each that a change of `user` has not reached. Returns whether there is one.
+pub(super) async fn warn_about(client: &Client, user: &User, is_missed: impl Fn(&User) -> bool) -> bool {
+    let warning = |User { authenticator: id, .. }| {
+        format!("the user of this name in `{id}` is unchanged: repeat the command with `--authenticator {id}`")
+    };
+    let missed = namesakes(client, user).await.into_iter().filter(is_missed);
+    let warnings: Vec<_> = missed.map(warning).collect();
     warn(&warnings);
     !warnings.is_empty()
+}
+
+/// The hint for a name that `database` lacks, if another one has it.
+pub(in crate::cli) async fn found_elsewhere(client: &Client, name: &str, database: &DatabaseOptions) -> Option<String> {
+    let missing = User {
+        chain: database.chain.clone(),
+        authenticator: database.authenticator.split('/').next()?.to_owned(),
+        namespace: database.namespace.name.clone(),
+        user_id: name.to_owned(),
+        ..User::default()
+    };
+    let id = namesakes(client, &missing).await.into_iter().next()?.authenticator;
+    Some(format!(
+        "Another authenticator has a user of this name: add `--authenticator {id}`."
+    ))
 }
 
 /// Continues "3 of 3 nodes" after a user was disabled or deleted. A receipt must not promise more than that.

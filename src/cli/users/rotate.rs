@@ -25,7 +25,7 @@ Examples:
 pub(in crate::cli) struct RotateOptions {
     /// User name
     name: String,
-    /// How long the old password still works; 0s also revokes connected clients
+    /// How long the old one still works; 0s also revokes connected clients
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     overlap: Duration,
     /// Generate the password, and print it once
