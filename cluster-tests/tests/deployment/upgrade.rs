@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use cluster_tests::calls::{all_log_in, create_user, is_allowed, new_user};
 use cluster_tests::load::Load;
 use cluster_tests::other_version::propose_encoded;
 use cluster_tests::{Cluster, Options, TIMEOUT, node_binary, wait_for};
-use portcullis::store::{Command, command};
+use portcullis::store::Command;
 use portcullis::wire::pb::v1::FinaliseRequest;
 
 use crate::ROOT;
@@ -119,8 +119,8 @@ async fn an_upgrade_from_the_last_release_and_back_under_load_loses_nothing() ->
 async fn an_upgrade_and_a_rollback_under_load_lose_nothing() -> Result<()> {
     let (old, new) = (node_binary!(), &*format!("{ROOT}/target/next-version"));
     // The variant after the last one of this build.
-    let last = Command::from(command::RevokeJoinSecret([0; 32]));
-    let new_command = postcard::from_bytes::<u32>(&postcard::to_stdvec(&last)?)? + 1;
+    let is_unknown = |variant: &u8| postcard::from_bytes::<Command>(&[*variant]) == Err(postcard::Error::SerdeDeCustom);
+    let new_command = u32::from((0..128).find(is_unknown).context("every variant is known")?);
     let mut cluster = Options::new(old, 3).with_small_snapshots().start().await?;
     create_user(&cluster.client(1).await?, "ada", "pw").await?;
     cluster.agree().await?;
