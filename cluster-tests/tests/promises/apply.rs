@@ -230,6 +230,11 @@ async fn a_dump_changes_nothing_and_overwrites_or_deletes_nothing_in_silence() -
     shell
         .script(&format!("{dump}\nrules set --group other 'deny all y'\n{dump}"))
         .await?;
+    fs::write(
+        &global,
+        format!("---\n{}", fs::read_to_string(&global)?).replace('\n', "\r\n"),
+    )?;
+    shell.text(&dump).await?;
     assert!(!kept.exists());
     edit("stuff/", "unapplied/")?;
     shell.text(&dump).await?;

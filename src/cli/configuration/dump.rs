@@ -137,7 +137,8 @@ fn earlier_dump(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
             .into_iter()
             .flatten()
             .chain([&value]);
-        if !text.starts_with(HEAD.trim_end())
+        // Linters put `---` above the first comment.
+        if !text.lines().any(|line| line.trim_end() == HEAD.trim_end())
             || objects.any(|object| {
                 ["users", "name_rules", "bans"]
                     .iter()
