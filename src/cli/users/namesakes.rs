@@ -64,7 +64,7 @@ pub(in crate::cli) async fn found_elsewhere(client: &Client, name: &str, databas
     };
     let id = namesakes(client, &missing).await.into_iter().next()?.authenticator;
     Some(format!(
-        "Another authenticator has a user of this name: add `--authenticator {id}`."
+        "Another authenticator has this user: add `--authenticator {id}`."
     ))
 }
 
