@@ -1,7 +1,7 @@
 //! The folder that a migration writes. Rows go straight to files, and the folder gets its name when it is complete.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, BufWriter, Write as _};
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
@@ -15,6 +15,7 @@ use tempfile::TempDir;
 
 use crate::admin::{ForeignUser, check_chain_rules, check_rules};
 use crate::auth::{AclRule, GLOBAL_CHAIN};
+use crate::hash::weakness;
 use crate::text::{printable, shown_path};
 use crate::yaml;
 
@@ -85,6 +86,8 @@ pub struct Output {
     target: PathBuf,
     folder: TempDir,
     files: BTreeMap<String, BufWriter<File>>,
+    /// The files of users that can log in only with `allow_legacy_hashes`.
+    with_weak_hashes: BTreeSet<String>,
     report: Report,
 }
 
@@ -108,6 +111,7 @@ impl Output {
                 target,
                 folder,
                 files: BTreeMap::new(),
+                with_weak_hashes: BTreeSet::new(),
                 report: Report::default(),
             })
         };
@@ -160,6 +164,12 @@ impl Output {
         if let Some(fault) = check_rules(&user.acl).first() {
             self.loss(format!("The user `{}` is disabled: it {}.", user.user_id, fault.why))?;
             (user.disabled, user.acl) = (true, Vec::new());
+        }
+        if !user.is_plain && weakness(&user.password).is_some() && self.with_weak_hashes.insert(file.to_owned()) {
+            self.loss(format!(
+                "{file} has weak hashes, so its authenticator gets `allow_legacy_hashes`. A login replaces such a hash: \
+                 turn the setting off once all users have logged in."
+            ))?;
         }
         let mut row = Map::from_iter([
             ("user_id".to_owned(), user.user_id.into()),
@@ -251,6 +261,14 @@ impl Output {
         for fields in chain.authenticators.iter_mut().filter_map(Value::as_object_mut) {
             if let Some(Value::Array(mut names)) = fields.shift_remove("users") {
                 names.retain(|name| name.as_str().is_some_and(|name| self.files.contains_key(name)));
+                if names
+                    .iter()
+                    .filter_map(Value::as_str)
+                    .any(|name| self.with_weak_hashes.contains(name))
+                    && let Value::Object(settings) = fields.entry("settings").or_insert_with(|| json!({}))
+                {
+                    settings.insert("allow_legacy_hashes".to_owned(), true.into());
+                }
                 fields.extend((!names.is_empty()).then(|| ("users".to_owned(), names.into())));
             }
         }

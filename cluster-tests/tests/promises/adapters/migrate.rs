@@ -116,6 +116,14 @@ async fn password_and_acl_files_allow_no_more_after_a_migration() -> Result<()> 
             .arg(&passwords),
     )
     .await?;
+    // The hash of Mosquitto 1.6, which is too weak for new passwords here.
+    output_of(
+        Command::new(find("mosquitto_passwd", "mosquitto")?)
+            .args(["-H", "sha512", "-b"])
+            .arg(&passwords)
+            .args(["u3", "pw"]),
+    )
+    .await?;
     let mut text =
         "topic readwrite #\nuser root\ntopic #\npattern write b/%u\npattern read b/%c/#\npattern c/%u-x\n".to_owned();
     for name in &names {
