@@ -73,7 +73,7 @@ async fn a_ban_denies_logins_and_topics_until_it_ends() -> Result<()> {
     cluster.passed()
 }
 
-/// Reads until a message has reached the revision. Returns cause and name of each revocation, and `everybody`.
+/// Reads until a message has reached the revision. Returns cause and name of each revocation, and the word `everybody` for `check_everybody`.
 async fn revocations(client: &Client, after: u64, until: u64) -> Result<Vec<String>> {
     let mut stream = client
         .login()

@@ -208,7 +208,7 @@ impl Trust {
         Ok(trust)
     }
 
-    /// Whether there are lists, but nothing tells which certificates this CA has revoked.
+    /// Whether `crlfile` is set but has no list of this trusted CA. A CA that is itself revoked needs none.
     fn lacks_list(&self, name: &Name) -> bool {
         !self.lists.is_empty()
             && self.lists.iter().all(|list| list.issuer != *name)

@@ -132,7 +132,7 @@ pub(super) async fn check_expiry(broker: SocketAddr, is_disconnected: bool) -> R
     client.ping().await
 }
 
-/// Nothing tells NATS of a revocation.
+/// NATS asks only at the login, so a revoked client stays connected.
 pub(super) async fn check_clients_stay(test: &AdapterTest, broker: SocketAddr) -> Result<()> {
     let shell = Shell::new(&test.cluster, 1)?;
     shell.text("user create stays --password-stdin <<< pw").await?;
