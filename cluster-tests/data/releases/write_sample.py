@@ -277,6 +277,9 @@ def write_sample(node: Node, second: Node, output: Path) -> None:
 
 def main() -> None:
     program, output = sys.argv[1:]
+    if Path(output).exists():
+        sys.exit(f"{output} exists. The sample of a release is never written again: name a new folder.")
+    Path(output).mkdir(parents=True)
     with tempfile.TemporaryDirectory() as folder:
         node, second = (Node(program, Path(folder) / name, name == "first") for name in ["first", "second"])
         try:

@@ -11,6 +11,7 @@
 
 mod encodings;
 mod format_0;
+mod frozen_files;
 mod routes;
 mod sample;
 mod stored_data;

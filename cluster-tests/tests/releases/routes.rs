@@ -1,4 +1,4 @@
-//! The HTTP routes and the metrics of the first release, at a running node.
+//! The HTTP routes and the metrics of each release, at a running node.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,11 +8,11 @@ use cluster_tests::authority::Authority;
 use reqwest::redirect::Policy;
 use reqwest::{Client, StatusCode};
 
-use crate::sample::{SampleNode, data, has_all_lines};
+use crate::sample::{RELEASES, SampleNode, data, has_all_lines};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_routes_and_metrics_of_the_first_release_are_served() -> Result<()> {
-    let mut node = SampleNode::with_folder("format-1").await?;
+async fn the_routes_and_metrics_of_each_release_are_served() -> Result<()> {
+    let mut node = SampleNode::with_folder("format-2").await?;
     // Only a port with a certificate has its metrics.
     let (folder, certificate) = (tempfile::tempdir()?, Authority::new("test")?.server(&["localhost"])?);
     for (name, pem) in [("CERT", &certificate.certificate), ("KEY", &certificate.key)] {
@@ -27,15 +27,22 @@ async fn the_routes_and_metrics_of_the_first_release_are_served() -> Result<()> 
     let client = Client::builder().no_proxy().redirect(Policy::none());
     let client = client.tls_danger_accept_invalid_certs(true).build()?;
     let metrics = client.get(format!("http://{}/metrics", node.cluster.node(1)?.http));
-    has_all_lines("0.1.0/metrics.txt", &metric_lines(&metrics.send().await?.text().await?))?;
+    let metrics = metric_lines(&metrics.send().await?.text().await?);
 
-    for route in fs::read_to_string(data("0.1.0/routes.txt"))?.lines() {
-        ensure!(is_served(&node, &client, route).await?, "`{route}` is gone");
+    for release in RELEASES {
+        has_all_lines(&format!("{release}/metrics.txt"), &metrics)?;
+        for route in fs::read_to_string(data(release).join("routes.txt"))?.lines() {
+            ensure!(is_served(&node, &client, route).await?, "`{route}` is gone");
+        }
     }
     for unknown in [
         "http GET /nothing",
         "http GET /logout",
         "http POST /help",
+        "http GET /api/v5/nothing",
+        "http PUT /api/v5/banned",
+        "http POST /portcullis.v1.Users/Nothing",
+        "http POST /portcullis.v1.Nothing/Get",
         "adapters POST /emqx/nothing",
         "adapters POST /grpc.AuthService/Nothing",
     ] {
@@ -81,5 +88,6 @@ async fn is_served(node: &SampleNode, client: &Client, route: &str) -> Result<bo
     let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok());
     // The dashboard answers a GET that a path does not have with a redirect to its parent.
     let is_fallback = method == "GET" && header("location").is_some_and(|to| !to.starts_with("/login"));
-    Ok(response.status() != StatusCode::NOT_FOUND && header("grpc-status") != Some("12") && !is_fallback)
+    let is_unknown = [StatusCode::NOT_FOUND, StatusCode::METHOD_NOT_ALLOWED].contains(&response.status());
+    Ok(!is_unknown && header("grpc-status") != Some("12") && !is_fallback)
 }

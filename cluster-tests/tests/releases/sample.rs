@@ -10,6 +10,9 @@ use cluster_tests::{Cluster, Options, node_binary, wait_for};
 use serde_json::Value;
 use tokio::io::AsyncWriteExt as _;
 
+/// The folders with the surface, the metrics and the routes of each release.
+pub(crate) const RELEASES: [&str; 2] = ["0.1.0", "0.2.0"];
+
 pub(crate) fn data(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("data/releases").join(name)
 }

@@ -6,10 +6,10 @@ use anyhow::Result;
 use prost_reflect::{DescriptorPool, Kind};
 use serde_json::Value;
 
-use crate::sample::has_all_lines;
+use crate::sample::{RELEASES, has_all_lines};
 
 #[test]
-fn nothing_of_the_first_release_is_removed_or_changed() -> Result<()> {
+fn nothing_of_a_release_is_removed_or_changed() -> Result<()> {
     let mut lines = Vec::new();
     add_api(&mut lines)?;
     let mut program = portcullis::cli::command();
@@ -26,7 +26,10 @@ fn nothing_of_the_first_release_is_removed_or_changed() -> Result<()> {
     }
     lines.sort();
     lines.dedup();
-    has_all_lines("0.1.0/surface.txt", &lines)
+    for release in RELEASES {
+        has_all_lines(&format!("{release}/surface.txt"), &lines)?;
+    }
+    Ok(())
 }
 
 fn add_api(lines: &mut Vec<String>) -> Result<()> {
