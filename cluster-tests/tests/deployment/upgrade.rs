@@ -1,4 +1,4 @@
-//! A rolling upgrade and a rollback with two builds: the last release and this one, and this one and the next.
+//! A rolling upgrade and a rollback with two builds: each release and this source, and this source and the next version.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -8,7 +8,7 @@ use cluster_tests::calls::{all_log_in, create_user, is_allowed, new_user};
 use cluster_tests::load::Load;
 use cluster_tests::other_version::propose_encoded;
 use cluster_tests::{Cluster, Options, TIMEOUT, node_binary, wait_for};
-use portcullis::store::Command;
+use portcullis::store::{Command, NEWEST_VERSION};
 use portcullis::wire::pb::v1::FinaliseRequest;
 
 use crate::ROOT;
@@ -71,10 +71,36 @@ async fn write_and_retry(cluster: &Cluster, step: &str) -> Result<Vec<String>> {
     Ok(names)
 }
 
+/// A release that `cluster-tests/upgrade` has built.
+struct Release {
+    name: &'static str,
+    /// The newest cluster version that it knows.
+    cluster_version: u32,
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the build of the last release: run cluster-tests/upgrade"]
-async fn an_upgrade_from_the_last_release_and_back_under_load_loses_nothing() -> Result<()> {
-    let (old, new) = (&*std::env::var("RELEASED_PROGRAM")?, node_binary!());
+#[ignore = "needs the build of the release: run cluster-tests/upgrade"]
+async fn an_upgrade_from_0_1_0_and_back_under_load_loses_nothing() -> Result<()> {
+    upgrade_from(Release {
+        name: "0.1.0",
+        cluster_version: 1,
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the build of the release: run cluster-tests/upgrade"]
+async fn an_upgrade_from_0_2_0_and_back_under_load_loses_nothing() -> Result<()> {
+    upgrade_from(Release {
+        name: "0.2.0",
+        cluster_version: 2,
+    })
+    .await
+}
+
+async fn upgrade_from(release: Release) -> Result<()> {
+    let old = &*format!("{ROOT}/target/releases/portcullis-{}", release.name);
+    let new = node_binary!();
     let mut cluster = Options::new(old, 3).with_small_snapshots().start().await?;
     create_user(&cluster.client(1).await?, "ada", "pw").await?;
     cluster.agree().await?;
@@ -85,8 +111,9 @@ async fn an_upgrade_from_the_last_release_and_back_under_load_loses_nothing() ->
             users.extend(write_and_retry(&cluster, &format!("step-{round}-{id}")).await?);
         }
     }
-    ensure!(wait_for("the end of the upgrade", async || finalise(&cluster).await.map(Some)).await? == 2);
-    // Each node now replays a log, and opens a state, with both formats.
+    let finalised = wait_for("the end of the upgrade", async || finalise(&cluster).await.map(Some)).await?;
+    ensure!(finalised == NEWEST_VERSION);
+    // Each node now replays a log, and opens a state, that both programs have written.
     for id in cluster.ids() {
         logins += replace(&mut cluster, id, new).await?;
         users.extend(write_and_retry(&cluster, &format!("finalised-{id}")).await?);
@@ -106,9 +133,12 @@ async fn an_upgrade_from_the_last_release_and_back_under_load_loses_nothing() ->
     node.kill().await?;
     node.binary = old.into();
     node.start()?;
-    ensure!(!node.exited(TIMEOUT).await?.success(), "the last release has started");
-    node.binary = new.into();
-    node.start()?;
+    // A release that knows the cluster version can still return. An older one must refuse the folder, and leave it usable.
+    if release.cluster_version < finalised {
+        ensure!(!node.exited(TIMEOUT).await?.success(), "the release has started");
+        node.binary = new.into();
+        node.start()?;
+    }
     cluster.node_ready(3).await?;
     cluster.agree().await?;
     cluster.passed()
