@@ -20,8 +20,8 @@ pub use portcullis_cluster::wire;
 pub use {
     portcullis_backends as backends,
     portcullis_cluster::{self as cluster, net, raft},
-    portcullis_dashboard as dashboard,
-    portcullis_model::{auth, fields, hash, tasks, text},
+    portcullis_dashboard as dashboard, portcullis_hash as hash,
+    portcullis_model::{auth, fields, tasks, text},
     portcullis_server::{adapters, admin, api, audit, login, telemetry},
     portcullis_store::{self as store, disk, journal},
 };

@@ -54,7 +54,7 @@ const MODULES: &[(&str, &str)] = &[
 
 /// The crates that hold several of these modules.
 const NESTED: &[(&str, &str)] = &[
-    ("model", "auth fields hash tasks text"),
+    ("model", "auth fields tasks text"),
     ("store", "disk journal"),
     ("cluster", "net raft wire"),
     ("server", "adapters admin api audit login telemetry"),
@@ -203,7 +203,7 @@ fn module_of(path: &str) -> &str {
 
 /// The files at the top of a crate name each other without a module in between.
 fn is_own_item(module: &str, used: &str) -> bool {
-    ["backends", "client", "cluster", "dashboard", "store"].contains(&module)
+    ["backends", "client", "cluster", "dashboard", "hash", "store"].contains(&module)
         && !MODULES.iter().any(|(name, _)| *name == used)
 }
 

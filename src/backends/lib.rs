@@ -45,7 +45,8 @@ mod testing;
 mod timeouts;
 mod timing;
 
-use portcullis_model::{auth, fields, hash, tasks, text};
+use portcullis_hash as hash;
+use portcullis_model::{auth, fields, tasks, text};
 
 pub use self::acl::{rules as read_rules, rules_to_json};
 pub use self::backend::Context;

@@ -1,7 +1,6 @@
-//! The domain of Portcullis: credentials, chains, rules, settings fields and password hashes.
+//! The domain of Portcullis: credentials, chains, rules and settings fields.
 
 pub mod auth;
 pub mod fields;
-pub mod hash;
 pub mod tasks;
 pub mod text;

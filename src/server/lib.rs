@@ -12,7 +12,8 @@ pub mod telemetry;
 
 use portcullis_backends as backends;
 use portcullis_cluster::{self as cluster, net, wire};
-use portcullis_model::{auth, fields, hash, tasks, text};
+use portcullis_hash as hash;
+use portcullis_model::{auth, fields, tasks, text};
 use portcullis_store::{self as store, disk};
 #[cfg(test)]
 use {portcullis_cluster::raft, portcullis_store::journal};

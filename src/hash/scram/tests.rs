@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use proptest::prelude::{any, proptest};
 
 use super::{Scram, ScramHash, ScramRecord};
-use crate::hash::{StoredHash, scram_client_proof};
+use crate::{StoredHash, scram_client_proof};
 
 /// RFC 7677 section 3.
 const SALT: &str = "W22ZaJ0SNY7soEsUEjb6gQ==";

@@ -257,7 +257,7 @@ pub(super) fn parse_ldap(digest: Digest, salt_position: SaltPosition, base64: &s
 #[cfg(test)]
 mod tests {
     use super::{Digest, SaltPosition, SaltedDigest};
-    use crate::hash::{Algorithm, StoredHash};
+    use crate::{Algorithm, StoredHash};
 
     fn matches(digest: Digest, salt_position: SaltPosition, hash: &str, salt: &str, password: &str) -> bool {
         let algorithm = Algorithm::Digest(SaltedDigest { digest, salt_position });

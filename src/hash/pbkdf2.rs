@@ -186,7 +186,7 @@ pub(super) fn parse(
 #[cfg(test)]
 mod tests {
     use super::{MacFun, Pbkdf2};
-    use crate::hash::{Algorithm, StoredHash};
+    use crate::{Algorithm, StoredHash};
 
     /// RFC 6070, RFC 3962, RFC 7914, and the same inputs under the other hashes.
     #[test]

@@ -221,7 +221,7 @@ fn parse_cost(text: &str) -> Option<Argon2id> {
 #[cfg(test)]
 mod tests {
     use super::{Argon2Function, Argon2Preset, Argon2id};
-    use crate::hash::StoredHash;
+    use crate::StoredHash;
 
     fn verify(hash: &str, password: &str) -> bool {
         let stored = StoredHash::parse(hash).unwrap();

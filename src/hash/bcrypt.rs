@@ -100,7 +100,7 @@ fn malformed() -> HashError {
 mod tests {
     use serde_json::json;
 
-    use crate::hash::{Algorithm, HashError, StoredHash};
+    use crate::{Algorithm, HashError, StoredHash};
 
     fn verify(hash: &str, password: &[u8]) -> bool {
         StoredHash::parse(hash)

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::hash::{Algorithm, StoredHash, algorithm_name, is_hash, marked_password, names_algorithm, weakness};
+use crate::{Algorithm, StoredHash, algorithm_name, is_hash, marked_password, names_algorithm, weakness};
 
 const PASSWORD: &str = "côrrect horse";
 

@@ -107,7 +107,7 @@ fn first_md5_digest(magic: &str, password: &[u8], salt: &[u8]) -> [u8; 16] {
 
 #[cfg(test)]
 mod tests {
-    use crate::hash::StoredHash;
+    use crate::StoredHash;
 
     /// Ulrich Drepper's "Unix crypt using SHA-256 and SHA-512", and Python's crypt for passwords of other lengths.
     #[test]

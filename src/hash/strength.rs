@@ -152,7 +152,7 @@ impl Algorithm {
 mod tests {
     use serde_json::{Value, json};
 
-    use crate::hash::{Algorithm, StoredHash};
+    use crate::{Algorithm, StoredHash};
 
     fn algorithm(settings: &Value) -> Algorithm {
         Algorithm::parse(settings).unwrap()

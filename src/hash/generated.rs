@@ -32,7 +32,7 @@ pub fn is_generated(hash: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::hash::{Hasher, StoredHash};
+    use crate::{Hasher, StoredHash};
 
     #[test]
     fn a_generated_password_is_checked_without_the_pool() {

@@ -4,7 +4,7 @@ use proptest::prelude::{any, prop_assert, proptest};
 use serde_json::json;
 
 use super::{MD5, MD5_CRYPT, SHA1, SHA2, algorithm_name, names_algorithm, weakness};
-use crate::hash::{Algorithm, StoredHash};
+use crate::{Algorithm, StoredHash};
 
 /// The password of every text that is not published with another.
 const HORSE: &str = "correct horse";
