@@ -5,9 +5,8 @@ use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
 use portcullis::auth::{ClusterKey, Timestamp};
-use portcullis::cluster::FirstAttempt;
 use portcullis::net::PeerTls;
-use portcullis::store::{Command, Outcome, Reply, Store, WriteOptions};
+use portcullis::store::{Command, Reply, Store, WriteOptions, WriteResponse};
 use portcullis::wire::pb::peer::v1::{Caller, leader_request, leader_response};
 use portcullis::wire::{PeerNode, Peers};
 
@@ -38,7 +37,7 @@ pub async fn propose_encoded(cluster: &Cluster, command: impl serde::Serialize) 
     let Some(leader_response::Response::Written(outcome)) = response else {
         bail!("the leader did not write: {response:?}");
     };
-    let outcome: Outcome = portcullis::raft::decode::<(Outcome, Option<FirstAttempt>)>(&outcome)?.0;
+    let outcome = WriteResponse::decode(&outcome)?.outcome;
     ensure!(!matches!(outcome.reply, Reply::Refused(_)), "{:?}", outcome.reply);
     Ok(())
 }

@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
-use crate::auth::encoding::{self, EncodingError};
-use crate::raft::decode;
-use crate::store::{Command, Envelope, NEWEST_VERSION, Outcome, WriteOptions, command};
+use crate::auth::encoding::EncodingError;
+use crate::raft::{decode, invalid_data};
+use crate::store::{Command, Envelope, FirstAttempt, NEWEST_VERSION, Outcome, WriteOptions, WriteResponse, command};
 use crate::wire::pb::peer::v1::leader_request::Request;
 use crate::wire::pb::peer::v1::leader_response::Response;
 use crate::wire::pb::peer::v1::{MembershipChange, ReadIndex};
@@ -22,27 +21,15 @@ const SEARCH_TIMEOUT: Duration = Duration::from_millis(900);
 const MEMBERSHIP_SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What the leader knows of an earlier request with the same id.
-#[derive(Debug, Serialize, Deserialize)]
-pub enum FirstAttempt {
-    /// Its secrets are encrypted.
-    Known(Box<Command>),
-    Purged,
-}
-
 impl Cluster {
     /// Encrypts the secrets of a command, commits it, and returns the outcome of the leader.
     pub async fn write(&self, options: &WriteOptions, command: impl Into<Command>) -> Result<Outcome, ClusterError> {
-        Ok(self.write_once(options, command.into()).await?.0)
+        Ok(self.write_once(options, command.into()).await?.outcome)
     }
 
     /// Like [`Self::write`]. If an earlier request had the caller's request id, the outcome is its outcome, and the caller must compare
-    /// both. A leader of release 0.1.0 never reports one.
-    pub async fn write_once(
-        &self,
-        options: &WriteOptions,
-        command: Command,
-    ) -> Result<(Outcome, Option<FirstAttempt>), ClusterError> {
+    /// both.
+    pub async fn write_once(&self, options: &WriteOptions, command: Command) -> Result<WriteResponse, ClusterError> {
         let (mut options, has_id) = (options.clone(), !options.request_id.is_empty());
         if !has_id {
             // With an id, a write can be sent again after a broken connection.
@@ -57,8 +44,11 @@ impl Cluster {
         let timeout = self.inner.settings.write_timeout();
         match self.inner.forward_to_leader(Request::Write(envelope), timeout).await? {
             Response::Written(written) => {
-                let (outcome, first) = decode(&written).or_else(|_| decode(&written).map(|outcome| (outcome, None)))?;
-                Ok((outcome, first.filter(|_| has_id)))
+                let mut response = WriteResponse::decode(&written).map_err(invalid_data)?;
+                if !has_id {
+                    response.first_attempt = None;
+                }
+                Ok(response)
             }
             _ => Err(unknown_response()),
         }
@@ -67,11 +57,9 @@ impl Cluster {
 
 impl Inner {
     /// Encodes in the newest format that all nodes read.
-    pub(super) fn encode<T: Serialize>(&self, value: &T) -> Result<Bytes, ClusterError> {
-        let encoded = encoding::encode(self.store.cluster_version(), value);
-        encoded
-            .map(Bytes::from)
-            .map_err(|error| ClusterError::refused(error.to_string()))
+    pub(super) fn encode(&self, envelope: &Envelope) -> Result<Bytes, ClusterError> {
+        let encoded = envelope.encode(self.store.cluster_version()).map_err(not_encoded)?;
+        Ok(encoded.into())
     }
 
     pub(super) fn envelope(&self, options: WriteOptions, command: Command) -> Envelope {
@@ -198,12 +186,13 @@ impl Inner {
         match request {
             Request::Write(envelope) => {
                 let (revision, outcome) = self.commit(envelope.clone(), timeout).await?;
-                let first = match outcome.revision {
+                let first_attempt = match outcome.revision {
                     earlier if earlier < revision => self.first_attempt(earlier, &envelope).await?,
                     _ => None,
                 };
-                // A node of release 0.1.0 reads the outcome, and ignores what follows.
-                Ok(Response::Written(self.encode(&(outcome, first))?))
+                let response = WriteResponse { outcome, first_attempt };
+                let encoded = response.encode(self.store.cluster_version()).map_err(not_encoded)?;
+                Ok(Response::Written(encoded.into()))
             }
             Request::Membership(MembershipChange { change: Some(change) }) => {
                 let leader = self.change_membership(change, timeout).await?;
@@ -248,14 +237,17 @@ impl Inner {
     async fn first_attempt(&self, revision: u64, envelope: &Bytes) -> Result<Option<FirstAttempt>, ClusterError> {
         Ok(match self.raft.envelope_at(revision).await {
             Some(first) if first == envelope => None,
-            Some(first) => Some(FirstAttempt::Known(Box::new(decode::<Envelope>(&first)?.command))),
+            Some(first) => {
+                let first = Envelope::decode(&first).map_err(invalid_data)?;
+                Some(FirstAttempt::Known(Box::new(first.command)))
+            }
             None => Some(FirstAttempt::Purged),
         })
     }
 
     async fn commit(&self, envelope: Bytes, timeout: Duration) -> Result<(u64, Outcome), ClusterError> {
         // A command that cannot be decoded must not get into the log, because it would stop every node that applies it.
-        let Envelope { command, .. } = decode(&envelope)?;
+        let Envelope { command, .. } = Envelope::decode(&envelope).map_err(invalid_data)?;
         self.check_disk_space(&command)?;
         self.check_cluster_version(&command)?;
         Ok(self.raft.commit(envelope, timeout).await?)
@@ -268,6 +260,10 @@ fn quorum_check(left: Duration) -> (Duration, Duration) {
     let least = Duration::from_millis(50);
     let interval = (left / 3).clamp(least, Duration::from_millis(300));
     (interval, (left * 2 / 3).clamp(least, Duration::from_millis(600)))
+}
+
+fn not_encoded(error: EncodingError) -> ClusterError {
+    ClusterError::refused(error.to_string())
 }
 
 pub(super) fn unknown_response() -> ClusterError {

@@ -42,7 +42,6 @@ pub use crate::wire::pb::v1::{Hashing, NodeRole};
 
 pub use self::broadcast::NodeServices;
 pub use self::error::{ClusterError, ReadError};
-pub use self::forward::FirstAttempt;
 pub use self::handle::{Cluster, NodeAddresses};
 pub use self::join::JoinOutcome;
 pub use self::join_secrets::{JoinSecrets, TokenAuthor};

@@ -101,7 +101,10 @@ impl BlockTables {
         block: IVec,
         mut visit: impl FnMut(&[u8], &[u8]),
     ) -> Result<(), StoreError> {
-        let (mut key, count) = (prefix.to_vec(), value::decode::<Vec<NameAndValue<'_>>>(&block)?.len());
+        let (mut key, count) = (
+            prefix.to_vec(),
+            value::decode_frame::<Vec<NameAndValue<'_>>>(&block)?.len(),
+        );
         for (name, record) in records_of(&block) {
             key.truncate(prefix.len());
             key.extend_from_slice(name);

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::command::Command;
 use super::operators::Role;
 use crate::auth::Timestamp;
+use crate::auth::encoding::{self, EncodingError};
 
 /// Who writes, and under which conditions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,6 +54,19 @@ pub struct Envelope {
     pub command: Command,
     /// The role that the author must still have when the command is applied.
     pub required_role: Option<Role>,
+}
+
+impl Envelope {
+    /// Encodes for a cluster of this version.
+    pub fn encode(&self, version: u32) -> Result<Vec<u8>, EncodingError> {
+        encoding::encode(version, self)
+    }
+
+    /// Decodes an envelope of any format, and ignores what follows it.
+    pub fn decode(bytes: &[u8]) -> Result<Self, EncodingError> {
+        let (envelope, _) = encoding::decode(bytes)?;
+        Ok(envelope)
+    }
 }
 
 /// A committed log entry.

@@ -229,7 +229,13 @@ impl Store {
     /// The recorded changes, newest first.
     pub fn changes(&self) -> impl Iterator<Item = ChangeRecord> {
         let numbers = (1..=self.view().last_number(key::CHANGES)).rev();
-        numbers.map_while(|number| self.get(&key::numbered(key::CHANGES, &[number])))
+        numbers.map_while(|number| self.change(number))
+    }
+
+    /// The iterator of [`Self::changes`] is compiled in the crate of its caller. This function keeps the decoder here.
+    #[inline(never)]
+    fn change(&self, number: u64) -> Option<ChangeRecord> {
+        self.get(&key::numbered(key::CHANGES, &[number]))
     }
 
     /// Grows with each new record of [`Self::changes`].

@@ -34,6 +34,7 @@ mod value;
 mod version;
 mod view;
 mod write_behind;
+mod write_response;
 mod writer;
 
 use portcullis_model::{auth, text};
@@ -59,4 +60,5 @@ pub use self::snapshot_file::{SNAPSHOT_FORMAT, SnapshotHeader, snapshot_format};
 pub use self::user_list::{UserPage, UserQuery};
 pub use self::version::{NEWEST_VERSION, check_version};
 pub use self::view::AppliedState;
+pub use self::write_response::{FirstAttempt, WriteResponse};
 pub use crate::auth::{NewUser, UserChange};

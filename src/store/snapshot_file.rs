@@ -147,7 +147,7 @@ impl SnapshotReader {
         file.read_exact(&mut magic).map_err(read_error())?;
         let mut input = BufReader::new(Decoder::new(file).map_err(read_error())?);
         let header = read_part(&mut input)?.ok_or_else(|| damaged("it has no header"))?;
-        let header = value::decode(&header).map_err(value::not_understood("the snapshot"))?;
+        let header = value::decode_frame(&header).map_err(value::not_understood("the snapshot"))?;
         Ok(Self { header, input })
     }
 

@@ -25,12 +25,12 @@ pub(super) const fn max_bytes(version: u32, is_user: bool) -> usize {
 
 /// Encodes in format 1, for what every release must read and what never grows.
 pub(super) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, StoreError> {
-    encode_for(1, value)
+    encoding::encode_frame(value).map_err(|error| damaged::<T>(&error.to_string()))
 }
 
 /// Like [`encode`]. Replaces the content of a buffer, and returns that.
 pub(super) fn encode_into<T: Serialize>(buffer: Vec<u8>, value: &T) -> Result<Vec<u8>, StoreError> {
-    encoding::encode_into(buffer, 1, value).map_err(|error| damaged::<T>(&error.to_string()))
+    encoding::encode_frame_into(buffer, value).map_err(|error| damaged::<T>(&error.to_string()))
 }
 
 /// Encodes for a cluster of this version.
@@ -54,7 +54,17 @@ fn unhashed(bytes: &[u8]) -> Option<(u32, &[u8])> {
 }
 
 pub(super) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, StoreError> {
-    match encoding::decode(unhashed(bytes).map_or(bytes, |(_, value)| value)) {
+    whole(encoding::decode(unhashed(bytes).map_or(bytes, |(_, value)| value)))
+}
+
+/// Decodes what only [`encode`] writes.
+pub(super) fn decode_frame<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, StoreError> {
+    whole(encoding::decode_frame(bytes))
+}
+
+/// The decoded value, unless bytes follow it.
+fn whole<T>(decoded: Result<(T, &[u8]), EncodingError>) -> Result<T, StoreError> {
+    match decoded {
         Ok((value, [])) => Ok(value),
         Ok(_) => Err(damaged::<T>("it is too long")),
         Err(EncodingError::UnknownFormat) => Err(StoreError::UnknownFormat("a record".to_owned())),

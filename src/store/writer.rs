@@ -243,7 +243,7 @@ fn write_meta(incarnation: u64, applied: &AppliedState) -> Result<Vec<u8>, Store
 fn read_meta(bytes: &[u8]) -> Result<(u64, AppliedState), StoreError> {
     match bytes.split_last_chunk::<4>() {
         Some((body, checksum)) if crc32fast::hash(body) == u32::from_le_bytes(*checksum) => {
-            value::decode(body).map_err(value::not_understood("the database"))
+            value::decode_frame(body).map_err(value::not_understood("the database"))
         }
         _ => Err(StoreError::damaged("applied index", "its checksum is wrong")),
     }

@@ -8,7 +8,7 @@ use std::fs;
 use anyhow::{Context as _, Result};
 use portcullis::auth::encoding;
 use portcullis::net::NodeKey;
-use portcullis::raft::{Member, decode, encode};
+use portcullis::raft::{Member, encode};
 use portcullis::store::{Command, CommittedEntry, Envelope, Outcome, Payload, Role, Store, WriteOptions};
 use serde_json::{Value, json};
 
@@ -303,14 +303,14 @@ fn encodings(version: u32) -> Result<Vec<String>> {
     for (index, sample) in (1..).zip(envelopes) {
         let kind = sample["command"].as_object().unwrap().keys().next().unwrap().clone();
         let envelope: Envelope = serde_json::from_value(sample).context(kind.clone())?;
-        let encoded = encoding::encode(version, &envelope)?;
-        assert_eq!(decode::<Envelope>(&encoded)?, envelope);
+        let encoded = envelope.encode(version)?;
+        assert_eq!(Envelope::decode(&encoded)?, envelope);
         let outcome = store.apply(&[entry(index, envelope)])?.remove(0);
         let is_refused = matches!(outcome.reply, portcullis::store::Reply::Refused(_));
         assert_eq!(is_refused, index > accepted.len() as u64, "{kind}: {outcome:?}");
         lines.push(format!("{index} {kind} command {}", hex::encode(encoded)));
         let encoded = encoding::encode(version, &outcome)?;
-        assert_eq!(decode::<Outcome>(&encoded)?, outcome);
+        assert_eq!(encoding::decode::<Outcome>(&encoded)?.0, outcome);
         if version == 1 || !is_refused {
             lines.push(format!("{index} {kind} outcome {}", hex::encode(encoded)));
         }

@@ -27,4 +27,5 @@ pub use self::lost_entries::LostEntries;
 pub use self::membership::VoterChange;
 pub use self::settings::Settings;
 pub use self::status::{Member, Membership, Status};
+pub(crate) use self::types::invalid_data;
 pub use self::types::{decode, encode};

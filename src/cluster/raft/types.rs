@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::state_machine::StateMachine;
 use super::status::Member;
-use crate::auth::encoding;
+use crate::auth::encoding::{self, EncodingError};
 use crate::store::{Envelope, Outcome};
 
 openraft::declare_raft_types!(
@@ -30,7 +30,7 @@ pub(super) struct Proposal(pub(super) Bytes);
 
 impl Proposal {
     pub(super) fn envelope(&self) -> io::Result<Envelope> {
-        decode(&self.0)
+        Envelope::decode(&self.0).map_err(invalid_data)
     }
 
     pub(super) fn len(&self) -> usize {
@@ -57,13 +57,17 @@ pub(super) fn revision(log_id: Option<&LogId>) -> u64 {
 
 /// Encodes a structure for the disk or another node in format 1, which every release reads.
 pub fn encode<T: Serialize>(value: &T) -> io::Result<Bytes> {
-    encoding::encode(1, value).map(Bytes::from).map_err(io::Error::other)
+    encoding::encode_frame(value).map(Bytes::from).map_err(io::Error::other)
 }
 
-/// Decodes a structure of any format, and ignores what follows it.
+/// Decodes what [`encode`] has written, and ignores what follows it.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
-    let decoded = encoding::decode(bytes).map(|(value, _)| value);
-    decoded.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+    let (value, _) = encoding::decode_frame(bytes).map_err(invalid_data)?;
+    Ok(value)
+}
+
+pub(crate) fn invalid_data(error: EncodingError) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, error)
 }
 
 /// Decodes a value that may be missing or empty.

@@ -9,6 +9,9 @@
 //!
 //! While the field is unset, the bytes are those that the release before writes. Once it is set, the value cannot be encoded for an
 //! older cluster. Fields and variants are never removed or moved, and variants are never renamed.
+//!
+//! The CBOR reader is compiled again for each type that it decodes, in each crate that calls it. So only `store` calls [`decode`].
+//! Frames, such as the messages of consensus, have format 1 in every cluster, and [`decode_frame`] needs no CBOR.
 
 use std::cell::Cell;
 
@@ -57,22 +60,38 @@ impl Drop for VersionGuard {
 /// Encodes a value so that every node of a cluster with this version can decode it.
 pub fn encode<T: Serialize>(version: u32, value: &T) -> Result<Vec<u8>, EncodingError> {
     // Enough for most users.
-    encode_into(Vec::with_capacity(256), version, value)
+    let mut bytes = Vec::with_capacity(256);
+    if version < 2 {
+        return encode_frame_into(bytes, value);
+    }
+    with_version(version, || {
+        bytes.push(CBOR);
+        let mut encoder = serde_cbor_2::Serializer::new(&mut bytes).packed_format();
+        value.serialize(&mut encoder).map_err(invalid)?;
+        Ok(bytes)
+    })
 }
 
-/// Like [`encode`]. Replaces the content of a buffer, and returns that.
-pub fn encode_into<T: Serialize>(mut bytes: Vec<u8>, version: u32, value: &T) -> Result<Vec<u8>, EncodingError> {
+/// Encodes in format 1, which every release reads.
+pub fn encode_frame<T: Serialize>(value: &T) -> Result<Vec<u8>, EncodingError> {
+    encode_frame_into(Vec::with_capacity(256), value)
+}
+
+/// Like [`encode_frame`]. Replaces the content of a buffer, and returns that.
+pub fn encode_frame_into<T: Serialize>(mut bytes: Vec<u8>, value: &T) -> Result<Vec<u8>, EncodingError> {
+    bytes.clear();
+    bytes.push(POSTCARD);
+    with_version(1, || postcard::to_extend(value, bytes).map_err(invalid))
+}
+
+/// Runs an encoder. Fails if it meets a field that this cluster version does not know.
+fn with_version(
+    version: u32,
+    encode: impl FnOnce() -> Result<Vec<u8>, EncodingError>,
+) -> Result<Vec<u8>, EncodingError> {
     let _version = VersionGuard::set(version);
     IS_TOO_NEW.set(false);
-    bytes.clear();
-    let encoded = if version < 2 {
-        bytes.push(POSTCARD);
-        postcard::to_extend(value, bytes).map_err(invalid)
-    } else {
-        bytes.push(CBOR);
-        let written = value.serialize(&mut serde_cbor_2::Serializer::new(&mut bytes).packed_format());
-        written.map(|()| bytes).map_err(invalid)
-    };
+    let encoded = encode();
     if IS_TOO_NEW.get() {
         return Err(EncodingError::NeedsNewerVersion);
     }
@@ -81,16 +100,21 @@ pub fn encode_into<T: Serialize>(mut bytes: Vec<u8>, version: u32, value: &T) ->
 
 /// Decodes a value of any format. Also returns the bytes behind it.
 pub fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<(T, &'a [u8]), EncodingError> {
+    let Some((&CBOR, body)) = bytes.split_first() else {
+        return decode_frame(bytes);
+    };
+    let _version = VersionGuard::set(u32::MAX);
+    let mut decoder = serde_cbor_2::Deserializer::from_slice(body);
+    // The decoder's messages can quote the data, which can be secret.
+    let malformed = |error: serde_cbor_2::Error| invalid(format!("it is malformed ({:?})", error.classify()));
+    let value = T::deserialize(&mut decoder).map_err(malformed)?;
+    Ok((value, body.get(decoder.byte_offset()..).unwrap_or_default()))
+}
+
+/// Decodes a value of format 1. Also returns the bytes behind it.
+pub fn decode_frame<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<(T, &'a [u8]), EncodingError> {
     match bytes.split_first() {
         Some((&POSTCARD, body)) => postcard::take_from_bytes(body).map_err(invalid),
-        Some((&CBOR, body)) => {
-            let _version = VersionGuard::set(u32::MAX);
-            let mut decoder = serde_cbor_2::Deserializer::from_slice(body);
-            // Its messages can quote the data, which can be secret.
-            let malformed = |error: serde_cbor_2::Error| invalid(format!("it is malformed ({:?})", error.classify()));
-            let value = T::deserialize(&mut decoder).map_err(malformed)?;
-            Ok((value, body.get(decoder.byte_offset()..).unwrap_or_default()))
-        }
         Some(_) => Err(EncodingError::UnknownFormat),
         None => Err(invalid("it is empty")),
     }
@@ -269,6 +293,15 @@ mod tests {
     #[test]
     fn format_2_is_cbor_with_the_numbers_of_the_fields() {
         assert_eq!(encode(3, &grown(None, "x")).unwrap(), b"\x02\xa2\x00\x61a\x02\x61x");
+    }
+
+    #[test]
+    fn a_frame_has_format_1_and_no_other() {
+        let frame = encode_frame(&grown(None, "")).unwrap();
+        assert_eq!(frame, b"\x01\x01a");
+        assert_eq!(decode_frame(&frame), Ok((grown(None, ""), &[][..])));
+        let newer = encode(2, &grown(None, "")).unwrap();
+        assert_eq!(decode_frame::<Grown>(&newer), Err(EncodingError::UnknownFormat));
     }
 
     #[test]

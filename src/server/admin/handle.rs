@@ -199,10 +199,11 @@ impl Admin {
         command: Command,
         plain: &[Option<Secret>],
     ) -> Result<Outcome, AdminError> {
-        let (mut outcome, first) = Box::pin(self.cluster.write_once(options, command.clone())).await?;
+        let response = Box::pin(self.cluster.write_once(options, command.clone())).await?;
+        let mut outcome = response.outcome;
         self.catch_up(outcome.revision, READ_TIMEOUT).await;
         self.store.decrypt(&mut outcome.reply);
-        if let Some(first) = first {
+        if let Some(first) = response.first_attempt {
             Box::pin(self.check_retry(first, &outcome, command, plain)).await?;
         }
         accepted(outcome)

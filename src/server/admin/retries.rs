@@ -5,9 +5,8 @@
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
 use crate::auth::Secret;
-use crate::cluster::FirstAttempt;
 use crate::hash::StoredHash;
-use crate::store::{Command, NewUser, Outcome, Refusal, Reply, command};
+use crate::store::{Command, FirstAttempt, NewUser, Outcome, Refusal, Reply, command};
 
 impl Admin {
     /// Fails unless `command` asks for the same as the first request with its id, whose `outcome` it has got.

@@ -112,7 +112,7 @@ struct OldSettingsChange {
 
 /// Whether an entry of a journal has format 0. `None` for the empty entry of a new leader, which is the same in format 1.
 pub fn is_log_entry(bytes: &[u8]) -> Option<bool> {
-    match value::decode(bytes) {
+    match value::decode_frame(bytes) {
         Ok((OldLogId { .. }, OldPayload::Blank)) => None,
         _ => Some(convert(bytes).is_ok()),
     }
@@ -120,9 +120,9 @@ pub fn is_log_entry(bytes: &[u8]) -> Option<bool> {
 
 /// An entry that changes nothing of what a new cluster keeps becomes a blank one.
 pub(super) fn convert(bytes: &[u8]) -> Result<CommittedEntry, StoreError> {
-    let (id, payload): (OldLogId, OldPayload<'_>) = value::decode(bytes)?;
+    let (id, payload): (OldLogId, OldPayload<'_>) = value::decode_frame(bytes)?;
     let envelope = match payload {
-        OldPayload::Command(bytes) => envelope(value::decode(bytes)?),
+        OldPayload::Command(bytes) => envelope(value::decode_frame(bytes)?),
         OldPayload::Blank | OldPayload::Membership(..) => None,
     };
     Ok(CommittedEntry {

@@ -61,11 +61,11 @@ struct FirstSettings {
 pub(super) fn convert(key: &[u8], old: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
     let new = match key.first() {
         Some(&key::USERS) => {
-            let (user, revision, updated_at): (OldUser, u64, Timestamp) = value::decode(old)?;
+            let (user, revision, updated_at): (OldUser, u64, Timestamp) = value::decode_frame(old)?;
             value::encode(&NewUser::from(user).into_record(revision, updated_at))?
         }
         Some(&key::OPERATORS) => {
-            let old: OldOperator = value::decode(old)?;
+            let old: OldOperator = value::decode_frame(old)?;
             value::encode(&OperatorRecord {
                 revision: old.revision,
                 created_at: old.created_at,
@@ -99,7 +99,7 @@ fn settings(old: &[u8]) -> Result<ClusterSettings, StoreError> {
     if let Some(body) = old.strip_prefix(&[SECOND_SETTINGS]) {
         return postcard::from_bytes(body).map_err(|error| StoreError::damaged("settings", error.to_string()));
     }
-    let first: FirstSettings = value::decode(old)?;
+    let first: FirstSettings = value::decode_frame(old)?;
     Ok(ClusterSettings {
         no_authenticator: first.no_authenticator,
         detailed_reasons: first.detailed_reasons,
