@@ -330,7 +330,7 @@ impl Node {
             let listener = listener.map_err(start_error("cannot listen for peers"))?;
             let (cluster, shutdown) = (self.cluster.clone(), self.shutdown.clone());
             let server = crate::cluster::peer_server(listener, connections.clone(), cluster, shutdown);
-            Box::pin(server.map_err(start_error("cannot serve the peers"))?) as api::Serving
+            server.map_err(start_error("cannot serve the peers"))?
         };
         if let Some(listener) = listeners.adapters {
             let server = Adapters::port(&settings.adapters, listener, parts.admin.clone(), parts.login.clone())

@@ -60,27 +60,29 @@ impl Cluster {
             .collect()
     }
 
-    async fn request_each(
+    fn request_each(
         &self,
         only: Option<u64>,
         request: NodeRequest,
         timeout: Duration,
-    ) -> NodeResponses<NodeResponse> {
-        let members = self.membership().members;
-        // A stale node does not know whether the operator was deleted.
-        let stale = self.check_fresh().err().filter(|_| request.reveals_data());
-        let stale = &stale.map(|error| format!("node {} cannot check your access: {}", self.node_id(), error.why));
-        let chosen = members.iter().filter(|(id, _)| only.is_none_or(|only| only == **id));
-        let responses = chosen.map(|(&id, member)| {
-            let request = request.clone();
-            async move {
-                match stale {
-                    Some(why) => (id, Err(why.clone())),
-                    None => (id, self.request(id, member, request, timeout).await),
+    ) -> BoxFuture<'_, NodeResponses<NodeResponse>> {
+        Box::pin(async move {
+            let members = self.membership().members;
+            // A stale node does not know whether the operator was deleted.
+            let stale = self.check_fresh().err().filter(|_| request.reveals_data());
+            let stale = &stale.map(|error| format!("node {} cannot check your access: {}", self.node_id(), error.why));
+            let chosen = members.iter().filter(|(id, _)| only.is_none_or(|only| only == **id));
+            let responses = chosen.map(|(&id, member)| {
+                let request = request.clone();
+                async move {
+                    match stale {
+                        Some(why) => (id, Err(why.clone())),
+                        None => (id, self.request(id, member, request, timeout).await),
+                    }
                 }
-            }
-        });
-        join_all(responses).await
+            });
+            join_all(responses).await
+        })
     }
 
     pub(super) async fn execute_here(&self, request: NodeRequest) -> Result<NodeResponse, String> {

@@ -7,6 +7,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
+use crate::auth::BoxFuture;
 use crate::auth::encoding::EncodingError;
 use crate::raft::{decode, invalid_data};
 use crate::store::{Command, Envelope, FirstAttempt, NEWEST_VERSION, Outcome, WriteOptions, WriteResponse, command};
@@ -29,29 +30,35 @@ impl Cluster {
 
     /// Like [`Self::write`]. If an earlier request had the caller's request id, the outcome is its outcome, and the caller must compare
     /// both.
-    pub async fn write_once(&self, options: &WriteOptions, command: Command) -> Result<WriteResponse, ClusterError> {
-        let (mut options, has_id) = (options.clone(), !options.request_id.is_empty());
-        if !has_id {
-            // With an id, a write can be sent again after a broken connection.
-            options.request_id = uuid::Uuid::new_v4().to_string();
-        }
-        self.inner.initialized()?;
-        let Some(command) = self.inner.store.encrypt(command) else {
-            self.inner.open_keys()?;
-            return Err(ClusterError::NotReady("it cannot encrypt secrets yet".to_owned()));
-        };
-        let envelope = self.inner.encode(&self.inner.envelope(options, command))?;
-        let timeout = self.inner.settings.write_timeout();
-        match self.inner.forward_to_leader(Request::Write(envelope), timeout).await? {
-            Response::Written(written) => {
-                let mut response = WriteResponse::decode(&written).map_err(invalid_data)?;
-                if !has_id {
-                    response.first_attempt = None;
-                }
-                Ok(response)
+    pub fn write_once<'a>(
+        &'a self,
+        options: &'a WriteOptions,
+        command: Command,
+    ) -> BoxFuture<'a, Result<WriteResponse, ClusterError>> {
+        Box::pin(async move {
+            let (mut options, has_id) = (options.clone(), !options.request_id.is_empty());
+            if !has_id {
+                // With an id, a write can be sent again after a broken connection.
+                options.request_id = uuid::Uuid::new_v4().to_string();
             }
-            _ => Err(unknown_response()),
-        }
+            self.inner.initialized()?;
+            let Some(command) = self.inner.store.encrypt(command) else {
+                self.inner.open_keys()?;
+                return Err(ClusterError::NotReady("it cannot encrypt secrets yet".to_owned()));
+            };
+            let envelope = self.inner.encode(&self.inner.envelope(options, command))?;
+            let timeout = self.inner.settings.write_timeout();
+            match self.inner.forward_to_leader(Request::Write(envelope), timeout).await? {
+                Response::Written(written) => {
+                    let mut response = WriteResponse::decode(&written).map_err(invalid_data)?;
+                    if !has_id {
+                        response.first_attempt = None;
+                    }
+                    Ok(response)
+                }
+                _ => Err(unknown_response()),
+            }
+        })
     }
 }
 
@@ -88,8 +95,7 @@ impl Inner {
         let (mut hint, mut is_unknown) = (None, false);
         loop {
             changes.mark_unchanged();
-            // Boxed, because the future is large and its callers are nested deeply.
-            let attempt = Box::pin(self.attempt(request.clone(), hint, deadline, search_end));
+            let attempt = self.attempt(request.clone(), hint, deadline, search_end);
             let (why, leader) = match attempt.await {
                 // A new leader is not sure of its quorum yet. A repeated request is safe: it is applied once.
                 Err(ClusterError::NoQuorum { why, unknown, leader }) => {
@@ -117,35 +123,37 @@ impl Inner {
     }
 
     /// `hint`: the leader that another node has named.
-    pub(super) async fn attempt(
+    pub(super) fn attempt(
         &self,
         request: Request,
         hint: Option<u64>,
         deadline: Instant,
         search_end: Instant,
-    ) -> Result<Response, ClusterError> {
-        let timeout = deadline.saturating_duration_since(Instant::now());
-        let Some(id) = hint.or_else(|| self.raft.leader()) else {
-            return Err(ClusterError::no_quorum("no leader is known", false));
-        };
-        let mut result = if id == self.node_id {
-            self.lead(request, timeout).await
-        } else if let Some(member) = self.raft.status().membership.members.get(&id) {
-            let leader = member.peer_node(id);
-            tokio::select! {
-                biased;
-                response = self.send_to_leader(&leader, request, timeout) => response,
-                error = self.quorum_lost(&leader, search_end) => Err(error),
+    ) -> BoxFuture<'_, Result<Response, ClusterError>> {
+        Box::pin(async move {
+            let timeout = deadline.saturating_duration_since(Instant::now());
+            let Some(id) = hint.or_else(|| self.raft.leader()) else {
+                return Err(ClusterError::no_quorum("no leader is known", false));
+            };
+            let mut result = if id == self.node_id {
+                self.lead(request, timeout).await
+            } else if let Some(member) = self.raft.status().membership.members.get(&id) {
+                let leader = member.peer_node(id);
+                tokio::select! {
+                    biased;
+                    response = self.send_to_leader(&leader, request, timeout) => response,
+                    error = self.quorum_lost(&leader, search_end) => Err(error),
+                }
+            } else {
+                let why = format!("the leader, node {id}, is no known member");
+                Err(ClusterError::no_quorum(why, false))
+            };
+            // A node that names itself, but does not lead, must not be asked again at once.
+            if let Err(ClusterError::NoQuorum { leader, .. }) = &mut result {
+                *leader = leader.filter(|leader| *leader != id);
             }
-        } else {
-            let why = format!("the leader, node {id}, is no known member");
-            Err(ClusterError::no_quorum(why, false))
-        };
-        // A node that names itself, but does not lead, must not be asked again at once.
-        if let Err(ClusterError::NoQuorum { leader, .. }) = &mut result {
-            *leader = leader.filter(|leader| *leader != id);
-        }
-        result
+            result
+        })
     }
 
     pub(super) async fn send_to_leader(

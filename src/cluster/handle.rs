@@ -19,7 +19,7 @@ use super::reports::{self, Reports};
 use super::root_keys::RootKeys;
 use super::settings::Settings;
 use super::{initial_nodes, key_ring, key_rotation, membership, readiness};
-use crate::auth::{Clock, Instant};
+use crate::auth::{BoxFuture, Clock, Instant};
 use crate::net::PeerTls;
 use crate::raft::{self, Member, SnapshotTaken, decode};
 use crate::store::Store;
@@ -180,9 +180,11 @@ impl Cluster {
         self.inner.raft.status().membership
     }
 
-    pub async fn take_snapshot(&self) -> Result<SnapshotTaken, ClusterError> {
-        self.inner.initialized()?;
-        Ok(self.inner.raft.take_snapshot(SNAPSHOT_TIMEOUT).await?)
+    pub fn take_snapshot(&self) -> BoxFuture<'_, Result<SnapshotTaken, ClusterError>> {
+        Box::pin(async move {
+            self.inner.initialized()?;
+            Ok(self.inner.raft.take_snapshot(SNAPSHOT_TIMEOUT).await?)
+        })
     }
 
     /// Takes a snapshot, and opens its file.

@@ -6,6 +6,7 @@ use tokio::time::{Instant, timeout};
 
 use super::error::ClusterError;
 use super::handle::Cluster;
+use crate::auth::BoxFuture;
 use crate::store::{Command, NEWEST_VERSION, Reply, SettingsChange, WriteOptions, command};
 
 /// In the data folder of the founder, unless `admin.first_key_file` is set.
@@ -17,34 +18,36 @@ const VERSIONS_RETRY: Duration = Duration::from_millis(25);
 
 impl Cluster {
     /// Returns when this node is ready. A node without a cluster first forms one of its own. Can be repeated after a failure.
-    pub async fn init(&self, first: Command) -> Result<(), ClusterError> {
-        let inner = &self.inner;
-        if inner.store.has_operators() {
-            return Err(ClusterError::refused("the cluster is already initialised"));
-        }
-        if !inner.raft.journal().has_log() {
-            inner.form(Vec::new()).await?;
-        }
-        self.start_at_newest_version().await?;
-        // Before the first admin, because the nodes answer logins from then on.
-        if inner.settings.no_authenticator != inner.store.settings().no_authenticator {
-            let change = SettingsChange {
-                no_authenticator: Some(inner.settings.no_authenticator),
-                ..SettingsChange::default()
-            };
-            self.write_after_election(command::UpdateSettings { change }.into())
-                .await?;
-        }
-        self.write_after_election(first).await?;
-        self.update_readiness();
-        // The caller must get its key even if this takes too long.
-        let _elapsed = timeout(
-            inner.settings.write_timeout(),
-            self.watch_ready().wait_for(|ready| *ready),
-        )
-        .await
-        .is_err();
-        Ok(())
+    pub fn init(&self, first: Command) -> BoxFuture<'_, Result<(), ClusterError>> {
+        Box::pin(async move {
+            let inner = &self.inner;
+            if inner.store.has_operators() {
+                return Err(ClusterError::refused("the cluster is already initialised"));
+            }
+            if !inner.raft.journal().has_log() {
+                inner.form(Vec::new()).await?;
+            }
+            self.start_at_newest_version().await?;
+            // Before the first admin, because the nodes answer logins from then on.
+            if inner.settings.no_authenticator != inner.store.settings().no_authenticator {
+                let change = SettingsChange {
+                    no_authenticator: Some(inner.settings.no_authenticator),
+                    ..SettingsChange::default()
+                };
+                self.write_after_election(command::UpdateSettings { change }.into())
+                    .await?;
+            }
+            self.write_after_election(first).await?;
+            self.update_readiness();
+            // The caller must get its key even if this takes too long.
+            let _elapsed = timeout(
+                inner.settings.write_timeout(),
+                self.watch_ready().wait_for(|ready| *ready),
+            )
+            .await
+            .is_err();
+            Ok(())
+        })
     }
 
     /// If a member runs an older release or stays silent, the cluster starts at version 1, and `doctor` says when to finalise it.

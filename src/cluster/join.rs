@@ -11,6 +11,7 @@ use tonic::Status;
 use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
 use super::join_secrets::{JoinSecret, ProofSide, TokenAuthor};
+use crate::auth::BoxFuture;
 use crate::disk::write_private;
 use crate::net::NodeKey;
 use crate::raft::{Member, encode};
@@ -66,21 +67,23 @@ impl Cluster {
     }
 
     /// Tries to become a member until that succeeds.
-    pub async fn join(&self) -> JoinOutcome {
-        let (inner, mut ticks, mut logged) = (&self.inner, interval(RETRY_INTERVAL), String::new());
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        while self.joins_by_itself() && !inner.raft.journal().has_log() && inner.introduced.load().is_empty() {
-            ticks.tick().await;
-            match self.try_to_join().await {
-                Ok(outcome) => return outcome,
-                Err(why) if why != logged => {
-                    tracing::info!(why, "node waits for its cluster");
-                    logged = why;
+    pub fn join(&self) -> BoxFuture<'_, JoinOutcome> {
+        Box::pin(async move {
+            let (inner, mut ticks, mut logged) = (&self.inner, interval(RETRY_INTERVAL), String::new());
+            ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            while self.joins_by_itself() && !inner.raft.journal().has_log() && inner.introduced.load().is_empty() {
+                ticks.tick().await;
+                match self.try_to_join().await {
+                    Ok(outcome) => return outcome,
+                    Err(why) if why != logged => {
+                        tracing::info!(why, "node waits for its cluster");
+                        logged = why;
+                    }
+                    Err(_) => {}
                 }
-                Err(_) => {}
             }
-        }
-        JoinOutcome::Done
+            JoinOutcome::Done
+        })
     }
 
     async fn try_to_join(&self) -> Result<JoinOutcome, String> {

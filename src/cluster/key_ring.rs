@@ -10,7 +10,7 @@ use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
 use super::key_rotation::is_over;
 use super::request::{PrepareRootKey, ReadRootKey};
-use crate::auth::ClusterKey;
+use crate::auth::{BoxFuture, ClusterKey};
 use crate::store::{ClusterKeys, OpenKeys, Reply, WrappedKeys, WriteOptions, command};
 
 const DATA_KEY_LIFETIME: Duration = Duration::from_secs(90 * 24 * 3600);
@@ -86,29 +86,31 @@ impl Inner {
 impl Cluster {
     /// Replaces the data key, and wraps the key ring with the key of `secrets.root_key`; for `auto` that is a new one. Fails unless
     /// every member has that key. Returns the ids of the old and the new root key.
-    pub async fn rotate_root_key(
-        &self,
-        options: &WriteOptions,
+    pub fn rotate_root_key<'a>(
+        &'a self,
+        options: &'a WriteOptions,
         is_compromised: bool,
-    ) -> Result<[String; 2], ClusterError> {
-        let open = self.inner.open_keys()?;
-        let root = self
-            .distribute_root_key(random_key()?, self.membership().members.len())
-            .await?;
-        // The leader may have finished encrypting old records in the meantime, which changes the version.
-        let latest = self.inner.open_keys()?;
-        // After another rotation, the nodes drop the key that this one has distributed.
-        if latest.root != open.root {
-            return Err(ClusterError::refused(
-                "another rotation has replaced the root key just now: try again",
-            ));
-        }
-        let mut keys = (latest.wrapped.version, latest.keys.clone());
-        if is_compromised {
-            keys.1.logins = random_key()?;
-        }
-        self.add_data_key(options, keys, &root).await?;
-        Ok([open.root.id(), root.id()])
+    ) -> BoxFuture<'a, Result<[String; 2], ClusterError>> {
+        Box::pin(async move {
+            let open = self.inner.open_keys()?;
+            let root = self
+                .distribute_root_key(random_key()?, self.membership().members.len())
+                .await?;
+            // The leader may have finished encrypting old records in the meantime, which changes the version.
+            let latest = self.inner.open_keys()?;
+            // After another rotation, the nodes drop the key that this one has distributed.
+            if latest.root != open.root {
+                return Err(ClusterError::refused(
+                    "another rotation has replaced the root key just now: try again",
+                ));
+            }
+            let mut keys = (latest.wrapped.version, latest.keys.clone());
+            if is_compromised {
+                keys.1.logins = random_key()?;
+            }
+            self.add_data_key(options, keys, &root).await?;
+            Ok([open.root.id(), root.id()])
+        })
     }
 
     /// Makes sure that `needed` members have the next root key, so that it cannot be lost with this node. `auto_key` is used for `auto`.

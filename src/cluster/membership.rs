@@ -8,6 +8,7 @@ use tokio::time::MissedTickBehavior;
 use super::error::ClusterError;
 use super::forward::unknown_response;
 use super::handle::{Cluster, Inner};
+use crate::auth::BoxFuture;
 use crate::raft::{Member, Membership, VoterChange};
 use crate::store::{Reply, WriteOptions, command};
 use crate::wire::pb::peer::v1::leader_request::Request;
@@ -71,12 +72,14 @@ impl Cluster {
     }
 
     /// Returns the node that leads afterwards.
-    async fn change_on_leader(&self, change: Change, timeout: Duration) -> Result<u64, ClusterError> {
-        let request = Request::Membership(MembershipChange { change: Some(change) });
-        match self.inner.forward_to_leader(request, timeout).await? {
-            Response::Leader(leader) => Ok(leader),
-            _ => Err(unknown_response()),
-        }
+    fn change_on_leader(&self, change: Change, timeout: Duration) -> BoxFuture<'_, Result<u64, ClusterError>> {
+        Box::pin(async move {
+            let request = Request::Membership(MembershipChange { change: Some(change) });
+            match self.inner.forward_to_leader(request, timeout).await? {
+                Response::Leader(leader) => Ok(leader),
+                _ => Err(unknown_response()),
+            }
+        })
     }
 }
 

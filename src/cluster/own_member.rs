@@ -10,6 +10,7 @@ use super::error::ClusterError;
 use super::handle::Cluster;
 use super::join::INTRODUCED_FILE;
 use super::membership::STABLE_TIME;
+use crate::auth::BoxFuture;
 use crate::net::ReloadTimer;
 use crate::raft::Member;
 use crate::wire::pb::peer::v1::MembershipChange;
@@ -25,8 +26,10 @@ const OVERLAP: Duration = Duration::from_secs(1);
 
 impl Cluster {
     /// Runs until it is dropped.
-    pub async fn maintain_membership(self) {
-        tokio::join!(self.keep_entry_current(), self.become_voter());
+    pub fn maintain_membership(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            tokio::join!(self.keep_entry_current(), self.become_voter());
+        })
     }
 
     /// Replaces the key of this node. If this fails because a member is down, the node completes it later.
@@ -132,7 +135,7 @@ impl Cluster {
                 Instant::now() + UPDATE_TIMEOUT,
             );
             if voter != self.node_id() || self.is_leader() {
-                match Box::pin(self.inner.attempt(request, Some(voter), deadline, deadline)).await {
+                match self.inner.attempt(request, Some(voter), deadline, deadline).await {
                     Err(ClusterError::NoQuorum { .. }) => {}
                     result => return result.map(drop).map_err(ClusterError::why),
                 }

@@ -1,7 +1,5 @@
 //! The gRPC server for the other nodes.
 
-use std::io;
-
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
@@ -12,7 +10,7 @@ use tower::Service as _;
 
 use super::handle::Cluster;
 use crate::net::{
-    ConnectionTrust, Connections, NodeKey, Port, PortLimits, PortRoutes, PortTls, TlsError, limit_request_body,
+    ConnectionTrust, Connections, NodeKey, Port, PortLimits, PortRoutes, PortTls, Serving, TlsError, limit_request_body,
 };
 use crate::wire::pb::peer::v1::peer_server::PeerServer;
 
@@ -29,7 +27,7 @@ pub fn peer_server(
     connections: Connections,
     cluster: Cluster,
     shutdown: CancellationToken,
-) -> Result<impl Future<Output = io::Result<()>> + Send + use<>, TlsError> {
+) -> Result<Serving, TlsError> {
     let service = PeerServer::new(cluster.clone())
         .max_decoding_message_size(PEER_MESSAGE_BYTES)
         .max_encoding_message_size(PEER_MESSAGE_BYTES);

@@ -9,7 +9,7 @@ use tokio::time::MissedTickBehavior;
 
 use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
-use crate::auth::KeyRing as _;
+use crate::auth::{BoxFuture, KeyRing as _};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -45,19 +45,23 @@ impl Cluster {
     }
 
     /// Before a stop: makes this node not ready, and hands leadership over if it leads.
-    pub async fn step_down(&self, timeout: Duration) {
-        self.inner.is_stopping.store(true, Ordering::Release);
-        self.inner.update_readiness();
-        let raft = &self.inner.raft;
-        let status = raft.status();
-        if status.leader != Some(self.inner.node_id) || status.membership.voters.len() < 2 {
-            return;
-        }
-        match tokio::time::timeout(timeout, raft.transfer_leadership(None, timeout)).await {
-            Ok(Ok(leader)) => tracing::info!(leader, "leadership handed over"),
-            Ok(Err(error)) => tracing::warn!(%error, "leadership not handed over; the other nodes will elect a leader"),
-            Err(_) => tracing::warn!("leadership not handed over in time; the other nodes will elect a leader"),
-        }
+    pub fn step_down(&self, timeout: Duration) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.inner.is_stopping.store(true, Ordering::Release);
+            self.inner.update_readiness();
+            let raft = &self.inner.raft;
+            let status = raft.status();
+            if status.leader != Some(self.inner.node_id) || status.membership.voters.len() < 2 {
+                return;
+            }
+            match tokio::time::timeout(timeout, raft.transfer_leadership(None, timeout)).await {
+                Ok(Ok(leader)) => tracing::info!(leader, "leadership handed over"),
+                Ok(Err(error)) => {
+                    tracing::warn!(%error, "leadership not handed over; the other nodes will elect a leader")
+                }
+                Err(_) => tracing::warn!("leadership not handed over in time; the other nodes will elect a leader"),
+            }
+        })
     }
 }
 

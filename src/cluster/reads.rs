@@ -10,7 +10,7 @@ use tokio::time::MissedTickBehavior;
 use super::error::{ClusterError, ReadError};
 use super::forward::unknown_response;
 use super::handle::{Cluster, Inner};
-use crate::auth::{Instant, Reason};
+use crate::auth::{BoxFuture, Instant, Reason};
 use crate::wire::pb::peer::v1::ReadIndex;
 use crate::wire::pb::peer::v1::leader_request::Request;
 use crate::wire::pb::peer::v1::leader_response::Response;
@@ -79,9 +79,7 @@ impl Cluster {
             .map_err(|error| ReadError::new(Reason::NotReady, error.to_string()))?;
         let mut freshness = self.freshness();
         if requirement.linearizable || requirement.min_revision > freshness.revision {
-            // Boxed, so that the future of a login stays small.
-            let caught_up = Box::pin(tokio::time::timeout(timeout, self.inner.catch_up(requirement))).await;
-            caught_up.unwrap_or_else(|_| Err(self.late(requirement)))?;
+            self.catch_up_within(requirement, timeout).await?;
             freshness = self.freshness();
         }
         // A quorum has just confirmed a linearizable read.
@@ -94,6 +92,14 @@ impl Cluster {
     /// Fails if this node may have missed changes for longer than the cluster's `max_staleness`.
     pub fn check_fresh(&self) -> Result<(), ReadError> {
         self.inner.check_fresh()
+    }
+
+    /// The future is boxed, so that the future of a login stays small.
+    fn catch_up_within(&self, requirement: ReadRequirement, timeout: Duration) -> BoxFuture<'_, Result<(), ReadError>> {
+        Box::pin(async move {
+            let caught_up = tokio::time::timeout(timeout, self.inner.catch_up(requirement)).await;
+            caught_up.unwrap_or_else(|_| Err(self.late(requirement)))
+        })
     }
 
     fn late(&self, requirement: ReadRequirement) -> ReadError {

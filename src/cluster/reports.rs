@@ -10,7 +10,7 @@ use tokio::time::MissedTickBehavior;
 
 use super::handle::{Cluster, Inner};
 use super::init::FIRST_ADMIN_KEY_FILE;
-use crate::auth::{AuthenticatorReport, Instant, LoginActivity, Timestamp};
+use crate::auth::{AuthenticatorReport, BoxFuture, Instant, LoginActivity, Timestamp};
 use crate::disk::DiskState;
 use crate::raft::{Member, Membership, decode, encode};
 use crate::store::NEWEST_VERSION;
@@ -182,8 +182,10 @@ impl Cluster {
     }
 
     /// Reports the status of this node at once, for a change that the next request to another node must see.
-    pub async fn publish_report(&self) {
-        self.inner.send_report().await;
+    pub fn publish_report(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.inner.send_report().await;
+        })
     }
 
     pub fn authenticators(&self) -> Vec<AuthenticatorReport> {

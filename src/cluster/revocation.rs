@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use super::error::ClusterError;
 use super::handle::Cluster;
 use super::join_secrets::JoinSecret;
+use crate::auth::BoxFuture;
 use crate::store::{Reply, WriteOptions, command};
 
 const REVOKE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -18,18 +19,24 @@ impl Cluster {
     }
 
     /// Has the other members revoke their secrets. Returns for each whether it has one, or why it has not answered.
-    pub async fn revoke_secrets_of_others(&self, by: &str, compromised: u64) -> Vec<Result<bool, String>> {
-        let mut others = self.membership().members;
-        others.retain(|id, _| ![self.node_id(), compromised].contains(id));
-        let calls = others.into_iter().map(|(id, member)| async move {
-            let revoked = self
-                .inner
-                .peers
-                .revoke_secret(&member.peer_node(id), by, REVOKE_TIMEOUT)
-                .await;
-            revoked.map_err(|error| error.to_string())
-        });
-        join_all(calls).await
+    pub fn revoke_secrets_of_others<'a>(
+        &'a self,
+        by: &'a str,
+        compromised: u64,
+    ) -> BoxFuture<'a, Vec<Result<bool, String>>> {
+        Box::pin(async move {
+            let mut others = self.membership().members;
+            others.retain(|id, _| ![self.node_id(), compromised].contains(id));
+            let calls = others.into_iter().map(|(id, member)| async move {
+                let revoked = self
+                    .inner
+                    .peers
+                    .revoke_secret(&member.peer_node(id), by, REVOKE_TIMEOUT)
+                    .await;
+                revoked.map_err(|error| error.to_string())
+            });
+            join_all(calls).await
+        })
     }
 
     /// Returns whether this node has a secret.

@@ -11,7 +11,7 @@ mod verifier;
 pub use self::connections::{CertificateStatus, ConnectionLimits, ConnectionTrust, Connections};
 pub use self::http::{
     BodyDeadline, ClientCertificate, ConnectionEnd, HttpSettings, IsTls, Port, PortLimits, PortRoutes, PortTls,
-    RequestBody, client_address, grpc_timeout, limit_request_body,
+    RequestBody, Serving, client_address, grpc_timeout, limit_request_body,
 };
 pub use self::listen::listen;
 pub use self::peer_tls::{NodeCertificate, NodeKey, PeerTls};

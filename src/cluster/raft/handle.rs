@@ -28,12 +28,13 @@ use super::state_machine::StateMachine;
 use super::status::{Status, has_lost_quorum};
 use super::types::{Metrics, Proposal, Raft, RaftEntry, TypeConfig, decode, revision};
 use super::watchdog::{self, Watchdog};
+use crate::auth::BoxFuture;
 use crate::disk::Disk;
 use crate::journal::Journal;
 use crate::store::{Outcome, Store};
 use crate::tasks::supervise;
-use crate::wire::Transport;
 use crate::wire::pb::v1::NodeRole;
+use crate::wire::{Peers, Transport};
 
 /// Consensus has its own threads, so that password hashing and requests cannot delay heartbeats.
 const THREADS: usize = 2;
@@ -80,7 +81,19 @@ pub(super) struct RaftNode {
 impl Handle {
     /// Starts consensus, even if the node belongs to no cluster yet. `snapshots` is the folder of snapshot files. `disk` is that of
     /// journal, store and snapshots. If the caller's runtime hangs later, this node hands over the leadership.
-    pub async fn start(
+    pub fn start(
+        settings: &Settings,
+        journal: Journal,
+        store: Store,
+        snapshots: PathBuf,
+        disk: Disk,
+        peers: Peers,
+    ) -> BoxFuture<'_, Result<Self, ProposeError>> {
+        Box::pin(Self::start_with(settings, journal, store, snapshots, disk, peers))
+    }
+
+    /// Like [`Self::start`], for any transport. Each crate that called this would compile all of openraft again.
+    pub(super) async fn start_with(
         settings: &Settings,
         journal: Journal,
         store: Store,
@@ -313,19 +326,21 @@ impl Handle {
         why
     }
 
-    pub async fn shutdown(&self) {
-        self.node.is_stopping.store(true, Ordering::Release);
-        self.node.watchdog.stop();
-        let raft = self.node.raft.clone();
-        let stop = async move { raft.shutdown().await.map_err(ProposeError::stopped) };
-        if let Err(error) = self.run(stop).await.flatten() {
-            tracing::warn!(%error, "consensus did not stop cleanly");
-        }
-        let runtime = self.node.runtime.lock().unwrap_or_else(PoisonError::into_inner).take();
-        if let Some(runtime) = runtime {
-            // This waits for work on the disk, which is forbidden on an async thread.
-            let _ = tokio::task::spawn_blocking(move || runtime.shutdown_timeout(STOP_TIMEOUT)).await;
-        }
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.node.is_stopping.store(true, Ordering::Release);
+            self.node.watchdog.stop();
+            let raft = self.node.raft.clone();
+            let stop = async move { raft.shutdown().await.map_err(ProposeError::stopped) };
+            if let Err(error) = self.run(stop).await.flatten() {
+                tracing::warn!(%error, "consensus did not stop cleanly");
+            }
+            let runtime = self.node.runtime.lock().unwrap_or_else(PoisonError::into_inner).take();
+            if let Some(runtime) = runtime {
+                // This waits for work on the disk, which is forbidden on an async thread.
+                let _ = tokio::task::spawn_blocking(move || runtime.shutdown_timeout(STOP_TIMEOUT)).await;
+            }
+        })
     }
 
     pub(super) fn metrics(&self) -> Metrics {

@@ -16,7 +16,9 @@ use zeroize::Zeroizing;
 use super::call::{AdapterCall, CallError, CallResult, Limit, denial_text};
 use super::messages::password;
 use super::settings::Settings;
-use crate::auth::{Access, Action, ClientIdentity, ClientNames, ClientRules, Credentials, Reason, covers, overlaps};
+use crate::auth::{
+    Access, Action, BoxFuture, ClientIdentity, ClientNames, ClientRules, Credentials, Reason, covers, overlaps,
+};
 use crate::login::PastLogin;
 use crate::login::{BrokerChecks, LoginService};
 use crate::net::repaired_client;
@@ -54,57 +56,62 @@ pub struct NatsCallout {
 
 impl NatsCallout {
     /// Reads the files of the settings, and connects in the background.
-    pub async fn connect(settings: &Settings, login: Arc<LoginService>) -> Result<Self, String> {
-        let nats = &settings.nats;
-        let issuer = KeyPair::from_seed(read("issuer_seed_file", &nats.issuer_seed_file)?.as_str()).ok();
-        let issuer = issuer.filter(|key| key.key_pair_type() == KeyPairType::Account);
-        let issuer = issuer.ok_or("`issuer_seed_file` must contain the seed of an account, which begins with SA")?;
-        let credentials = read("credentials_file", &nats.credentials_file)?;
-        let mut options = match credentials.as_str().split_once(':') {
-            Some((user, password)) => ConnectOptions::with_user_and_password(user.into(), password.into()),
-            None if KeyPair::from_seed(credentials.as_str()).is_ok() => {
-                ConnectOptions::with_nkey(credentials.as_str().into())
-            }
-            None => return Err("`credentials_file` must contain USER:PASSWORD or the seed of a user".to_owned()),
-        };
-        if !nats.ca_file.as_os_str().is_empty() {
-            // The library reads the file for each connection, so it gets the path if it can read the file.
-            options = match repaired_client(&nats.ca_file).map_err(|error| format!("`ca_file`: {error}"))? {
-                Some(config) => options.tls_client_config(config),
-                None => options.add_root_certificates(nats.ca_file.clone()),
+    pub fn connect(settings: &Settings, login: Arc<LoginService>) -> BoxFuture<'_, Result<Self, String>> {
+        Box::pin(async move {
+            let nats = &settings.nats;
+            let issuer = KeyPair::from_seed(read("issuer_seed_file", &nats.issuer_seed_file)?.as_str()).ok();
+            let issuer = issuer.filter(|key| key.key_pair_type() == KeyPairType::Account);
+            let issuer =
+                issuer.ok_or("`issuer_seed_file` must contain the seed of an account, which begins with SA")?;
+            let credentials = read("credentials_file", &nats.credentials_file)?;
+            let mut options = match credentials.as_str().split_once(':') {
+                Some((user, password)) => ConnectOptions::with_user_and_password(user.into(), password.into()),
+                None if KeyPair::from_seed(credentials.as_str()).is_ok() => {
+                    ConnectOptions::with_nkey(credentials.as_str().into())
+                }
+                None => return Err("`credentials_file` must contain USER:PASSWORD or the seed of a user".to_owned()),
             };
-            options = options.require_tls(true);
-        }
-        let servers: Result<Vec<ServerAddr>, _> = nats.servers.iter().map(|server| server.parse()).collect();
-        let servers = servers.map_err(|_| "`servers` must be URLs such as nats://127.0.0.1:4222")?;
-        let options = options
-            .name(QUEUE_GROUP)
-            .retry_on_initial_connect()
-            .subscription_capacity(MAX_WAITING);
-        let options = options.event_callback(async |event| match event {
-            Event::Connected => tracing::info!("nats connected"),
-            _ => tracing::warn!(%event, "nats connection problem"),
-        });
-        Ok(Self {
-            client: options.connect(servers).await.map_err(|error| error.to_string())?,
-            issuer,
-            account: nats.account.clone(),
-            timeout: Duration::from_millis(settings.timeout_ms),
-            login,
+            if !nats.ca_file.as_os_str().is_empty() {
+                // The library reads the file for each connection, so it gets the path if it can read the file.
+                options = match repaired_client(&nats.ca_file).map_err(|error| format!("`ca_file`: {error}"))? {
+                    Some(config) => options.tls_client_config(config),
+                    None => options.add_root_certificates(nats.ca_file.clone()),
+                };
+                options = options.require_tls(true);
+            }
+            let servers: Result<Vec<ServerAddr>, _> = nats.servers.iter().map(|server| server.parse()).collect();
+            let servers = servers.map_err(|_| "`servers` must be URLs such as nats://127.0.0.1:4222")?;
+            let options = options
+                .name(QUEUE_GROUP)
+                .retry_on_initial_connect()
+                .subscription_capacity(MAX_WAITING);
+            let options = options.event_callback(async |event| match event {
+                Event::Connected => tracing::info!("nats connected"),
+                _ => tracing::warn!(%event, "nats connection problem"),
+            });
+            Ok(Self {
+                client: options.connect(servers).await.map_err(|error| error.to_string())?,
+                issuer,
+                account: nats.account.clone(),
+                timeout: Duration::from_millis(settings.timeout_ms),
+                login,
+            })
         })
     }
 
     /// Subscribes only while this node can decide, so that NATS asks the other nodes otherwise.
-    pub async fn run(self: Arc<Self>) -> Result<(), String> {
-        loop {
-            self.until_able(true).await;
-            let requests = self.client.queue_subscribe(SUBJECT, QUEUE_GROUP.into()).await;
-            let requests = requests.map_err(|error| format!("subscription failed: {error}"))?;
-            let requests = requests.take_until(self.until_able(false));
-            requests
-                .for_each_concurrent(MAX_CONCURRENT, |request| self.respond(request))
-                .await;
-        }
+    pub fn run(self: Arc<Self>) -> BoxFuture<'static, Result<(), String>> {
+        Box::pin(async move {
+            loop {
+                self.until_able(true).await;
+                let requests = self.client.queue_subscribe(SUBJECT, QUEUE_GROUP.into()).await;
+                let requests = requests.map_err(|error| format!("subscription failed: {error}"))?;
+                let requests = requests.take_until(self.until_able(false));
+                requests
+                    .for_each_concurrent(MAX_CONCURRENT, |request| self.respond(request))
+                    .await;
+            }
+        })
     }
 
     async fn until_able(&self, is_able: bool) {

@@ -207,10 +207,7 @@ impl Admin {
                     bans: bans.to_vec(),
                     only_expired: true,
                 };
-                if Box::pin(self.cluster.write(&WriteOptions::system(), command))
-                    .await
-                    .is_err()
-                {
+                if self.cluster.write(&WriteOptions::system(), command).await.is_err() {
                     break;
                 }
             }

@@ -15,7 +15,7 @@ use crate::admin::operators::rate_limit::RateLimit;
 use crate::admin::users::export::MAX_EXPORTS;
 use crate::admin::users::import::ImportJobs;
 use crate::audit::{self, AuditLog};
-use crate::auth::{AuthenticatorRecord, Clock, KeyRing as _, KeyScope, Secret, SharedKeys};
+use crate::auth::{AuthenticatorRecord, BoxFuture, Clock, KeyRing as _, KeyScope, Secret, SharedKeys};
 use crate::backends::GuessLimiter;
 use crate::cluster::{Cluster, ReadRequirement, TypedRequest};
 use crate::hash::{Algorithm, Hasher};
@@ -143,8 +143,7 @@ impl Admin {
             linearizable: true,
             min_revision: 0,
         };
-        // Boxed, because otherwise the large future would be part of every request.
-        Box::pin(self.cluster.before_read(requirement, READ_TIMEOUT)).await?;
+        self.cluster.before_read(requirement, READ_TIMEOUT).await?;
         Ok(())
     }
 
@@ -155,42 +154,42 @@ impl Admin {
         options: &WriteOptions,
         command: impl Into<Command>,
     ) -> Result<Outcome, AdminError> {
-        let command: Command = command.into();
-        self.write_with_passwords(options, command, &[]).await
+        self.write_with_passwords(options, command.into(), &[]).await
     }
 
     /// Like [`Self::write`]. `plain` has the passwords that were hashed for the command, in the order of its hashes.
-    pub(crate) async fn write_with_passwords(
-        &self,
-        options: &WriteOptions,
-        command: impl Into<Command>,
-        plain: &[Option<Secret>],
-    ) -> Result<Outcome, AdminError> {
-        let command: Command = command.into();
-        let summary = command.summary();
-        if let Some(summary) = &summary {
-            audit_object(&summary.owner, &summary.name);
-        }
-        // The options of a call have their origin already. Those of a sign-in or of the node itself do not.
-        let with_origin = options.origin.interface.is_empty().then(|| WriteOptions {
-            origin: audit::origin(),
-            ..options.clone()
-        });
-        let result = self
-            .commit(with_origin.as_ref().unwrap_or(options), command, plain)
-            .await;
-        audit::annotate(|event| {
-            event.request_id.clone_from(&options.request_id);
-            match (&result, summary) {
-                (Ok(Outcome { revision, .. }), Some(summary)) => {
-                    (event.action, event.detail, event.revision) = (summary.action, summary.detail, *revision);
-                    event.differences = self.differences_at(*revision, Role::Viewer);
-                }
-                (Ok(_), None) => {}
-                (Err(_), _) => event.outcome = audit::FAILED.into(),
+    pub(crate) fn write_with_passwords<'a>(
+        &'a self,
+        options: &'a WriteOptions,
+        command: Command,
+        plain: &'a [Option<Secret>],
+    ) -> BoxFuture<'a, Result<Outcome, AdminError>> {
+        Box::pin(async move {
+            let summary = command.summary();
+            if let Some(summary) = &summary {
+                audit_object(&summary.owner, &summary.name);
             }
-        });
-        result
+            // The options of a call have their origin already. Those of a sign-in or of the node itself do not.
+            let with_origin = options.origin.interface.is_empty().then(|| WriteOptions {
+                origin: audit::origin(),
+                ..options.clone()
+            });
+            let result = self
+                .commit(with_origin.as_ref().unwrap_or(options), command, plain)
+                .await;
+            audit::annotate(|event| {
+                event.request_id.clone_from(&options.request_id);
+                match (&result, summary) {
+                    (Ok(Outcome { revision, .. }), Some(summary)) => {
+                        (event.action, event.detail, event.revision) = (summary.action, summary.detail, *revision);
+                        event.differences = self.differences_at(*revision, Role::Viewer);
+                    }
+                    (Ok(_), None) => {}
+                    (Err(_), _) => event.outcome = audit::FAILED.into(),
+                }
+            });
+            result
+        })
     }
 
     async fn commit(
@@ -199,12 +198,12 @@ impl Admin {
         command: Command,
         plain: &[Option<Secret>],
     ) -> Result<Outcome, AdminError> {
-        let response = Box::pin(self.cluster.write_once(options, command.clone())).await?;
+        let response = self.cluster.write_once(options, command.clone()).await?;
         let mut outcome = response.outcome;
         self.catch_up(outcome.revision, READ_TIMEOUT).await;
         self.store.decrypt(&mut outcome.reply);
         if let Some(first) = response.first_attempt {
-            Box::pin(self.check_retry(first, &outcome, command, plain)).await?;
+            self.check_retry(first, &outcome, command, plain).await?;
         }
         accepted(outcome)
     }
@@ -234,7 +233,7 @@ impl Admin {
             linearizable: false,
             min_revision: revision,
         };
-        if let Err(error) = Box::pin(self.cluster.before_read(requirement, timeout)).await {
+        if let Err(error) = self.cluster.before_read(requirement, timeout).await {
             tracing::debug!(revision, %error, "revision not applied in time");
         }
     }

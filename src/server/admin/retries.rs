@@ -4,7 +4,7 @@
 
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
-use crate::auth::Secret;
+use crate::auth::{BoxFuture, Secret};
 use crate::hash::StoredHash;
 use crate::store::{Command, FirstAttempt, NewUser, Outcome, Refusal, Reply, command};
 
@@ -12,50 +12,60 @@ impl Admin {
     /// Fails unless `command` asks for the same as the first request with its id, whose `outcome` it has got.
     ///
     /// `plain` has the passwords that were hashed for `command`, in the order of its hashes. A retry has other salts.
-    pub(crate) async fn check_retry(
-        &self,
+    pub(crate) fn check_retry<'a>(
+        &'a self,
         first: FirstAttempt,
-        outcome: &Outcome,
+        outcome: &'a Outcome,
         mut command: Command,
-        plain: &[Option<Secret>],
-    ) -> Result<(), AdminError> {
-        let mut first = match (first, &command, &outcome.reply) {
-            // Each attempt has a new secret, and its caller refuses every repetition. All nodes repeat a bootstrap.
-            (_, Command::CreateOperator(_) | Command::RotateOperator { .. } | Command::BootstrapUsers { .. }, _) => {
-                return Ok(());
+        plain: &'a [Option<Secret>],
+    ) -> BoxFuture<'a, Result<(), AdminError>> {
+        Box::pin(async move {
+            let mut first = match (first, &command, &outcome.reply) {
+                // Each attempt has a new secret, and its caller refuses every repetition. All nodes repeat a bootstrap.
+                (
+                    _,
+                    Command::CreateOperator(_) | Command::RotateOperator { .. } | Command::BootstrapUsers { .. },
+                    _,
+                ) => {
+                    return Ok(());
+                }
+                (FirstAttempt::Known(first), ..) => self.store.decrypted(*first),
+                (
+                    FirstAttempt::Purged,
+                    Command::CreateUsers(command::CreateUsers { users }),
+                    Reply::User { key, user },
+                ) if users.len() == 1 && user.revision == outcome.revision => {
+                    let users = vec![(key.clone(), NewUser::from(user.as_ref().clone()))];
+                    command::CreateUsers { users }.into()
+                }
+                (FirstAttempt::Purged, _, Reply::Refused(_)) => return Ok(()),
+                (FirstAttempt::Purged, ..) if is_compared_by_store(&command) => return Ok(()),
+                (FirstAttempt::Purged, ..) => {
+                    let why = format!(
+                        "was already used at revision {}, and the log no longer shows for which values. Nothing was changed: use a new id",
+                        outcome.revision
+                    );
+                    return Err(AdminError::invalid("request_id", why));
+                }
+            };
+            let (first_secrets, secrets) = (first.take_secrets(), command.take_secrets());
+            let mut is_same = first == command;
+            for (at, (first, secret)) in first_secrets.iter().zip(&secrets).enumerate() {
+                if is_same && first != secret {
+                    is_same = match (StoredHash::parse(first), plain.get(at)) {
+                        (Ok(hash), Some(Some(password))) => {
+                            self.hasher.verify(&hash, password.expose()).await?.is_correct
+                        }
+                        _ => false,
+                    };
+                }
             }
-            (FirstAttempt::Known(first), ..) => self.store.decrypted(*first),
-            (FirstAttempt::Purged, Command::CreateUsers(command::CreateUsers { users }), Reply::User { key, user })
-                if users.len() == 1 && user.revision == outcome.revision =>
-            {
-                let users = vec![(key.clone(), NewUser::from(user.as_ref().clone()))];
-                command::CreateUsers { users }.into()
+            if is_same {
+                Ok(())
+            } else {
+                Err(Refusal::reused_request_id(outcome.revision).into())
             }
-            (FirstAttempt::Purged, _, Reply::Refused(_)) => return Ok(()),
-            (FirstAttempt::Purged, ..) if is_compared_by_store(&command) => return Ok(()),
-            (FirstAttempt::Purged, ..) => {
-                let why = format!(
-                    "was already used at revision {}, and the log no longer shows for which values. Nothing was changed: use a new id",
-                    outcome.revision
-                );
-                return Err(AdminError::invalid("request_id", why));
-            }
-        };
-        let (first_secrets, secrets) = (first.take_secrets(), command.take_secrets());
-        let mut is_same = first == command;
-        for (at, (first, secret)) in first_secrets.iter().zip(&secrets).enumerate() {
-            if is_same && first != secret {
-                is_same = match (StoredHash::parse(first), plain.get(at)) {
-                    (Ok(hash), Some(Some(password))) => self.hasher.verify(&hash, password.expose()).await?.is_correct,
-                    _ => false,
-                };
-            }
-        }
-        if is_same {
-            Ok(())
-        } else {
-            Err(Refusal::reused_request_id(outcome.revision).into())
-        }
+        })
     }
 }
 

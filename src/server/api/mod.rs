@@ -25,5 +25,5 @@ mod settings;
 mod user_files;
 mod users;
 
-pub use self::server::{PublicParts, ServeError, Serving, public_server};
+pub use self::server::{PublicParts, ServeError, public_server};
 pub use self::settings::{PeerSettings, Settings};

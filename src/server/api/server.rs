@@ -1,8 +1,6 @@
 //! The gRPC server for clients and operators.
 
 use std::future::Future;
-use std::io;
-use std::pin::Pin;
 use std::sync::Arc;
 
 use axum::Router;
@@ -23,7 +21,9 @@ use super::login::LoginApi;
 use super::{emqx, json};
 use crate::admin::Admin;
 use crate::login::LoginService;
-use crate::net::{ConnectionLimits, Connections, Port, PortLimits, PortRoutes, PortTls, RequestBody, TlsError};
+use crate::net::{
+    ConnectionLimits, Connections, Port, PortLimits, PortRoutes, PortTls, RequestBody, Serving, TlsError,
+};
 use crate::tasks::supervise;
 use crate::wire::pb::DESCRIPTORS;
 use crate::wire::pb::v1::audit_server::{self, AuditServer};
@@ -59,9 +59,6 @@ pub enum ServeError {
     #[error("descriptors: {0}")]
     Descriptors(#[from] prost_reflect::DescriptorError),
 }
-
-/// A running server. It ends at shutdown.
-pub type Serving = Pin<Box<dyn Future<Output = io::Result<()>> + Send>>;
 
 pub struct PublicParts {
     pub admin: Admin,

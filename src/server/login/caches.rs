@@ -11,7 +11,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use super::grants::Grants;
 use super::last_logins::LastLogins;
 use super::removals::Removals;
-use crate::auth::{AuthenticatorKey, CachePages, Clock, GuessCursor};
+use crate::auth::{AuthenticatorKey, BoxFuture, CachePages, Clock, GuessCursor};
 use crate::backends::{CredentialCache, GuessLimiter};
 use crate::cluster::{CacheCursor, Cluster, request};
 
@@ -81,32 +81,34 @@ impl LoginCaches {
     }
 
     /// Copies all entries of the other nodes once, and then their new ones every second.
-    pub async fn keep_copying(self: Arc<Self>, cluster: Cluster) {
-        cluster.caught_up().await;
-        let mut cursors = BTreeMap::<u64, (CacheCursor, GuessCursor)>::new();
-        let mut ticks = interval(INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            ticks.tick().await;
-            let others = cluster
-                .membership()
-                .members
-                .into_keys()
-                .filter(|id| *id != cluster.node_id());
-            cursors = others
-                .map(|id| (id, cursors.get(&id).copied().unwrap_or_default()))
-                .collect();
-            let copies = cursors.iter_mut().map(|(id, (caches, guesses))| {
-                join(
-                    self.copy_from(&cluster, *id, caches),
-                    self.copy_guesses(&cluster, *id, guesses),
-                )
-            });
-            join_all(copies).await;
-            if !self.is_filled.swap(true, Ordering::AcqRel) {
-                cluster.update_readiness();
+    pub fn keep_copying(self: Arc<Self>, cluster: Cluster) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            cluster.caught_up().await;
+            let mut cursors = BTreeMap::<u64, (CacheCursor, GuessCursor)>::new();
+            let mut ticks = interval(INTERVAL);
+            ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            loop {
+                ticks.tick().await;
+                let others = cluster
+                    .membership()
+                    .members
+                    .into_keys()
+                    .filter(|id| *id != cluster.node_id());
+                cursors = others
+                    .map(|id| (id, cursors.get(&id).copied().unwrap_or_default()))
+                    .collect();
+                let copies = cursors.iter_mut().map(|(id, (caches, guesses))| {
+                    join(
+                        self.copy_from(&cluster, *id, caches),
+                        self.copy_guesses(&cluster, *id, guesses),
+                    )
+                });
+                join_all(copies).await;
+                if !self.is_filled.swap(true, Ordering::AcqRel) {
+                    cluster.update_readiness();
+                }
             }
-        }
+        })
     }
 
     /// A node of release 0.1.0 answers with an error.

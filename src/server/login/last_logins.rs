@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use super::service::LoginService;
-use crate::auth::{AuthenticatorKey, UserMatch};
+use crate::auth::{AuthenticatorKey, BoxFuture, UserMatch};
 use crate::store::WriteOptions;
 use crate::store::command::{RecordLogins, RecordedLogin};
 use crate::tasks::run_blocking;
@@ -112,14 +112,16 @@ impl LoginService {
     }
 
     /// Writes the waiting logins. After an error they wait for the next call.
-    pub async fn record_logins(&self) {
-        let caches = Arc::clone(&self.caches);
-        for batch in run_blocking(move || caches.last_logins.batches()).await {
-            if let Err(error) = Box::pin(self.cluster.write(&WriteOptions::system(), command(&batch))).await {
-                return tracing::debug!(%error, "last logins not recorded yet");
+    pub fn record_logins(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let caches = Arc::clone(&self.caches);
+            for batch in run_blocking(move || caches.last_logins.batches()).await {
+                if let Err(error) = self.cluster.write(&WriteOptions::system(), command(&batch)).await {
+                    return tracing::debug!(%error, "last logins not recorded yet");
+                }
+                self.caches.last_logins.remove(batch);
             }
-            self.caches.last_logins.remove(batch);
-        }
+        })
     }
 }
 

@@ -12,6 +12,6 @@ mod tests;
 
 pub use self::body::{BodyDeadline, limit_request_body};
 pub use self::connection::{ClientCertificate, ConnectionEnd, IsTls, client_address, grpc_timeout};
-pub use self::port::{HttpSettings, Port, PortLimits, PortTls};
+pub use self::port::{HttpSettings, Port, PortLimits, PortTls, Serving};
 pub use self::routes::PortRoutes;
 pub use axum::body::Body as RequestBody;

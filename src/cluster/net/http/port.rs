@@ -10,6 +10,7 @@ use arc_swap::ArcSwap;
 use axum::Router;
 use axum::http::StatusCode;
 use axum::middleware::from_fn_with_state;
+use futures_util::future::BoxFuture;
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use tokio::net::{TcpListener, TcpStream};
@@ -80,6 +81,9 @@ pub enum PortTls {
     Files(TlsSettings),
     Peer(Arc<PeerTls>),
 }
+
+/// A running server. It ends at shutdown.
+pub type Serving = BoxFuture<'static, io::Result<()>>;
 
 /// A port with its listener and routes.
 pub struct Port {
@@ -218,11 +222,7 @@ impl Port {
     /// Serves until shutdown, then finishes requests in progress. Each request has the extensions
     /// `ConnectInfo<SocketAddr>`, [`super::IsTls`] and [`super::ConnectionEnd`]. Fails at once if the TLS files are
     /// invalid. The future can run on its own runtime.
-    pub fn serve(
-        self,
-        connections: Connections,
-        shutdown: CancellationToken,
-    ) -> Result<impl Future<Output = io::Result<()>> + Send + use<>, TlsError> {
+    pub fn serve(self, connections: Connections, shutdown: CancellationToken) -> Result<Serving, TlsError> {
         let (limits, mut reloading) = (self.limits, None);
         let load = move |files: &TlsSettings| files.server(limits.has_http_1, limits.accepts_any_certificate);
         let tls: Option<CurrentTls> = match self.tls {
@@ -241,7 +241,7 @@ impl Port {
         let server = ConnectionServer::new(self.limits, tls, self.routes, shutdown.clone());
         let mut over_limit = self.routes_over_limit.map(|routes| OverLimit::new(&server, routes));
         let (name, limits, listener) = (self.name, self.limits.connections, self.listener);
-        Ok(async move {
+        Ok(Box::pin(async move {
             // Registers it with the runtime that runs this.
             let listener = TcpListener::from_std(listener.into_std()?)?;
             let _reloading = reloading.map(|reloading| AbortOnDropHandle::new(tokio::spawn(reloading)));
@@ -268,7 +268,7 @@ impl Port {
             drop(listener);
             while tasks.join_next().await.is_some() {}
             Ok(())
-        })
+        }))
     }
 }
 

@@ -125,7 +125,7 @@ impl TestCluster {
             from: id,
             cluster: self.clone(),
         };
-        let started = Handle::start(
+        let started = Handle::start_with(
             &self.settings,
             journal.clone(),
             store.clone(),

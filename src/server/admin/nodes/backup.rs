@@ -18,7 +18,7 @@ impl Admin {
         _: &Call<op::Backup>,
     ) -> Result<impl Stream<Item = Result<BackupResponse, AdminError>> + use<>, AdminError> {
         let stale = self.ensure_linearizable().await.is_err();
-        let (taken, file) = Box::pin(self.cluster.open_backup()).await?;
+        let (taken, file) = self.cluster.open_backup().await?;
         let description = BackupResponse {
             cluster_id: self.cluster.cluster_id().unwrap_or_default(),
             revision: taken.index,

@@ -155,7 +155,7 @@ impl Admin {
             secret_hash,
             setup_token,
         });
-        Box::pin(self.cluster.init(first)).await?;
+        self.cluster.init(first).await?;
         Ok(InitClusterResponse {
             cluster_id: self.cluster.cluster_id().unwrap_or_default(),
             api_key: key.reveal().to_owned(),

@@ -107,14 +107,14 @@ impl Admin {
     /// Makes a learner a voter.
     pub async fn promote_node(&self, _: &Call<op::PromoteNode>, id: u64) -> Result<MembershipResponse, AdminError> {
         check_node_id(id)?;
-        Box::pin(self.cluster.promote_node(id)).await?;
+        self.cluster.promote_node(id).await?;
         Ok(self.membership())
     }
 
     /// Removes a node. Its id is never accepted again.
     pub async fn remove_node(&self, call: &Call<op::RemoveNode>, id: u64) -> Result<MembershipResponse, AdminError> {
         check_node_id(id)?;
-        Box::pin(self.cluster.remove_node(id, &call.options.by)).await?;
+        self.cluster.remove_node(id, &call.options.by).await?;
         Ok(self.membership())
     }
 
@@ -135,7 +135,7 @@ impl Admin {
         if let Some(hash) = own {
             self.write(options, command::RevokeJoinSecret(hash)).await?;
         }
-        let others = Box::pin(self.cluster.revoke_secrets_of_others(&options.by, id)).await;
+        let others = self.cluster.revoke_secrets_of_others(&options.by, id).await;
         let membership = self.remove_node(call, id).await?;
         // Nodes share one secret, so a member that is down or runs an older release does not matter once a secret is revoked.
         let is_revoked = own.is_some() || others.contains(&Ok(true));
@@ -162,12 +162,12 @@ impl Admin {
 
     /// Moves leadership to a node; 0 means the most up-to-date voter. Returns the new leader.
     pub async fn transfer_leadership(&self, _: &Call<op::TransferLeadership>, to: u64) -> Result<u64, AdminError> {
-        Ok(Box::pin(self.cluster.transfer_leadership((to != 0).then_some(to))).await?)
+        Ok(self.cluster.transfer_leadership((to != 0).then_some(to)).await?)
     }
 
     /// Takes a snapshot on this node. Returns its log index and its size in bytes.
     pub async fn take_snapshot(&self, _: &Call<op::TakeSnapshot>) -> Result<(u64, u64), AdminError> {
-        let taken = Box::pin(self.cluster.take_snapshot()).await?;
+        let taken = self.cluster.take_snapshot().await?;
         Ok((taken.index, taken.bytes))
     }
 

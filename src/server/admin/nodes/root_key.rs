@@ -15,7 +15,7 @@ impl Admin {
         is_compromised: bool,
     ) -> Result<RotateRootKeyResponse, AdminError> {
         self.ensure_linearizable().await?;
-        let [previous_id, id] = Box::pin(self.cluster.rotate_root_key(&call.options, is_compromised)).await?;
+        let [previous_id, id] = self.cluster.rotate_root_key(&call.options, is_compromised).await?;
         let mut secrets_to_change = Vec::new();
         if is_compromised {
             secrets_to_change.extend((previous_id == id).then(|| "the key of `secrets.root_key`".to_owned()));

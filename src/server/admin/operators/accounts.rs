@@ -53,7 +53,9 @@ impl Admin {
             password: self.hash_account_password(&password).await?,
         };
         let command = command::CreateAccount { account };
-        let outcome = self.write_with_passwords(options, command, &[Some(password)]).await?;
+        let outcome = self
+            .write_with_passwords(options, command.into(), &[Some(password)])
+            .await?;
         tracing::info!(account = name, ?role, by = options.by, "account created");
         account_from_outcome(options, outcome)
     }
@@ -89,7 +91,7 @@ impl Admin {
             change,
         };
         let new_password = password.is_some();
-        let outcome = self.write_with_passwords(options, command, &[password]).await?;
+        let outcome = self.write_with_passwords(options, command.into(), &[password]).await?;
         if new_password {
             self.unlock(&account_name(name)).await;
         }

@@ -52,7 +52,7 @@ fn methods(visibility: &str) -> Vec<(String, String)> {
 fn an_interface_reaches_an_operation_only_with_a_call() {
     let unchecked = methods("pub")
         .into_iter()
-        .filter(|(_, signature)| !signature.contains("&Call<"));
+        .filter(|(_, signature)| !signature.contains("&Call<") && !signature.contains("&'a Call<"));
     let unchecked: BTreeSet<_> = unchecked.map(|(name, _)| name).collect();
     let expected: BTreeSet<_> = WITHOUT_CALL
         .iter()

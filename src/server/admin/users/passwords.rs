@@ -250,7 +250,7 @@ impl Admin {
         plain: &[Option<Secret>],
         generated: Option<Secret>,
     ) -> Result<User, AdminError> {
-        match self.write_with_passwords(options, command, plain).await {
+        match self.write_with_passwords(options, command.into(), plain).await {
 Err(AdminError::Invalid(faults)) if generated.is_some() && faults.iter().any(|fault| fault.field == "request_id") => Err(AdminError::Precondition(
 "an earlier request had this id, and a generated password cannot be shown again: rotate the password with a new request id".to_owned())),
 outcome => Ok(User { generated, ..self.user_from_outcome(options, outcome?)? }),

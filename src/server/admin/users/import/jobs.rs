@@ -15,7 +15,7 @@ use super::upload::{JobFile, UploadTask};
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
-use crate::auth::AuthenticatorKey;
+use crate::auth::{AuthenticatorKey, BoxFuture};
 use crate::cluster::{ImportRepetition, ImportReport, ImportState, TypedRequest, request};
 use crate::wire::pb::v1::ImportUsersProgress;
 
@@ -215,34 +215,36 @@ impl NodeImport {
 
 impl Admin {
     /// Starts an import in the background. Its id finds it on every node.
-    pub async fn import_in_background(
-        &self,
-        call: &Call<op::ImportUsers>,
+    pub fn import_in_background<'a>(
+        &'a self,
+        call: &'a Call<op::ImportUsers>,
         permit: ImportPermit,
         mut options: ImportOptions,
         upload: Upload,
-    ) -> Result<String, AdminError> {
-        options.owner.clone_from(&call.target);
-        let report = ImportReport {
-            chain: options.owner.chain.clone(),
-            authenticator: options.owner.id.clone(),
-            file_name: upload.name,
-            expected_rows: upload.rows,
-            ..ImportReport::default()
-        };
-        let mut task = UploadTask {
-            admin: self.clone(),
-            author: call.options.clone(),
-            session: upload.session,
-            options,
-            report,
-        };
-        let copy = upload.file.try_clone();
-        let copy = copy.map_err(|error| AdminError::Internal(format!("cannot open the uploaded file: {error}")))?;
-        let id = new_id();
-        let messages = task.start(permit, id.clone(), Box::new(copy)).await?;
-        tokio::spawn(task.run(messages, JobFile::Uploaded(upload.file)));
-        Ok(id)
+    ) -> BoxFuture<'a, Result<String, AdminError>> {
+        Box::pin(async move {
+            options.owner.clone_from(&call.target);
+            let report = ImportReport {
+                chain: options.owner.chain.clone(),
+                authenticator: options.owner.id.clone(),
+                file_name: upload.name,
+                expected_rows: upload.rows,
+                ..ImportReport::default()
+            };
+            let mut task = UploadTask {
+                admin: self.clone(),
+                author: call.options.clone(),
+                session: upload.session,
+                options,
+                report,
+            };
+            let copy = upload.file.try_clone();
+            let copy = copy.map_err(|error| AdminError::Internal(format!("cannot open the uploaded file: {error}")))?;
+            let id = new_id();
+            let messages = task.start(permit, id.clone(), Box::new(copy)).await?;
+            tokio::spawn(task.run(messages, JobFile::Uploaded(upload.file)));
+            Ok(id)
+        })
     }
 
     /// Imports or checks the kept file of an import again, on the node that has it. Returns the id of the new import.

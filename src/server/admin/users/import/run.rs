@@ -20,7 +20,7 @@ use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::handle::{Admin, WriteOptions, accepted};
 use crate::auth::{PasswordRecord, Secret, UserDirectory as _, UserRecord};
 use crate::hash::{HashError, Lane};
-use crate::store::{self, Command, ImportCounts, NewUser, OnConflict, Outcome, command};
+use crate::store::{self, Command, ImportCounts, NewUser, OnConflict, Outcome, WriteResponse, command};
 use crate::wire::pb::v1::ImportUsersProgress;
 
 /// Batches that the file is read ahead.
@@ -304,7 +304,7 @@ impl ImportTask {
         };
         let deadline = Instant::now() + QUORUM_TIMEOUT;
         loop {
-            let result = Box::pin(self.admin.cluster.write_once(&options, command.clone())).await;
+            let result = self.admin.cluster.write_once(&options, command.clone()).await;
             match result.map_err(AdminError::from) {
                 Err(
                     AdminError::Deadline(_)
@@ -314,9 +314,9 @@ impl ImportTask {
                     },
                 ) if Instant::now() < deadline => tokio::time::sleep(QUORUM_RETRY).await,
                 result => {
-                    let (outcome, first) = result?;
-                    if let Some(first) = first {
-                        Box::pin(self.admin.check_retry(first, &outcome, command, &plain)).await?;
+                    let WriteResponse { outcome, first_attempt } = result?;
+                    if let Some(first) = first_attempt {
+                        self.admin.check_retry(first, &outcome, command, &plain).await?;
                     }
                     return accepted(outcome).map(Some);
                 }
