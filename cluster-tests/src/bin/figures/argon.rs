@@ -12,6 +12,7 @@ use futures_util::TryStreamExt as _;
 use portcullis::wire::Client;
 use serde_json::json;
 
+use crate::node_program;
 use crate::rate::per_second;
 use crate::table::Table;
 
@@ -23,7 +24,7 @@ const IN_FLIGHT: usize = 16;
 pub(crate) async fn measure(table: &mut Table, users: u64) -> Result<()> {
     let users = users.min(MOST_HASHES);
     let threads = thread::available_parallelism().map_or(1, NonZero::get);
-    let options = Options::as_shipped(std::env::current_exe()?, 1).set("hash", "threads", i64::try_from(threads)?);
+    let options = Options::as_shipped(node_program::path()?, 1).set("hash", "threads", i64::try_from(threads)?);
     let (cluster, _) = options.start_without_authenticators().await?;
     let client = cluster.client(1).await?;
     create_users(&client, users).await?;

@@ -13,6 +13,7 @@ use portcullis::wire::pb::v1::import_users_header::{Format, PasswordType};
 use portcullis::wire::{Client, Connection};
 
 use crate::logins::require_allowed;
+use crate::node_program;
 
 const MAX_USERS: u64 = 100_000;
 /// A prime, so that its multiples reach every user.
@@ -110,7 +111,7 @@ pub(crate) fn salt(user: u64) -> String {
 
 /// Nodes with the shipped settings, except that [`Fleet::log_in_once`] need not wait minutes for them.
 pub(crate) async fn start_nodes(nodes: u64) -> Result<Cluster> {
-    let options = Options::as_shipped(std::env::current_exe()?, nodes);
+    let options = Options::as_shipped(node_program::path()?, nodes);
     options.set("admin", "last_login_interval_s", 1).start().await
 }
 

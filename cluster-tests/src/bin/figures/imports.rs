@@ -17,6 +17,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::argon::{MOST_HASHES, raw_hashes};
 use crate::bare_stores;
+use crate::node_program;
 use crate::process_figures::{processor_time, resident_mib};
 use crate::rate::per_second;
 use crate::table::Table;
@@ -29,7 +30,7 @@ const LOOK: Duration = Duration::from_millis(50);
 
 pub(crate) async fn measure(table: &mut Table, users: u64) -> Result<()> {
     let rows = rows(users)?;
-    let mut cluster = Options::as_shipped(std::env::current_exe()?, 3).start().await?;
+    let mut cluster = Options::as_shipped(node_program::path()?, 3).start().await?;
     let leader = cluster.leader().await?;
     let client = patient_client(&cluster, leader).await?;
     plain(table, &client, users.min(MOST_HASHES)).await?;

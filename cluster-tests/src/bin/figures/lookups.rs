@@ -13,6 +13,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::fleet::{Fleet, PASSWORD, name};
 use crate::logins::{Measured, streamed_each};
+use crate::node_program;
 use crate::process_figures::processor_time;
 use crate::rate;
 use crate::table::Table;
@@ -34,7 +35,7 @@ pub(crate) async fn compare<L: Lookup>(
     overrides: Value,
     connections: impl AsyncFnOnce() -> Result<Vec<L>>,
 ) -> Result<()> {
-    let node = TestNode::start(std::env::current_exe()?).await?;
+    let node = TestNode::start(node_program::path()?).await?;
     let authenticator = node.create_for(server, overrides, json!({})).await?;
     node.wait_for_status(&authenticator, Status::Connected).await?;
     let login = |number| v1::AuthenticateRequest {

@@ -14,6 +14,7 @@ mod logins;
 mod lookups;
 mod mosquitto;
 mod namespaces;
+mod node_program;
 mod pages;
 mod process_figures;
 mod rate;
@@ -26,6 +27,7 @@ mod table;
 mod tokens;
 mod writes;
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -47,6 +49,9 @@ struct Arguments {
     /// How many users are imported. Only `scale` creates more: ten times as many.
     #[arg(long, default_value_t = 1_000_000)]
     users: u64,
+    /// Another build of `portcullis` for the nodes, such as that of a package or of an earlier release.
+    #[arg(long, value_name = "FILE")]
+    program: Option<PathBuf>,
     /// What to measure; everything if none is named.
     #[arg(value_enum)]
     sections: Vec<Section>,
@@ -121,6 +126,10 @@ fn main() -> ExitCode {
 async fn run(arguments: Arguments) -> Result<()> {
     if let Some(ChildRole::Echo { listen }) = arguments.child {
         return echo::serve(listen).await;
+    }
+    if let Some(program) = arguments.program {
+        let found = program.canonicalize();
+        node_program::choose(found.with_context(|| format!("cannot find the program `{}`", program.display()))?);
     }
     let span = Duration::try_from_secs_f64(arguments.seconds)?;
     let mut table = Table::default();

@@ -17,6 +17,7 @@ use futures_util::TryStreamExt as _;
 use portcullis::wire::pb::v1::{ImportUsersHeader, Role};
 
 use crate::logins::{IN_FLIGHT, Measured, measure_server};
+use crate::node_program;
 use crate::table::Table;
 
 const MAX_DEVICES: u64 = 10_000;
@@ -35,7 +36,7 @@ pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Re
         .output()?;
     ensure!(hashed.status.success(), "{hashed:?}");
 
-    let cluster = Options::as_shipped(std::env::current_exe()?, 1).start().await?;
+    let cluster = Options::as_shipped(node_program::path()?, 1).start().await?;
     let client = cluster.patient_client(1).await?;
     let done = import(&client, ImportUsersHeader::default(), fs::read(&file)?.into()).await?;
     ensure!(done.created == devices, "{done:?}");

@@ -9,6 +9,7 @@ use portcullis::wire::pb::v1;
 use serde_json::json;
 
 use crate::logins::unary_each;
+use crate::node_program;
 use crate::table::Table;
 
 /// The nodes take turns, so that a change of the machine's speed affects all.
@@ -74,7 +75,7 @@ fn namespace(user: u64, namespaces: u64) -> String {
 }
 
 async fn start(users: u64, namespaces: u64, bans: u64) -> Result<Cluster> {
-    let cluster = Options::as_shipped(std::env::current_exe()?, 1)
+    let cluster = Options::as_shipped(node_program::path()?, 1)
         .set("admin", "last_login_interval_s", 1)
         .start()
         .await?;

@@ -12,6 +12,7 @@ use portcullis::wire::pb::v1::import_users_header::Format;
 use portcullis::wire::{Client, Connection};
 
 use crate::imports::rows;
+use crate::node_program;
 use crate::rate;
 use crate::table::Table;
 
@@ -20,7 +21,7 @@ const DEADLINE: Duration = Duration::from_secs(900);
 const DATABASE: &str = "/authenticators/password_based:built_in_database";
 
 pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Result<()> {
-    let cluster = Options::as_shipped(std::env::current_exe()?, 3).start().await?;
+    let cluster = Options::as_shipped(node_program::path()?, 3).start().await?;
     let leader = cluster.leader().await?;
     let connection = Connection {
         timeout: DEADLINE,

@@ -12,6 +12,7 @@ use portcullis::wire::pb::v1::TakeSnapshotRequest;
 use portcullis::wire::pb::v1::import_users_header::Format;
 
 use crate::imports::{patient_client, restart, rows};
+use crate::node_program;
 use crate::table::Table;
 
 const FACTOR: u64 = 10;
@@ -40,7 +41,7 @@ pub(crate) async fn measure(table: &mut Table, users: u64) -> Result<()> {
 
 async fn costs(users: u64) -> Result<Costs> {
     let rows = Bytes::from(rows(users)?);
-    let mut cluster = Options::as_shipped(std::env::current_exe()?, 3).start().await?;
+    let mut cluster = Options::as_shipped(node_program::path()?, 3).start().await?;
     let leader = cluster.leader().await?;
     let client = patient_client(&cluster, leader).await?;
     let (first_term, started) = (term(&client).await?, Instant::now());

@@ -19,6 +19,7 @@ use sha2::{Digest as _, Sha256, Sha512};
 use crate::echo::EchoProcess;
 use crate::fleet::{Fleet, client_id, name, patient_client, salt};
 use crate::logins::{IN_FLIGHT, Measured, measure_server, require_allowed};
+use crate::node_program;
 use crate::rate::per_second;
 use crate::table::Table;
 
@@ -27,7 +28,7 @@ const AT_ONCE: u64 = 64;
 
 /// Measures both mechanisms on one of three nodes.
 pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Result<()> {
-    let cluster = Options::as_shipped(std::env::current_exe()?, 3).start().await?;
+    let cluster = Options::as_shipped(node_program::path()?, 3).start().await?;
     let (client, fleet) = (patient_client(&cluster).await?, Fleet::of_at_most(users));
     let echo = EchoProcess::start()?;
     let echo_client = echo.client(&cluster.connection(1)?).await?;

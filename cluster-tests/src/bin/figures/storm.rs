@@ -20,6 +20,7 @@ use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
 
 use crate::fleet::{Fleet, PASSWORD, name, salt};
+use crate::node_program;
 use crate::process_figures::resident_mib;
 use crate::table::Table;
 
@@ -125,7 +126,7 @@ impl Attack {
 
 pub(crate) async fn measure(table: &mut Table, users: u64) -> Result<()> {
     let fleet = Fleet::of_at_most(users.min(MAX_DEVICES));
-    let mut cluster = Options::as_shipped(std::env::current_exe()?, 3).start().await?;
+    let mut cluster = Options::as_shipped(node_program::path()?, 3).start().await?;
     let lost = cluster.follower().await?;
     let others = cluster.others(lost);
     prepare(&cluster, fleet, lost).await?;

@@ -21,6 +21,7 @@ use serde_json::{Value, json};
 
 use crate::echo::EchoProcess;
 use crate::logins::unary;
+use crate::node_program;
 use crate::process_figures::processor_time;
 use crate::rate::per_second;
 use crate::table::Table;
@@ -37,7 +38,7 @@ const AT_ONCE: u64 = 64;
 
 /// Measures each algorithm with its own chain on one node.
 pub(crate) async fn measure(table: &mut Table, span: Duration) -> Result<()> {
-    let cluster = Options::as_shipped(std::env::current_exe()?, 1).start().await?;
+    let cluster = Options::as_shipped(node_program::path()?, 1).start().await?;
     let client = cluster.client(1).await?;
     let node = cluster.pid(1)?;
     let echo = EchoProcess::start()?;

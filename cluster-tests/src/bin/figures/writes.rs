@@ -8,6 +8,7 @@ use portcullis::wire::Client;
 use portcullis::wire::pb::v1;
 
 use crate::etcd::{Etcd, Puts};
+use crate::node_program;
 use crate::process_figures::processor_time;
 use crate::rate::{self, Rate, per_second};
 use crate::table::Table;
@@ -21,7 +22,7 @@ const SALT: &str = "e378187547bf2d6f0545a3f441aa4d8a";
 pub(crate) async fn measure(table: &mut Table, span: Duration) -> Result<()> {
     let etcd = Etcd::start()?;
     let puts = etcd.leader().await?;
-    let cluster = Options::as_shipped(std::env::current_exe()?, 3).start().await?;
+    let cluster = Options::as_shipped(node_program::path()?, 3).start().await?;
     let leader = cluster.leader().await?;
     let (client, pid) = (cluster.client(leader).await?, cluster.pid(leader)?);
     for in_flight in IN_FLIGHT {
