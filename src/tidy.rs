@@ -66,6 +66,7 @@ const CRATES: &[(&str, &str)] = &[
     ("json_comments", "text"),
     ("calamine", "admin"),
     ("zip", "admin"),
+    ("ciborium_ll", "auth"),
     ("serde_cbor_2", "auth"),
     ("sled", "store"),
     ("zstd", "store"),

@@ -10,12 +10,16 @@
 //! While the field is unset, the bytes are those that the release before writes. Once it is set, the value cannot be encoded for an
 //! older cluster. Fields and variants are never removed or moved, and variants are never renamed.
 //!
-//! The CBOR reader is compiled again for each type that it decodes, in each crate that calls it. So only `store` calls [`decode`].
+//! The code that decodes a type is compiled in each crate that calls [`decode`] for it, so only `store` does.
 //! Frames, such as the messages of consensus, have format 1 in every cluster, and [`decode_frame`] needs no CBOR.
+
+mod reader;
 
 use std::cell::Cell;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
+
+use self::reader::Reader;
 
 const POSTCARD: u8 = 1;
 const CBOR: u8 = 2;
@@ -104,11 +108,9 @@ pub fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<(T, &'a [u8]), 
         return decode_frame(bytes);
     };
     let _version = VersionGuard::set(u32::MAX);
-    let mut decoder = serde_cbor_2::Deserializer::from_slice(body);
-    // The decoder's messages can quote the data, which can be secret.
-    let malformed = |error: serde_cbor_2::Error| invalid(format!("it is malformed ({:?})", error.classify()));
-    let value = T::deserialize(&mut decoder).map_err(malformed)?;
-    Ok((value, body.get(decoder.byte_offset()..).unwrap_or_default()))
+    let mut reader = Reader::new(body);
+    let value = T::deserialize(&mut reader).map_err(invalid)?;
+    Ok((value, reader.rest()))
 }
 
 /// Decodes a value of format 1. Also returns the bytes behind it.
