@@ -20,7 +20,7 @@ pub use portcullis_cluster::wire;
 pub use {
     portcullis_backends as backends,
     portcullis_cluster::{self as cluster, net, raft},
-    portcullis_dashboard as dashboard, portcullis_hash as hash,
+    portcullis_dashboard as dashboard, portcullis_gateway as gateway, portcullis_hash as hash,
     portcullis_model::{auth, fields, tasks, text},
     portcullis_server::{adapters, admin, api, audit, login, telemetry},
     portcullis_store::{self as store, disk, journal},

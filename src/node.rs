@@ -34,6 +34,7 @@ use crate::backends::{Context, CredentialCache, GuessLimiter, Reconciler};
 use crate::cluster::{Cluster, JoinOutcome, JoinSecrets, NodeAddresses, RootKeys};
 use crate::config::Settings;
 use crate::dashboard;
+use crate::gateway;
 use crate::hash::Hasher;
 use crate::journal::Journal;
 use crate::login::{LoginCaches, LoginLog, LoginService};
@@ -339,7 +340,7 @@ impl Node {
             self.servers
                 .spawn(async move { server.await.map_err(|error| format!("adapters: {error}")) });
         }
-        let (public, json) = api::public_server(&settings.api, listeners.api, connections.clone(), parts)
+        let (public, services) = api::public_server(&settings.api, listeners.api, connections.clone(), parts)
             .map_err(start_error("cannot serve clients"))?;
         for (server, runtime) in [(peer, self.raft.runtime()), (public, &Handle::current())] {
             let serve = async move { server.await.map_err(|error| error.to_string()) };
@@ -351,6 +352,7 @@ impl Node {
             // JSON must be no way around the client certificates that the gRPC port demands.
             let skips_certificates =
                 !settings.api.tls.ca.as_os_str().is_empty() && settings.http.tls.ca.as_os_str().is_empty();
+            let json = gateway::routes(&settings.api, services).map_err(start_error("cannot serve JSON"))?;
             let json = (settings.api.json && !skips_certificates).then_some(json);
             let routes = monitoring
                 .clone()

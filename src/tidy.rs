@@ -29,6 +29,7 @@ const MODULES: &[(&str, &str)] = &[
     ("admin", "audit auth backends cluster disk fields hash login store wire"),
     ("api", "admin audit auth cluster fields login net store wire"),
     ("adapters", "admin auth backends fields login net"),
+    ("gateway", "admin api auth net wire"),
     ("dashboard", "admin audit auth fields net text"),
     // Only the `Settings` of other modules.
     (
@@ -38,7 +39,7 @@ const MODULES: &[(&str, &str)] = &[
     // The composition root builds every module.
     (
         "node",
-        "adapters admin api audit auth backends cluster config dashboard disk hash journal login net raft store telemetry wire",
+        "adapters admin api audit auth backends cluster config dashboard disk gateway hash journal login net raft store telemetry wire",
     ),
     // `serve` starts the log before the node; `login` is the client of a SCRAM exchange.
     (
@@ -91,14 +92,14 @@ const CRATES: &[(&str, &str)] = &[
     ("sha_crypt", "hash"),
     ("yescrypt", "hash"),
     ("cel", "backends"),
-    ("regex", "api backends"),
-    ("prost_reflect", "api"),
+    ("regex", "backends gateway"),
+    ("prost_reflect", "gateway"),
     ("yaml_rust2", "yaml"),
     ("tar", "migrate"),
     ("flate2", "migrate"),
     // `cli` prints what a `tonic::Status` says.
-    ("tonic", "adapters api cli client cluster net telemetry wire"),
-    ("tonic_types", "api cli client"),
+    ("tonic", "adapters api cli client cluster gateway net telemetry wire"),
+    ("tonic_types", "api cli client gateway"),
     ("tonic_health", "api"),
     ("tonic_reflection", "api"),
     ("clap", "cli"),
@@ -111,7 +112,7 @@ const CRATES: &[(&str, &str)] = &[
     ("indicatif", "cli"),
     ("rpassword", "cli"),
     ("anyhow", "cli migrate"),
-    ("axum", "adapters api cluster dashboard net telemetry"),
+    ("axum", "adapters api cluster dashboard gateway net telemetry"),
     ("maud", "dashboard"),
     ("cookie", "dashboard"),
     ("brotli", "dashboard"),
@@ -204,7 +205,7 @@ fn module_of(path: &str) -> &str {
 
 /// The files at the top of a crate name each other without a module in between.
 fn is_own_item(module: &str, used: &str) -> bool {
-    ["backends", "client", "cluster", "dashboard", "hash", "store"].contains(&module)
+    ["backends", "client", "cluster", "dashboard", "gateway", "hash", "store"].contains(&module)
         && !MODULES.iter().any(|(name, _)| *name == used)
 }
 

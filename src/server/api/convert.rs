@@ -94,7 +94,7 @@ pub(super) fn duration_from(sent: pbjson_types::Duration, field: &str) -> Result
     }
 }
 
-pub(super) fn json_to_struct(object: Map<String, Value>) -> pbjson_types::Struct {
+pub fn json_to_struct(object: Map<String, Value>) -> pbjson_types::Struct {
     object
         .into_iter()
         .map(|(name, value)| (name, json_to_value(value)))
@@ -115,7 +115,7 @@ fn json_to_value(json: Value) -> pbjson_types::Value {
 }
 
 /// The opposite of [`json_to_struct`]. Protobuf has only doubles, so whole numbers become integers again.
-pub(super) fn struct_to_json(message: pbjson_types::Struct) -> Map<String, Value> {
+pub fn struct_to_json(message: pbjson_types::Struct) -> Map<String, Value> {
     let mut fields: Vec<_> = message.fields.into_iter().collect();
     // The order of a protobuf map is random, but equal settings must be stored as equal texts.
     fields.sort_by(|one, other| one.0.cmp(&other.0));
@@ -140,7 +140,7 @@ fn value_to_json(message: pbjson_types::Value) -> Value {
     clippy::cast_possible_truncation,
     reason = "whole, and within the bounds of both types"
 )]
-pub(super) fn double_to_json(number: f64) -> Value {
+pub fn double_to_json(number: f64) -> Value {
     if number.fract() == 0.0 && number.abs() <= MAX_EXACT_INTEGER {
         return Value::Number(Number::from(number as i64));
     }

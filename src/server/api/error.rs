@@ -25,7 +25,7 @@ const MAX_TEXT_BYTES: usize = 512;
 const MAX_MESSAGE_BYTES: usize = 2048;
 
 /// A status with a reason. UNAVAILABLE and RESOURCE_EXHAUSTED also say when to retry.
-pub(super) fn status(code: Code, reason: &str, message: impl Into<String>) -> Status {
+pub fn status(code: Code, reason: &str, message: impl Into<String>) -> Status {
     let mut details = ErrorDetails::new();
     if matches!(code, Code::Unavailable | Code::ResourceExhausted) {
         details.set_retry_info(Some(RETRY_DELAY));
@@ -34,7 +34,7 @@ pub(super) fn status(code: Code, reason: &str, message: impl Into<String>) -> St
 }
 
 /// The status for a caller whose role is too low.
-pub(super) fn permission_denied(role: &str, message: impl Into<String>) -> Status {
+pub fn permission_denied(role: &str, message: impl Into<String>) -> Status {
     let metadata = vec![("role", role.to_owned())];
     let details = ErrorDetails::new();
     with_details(Code::PermissionDenied, "PERMISSION_DENIED", message, metadata, details)

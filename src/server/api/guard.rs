@@ -18,7 +18,7 @@ use crate::net::{RequestBody, client_address, limit_request_body};
 use crate::wire::{CLI_AGENT, CLIENT_STREAMS};
 
 /// The largest request of a method that needs no API key.
-pub(super) const PUBLIC_REQUEST_BYTES: usize = 16 << 10;
+pub const PUBLIC_REQUEST_BYTES: usize = 16 << 10;
 
 /// The name of a method in the table of operations and in audit events.
 fn method(path: &str) -> &str {
@@ -36,7 +36,7 @@ fn limit_body(path: &str, body: RequestBody) -> RequestBody {
 
 /// The name in audit events of an interface that translates to gRPC. An extension of the request.
 #[derive(Clone, Copy)]
-pub(super) struct Interface(pub(super) &'static str);
+pub struct Interface(pub &'static str);
 
 /// Checks the access of every call.
 pub(super) struct Guard {
@@ -170,7 +170,7 @@ fn refused(key: &str, has: Role, why: admin::AccessError) -> Status {
     permission_denied(role(has).as_str_name(), format!("the API key `{key}` {why}"))
 }
 
-pub(super) fn bearer(headers: &HeaderMap) -> Option<&str> {
+pub fn bearer(headers: &HeaderMap) -> Option<&str> {
     let (scheme, key) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| key.trim())
 }

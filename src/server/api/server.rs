@@ -15,11 +15,11 @@ use tonic_health::server::HealthReporter;
 use tower::Service as _;
 
 use super::Settings;
-use super::gateway::Gateway;
 use super::guard::{Guard, PUBLIC_REQUEST_BYTES};
 use super::login::LoginApi;
-use super::{emqx, json};
 use crate::admin::Admin;
+use crate::auth::BoxFuture;
+use crate::cluster::Cluster;
 use crate::login::LoginService;
 use crate::net::{
     ConnectionLimits, Connections, Port, PortLimits, PortRoutes, PortTls, RequestBody, Serving, TlsError,
@@ -56,8 +56,6 @@ pub enum ServeError {
     Tls(#[from] TlsError),
     #[error("reflection: {0}")]
     Reflection(#[from] tonic_reflection::server::Error),
-    #[error("descriptors: {0}")]
-    Descriptors(#[from] prost_reflect::DescriptorError),
 }
 
 pub struct PublicParts {
@@ -91,13 +89,40 @@ impl Services {
     }
 }
 
-/// Serves clients and operators, and returns the same services as routes for JSON. All calls pass the [`Guard`].
+/// The services with their [`Guard`], for the gRPC port and for the interfaces that translate to gRPC. Cheap to clone.
+#[derive(Clone)]
+pub struct GuardedServices {
+    guarded: Arc<(Guard, Services)>,
+}
+
+impl GuardedServices {
+    /// Checks the access of a gRPC request, and passes it to its service.
+    pub fn call(&self, request: Request<RequestBody>) -> BoxFuture<'static, Response<RequestBody>> {
+        let guarded = Arc::clone(&self.guarded);
+        Box::pin(async move {
+            let (guard, services) = &*guarded;
+            guard.check(request, services).await
+        })
+    }
+
+    pub fn admin(&self) -> &Admin {
+        let (guard, _) = &*self.guarded;
+        &guard.admin
+    }
+
+    pub fn cluster(&self) -> &Cluster {
+        let (guard, _) = &*self.guarded;
+        &guard.cluster
+    }
+}
+
+/// Serves clients and operators, and returns the same services for other interfaces.
 pub fn public_server(
     settings: &Settings,
     listener: TcpListener,
     connections: Connections,
     parts: PublicParts,
-) -> Result<(Serving, Router), ServeError> {
+) -> Result<(Serving, GuardedServices), ServeError> {
     let PublicParts { admin, login, shutdown } = parts;
     let cluster = login.cluster.clone();
     let (health, health_service) = tonic_health::server::health_reporter();
@@ -125,23 +150,15 @@ pub fn public_server(
                 .max_decoding_message_size(PUBLIC_REQUEST_BYTES),
         );
     let others = routes.prepare().into_axum_router();
-    let api = Arc::new((guard, Services { logins, others }));
-    let gateway = Gateway {
-        api: Arc::clone(&api),
-        max_message_bytes: max,
+    let services = GuardedServices {
+        guarded: Arc::new((guard, Services { logins, others })),
     };
-    let routes = json::routes(&gateway)?.merge(emqx::routes(gateway));
+    let port_services = services.clone();
     let port = Port {
         name: "api",
         listener,
         tls: PortTls::Files(settings.tls.clone()),
-        routes: PortRoutes::new(move |request| {
-            let api = Arc::clone(&api);
-            async move {
-                let (guard, services) = &*api;
-                guard.check(request, services).await
-            }
-        }),
+        routes: PortRoutes::boxed(move |request| port_services.call(request)),
         routes_over_limit: None,
         limits: PortLimits {
             connections: ConnectionLimits {
@@ -162,7 +179,7 @@ pub fn public_server(
         }));
         serving.await
     });
-    Ok((serving, routes))
+    Ok((serving, services))
 }
 
 /// Describes the public services, but not those between nodes.

@@ -21,7 +21,12 @@ impl PortRoutes {
     where
         F: Future<Output = Response<Body>> + Send + 'static,
     {
-        Self(Arc::new(move |request| respond(request).boxed()))
+        Self::boxed(move |request| respond(request).boxed())
+    }
+
+    /// Like [`Self::new`], for a function that boxes its future itself.
+    pub fn boxed(respond: impl Fn(Request<Body>) -> PendingResponse + Send + Sync + 'static) -> Self {
+        Self(Arc::new(respond))
     }
 
     pub(super) fn respond(&self, request: Request<Body>) -> PendingResponse {

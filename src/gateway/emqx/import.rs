@@ -6,7 +6,7 @@ use axum::http::header::CONTENT_TYPE;
 use serde_json::json;
 
 use super::request::{Caller, EmqxError, Reply, bad_request, ok};
-use crate::api::gateway::read_body;
+use crate::channel::read_body;
 use crate::wire::pb::v1 as pb;
 use crate::wire::pb::v1::import_users_header::{Format, PasswordType};
 use crate::wire::pb::v1::import_users_request::Part;

@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use std::collections::HashMap;
 use tonic::{Code, Status};
 
-use crate::api::gateway::{Channel, Gateway, connect_code, json_response, parse_body, read_body, refuse_browsers};
-use crate::api::guard::bearer;
+use crate::api::bearer;
+use crate::channel::{Channel, Gateway, connect_code, json_response, parse_body, read_body, refuse_browsers};
 use crate::net::client_address;
 use crate::text;
 use crate::wire::pb::v1::ListNamespacesRequest;
@@ -126,7 +126,7 @@ pub(super) async fn channel_for(
 ) -> Result<Channel, EmqxError> {
     let channel = gateway.channel("emqx", Some(key), extensions.clone());
     if client_address(extensions)
-        .and_then(|address| gateway.api.0.admin.authenticate(key, address))
+        .and_then(|address| gateway.api.admin().authenticate(key, address))
         .is_none()
     {
         // The guard records the refusal, and knows whether this node may just not have heard of the key yet.

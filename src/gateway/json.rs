@@ -21,10 +21,9 @@ use serde_json::{Value, json};
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-use super::error::status;
-use super::gateway::{Gateway, connect_code, invalid, json_response, parse_body, read_body, refuse_browsers};
-use super::guard::{PUBLIC_REQUEST_BYTES, bearer};
+use super::channel::{Gateway, connect_code, invalid, json_response, parse_body, read_body, refuse_browsers};
 use super::openapi;
+use crate::api::{PUBLIC_REQUEST_BYTES, bearer, double_to_json, status};
 use crate::text;
 use crate::wire::pb::DESCRIPTORS;
 
@@ -169,9 +168,7 @@ fn with_whole_numbers(value: &mut Value) {
     match value {
         Value::Object(fields) => fields.values_mut().for_each(with_whole_numbers),
         Value::Array(items) => items.iter_mut().for_each(with_whole_numbers),
-        Value::Number(number) if number.is_f64() => {
-            *value = super::convert::double_to_json(number.as_f64().unwrap_or_default())
-        }
+        Value::Number(number) if number.is_f64() => *value = double_to_json(number.as_f64().unwrap_or_default()),
         _ => {}
     }
 }

@@ -9,7 +9,7 @@ use tonic::Code;
 
 use super::paging::{PAGE_SIZE, Page};
 use super::request::{Caller, EmqxError, Reply, bad_request, no_content, ok};
-use crate::api::gateway::Channel;
+use crate::channel::Channel;
 use crate::wire::pb::v1 as pb;
 use crate::wire::pb::v1::ban::Kind;
 use crate::wire::pb::v1::bans_client::BansClient;

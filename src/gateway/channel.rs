@@ -1,7 +1,6 @@
 //! Lets interfaces on the HTTP port call the guarded gRPC services within the process.
 
 use std::convert::Infallible;
-use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use axum::body::{Body, Bytes};
@@ -13,9 +12,7 @@ use http_body_util::BodyExt as _;
 use serde_json::Value;
 use tonic::{Code, Status};
 
-use super::error::{permission_denied, status};
-use super::guard::{Guard, Interface};
-use super::server::Services;
+use crate::api::{GuardedServices, Interface, permission_denied, status};
 use crate::net::limit_request_body;
 use crate::text::{self, byte_size};
 
@@ -24,7 +21,7 @@ const MAX_DEPTH: usize = 30;
 
 #[derive(Clone)]
 pub(super) struct Gateway {
-    pub(super) api: Arc<(Guard, Services)>,
+    pub(super) api: GuardedServices,
     pub(super) max_message_bytes: usize,
 }
 
@@ -34,7 +31,7 @@ impl Gateway {
         extensions.insert(Interface(interface));
         let authorization = key.and_then(|key| HeaderValue::try_from(format!("Bearer {key}")).ok());
         Channel {
-            api: Arc::clone(&self.api),
+            api: self.api.clone(),
             authorization,
             extensions,
         }
@@ -49,7 +46,7 @@ impl Gateway {
 /// Sends calls with the key and the address of an HTTP client.
 #[derive(Clone)]
 pub(super) struct Channel {
-    api: Arc<(Guard, Services)>,
+    api: GuardedServices,
     authorization: Option<HeaderValue>,
     extensions: Extensions,
 }
@@ -60,8 +57,7 @@ impl Channel {
         request
             .headers_mut()
             .extend(self.authorization.map(|value| (AUTHORIZATION, value)));
-        let (guard, services) = &*self.api;
-        guard.check(request, services).await
+        self.api.call(request).await
     }
 }
 

@@ -6,9 +6,9 @@ use serde_json::{Map, Value, json};
 
 use super::paging::PAGE_SIZE;
 use super::request::{Caller, Reply, bad_request, no_content, ok};
-use crate::api::convert::{json_to_struct, struct_to_json};
-use crate::api::gateway::Channel;
+use crate::api::{json_to_struct, struct_to_json};
 use crate::auth::GLOBAL_CHAIN;
+use crate::channel::Channel;
 use crate::wire::pb::v1 as pb;
 use crate::wire::pb::v1::authenticator_status::Status;
 use crate::wire::pb::v1::authenticators_client::AuthenticatorsClient;

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::paging::{PAGE_SIZE, Page};
 use super::request::{Caller, Reply, bad_request, no_content, ok};
-use crate::api::gateway::{Channel, json_response};
+use crate::channel::{Channel, json_response};
 use crate::wire::pb::v1 as pb;
 use crate::wire::pb::v1::users_client::UsersClient;
 

@@ -6,8 +6,8 @@ use serde_json::{Map, Value, json};
 
 use super::paging::{PAGE_SIZE, Page};
 use super::request::{Caller, EmqxError, Reply, bad_request, no_content, not_found, ok};
-use crate::api::gateway::Channel;
 use crate::auth::AclRule;
+use crate::channel::Channel;
 use crate::wire::pb::v1 as pb;
 use crate::wire::pb::v1::authenticators_client::AuthenticatorsClient;
 use crate::wire::pb::v1::rule_set::Kind;

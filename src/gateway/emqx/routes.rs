@@ -10,10 +10,10 @@ use serde_json::json;
 
 use super::request::{EmqxError, Reply, channel_for, not_found, ok, read_json};
 use super::{authenticators, bans, import, rules, users};
-use crate::api::gateway::{Gateway, json_response, refuse_browsers};
-use crate::api::guard::PUBLIC_REQUEST_BYTES;
+use crate::api::PUBLIC_REQUEST_BYTES;
+use crate::channel::{Gateway, json_response, refuse_browsers};
 
-pub(in crate::api) fn routes(gateway: Gateway) -> Router {
+pub(crate) fn routes(gateway: Gateway) -> Router {
     let built_in = Router::new()
         .route("/", get(rules::get_source).put(rules::put_source))
         .route("/rules", delete(rules::purge))
@@ -82,7 +82,7 @@ pub(in crate::api) fn routes(gateway: Gateway) -> Router {
 
 /// Scripts wait for these words.
 async fn status(State(gateway): State<Gateway>, request: Request) -> Response {
-    let cluster = &gateway.api.0.cluster;
+    let cluster = gateway.api.cluster();
     let (code, state) = match cluster.ready() {
         Ok(()) => (StatusCode::OK, "running"),
         Err(_) => (StatusCode::SERVICE_UNAVAILABLE, "not_running"),
