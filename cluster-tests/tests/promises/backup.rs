@@ -132,7 +132,9 @@ async fn a_backup_of_the_first_release_is_restored_and_gets_a_new_admin_key() ->
         local(&cluster, 1, &["operator", "recover"], "").await.map(Some)
     })
     .await?;
-    assert!(is_allowed(&cluster.client_with_key(1, Some(key.clone())).await?, "ada", "lovelace").await?);
+    let client = cluster.client_with_key(1, Some(key.clone())).await?;
+    let decide = async || is_allowed(&client, "ada", "lovelace").await.map(Some);
+    assert!(wait_for("a decision", decide).await?);
     assert!(!data.join("restoring-interrupted").exists());
     let endpoints = format!("http://127.0.0.1:1,http://{}", cluster.node(1)?.api);
     let events = run(

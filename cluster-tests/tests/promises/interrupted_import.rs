@@ -112,6 +112,8 @@ fn check_counts(summary: &Value) {
 }
 
 async fn check_users(cluster: &Cluster) -> Result<()> {
+    // A restarted node has all users before it is ready: it first copies the caches of the others.
+    cluster.ready().await?;
     let node = cluster.agree().await?;
     assert_eq!(node.users, ROWS * 99 / 100);
     let client = cluster.client(node.id).await?;

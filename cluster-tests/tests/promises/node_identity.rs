@@ -76,6 +76,7 @@ async fn a_founder_without_its_data_returns_under_a_new_id_and_forms_no_second_c
     cluster.node(1)?.wipe()?;
     cluster.start_all()?;
     wait_for_voters(&admin, &[2, 3, 4]).await?;
+    cluster.node_ready(1).await?;
     all_log_in(&cluster.client(1).await?, &["ada".into()]).await?;
     cluster.passed()
 }
