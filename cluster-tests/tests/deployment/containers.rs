@@ -29,6 +29,8 @@ const BACKUP: &str = "docs/backup.md";
 const OPERATORS: &str = "docs/operators.md";
 const MOSQUITTO: &str = "Mosquitto in Docker Compose";
 const PACKAGE: &str = "Debian package";
+/// A release build takes too long for a test.
+const BUILD: &str = "Build";
 /// Its commands need an API server.
 const KUBERNETES: &str = "Kubernetes";
 
@@ -152,7 +154,7 @@ fn no_section_with_commands_is_left_out() -> Result<()> {
         for block in Page::read(page)?.blocks.iter().filter(|block| block.language == "sh") {
             let title = block.section.as_str();
             ensure!(
-                titles.contains(&title) || [MOSQUITTO, PACKAGE, KUBERNETES].contains(&title),
+                titles.contains(&title) || [BUILD, MOSQUITTO, PACKAGE, KUBERNETES].contains(&title),
                 "{page}: add `{title}` to `STORY`"
             );
         }

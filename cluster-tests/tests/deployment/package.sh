@@ -1,6 +1,10 @@
 # Installs the Debian package under a real systemd. GUIDE has the commands of the guide.
 "$ROOT/deploy/package" deb tarball
 sha256sum --check SHA256SUMS
+dpkg-deb --extract portcullis_*.deb unpacked
+fails grep -q symtab <(readelf --sections --wide unpacked/usr/bin/portcullis)
+prints "$(echo portcullis-*.debug)" readelf --string-dump=.gnu_debuglink unpacked/usr/bin/portcullis
+prints symtab readelf --sections --wide portcullis-*.debug
 prints man1/portcullis-cluster-backup.1.gz tar -tf portcullis-*.tar.gz
 prints usr/lib/mosquitto/portcullis.so dpkg --contents portcullis_*.deb
 prints usr/share/doc/portcullis/docs/install.md dpkg --contents portcullis_*.deb
@@ -34,6 +38,9 @@ eventually prints '^ready$' service StatusText
 inside 'portcullis operator recover >key'
 admin() { inside "PORTCULLIS_API_KEY_FILE=key portcullis $1"; }
 prints DENY admin 'login --username ada --password-stdin <<<any'
+
+echo "== The packaged program runs the trial cluster"
+inside 'portcullis dev --once --base-port 7700 --data-dir /tmp/dev'
 
 echo "== A reload keeps the process, and an upgrade restarts it"
 pid=$(service MainPID)
