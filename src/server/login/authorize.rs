@@ -31,9 +31,7 @@ impl LoginService {
     ) -> Result<(Vec<Permission>, Freshness), LoginError> {
         let (chain, freshness) = self.admit(&mut request).await?;
         let names = request.credentials.names();
-        let rules = self
-            .rule_sources(&request.credentials, &chain)
-            .find(&request.login, checks.is_offline);
+        let rules = self.decider().rules(&request, &chain, checks.is_offline);
         let permissions = request.accesses.iter().map(|access| {
             let mut permission = rules.decide(access, names);
             if checks.filters_deliveries && permission.denial.is_some() && rules.allows_part_of(access, names) {
@@ -54,7 +52,6 @@ impl LoginService {
     /// The rules of a client that has logged in earlier.
     pub async fn client_rules(&self, request: &mut LoginRequest) -> Result<(ClientRules, Freshness), LoginError> {
         let (chain, freshness) = self.admit(request).await?;
-        let sources = self.rule_sources(&request.credentials, &chain);
-        Ok((sources.find(&request.login, false), freshness))
+        Ok((self.decider().rules(request, &chain, false), freshness))
     }
 }

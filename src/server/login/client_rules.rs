@@ -5,10 +5,10 @@ use std::sync::Arc;
 use sha2::{Digest as _, Sha256};
 
 use super::bans;
+use super::decider::Decider;
 use super::grants::{GrantFacts, GrantOrigin};
 use super::removals::RemovalIndex;
 use super::revoked_clients::PastLogin;
-use super::service::LoginService;
 use super::shared_rules::{add_shared, name_in_rules};
 use crate::auth::{
     AclRule, AuthenticatorKey, CacheTag, Chain, ClientIdentity, ClientNames, ClientRules, Credentials,
@@ -20,7 +20,7 @@ use crate::store::BannedNames;
 /// Where the rules of a client are found.
 #[derive(Clone, Copy)]
 pub(super) struct RuleSources<'a> {
-    pub(super) login: &'a LoginService,
+    pub(super) login: &'a Decider<'a>,
     pub(super) chain: &'a Chain,
     client: &'a Credentials,
     names: ClientNames<'a>,
@@ -28,7 +28,7 @@ pub(super) struct RuleSources<'a> {
     now: Timestamp,
 }
 
-impl LoginService {
+impl Decider<'_> {
     pub(super) fn rule_sources<'a>(&'a self, client: &'a Credentials, chain: &'a Chain) -> RuleSources<'a> {
         RuleSources {
             login: self,
@@ -52,7 +52,7 @@ impl<'a> RuleSources<'a> {
     /// The rules from the client's last login, or else those of the first built-in user with its name. `ignores_expiry` applies
     /// only to the rules from a login.
     pub(super) fn find(&self, past: &PastLogin, ignores_expiry: bool) -> ClientRules {
-        let store = &self.login.store;
+        let store = self.login.store;
         let mut rules = ClientRules {
             chain: store.chain_rules(&self.chain.name),
             namespace: self.namespace.name.clone(),
@@ -195,7 +195,7 @@ impl<'a> RuleSources<'a> {
 
     /// Most clients have attributes that no rule needs, and those cost no grant.
     fn facts(&self, identity: &ClientIdentity) -> GrantFacts {
-        let (store, attributes) = (&self.login.store, &identity.client_attrs);
+        let (store, attributes) = (self.login.store, &identity.client_attrs);
         if identity.user.is_some() || store.cluster_version() < 2 {
             return GrantFacts::default();
         }
@@ -319,7 +319,7 @@ impl<'a> RuleSources<'a> {
     }
 
     pub(super) fn removals(&self, read: impl FnOnce(&RemovalIndex) -> bool) -> bool {
-        self.login.caches.removals.read(&self.login.store, read)
+        self.login.caches.removals.read(self.login.store, read)
     }
 
     fn first_user(&self) -> Option<FoundUser<'a>> {
@@ -329,7 +329,7 @@ impl<'a> RuleSources<'a> {
     fn name_at(&self, link: &Link) -> Option<UserName<'a>> {
         let source = link.users.filter(|_| link.enabled)?;
         Some(source.locate(
-            &self.login.store,
+            self.login.store,
             (&self.chain.name, &link.id),
             self.namespace,
             source.id_type.pick(self.names),
@@ -344,7 +344,7 @@ impl<'a> RuleSources<'a> {
         Some(FoundUser {
             link,
             name,
-            record: name.find(&self.login.store, &self.chain.name, &link.id)?,
+            record: name.find(self.login.store, &self.chain.name, &link.id)?,
         })
     }
 

@@ -5,6 +5,7 @@ mod bans;
 mod caches;
 mod chain;
 mod client_rules;
+mod decider;
 mod grants;
 mod last_logins;
 mod log;
@@ -15,6 +16,8 @@ mod revocations;
 mod revoked_clients;
 mod service;
 mod shared_rules;
+#[cfg(test)]
+mod tests;
 
 pub use self::authorize::BrokerChecks;
 pub use self::caches::LoginCaches;

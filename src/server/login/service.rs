@@ -6,7 +6,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::caches::LoginCaches;
-use super::chain::{LimitedChain, retry_after};
+use super::chain::retry_after;
+use super::decider::{Decider, LoginStart};
 use super::log::LoginLog;
 use super::request::{CallSpan, LoginRequest, check_accesses, check_limits};
 use super::shared_rules::rules_at_login;
@@ -132,24 +133,16 @@ impl LoginService {
             reason: error.reason,
             message: error.why,
         })?;
-        let listener = &mut request.credentials.listener;
-        let mut chain = self.authenticators.chain(listener);
-        if let Some(only) = &request.only_chain {
-            // For this caller, its own chain takes the place of `global` as the default.
-            if chain.name != *listener && chain.name != *only {
-                listener.clone_from(only);
-                chain = self.authenticators.chain(only);
-            }
-            if chain.name != *only {
-                return Err(LoginError::OtherChain {
-                    allowed: only.clone(),
-                    requested: chain.name.clone(),
-                });
-            }
-        } else if let Some(default) = request.default_chain.filter(|_| chain.name != *listener) {
-            chain = self.authenticators.chain(default);
+        Ok((self.decider().choose_chain(request)?, freshness))
+    }
+
+    pub(super) fn decider(&self) -> Decider<'_> {
+        Decider {
+            store: &self.store,
+            authenticators: &self.authenticators,
+            caches: &self.caches,
+            clock: &*self.clock,
         }
-        Ok((chain, freshness))
     }
 
     /// The rules of a client that has just logged in.
@@ -161,36 +154,28 @@ impl LoginService {
     async fn decide(&self, request: &mut LoginRequest) -> Result<Decided, LoginError> {
         let deadline = Instant::now() + request.timeout.min(MAX_TIMEOUT);
         let (chain, freshness) = self.admit(request).await?;
-        // Read after the chain: if the last authenticator was just deleted, this setting is what the operator chose for that.
-        let settings = self.store.settings();
-        let chain_started = self.clock.instant();
-        let limited = LimitedChain {
-            chain: &chain,
-            guesses: &self.caches.guesses,
-            settings: &settings,
-            store: &self.store,
-            clock: &*self.clock,
+        let start = LoginStart {
+            chain,
+            // Read after the chain: if the last authenticator was just deleted, this setting is what the operator chose for that.
+            settings: self.store.settings(),
+            revision: freshness.revision,
+            deadline,
         };
-        let decision = limited.ask(&mut request.credentials, deadline).await;
+        let chain_started = self.clock.instant();
+        let decision = self.decider().log_in(request, &start).await;
         let credentials = &request.credentials;
         if !credentials.trace.is_recording() {
             self.count_and_log(credentials, &decision, chain_started);
             let broker = request.broker.as_deref();
             self.log
-                .add_activity(&chain, broker, credentials, &decision, &*self.clock);
-            if let LoginOutcome::Allow(identity) = &decision.outcome {
-                if let Some(user) = identity.user.as_ref().filter(|user| user.new_login.is_some())
-                    && self.store.cluster_version() >= 2
-                {
-                    self.caches.last_logins.add(&chain.name, &decision.authenticator, user);
-                }
-                if request.keeps_rules {
-                    self.rule_sources(credentials, &chain).remember(
-                        &decision.authenticator,
-                        freshness.revision,
-                        identity,
-                    );
-                }
+                .add_activity(&start.chain, broker, credentials, &decision, &*self.clock);
+            if let LoginOutcome::Allow(identity) = &decision.outcome
+                && let Some(user) = identity.user.as_ref().filter(|user| user.new_login.is_some())
+                && self.store.cluster_version() >= 2
+            {
+                self.caches
+                    .last_logins
+                    .add(&start.chain.name, &decision.authenticator, user);
             }
         }
         Ok(Decided {
@@ -199,7 +184,7 @@ impl LoginService {
                 decision,
                 freshness,
             },
-            detailed_reasons: settings.detailed_reasons,
+            detailed_reasons: start.settings.detailed_reasons,
             chain_started,
         })
     }

@@ -1,0 +1,5 @@
+//! Tests of logins and later questions about topics. They use the real store and authenticators, but no cluster.
+
+mod credentials;
+mod node;
+mod table;
