@@ -6,6 +6,7 @@ mod bans;
 mod cluster;
 mod configuration;
 mod deleted_users;
+mod end_logins;
 mod import;
 mod last_logins;
 mod namespaces;
@@ -207,6 +208,8 @@ commands! {
     bans::RemoveBans,
     namespaces::DeleteNamespace,
     configuration::ApplyConfiguration,
+    end_logins::EndLogins,
+    end_logins::AnnounceEndOfTickets,
     #[cfg(feature = "next-version")]
     cluster::NextVersionProbe,
 }

@@ -50,6 +50,20 @@ pub(super) const LOGINS_SINCE: u8 = 23;
 const APPLIED: u8 = 24;
 /// Who has deleted the rules of a group or a namespace, as a set without rules, by the key that its record had.
 const DELETED_RULE_SETS: u8 = 25;
+/// When a cluster with authenticators was finalised to the version with tickets; one record.
+pub(super) const UPGRADED_TO_TICKETS: u8 = 26;
+/// The moment from which the logins at each authenticator are valid.
+pub(super) const VALID_FROM: u8 = 27;
+/// By name.
+const DELETED_NAMESPACES: u8 = 28;
+
+pub(super) fn valid_from(authenticator: &AuthenticatorKey) -> Vec<u8> {
+    named(VALID_FROM, &[&authenticator.chain, &authenticator.id])
+}
+
+pub(super) fn deleted_namespace(name: &str) -> Vec<u8> {
+    named(DELETED_NAMESPACES, &[name])
+}
 
 pub(super) fn applied(record: &[u8]) -> Vec<u8> {
     [&[APPLIED], record].concat()

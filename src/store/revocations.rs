@@ -21,6 +21,8 @@ pub enum RevocationCause {
     AuthenticatorDeleted,
     NamespaceDeleted,
     UsersImported,
+    /// An authenticator was disabled or its cache was purged, or all tickets have ended. From cluster version 3 on.
+    LoginsEnded,
 }
 
 /// Whom a revocation concerns.

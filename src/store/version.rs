@@ -3,7 +3,7 @@
 use super::handle::Store;
 
 /// This program works in clusters of version 1 up to this one.
-pub const NEWEST_VERSION: u32 = if cfg!(feature = "next-version") { 3 } else { 2 };
+pub const NEWEST_VERSION: u32 = if cfg!(feature = "next-version") { 4 } else { 3 };
 
 impl Store {
     pub fn cluster_version(&self) -> u32 {

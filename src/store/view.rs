@@ -18,9 +18,10 @@ use super::operators::OperatorRecord;
 use super::transaction::Changes;
 use super::user_index::UserIndex;
 use super::user_list::PrefixCount;
+use super::validity::AuthenticatorState;
 use super::{key, value};
-use crate::auth::UserRecord;
 use crate::auth::{AuthenticatorRecord, ChainRules, ClusterKey, ClusterSettings, PasswordRecord, SharedKeys};
+use crate::auth::{Moment, UserRecord};
 
 /// No backend accepts it as a hash or as settings.
 const UNDECRYPTABLE: &str = "$undecryptable$";
@@ -67,6 +68,9 @@ pub(super) struct DecodedRecords {
     pub cluster_version: u32,
     /// Chain by chain, each chain in its order.
     pub authenticators: Vec<AuthenticatorRecord>,
+    /// By chain and id.
+    pub authenticator_states: BTreeMap<String, BTreeMap<String, AuthenticatorState>>,
+    pub upgraded_to_tickets: Option<Moment>,
     pub operators: BTreeMap<String, Arc<OperatorRecord>>,
     pub settings: Arc<ClusterSettings>,
     pub chain_rules: BTreeMap<String, Arc<ChainRules>>,
@@ -247,6 +251,7 @@ impl View {
             key::SHARED_KEYS,
             key::CHAIN_RULES,
             key::CLUSTER_VERSION,
+            key::VALID_FROM,
         ];
         if authenticators || has_changed(&others) {
             self.decode_records()?;
@@ -292,6 +297,8 @@ impl View {
         let mut decoded = DecodedRecords {
             cluster_version: self.get(&[key::CLUSTER_VERSION])?.unwrap_or(1),
             authenticators: Vec::new(),
+            authenticator_states: self.states_of(&authenticators)?,
+            upgraded_to_tickets: self.get(&[key::UPGRADED_TO_TICKETS])?,
             operators: operators.map(|operator| (operator.id.clone(), operator)).collect(),
             settings: self.get(&[key::SETTINGS])?.unwrap_or_default(),
             chain_rules,
@@ -307,6 +314,22 @@ impl View {
         decoded.authenticators = authenticators;
         self.decoded.store(Arc::new(decoded));
         Ok(())
+    }
+
+    fn states_of(
+        &self,
+        authenticators: &[AuthenticatorRecord],
+    ) -> Result<BTreeMap<String, BTreeMap<String, AuthenticatorState>>, StoreError> {
+        let mut chains = BTreeMap::<String, BTreeMap<String, AuthenticatorState>>::new();
+        for record in authenticators {
+            let state = AuthenticatorState {
+                is_enabled: record.enabled,
+                valid_from: self.get(&key::valid_from(&record.key))?.unwrap_or_default(),
+            };
+            let chain = chains.entry(record.key.chain.clone()).or_default();
+            chain.insert(record.key.id.clone(), state);
+        }
+        Ok(chains)
     }
 
     pub(super) fn records(&self) -> RwLockReadGuard<'_, BTreeMap<Vec<u8>, Vec<u8>>> {

@@ -171,7 +171,9 @@ async fn an_upgrade_and_a_rollback_under_load_lose_nothing() -> Result<()> {
             }
         }
     }
-    ensure!(wait_for("the end of the upgrade", async || finalise(&cluster).await.map(Some)).await? == 3);
+    ensure!(
+        wait_for("the end of the upgrade", async || finalise(&cluster).await.map(Some)).await? == NEWEST_VERSION + 1
+    );
     propose_encoded(&cluster, new_command).await?;
     let users = load.finish().await?;
     cluster.agree().await?;

@@ -136,7 +136,7 @@ fn the_snapshot_and_the_log_of_each_format_give_the_state_that_the_release_had()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn records_of_format_1_outlast_finalising_and_being_written_in_format_2() -> Result<()> {
+async fn records_of_format_1_outlast_finalising_and_being_written_in_the_newest_format() -> Result<()> {
     let (mut node, expected) = (SampleNode::with_folder("format-1").await?, Expected::load("format-1")?);
     let marker = node.folder().join("FORMAT");
     node.start().await?;
@@ -144,7 +144,7 @@ async fn records_of_format_1_outlast_finalising_and_being_written_in_format_2() 
     assert_eq!(fs::read_to_string(&marker)?, "1\n");
     node.succeed(&["cluster", "finalise"], "").await?;
     wait_for("the new marker", async || {
-        Ok((fs::read_to_string(&marker)? == "2\n").then_some(()))
+        Ok((fs::read_to_string(&marker)? == "3\n").then_some(()))
     })
     .await?;
 

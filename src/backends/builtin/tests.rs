@@ -63,6 +63,8 @@ fn kept_as(record: String) -> UserRecord {
         client_id: String::new(),
         groups: Default::default(),
         last_login: Default::default(),
+        valid_from: Default::default(),
+        weaker_hash: 0,
         old_password: Default::default(),
     }
 }

@@ -17,6 +17,13 @@ impl Timestamp {
     }
 }
 
+/// When a change was made.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Moment {
+    pub revision: u64,
+    pub at: Timestamp,
+}
+
 /// Monotonic time of this machine. It includes the time while the machine is suspended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Instant(pub(super) Duration);

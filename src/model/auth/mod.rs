@@ -37,7 +37,7 @@ pub use self::authenticator::{
 pub use self::ban::{Ban, BanSubject, parse_address, parse_network};
 pub use self::cause::FailureCause;
 pub use self::chain::{Chain, Decision, Link, LiveChains, LoginOutcome, LoginStep, StepVerdict, UserIdType};
-pub use self::clock::{Clock, Instant, SystemClock, Timestamp};
+pub use self::clock::{Clock, Instant, Moment, SystemClock, Timestamp};
 pub use self::deadline::{Deadline, StepLimit};
 pub use self::encoding::{Since, is_unset};
 pub use self::guess::{

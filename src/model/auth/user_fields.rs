@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::clock::Timestamp;
+use super::clock::{Moment, Timestamp};
 use super::encoding::nested_option;
 use super::password_record::PasswordRecord;
 use super::rule::AclRule;
@@ -129,6 +129,10 @@ user_types! {
     old_password: OldPassword, "crate::auth::Since::<2>";
     /// It changes without a new revision.
     last_login: LastLogin, "crate::auth::Since::<2>";
+    /// Only the store sets it. See [`UserRecord::logins_valid_from`].
+    valid_from: Moment, "crate::auth::Since::<3>";
+    /// Only the store sets it: a digest of the hash that a stronger one of the same password has replaced.
+    weaker_hash: u64, "crate::auth::Since::<3>";
 }
 
 #[cfg(feature = "next-version")]
@@ -137,7 +141,9 @@ user_types! {
     groups: Vec<String>, "crate::auth::Since::<2>";
     old_password: OldPassword, "crate::auth::Since::<2>";
     last_login: LastLogin, "crate::auth::Since::<2>";
-    probe: String, "crate::auth::Since::<3>";
+    valid_from: Moment, "crate::auth::Since::<3>";
+    weaker_hash: u64, "crate::auth::Since::<3>";
+    probe: String, "crate::auth::Since::<4>";
 }
 
 #[cfg(test)]

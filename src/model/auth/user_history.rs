@@ -1,8 +1,8 @@
-//! What a user keeps of its past: the password before a rotation, and the day of its last login.
+//! What a user keeps of its past: the password before a rotation, the day of its last login, and which logins are valid.
 
 use serde::{Deserialize, Serialize};
 
-use super::clock::Timestamp;
+use super::clock::{Moment, Timestamp};
 use super::password_record::PasswordRecord;
 use super::user_fields::{NewUser, UserRecord};
 
@@ -38,6 +38,19 @@ impl LastLogin {
 }
 
 impl UserRecord {
+    /// Clients that have logged in before this moment are cut off.
+    ///
+    /// It is the last change of the user, unless that change has kept an earlier moment. So a new user needs no bytes for it.
+    pub fn logins_valid_from(&self) -> Moment {
+        if self.valid_from.revision > 0 {
+            return self.valid_from;
+        }
+        Moment {
+            revision: self.revision,
+            at: self.updated_at,
+        }
+    }
+
     /// The old password, while the overlap lasts.
     pub fn old_password_at(&self, now: Timestamp) -> Option<&PasswordRecord> {
         self.old_password
@@ -61,13 +74,17 @@ impl UserRecord {
 impl NewUser {
     /// Whether importing it would change nothing. An import does not take back a login.
     pub fn adds_nothing_to(&self, stored: &UserRecord) -> bool {
-        if stored.last_login == self.last_login || stored.last_login.day < self.last_login.day {
-            return self.equals(stored);
-        }
-        Self {
-            last_login: stored.last_login,
+        let keeps_last_login = stored.last_login.day >= self.last_login.day;
+        let imported = Self {
+            last_login: if keeps_last_login {
+                stored.last_login
+            } else {
+                self.last_login
+            },
+            valid_from: stored.valid_from,
+            weaker_hash: stored.weaker_hash,
             ..self.clone()
-        }
-        .equals(stored)
+        };
+        imported.equals(stored)
     }
 }

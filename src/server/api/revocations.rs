@@ -63,6 +63,7 @@ fn revocation(revocation: ClientRevocation) -> v1::Revocation {
         RevocationCause::AuthenticatorDeleted => Cause::AuthenticatorDeleted,
         RevocationCause::NamespaceDeleted => Cause::NamespaceDeleted,
         RevocationCause::UsersImported => Cause::UsersImported,
+        RevocationCause::LoginsEnded => Cause::Unspecified,
     };
     let mut message = v1::Revocation {
         revision: revocation.revision,

@@ -88,6 +88,11 @@ impl LoginService {
         }: Revocation,
         news: &mut RevocationNews,
     ) {
+        // Released readers do not know this cause.
+        if cause == RevocationCause::LoginsEnded {
+            news.check_everybody = true;
+            return;
+        }
         let (user, namespace, clients) = match revoked {
             // The next revocation covers them all.
             Revoked::User(_)

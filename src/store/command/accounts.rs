@@ -12,6 +12,7 @@ use crate::operators::{
 };
 use crate::reply::{Refusal, Reply};
 use crate::transaction::{ApplyError, Transaction};
+use crate::validity;
 
 /// Commands about sessions and admins read all accounts.
 const MAX_ACCOUNTS: usize = 1000;
@@ -190,6 +191,7 @@ fn create(tx: &mut Transaction<'_>, account: &NewAccount) -> ApplyResult {
         password_revision: tx.index,
         namespace: namespace.clone(),
     };
+    validity::create_namespace(tx, namespace.as_deref().unwrap_or_default())?;
     tx.put("password", key, &record)?;
     tx.remove(vec![key::SETUP_TOKEN]);
     Ok(Reply::Done)

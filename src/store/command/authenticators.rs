@@ -12,9 +12,9 @@ use crate::error::StoreError;
 use crate::history::{ChangeSummary, VersionedObject};
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply, shortened};
-use crate::revocations::RevocationCause;
+use crate::revocations::{self, RevocationCause, Revoked};
 use crate::transaction::{ApplyError, Transaction};
-use crate::{key, secrets};
+use crate::{key, secrets, validity};
 
 /// Ids that a refusal lists. It only counts the rest.
 const MAX_LISTED: usize = 10;
@@ -78,6 +78,7 @@ impl Definition for CreateAuthenticator {
             return Err(Refusal::already_exists("authenticator", &id).into());
         }
         put(tx, key, &mut record)?;
+        validity::end_logins(tx, &record.key)?;
         let mut ids = order(tx, &chain)?;
         ids.push(id);
         set_order(tx, &chain, &ids)
@@ -134,6 +135,9 @@ impl Definition for UpdateAuthenticator {
         record.precondition = precondition.unwrap_or(record.precondition);
         record.on_failure = on_failure.unwrap_or(record.on_failure);
         record.timeout = timeout.unwrap_or(record.timeout);
+        if tx.has_tickets() && record.enabled && enabled == Some(false) {
+            revocations::record(tx, RevocationCause::LoginsEnded, Revoked::Owner(self.key.clone()))?;
+        }
         record.enabled = enabled.unwrap_or(record.enabled);
         put(tx, key, &mut record)?;
         Ok(Reply::Done)
@@ -180,6 +184,9 @@ impl Definition for DeleteAuthenticator {
         let deleted = super::users::remove_all(tx, owner, users, RevocationCause::AuthenticatorDeleted)?;
         tx.remove(key);
         tx.remove(key::bootstraps(owner));
+        if tx.has_tickets() {
+            tx.remove(key::valid_from(owner));
+        }
         let mut ids = order(tx, chain)?;
         ids.retain(|other| other != id);
         set_order(tx, chain, &ids)?;

@@ -12,6 +12,7 @@ use crate::history::{ChangeSummary, VersionedObject};
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply};
 use crate::transaction::Transaction;
+use crate::validity::{self, TICKETS_VERSION};
 use crate::{key, value};
 
 /// The newest key encrypts. The older ones decrypt exchanges that began before a rotation.
@@ -275,6 +276,9 @@ impl Definition for SetClusterVersion {
             if version >= 2 && !tx.exists(&[key::LOGINS_SINCE]) {
                 tx.set(vec![key::LOGINS_SINCE], Some(value::encode(&tx.at)?));
             }
+            if version >= TICKETS_VERSION && !tx.has_tickets() {
+                validity::record_upgrade(tx)?;
+            }
         }
         Ok(Reply::Done)
     }
@@ -293,8 +297,8 @@ impl Definition for RecordRestore {
         Some(ChangeSummary::of_cluster("restored cluster", &self.0))
     }
 
-    fn apply(&self, _: &mut Transaction<'_>) -> ApplyResult {
-        Ok(Reply::Done)
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        super::AnnounceEndOfTickets.apply(tx)
     }
 }
 
@@ -304,7 +308,7 @@ pub struct NextVersionProbe;
 
 #[cfg(feature = "next-version")]
 impl Definition for NextVersionProbe {
-    const SINCE: u32 = 3;
+    const SINCE: u32 = 4;
     const ROLE: Option<Role> = Some(Role::Admin);
     const SECRETS: Secrets<Self> = None;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, users};
-use crate::auth::{Timestamp, UserKey, UserRecord};
+use crate::auth::{Moment, Timestamp, UserKey, UserRecord};
 use crate::error::StoreError;
 use crate::history::ChangeSummary;
 use crate::operators::Role;
@@ -80,6 +80,8 @@ impl Definition for RestoreUser {
         let user = UserRecord {
             revision: tx.index,
             updated_at: tx.at,
+            // Another user can have had this name in the meantime.
+            valid_from: Moment::default(),
             ..deleted.user
         };
         users::insert(tx, user_key, &user)?;

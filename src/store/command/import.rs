@@ -6,19 +6,19 @@ use std::ops::AddAssign;
 use serde::{Deserialize, Serialize};
 
 use super::check_namespace;
-use super::users::{check_authenticator, record};
+use super::users::{check_authenticator, digest, record};
 use super::{ApplyResult, Definition, Secrets, check_name};
 use crate::auth::{AuthenticatorKey, NewUser, UserRecord};
 use crate::auth::{Since, is_unset};
 use crate::error::StoreError;
 use crate::history::ChangeSummary;
-use crate::key;
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply};
 use crate::requests::{RememberedRequest, import_of};
 use crate::revocations::{self, RevocationCause, Revoked};
 use crate::secrets::SecretField;
 use crate::transaction::{ApplyError, Transaction};
+use crate::{key, validity};
 
 /// Bootstrap files that are remembered for an authenticator.
 const MAX_SOURCES: usize = 16;
@@ -128,36 +128,29 @@ fn import(
     let (mut counts, mut revoked) = (ImportCounts::default(), Vec::new());
     for (row, (user_id, user)) in rows.iter().enumerate() {
         check_name("user_id", user_id).map_err(|refusal| in_row(row, refusal.into()))?;
-        let (key, mut last_login) = (owners.key(row, user_id), user.last_login);
-        match tx.get::<UserRecord>(&key)? {
+        let key = owners.key(row, user_id);
+        let new = match tx.get::<UserRecord>(&key)? {
+            None => {
+                counts.created += 1;
+                validity::create_namespace(tx, owners.of(row).namespace())?;
+                record(tx, user)
+            }
             Some(old) if on_conflict == OnConflict::Skip && !is_of_this_import(tx, &old)? => {
                 counts.skipped += 1;
                 continue;
             }
-            Some(old) if user.adds_nothing_to(&old) => {
-                counts.unchanged += 1;
-                continue;
-            }
             Some(old) => {
-                counts.replaced += 1;
-                if old.last_login.day >= last_login.day {
-                    last_login = old.last_login;
+                let user = with_upgraded_password(user, &old);
+                if user.adds_nothing_to(&old) {
+                    counts.unchanged += 1;
+                    continue;
                 }
-                let is_kept = [Some(&user.password), user.old_password.hash.as_ref()].contains(&Some(&old.password));
-                let cause = if user.disabled && !old.disabled {
-                    Some(RevocationCause::UserDisabled)
-                } else {
-                    (!is_kept).then_some(RevocationCause::PasswordReplaced)
-                };
-                revoked.extend(cause.map(|cause| (cause, owners.of(row).user(user_id))));
+                counts.replaced += 1;
+                revoked.extend(revocation_cause(&user, &old).map(|cause| (cause, owners.of(row).user(user_id))));
+                replacement(tx, &user, &old)
             }
-            None => counts.created += 1,
-        }
-        let record = UserRecord {
-            last_login,
-            ..record(tx, user)
         };
-        tx.put("attributes", key, &record).map_err(|error| in_row(row, error))?;
+        tx.put("attributes", key, &new).map_err(|error| in_row(row, error))?;
     }
     if revoked.len() > MAX_NAMED_IN_IMPORT {
         revocations::record(tx, RevocationCause::UsersImported, Revoked::Owner(owners.0.clone()))?;
@@ -167,6 +160,43 @@ fn import(
         }
     }
     Ok(Reply::Imported(counts))
+}
+
+/// A file can still have the hash that a login has replaced by a stronger one. The password is the same then.
+fn with_upgraded_password<'a>(user: &'a NewUser, old: &UserRecord) -> Cow<'a, NewUser> {
+    if old.weaker_hash == 0 || old.weaker_hash != digest(&user.password) {
+        return Cow::Borrowed(user);
+    }
+    Cow::Owned(NewUser {
+        password: old.password.clone(),
+        ..user.clone()
+    })
+}
+
+/// Whether the stored password still works after the import.
+fn keeps_password(user: &NewUser, old: &UserRecord) -> bool {
+    user.password == old.password || user.old_password.hash.as_ref() == Some(&old.password)
+}
+
+fn revocation_cause(user: &NewUser, old: &UserRecord) -> Option<RevocationCause> {
+    if user.disabled && !old.disabled {
+        return Some(RevocationCause::UserDisabled);
+    }
+    (!keeps_password(user, old)).then_some(RevocationCause::PasswordReplaced)
+}
+
+fn replacement(tx: &Transaction<'_>, user: &NewUser, old: &UserRecord) -> UserRecord {
+    let mut new = record(tx, user);
+    if old.last_login.day >= new.last_login.day {
+        new.last_login = old.last_login;
+    }
+    if keeps_password(user, old) {
+        new.valid_from = validity::keeping_logins(tx, old);
+    }
+    if user.password == old.password {
+        new.weaker_hash = old.weaker_hash;
+    }
+    new
 }
 
 /// Rows of the file that an authenticator is first filled from. Existing users stay as they are. Refused once any node has

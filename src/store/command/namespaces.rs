@@ -3,14 +3,14 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, check_name, check_namespace, deleted_users, rule_sets, sessions, users};
-use crate::auth::AuthenticatorRecord;
+use crate::auth::{AuthenticatorKey, AuthenticatorRecord};
 use crate::history::ChangeSummary;
-use crate::key;
 use crate::operators::Role;
 use crate::operators::{AccountRecord, OperatorRecord};
 use crate::reply::{Refusal, Reply};
-use crate::revocations::RevocationCause;
+use crate::revocations::{self, RevocationCause, Revoked};
 use crate::transaction::Transaction;
+use crate::{key, validity};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteNamespace(pub String);
@@ -63,6 +63,11 @@ impl Definition for DeleteNamespace {
             return Err(Refusal::not_found("namespace", name).into());
         }
         others.into_iter().for_each(|key| tx.remove(key));
+        if tx.has_tickets() {
+            validity::record_namespace_deletion(tx, name)?;
+            let in_all_chains = AuthenticatorKey::default().in_namespace(name);
+            revocations::record(tx, RevocationCause::NamespaceDeleted, Revoked::Owner(in_all_chains))?;
+        }
         Ok(Reply::UsersDeleted { deleted, missing: 0 })
     }
 }

@@ -11,6 +11,7 @@ use crate::key;
 use crate::operators::{AccountRecord, OperatorRecord, Role, SecretHash};
 use crate::reply::{Refusal, Reply};
 use crate::transaction::Transaction;
+use crate::validity;
 
 /// Creates an API key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,6 +65,7 @@ pub(super) fn create(tx: &mut Transaction<'_>, record: OperatorRecord) -> ApplyR
         created_by: tx.options.by.clone(),
         ..record
     };
+    validity::create_namespace(tx, record.scope.namespace.as_deref().unwrap_or_default())?;
     tx.put("name", key, &record)?;
     Ok(Reply::Done)
 }

@@ -6,12 +6,13 @@ use crate::history::ChangeSummary;
 
 use super::users::{stored, to_key};
 use super::{ApplyResult, Definition, Secrets};
-use crate::auth::{OldPassword, PasswordRecord, Timestamp, UserKey, UserRecord};
+use crate::auth::{Moment, OldPassword, PasswordRecord, Timestamp, UserKey, UserRecord};
 use crate::error::StoreError;
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply};
 use crate::revocations::{self, RevocationCause, Revoked};
 use crate::transaction::Transaction;
+use crate::validity;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rotation {
@@ -66,6 +67,11 @@ impl Definition for RotatePasswords {
                 (None, _) | (Some(_), Some(false)) => Some(current),
             };
             user.last_login.is_old_password = kept.is_some() && user.last_login.day > 0;
+            user.valid_from = match kept {
+                Some(_) => validity::keeping_logins(tx, &user),
+                None => Moment::default(),
+            };
+            user.weaker_hash = 0;
             user.old_password = match kept {
                 Some(hash) => OldPassword {
                     hash: Some(hash),

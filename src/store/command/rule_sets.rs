@@ -10,6 +10,7 @@ use crate::key;
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply};
 use crate::transaction::{ApplyError, Transaction};
+use crate::validity;
 
 /// Replaces the rules of all sets or of none. A set without rules is deleted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,6 +57,7 @@ impl Definition for SetRuleSets {
                 if old.is_none() && kind.is_declarable() {
                     tx.remove(key::deleted_rule_set(&key));
                 }
+                validity::create_namespace(tx, &self.namespace)?;
                 tx.put("acl", key, &written_now(tx, acl.clone()))?;
             } else if old.is_some() {
                 remove(tx, *kind, key)?;

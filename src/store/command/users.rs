@@ -6,15 +6,15 @@ use serde::{Deserialize, Serialize};
 
 use super::check_namespace;
 use super::{ApplyResult, Definition, Secrets, check_name, deleted_users};
-use crate::auth::OldPassword;
 use crate::auth::{AuthenticatorKey, NewUser, PasswordRecord, UserChange, UserKey, UserRecord};
+use crate::auth::{Moment, OldPassword};
 use crate::error::StoreError;
 use crate::history::{ChangeSummary, named};
-use crate::key;
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply, shortened};
 use crate::revocations::{self, MAX_NAMED_USERS, RevocationCause, Revoked};
 use crate::transaction::{ApplyError, Transaction};
+use crate::{key, validity, value};
 
 /// A stronger hash of the same password.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -113,9 +113,13 @@ impl Definition for UpdateUser {
         let user: UserRecord = tx.require("user", &user_key.user_id, &key)?;
         tx.check_revision("user", &user_key.user_id, user.revision)?;
         let was_disabled = user.disabled;
+        let valid_from = validity::keeping_logins(tx, &user);
         let mut user = user.changed(change.clone(), tx.index, tx.at);
+        user.valid_from = valid_from;
         if change.password.is_some() {
             user.old_password = OldPassword::default();
+            user.valid_from = Moment::default();
+            user.weaker_hash = 0;
         }
         let cause = if user.disabled && !was_disabled {
             Some(RevocationCause::UserDisabled)
@@ -232,8 +236,15 @@ impl Definition for UpgradePasswords {
             let Some(user) = user.filter(|user| user.revision == upgrade.if_revision) else {
                 continue;
             };
+            let is_first_upgrade = tx.has_tickets() && user.weaker_hash == 0;
             let user = UserRecord {
                 password: upgrade.password.clone(),
+                valid_from: validity::keeping_logins(tx, &user),
+                weaker_hash: if is_first_upgrade {
+                    digest(&user.password)
+                } else {
+                    user.weaker_hash
+                },
                 revision: tx.index,
                 updated_at: tx.at,
                 ..user
@@ -244,6 +255,11 @@ impl Definition for UpgradePasswords {
     }
 }
 
+/// Recognises an encrypted hash when it is imported again.
+pub(super) fn digest(password: &PasswordRecord) -> u64 {
+    value::hash(&[], password.expose().as_bytes())
+}
+
 /// Refuses names that exist.
 pub(super) fn insert(tx: &mut Transaction<'_>, user_key: &UserKey, user: &UserRecord) -> Result<(), ApplyError> {
     check_name("user_id", &user_key.user_id)?;
@@ -252,6 +268,7 @@ pub(super) fn insert(tx: &mut Transaction<'_>, user_key: &UserKey, user: &UserRe
     if tx.exists(&key) {
         return Err(Refusal::already_exists("user", &user_key.user_id).into());
     }
+    validity::create_namespace(tx, user_key.owner().namespace())?;
     tx.put("attributes", key, user)
 }
 

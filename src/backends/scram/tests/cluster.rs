@@ -93,6 +93,8 @@ impl InMemoryCluster {
             client_id: String::new(),
             groups: Default::default(),
             last_login: Default::default(),
+            valid_from: Default::default(),
+            weaker_hash: 0,
             old_password: Default::default(),
         };
         self.users.lock().unwrap().insert(name.to_owned(), user);

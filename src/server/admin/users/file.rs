@@ -327,6 +327,8 @@ mod tests {
             client_id: String::new(),
             groups: Default::default(),
             last_login: Default::default(),
+            valid_from: Default::default(),
+            weaker_hash: 0,
             old_password: Default::default(),
         };
         let mut file = UserFile::new(format, PasswordType::Hash);

@@ -53,6 +53,8 @@ fn user(attributes: BTreeMap<String, String>) -> NewUser {
         client_id: String::new(),
         groups: Default::default(),
         last_login: Default::default(),
+        valid_from: Default::default(),
+        weaker_hash: 0,
         old_password: Default::default(),
     }
 }

@@ -402,6 +402,8 @@ fn a_dry_run_counts_what_an_import_would_do() {
         client_id: String::new(),
         groups: Default::default(),
         last_login: Default::default(),
+        valid_from: Default::default(),
+        weaker_hash: 0,
         old_password: Default::default(),
     };
     for (on_conflict, expected) in [(OnConflict::Replace, [1, 2, 2, 0]), (OnConflict::Skip, [1, 1, 1, 2])] {

@@ -363,6 +363,8 @@ fn an_export_has_no_formulas_and_imports_without_loss() {
         updated_at: Timestamp(1),
         groups: Default::default(),
         last_login: Default::default(),
+        valid_from: Default::default(),
+        weaker_hash: 0,
         old_password: Default::default(),
     };
     let mut file = UserFile::new(CSV, PasswordType::Hash);

@@ -1,0 +1,64 @@
+//! Ends the logins of connected clients whose users and credentials stay as they are.
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyResult, Definition, Secrets};
+use crate::auth::AuthenticatorKey;
+use crate::history::ChangeSummary;
+use crate::operators::Role;
+use crate::reply::{Refusal, Reply};
+use crate::revocations::{self, RevocationCause, Revoked};
+use crate::transaction::Transaction;
+use crate::{key, validity};
+
+/// Cuts off the clients that an authenticator has admitted by a token, a backend or a certificate without a user.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EndLogins(pub AuthenticatorKey);
+
+impl Definition for EndLogins {
+    const SINCE: u32 = validity::TICKETS_VERSION;
+    const ROLE: Option<Role> = Some(Role::Editor);
+    const SECRETS: Secrets<Self> = None;
+    const IS_ALLOWED_ON_LOW_DISK: bool = true;
+
+    /// The audit log has the call that has caused it.
+    fn summary(&self) -> Option<ChangeSummary> {
+        None
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        let Self(authenticator) = self;
+        if !tx.exists(&key::authenticator(&authenticator.chain, &authenticator.id)) {
+            return Err(Refusal::not_found("authenticator", &authenticator.id).into());
+        }
+        validity::end_logins(tx, authenticator)?;
+        revocations::record(tx, RevocationCause::LoginsEnded, Revoked::Owner(authenticator.clone()))?;
+        Ok(Reply::Done)
+    }
+}
+
+/// Tells the brokers to check all their clients, after the key of the tickets was replaced.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AnnounceEndOfTickets;
+
+impl Definition for AnnounceEndOfTickets {
+    const SINCE: u32 = validity::TICKETS_VERSION;
+    const ROLE: Option<Role> = Some(Role::Admin);
+    const SECRETS: Secrets<Self> = None;
+    const IS_ALLOWED_ON_LOW_DISK: bool = true;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        None
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        if tx.has_tickets() {
+            revocations::record(
+                tx,
+                RevocationCause::LoginsEnded,
+                Revoked::Owner(AuthenticatorKey::default()),
+            )?;
+        }
+        Ok(Reply::Done)
+    }
+}

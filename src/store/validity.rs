@@ -1,0 +1,122 @@
+//! The records that say which logins are still valid. A cluster has them from version 3 on.
+//!
+//! A user has its moment in its own record. Authenticators and deleted namespaces have theirs in tables of their own.
+
+use serde::{Deserialize, Serialize};
+
+use super::error::StoreError;
+use super::handle::Store;
+use super::key;
+use super::transaction::{ApplyError, Transaction};
+use crate::auth::{AuthenticatorKey, Moment, UserRecord};
+
+/// The first cluster version with these records, and so with tickets.
+pub const TICKETS_VERSION: u32 = 3;
+
+/// What the connected clients of an authenticator depend on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AuthenticatorState {
+    pub is_enabled: bool,
+    /// Earlier logins by a token or a backend are not valid.
+    pub valid_from: Moment,
+}
+
+/// The last deletion of a namespace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NamespaceDeletion {
+    pub moment: Moment,
+    /// The namespace has got a user, a rule or an operator since.
+    pub is_created_again: bool,
+}
+
+impl Store {
+    /// `None` if the authenticator does not exist.
+    pub fn authenticator_state(&self, chain: &str, id: &str) -> Option<AuthenticatorState> {
+        let decoded = self.view().decoded.load();
+        decoded.authenticator_states.get(chain)?.get(id).copied()
+    }
+
+    pub fn namespace_deletion(&self, namespace: &str) -> Option<NamespaceDeletion> {
+        self.get(&key::deleted_namespace(namespace))
+    }
+
+    /// When the cluster was finalised to [`TICKETS_VERSION`]. `None` before that, and if no client can have logged in earlier.
+    pub fn upgraded_to_tickets(&self) -> Option<Moment> {
+        self.view().decoded.load().upgraded_to_tickets
+    }
+
+    /// The moment before which the logins of a user are not valid. `None` if the record is too old to say.
+    pub fn valid_from(&self, user: &UserRecord) -> Option<Moment> {
+        let decoded = self.view().decoded.load();
+        let moment = user.logins_valid_from();
+        let upgrade = decoded.upgraded_to_tickets.unwrap_or_default();
+        (decoded.cluster_version >= TICKETS_VERSION && moment.revision > upgrade.revision).then_some(moment)
+    }
+
+    /// A user for decisions about its connected clients. Its password stays encrypted, which saves time.
+    pub fn connected_user(&self, chain: &str, owner: &str, user_id: &str) -> Option<UserRecord> {
+        self.get(&key::user(chain, owner, user_id))
+    }
+}
+
+impl Transaction<'_> {
+    pub(super) const fn moment(&self) -> Moment {
+        Moment {
+            revision: self.index,
+            at: self.at,
+        }
+    }
+
+    pub(super) const fn has_tickets(&self) -> bool {
+        self.version >= TICKETS_VERSION
+    }
+}
+
+/// The value of `valid_from` for a change of this user that leaves its clients connected.
+pub(super) fn keeping_logins(tx: &Transaction<'_>, user: &UserRecord) -> Moment {
+    if tx.has_tickets() {
+        user.logins_valid_from()
+    } else {
+        Moment::default()
+    }
+}
+
+/// Ends the logins that an authenticator with this id has allowed so far.
+pub(super) fn end_logins(tx: &mut Transaction<'_>, authenticator: &AuthenticatorKey) -> Result<(), ApplyError> {
+    if !tx.has_tickets() {
+        return Ok(());
+    }
+    let moment = tx.moment();
+    tx.put("id", key::valid_from(authenticator), &moment)
+}
+
+pub(super) fn record_namespace_deletion(tx: &mut Transaction<'_>, namespace: &str) -> Result<(), ApplyError> {
+    let deletion = NamespaceDeletion {
+        moment: tx.moment(),
+        is_created_again: false,
+    };
+    tx.put("namespace", key::deleted_namespace(namespace), &deletion)
+}
+
+/// To be called when a namespace gets a user, a rule or an operator. A ban must not count, because it would let other clients in.
+pub(super) fn create_namespace(tx: &mut Transaction<'_>, namespace: &str) -> Result<(), ApplyError> {
+    if namespace.is_empty() {
+        return Ok(());
+    }
+    let key = key::deleted_namespace(namespace);
+    let deletion: Option<NamespaceDeletion> = tx.get(&key)?;
+    let Some(mut deletion) = deletion.filter(|deletion| !deletion.is_created_again) else {
+        return Ok(());
+    };
+    deletion.is_created_again = true;
+    tx.put("namespace", key, &deletion)
+}
+
+/// To be called when the cluster gets [`TICKETS_VERSION`].
+pub(super) fn record_upgrade(tx: &mut Transaction<'_>) -> Result<(), StoreError> {
+    if !tx.keys_with(&[key::AUTHENTICATORS])?.is_empty() {
+        let moment = super::value::encode(&tx.moment())?;
+        tx.set(vec![key::UPGRADED_TO_TICKETS], Some(moment));
+    }
+    Ok(())
+}
