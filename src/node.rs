@@ -37,7 +37,7 @@ use crate::dashboard;
 use crate::gateway;
 use crate::hash::Hasher;
 use crate::journal::Journal;
-use crate::login::{LoginCaches, LoginLog, LoginService};
+use crate::login::{LoginCaches, LoginLog, LoginService, SavedLogins};
 use crate::net::{Connections, PeerTls, Port};
 use crate::raft;
 use crate::store::Store;
@@ -182,6 +182,7 @@ impl Node {
         let audit = audit_log(settings, &journal, store.clone(), clock.clone());
         let peers = peers(settings, &journal, tls);
         let (log, state) = (journal.clone(), store.clone());
+        let saved_logins = SavedLogins::new(&settings.node.data_dir, disk.clone());
         let raft = raft::Handle::start(&settings.raft, log, state, snapshots, disk, peers.clone())
             .await
             .map_err(start_error("cannot start Raft"))?;
@@ -194,6 +195,7 @@ impl Node {
         let caches = Arc::new(LoginCaches::new(
             credential_cache.clone(),
             guesses.clone(),
+            saved_logins,
             clock.clone(),
         ));
         let context = Context {
@@ -422,10 +424,12 @@ impl Node {
         self.background.shutdown().await;
         self.raft.shutdown().await;
         let (store, journal, audit) = (self.store.clone(), self.journal.clone(), self.audit.clone());
+        let caches = self.login.caches.clone();
         let closed = spawn_blocking(move || {
             audit.flush(Duration::ZERO);
             let closed = store.close().map_err(|error| error.to_string());
             journal.close();
+            caches.save(&store);
             closed
         });
         if let Err(error) = closed.await.unwrap_or_else(|error| Err(error.to_string())) {

@@ -25,10 +25,20 @@ const MODULES: &[(&str, &str)] = &[
     ("raft", "auth disk net store journal wire"),
     ("cluster", "auth disk journal net raft store wire"),
     ("telemetry", "auth backends cluster net store"),
-    ("login", "auth backends cluster fields hash store telemetry"),
-    ("admin", "audit auth backends cluster disk fields hash login store wire"),
-    ("api", "admin audit auth cluster fields login net store wire"),
-    ("adapters", "admin auth backends fields login net"),
+    ("permissions", "auth store"),
+    (
+        "login",
+        "auth backends cluster disk fields hash permissions store telemetry",
+    ),
+    (
+        "admin",
+        "audit auth backends cluster disk fields hash login permissions store wire",
+    ),
+    (
+        "api",
+        "admin audit auth cluster fields login net permissions store wire",
+    ),
+    ("adapters", "admin auth backends fields login net permissions"),
     ("gateway", "admin api auth net wire"),
     ("dashboard", "admin audit auth fields net text"),
     // Only the `Settings` of other modules.
@@ -58,7 +68,7 @@ const NESTED: &[(&str, &str)] = &[
     ("model", "auth fields tasks text"),
     ("store", "disk journal"),
     ("cluster", "net raft wire"),
-    ("server", "adapters admin api audit login telemetry"),
+    ("server", "adapters admin api audit login permissions telemetry"),
 ];
 
 /// Crates that only these modules may use, so that engines stay replaceable and the domain does no I/O.
@@ -73,7 +83,7 @@ const CRATES: &[(&str, &str)] = &[
     ("zstd", "store"),
     ("redb", "journal"),
     ("openraft", "raft"),
-    ("aws_lc_rs", "auth backends dashboard login store"),
+    ("aws_lc_rs", "auth backends dashboard login permissions store"),
     ("async_nats", "adapters"),
     ("nkeys", "adapters"),
     ("rcgen", "net"),

@@ -64,6 +64,7 @@ impl BuiltinSettings {
             id_type: self.user_id_type,
             separator: namespaces::separator(&self.namespace_separator),
             kind: UserKind::Password,
+            is_optional: false,
         }
     }
 }

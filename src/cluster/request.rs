@@ -8,8 +8,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::auth::{
-    AuthenticatorKey, AuthenticatorRecord, CachePages, ClusterKey, GuessCursor, GuessPage, Health, LoginTest,
-    LoginTestResult,
+    AuthenticatorKey, AuthenticatorRecord, CachePages, ClusterKey, GuessCursor, GuessPage, Health, LoginCursor,
+    LoginPage, LoginTest, LoginTestResult,
 };
 use crate::raft::{decode, encode};
 use crate::wire::pb::peer::v1::node_request::Request;
@@ -102,6 +102,8 @@ requests! {
     Unlock { name: u64 } -> () as 0;
     /// Returns when the node has applied this revision.
     AwaitRevision { revision: u64 } -> () as 0;
+    /// Asks for remembered logins. Also returns the run of the node.
+    ReadLogins { cursor: LoginCursor } -> (u64, LoginPage) as 9;
 }
 
 impl NodeRequest {
@@ -129,6 +131,7 @@ impl NodeRequest {
             Self::RepeatImport(request) => Request::RepeatImport(*request.repetition),
             Self::ReadCaches(request) => Request::ReadCaches(request.cursor),
             Self::ReadGuesses(request) => Request::ReadGuesses(encode(&request.cursor)?),
+            Self::ReadLogins(request) => Request::ReadLogins(encode(&request.cursor)?),
             Self::Unlock(request) => Request::Unlock(request.name),
             Self::AwaitRevision(request) => Request::AwaitRevision(request.revision),
             Self::RotateIdentity(_) => Request::RotateIdentity(true),
@@ -154,6 +157,7 @@ impl NodeRequest {
             .into(),
             Request::ReadCaches(cursor) => ReadCaches { cursor }.into(),
             Request::ReadGuesses(sent) => decode(&sent).map(|cursor| ReadGuesses { cursor })?.into(),
+            Request::ReadLogins(sent) => decode(&sent).map(|cursor| ReadLogins { cursor })?.into(),
             Request::Unlock(name) => Unlock { name }.into(),
             Request::AwaitRevision(revision) => AwaitRevision { revision }.into(),
             Request::RotateIdentity(_) => RotateIdentity {}.into(),

@@ -111,7 +111,7 @@ pub(super) async fn confirm_clearing_cache(session: Session, KeyInUrl(key): KeyI
     session.require(op::PurgeCache)?;
     let title = format!("Clear the cache of {}?", session.authenticator(&key)?.name());
     let body = html! {
-        (banner(Tone::Warn, &html! { "Connected clients that got rules or superuser rights from its tokens or its backend are denied every topic until they log in again." }, None))
+        (banner(Tone::Warn, &html! { "The clients that its tokens or its backend have admitted are cut off until they log in again." }, None))
         form.actions method="post" action=(urls::authenticator(&key, "/purge")) {
             (Button::primary("Clear cache").disabled(session.why_disabled(op::PurgeCache))) (link(&urls::authenticator(&key, ""), "Cancel"))
         }

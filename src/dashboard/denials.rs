@@ -20,8 +20,14 @@ use crate::admin::{ClusterDenial, DenialFilter};
 use crate::auth::{DeniedLogin, GLOBAL_CHAIN, Reason, Timestamp};
 
 const PAGE_SIZE: i32 = 50;
-/// These only explain why a step was skipped.
-const NO_DENIAL: [Reason; 2] = [Reason::PreconditionFalse, Reason::Disabled];
+/// These only explain why a step was skipped, or why a topic was denied.
+const NO_DENIAL: [Reason; 5] = [
+    Reason::PreconditionFalse,
+    Reason::Disabled,
+    Reason::TicketInvalid,
+    Reason::LoginForgotten,
+    Reason::ClientUncertain,
+];
 
 /// Empty fields match every denial.
 #[derive(Default, Deserialize)]

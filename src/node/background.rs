@@ -38,9 +38,13 @@ pub(super) fn start(
     set.spawn(supervise("backend-files", state, |(reconciler, ready, changes)| {
         reconciler.remove_old_files(ready, changes)
     }));
-    let state = (login.caches.clone(), cluster.clone());
-    set.spawn(supervise("cache-copies", state, |(caches, cluster)| {
-        caches.keep_copying(cluster)
+    let state = (login.caches.clone(), cluster.clone(), login.store.clone());
+    set.spawn(supervise("cache-copies", state, |(caches, cluster, store)| {
+        caches.keep_copying(cluster, store)
+    }));
+    let state = (login.caches.clone(), login.store.clone());
+    set.spawn(supervise("saved-logins", state, |(caches, store)| {
+        caches.keep_saving(store)
     }));
     if let Some(callout) = nats {
         set.spawn(supervise("nats", Arc::new(callout), NatsCallout::run));

@@ -54,6 +54,7 @@ impl LocalNode {
                 request.respond(result)
             }
             NodeRequest::ReadCaches(request) => request.respond(self.caches.pages(request.cursor)),
+            NodeRequest::ReadLogins(request) => request.respond(self.caches.login_page(&self.store, &request.cursor)?),
             NodeRequest::ReadGuesses(request) => request.respond(self.caches.guesses.page(request.cursor)),
             NodeRequest::Unlock(request) => {
                 self.caches.guesses.unlock(request.name);

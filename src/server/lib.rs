@@ -8,6 +8,7 @@ pub mod admin;
 pub mod api;
 pub mod audit;
 pub mod login;
+pub mod permissions;
 pub mod telemetry;
 
 use portcullis_backends as backends;

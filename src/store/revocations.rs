@@ -6,7 +6,7 @@ use super::error::StoreError;
 use super::handle::Store;
 use super::transaction::Transaction;
 use super::{key, value};
-use crate::auth::{AuthenticatorKey, BanSubject, Timestamp, UserKey};
+use crate::auth::{AuthenticatorKey, BanSubject, Moment, Timestamp, UserKey};
 
 const MAX_REVOCATIONS: u64 = 100_000;
 /// A change of more users is recorded for their whole authenticator or namespace.
@@ -42,6 +42,15 @@ pub struct Revocation {
     pub at: Timestamp,
     pub cause: RevocationCause,
     pub revoked: Revoked,
+}
+
+impl Revocation {
+    pub const fn moment(&self) -> Moment {
+        Moment {
+            revision: self.revision,
+            at: self.at,
+        }
+    }
 }
 
 /// The revocations of some whole revisions.

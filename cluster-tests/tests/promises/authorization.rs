@@ -270,6 +270,7 @@ async fn rules_from_a_login_apply_on_every_node_until_they_expire() -> Result<()
 
     assert!(is_allowed(&client, "joe", &hs256_token(&json!({"acl": {"pub": ["a"]}}))).await?);
     wait_until(&cluster.client(2).await?, "joe", "Allow ClientRule").await?;
+    create_built_in(&client, json!({"chain": "other"})).await?;
     for (client_id, listener) in [("other", ""), ("test", "other")] {
         let other = v1::AuthorizeRequest {
             client_id: client_id.into(),
@@ -284,11 +285,11 @@ async fn rules_from_a_login_apply_on_every_node_until_they_expire() -> Result<()
     let client = cluster.client(1).await?;
     assert_eq!(decide(&client, publishing("joe", "a")).await?, "Allow ClientRule");
 
-    // The last login counts, and a token never gets the rights of the built-in user with the same name.
-    let expiring = json!({"acl": {"pub": ["a"]}, "exp": SystemClock.now().0 / 1000 + 8});
+    // A token never gets the rights of the built-in user with the same names, also not when that logs in later.
+    let expiring = json!({"sub": "holder", "acl": {"pub": ["a"]}, "exp": SystemClock.now().0 / 1000 + 8});
     for (password, expected) in [
-        (hs256_token(&json!({})), "Deny NoMatch"),
-        ("pw".into(), "Allow Superuser"),
+        (hs256_token(&json!({"sub": "holder"})), "Deny NoMatch"),
+        ("pw".into(), "Deny NoMatch"),
         (hs256_token(&expiring), "Allow ClientRule"),
     ] {
         assert!(is_allowed(&client, "root", &password).await?);
@@ -338,7 +339,7 @@ async fn rights_end_with_their_authenticator(cluster: &Cluster, client: &Client)
         anyhow::Ok(())
     };
     let granted = ["Allow Superuser", "Deny ClientRule", "Allow ChainRule"];
-    let revoked = ["Deny UserStatus", "Deny UserStatus", "Allow ChainRule"];
+    let revoked = ["Deny UserStatus"; 3];
     let log_in = async || {
         for (name, claims) in [
             ("boss", json!({"is_superuser": true})),

@@ -145,6 +145,7 @@ impl CertificateSettings {
         UserSource {
             separator: separator(&self.namespace_separator),
             kind: UserKind::Certificate,
+            is_optional: !self.require_user,
             ..UserSource::default()
         }
     }

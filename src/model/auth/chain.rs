@@ -144,6 +144,10 @@ pub struct LoginStep {
 }
 
 impl Chain {
+    pub fn link(&self, id: &str) -> Option<&Link> {
+        self.links.iter().find(|link| link.id == id)
+    }
+
     /// The names whose password a login can check, with the positions of their links.
     pub fn lookup_names<'a>(&self, credentials: &'a Credentials) -> impl Iterator<Item = (usize, LookupName<'a>)> {
         let links = self.links.iter().enumerate();

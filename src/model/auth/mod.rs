@@ -16,6 +16,7 @@ mod password_record;
 mod permissions;
 mod provider;
 mod reason;
+mod remembered;
 mod rule;
 mod rule_set;
 mod scope;
@@ -53,6 +54,7 @@ pub use self::provider::{
     Verdict,
 };
 pub use self::reason::Reason;
+pub use self::remembered::{LoginCursor, LoginEntry, LoginEntryKey, LoginPage};
 pub use self::rule::{Access, AclRule, Action, ClientNames, Placeholders};
 pub use self::rule_set::{GROUPS_ATTRIBUTE, RuleSet, RuleSetKey, RuleSetKind, group_error, groups_in};
 pub use self::scope::{Adapter, KeyScope};

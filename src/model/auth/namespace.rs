@@ -87,6 +87,8 @@ pub struct UserSource {
     /// A name `NAMESPACE` `separator` `USER` selects the namespace.
     pub separator: Option<char>,
     pub kind: UserKind,
+    /// The authenticator also admits clients that have no user.
+    pub is_optional: bool,
 }
 
 /// A built-in user within its authenticator.

@@ -287,6 +287,11 @@ impl ClientIdentity {
             .map_or(returned.unwrap_or(&requested.name), |user| &user.namespace)
     }
 
+    /// The user name for rules, if a certificate without a user gives it.
+    pub fn rule_name(&self) -> Option<&str> {
+        self.subject.as_deref().filter(|_| self.is_named_by_subject)
+    }
+
     /// When the rules and the superuser flag end.
     pub fn rules_end(&self) -> Option<Timestamp> {
         self.acl_expire_at.or(self.expire_at)

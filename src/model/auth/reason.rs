@@ -58,6 +58,10 @@ reasons! {
     CertificateRevoked = "CERTIFICATE_REVOKED": "a revocation list names the certificate or its CA",
     CertificateNameMismatch = "CERTIFICATE_NAME_MISMATCH": "the certificate has no usable name, or the client sends another user name",
     Banned = "BANNED": "an operator has banned the user name, the client ID or the address",
+    NamespaceDeleted = "NAMESPACE_DELETED": "an operator has deleted the client's namespace",
+    TicketInvalid = "TICKET_INVALID": "the ticket is damaged, or belongs to other names, another scope or another cluster",
+    LoginForgotten = "LOGIN_FORGOTTEN": "the nodes do not remember the client's login",
+    ClientUncertain = "CLIENT_UNCERTAIN": "the names can mean several clients, and not all of them may do this",
 }
 
 impl Reason {

@@ -10,8 +10,8 @@ use tonic::Status;
 
 use crate::auth::{Access, ClientIdentity, Credentials, LoginOutcome, Reason};
 use crate::fields::Violation;
-use crate::login::{BrokerChecks, CallSpan, LoginError, LoginRequest, LoginService};
-use crate::login::{LoginResponse, PastLogin};
+use crate::login::{Authorization, BrokerChecks, CallSpan, LoginError, LoginRequest, LoginResponse, LoginService};
+use crate::permissions::{Asker, LaterQuestions, PastLogin};
 
 /// Why a request is not allowed.
 #[derive(Debug)]
@@ -111,8 +111,7 @@ pub(super) struct AdapterCall<'a> {
     pub(super) only_namespace: Option<String>,
     /// What the broker has kept of the login of the client.
     pub(super) past_login: PastLogin,
-    /// Whether the program asks about topics after a login.
-    pub(super) keeps_rules: bool,
+    pub(super) later: LaterQuestions,
     pub(super) checks: BrokerChecks,
     pub(super) timeout: Duration,
     pub(super) traceparent: Arc<str>,
@@ -138,13 +137,17 @@ impl AdapterCall<'_> {
         }
     }
 
-    /// Returns for each access whether it is allowed.
-    pub(super) async fn authorize_each(&self, client: Credentials, accesses: Vec<Access>) -> CallResult<Vec<bool>> {
+    pub(super) async fn ask(&self, client: Credentials, accesses: Vec<Access>) -> CallResult<Authorization> {
         let request = LoginRequest {
             accesses,
             ..self.request(client)
         };
-        let (permissions, _) = self.login.authorize_with(request, self.checks).await?;
+        Ok(self.login.authorize(request, self.checks).await?)
+    }
+
+    /// Returns for each access whether it is allowed.
+    pub(super) async fn authorize_each(&self, client: Credentials, accesses: Vec<Access>) -> CallResult<Vec<bool>> {
+        let permissions = self.ask(client, accesses).await?.permissions;
         Ok(permissions
             .iter()
             .map(|permission| permission.denial.is_none())
@@ -157,8 +160,7 @@ impl AdapterCall<'_> {
     }
 
     pub(super) async fn require_superuser(&self, client: Credentials) -> CallResult {
-        let (rules, _) = self.login.client_rules(&mut self.request(client)).await?;
-        allow_if(rules.is_superuser && rules.blocked.is_none())
+        allow_if(self.ask(client, Vec::new()).await?.client.is_superuser())
     }
 
     /// Reduces a result to the three outcomes. `None` is a denial.
@@ -186,8 +188,9 @@ impl AdapterCall<'_> {
             only_namespace: self.only_namespace.clone(),
             login: self.past_login.clone(),
             default_chain: Some(self.name),
-            keeps_rules: self.keeps_rules,
-            broker: Some(Arc::clone(&self.broker)),
+            later: self.later,
+            asker: Asker::Broker,
+            operator: Arc::clone(&self.broker),
             timeout: self.timeout,
             call: CallSpan {
                 method: self.name,

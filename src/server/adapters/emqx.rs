@@ -5,12 +5,18 @@ use serde_json::{Value, json};
 
 use super::call::{AdapterCall, CallError, CallResult, HttpResult};
 use super::messages::{RequestFields, json_response, not_found};
-use crate::auth::{Action, Credentials};
+use crate::auth::{Action, Credentials, LoginOutcome};
+use crate::permissions::LaterQuestions;
 
-pub(super) async fn serve(call: &AdapterCall<'_>, endpoint: &str, request: Request) -> HttpResult {
+/// The client attribute in which EMQX keeps the ticket of a connection.
+const TICKET_ATTRIBUTE: &str = "portcullis";
+/// What versions of EMQX write for a client that does not have this attribute.
+const UNFILLED_TICKETS: [&str; 2] = ["undefined", "${client_attrs.portcullis}"];
+
+pub(super) async fn serve(mut call: AdapterCall<'_>, endpoint: &str, request: Request) -> HttpResult {
     let result = match endpoint {
-        "authenticate" => authenticate(call, request).await,
-        "authorize" => authorize(call, request).await,
+        "authenticate" => authenticate(&mut call, request).await,
+        "authorize" => authorize(&mut call, request).await,
         _ => return Ok(not_found()),
     };
     Ok(json_response(
@@ -18,8 +24,22 @@ pub(super) async fn serve(call: &AdapterCall<'_>, endpoint: &str, request: Reque
     ))
 }
 
-async fn authenticate(call: &AdapterCall<'_>, request: Request) -> CallResult<Value> {
-    let identity = call.log_in(client(&RequestFields::read(request).await?)?).await?;
+async fn authenticate(call: &mut AdapterCall<'_>, request: Request) -> CallResult<Value> {
+    let sent = RequestFields::read(request).await?;
+    if requires_ticket(&sent)? {
+        call.later = LaterQuestions::ByTicket;
+    }
+    let response = call.exchange(client(&sent)?).await?;
+    let LoginOutcome::Allow(mut identity) = response.decision.outcome else {
+        return Err(CallError::Denied);
+    };
+    // A user, a token or a backend can have an attribute of this name.
+    identity.client_attrs.remove(TICKET_ATTRIBUTE);
+    if !response.ticket.is_empty() {
+        identity
+            .client_attrs
+            .insert(TICKET_ATTRIBUTE.to_owned(), response.ticket);
+    }
     let new_id = Some(&identity.client_id_override).filter(|id| !id.is_empty());
     let fields = [
         ("result", Some(json!("allow"))),
@@ -39,7 +59,7 @@ async fn authenticate(call: &AdapterCall<'_>, request: Request) -> CallResult<Va
         .collect())
 }
 
-async fn authorize(call: &AdapterCall<'_>, request: Request) -> CallResult<Value> {
+async fn authorize(call: &mut AdapterCall<'_>, request: Request) -> CallResult<Value> {
     let fields = RequestFields::read(request).await?;
     // `access` is the older form of `action`.
     let action = match (fields.text(&["action"])?, fields.parsed("access")?) {
@@ -47,8 +67,18 @@ async fn authorize(call: &AdapterCall<'_>, request: Request) -> CallResult<Value
         ("subscribe", _) | ("", Some(1)) => Action::Subscribe,
         _ => return Err(CallError::malformed("action", "must be publish or subscribe")),
     };
+    let ticket = fields.text(&["ticket"])?;
+    if !UNFILLED_TICKETS.contains(&ticket) {
+        ticket.clone_into(&mut call.past_login.ticket);
+    }
+    call.past_login.requires_ticket = requires_ticket(&fields)?;
     call.authorize(client(&fields)?, vec![fields.access(action)?]).await?;
     Ok(json!({"result": "allow"}))
+}
+
+/// With this line in both bodies, the operator declares that every client that has logged in at this broker has a ticket.
+fn requires_ticket(fields: &RequestFields) -> CallResult<bool> {
+    Ok(fields.parsed("require_ticket")?.unwrap_or_default())
 }
 
 fn client(fields: &RequestFields) -> CallResult<Credentials> {

@@ -12,7 +12,8 @@ use super::messages::{RequestFields, json_response, not_found};
 use crate::auth::{Action, Credentials, LoginOutcome};
 use crate::auth::{BanSubject, Reason};
 use crate::login::BrokerChecks;
-use crate::login::{LoginRequest, LoginResponse, PastLogin, RevocationFeed};
+use crate::login::{LoginRequest, LoginResponse, RevocationFeed};
+use crate::permissions::PastLogin;
 use std::collections::BTreeSet;
 
 /// The plugin reads responses of at most 32 KiB. With more names, it checks all its clients.
@@ -47,7 +48,10 @@ async fn log_in(call: &mut AdapterCall<'_>, request: Request) -> CallResult<Valu
         ..client(&fields)?
     };
     let LoginResponse {
-        decision, freshness, ..
+        decision,
+        freshness,
+        ticket,
+        ..
     } = call.exchange(credentials).await?;
     match decision.outcome {
         LoginOutcome::Allow(identity) => {
@@ -58,9 +62,10 @@ async fn log_in(call: &mut AdapterCall<'_>, request: Request) -> CallResult<Valu
                 .unwrap_or_default();
             let session = PastLogin {
                 revision: Some(freshness.revision),
-                at: None,
+                ticket,
                 authenticator: decision.authenticator,
                 subject,
+                ..PastLogin::default()
             };
             let fields = [
                 ("result", json!("allow")),

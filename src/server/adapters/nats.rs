@@ -17,11 +17,11 @@ use super::call::{AdapterCall, CallError, CallResult, Limit, denial_text};
 use super::messages::password;
 use super::settings::Settings;
 use crate::auth::{
-    Access, Action, BoxFuture, ClientIdentity, ClientNames, ClientRules, Credentials, Reason, covers, overlaps,
+    Access, Action, BoxFuture, ClientNames, ClientRules, Credentials, LoginOutcome, Reason, covers, overlaps,
 };
-use crate::login::PastLogin;
-use crate::login::{BrokerChecks, LoginService};
+use crate::login::{BrokerChecks, LoginResponse, LoginService};
 use crate::net::repaired_client;
+use crate::permissions::{LaterQuestions, PastLogin};
 use crate::text::{read_key_file, shown_path};
 
 const LISTENER: &str = "nats";
@@ -137,7 +137,7 @@ impl NatsCallout {
             only_chain: None,
             only_namespace: None,
             past_login: PastLogin::default(),
-            keeps_rules: false,
+            later: LaterQuestions::None,
             checks: BrokerChecks::default(),
             timeout: self.timeout,
             traceparent: Arc::default(),
@@ -179,8 +179,13 @@ impl NatsCallout {
             peer_host: field("/nats/client_info/host").into(),
             ..Credentials::default()
         };
-        let identity = self.log_in(call, &credentials, server_timeout(request)).await?;
-        let rules = self.login.rules_at_login(&credentials, &identity);
+        let decision = self.log_in(call, &credentials, server_timeout(request)).await?.decision;
+        let LoginOutcome::Allow(identity) = decision.outcome else {
+            return Err(CallError::Denied);
+        };
+        let rules = self
+            .login
+            .rules_at_login(&credentials, &decision.authenticator, &identity);
         let is_mqtt = field("/nats/client_info/type") == "mqtt";
         let user = json!({
             "type": "user", "version": 2, "subs": -1, "data": -1, "payload": -1,
@@ -206,10 +211,10 @@ impl NatsCallout {
         call: &AdapterCall<'_>,
         credentials: &Credentials,
         limit: Duration,
-    ) -> CallResult<Box<ClientIdentity>> {
+    ) -> CallResult<LoginResponse> {
         let deadline = Instant::now() + limit.saturating_sub(RESPONSE_MARGIN);
         loop {
-            let result = call.log_in(credentials.clone()).await;
+            let result = call.exchange(credentials.clone()).await;
             let left = deadline.saturating_duration_since(Instant::now());
             if !matches!(result, Err(CallError::Undecided(Reason::Overloaded))) || left < MIN_BACKOFF {
                 return result;

@@ -16,9 +16,9 @@ use super::settings::Settings;
 use super::{emqx, envoy, exhook, forward_auth, freeradius, go_auth, mosquitto, rabbitmq, vernemq};
 use crate::admin::{AccessError, Admin, Caller, Policy, op};
 use crate::auth::Adapter;
-use crate::login::PastLogin;
 use crate::login::{BrokerChecks, LoginService};
 use crate::net::{ClientCertificate, Port, PortLimits, PortRoutes, PortTls, client_address};
+use crate::permissions::{LaterQuestions, PastLogin};
 
 const GRPC_SERVICES: [(&str, Adapter); 4] = [
     ("envoy.service.auth.v3.Authorization", Adapter::Envoy),
@@ -77,7 +77,7 @@ impl Adapters {
             only_chain: caller.scope.chain,
             only_namespace: caller.scope.namespace,
             past_login: PastLogin::default(),
-            keeps_rules: !matches!(adapter, Adapter::Envoy | Adapter::ForwardAuth | Adapter::FreeRadius),
+            later: later_questions(adapter, grpc.is_some()),
             checks: BrokerChecks::default(),
             timeout: self.timeout,
             traceparent: header(request.headers(), "traceparent").into(),
@@ -87,7 +87,7 @@ impl Adapters {
             (Adapter::Envoy, true) => return envoy::serve(&call, endpoint, request).boxed().await,
             (Adapter::GoAuth, true) => return go_auth::serve_grpc(call, endpoint, request).boxed().await,
             (Adapter::Envoy, false) => return not_found(),
-            (Adapter::Emqx, _) => emqx::serve(&call, endpoint, request).boxed(),
+            (Adapter::Emqx, _) => emqx::serve(call, endpoint, request).boxed(),
             (Adapter::ForwardAuth, _) => forward_auth::serve(&call, request.headers()).boxed(),
             (Adapter::FreeRadius, _) => freeradius::serve(&call, endpoint, request).boxed(),
             (Adapter::GoAuth, _) => go_auth::serve(&call, endpoint, request).boxed(),
@@ -148,6 +148,17 @@ impl Adapters {
         } else {
             (status, format!("{why}\n")).into_response()
         }
+    }
+}
+
+const fn later_questions(adapter: Adapter, is_grpc: bool) -> LaterQuestions {
+    match adapter {
+        Adapter::Envoy | Adapter::ForwardAuth | Adapter::FreeRadius => LaterQuestions::None,
+        Adapter::GoAuth => LaterQuestions::ByUsername,
+        Adapter::Emqx if is_grpc => LaterQuestions::ByNames,
+        Adapter::RabbitMq | Adapter::VerneMq => LaterQuestions::ByNames,
+        // Mosquitto asks without a ticket about sessions whose client is offline.
+        Adapter::Emqx | Adapter::Mosquitto => LaterQuestions::ByTicketOrNames,
     }
 }
 

@@ -25,7 +25,7 @@ use crate::auth::UserDirectory as _;
 use crate::auth::{AuthenticatorKey, ChainRules, Timestamp};
 use crate::backends::user_source;
 use crate::cluster::NodeStatus;
-use crate::login::rules_at_login;
+use crate::permissions::{AllowedLogin, StoreView, rules_at_login};
 use crate::store::{AccountRecord, OperatorRecord, Role, SessionRecord, VersionedObject};
 use crate::wire::pb::v1::{Finding, ImportTemplate, ObjectVersion};
 
@@ -164,7 +164,8 @@ impl ClusterView {
         identity: &ClientIdentity,
     ) -> ClientRules {
         let (store, mut identity) = (&self.admin.store, identity.clone());
-        if let Some(source) = store.authenticator(key).and_then(|record| user_source(&record)) {
+        let users = store.authenticator(key).and_then(|record| user_source(&record));
+        if let Some(source) = users {
             let sent = identity
                 .subject
                 .clone()
@@ -174,7 +175,19 @@ impl ClusterView {
                 .find(store, &key.chain, &key.id)
                 .and_then(|user| ClientIdentity::of_user(name, &user, user.last_login).user);
         }
-        rules_at_login(store, &key.chain, client.names(), &client.namespace, &identity)
+        let login = AllowedLogin {
+            chain: &key.chain,
+            authenticator: &key.id,
+            users,
+            identity: &identity,
+            revision: self.admin.revision(),
+        };
+        let view = StoreView {
+            store,
+            sent: client,
+            now: self.admin.clock.now(),
+        };
+        rules_at_login(login, view)
     }
 
     /// Counting all users can take as long as reading them.

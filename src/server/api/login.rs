@@ -18,7 +18,7 @@ use super::revocations;
 use super::settings::Settings;
 use crate::admin::{Admin, AdminError, Caller, Policy, op};
 use crate::auth::without_token;
-use crate::login::{CallSpan, LoginService};
+use crate::login::{BrokerChecks, CallSpan, LoginService};
 use crate::net::ConnectionEnd;
 use crate::wire::pb::v1;
 use crate::wire::pb::v1::login_server::Login;
@@ -106,7 +106,10 @@ impl Login for LoginApi {
         let id = request.id;
         let decided = self
             .login
-            .authorize(from_caller(&caller, authorize_request(request, timeout)))
+            .authorize(
+                from_caller(&caller, authorize_request(request, timeout)),
+                BrokerChecks::default(),
+            )
             .await?;
         Ok(authorize_response(id, &self.node, Ok(decided)).into())
     }
@@ -122,7 +125,7 @@ impl Login for LoginApi {
         let respond = move |request: v1::AuthorizeRequest| {
             let (login, node, id) = (Arc::clone(&login), Arc::clone(&node), request.id);
             let request = from_caller(&caller, authorize_request(request, timeout));
-            async move { authorize_response(id, &node, login.authorize(request).await) }
+            async move { authorize_response(id, &node, login.authorize(request, BrokerChecks::default()).await) }
         };
         let max = self.max_pipelined;
         Ok(pipeline(requests, respond, move || max).boxed().into())

@@ -6,10 +6,10 @@ use crate::auth::{
     Access, Action, Credentials, LoginOutcome, LoginStep, LoginTrace, Permission, Reason, Secret, StepVerdict,
 };
 use crate::auth::{RequestedNamespace, groups_in};
-use crate::cluster::{Freshness, ReadRequirement};
-use crate::login::PastLogin;
-use crate::login::{CallSpan, LoginError, LoginRequest, LoginResponse};
+use crate::cluster::ReadRequirement;
+use crate::login::{Authorization, CallSpan, LoginError, LoginRequest, LoginResponse};
 use crate::net::grpc_timeout;
+use crate::permissions::{Asker, Basis, Client, LaterQuestions, PastLogin, Source};
 use crate::wire::pb::v1;
 
 use std::time::Duration;
@@ -39,8 +39,9 @@ pub(super) fn login_request(request: v1::AuthenticateRequest, timeout: Duration,
         only_namespace: None,
         login: PastLogin::default(),
         default_chain: None,
-        keeps_rules: true,
-        broker: None,
+        later: LaterQuestions::ByTicketOrNames,
+        asker: Asker::Service,
+        operator: Default::default(),
         credentials: Credentials {
             listener: request.listener,
             client_id: request.client_id,
@@ -81,6 +82,7 @@ pub(super) fn from_caller(caller: &Caller, request: LoginRequest) -> LoginReques
     LoginRequest {
         only_chain: caller.scope.chain.clone(),
         only_namespace: caller.scope.namespace.clone(),
+        operator: caller.id.as_str().into(),
         ..request
     }
 }
@@ -115,13 +117,14 @@ pub(super) fn authorize_request(sent: v1::AuthorizeRequest, timeout: Duration) -
     };
     let mut request = login_request(client, timeout, CallSpan::default());
     request.violations.extend(empty);
+    request.login.ticket = sent.ticket;
     request
 }
 
 pub(super) fn authorize_response(
     id: u64,
     node: &str,
-    result: Result<(Vec<Permission>, Freshness), LoginError>,
+    result: Result<Authorization, LoginError>,
 ) -> v1::AuthorizeResponse {
     let mut response = v1::AuthorizeResponse {
         id,
@@ -129,7 +132,15 @@ pub(super) fn authorize_response(
         ..Default::default()
     };
     match result {
-        Ok((permissions, freshness)) => {
+        Ok(Authorization {
+            permissions,
+            client,
+            freshness,
+        }) => {
+            if client.basis != Basis::Ticket {
+                let assumed = client.clients.into_iter().map(|one| assumed_client(one, client.basis));
+                response.assumed = assumed.collect();
+            }
             response.permissions = permissions.into_iter().map(permission).collect();
             response.revision = freshness.revision;
             response.staleness = freshness.staleness.map(Into::into);
@@ -137,6 +148,20 @@ pub(super) fn authorize_response(
         Err(error) => response.error = Some(login_error(error)),
     }
     response
+}
+
+fn assumed_client(client: Client, basis: Basis) -> v1::AssumedClient {
+    v1::AssumedClient {
+        is_remembered: basis == Basis::RememberedLogin,
+        chain: client.chain,
+        authenticator: client.authenticator,
+        namespace: client.namespace,
+        user_id: match client.source {
+            Source::User { user_id, .. } => user_id,
+            Source::Backend(_) | Source::NoLogin => String::new(),
+        },
+        subject: client.subject,
+    }
 }
 
 pub(super) fn call_span(method: &'static str, metadata: &MetadataMap) -> CallSpan {
@@ -164,6 +189,7 @@ pub(super) fn response(id: u64, node: &str, result: Result<LoginResponse, LoginE
         decision,
         freshness,
         retry_after,
+        ticket,
     } = match result {
         Ok(answer) => answer,
         Err(error) => {
@@ -181,6 +207,7 @@ pub(super) fn response(id: u64, node: &str, result: Result<LoginResponse, LoginE
                 Some(user) => (response.namespace, response.groups) = (user.namespace, user.groups),
                 None => response.groups = groups_in(&identity.client_attrs),
             }
+            response.ticket = ticket;
             response.is_superuser = identity.is_superuser;
             response.client_attrs = identity.client_attrs;
             response.expire_at = identity.expire_at.map(timestamp);
@@ -321,6 +348,7 @@ mod tests {
             decision,
             freshness,
             retry_after: None,
+            ticket: String::new(),
         })
     }
 

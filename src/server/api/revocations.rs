@@ -13,7 +13,8 @@ use crate::admin::Caller;
 use crate::auth::Adapter;
 use crate::auth::{BanSubject, Credentials, RequestedNamespace};
 use crate::cluster::ReadRequirement;
-use crate::login::{ClientRevocation, LoginRequest, LoginService, PastLogin, RevocationFeed};
+use crate::login::{ClientRevocation, LoginRequest, LoginService, RevocationFeed};
+use crate::permissions::{Asker, PastLogin};
 use crate::store::RevocationCause;
 use crate::wire::pb::v1::revocation::Cause;
 use crate::wire::pb::{millis, v1};
@@ -114,8 +115,10 @@ pub(super) async fn check(
                     revision: Some(sent.login_revision).filter(|revision| *revision > 0),
                     at: sent.connected_at.map(millis),
                     authenticator: sent.authenticator,
-                    subject: String::new(),
+                    ticket: sent.ticket,
+                    ..PastLogin::default()
                 },
+                asker: Asker::Watcher,
                 requirement,
                 timeout,
                 default_chain,

@@ -4,8 +4,9 @@ use std::sync::atomic::Ordering;
 
 use super::request::LoginRequest;
 use super::service::{LoginError, LoginService};
-use crate::auth::{ClientRules, Permission};
-use crate::cluster::Freshness;
+use crate::auth::{Chain, Permission, Reason};
+use crate::cluster::{Freshness, ReadRequirement};
+use crate::permissions::{Asker, Basis, ClientPermissions};
 
 /// What a broker checks by itself, so that an authorization can allow more.
 #[derive(Clone, Copy, Debug, Default)]
@@ -17,41 +18,84 @@ pub struct BrokerChecks {
     pub is_offline: bool,
 }
 
-impl LoginService {
-    /// Decides each access of the request. Of its credentials, only the listener and the names matter.
-    pub async fn authorize(&self, request: LoginRequest) -> Result<(Vec<Permission>, Freshness), LoginError> {
-        self.authorize_with(request, BrokerChecks::default()).await
-    }
+/// The answer to a question about a client that has logged in earlier.
+pub struct Authorization {
+    /// One for each access of the request.
+    pub permissions: Vec<Permission>,
+    pub client: ClientPermissions,
+    pub freshness: Freshness,
+}
 
-    /// Like [`Self::authorize`], for a broker with further checks.
-    pub async fn authorize_with(
+impl LoginService {
+    /// Decides each access of the request. Of its credentials, only the listener, the names and the address matter.
+    pub async fn authorize(
         &self,
         mut request: LoginRequest,
         checks: BrokerChecks,
-    ) -> Result<(Vec<Permission>, Freshness), LoginError> {
-        let (chain, freshness) = self.admit(&mut request).await?;
-        let names = request.credentials.names();
-        let rules = self.decider().rules(&request, &chain, checks.is_offline);
-        let permissions = request.accesses.iter().map(|access| {
-            let mut permission = rules.decide(access, names);
-            if checks.filters_deliveries && permission.denial.is_some() && rules.allows_part_of(access, names) {
-                permission.denial = None;
-            }
+    ) -> Result<Authorization, LoginError> {
+        let authorization = self.answer(&mut request, checks).await?;
+        for (access, permission) in request.accesses.iter().zip(&authorization.permissions) {
             if permission.denial.is_some() {
                 self.authorizations.denied.fetch_add(1, Ordering::Relaxed);
+                let basis = authorization.client.basis;
                 self.log
-                    .record_denied_access(&request.credentials, access, &permission, self.clock.instant());
+                    .record_denied_access(&request.credentials, access, permission, basis, self.clock.instant());
             } else {
                 self.authorizations.allowed.fetch_add(1, Ordering::Relaxed);
             }
-            permission
-        });
-        Ok((permissions.collect(), freshness))
+        }
+        Ok(authorization)
     }
 
-    /// The rules of a client that has logged in earlier.
-    pub async fn client_rules(&self, request: &mut LoginRequest) -> Result<(ClientRules, Freshness), LoginError> {
+    /// Like [`Self::authorize`], but counts and logs nothing.
+    pub(super) async fn answer(
+        &self,
+        request: &mut LoginRequest,
+        checks: BrokerChecks,
+    ) -> Result<Authorization, LoginError> {
         let (chain, freshness) = self.admit(request).await?;
-        Ok((self.decider().rules(request, &chain, false), freshness))
+        let request = &*request;
+        let decide = |freshness| {
+            let client = self.decider().permissions(request, &chain, checks.is_offline);
+            let names = request.credentials.names();
+            let permissions = request
+                .accesses
+                .iter()
+                .map(|access| client.decide(access, names, checks.filters_deliveries));
+            Authorization {
+                permissions: permissions.collect(),
+                client,
+                freshness,
+            }
+        };
+        let mut answer = decide(freshness);
+        if can_lack_login(&answer, request, &chain) && self.caches.fetch_logins(&self.cluster, &self.store).await {
+            answer = decide(freshness);
+        }
+        // The client has logged in at a node that is ahead, so this one can lack its user or its authenticator.
+        let login_revision = answer.client.login_revision;
+        if login_revision > freshness.revision && answer.client.cut_off().is_some() {
+            let requirement = ReadRequirement {
+                linearizable: false,
+                min_revision: login_revision,
+            };
+            answer = decide(self.wait_until_fresh(requirement, request.timeout).await?);
+        }
+        Ok(answer)
+    }
+}
+
+/// Whether a login that another node has just allowed could change the answer in a way that matters.
+fn can_lack_login(answer: &Authorization, request: &LoginRequest, chain: &Chain) -> bool {
+    let is_cut_off = answer.client.cut_off().is_some();
+    let is_denied = is_cut_off || answer.permissions.iter().any(|permission| permission.denial.is_some());
+    // A sweep over all clients would otherwise wait for each that is not remembered.
+    let can_have_own_denials = request.asker != Asker::Watcher && chain.links.iter().any(|link| link.users.is_none());
+    match answer.client.basis {
+        Basis::Ticket => answer.client.cut_off() == Some(Reason::LoginForgotten),
+        Basis::NoTicket => false,
+        Basis::RememberedLogin => is_denied,
+        Basis::Names if request.asker == Asker::Service && chain.links.len() == 1 => can_have_own_denials,
+        Basis::Names => is_denied || can_have_own_denials,
     }
 }

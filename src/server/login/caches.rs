@@ -1,4 +1,4 @@
-//! What nodes remember of logins and copy from each other: verified passwords, wrong ones, and the rules of tokens and backends.
+//! What nodes remember of logins and copy from each other: verified passwords, wrong ones, and who the clients are.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,37 +8,50 @@ use std::time::Duration;
 use futures_util::future::{join, join_all};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use super::grants::Grants;
 use super::last_logins::LastLogins;
-use super::removals::Removals;
+use super::login_copies::LoginSources;
+use super::saved::SavedLogins;
 use crate::auth::{AuthenticatorKey, BoxFuture, CachePages, Clock, GuessCursor};
 use crate::backends::{CredentialCache, GuessLimiter};
 use crate::cluster::{CacheCursor, Cluster, request};
+use crate::permissions::LoginMemory;
+use crate::store::Store;
+use crate::tasks::run_blocking;
 
 /// How often a node asks the others for new entries, and how long it waits for a page.
-const INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 /// Limits one round of copying, and so the delay of a node's start.
-const ROUND_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const ROUND_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How often a node that starts checks whether it has the keys of the cluster.
+const KEY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The caches of this node.
 pub struct LoginCaches {
     pub guesses: Arc<GuessLimiter>,
-    pub(super) grants: Grants,
-    pub(super) removals: Removals,
+    pub(super) memory: LoginMemory,
+    pub(super) login_sources: LoginSources,
+    pub(super) saved: SavedLogins,
     pub(super) last_logins: LastLogins,
     passwords: Arc<CredentialCache>,
     /// Random for each start.
-    run: u64,
+    pub(super) run: u64,
     is_filled: AtomicBool,
-    clock: Arc<dyn Clock>,
+    pub(super) clock: Arc<dyn Clock>,
 }
 
 impl LoginCaches {
-    pub fn new(passwords: Arc<CredentialCache>, guesses: Arc<GuessLimiter>, clock: Arc<dyn Clock>) -> Self {
+    pub fn new(
+        passwords: Arc<CredentialCache>,
+        guesses: Arc<GuessLimiter>,
+        saved: SavedLogins,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
         Self {
             guesses,
-            grants: Grants::new(),
-            removals: Removals::default(),
+            memory: LoginMemory::default(),
+            login_sources: LoginSources::default(),
+            saved,
             last_logins: LastLogins::default(),
             passwords,
             run: uuid::Uuid::new_v4().as_u64_pair().1,
@@ -52,14 +65,17 @@ impl LoginCaches {
         self.is_filled.load(Ordering::Acquire)
     }
 
-    /// The number of verified passwords and of clients with rules.
+    /// The number of verified passwords and of remembered logins.
     pub fn counts(&self) -> (usize, usize) {
-        (self.passwords.verified.count(), self.grants.0.count())
+        (
+            self.passwords.verified.count(),
+            self.memory.table.count() + self.memory.grants.0.count(),
+        )
     }
 
-    /// Withdraws the rights that logins at this authenticator have given. These clients are denied until they log in again.
+    /// Withdraws the grants that logins at this authenticator have given before there were tickets. These clients are denied until they log in again.
     pub fn revoke(&self, authenticator: &AuthenticatorKey) {
-        self.grants.revoke(authenticator, self.clock.now());
+        self.memory.grants.revoke(authenticator, self.clock.now());
     }
 
     /// The next entries for another node.
@@ -72,7 +88,7 @@ impl LoginCaches {
         let with_copies = !cursor.has_copies;
         CachePages {
             run: self.run,
-            grants: self.grants.0.page(grants, with_copies),
+            grants: self.memory.grants.0.page(grants, with_copies),
             passwords: self
                 .passwords
                 .is_shared
@@ -80,10 +96,11 @@ impl LoginCaches {
         }
     }
 
-    /// Copies all entries of the other nodes once, and then their new ones every second.
-    pub fn keep_copying(self: Arc<Self>, cluster: Cluster) -> BoxFuture<'static, ()> {
+    /// Loads what this node has saved, and copies all entries of the other nodes once. Then copies their new ones every second.
+    pub fn keep_copying(self: Arc<Self>, cluster: Cluster, store: Store) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             cluster.caught_up().await;
+            self.load_when_unsealed(&cluster, &store).await;
             let mut cursors = BTreeMap::<u64, (CacheCursor, GuessCursor)>::new();
             let mut ticks = interval(INTERVAL);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -97,18 +114,35 @@ impl LoginCaches {
                 cursors = others
                     .map(|id| (id, cursors.get(&id).copied().unwrap_or_default()))
                     .collect();
+                let nodes: Vec<_> = cursors.keys().copied().collect();
                 let copies = cursors.iter_mut().map(|(id, (caches, guesses))| {
                     join(
                         self.copy_from(&cluster, *id, caches),
                         self.copy_guesses(&cluster, *id, guesses),
                     )
                 });
-                join_all(copies).await;
+                join(join_all(copies), self.copy_logins(&cluster, &store, &nodes)).await;
                 if !self.is_filled.swap(true, Ordering::AcqRel) {
                     cluster.update_readiness();
                 }
             }
         })
+    }
+
+    /// The file needs the id of the cluster and its keys, and so does a node that is to be ready.
+    async fn load_when_unsealed(self: &Arc<Self>, cluster: &Cluster, store: &Store) {
+        let mut ticks = interval(KEY_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
+            if let Some(id) = cluster.cluster_id() {
+                self.memory.join_cluster(&id);
+            }
+            let (caches, store) = (Arc::clone(self), store.clone());
+            if run_blocking(move || caches.load(&store)).await {
+                return;
+            }
+        }
     }
 
     /// A node of release 0.1.0 answers with an error.
@@ -136,7 +170,7 @@ impl LoginCaches {
             };
             let mut has_more = pages.grants.has_more;
             (cursor.run, cursor.grants) = (pages.run, pages.grants.next);
-            self.grants.0.merge(pages.grants, self.clock.now());
+            self.memory.grants.0.merge(pages.grants, self.clock.now());
             if let Some(page) = pages.passwords {
                 cursor.passwords = page.next;
                 if self.passwords.is_shared {

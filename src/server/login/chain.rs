@@ -11,6 +11,7 @@ use crate::auth::{
     Chain, Clock, ClusterSettings, Credentials, Deadline, Decision, LoginOutcome, Reason, Secret, StepVerdict,
 };
 use crate::backends::{Attempt, AttemptResult, GuessLimiter, with_dummy_hash};
+use crate::permissions::{AllowedLogin, Client, StoreView, ban_of, is_in_deleted_namespace, sent_names};
 use crate::store::Store;
 
 /// A chain with all that it needs to decide.
@@ -20,14 +21,29 @@ pub(super) struct LimitedChain<'a> {
     pub(super) settings: &'a ClusterSettings,
     pub(super) store: &'a Store,
     pub(super) clock: &'a dyn Clock,
+    /// The revision that this node had applied before it chose the chain.
+    pub(super) revision: u64,
+}
+
+pub(super) struct ChainAnswer {
+    pub(super) decision: Decision,
+    /// Set if the login is allowed.
+    pub(super) client: Option<Client>,
+}
+
+impl From<Decision> for ChainAnswer {
+    fn from(decision: Decision) -> Self {
+        Self { decision, client: None }
+    }
 }
 
 impl LimitedChain<'_> {
     /// Sets the deadline and the standing of the credentials.
-    pub(super) async fn ask(&self, credentials: &mut Credentials, deadline: Instant) -> Decision {
-        let has_bans = self.store.has_bans();
-        if has_bans && let Some(ban) = bans::of_client(self.store, credentials, self.clock.now()) {
-            return bans::denial(&ban, Vec::new());
+    pub(super) async fn ask(&self, credentials: &mut Credentials, deadline: Instant) -> ChainAnswer {
+        if self.store.has_bans()
+            && let Some(ban) = self.store.ban_of(sent_names(credentials), self.clock.now())
+        {
+            return bans::denial(&ban, Vec::new()).into();
         }
         credentials.deadline = Deadline::at(deadline.into_std());
         let secret = match credentials.auth_method.is_empty() {
@@ -61,11 +77,28 @@ impl LimitedChain<'_> {
         );
         let decision = with_dummy_hash(credentials, self.clock, decision).await;
         ticket.end(attempt_result(credentials, &decision));
+        self.check_client(credentials, decision)
+    }
+
+    /// Only an allowed login shows the names that a token or a certificate proves, and the client's namespace.
+    fn check_client(&self, credentials: &Credentials, decision: Decision) -> ChainAnswer {
         let LoginOutcome::Allow(identity) = &decision.outcome else {
-            return decision;
+            return decision.into();
         };
-        if has_bans && let Some(ban) = bans::of_identity(self.store, credentials, identity, self.clock.now()) {
-            return bans::denial(&ban, decision.steps);
+        let login = AllowedLogin::new(self.chain, &decision.authenticator, identity, self.revision);
+        let client = Client::of_login(login, credentials);
+        let view = StoreView {
+            store: self.store,
+            sent: credentials,
+            now: self.clock.now(),
+        };
+        if let Some(ban) = ban_of(&client, view) {
+            return bans::denial(&ban, decision.steps).into();
+        }
+        if is_in_deleted_namespace(&client, view) {
+            let why =
+                "the client's namespace was deleted; a user, a rule or an operator of that namespace creates it again";
+            return bans::refusal("Namespace", Reason::NamespaceDeleted, why.to_owned(), decision.steps).into();
         }
         let namespace = &credentials.namespace;
         if namespace.is_from_key
@@ -75,9 +108,12 @@ impl LimitedChain<'_> {
                 .is_some_and(|own| *own != namespace.name)
         {
             let why = "the client belongs to another namespace than the API key of its broker";
-            return bans::refusal("Namespace", Reason::NotAuthorized, why.to_owned(), decision.steps);
+            return bans::refusal("Namespace", Reason::NotAuthorized, why.to_owned(), decision.steps).into();
         }
-        decision
+        ChainAnswer {
+            decision,
+            client: Some(client),
+        }
     }
 }
 

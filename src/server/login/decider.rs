@@ -5,11 +5,12 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::caches::LoginCaches;
-use super::chain::LimitedChain;
+use super::chain::{ChainAnswer, LimitedChain};
 use super::request::LoginRequest;
 use super::service::LoginError;
-use crate::auth::{Chain, ClientRules, Clock, ClusterSettings, Decision, LoginOutcome};
+use crate::auth::{Chain, Clock, ClusterSettings, Credentials, Decision, LoginOutcome};
 use crate::backends::Reconciler;
+use crate::permissions::{AllowedLogin, ClientPermissions, NewLogin, Question, StoreView};
 use crate::store::Store;
 
 /// The parts of a node that a decision reads.
@@ -30,7 +31,13 @@ pub(super) struct LoginStart {
     pub(super) deadline: Instant,
 }
 
-impl Decider<'_> {
+pub(super) struct LoginEnd {
+    pub(super) decision: Decision,
+    /// Empty unless the login is allowed, and its caller can use one.
+    pub(super) ticket: String,
+}
+
+impl<'a> Decider<'a> {
     /// The chain that decides for the listener of a request.
     pub(super) fn choose_chain(&self, request: &mut LoginRequest) -> Result<Arc<Chain>, LoginError> {
         let listener = &mut request.credentials.listener;
@@ -53,32 +60,52 @@ impl Decider<'_> {
         Ok(chain)
     }
 
-    /// Asks the chain, and remembers an allowed client for later questions about its topics.
-    pub(super) async fn log_in(&self, request: &mut LoginRequest, start: &LoginStart) -> Decision {
+    /// Asks the chain, and prepares for later questions about an allowed client.
+    pub(super) async fn log_in(&self, request: &mut LoginRequest, start: &LoginStart) -> LoginEnd {
         let limited = LimitedChain {
             chain: &start.chain,
             guesses: &self.caches.guesses,
             settings: &start.settings,
             store: self.store,
             clock: self.clock,
+            revision: start.revision,
         };
-        let decision = limited.ask(&mut request.credentials, start.deadline).await;
-        if let LoginOutcome::Allow(identity) = &decision.outcome
-            && request.keeps_rules
+        let ChainAnswer { decision, client } = limited.ask(&mut request.credentials, start.deadline).await;
+        let mut ticket = String::new();
+        if let (LoginOutcome::Allow(identity), Some(client)) = (&decision.outcome, &client)
             && !request.credentials.trace.is_recording()
         {
-            self.rule_sources(&request.credentials, &start.chain).remember(
-                &decision.authenticator,
-                start.revision,
-                identity,
-            );
+            let login = NewLogin {
+                client,
+                allowed: AllowedLogin::new(&start.chain, &decision.authenticator, identity, start.revision),
+                chain: &start.chain,
+                asker: request.asker,
+                later: request.later,
+                operator: &request.operator,
+            };
+            ticket = self.caches.memory.add_login(login, self.view(&request.credentials));
         }
-        decision
+        LoginEnd { decision, ticket }
     }
 
-    /// The rules of a client that has logged in earlier.
-    pub(super) fn rules(&self, request: &LoginRequest, chain: &Chain, is_offline: bool) -> ClientRules {
-        self.rule_sources(&request.credentials, chain)
-            .find(&request.login, is_offline)
+    /// Finds out who a client is that has logged in earlier, and what it may do.
+    pub(super) fn permissions(&self, request: &LoginRequest, chain: &Chain, is_offline: bool) -> ClientPermissions {
+        self.caches.memory.permissions(Question {
+            view: self.view(&request.credentials),
+            chain,
+            past: &request.login,
+            asker: request.asker,
+            operator: &request.operator,
+            only_chain: request.only_chain.as_deref(),
+            is_offline,
+        })
+    }
+
+    pub(super) fn view(&self, sent: &'a Credentials) -> StoreView<'a> {
+        StoreView {
+            store: self.store,
+            sent,
+            now: self.clock.now(),
+        }
     }
 }

@@ -13,6 +13,7 @@ use crate::auth::{
     LoginOutcome, LoginStep, Permission, Reason, StepVerdict, Timestamp, without_token,
 };
 use crate::auth::{Chain, namespace_error};
+use crate::permissions::Basis;
 
 /// Longer topics are cut off in the log.
 const MAX_TOPIC_CHARS: usize = 256;
@@ -269,6 +270,7 @@ impl LoginLog {
         client: &Credentials,
         access: &Access,
         permission: &Permission,
+        basis: Basis,
         now: Instant,
     ) {
         let Some(omitted) = self.admit(now) else { return };
@@ -285,6 +287,7 @@ impl LoginLog {
             topic = shown(&access.topic),
             reason = permission.denial.map(Reason::name),
             source = permission.source.name(),
+            known_by = basis.name(),
             rule = permission.rule.as_ref().and_then(|rule| shown(&rule.to_string())),
             omitted,
             "access denied"

@@ -19,6 +19,7 @@ pub async fn test_login(
     test: &LoginTest,
     limit: Duration,
 ) -> Result<LoginTestResult, String> {
+    let revision = store.applied().index;
     let chain = match &test.draft {
         Some(draft) => authenticators.chain_with_draft(draft, &test.listener, limit).await?,
         None => authenticators.chain(&test.listener),
@@ -31,6 +32,7 @@ pub async fn test_login(
             settings: &settings,
             store,
             clock: &**clock,
+            revision,
         },
         clock,
         limit,
@@ -64,7 +66,10 @@ impl TestClient<'_> {
     async fn send(&self, credentials: Credentials) -> Decision {
         let trace = LoginTrace::recording(Arc::clone(self.clock));
         let mut credentials = Credentials { trace, ..credentials };
-        self.chain.ask(&mut credentials, Instant::now() + self.limit).await
+        self.chain
+            .ask(&mut credentials, Instant::now() + self.limit)
+            .await
+            .decision
     }
 
     /// Runs a SCRAM exchange. Returns its decision, and a warning if the server did not prove that it knows the user.

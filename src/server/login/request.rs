@@ -1,11 +1,11 @@
 //! A login or an authorization as an interface passes it on, and its limits.
 
-use super::revoked_clients::PastLogin;
 use super::service::LoginError;
 use crate::auth::{Access, Credentials};
 use crate::auth::{NAMESPACE_ATTRIBUTE, RequestedNamespace};
 use crate::backends::Violation;
 use crate::cluster::ReadRequirement;
+use crate::permissions::{Asker, LaterQuestions, PastLogin};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,10 +36,11 @@ pub struct LoginRequest {
     pub login: PastLogin,
     /// The chain that comes before `global` if the listener has none: that of the caller's adapter.
     pub default_chain: Option<&'static str>,
-    /// Whether the caller may ask about topics later. The rules of an allowed login are then kept.
-    pub keeps_rules: bool,
-    /// The broker or proxy that asks: the id of its API key, or `nats`.
-    pub broker: Option<Arc<str>>,
+    /// For a login: how its caller will ask about the client.
+    pub later: LaterQuestions,
+    pub asker: Asker,
+    /// The id of the caller's API key, or `nats`.
+    pub operator: Arc<str>,
     pub credentials: Credentials,
     pub requirement: ReadRequirement,
     /// How long the caller waits for the response.

@@ -7,17 +7,17 @@ use tokio::time::Instant;
 
 use super::caches::LoginCaches;
 use super::chain::retry_after;
-use super::decider::{Decider, LoginStart};
+use super::decider::{Decider, LoginEnd, LoginStart};
 use super::log::LoginLog;
 use super::request::{CallSpan, LoginRequest, check_accesses, check_limits};
-use super::shared_rules::rules_at_login;
 use crate::auth::{
     self, Chain, ClientIdentity, ClientRules, Clock, Credentials, Decision, LoginMetrics, LoginOutcome, LoginResult,
     LoginStep, LoginTrace, Permission, Reason,
 };
 use crate::backends::{Reconciler, Violation};
-use crate::cluster::{Cluster, Freshness};
+use crate::cluster::{Cluster, Freshness, ReadRequirement};
 use crate::hash::Hasher;
+use crate::permissions::{AllowedLogin, Asker, rules_at_login};
 use crate::store::Store;
 use crate::telemetry::{AuthorizationCounts, LoginSpan, Traces};
 
@@ -49,6 +49,8 @@ pub struct LoginResponse {
     pub freshness: Freshness,
     /// Set if the limits on guesses have denied the login.
     pub retry_after: Option<Duration>,
+    /// Says who an allowed client is, in later questions. Empty if the caller or the cluster cannot use one.
+    pub ticket: String,
 }
 
 /// How a login would be decided, for operators.
@@ -104,7 +106,7 @@ impl LoginService {
         let steps = std::mem::take(&mut response.decision.steps);
         let mut permissions = Vec::new();
         if let LoginOutcome::Allow(identity) = &response.decision.outcome {
-            let rules = self.rules_at_login(&request.credentials, identity);
+            let rules = self.rules_at_login(&request.credentials, &response.decision.authenticator, identity);
             permissions.extend(
                 request
                     .accesses
@@ -128,12 +130,20 @@ impl LoginService {
             return Err(LoginError::Invalid(violations));
         }
         request.choose_namespace()?;
-        let fresh = self.cluster.before_read(request.requirement, request.timeout).await;
-        let freshness = fresh.map_err(|error| LoginError::Undecided {
+        let freshness = self.wait_until_fresh(request.requirement, request.timeout).await?;
+        Ok((self.decider().choose_chain(request)?, freshness))
+    }
+
+    pub(super) async fn wait_until_fresh(
+        &self,
+        requirement: ReadRequirement,
+        timeout: Duration,
+    ) -> Result<Freshness, LoginError> {
+        let fresh = self.cluster.before_read(requirement, timeout).await;
+        fresh.map_err(|error| LoginError::Undecided {
             reason: error.reason,
             message: error.why,
-        })?;
-        Ok((self.decider().choose_chain(request)?, freshness))
+        })
     }
 
     pub(super) fn decider(&self) -> Decider<'_> {
@@ -145,10 +155,11 @@ impl LoginService {
         }
     }
 
-    /// The rules of a client that has just logged in.
-    pub fn rules_at_login(&self, client: &Credentials, identity: &ClientIdentity) -> ClientRules {
-        let chain = self.authenticators.chain(&client.listener);
-        rules_at_login(&self.store, &chain.name, client.names(), &client.namespace, identity)
+    /// The rules of a client that this authenticator has just allowed.
+    pub fn rules_at_login(&self, sent: &Credentials, authenticator: &str, identity: &ClientIdentity) -> ClientRules {
+        let chain = self.authenticators.chain(&sent.listener);
+        let login = AllowedLogin::new(&chain, authenticator, identity, self.cluster.freshness().revision);
+        rules_at_login(login, self.decider().view(sent))
     }
 
     async fn decide(&self, request: &mut LoginRequest) -> Result<Decided, LoginError> {
@@ -162,11 +173,11 @@ impl LoginService {
             deadline,
         };
         let chain_started = self.clock.instant();
-        let decision = self.decider().log_in(request, &start).await;
+        let LoginEnd { decision, ticket } = self.decider().log_in(request, &start).await;
         let credentials = &request.credentials;
         if !credentials.trace.is_recording() {
             self.count_and_log(credentials, &decision, chain_started);
-            let broker = request.broker.as_deref();
+            let broker = (request.asker == Asker::Broker).then_some(&*request.operator);
             self.log
                 .add_activity(&start.chain, broker, credentials, &decision, &*self.clock);
             if let LoginOutcome::Allow(identity) = &decision.outcome
@@ -183,6 +194,7 @@ impl LoginService {
                 retry_after: retry_after(credentials, &decision),
                 decision,
                 freshness,
+                ticket,
             },
             detailed_reasons: start.settings.detailed_reasons,
             chain_started,
@@ -326,6 +338,7 @@ mod tests {
         };
         LoginResponse {
             retry_after: None,
+            ticket: String::new(),
             decision: Decision {
                 outcome: LoginOutcome::Deny(reason),
                 authenticator: authenticator.into(),

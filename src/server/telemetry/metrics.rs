@@ -66,7 +66,7 @@ portcullis_raft_voter gauge Whether this node votes.
 portcullis_raft_voters gauge Voters of the cluster.
 portcullis_ready gauge Whether this node answers logins.
 portcullis_rehashes_total{result} counter Password hashes replaced by stronger ones (done) and postponed to the next login (dropped).
-portcullis_remembered{kind} gauge Verified passwords, clients with rules from their login, and clients that have logged in before, in the memory of this node.
+portcullis_remembered{kind} gauge Verified passwords, logins for later questions about topics (rules), and clients that have logged in before, in the memory of this node.
 portcullis_sealed gauge Whether this node lacks the root key.
 portcullis_snapshot_failing gauge Whether the last snapshot failed.
 portcullis_staleness_seconds gauge Maximum age of the data on this node, in seconds.
@@ -113,7 +113,7 @@ pub struct Sources {
     pub logins: Arc<LoginMetrics>,
     pub store: Store,
     pub authorizations: Arc<AuthorizationCounts>,
-    /// Counts verified passwords, and clients with rules from their login.
+    /// Counts verified passwords, and remembered logins.
     pub remembered: Arc<dyn Fn() -> (usize, usize) + Send + Sync>,
     pub guesses: Arc<GuessLimiter>,
     pub authenticators: Arc<Reconciler>,

@@ -31,7 +31,7 @@ pub(super) fn record(tx: &mut Transaction<'_>, command: &Command, reply: &Reply)
         Reply::Imported(counts) => counts.created + counts.replaced,
         _ => 0,
     };
-    // Logins learn from these records whose clients have lost their authenticator.
+    // Nodes of release 0.2.0 learn from these records whose clients have lost their authenticator.
     if let Command::ApplyConfiguration(all) = command {
         let mut deletions = all
             .steps

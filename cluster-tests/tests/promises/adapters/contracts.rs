@@ -22,6 +22,12 @@ fn ok(body: &Value) -> String {
     format!("200 {body}")
 }
 
+/// Each login has another ticket.
+fn without_ticket(response: &str) -> String {
+    let ticket = response.split('"').find(|text| text.starts_with("t1/"));
+    ticket.map_or_else(|| response.to_owned(), |ticket| response.replace(ticket, "TICKET"))
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_adapter_allows_denies_and_fails_in_the_form_of_its_program() -> Result<()> {
     let (test, http) = (AdapterTest::start().await?, Client::new());
@@ -95,7 +101,9 @@ async fn emqx(test: &AdapterTest, http: &Client) -> Result<()> {
             .split(" }")
             .next()
             .unwrap();
-        let fields = template.split(", ").map(|field| field.split_once(" = ").unwrap());
+        let fields = template
+            .split([',', '\n'])
+            .map(|field| field.trim().split_once(" = ").unwrap());
         let body = fields.map(|(name, value)| {
             (
                 name,
@@ -105,10 +113,11 @@ async fn emqx(test: &AdapterTest, http: &Client) -> Result<()> {
         let request = http
             .post(values(&lines, "url =")[number])
             .bearer_auth(values(&lines, "Bearer")[number]);
-        send(request.body(body.collect::<Value>().to_string())).await
+        let response = send(request.body(body.collect::<Value>().to_string())).await?;
+        anyhow::Ok(without_ticket(&response))
     };
     let (allow, deny) = (
-        ok(&json!({"result": "allow", "is_superuser": false})),
+        ok(&json!({"result": "allow", "is_superuser": false, "client_attrs": {"portcullis": "TICKET"}})),
         ok(&json!({"result": "deny"})),
     );
     for ((name, password), expected) in LOGINS.into_iter().zip([&allow, &deny, &deny, UNDECIDED]) {
@@ -118,7 +127,8 @@ async fn emqx(test: &AdapterTest, http: &Client) -> Result<()> {
         json!({"permission": "allow", "action": "publish", "topic": "t/${clientid}", "qos": [1], "retain": false});
     let token = hs256_token(&json!({"exp": 4_000_000_000_u64, "acl": [rule], "client_attrs": {"site": "a"}}));
     let expected = json!({
-        "result": "allow", "is_superuser": false, "client_attrs": {"site": "a"}, "expire_at": 4_000_000_000_u64,
+        "result": "allow", "is_superuser": false, "client_attrs": {"portcullis": "TICKET", "site": "a"},
+        "expire_at": 4_000_000_000_u64,
     });
     assert_eq!(
         ask(0, json!({"clientid": "c1", "password": token})).await?,
@@ -178,6 +188,8 @@ async fn vernemq(test: &AdapterTest, http: &Client) -> Result<()> {
                 );
             }
             assert_eq!(ask(json!({"username": null, "password": null})).await?, deny);
+            let (name, password) = SUPERUSER;
+            assert_eq!(ask(json!({"username": name, "password": password})).await?, allow);
         } else if hook.contains("publish") {
             for (topic, expected) in [("devices/ada", &allow), ("devices/bob", &deny)] {
                 assert_eq!(
@@ -215,7 +227,10 @@ async fn go_auth(test: &AdapterTest, http: &Client) -> Result<()> {
             expected
         );
     }
+    let (name, password) = SUPERUSER;
+    let login = format!("username={name}&password={password}&clientid=c1");
     for (path, body, expected) in [
+        ("/go-auth/user", login.as_str(), allow),
         ("/go-auth/superuser", "username=root", allow),
         ("/go-auth/superuser/text", "username=ada", "403 denied"),
         ("/go-auth/acl/text", "username=ada&topic=devices/ada&acc=3", "200 ok"),
@@ -234,15 +249,13 @@ async fn go_auth(test: &AdapterTest, http: &Client) -> Result<()> {
 async fn mosquitto(test: &AdapterTest, http: &Client) -> Result<()> {
     let (allow, deny) = (ok(&json!({"result": "allow"})), ok(&json!({"result": "deny"})));
     let post = |path, body: Value| send(http.post(test.url(path)).bearer_auth(&test.key).body(body.to_string()));
-    let revision = regex::Regex::new(r#""session":"\d+ "#)?;
-    let allowed_login = ok(
-        &json!({"result": "allow", "auth_data": "", "username": null, "session": "N password_based:built_in_database ada"}),
-    );
+    let revision = regex::Regex::new(r#""session":"\d+ t1/\S+ "#)?;
+    let allowed_login = ok(&json!({"result": "allow", "auth_data": "", "username": null, "session": "N TICKET ada"}));
     for ((name, password), expected) in LOGINS.into_iter().zip([&allowed_login, &deny, &deny, UNDECIDED]) {
         let login = json!({"username": name, "client_id": "c1", "password": password, "timeout_ms": 5000});
         // The session begins with the revision of the login.
         let response = revision
-            .replace(&post("/mosquitto/login", login).await?, r#""session":"N "#)
+            .replace(&post("/mosquitto/login", login).await?, r#""session":"N TICKET "#)
             .into_owned();
         assert_eq!(response, expected, "{name}");
     }

@@ -11,6 +11,7 @@ use crate::admin::handle::{Admin, NodeResult};
 use crate::auth::{AuthenticatorKey, BackendUsage, Health, MetricsSnapshot, ProviderStatus, Reason, Timestamp};
 use crate::cluster::{NodeStatus, request};
 use crate::store::Role;
+use crate::store::{TICKETS_VERSION, command};
 
 const RESET_TIMEOUT: Duration = Duration::from_secs(1);
 /// A backend can be slow.
@@ -88,13 +89,18 @@ impl Admin {
         Ok(self.ask_nodes(None, request, RESET_TIMEOUT).await)
     }
 
-    /// Empties the cache of an authenticator on all nodes.
+    /// Empties the cache of an authenticator on all nodes, and cuts off its clients that are no built-in users.
     pub async fn purge_cache(&self, call: &Call<op::PurgeCache>) -> Result<Vec<NodeResult<()>>, AdminError> {
         let key = call.target.clone();
         audit_object(&key, "");
         self.authenticator_record(&key)?;
-        let request = request::PurgeCache { key };
-        Ok(self.ask_nodes(None, request, RESET_TIMEOUT).await)
+        let request = request::PurgeCache { key: key.clone() };
+        let results = self.ask_nodes(None, request, RESET_TIMEOUT).await;
+        // Afterwards, because a login could otherwise still come from a cache, and count as new.
+        if self.store.cluster_version() >= TICKETS_VERSION {
+            self.write(&call.options, command::EndLogins(key)).await?;
+        }
+        Ok(results)
     }
 
     /// Tests the settings on all nodes without storing them.

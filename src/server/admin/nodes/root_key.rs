@@ -4,7 +4,7 @@ use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
 use crate::backends::{HIDDEN, named_secrets};
-use crate::store::Role;
+use crate::store::{Role, TICKETS_VERSION, WriteOptions, command};
 use crate::wire::pb::v1::{RootKey, RotateRootKeyResponse};
 
 impl Admin {
@@ -16,6 +16,10 @@ impl Admin {
     ) -> Result<RotateRootKeyResponse, AdminError> {
         self.ensure_linearizable().await?;
         let [previous_id, id] = self.cluster.rotate_root_key(&call.options, is_compromised).await?;
+        if is_compromised && self.store.cluster_version() >= TICKETS_VERSION {
+            self.write(&WriteOptions::system(), command::AnnounceEndOfTickets)
+                .await?;
+        }
         let mut secrets_to_change = Vec::new();
         if is_compromised {
             secrets_to_change.extend((previous_id == id).then(|| "the key of `secrets.root_key`".to_owned()));

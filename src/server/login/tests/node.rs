@@ -10,15 +10,18 @@ use tokio::time::Instant;
 use super::credentials::{PASSWORD, certificate, token};
 use crate::admin::rehash_queue;
 use crate::auth::{
-    Access, Action, AuthenticatorKey, Clock as _, ClusterKey, Credentials, Decision, LoginOutcome, Permission, Reason,
-    RequestedNamespace, Secret, TestClock,
+    Access, Action, AuthenticatorKey, ClientNames, Clock as _, ClusterKey, Credentials, LoginOutcome, Permission,
+    Reason, RequestedNamespace, Secret, TestClock,
 };
 use crate::backends::{Context, CredentialCache, GuessLimiter, Reconciler};
+use crate::disk::Disk;
 use crate::hash::{self, Hasher, ScramClient, ScramHash};
-use crate::login::decider::{Decider, LoginStart};
-use crate::login::{LoginCaches, LoginRequest, PastLogin};
+use crate::login::decider::{Decider, LoginEnd, LoginStart};
+use crate::login::{LoginCaches, LoginRequest, SavedLogins};
+use crate::permissions::{Asker, ClientPermissions, LaterQuestions, PastLogin};
 use crate::store::{
-    ClusterKeys, Command, CommittedEntry, Envelope, Payload, Reply, Store, WrappedKeys, WriteOptions, command,
+    ClusterKeys, Command, CommittedEntry, Envelope, Payload, Reply, Store, TICKETS_VERSION, WrappedKeys, WriteOptions,
+    command,
 };
 
 /// The time at which each test begins, in seconds.
@@ -28,8 +31,10 @@ pub(super) struct TestNode {
     pub(super) store: Store,
     pub(super) clock: Arc<TestClock>,
     authenticators: Reconciler,
-    caches: LoginCaches,
-    _folder: TempDir,
+    pub(super) caches: LoginCaches,
+    pub(super) folder: TempDir,
+    /// A restore gives the cluster a new id.
+    restores: u32,
 }
 
 /// What a client proves at its login.
@@ -46,6 +51,8 @@ pub(super) enum Proof {
 /// What a broker says about a client, at its login and later.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Names {
+    /// The id of the broker's API key. A key whose id is that of the namespace is limited to it.
+    pub(super) operator: String,
     pub(super) listener: String,
     pub(super) namespace: String,
     pub(super) username: String,
@@ -61,6 +68,10 @@ pub(super) struct Connection {
 }
 
 impl Names {
+    pub(super) fn is_limited(&self) -> bool {
+        !self.namespace.is_empty() && self.operator == self.namespace
+    }
+
     fn request(&self) -> LoginRequest {
         let mut request = LoginRequest {
             credentials: Credentials {
@@ -73,7 +84,9 @@ impl Names {
                 },
                 ..Credentials::default()
             },
-            keeps_rules: true,
+            later: LaterQuestions::ByTicketOrNames,
+            operator: self.operator.as_str().into(),
+            only_namespace: self.is_limited().then(|| self.namespace.clone()),
             ..LoginRequest::default()
         };
         request.choose_namespace().unwrap();
@@ -99,39 +112,47 @@ impl TestNode {
             secrets_dir: folder.path().to_owned(),
             secret_hosts: Arc::default(),
         };
-        let node = Self {
+        let mut node = Self {
             authenticators: Reconciler::new(shared, context),
-            caches: empty_caches(&store, &clock),
+            caches: empty_caches(&store, &clock, &folder),
             store,
             clock,
-            _folder: folder,
+            folder,
+            restores: 0,
         };
         node.write(command::SetClusterVersion(version));
         node.create_keys();
+        node.start_again();
         node
     }
 
     fn create_keys(&self) {
         let key = |byte| ClusterKey::new([byte; 32]);
-        let root = key(1);
-        let keys = ClusterKeys {
-            permanent: key(2),
-            logins: key(3),
-            data: vec![(1, key(4))],
-        };
-        self.write(command::SetKeyRing(WrappedKeys {
-            version: 1,
-            root_id: root.id(),
-            ciphertext: keys.encrypt(&root).unwrap(),
-            ..WrappedKeys::default()
-        }));
-        self.store.set_root_keys(vec![root]).unwrap();
+        self.replace_logins_key();
+        self.store.set_root_keys(vec![key(1)]).unwrap();
         self.write(command::RotateKeys {
             newest: 0,
             sealing: key(5),
             decoy: key(6),
             cache: key(7),
         });
+    }
+
+    /// Does what a rotation of the root key does after a compromise.
+    pub(super) fn replace_logins_key(&self) {
+        let key = |byte| ClusterKey::new([byte; 32]);
+        let root = key(1);
+        let keys = ClusterKeys {
+            permanent: key(2),
+            logins: key(3).derive(&self.clock.now().0.to_le_bytes()),
+            data: vec![(1, key(4))],
+        };
+        self.write(command::SetKeyRing(WrappedKeys {
+            version: self.store.wrapped_keys().map_or(1, |keys| keys.version + 1),
+            root_id: root.id(),
+            ciphertext: keys.encrypt(&root).unwrap(),
+            ..WrappedKeys::default()
+        }));
     }
 
     /// Applies a command, which the store can refuse.
@@ -161,11 +182,35 @@ impl TestNode {
     /// Does what `authenticator purge-cache` does.
     pub(super) fn purge_cache(&self, authenticator: &AuthenticatorKey) {
         self.caches.revoke(authenticator);
+        if self.store.cluster_version() >= TICKETS_VERSION {
+            self.write(command::EndLogins(authenticator.clone()));
+        }
     }
 
-    /// Loses all that the node has in memory of its logins.
-    pub(super) fn forget_logins(&mut self) {
-        self.caches = empty_caches(&self.store, &self.clock);
+    /// Loses all that the node has in memory of its logins, and loads what it has saved.
+    pub(super) fn start_again(&mut self) {
+        self.caches = empty_caches(&self.store, &self.clock, &self.folder);
+        self.caches.memory.join_cluster(&format!("cluster {}", self.restores));
+        assert!(self.caches.load(&self.store));
+    }
+
+    pub(super) fn save_logins(&self) {
+        assert!(self.caches.save(&self.store));
+    }
+
+    pub(super) fn back_up(&self) {
+        self.store
+            .write_snapshot(&self.folder.path().join("backup"), "cluster")
+            .unwrap();
+    }
+
+    /// Becomes the first node of a new cluster, with the state of the last backup.
+    pub(super) fn restore(&mut self) {
+        let backup = self.store.load(&self.folder.path().join("backup")).unwrap();
+        self.store.replace(backup).unwrap();
+        self.write(command::RecordRestore(String::new()));
+        self.restores += 1;
+        self.start_again();
     }
 
     fn decider(&self) -> Decider<'_> {
@@ -186,21 +231,23 @@ impl TestNode {
             Proof::Certificate => credentials.cert_pem = certificate(&names.username),
             Proof::Scram => request = self.answer_challenge(names).await?,
         }
-        let decision = self.decide(&mut request).await;
+        let LoginEnd { decision, ticket } = self.decide(&mut request).await;
         let identity = match decision.outcome {
             LoginOutcome::Allow(identity) => identity,
             LoginOutcome::Deny(reason) => return Err(reason),
             LoginOutcome::Continue(_) => panic!("the exchange has not ended"),
         };
         let user_id = identity.user.map(|user| user.user_id);
+        let session = PastLogin {
+            revision: Some(self.store.applied().index),
+            ticket,
+            authenticator: decision.authenticator,
+            subject: identity.subject.or(user_id).unwrap_or_default(),
+            ..PastLogin::default()
+        };
         Ok(Connection {
             names: names.clone(),
-            session: PastLogin {
-                revision: Some(self.store.applied().index),
-                at: None,
-                authenticator: decision.authenticator,
-                subject: identity.subject.or(user_id).unwrap_or_default(),
-            },
+            session: PastLogin::parse(&session.to_string()),
         })
     }
 
@@ -215,7 +262,7 @@ impl TestNode {
             request.credentials.auth_data = data.into_bytes();
             request
         };
-        let challenge = match self.decide(&mut message(client.first())).await.outcome {
+        let challenge = match self.decide(&mut message(client.first())).await.decision.outcome {
             LoginOutcome::Continue(challenge) => challenge,
             LoginOutcome::Deny(reason) => return Err(reason),
             // A chain without an enabled authenticator.
@@ -226,7 +273,7 @@ impl TestNode {
         Ok(answer)
     }
 
-    async fn decide(&self, request: &mut LoginRequest) -> Decision {
+    async fn decide(&self, request: &mut LoginRequest) -> LoginEnd {
         let start = LoginStart {
             revision: self.store.applied().index,
             chain: self.decider().choose_chain(request).unwrap(),
@@ -236,16 +283,25 @@ impl TestNode {
         self.decider().log_in(request, &start).await
     }
 
-    /// Asks whether a client may publish to a topic. `past` is what its broker has kept of the login.
-    pub(super) fn ask(&self, names: &Names, past: &PastLogin, topic: &str) -> Permission {
+    /// `past` is what the asker has kept of the login.
+    pub(super) fn permissions(&self, asker: Asker, names: &Names, past: &PastLogin) -> ClientPermissions {
         let mut request = LoginRequest {
             login: past.clone(),
+            asker,
             ..names.request()
         };
         let chain = self.decider().choose_chain(&mut request).unwrap();
-        let rules = self.decider().rules(&request, &chain, false);
-        rules.decide(&Access::new(Action::Publish, topic), request.credentials.names())
+        self.decider().permissions(&request, &chain, false)
     }
+}
+
+/// Whether a client with these permissions may publish to a topic.
+pub(super) fn publish(permissions: &ClientPermissions, names: &Names, topic: &str) -> Permission {
+    let names = ClientNames {
+        username: &names.username,
+        client_id: &names.client_id,
+    };
+    permissions.decide(&Access::new(Action::Publish, topic), names, false)
 }
 
 fn credential_cache(store: &Store, clock: &Arc<TestClock>) -> Arc<CredentialCache> {
@@ -253,7 +309,8 @@ fn credential_cache(store: &Store, clock: &Arc<TestClock>) -> Arc<CredentialCach
     Arc::new(CredentialCache::new(&settings, Arc::new(store.clone()), clock.clone()))
 }
 
-fn empty_caches(store: &Store, clock: &Arc<TestClock>) -> LoginCaches {
+fn empty_caches(store: &Store, clock: &Arc<TestClock>, folder: &TempDir) -> LoginCaches {
     let guesses = Arc::new(GuessLimiter::new(Arc::new(store.clone()), clock.clone()));
-    LoginCaches::new(credential_cache(store, clock), guesses, clock.clone())
+    let saved = SavedLogins::new(folder.path(), Disk::open(folder.path(), 0));
+    LoginCaches::new(credential_cache(store, clock), guesses, saved, clock.clone())
 }

@@ -6,12 +6,12 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::credentials::Mechanism;
-use super::node::{BEGIN, Connection, Names, Proof, TestNode};
+use super::node::{BEGIN, Connection, Names, Proof, TestNode, publish};
 use crate::auth::{AclRule, AuthenticatorKey, BanSubject, NewUser, Reason, Timestamp, UserChange, UserKey};
-use crate::login::PastLogin;
+use crate::permissions::{Asker, PastLogin};
 use crate::store::{AuthenticatorChange, command};
 
-const VERSIONS: [u32; 2] = [1, 2];
+const VERSIONS: [u32; 3] = [1, 2, 3];
 const CHAIN: [(&str, Mechanism); 4] = [
     ("tokens", Mechanism::Token),
     ("passwords", Mechanism::Password),
@@ -189,7 +189,7 @@ impl Event {
         match self {
             Self::Expiry => node.clock.advance(Duration::from_secs(2 * 3600)),
             Self::DeleteNamespace => node.write(command::DeleteNamespace("acme".to_owned())),
-            Self::ForgetLogins => node.forget_logins(),
+            Self::ForgetLogins => node.start_again(),
             _ => {}
         }
         for (id, _) in CHAIN {
@@ -274,12 +274,13 @@ impl Event {
 
 /// What a client may do, in one word. `open` is allowed by the chain, and denied by the client's own rules.
 fn rights(node: &TestNode, names: &Names, past: &PastLogin) -> String {
-    let denials = ["own", "open", "other"].map(|topic| node.ask(names, past, topic).denial);
+    let permissions = node.permissions(Asker::Broker, names, past);
+    let denials = ["own", "open", "other"].map(|topic| publish(&permissions, names, topic).denial);
     match denials {
         [None, None, None] => "all".to_owned(),
         [None, Some(_), Some(_)] => "own".to_owned(),
         [Some(_), None, Some(_)] => "chain".to_owned(),
-        [_, _, Some(Reason::NotAuthorized)] => "nothing".to_owned(),
+        [_, _, Some(Reason::NotAuthorized | Reason::ClientUncertain)] => "nothing".to_owned(),
         [_, _, reason] => reason.unwrap().to_string(),
     }
 }

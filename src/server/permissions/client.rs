@@ -1,0 +1,190 @@
+//! Who a client is. Its login establishes that, and everything later uses the answer.
+//!
+//! Tickets and remembered logins contain these types in format 1, so their fields and variants keep their order.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::auth::{
+    AclRule, Chain, ClientIdentity, Credentials, Moment, Timestamp, UserIdType, UserKind, UserName, UserRecord,
+    UserSource,
+};
+use crate::store::Store;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Client {
+    /// The chain that has allowed it. Its rules apply, also after the listener has got another chain.
+    pub chain: String,
+    /// The id of the authenticator that has allowed it; empty if none has.
+    pub authenticator: String,
+    pub namespace: String,
+    pub(super) login: LoginTime,
+    /// The name that its token, certificate or SCRAM exchange has proved; empty if there is none.
+    pub subject: String,
+    /// The user name for rules, if that is not the one that the client has sent.
+    pub(super) rule_name: Option<String>,
+    pub source: Source,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Source {
+    /// Each question reads its rules, groups, attributes and status again.
+    User {
+        user_id: String,
+        id_type: UserIdType,
+        /// With it, the user also has the name `NAMESPACE` `separator` `USER`.
+        separator: Option<char>,
+    },
+    /// A token, a backend, or a certificate without a user.
+    Backend(BackendRights),
+    /// It has only the rules of the names that it sends, and those of the chain.
+    NoLogin,
+}
+
+/// What a token or a backend has given a client.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackendRights {
+    pub(super) is_superuser: bool,
+    pub(super) acl: Vec<AclRule>,
+    /// They include its groups.
+    pub(super) attributes: BTreeMap<String, String>,
+    pub(super) expires_at: Option<Timestamp>,
+    /// They come from a token without a subject.
+    pub(super) is_anonymous: bool,
+}
+
+/// When a client has logged in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum LoginTime {
+    /// The deciding node had applied this revision.
+    Revision(u64),
+    /// By the clock of its broker.
+    Time(Timestamp),
+    Unknown,
+}
+
+/// All that a decision reads besides the [`Client`].
+#[derive(Clone, Copy)]
+pub(crate) struct StoreView<'a> {
+    pub(crate) store: &'a Store,
+    /// The names and the address that the broker has sent.
+    pub(crate) sent: &'a Credentials,
+    pub(crate) now: Timestamp,
+}
+
+/// A login that a chain has allowed.
+#[derive(Clone, Copy)]
+pub(crate) struct AllowedLogin<'a> {
+    pub(crate) chain: &'a str,
+    /// Empty if the chain has no enabled authenticator.
+    pub(crate) authenticator: &'a str,
+    /// Set if that authenticator has built-in users.
+    pub(crate) users: Option<UserSource>,
+    pub(crate) identity: &'a ClientIdentity,
+    /// The revision that the node had applied before it asked the chain.
+    pub(crate) revision: u64,
+}
+
+impl<'a> AllowedLogin<'a> {
+    pub(crate) fn new(chain: &'a Chain, authenticator: &'a str, identity: &'a ClientIdentity, revision: u64) -> Self {
+        Self {
+            chain: &chain.name,
+            authenticator,
+            users: chain.link(authenticator).and_then(|link| link.users),
+            identity,
+            revision,
+        }
+    }
+}
+
+impl LoginTime {
+    pub(super) fn is_before(self, moment: Moment) -> bool {
+        match self {
+            Self::Revision(revision) => revision < moment.revision,
+            Self::Time(at) => at < moment.at,
+            Self::Unknown => false,
+        }
+    }
+}
+
+impl Client {
+    pub(crate) fn of_login(login: AllowedLogin<'_>, sent: &Credentials) -> Self {
+        let identity = login.identity;
+        let subject = identity.subject.clone().unwrap_or_default();
+        if let Some(user) = &identity.user {
+            let name = UserName {
+                namespace: &user.namespace,
+                user_id: &user.user_id,
+            };
+            return Self {
+                // The user can be newer than the revision, because the node has applied changes during the login.
+                login: LoginTime::Revision(login.revision.max(user.revision)),
+                subject,
+                ..Self::of_user(login.chain, login.authenticator, login.users.unwrap_or_default(), name)
+            };
+        }
+        let mut client = Self::without_login(login.chain, identity.namespace(&sent.namespace));
+        client.login = LoginTime::Revision(login.revision);
+        if !login.authenticator.is_empty() {
+            login.authenticator.clone_into(&mut client.authenticator);
+            client.rule_name = identity.rule_name().map(str::to_owned);
+            client.subject = subject;
+            client.source = Source::Backend(BackendRights {
+                is_superuser: identity.is_superuser,
+                acl: identity.acl.clone(),
+                attributes: identity.client_attrs.clone(),
+                expires_at: identity.rules_end(),
+                is_anonymous: identity.subject.as_deref() == Some(""),
+            });
+        }
+        client
+    }
+
+    /// A client of a built-in user, without the time of its login.
+    pub(super) fn of_user(chain: &str, authenticator: &str, users: UserSource, name: UserName<'_>) -> Self {
+        // The sent name can have the namespace in front, and the client of a certificate need not send one.
+        let is_in_namespace = !name.namespace.is_empty() && users.id_type == UserIdType::Username;
+        let is_named_by_id = is_in_namespace || users.kind == UserKind::Certificate;
+        Self {
+            authenticator: authenticator.to_owned(),
+            rule_name: is_named_by_id.then(|| name.user_id.to_owned()),
+            source: Source::User {
+                user_id: name.user_id.to_owned(),
+                id_type: users.id_type,
+                separator: users.separator.filter(|_| !name.namespace.is_empty()),
+            },
+            ..Self::without_login(chain, name.namespace)
+        }
+    }
+
+    pub(super) fn without_login(chain: &str, namespace: &str) -> Self {
+        Self {
+            chain: chain.to_owned(),
+            authenticator: String::new(),
+            namespace: namespace.to_owned(),
+            login: LoginTime::Unknown,
+            subject: String::new(),
+            rule_name: None,
+            source: Source::NoLogin,
+        }
+    }
+
+    /// Its built-in user as it is stored now. `None` for other clients, and if the user was deleted.
+    pub(super) fn user(&self, store: &Store) -> Option<UserRecord> {
+        let Source::User { user_id, .. } = &self.source else {
+            return None;
+        };
+        let name = UserName {
+            namespace: &self.namespace,
+            user_id,
+        };
+        store.connected_user(&self.chain, &name.owner(&self.authenticator), user_id)
+    }
+}
+
+impl BackendRights {
+    pub(super) fn has_expired(&self, now: Timestamp) -> bool {
+        self.expires_at.is_some_and(|end| end <= now)
+    }
+}

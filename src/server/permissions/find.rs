@@ -1,0 +1,141 @@
+//! Finds out who the client of a question is: by its ticket, else by a remembered login, else by its names.
+
+use std::time::Duration;
+
+use super::client::{Client, LoginTime, Source};
+use super::cut_off::cut_off;
+use super::forgotten;
+use super::least::{Basis, Candidate, ClientPermissions};
+use super::memory::LoginMemory;
+use super::question::{Asker, Question};
+use super::released;
+use super::remembered::{self, LoginPlace, RememberedClient};
+use super::ticket::Tickets;
+use crate::auth::Reason;
+
+/// A caller's time of a connection can be this much too early, and still mean the remembered login.
+const CLOCK_MARGIN: Duration = Duration::from_secs(3);
+
+impl LoginMemory {
+    pub(crate) fn permissions(&self, question: Question<'_>) -> ClientPermissions {
+        if !question.past.ticket.is_empty() {
+            // A ticket that does not open is no reason to believe the names.
+            let holder = self.holder_of_ticket(question);
+            let candidate = holder.map_or_else(|reason| Candidate::refused(question, reason), Candidate::from);
+            return ClientPermissions::new(Basis::Ticket, vec![candidate], question);
+        }
+        if question.past.requires_ticket {
+            let mut candidates = vec![Candidate::nobody(question)];
+            // It can have logged in before there were tickets, and have rules that deny it something.
+            if released::is_guess_in_force(question.view) {
+                candidates.push(released::guess(self, question));
+            }
+            return ClientPermissions::new(Basis::NoTicket, candidates, question);
+        }
+        let remembered = self.remembered_clients(question);
+        if !remembered.is_empty() {
+            return ClientPermissions::new(Basis::RememberedLogin, remembered, question);
+        }
+        if let Some(granted) = released::granted(self, question) {
+            return ClientPermissions::new(Basis::RememberedLogin, vec![granted], question);
+        }
+        ClientPermissions::new(Basis::Names, self.clients_by_names(question), question)
+    }
+
+    fn holder_of_ticket(&self, question: Question<'_>) -> Result<Client, Reason> {
+        let view = question.view;
+        let key = self.key(view.store).ok_or(Reason::TicketInvalid)?;
+        let tickets = Tickets {
+            key: &key,
+            table: &self.table,
+            now: view.now,
+        };
+        let client = tickets.open(&question.past.ticket, view.sent.names())?;
+        if is_within_scope(&client, question) {
+            Ok(client)
+        } else {
+            Err(Reason::TicketInvalid)
+        }
+    }
+
+    fn clients_by_names(&self, question: Question<'_>) -> Vec<Candidate> {
+        if released::is_guess_in_force(question.view) {
+            vec![released::guess(self, question)]
+        } else if question.asker == Asker::Service {
+            vec![forgotten::vouched_client(self, question)]
+        } else {
+            forgotten::possible_clients(self, question)
+        }
+    }
+
+    fn remembered_clients(&self, question: Question<'_>) -> Vec<Candidate> {
+        let view = question.view;
+        if self.key(view.store).is_none() {
+            return Vec::new();
+        }
+        let place = LoginPlace {
+            names: view.sent.names(),
+            namespace: &view.sent.namespace.name,
+            listener: &view.sent.listener,
+            chain: &question.chain.name,
+        };
+        // A login at one broker says nothing about the clients of another.
+        let operator = (question.asker == Asker::Broker).then_some(question.operator);
+        let mut found = remembered::find(&self.table, place, operator, view.now);
+        found.retain(|found| is_within_scope(&found.client, question) && fits_past_login(&found.client, question));
+        if found.iter().any(|found| found.is_of(question.operator)) {
+            found.retain(|found| found.is_of(question.operator));
+        } else {
+            drop_superseded(&mut found, question);
+        }
+        if let Some(latest) = found.first() {
+            latest.keep(&self.table, view.now);
+        }
+        found
+            .into_iter()
+            .map(|found| with_known_time(found, question).into())
+            .collect()
+    }
+}
+
+fn is_within_scope(client: &Client, question: Question<'_>) -> bool {
+    let namespace = &question.view.sent.namespace;
+    question.only_chain.is_none_or(|chain| chain == client.chain)
+        && (!namespace.is_from_key || namespace.name == client.namespace)
+}
+
+fn fits_past_login(client: &Client, question: Question<'_>) -> bool {
+    let authenticator = &question.past.authenticator;
+    authenticator.is_empty() || *authenticator == client.authenticator
+}
+
+/// A remembered login is the latest one of its client, but the caller can know when the very connection has begun.
+fn with_known_time(found: RememberedClient, question: Question<'_>) -> Client {
+    let is_user = matches!(found.client.source, Source::User { .. });
+    let login = match question.past.time() {
+        // A caller that vouches for a name asks about the user as it is now.
+        LoginTime::Unknown if is_user && question.asker == Asker::Service => LoginTime::Unknown,
+        LoginTime::Unknown => found.client.login,
+        LoginTime::Time(at) if (at..=at.plus(CLOCK_MARGIN)).contains(&found.logged_in_at()) => found.client.login,
+        known => known,
+    };
+    Client { login, ..found.client }
+}
+
+/// A device that has moved to another broker leaves its login behind. When that is cut off, it must not count for the new connection.
+fn drop_superseded(found: &mut Vec<RememberedClient>, question: Question<'_>) {
+    let view = question.view;
+    let is_valid =
+        |found: &RememberedClient| cut_off(&found.client, found.client.user(view.store).as_ref(), view).is_none();
+    let Some(latest) = found.first().filter(|latest| found.len() > 1 && is_valid(latest)) else {
+        return;
+    };
+    let is_older_connection = match (question.past.time(), latest.client.login) {
+        (LoginTime::Revision(own), LoginTime::Revision(latest)) => own < latest,
+        (LoginTime::Time(own), _) => own < latest.logged_in_at(),
+        _ => false,
+    };
+    if !is_older_connection {
+        found.retain(is_valid);
+    }
+}

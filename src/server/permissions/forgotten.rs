@@ -1,0 +1,129 @@
+//! Who a client can be if the node has only its names: it has not logged in here, or its login is forgotten.
+
+use super::client::{BackendRights, Client, Source};
+use super::least::Candidate;
+use super::memory::LoginMemory;
+use super::question::Question;
+use super::removals::RemovedName;
+use crate::auth::{Link, Reason, UserKind, UserName};
+
+/// Every built-in user that can have these names, and a client without rules of its own if a token or a backend can have admitted it.
+pub(super) fn possible_clients(memory: &LoginMemory, question: Question<'_>) -> Vec<Candidate> {
+    let known = &question.past.authenticator;
+    let is_possible = |id: &str| known.is_empty() || id == known;
+    let links = || question.chain.links.iter().filter(|link| is_possible(&link.id));
+    let mut candidates: Vec<_> = links()
+        .flat_map(|link| users_at(link, question))
+        .map(unproven)
+        .collect();
+    let has_users = !candidates.is_empty();
+
+    let removed = removed_users(memory, question);
+    if removed.iter().any(|name| is_possible(name.owner.authenticator_id())) {
+        candidates.push(Candidate::refused(question, Reason::UnknownUser));
+    }
+    let needs_user = |link: &Link| link.users.is_some_and(|users| !users.is_optional);
+    if known.is_empty() {
+        if !has_users && memory.removals.has_lost_authenticator(question) {
+            candidates.push(Candidate::refused(question, Reason::CredentialExpired));
+        } else if !has_users
+            || !links().all(needs_user)
+            || memory
+                .removals
+                .has_lately_deleted_authenticator(question.chain, question.view)
+        {
+            candidates.push(Candidate::nobody(question));
+        }
+    } else if !has_users && links().any(needs_user) {
+        candidates.push(Candidate::refused(question, Reason::UnknownUser));
+    } else if !has_users {
+        candidates.push(client_of_backend(known, question));
+    }
+    candidates
+}
+
+/// The first built-in user with these names, for a caller that vouches for them.
+pub(super) fn vouched_client(memory: &LoginMemory, question: Question<'_>) -> Candidate {
+    let links = || question.chain.links.iter();
+    // The user of a disabled authenticator is cut off. Without it, the client would get the rules of the chain.
+    let mut enabled_first = links()
+        .filter(|link| link.enabled)
+        .chain(links().filter(|link| !link.enabled));
+    let user = enabled_first.find_map(|link| located_user(link, question));
+    let removed = removed_users(memory, question);
+    match user {
+        // The last user of a namespace is deleted, and its name now falls back to a user without one.
+        Some(user) if user.namespace.is_empty() && removed.iter().any(|name| !name.owner.namespace().is_empty()) => {
+            Candidate::refused(question, Reason::UnknownUser)
+        }
+        Some(user) => user.into(),
+        None if removed.is_empty() => Candidate::nobody(question),
+        None => Candidate::refused(question, Reason::UnknownUser),
+    }
+}
+
+/// The user that a login with these names would find at this authenticator now.
+pub(super) fn located_user(link: &Link, question: Question<'_>) -> Option<Client> {
+    let (users, view) = (link.users?, question.view);
+    let name = users.id_type.pick(view.sent.names());
+    let located = users.locate(view.store, (&question.chain.name, &link.id), &view.sent.namespace, name);
+    existing_user(link, located, question)
+}
+
+/// The user that the names claim, and the one without a namespace that an earlier login can have fallen back to.
+fn users_at(link: &Link, question: Question<'_>) -> Vec<Client> {
+    let Some(users) = link.users else {
+        return Vec::new();
+    };
+    let (sent, past) = (question.view.sent, question.past);
+    // With SCRAM, the proven name can differ from the one that the client has sent.
+    let is_proven = users.kind == UserKind::Scram && !past.subject.is_empty();
+    let name = if is_proven {
+        &past.subject
+    } else {
+        users.id_type.pick(sent.names())
+    };
+    let claimed = users.claimed(&sent.namespace, name);
+    let fallback = UserName {
+        namespace: "",
+        user_id: name,
+    };
+    let may_fall_back = !claimed.namespace.is_empty() && !sent.namespace.is_from_key;
+    let names = std::iter::once(claimed).chain(may_fall_back.then_some(fallback));
+    names.filter_map(|name| existing_user(link, name, question)).collect()
+}
+
+pub(super) fn existing_user(link: &Link, name: UserName<'_>, question: Question<'_>) -> Option<Client> {
+    let client = Client {
+        login: question.past.time(),
+        subject: question.past.subject.clone(),
+        ..Client::of_user(&question.chain.name, &link.id, link.users?, name)
+    };
+    client.user(question.view.store).map(|_| client)
+}
+
+fn unproven(client: Client) -> Candidate {
+    Candidate {
+        is_unproven: true,
+        ..client.into()
+    }
+}
+
+fn client_of_backend(authenticator: &str, question: Question<'_>) -> Candidate {
+    let mut candidate = Candidate::nobody(question);
+    authenticator.clone_into(&mut candidate.client.authenticator);
+    candidate.client.source = Source::Backend(BackendRights::default());
+    candidate
+}
+
+/// The users with these names that were deleted lately, and that do not exist again.
+fn removed_users(memory: &LoginMemory, question: Question<'_>) -> Vec<RemovedName> {
+    let store = question.view.store;
+    let mut removed = memory.removals.of_names(question.chain, question.view);
+    removed.retain(|name| {
+        store
+            .connected_user(&name.owner.chain, &name.owner.id, &name.user_id)
+            .is_none()
+    });
+    removed
+}

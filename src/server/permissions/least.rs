@@ -1,0 +1,164 @@
+//! Gives a client the least of the rights of all clients that it can be.
+
+use super::client::{Client, LoginTime, Source};
+use super::cut_off::cut_off;
+use super::question::Question;
+use super::rules::rules_of;
+use crate::auth::{Access, ClientNames, ClientRules, Permission, Reason};
+
+/// How the node knows who a client is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Basis {
+    Ticket,
+    RememberedLogin,
+    /// The node has only the names.
+    Names,
+    /// The client has no ticket, and its broker would have one after a login.
+    NoTicket,
+}
+
+/// A client that a question can be about.
+pub(super) struct Candidate {
+    pub(super) client: Client,
+    /// It is cut off for this reason, which the client does not show.
+    pub(super) refusal: Option<Reason>,
+    /// Nothing proves that it is this client, so it does not get the superuser flag.
+    pub(super) is_unproven: bool,
+}
+
+/// The rules of each client that a question can be about. There is at least one.
+pub struct ClientPermissions {
+    pub basis: Basis,
+    pub clients: Vec<Client>,
+    rules: Vec<ClientRules>,
+    /// The highest revision at which a ticket or a remembered login says that one of them has logged in; 0 if none does.
+    pub(crate) login_revision: u64,
+}
+
+impl From<Client> for Candidate {
+    fn from(client: Client) -> Self {
+        Self {
+            client,
+            refusal: None,
+            is_unproven: false,
+        }
+    }
+}
+
+impl Candidate {
+    /// A client of which the node knows only the names in the question.
+    pub(super) fn nobody(question: Question<'_>) -> Self {
+        let mut client = Client::without_login(&question.chain.name, &question.view.sent.namespace.name);
+        client.login = question.past.time();
+        client.subject.clone_from(&question.past.subject);
+        client.into()
+    }
+
+    pub(super) fn refused(question: Question<'_>, reason: Reason) -> Self {
+        Self {
+            refusal: Some(reason),
+            ..Self::nobody(question)
+        }
+    }
+}
+
+impl Basis {
+    /// For logs.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Ticket => "ticket",
+            Self::RememberedLogin => "remembered login",
+            Self::Names => "names",
+            Self::NoTicket => "no ticket",
+        }
+    }
+}
+
+impl ClientPermissions {
+    pub(super) fn new(basis: Basis, candidates: Vec<Candidate>, question: Question<'_>) -> Self {
+        let mut permissions = Self {
+            basis,
+            clients: Vec::with_capacity(candidates.len()),
+            rules: Vec::with_capacity(candidates.len()),
+            login_revision: 0,
+        };
+        for candidate in candidates {
+            permissions.add(candidate, question);
+        }
+        permissions
+    }
+
+    fn add(&mut self, candidate: Candidate, question: Question<'_>) {
+        let mut client = candidate.client;
+        if let Source::Backend(rights) = &mut client.source
+            && question.is_offline
+        {
+            rights.expires_at = None;
+        }
+        let user = client.user(question.view.store);
+        let blocked = cut_off(&client, user.as_ref(), question.view).or(candidate.refusal);
+        let rules = ClientRules {
+            blocked,
+            ..rules_of(&client, user, question.view)
+        };
+        if rules.is_superuser && candidate.is_unproven {
+            self.rules.push(ClientRules {
+                is_superuser: false,
+                ..rules.clone()
+            });
+        }
+        self.rules.push(rules);
+        // A revision that the caller has sent can be one of another cluster.
+        if let LoginTime::Revision(revision) = client.login
+            && (self.basis == Basis::Ticket && candidate.refusal.is_none() || question.past.revision.is_none())
+        {
+            self.login_revision = self.login_revision.max(revision);
+        }
+        self.clients.push(client);
+    }
+
+    /// Why the client may do nothing, and should be disconnected.
+    pub fn cut_off(&self) -> Option<Reason> {
+        self.rules.iter().find_map(|rules| rules.blocked)
+    }
+
+    pub fn is_superuser(&self) -> bool {
+        self.rules
+            .iter()
+            .all(|rules| rules.is_superuser && rules.blocked.is_none())
+    }
+
+    /// Allows an access if each of the clients may have it. With `filters_deliveries`, a part of a subscription is enough.
+    pub fn decide(&self, access: &Access, names: ClientNames<'_>, filters_deliveries: bool) -> Permission {
+        let decide = |rules: &ClientRules| {
+            let mut permission = rules.decide(access, names);
+            if filters_deliveries && permission.denial.is_some() && rules.allows_part_of(access, names) {
+                permission.denial = None;
+            }
+            permission
+        };
+        let least = self.rules.iter().map(decide).reduce(lesser);
+        least.unwrap_or_else(|| ClientRules::default().decide(access, names))
+    }
+}
+
+/// The denial among two permissions. If a rule denies what the other client may do, the reason says that.
+fn lesser(one: Permission, other: Permission) -> Permission {
+    let is_by_rule = |permission: &Permission| permission.denial == Some(Reason::NotAuthorized);
+    let mut denial = match (one.denial, other.denial) {
+        (None, None) => return one,
+        (Some(_), Some(_)) => {
+            return if is_by_rule(&one) && !is_by_rule(&other) {
+                other
+            } else {
+                one
+            };
+        }
+        (Some(_), None) => one,
+        (None, Some(_)) => other,
+    };
+    if is_by_rule(&denial) {
+        denial.denial = Some(Reason::ClientUncertain);
+    }
+    denial
+}

@@ -1,0 +1,156 @@
+//! What this node knows of past logins, and how a new login adds to it.
+
+use std::sync::{Arc, OnceLock};
+
+use arc_swap::ArcSwapOption;
+
+use super::client::{AllowedLogin, Client, StoreView};
+use super::key::LoginKey;
+use super::question::{Asker, LaterQuestions};
+use super::released::{self, Grants};
+use super::remembered::{self, LoginPlace};
+use super::removals::Removals;
+use super::table::LoginTable;
+use super::ticket::Tickets;
+use crate::auth::{Chain, ClientIdentity, ClientNames, Credentials, NAMESPACE_ATTRIBUTE};
+use crate::store::{Store, TICKETS_VERSION};
+
+#[derive(Default)]
+pub(crate) struct LoginMemory {
+    pub(crate) table: LoginTable,
+    pub(crate) grants: Grants,
+    pub(super) removals: Removals,
+    cluster_id: OnceLock<String>,
+    key: ArcSwapOption<LoginKey>,
+}
+
+/// An allowed login, and who has asked for it.
+#[derive(Clone, Copy)]
+pub(crate) struct NewLogin<'a> {
+    pub(crate) client: &'a Client,
+    pub(crate) allowed: AllowedLogin<'a>,
+    pub(crate) chain: &'a Chain,
+    pub(crate) asker: Asker,
+    pub(crate) later: LaterQuestions,
+    /// The id of the caller's API key.
+    pub(crate) operator: &'a str,
+}
+
+impl LoginMemory {
+    /// To be called before the node is ready.
+    pub(crate) fn join_cluster(&self, cluster_id: &str) {
+        self.cluster_id.get_or_init(|| cluster_id.to_owned());
+    }
+
+    /// `None` until the node has a cluster and its root key.
+    ///
+    /// When the key changes, the node forgets all logins, because a compromised node can have forged them.
+    pub(crate) fn key(&self, store: &Store) -> Option<Arc<LoginKey>> {
+        let open = store.open_keys()?;
+        let known = self.key.load_full();
+        if known.as_ref().is_some_and(|key| key.is_derived_from(&open.keys.logins)) {
+            return known;
+        }
+        let key = Arc::new(LoginKey::new(&open.keys.logins, self.cluster_id.get()?)?);
+        let replaced = self.key.swap(Some(Arc::clone(&key)));
+        if replaced.is_some_and(|old| old.id != key.id) {
+            self.table.clear();
+        }
+        Some(key)
+    }
+
+    /// Prepares for questions about the client of a login. Returns its ticket, which is empty if the caller cannot use one.
+    pub(crate) fn add_login(&self, login: NewLogin<'_>, view: StoreView<'_>) -> String {
+        if login.later == LaterQuestions::None {
+            return String::new();
+        }
+        if view.store.cluster_version() < TICKETS_VERSION {
+            released::remember(self, login, view);
+            return String::new();
+        }
+        let key = self.key(view.store);
+        let names = later_names(view.sent, login.allowed.identity);
+        if login.later != LaterQuestions::ByTicket {
+            self.remember(login, &names, view);
+        }
+        let takes_ticket = matches!(login.later, LaterQuestions::ByTicket | LaterQuestions::ByTicketOrNames);
+        let Some(key) = key.filter(|_| takes_ticket) else {
+            return String::new();
+        };
+        let tickets = Tickets {
+            key: &key,
+            table: &self.table,
+            now: view.now,
+        };
+        tickets.issue(login.client, &names).unwrap_or_default()
+    }
+
+    fn remember(&self, login: NewLogin<'_>, names: &[ClientNames<'_>], view: StoreView<'_>) {
+        let is_found_by_name = is_found_by_name(login, view);
+        let without_client_id = ClientNames {
+            username: &view.sent.username,
+            client_id: "",
+        };
+        let is_needed = login.later == LaterQuestions::ByUsername && !view.sent.client_id.is_empty();
+        for names in names.iter().copied().chain(is_needed.then_some(without_client_id)) {
+            for namespace in later_namespaces(view.sent, login.client) {
+                let place = LoginPlace {
+                    names,
+                    namespace,
+                    listener: &view.sent.listener,
+                    chain: &login.chain.name,
+                };
+                if !is_found_by_name || remembered::has_any(&self.table, place, view.now) {
+                    remembered::add(&self.table, place, login.operator, login.client, view);
+                }
+            }
+        }
+    }
+}
+
+/// Whether a caller that vouches for the names will get this client without a remembered login: only one user can have them.
+fn is_found_by_name(login: NewLogin<'_>, view: StoreView<'_>) -> bool {
+    let (Some(user), Some(users)) = (&login.allowed.identity.user, login.allowed.users) else {
+        return false;
+    };
+    let claimed = users.claimed(&view.sent.namespace, users.id_type.pick(view.sent.names()));
+    login.asker == Asker::Service
+        && login.chain.links.len() == 1
+        && claimed.namespace == user.namespace
+        && claimed.user_id == user.user_id
+        && !has_namespace_from_attribute(view.sent)
+}
+
+/// A broker can replace the client ID, and can take the proven name for a client that has sent none.
+fn later_names<'a>(sent: &'a Credentials, identity: &'a ClientIdentity) -> Vec<ClientNames<'a>> {
+    let mut all = vec![sent.names()];
+    if !identity.client_id_override.is_empty() {
+        all.push(ClientNames {
+            client_id: &identity.client_id_override,
+            ..sent.names()
+        });
+    }
+    if let Some(username) = identity.proven_username().filter(|_| sent.username.is_empty()) {
+        let with_proven_name: Vec<_> = all.iter().map(|names| ClientNames { username, ..*names }).collect();
+        all.extend(with_proven_name);
+    }
+    all
+}
+
+/// EMQX asks with the namespace that the login has returned.
+fn later_namespaces<'a>(sent: &'a Credentials, client: &'a Client) -> Vec<&'a str> {
+    let mut all = vec![sent.namespace.name.as_str()];
+    if !client.namespace.is_empty() && client.namespace != sent.namespace.name {
+        all.push(&client.namespace);
+    }
+    if has_namespace_from_attribute(sent) {
+        all.push("");
+    }
+    all
+}
+
+/// Callers of release 0.1.0 send this attribute with a login, but no namespace with an authorization.
+fn has_namespace_from_attribute(sent: &Credentials) -> bool {
+    let attribute = sent.client_attrs.get(NAMESPACE_ATTRIBUTE);
+    !sent.namespace.is_from_key && attribute.is_some_and(|name| !name.is_empty() && *name == sent.namespace.name)
+}

@@ -1,0 +1,31 @@
+//! Knows who a connected client is, whether it is cut off, and which rules it has.
+//!
+//! A login yields a [`Client`]. A later question finds it again by its ticket, or else by its names (`find.rs`). Then `cut_off.rs` and
+//! `rules.rs` decide, from that client and the store alone.
+
+mod client;
+mod cut_off;
+mod find;
+mod forgotten;
+mod key;
+mod least;
+mod memory;
+mod question;
+mod released;
+mod remembered;
+mod removals;
+mod rules;
+mod table;
+mod ticket;
+
+pub(crate) use self::client::{AllowedLogin, StoreView};
+pub use self::client::{Client, Source};
+pub(crate) use self::cut_off::{ban_of, is_in_deleted_namespace, sent_names};
+pub(crate) use self::key::{LoginKey, Purpose};
+pub use self::least::{Basis, ClientPermissions};
+pub(crate) use self::memory::{LoginMemory, NewLogin};
+pub(crate) use self::question::Question;
+pub use self::question::{Asker, LaterQuestions, PastLogin};
+pub(crate) use self::rules::rules_at_login;
+#[cfg(test)]
+pub(crate) use self::{released::GUESS_AFTER_UPGRADE, table::LoginTable};

@@ -1,0 +1,102 @@
+//! A question about a client that has logged in earlier, with all that its caller knows of that login.
+
+use std::fmt;
+
+use super::client::{LoginTime, StoreView};
+use super::ticket;
+use crate::auth::{Chain, Timestamp};
+
+/// Who asks. It decides how far the node believes a name.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Asker {
+    /// A broker at an adapter. Its clients choose their names, and can be connected without a login.
+    #[default]
+    Broker,
+    /// A caller of `Authorize`. It vouches for the names.
+    Service,
+    /// A caller of `CheckClients`. It need not have the API key with which the clients have logged in.
+    Watcher,
+}
+
+/// How the caller of a login will ask about the client afterwards.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LaterQuestions {
+    /// It asks nothing, as a proxy.
+    #[default]
+    None,
+    /// With both names.
+    ByNames,
+    /// With both names, or with the user name alone, as go-auth does for the superuser flag.
+    ByUsername,
+    /// With the ticket if it can, and otherwise with both names.
+    ByTicketOrNames,
+    /// Always with the ticket.
+    ByTicket,
+}
+
+/// What a broker has kept of the login of a connected client. Each part can be missing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PastLogin {
+    pub ticket: String,
+    /// The operator has declared that each client of this broker that has logged in has a ticket.
+    pub requires_ticket: bool,
+    /// That the deciding node had applied.
+    pub revision: Option<u64>,
+    pub at: Option<Timestamp>,
+    pub authenticator: String,
+    /// The name that its token or certificate has proved, or else the ID of its user.
+    pub subject: String,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Question<'a> {
+    pub(crate) view: StoreView<'a>,
+    /// The chain that would decide a login with this listener now.
+    pub(crate) chain: &'a Chain,
+    pub(crate) past: &'a PastLogin,
+    pub(crate) asker: Asker,
+    /// The id of the caller's API key.
+    pub(crate) operator: &'a str,
+    /// The only chain that this key may use.
+    pub(crate) only_chain: Option<&'a str>,
+    /// The client's connection has ended, so the expiry of its token does not count.
+    pub(crate) is_offline: bool,
+}
+
+impl PastLogin {
+    /// Reads what [`fmt::Display`] has written. Other text says nothing.
+    pub fn parse(session: &str) -> Self {
+        let mut words = session.splitn(3, ' ');
+        let mut past = Self {
+            revision: words.next().and_then(|revision| revision.parse().ok()),
+            ..Self::default()
+        };
+        match words.next().unwrap_or_default() {
+            ticket if ticket::has_form_of_ticket(ticket) => ticket.clone_into(&mut past.ticket),
+            authenticator => authenticator.clone_into(&mut past.authenticator),
+        }
+        words.next().unwrap_or_default().clone_into(&mut past.subject);
+        past
+    }
+
+    pub(super) const fn time(&self) -> LoginTime {
+        match (self.revision, self.at) {
+            (Some(revision), _) => LoginTime::Revision(revision),
+            (None, Some(at)) => LoginTime::Time(at),
+            (None, None) => LoginTime::Unknown,
+        }
+    }
+}
+
+/// The session that the Mosquitto plugin keeps with a connection: the revision, the ticket or else the authenticator, and the subject.
+/// The released plugin reads the first and the third word itself.
+impl fmt::Display for PastLogin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let second = if self.ticket.is_empty() {
+            &self.authenticator
+        } else {
+            &self.ticket
+        };
+        write!(f, "{} {second} {}", self.revision.unwrap_or_default(), self.subject)
+    }
+}

@@ -1,0 +1,230 @@
+//! Remembers clients for callers that ask without a ticket: by the caller's operator, the namespace and both names.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::client::{Client, LoginTime, Source, StoreView};
+use super::cut_off::cut_off;
+use super::table::{LoginTable, digest};
+use crate::auth::encoding::{decode_frame, encode_frame};
+use crate::auth::{CacheTag, ClientNames, Credentials, LoginEntry, LoginEntryKey, Timestamp};
+
+/// After a client's last login or question.
+const KEPT_FOR: Duration = Duration::from_secs(30 * 24 * 3600);
+/// An entry is written again at most this often, so that most logins and questions write nothing.
+const EXTENDED_AFTER: Duration = Duration::from_secs(24 * 3600);
+
+/// The bytes of an entry. An entry without bytes says that its client was dropped.
+#[derive(Serialize, Deserialize)]
+struct StoredLogin {
+    listener: String,
+    client: Client,
+}
+
+/// A client that has logged in with the names of a question.
+pub(super) struct RememberedClient {
+    pub(super) client: Client,
+    entry: LoginEntry,
+}
+
+/// What a question and a login must share.
+#[derive(Clone, Copy)]
+pub(super) struct LoginPlace<'a> {
+    pub(super) names: ClientNames<'a>,
+    pub(super) namespace: &'a str,
+    /// Either this or the chain is enough, because a listener can get another chain while its clients are connected.
+    pub(super) listener: &'a str,
+    pub(super) chain: &'a str,
+}
+
+impl LoginPlace<'_> {
+    /// A digest, because a user name can be a token.
+    fn tag(self) -> CacheTag {
+        digest(&[self.names.username, self.names.client_id, self.namespace].map(str::as_bytes))
+    }
+
+    /// Whether a question at this place would find the client cut off.
+    fn is_cut_off(self, client: &Client, view: StoreView<'_>) -> bool {
+        let user = client.user(view.store);
+        if self.namespace == view.sent.namespace.name {
+            return cut_off(client, user.as_ref(), view).is_some();
+        }
+        let mut sent = Credentials {
+            username: self.names.username.to_owned(),
+            client_id: self.names.client_id.to_owned(),
+            ..Credentials::default()
+        };
+        self.namespace.clone_into(&mut sent.namespace.name);
+        cut_off(client, user.as_ref(), StoreView { sent: &sent, ..view }).is_some()
+    }
+
+    /// The clients among the entries with its names, the latest login first.
+    fn clients(self, entries: Vec<LoginEntry>) -> Vec<RememberedClient> {
+        let mut clients = Vec::new();
+        for entry in entries {
+            if let Ok((StoredLogin { listener, client }, _)) = decode_frame(&entry.bytes)
+                && (listener == self.listener || client.chain == self.chain)
+            {
+                clients.push(RememberedClient { client, entry });
+            }
+        }
+        clients.sort_by_key(|found| std::cmp::Reverse(found.entry.written_at));
+        clients
+    }
+}
+
+impl RememberedClient {
+    pub(super) const fn logged_in_at(&self) -> Timestamp {
+        self.entry.written_at
+    }
+
+    pub(super) fn is_of(&self, operator: &str) -> bool {
+        self.entry.key.operator == number_of(operator)
+    }
+
+    /// Otherwise a client that stays connected would be forgotten.
+    pub(super) fn keep(&self, table: &LoginTable, now: Timestamp) {
+        extend(table, &self.entry, now);
+    }
+}
+
+/// The clients that have logged in at this place, with one operator or with any. The latest login comes first.
+pub(super) fn find(
+    table: &LoginTable,
+    place: LoginPlace<'_>,
+    operator: Option<&str>,
+    now: Timestamp,
+) -> Vec<RememberedClient> {
+    place.clients(table.find(place.tag(), operator.map(number_of), now))
+}
+
+pub(super) fn has_any(table: &LoginTable, place: LoginPlace<'_>, now: Timestamp) -> bool {
+    table.count() > 0 && !table.find(place.tag(), None, now).is_empty()
+}
+
+/// Replaces the earlier login of the same client. Other clients with these names stay, unless they are cut off: they would deny the new
+/// one everything.
+pub(super) fn add(table: &LoginTable, place: LoginPlace<'_>, operator: &str, client: &Client, view: StoreView<'_>) {
+    let key = LoginEntryKey {
+        names: place.tag(),
+        operator: number_of(operator),
+        client: identity_of(client),
+    };
+    let entries = table.find(key.names, None, view.now);
+    // The earlier entry can come from a node with a fast clock.
+    let latest = entries.iter().map(|entry| entry.written_at).max();
+    let written_at = view
+        .now
+        .max(latest.map_or(view.now, |latest| latest.plus(Duration::from_millis(1))));
+    let write = |key, bytes| {
+        let kept_until = view.now.plus(KEPT_FOR);
+        table.put(
+            LoginEntry {
+                key,
+                bytes,
+                written_at,
+                kept_until,
+            },
+            view.now,
+        );
+    };
+
+    let mut is_known = false;
+    for earlier in place
+        .clients(entries)
+        .iter()
+        .filter(|earlier| earlier.entry.key.operator == key.operator)
+    {
+        let is_cut_off = || place.is_cut_off(&earlier.client, view);
+        if earlier.entry.key != key {
+            if is_cut_off() {
+                write(earlier.entry.key, Vec::new());
+            }
+        } else if Some(earlier.logged_in_at()) == latest && has_same_rights(&earlier.client, client) && !is_cut_off() {
+            earlier.keep(table, view.now);
+            is_known = true;
+        }
+    }
+    if is_known {
+        return;
+    }
+    let login = StoredLogin {
+        listener: place.listener.to_owned(),
+        client: client.clone(),
+    };
+    if let Ok(bytes) = encode_frame(&login) {
+        write(key, bytes);
+    }
+}
+
+/// Remembers a client that is too long for a ticket. Returns the digest by which [`of_ticket`] finds it.
+pub(super) fn keep_for_tickets(table: &LoginTable, client: &Client, now: Timestamp) -> Option<CacheTag> {
+    let without_time = Client {
+        login: LoginTime::Unknown,
+        ..client.clone()
+    };
+    let bytes = encode_frame(&without_time).ok()?;
+    let names = digest(&[&bytes]);
+    if of_ticket(table, names, now).is_none() {
+        let key = LoginEntryKey {
+            names,
+            operator: 0,
+            client: 0,
+        };
+        let kept_until = now.plus(KEPT_FOR);
+        table.put(
+            LoginEntry {
+                key,
+                bytes,
+                written_at: now,
+                kept_until,
+            },
+            now,
+        );
+    }
+    Some(names)
+}
+
+pub(super) fn of_ticket(table: &LoginTable, digest: CacheTag, now: Timestamp) -> Option<Client> {
+    let entry = table.find(digest, None, now).pop()?;
+    extend(table, &entry, now);
+    let (client, _) = decode_frame(&entry.bytes).ok()?;
+    Some(client)
+}
+
+fn extend(table: &LoginTable, entry: &LoginEntry, now: Timestamp) {
+    let kept_until = now.plus(KEPT_FOR);
+    if entry.kept_until.plus(EXTENDED_AFTER) <= kept_until {
+        table.put(
+            LoginEntry {
+                kept_until,
+                ..entry.clone()
+            },
+            now,
+        );
+    }
+}
+
+fn number_of(operator: &str) -> u64 {
+    u64::from_le_bytes(digest(&[operator.as_bytes()]))
+}
+
+/// Equal for all logins of one user or subject. The names at the login identify the client of a backend, but prove nothing about the
+/// holder of a token without a subject. Two such tokens are one client only if they give the same rights.
+fn identity_of(client: &Client) -> u64 {
+    let proof = match &client.source {
+        Source::User { user_id, .. } => encode_frame(&("user", user_id)),
+        Source::Backend(rights) if rights.is_anonymous => {
+            encode_frame(&(rights.is_superuser, &rights.acl, &rights.attributes))
+        }
+        Source::Backend(_) | Source::NoLogin => encode_frame(&("subject", &client.subject)),
+    };
+    let owner = [&client.chain, &client.authenticator, &client.namespace].map(String::as_bytes);
+    let [chain, authenticator, namespace] = owner;
+    u64::from_le_bytes(digest(&[chain, authenticator, namespace, &proof.unwrap_or_default()]))
+}
+
+fn has_same_rights(earlier: &Client, later: &Client) -> bool {
+    earlier.source == later.source && earlier.subject == later.subject && earlier.rule_name == later.rule_name
+}
