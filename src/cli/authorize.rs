@@ -8,7 +8,9 @@ use super::login::{all_allowed, permission_table};
 use super::options::NamespaceOption;
 use super::options::{GlobalOptions, one_of};
 use super::output::exit_code;
-use crate::wire::pb::v1::{Access, Action, AuthorizeRequest};
+use crate::dashboard::words;
+use crate::text::printable;
+use crate::wire::pb::v1::{Access, Action, AssumedClient, AuthorizeRequest};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -35,6 +37,9 @@ pub(super) struct AuthorizeOptions {
     listener: String,
     #[command(flatten)]
     namespace: NamespaceOption,
+    /// Ticket from the login of the client
+    #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
+    ticket: String,
     /// Quality of service
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u32).range(0..=2))]
     qos: u32,
@@ -57,10 +62,37 @@ pub(super) async fn run(options: AuthorizeOptions, global: &GlobalOptions) -> an
         listener: options.listener,
         username: options.username,
         client_id: options.client_id,
+        ticket: options.ticket,
         accesses: accesses.clone(),
         ..AuthorizeRequest::default()
     };
     let response = client.login().authorize(request).await?.into_inner();
-    global.show(&response, |response| permission_table(&accesses, &response.permissions))?;
+    global.show(&response, |response| {
+        let assumed: String = response.assumed.iter().map(assumption).collect();
+        permission_table(&accesses, &response.permissions) + &assumed
+    })?;
     Ok(exit_code(all_allowed(&response.permissions)))
+}
+
+/// A line that says whom the node has taken the client for.
+fn assumption(client: &AssumedClient) -> String {
+    let authenticator = words::authenticator(&client.authenticator);
+    let who = if !client.user_id.is_empty() {
+        format!("the user `{}` of {authenticator}", client.user_id)
+    } else if !client.subject.is_empty() {
+        format!("the subject `{}` of {authenticator}", client.subject)
+    } else if !authenticator.is_empty() {
+        format!("a client of {authenticator}")
+    } else if client.is_remembered {
+        "a client without a built-in user".to_owned()
+    } else {
+        "a client without rules of its own".to_owned()
+    };
+    let namespace = if client.namespace.is_empty() {
+        String::new()
+    } else {
+        format!(" in `{}`", client.namespace)
+    };
+    let source = if client.is_remembered { ", from its login" } else { "" };
+    format!("\n{}", printable(&format!("Assumed {who}{namespace}{source}.")))
 }

@@ -214,6 +214,7 @@ impl BrokerApi {
             client_id: text(&["/clientid", "/client_id", "/client_properties/client_id"]),
             peer_host: text(&["/ip_address", "/peer_host"]),
             connected_at: connected_at.map(|millis| timestamp(Timestamp(millis.saturating_sub(CLOCK_MARGIN_MS)))),
+            ticket: text(&["/client_attrs/portcullis"]),
             ..ConnectedClient::default()
         };
         (text(&["/clientid", "/name"]), client)
