@@ -229,6 +229,10 @@ impl Provider for Builtin {
         Box::pin(self.decide(credentials))
     }
 
+    fn looks_up_namespace(&self) -> bool {
+        true
+    }
+
     fn lookup_name<'a>(&self, credentials: &'a Credentials) -> Option<LookupName<'a>> {
         let kind = match self.source.id_type {
             UserIdType::Username => NameKind::Username,

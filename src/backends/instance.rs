@@ -19,6 +19,7 @@ use super::egress::check_secret_hosts;
 use super::expression::Precondition;
 use super::failures::FailedClients;
 use super::secrets::NamedSecrets;
+use super::tenants::confine;
 use crate::auth::{
     AuthenticatorKey, AuthenticatorRecord, BackendUsage, BoxFuture, ClientIdentity, Credentials, Health, LookupName,
     NameKind, Provider, ProviderError, ProviderStatus, Reason, StepLimit, Timestamp, Verdict,
@@ -131,10 +132,11 @@ impl OpenAuthenticator {
             followers,
         });
         let decision = self.provider.authenticate(credentials);
-        timeout(self.timeout, decision).await.unwrap_or_else(|_| {
+        let verdict = timeout(self.timeout, decision).await.unwrap_or_else(|_| {
             let detail = format!("no decision within {:?}", self.timeout);
             Err(ProviderError::new(self.provider.timeout_reason(), detail))
-        })
+        })?;
+        Ok(confine(verdict, &*self.provider, credentials))
     }
 }
 

@@ -137,6 +137,10 @@ impl Provider for JwtAuthenticator {
         Box::pin(self.decide(credentials))
     }
 
+    fn looks_up_namespace(&self) -> bool {
+        self.settings.claims.checks_namespace()
+    }
+
     fn health(&self) -> Health {
         match &self.keys {
             KeySource::Settings(_) => Health::connected(self.opened),

@@ -41,6 +41,7 @@ mod spelling;
 mod sql;
 mod ssl;
 mod template;
+mod tenants;
 mod testing;
 mod timeouts;
 mod timing;

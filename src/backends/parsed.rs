@@ -105,6 +105,10 @@ impl ParsedSettings {
 
     /// A setting in use that the nodes of a cluster of this version need not know.
     pub fn newer_than(&self, cluster_version: u32) -> Option<&'static str> {
+        // To older nodes, this placeholder is an error or plain text.
+        if cluster_version < 3 && self.text.contains("${namespace}") {
+            return Some("${namespace}");
+        }
         let (setting, since) = self.since?;
         (since > cluster_version).then_some(setting)
     }

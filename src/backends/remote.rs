@@ -178,6 +178,10 @@ impl<L: Lookup<Output = LookupResult>> Provider for RemoteProvider<L> {
         self.client.lookup_name(credentials)
     }
 
+    fn looks_up_namespace(&self) -> bool {
+        self.client.looks_up_namespace()
+    }
+
     fn health(&self) -> Health {
         self.client.health()
     }

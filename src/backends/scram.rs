@@ -402,6 +402,13 @@ impl Provider for ScramAuthenticator {
         Some(LookupName::new(NameKind::Username, name.user_id.to_owned())?.in_namespace(name.namespace.to_owned()))
     }
 
+    fn looks_up_namespace(&self) -> bool {
+        match &self.users {
+            UserSource::BuiltIn(_) => true,
+            UserSource::Http(client) => client.looks_up_namespace(),
+        }
+    }
+
     fn supports(&self, auth_method: &str) -> bool {
         let hash = ScramHash::from_mechanism(auth_method);
         match self.users {

@@ -29,11 +29,13 @@ pub(super) enum Placeholder {
     CertPem,
     Zone,
     Listener,
+    /// That of the API key, or else of the request.
+    Namespace,
     ClientAttr(String),
 }
 
 /// Names in templates. The first one of each placeholder is shown.
-const NAMES: [(&str, Placeholder); 13] = [
+const NAMES: [(&str, Placeholder); 14] = [
     ("username", Placeholder::Username),
     ("clientid", Placeholder::ClientId),
     ("client_id", Placeholder::ClientId),
@@ -47,6 +49,7 @@ const NAMES: [(&str, Placeholder); 13] = [
     ("cert_pem", Placeholder::CertPem),
     ("zone", Placeholder::Zone),
     ("listener", Placeholder::Listener),
+    ("namespace", Placeholder::Namespace),
 ];
 
 impl Placeholder {
@@ -93,6 +96,7 @@ impl Placeholder {
             }
             Self::Zone => text(&credentials.zone),
             Self::Listener => text(&credentials.listener),
+            Self::Namespace => text(&credentials.namespace.name),
             Self::ClientAttr(name) => {
                 let attribute = credentials.client_attrs.get(name)?;
                 Some(Cow::Borrowed(attribute.as_bytes()))

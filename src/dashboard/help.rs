@@ -29,6 +29,10 @@ static PLACEHOLDERS: &[(&str, &str)] = &[
         "Subject of the TLS certificate, such as `CN=sensor-17,O=Example`",
     ),
     ("${cert_pem}", "TLS certificate as PEM"),
+    (
+        "${namespace}",
+        "Namespace of the API key or the request, such as `acme`",
+    ),
     ("${listener}", "Listener of the broker, such as `tcp:default`"),
     ("${zone}", "MQTT zone, such as `default`"),
     ("${client_attrs.NAME}", "Client attribute with this name"),

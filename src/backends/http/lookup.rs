@@ -13,6 +13,7 @@ use super::settings::{BodyFormat, FORM, HttpBackendSettings, HttpMethod, resolve
 use super::template::{EncodingError, UrlTemplate, render_form, render_header, render_json};
 use super::tokens::TokenSource;
 use crate::account::{bad_response, identity};
+use crate::auth::RequestedNamespace;
 use crate::auth::{AuthenticatorKey, Credentials, LoginTrace, ProviderError, Reason, Rejection, Secret, Verdict};
 use crate::backend::{BackendSettings, Context, Opened, unavailable};
 use crate::json::{self, JsonError};
@@ -122,6 +123,10 @@ pub(crate) async fn look_up_test_client(lookup: &impl Lookup) -> Result<(), Prov
         cert_common_name: name(),
         cert_subject: format!("CN={TEST_CLIENT}"),
         zone: name(),
+        namespace: RequestedNamespace {
+            name: name(),
+            is_from_key: false,
+        },
         client_attrs: attributes.collect(),
         ..Credentials::default()
     };

@@ -160,6 +160,11 @@ impl ClaimSettings {
         self.identity(claims, expires_at)
     }
 
+    /// Whether a claim must have the namespace of the login.
+    pub(super) fn checks_namespace(&self) -> bool {
+        self.expected.iter().any(|(_, expected)| expected.has_namespace())
+    }
+
     /// Returns the time when the token expires, with the leeway if that is what keeps it valid.
     fn check_times(&self, claims: &Claims, now: Timestamp) -> Result<Option<Timestamp>, Rejection> {
         let leeway = millis(*self.leeway);
@@ -291,6 +296,14 @@ impl ExpectedValue {
             Value::Null | Value::Object(_) => {
                 Err("must be text, a number, true or false, or a list of them".to_owned())
             }
+        }
+    }
+
+    fn has_namespace(&self) -> bool {
+        match self {
+            Self::Text(template) => template.placeholders().any(|one| *one == Placeholder::Namespace),
+            Self::NumberOrBoolean(_) => false,
+            Self::List(items) => items.iter().any(Self::has_namespace),
         }
     }
 

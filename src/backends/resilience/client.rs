@@ -251,6 +251,10 @@ impl<L: Lookup> BackendClient<L> {
         used.find_map(|(_, kind, name)| LookupName::new(kind, name))
     }
 
+    pub(crate) fn looks_up_namespace(&self) -> bool {
+        self.inputs.contains(&Placeholder::Namespace)
+    }
+
     /// A hash of all inputs except the password.
     pub(crate) fn lookup_key(&self, credentials: &Credentials) -> u64 {
         let others = self.inputs.iter().filter(|input| **input != Placeholder::Password);

@@ -46,7 +46,9 @@ pub use self::guess::{
 };
 pub use self::login_test::{LoginTest, LoginTestResult};
 pub use self::metrics::{LoginMetrics, LoginResult, MetricsSnapshot};
-pub use self::namespace::{NAMESPACE_ATTRIBUTE, RequestedNamespace, UserKind, UserName, UserSource, namespace_error};
+pub use self::namespace::{
+    NAMESPACE_ATTRIBUTE, RABBITMQ_TAGS_ATTRIBUTE, RequestedNamespace, UserKind, UserName, UserSource, namespace_error,
+};
 pub use self::password_record::{PasswordRecord, SEALED_PREFIX};
 pub use self::permissions::{ChainRules, ClientRules, Grant, Permission, PermissionSource};
 pub use self::provider::{

@@ -13,6 +13,8 @@ use super::user_fields::UserRecord;
 
 /// The client attribute in which EMQX keeps the namespace.
 pub const NAMESPACE_ATTRIBUTE: &str = "tns";
+/// The client attribute with the tags of a user of RabbitMQ. They reach beyond a namespace.
+pub const RABBITMQ_TAGS_ATTRIBUTE: &str = "rabbitmq_tags";
 const MAX_NAMESPACE_BYTES: usize = 64;
 /// Programs write these for "no namespace".
 const RESERVED: [&str; 4] = ["global", "undefined", "null", "none"];

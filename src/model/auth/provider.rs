@@ -82,6 +82,11 @@ pub trait Provider: Send + Sync {
         None
     }
 
+    /// Whether it finds a client only within the namespace of the login.
+    fn looks_up_namespace(&self) -> bool {
+        false
+    }
+
     /// Whether it supports this method of MQTT 5 enhanced authentication.
     fn supports(&self, _auth_method: &str) -> bool {
         false

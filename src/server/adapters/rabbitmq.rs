@@ -7,7 +7,7 @@ use axum::response::IntoResponse as _;
 
 use super::call::{AdapterCall, CallError, CallResult, HttpResult};
 use super::messages::{RequestFields, not_found};
-use crate::auth::{Access, Action};
+use crate::auth::{Access, Action, RABBITMQ_TAGS_ATTRIBUTE};
 
 /// The tags that the attribute `rabbitmq_tags` can give. The list is fixed, because RabbitMQ never frees the memory of a tag.
 const TAGS: [&str; 5] = [
@@ -36,7 +36,10 @@ pub(super) async fn serve(call: &AdapterCall<'_>, endpoint: &str, request: Reque
 /// The virtual host does not select the chain: clients choose it, and AMQP logins do not have it yet.
 async fn log_in(call: &AdapterCall<'_>, request: Request) -> CallResult<String> {
     let identity = call.log_in(RequestFields::read(request).await?.client()?).await?;
-    let tags = identity.client_attrs.get("rabbitmq_tags").map_or("", String::as_str);
+    let tags = identity
+        .client_attrs
+        .get(RABBITMQ_TAGS_ATTRIBUTE)
+        .map_or("", String::as_str);
     let tags = tags.split([' ', ',']).filter(|tag| TAGS.contains(tag));
     Ok(tags.fold("allow".to_owned(), |text, tag| text + " " + tag))
 }

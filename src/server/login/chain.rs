@@ -6,7 +6,6 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 use super::bans;
-use crate::auth::NAMESPACE_ATTRIBUTE;
 use crate::auth::{
     Chain, Clock, ClusterSettings, Credentials, Deadline, Decision, LoginOutcome, Reason, Secret, StepVerdict,
 };
@@ -99,16 +98,6 @@ impl LimitedChain<'_> {
             let why =
                 "the client's namespace was deleted; a user, a rule or an operator of that namespace creates it again";
             return bans::refusal("Namespace", Reason::NamespaceDeleted, why.to_owned(), decision.steps).into();
-        }
-        let namespace = &credentials.namespace;
-        if namespace.is_from_key
-            && identity
-                .client_attrs
-                .get(NAMESPACE_ATTRIBUTE)
-                .is_some_and(|own| *own != namespace.name)
-        {
-            let why = "the client belongs to another namespace than the API key of its broker";
-            return bans::refusal("Namespace", Reason::NotAuthorized, why.to_owned(), decision.steps).into();
         }
         ChainAnswer {
             decision,

@@ -10,6 +10,7 @@ use crate::admin::rules::check_rules_inside;
 use crate::admin::users::list::User;
 use crate::admin::users::names::stored_name;
 use crate::admin::users::passwords::{CheckedPassword, NewPassword};
+use crate::auth::RABBITMQ_TAGS_ATTRIBUTE;
 use crate::auth::{AclRule, AuthenticatorKey, Timestamp, UserKey};
 use crate::auth::{NAMESPACE_ATTRIBUTE, group_error};
 use crate::fields::Violation;
@@ -188,7 +189,7 @@ pub(crate) fn check_in_namespace(
     if is_superuser {
         return Some(Violation::new("is_superuser", "must be false in a namespace"));
     }
-    let reserved = [NAMESPACE_ATTRIBUTE, "rabbitmq_tags"]
+    let reserved = [NAMESPACE_ATTRIBUTE, RABBITMQ_TAGS_ATTRIBUTE]
         .into_iter()
         .find(|name| attributes.contains_key(*name))?;
     Some(Violation::new(
