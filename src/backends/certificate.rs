@@ -15,8 +15,8 @@ use self::trust::{ClientCertificate, Trust};
 use super::backend::{BackendSettings, Context, Opened, unavailable};
 use super::client_id::wrong_client_id;
 use crate::auth::{
-    AuthenticatorKey, BoxFuture, ClientIdentity, Credentials, Health, LastLogin, PasswordRecord, Provider,
-    ProviderError, Reason, Rejection, Timestamp, UserRecord, UserSource, Verdict,
+    AuthenticatorKey, BoxFuture, ClientIdentity, Credentials, Health, LastLogin, NAMESPACE_ATTRIBUTE, PasswordRecord,
+    Provider, ProviderError, Reason, Rejection, Timestamp, UserRecord, UserSource, Verdict, namespace_error,
 };
 use crate::hash::{Algorithm, pinned_certificate};
 
@@ -118,7 +118,7 @@ impl Certificates {
         }
         let mut identity = match (user, pin) {
             (None, _) if self.require_user => return Err(Verdict::ignore(Reason::UnknownUser)),
-            (None, _) => ClientIdentity::default(),
+            (None, _) => self.identity_without_user(proven, credentials).map_err(Verdict::Deny)?,
             (Some(_), Pin::Differs) => {
                 return Err(deny(
                     Reason::CertificateUntrusted,
@@ -145,6 +145,27 @@ impl Certificates {
         identity.expire_at = identity.expire_at.into_iter().chain([certificate.end()]).min();
         (identity.subject, identity.is_named_by_subject) = (Some(proven.clone()), true);
         Ok(Box::new(identity))
+    }
+
+    /// A certificate must not escape its user or its namespace through the namespace that a broker names.
+    fn identity_without_user(&self, proven: &str, credentials: &Credentials) -> Result<ClientIdentity, Rejection> {
+        let mismatch = |why| Err(Rejection::new(Reason::CertificateNameMismatch, why));
+        if self.context.users.user(&self.key.chain, &self.key.id, proven).is_some() {
+            return mismatch("the certificate belongs to a user without a namespace");
+        }
+        let parts = self.source.separator.and_then(|separator| proven.split_once(separator));
+        let Some((namespace, name)) = parts.filter(|(namespace, _)| namespace_error(namespace).is_none()) else {
+            return Ok(ClientIdentity::default());
+        };
+        let requested = &credentials.namespace.name;
+        if !requested.is_empty() && requested != namespace {
+            return mismatch("the certificate names another namespace than its broker");
+        }
+        Ok(ClientIdentity {
+            client_attrs: [(NAMESPACE_ATTRIBUTE.to_owned(), namespace.to_owned())].into(),
+            name_in_namespace: Some(name.to_owned()),
+            ..ClientIdentity::default()
+        })
     }
 }
 

@@ -77,6 +77,11 @@ impl Session {
             )
             .as_str();
         }
+        let is_deleted = |name: &String| self.admin().local_user(owner, name).is_err();
+        if self.admin().admits_without_user(owner) && names.iter().any(is_deleted) {
+            flash.is_warning = true;
+            flash.text += " But a certificate needs no user here, so it can log in again. Ban its name instead.";
+        }
         flash
     }
 }

@@ -5,6 +5,7 @@ use std::io::{self, Read};
 use anyhow::ensure;
 use clap::Args;
 
+use super::namesakes::{refusal, warn_if_user_is_optional};
 use crate::cli::input::{confirm, read_input};
 use crate::cli::options::{DatabaseOptions, GlobalOptions, IfRevision};
 use crate::cli::output::note;
@@ -71,15 +72,13 @@ pub(super) async fn run(options: DeleteOptions, global: &GlobalOptions) -> anyho
         let client = global.connect().await?;
         let deleted = client.users().delete(request).await?.into_inner();
         let text = format!("Deleted `{name}` (revision {})", deleted.revision);
+        let mut effect = refusal(&client, &user).await;
+        if warn_if_user_is_optional(&client, &user.chain, &user.authenticator).await {
+            effect = format!("know of the deletion, but {name} can still log in");
+        }
         return options
             .wait
-            .show(
-                global,
-                &deleted,
-                text,
-                deleted.revision,
-                &super::namesakes::refusal(&client, &user).await,
-            )
+            .show(global, &deleted, text, deleted.revision, &effect)
             .await;
     }
     ensure!(if_revision == 0, "--if-revision works with a single user name only");
@@ -96,7 +95,10 @@ pub(super) async fn run(options: DeleteOptions, global: &GlobalOptions) -> anyho
         deleted.deleted, deleted.missing, deleted.revision
     );
     // Other authenticators can have users of these names.
-    let effect = format!("refuse them in `{}`", database.authenticator);
+    let mut effect = format!("refuse them in `{}`", database.authenticator);
+    if warn_if_user_is_optional(&global.connect().await?, &database.chain, &database.authenticator).await {
+        effect = "know of the deletion, but they can still log in".to_owned();
+    }
     options
         .wait
         .show(global, &deleted, text, deleted.revision, &effect)

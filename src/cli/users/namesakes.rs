@@ -5,7 +5,7 @@ use tonic::Response;
 use crate::cli::options::DatabaseOptions;
 use crate::cli::output::warn;
 use crate::wire::Client;
-use crate::wire::pb::v1::{GetUserRequest, ListAuthenticatorsRequest, User};
+use crate::wire::pb::v1::{GetAuthenticatorRequest, GetUserRequest, ListAuthenticatorsRequest, User};
 
 /// For a key that may not list the authenticators.
 const USUAL_DATABASES: [&str; 3] = [
@@ -78,4 +78,23 @@ pub(super) async fn refusal(client: &Client, user: &User) -> String {
     } else {
         format!("refuse {}", user.user_id)
     }
+}
+
+/// Warns if the authenticator admits certificates without a user, so that deleting one keeps nobody out. Returns whether it does.
+pub(super) async fn warn_if_user_is_optional(client: &Client, chain: &str, authenticator: &str) -> bool {
+    let request = GetAuthenticatorRequest {
+        chain: chain.to_owned(),
+        id: authenticator.split('/').next().unwrap_or_default().to_owned(),
+    };
+    let settings = client
+        .authenticators()
+        .get(request)
+        .await
+        .ok()
+        .and_then(|found| found.into_inner().settings);
+    let is_optional = settings.is_some_and(|settings| settings.fields.get("require_user") == Some(&false.into()));
+    if is_optional {
+        warn(&["`require_user` is false, so the certificate can log in again: ban its name, or restore the user and disable it".to_owned()]);
+    }
+    is_optional
 }

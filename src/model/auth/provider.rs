@@ -239,6 +239,9 @@ pub struct ClientIdentity {
     /// `subject` is the user name for rules, because the client need not send one.
     #[serde(skip)]
     pub is_named_by_subject: bool,
+    /// Takes the place of such a subject if that begins with the client's namespace.
+    #[serde(skip)]
+    pub name_in_namespace: Option<String>,
 }
 
 /// The built-in user that a client has proved to be.
@@ -294,7 +297,8 @@ impl ClientIdentity {
 
     /// The user name for rules, if a certificate without a user gives it.
     pub fn rule_name(&self) -> Option<&str> {
-        self.subject.as_deref().filter(|_| self.is_named_by_subject)
+        let name = self.name_in_namespace.as_deref().or(self.subject.as_deref());
+        name.filter(|_| self.is_named_by_subject)
     }
 
     /// When the rules and the superuser flag end.

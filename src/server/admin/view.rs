@@ -152,6 +152,14 @@ impl ClusterView {
         self.admin.authenticator(self.caller.role, key)
     }
 
+    /// Whether the authenticator admits certificates that have no user.
+    pub fn admits_without_user(&self, owner: &AuthenticatorKey) -> bool {
+        let record = self.admin.store.authenticator(&owner.authenticator());
+        record
+            .and_then(|record| user_source(&record))
+            .is_some_and(|users| users.is_optional)
+    }
+
     pub fn has_namespaces(&self, key: &AuthenticatorKey) -> bool {
         self.admin.store.has_namespaces(&key.chain, key.authenticator_id())
     }
