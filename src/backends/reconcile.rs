@@ -1,6 +1,6 @@
 //! Keeps the chains of this node equal to the stored authenticators.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::hash::RandomState;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -265,6 +265,14 @@ impl Reconciler {
     pub fn chain(&self, listener: &str) -> Arc<Chain> {
         self.catch_up();
         self.chains.for_listener(listener).unwrap_or_default()
+    }
+
+    /// The separators with which the names of built-in users can select a namespace, in any chain.
+    pub fn namespace_separators(&self) -> BTreeSet<char> {
+        self.catch_up();
+        let chains = self.chains.all();
+        let links = chains.iter().flat_map(|chain| &chain.links);
+        links.filter_map(|link| link.users?.separator).collect()
     }
 
     /// The chain with this name.

@@ -240,6 +240,10 @@ impl LiveChains {
         chains.get(listener).or_else(|| chains.get(GLOBAL_CHAIN)).cloned()
     }
 
+    pub fn all(&self) -> Vec<Arc<Chain>> {
+        self.0.load().chains.values().cloned().collect()
+    }
+
     /// The chain of exactly this name.
     pub fn named(&self, name: &str) -> Option<Arc<Chain>> {
         self.0.load().chains.get(name).cloned()

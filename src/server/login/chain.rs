@@ -7,11 +7,12 @@ use tokio::time::{Instant, sleep_until};
 
 use super::bans;
 use crate::auth::{
-    Chain, Clock, ClusterSettings, Credentials, Deadline, Decision, LoginOutcome, Reason, Secret, StepVerdict,
+    Ban, Chain, Clock, ClusterSettings, Credentials, Deadline, Decision, LoginOutcome, LookupName, NameKind, Reason,
+    Secret, StepVerdict,
 };
 use crate::backends::{Attempt, AttemptResult, GuessLimiter, with_dummy_hash};
 use crate::permissions::{AllowedLogin, Client, StoreView, ban_of, is_in_deleted_namespace, sent_names};
-use crate::store::Store;
+use crate::store::{BannedNames, Store};
 
 /// A chain with all that it needs to decide.
 pub(super) struct LimitedChain<'a> {
@@ -40,7 +41,7 @@ impl LimitedChain<'_> {
     /// Sets the deadline and the standing of the credentials.
     pub(super) async fn ask(&self, credentials: &mut Credentials, deadline: Instant) -> ChainAnswer {
         if self.store.has_bans()
-            && let Some(ban) = self.store.ban_of(sent_names(credentials), self.clock.now())
+            && let Some(ban) = self.ban_before_login(credentials)
         {
             return bans::denial(&ban, Vec::new()).into();
         }
@@ -77,6 +78,28 @@ impl LimitedChain<'_> {
         let decision = with_dummy_hash(credentials, self.clock, decision).await;
         ticket.end(attempt_result(credentials, &decision));
         self.check_client(credentials, decision)
+    }
+
+    /// A ban of the sent names, also in the namespaces that they claim. A banned client must not get a password checked.
+    fn ban_before_login(&self, credentials: &Credentials) -> Option<Ban> {
+        let sent = sent_names(credentials);
+        let now = self.clock.now();
+        let ban_of_claimed = |name: LookupName<'_>| {
+            let mut claimed = BannedNames {
+                namespace: &name.namespace,
+                ..sent
+            };
+            let of_sent = self.store.ban_of(claimed, now);
+            match name.kind {
+                NameKind::ClientId => claimed.client_id = &name.text,
+                _ => claimed.username = &name.text,
+            }
+            of_sent.or_else(|| self.store.ban_of(claimed, now))
+        };
+        self.store.ban_of(sent, now).or_else(|| {
+            let names = self.chain.lookup_names(credentials).map(|(_, name)| name);
+            names.filter(|name| !name.namespace.is_empty()).find_map(ban_of_claimed)
+        })
     }
 
     /// Only an allowed login shows the names that a token or a certificate proves, and the client's namespace.

@@ -1,9 +1,10 @@
 //! Reads the revocations that concern one caller, with the names under which its clients are connected.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::service::{LoginError, LoginService};
-use crate::auth::{BanSubject, Timestamp, UserIdType, UserKey};
+use crate::auth::{AuthenticatorKey, BanSubject, Timestamp, UserIdType, UserKey};
 use crate::cluster::{Freshness, ReadRequirement};
 use crate::store::{Revocation, RevocationCause, Revoked};
 
@@ -109,11 +110,14 @@ impl LoginService {
                 self.sent_names(&user),
             ),
             Revoked::Owner(owner) => (owner.user(""), owner.namespace().to_owned(), vec![None]),
-            Revoked::Ban(namespace, subject) => (
-                crate::auth::AuthenticatorKey::default().user(""),
-                namespace,
-                vec![Some(subject)],
-            ),
+            Revoked::Ban(namespace, subject) => {
+                let separators = self.authenticators.namespace_separators();
+                let is_name = !matches!(subject, BanSubject::Network(_));
+                // The name can stand behind that of any namespace.
+                news.check_everybody |= is_name && namespace.is_empty() && !separators.is_empty();
+                let clients = banned_names(&namespace, subject, &separators);
+                (AuthenticatorKey::default().user(""), namespace, clients)
+            }
         };
         if feed
             .only_chain
@@ -159,4 +163,17 @@ impl LoginService {
             .map(Some)
             .collect()
     }
+}
+
+/// The names that the clients of a ban can have sent.
+fn banned_names(namespace: &str, subject: BanSubject, separators: &BTreeSet<char>) -> Vec<Option<BanSubject>> {
+    let with_prefix = |separator: &char| match &subject {
+        _ if namespace.is_empty() => None,
+        BanSubject::Username(name) => Some(BanSubject::Username(format!("{namespace}{separator}{name}"))),
+        BanSubject::ClientId(id) => Some(BanSubject::ClientId(format!("{namespace}{separator}{id}"))),
+        BanSubject::Network(_) => None,
+    };
+    let mut names: Vec<_> = separators.iter().filter_map(with_prefix).map(Some).collect();
+    names.push(Some(subject));
+    names
 }
