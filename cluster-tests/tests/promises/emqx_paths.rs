@@ -60,6 +60,13 @@ POST /api/v5/banned {"as": "clientid_re", "who": "c.*"} => 400 regular expressio
 GET /api/v5/banned?like_username=^n => 200 "count":1
 DELETE /api/v5/banned/peerhost_net/10.0.0.0%2F8 => 204
 DELETE /api/v5/banned/clientid/c => 404 NOT_FOUND
+POST /api/v5/banned?ns=north {"as": "username", "who": "local"} => 200 "who":"local"
+POST /api/v5/banned?ns=south {"as": "username", "who": "local"} => 200 "who":"local"
+GET /api/v5/banned?ns=north => 200 "count":1
+DELETE /api/v5/banned/username/local => 404 NOT_FOUND
+DELETE /api/v5/banned/username/local?ns=north => 204
+DELETE /api/v5/banned?ns=south => 204
+GET /api/v5/banned => 200 "who":"new"
 GET /api/v5/clients => 404 to the broker
 "#;
 

@@ -78,6 +78,7 @@ pub(super) async fn list(caller: Caller) -> Reply {
         }
     };
     let mut request = pb::ListBansRequest {
+        namespace: caller.namespace(None)?,
         page_size: PAGE_SIZE,
         ..Default::default()
     };
@@ -107,6 +108,7 @@ pub(super) async fn create(mut caller: Caller) -> Reply {
     match client(&caller)
         .add(pb::AddBansRequest {
             bans: vec![ban],
+            namespace: caller.namespace(None)?,
             only_new: true,
             ..Default::default()
         })
@@ -125,6 +127,7 @@ pub(super) async fn delete(caller: Caller) -> Reply {
     client(&caller)
         .remove(pb::RemoveBansRequest {
             bans,
+            namespace: caller.namespace(None)?,
             ..Default::default()
         })
         .await?;
@@ -134,6 +137,7 @@ pub(super) async fn delete(caller: Caller) -> Reply {
 pub(super) async fn delete_all(caller: Caller) -> Reply {
     // Half a page of the longest values fits into a request.
     let mut request = pb::ListBansRequest {
+        namespace: caller.namespace(None)?,
         page_size: PAGE_SIZE / 2,
         ..Default::default()
     };
