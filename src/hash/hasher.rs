@@ -14,6 +14,7 @@ use zeroize::Zeroizing;
 
 use super::algorithm::Algorithm;
 use super::error::HashError;
+use super::generated::is_generated;
 use super::memory::MemoryCache;
 use super::queue::{Lane, Permit, Queue, QueueLimits};
 use super::scram::ScramRecord;
@@ -130,6 +131,41 @@ impl Hasher {
         let password = Zeroizing::new(password.to_vec());
         let hash = move |_: &mut Vec<Block>| Ok(present.with_password(&password)?.encode());
         Ok(self.run(Lane::Known, 0, None, hash).await?.0)
+    }
+
+    /// Whether a stored hash is that of this password, and the algorithm would not make a stronger one. Runs in the background lane.
+    pub async fn is_current_hash(
+        &self,
+        encoded: &str,
+        algorithm: &Algorithm,
+        password: &[u8],
+    ) -> Result<bool, HashError> {
+        if let Algorithm::Scram(parameters) = algorithm {
+            let Some(present) = ScramRecord::parse(encoded)
+                .ok()
+                .filter(|record| record.parameters == *parameters)
+            else {
+                return Ok(false);
+            };
+            let password = Zeroizing::new(password.to_vec());
+            let hash = move |_: &mut Vec<Block>| Ok(present.with_password(&password)?.encode());
+            return Ok(self.run(Lane::Background, 0, None, hash).await?.0 == encoded);
+        }
+        let Ok(stored) = StoredHash::parse(encoded) else {
+            return Ok(false);
+        };
+        // Some old hashes ignore the end of a password.
+        if !stored.covers(password) || stored.is_weaker_than(algorithm) && !is_generated(encoded) {
+            return Ok(false);
+        }
+        match self
+            .verify_and_report(Lane::Background, &stored, password, None, |_| {})
+            .await
+        {
+            Ok(check) => Ok(check.is_correct),
+            Err(HashError::Overloaded) => Err(HashError::Overloaded),
+            Err(_) => Ok(false),
+        }
     }
 
     /// Checks a password against a stored hash, for an operator who waits.

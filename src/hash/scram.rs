@@ -165,7 +165,7 @@ impl Scram {
 /// The stored keys of a password. RFC 5803 writes them as `SCRAM-SHA-256$4096:salt$StoredKey:ServerKey`. They cannot be printed.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ScramRecord {
-    parameters: Scram,
+    pub(super) parameters: Scram,
     salt: Vec<u8>,
     pub(super) stored_key: Vec<u8>,
     server_key: Vec<u8>,

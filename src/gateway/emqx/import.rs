@@ -59,8 +59,13 @@ pub(super) async fn import(mut caller: Caller) -> Reply {
             bad_rows.join("; ")
         )));
     }
+    // EMQX gives each plain password a new salt, so it finds no such row unchanged.
+    let (replaced, skipped) = match password_type {
+        PasswordType::Plain => (last.replaced + last.unchanged, last.skipped),
+        _ => (last.replaced, last.unchanged + last.skipped),
+    };
     ok(
-        &json!({"total": last.total, "success": last.created, "override": last.replaced, "skipped": last.unchanged + last.skipped, "failed": last.failed}),
+        &json!({"total": last.total, "success": last.created, "override": replaced, "skipped": skipped, "failed": last.failed}),
     )
 }
 

@@ -247,13 +247,11 @@ impl ImportTask {
         let mut record = user.record;
         if let Some(password) = &user.plain_password {
             let deadline = Instant::now() + HASH_TIMEOUT;
+            let owner = self.options.owner.in_namespace(&user.namespace);
+            let stored = self.admin.store.user(&owner.chain, &owner.id, &user.user_id);
+            let replaced = stored.filter(|_| self.options.on_conflict == OnConflict::Replace);
             record.password = loop {
-                match self
-                    .admin
-                    .hasher
-                    .hash_in(Lane::Background, &self.algorithms.of_passwords, password.expose())
-                    .await
-                {
+                match self.hash_password(password, replaced.as_deref()).await {
                     Err(HashError::Overloaded) if Instant::now() < deadline => tokio::time::sleep(HASH_RETRY).await,
                     hash => break PasswordRecord::new(hash?),
                 }
@@ -261,6 +259,18 @@ impl ImportTask {
             self.hashed.fetch_add(1, Ordering::Relaxed);
         }
         Ok(((user.user_id, record), user.plain_password, user.namespace))
+    }
+
+    /// Returns the user's present hash if it has the same password, because a new hash would disconnect the user's clients.
+    async fn hash_password(&self, password: &Secret, user: Option<&UserRecord>) -> Result<String, HashError> {
+        let hasher = &self.admin.hasher;
+        let algorithm = &self.algorithms.of_passwords;
+        if let Some(present) = user.map(|user| user.password.expose())
+            && hasher.is_current_hash(present, algorithm, password.expose()).await?
+        {
+            return Ok(present.to_owned());
+        }
+        hasher.hash_in(Lane::Background, algorithm, password.expose()).await
     }
 
     /// Commits a batch, and waits for a new leader if there is none. The request id makes sure that it is applied once.
