@@ -107,6 +107,25 @@ void admit_client(struct plugin *plugin, struct client *client, const cJSON *res
     plugin->expiring = client;
 }
 
+/* The record of a connection that Mosquitto asks about, or NULL if the client is offline.
+ *
+ * With `use_identity_as_username`, a client is connected without a login, and the plugin first hears of it now. It gets a record too, so
+ * that a revocation disconnects it. */
+struct client *find_asking_client(struct plugin *plugin, struct mosquitto *connection)
+{
+    struct client *client = find_client(plugin, connection);
+    const char *id = mosquitto_client_id(connection);
+    /* A record with another ID is that of an earlier connection in the same memory. */
+    if (client && (!id || !strcmp(id, client->id))) return client;
+    if (client) forget_client(plugin, connection);
+    X509 *certificate = mosquitto_client_certificate(connection);
+    X509_free(certificate);
+    if (!certificate || !id || plugin->is_disconnecting) return NULL;
+    client = new_client(plugin, connection, false);
+    if (client) suspect_client(plugin, client);
+    return client;
+}
+
 /* Whether a connection has begun a login and not completed it.
  *
  * Mosquitto publishes the will of such a client when it disconnects, under the name that it has claimed. So its record

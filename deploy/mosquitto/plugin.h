@@ -60,7 +60,7 @@ struct transfer {
     char response[MAX_RESPONSE_BYTES];
 };
 
-/* A connection that logs in or has logged in. */
+/* A connection that logs in or has logged in, or whose name Mosquitto has taken from its certificate. */
 struct client {
     /* Only a key: Mosquitto does not report the end of every session. */
     struct mosquitto *connection;
@@ -76,7 +76,7 @@ struct client {
     /* Set if the login expires. The client is then in the list of such clients. */
     int64_t expires_at;
     struct client *next, **link;
-    /* The body of a check of this client: its names, and the session that the node has returned for its login. */
+    /* The body of a check of this client: its names, and the session with its ticket that the node has returned for its login. */
     cJSON *names;
     /* Whether a node must be asked if it is revoked. */
     bool is_suspect;
@@ -179,6 +179,7 @@ struct client *find_client(struct plugin *plugin, struct mosquitto *connection);
 void admit_client(struct plugin *plugin, struct client *client, const cJSON *response);
 void disconnect_revoked_client(struct plugin *plugin, struct client *client);
 cJSON *new_request(struct plugin *plugin, struct mosquitto *connection);
+struct client *find_asking_client(struct plugin *plugin, struct mosquitto *connection);
 bool is_stranger(struct plugin *plugin, struct mosquitto *connection);
 void forget_client(struct plugin *plugin, struct mosquitto *connection);
 void end_connection(struct plugin *plugin, struct mosquitto *connection);
@@ -194,6 +195,7 @@ void free_logins(struct plugin *plugin);
 /* revocations.c */
 bool start_revocations(struct plugin *plugin);
 void note_login(struct plugin *plugin, struct client *client);
+void suspect_client(struct plugin *plugin, struct client *client);
 bool follow_revocations(struct plugin *plugin);
 void free_revocations(struct plugin *plugin);
 

@@ -41,16 +41,6 @@ static int result_of(const cJSON *response, int denied)
     return strcmp(result, "deny") ? MOSQ_ERR_UNKNOWN : denied;
 }
 
-/* Whether Mosquitto asks in the name of a client that has no connection: for its will, its queue or its retained messages. */
-static bool is_offline(const struct client *client, struct mosquitto *connection)
-{
-    if (client) return false;
-    /* A client whose certificate gives its name is connected without a login. */
-    X509 *certificate = mosquitto_client_certificate(connection);
-    X509_free(certificate);
-    return !certificate;
-}
-
 /* Events */
 
 static int on_tick(struct plugin *plugin, struct mosquitto_evt_tick *event)
@@ -147,8 +137,9 @@ static int on_exchange(struct plugin *plugin, struct mosquitto_evt_extended_auth
     return result;
 }
 
-static int authorize(struct plugin *plugin, const char *body, uint64_t login)
+static int authorize(struct plugin *plugin, const char *body, struct client *client)
 {
+    uint64_t login = client ? client->login : 0;
     struct cached_decision decision = {.login = login, .expires_at = now_ms() + plugin->cache_ms};
     unsigned char *hash = decision.request_hash;
     if (!body || !SHA256((const unsigned char *)body, strlen(body), hash)) return MOSQ_ERR_NOMEM;
@@ -160,6 +151,8 @@ static int authorize(struct plugin *plugin, const char *body, uint64_t login)
     if (is_outage && is_cached && plugin->cache_ms && now_ms() < slot->expires_at + plugin->stale_ms) return slot->result;
     decision.result = result_of(response, MOSQ_ERR_ACL_DENIED);
     if (response) *slot = decision;
+    /* No revocation announces that a user has expired, or that the nodes have forgotten a login. */
+    if (client && cJSON_IsTrue(cJSON_GetObjectItem(response, "is_cut_off"))) suspect_client(plugin, client);
     cJSON_Delete(response);
     return decision.result;
 }
@@ -170,7 +163,7 @@ static int on_topic(struct plugin *plugin, struct mosquitto_evt_acl_check *event
     if (is_stranger(plugin, event->client)) return MOSQ_ERR_ACL_DENIED;
     bool is_delivery = event->access == MOSQ_ACL_READ, is_subscription = event->access == MOSQ_ACL_SUBSCRIBE;
     if (is_subscription && plugin->refuses_shared && !strncmp(event->topic, "$share/", 7)) return MOSQ_ERR_ACL_DENIED;
-    struct client *client = find_client(plugin, event->client);
+    struct client *client = find_asking_client(plugin, event->client);
     int64_t now = now_ms();
     bool has_expired = client && now >= client->expires_at;
     /* Around the expiry only this clock decides, because a message that the node denies before the disconnect is lost. */
@@ -186,12 +179,13 @@ static int on_topic(struct plugin *plugin, struct mosquitto_evt_acl_check *event
     cJSON_AddNumberToObject(request, "qos", event->qos);
     cJSON_AddBoolToObject(request, "retain", event->retain);
     if (is_subscription && plugin->filter_subscriptions) cJSON_AddTrueToObject(request, "filters_deliveries");
+    /* Without a record, Mosquitto asks for a client that has no connection: about its will, its queue or its retained messages. */
     bool is_leaving = !client && plugin->is_disconnecting;
-    if (is_leaving || (!is_subscription && (is_ending || is_offline(client, event->client)))) {
+    if (is_leaving || (!is_subscription && (is_ending || !client))) {
         cJSON_AddTrueToObject(request, "is_offline");
     }
     char *body = cJSON_PrintUnformatted(request);
-    int result = authorize(plugin, body, client ? client->login : 0);
+    int result = authorize(plugin, body, client);
     cJSON_free(body);
     cJSON_Delete(request);
     /* An error in a delivery would disconnect the sender. */

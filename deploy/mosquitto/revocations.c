@@ -59,7 +59,7 @@ static void suspect_if_named(const void *node, VISIT visit, void *data)
     struct client *client = *(struct client *const *)node;
     const struct search *search = data;
     if ((visit != postorder && visit != leaf) || client->pending_address) return;
-    /* A session is the revision, the authenticator and the proven name, with spaces between them. */
+    /* A session is the revision, the ticket or the authenticator, and the proven name, with spaces between them. */
     const char *authenticator = strchr(text_of(client->names, "session"), ' ');
     const char *subject = authenticator ? strchr(authenticator + 1, ' ') : NULL;
     const char *own[] = {client->id, text_of(client->names, "username"), subject ? subject + 1 : ""};
@@ -83,6 +83,12 @@ static void find_suspects(struct plugin *plugin, const cJSON *response)
     twalk_r(plugin->clients, suspect_if_named, &search);
     free((void *)search.names);
     plugin->revocations->has_suspects = true;
+}
+
+/* The next request asks whether this client is revoked. */
+void suspect_client(struct plugin *plugin, struct client *client)
+{
+    client->is_suspect = plugin->revocations->has_suspects = true;
 }
 
 /* A node that lags can admit a client whose revocation the plugin has seen already. */

@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-use super::call::{AdapterCall, CallError, CallResult, HttpResult, Limit};
+use super::call::{AdapterCall, CallError, CallResult, HttpResult, Limit, allow_if};
 use super::messages::{RequestFields, json_response, not_found};
 use crate::auth::{Action, Credentials, LoginOutcome};
 use crate::auth::{BanSubject, Reason};
@@ -103,7 +103,11 @@ async fn authorize(call: &mut AdapterCall<'_>, request: Request) -> CallResult<V
         filters_deliveries: fields.parsed("filters_deliveries")?.unwrap_or_default(),
         is_offline: fields.parsed("is_offline")?.unwrap_or_default(),
     };
-    call.authorize(client(&fields)?, vec![fields.access(action)?]).await?;
+    let answer = call.ask(client(&fields)?, vec![fields.access(action)?]).await?;
+    if answer.client.cut_off().is_some() {
+        return Ok(json!({"result": "deny", "is_cut_off": true}));
+    }
+    allow_if(answer.permissions.iter().all(|permission| permission.denial.is_none()))?;
     Ok(json!({"result": "allow"}))
 }
 
