@@ -53,7 +53,7 @@ impl HistoryTarget for ChainName {
 }
 
 #[derive(Args, Debug)]
-#[group(id = "change", required = true, multiple = true, args = ["rules", "file", "no_rules", "no_match"])]
+#[group(id = "change", required = true, multiple = true, args = ["rules", "file", "no_rules", "no_match", "forgotten", "client_id_prefix"])]
 #[command(override_usage = "portcullis rules set [OPTIONS] [RULE]...")]
 #[command(after_help = "\
 A rule is: allow|deny publish|subscribe|all TOPIC [qos=0,1] [retain=true|false]
@@ -76,6 +76,12 @@ pub(super) struct RuleChanges {
     /// Result if no rule matches
     #[arg(long, value_name = "RESULT", value_parser = one_of(["allow", "deny"], Decision::from_str_name), conflicts_with_all = ["group", "username", "client_id", "namespace"])]
     no_match: Option<Decision>,
+    /// What a client without a ticket may do if its login is forgotten
+    #[arg(long, value_name = "RIGHTS", value_parser = ["least", "deny"], conflicts_with_all = ["group", "username", "client_id", "namespace"])]
+    forgotten: Option<String>,
+    /// How the client IDs of each namespace must begin, such as '${namespace}:'; '' removes it
+    #[arg(long, value_name = "TEXT", conflicts_with_all = ["group", "username", "client_id", "namespace"])]
+    client_id_prefix: Option<String>,
     /// `global` or a listener ID
     #[arg(long, default_value = GLOBAL_CHAIN)]
     chain: String,
@@ -130,14 +136,19 @@ pub(super) async fn run(mut command: RulesCommand, global: &GlobalOptions) -> an
         note("warning: every client may use every topic that no rule denies");
     }
     global.show(response.get_ref(), |rules| {
-        let head = fields([
-            ("chain", rules.chain.clone()),
-            ("no match", rules.no_match().as_str_name().to_ascii_lowercase()),
-            ("revision", rules.revision.to_string()),
-            ("updated", time(rules.updated_at.as_ref())),
-            ("updated by", rules.updated_by.clone()),
-        ]);
-        head + &rule_table(&rules.acl)
+        let head = [
+            Some(("chain", rules.chain.clone())),
+            Some(("no match", rules.no_match().as_str_name().to_ascii_lowercase())),
+            rules.deny_forgotten().then(|| ("forgotten", "deny".to_owned())),
+            rules
+                .client_id_prefix
+                .clone()
+                .map(|prefix| ("client ID prefix", prefix)),
+            Some(("revision", rules.revision.to_string())),
+            Some(("updated", time(rules.updated_at.as_ref()))),
+            Some(("updated by", rules.updated_by.clone())),
+        ];
+        fields(head.into_iter().flatten()) + &rule_table(&rules.acl)
     })?;
     Ok(ExitCode::SUCCESS)
 }
@@ -147,12 +158,16 @@ impl RuleChanges {
         let paths = [
             (self.no_rules || !self.rules.is_empty()).then_some("acl"),
             self.no_match.map(|_| "no_match"),
+            self.forgotten.as_ref().map(|_| "deny_forgotten"),
+            self.client_id_prefix.as_ref().map(|_| "client_id_prefix"),
         ];
         UpdateRulesRequest {
             rules: Some(ChainRules {
                 chain: self.chain,
                 acl: self.rules.into_iter().flat_map(|list| list.0).collect(),
                 no_match: self.no_match.unwrap_or_default().into(),
+                deny_forgotten: self.forgotten.map(|rights| rights == "deny"),
+                client_id_prefix: self.client_id_prefix,
                 ..ChainRules::default()
             }),
             update_mask: Some(FieldMask {

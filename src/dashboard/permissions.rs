@@ -10,8 +10,9 @@ use super::form::FormData;
 use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
 use super::request::Session;
-use super::ui::{Button, Field, FormErrors, hidden, link, radio_buttons, textarea};
+use super::ui::{Button, Field, FormErrors, hidden, link, radio_buttons, text, textarea};
 use super::urls::{self, ChainQuery};
+use crate::admin::ChainRulesPatch;
 use crate::admin::{AdminError, ChainName, op};
 use crate::auth::AclRule;
 
@@ -37,7 +38,12 @@ pub(super) fn read_rules(input: &FormData, errors: &mut FormErrors) -> Vec<AclRu
 pub(super) async fn page(session: Session, Query(query): Query<ChainQuery>) -> Result<Response, PageError> {
     let rules = session.admin().chain_rules(query.name())?;
     let no_match = if rules.allows_no_match { "allow" } else { "deny" };
-    let form = FormData::new(&[("rules", &rule_lines(&rules.acl)), ("no_match", no_match)]);
+    let form = FormData::new(&[
+        ("rules", &rule_lines(&rules.acl)),
+        ("no_match", no_match),
+        ("forgotten", if rules.denies_forgotten { "deny" } else { "least" }),
+        ("client_id_prefix", &rules.client_id_prefix),
+    ]);
     Ok(rules_page(
         &session,
         query.name(),
@@ -51,12 +57,20 @@ fn rules_page(session: &Session, chain: &str, revision: u64, form: &FormData, er
     let why_disabled = session.why_disabled(op::UpdateRules);
     let errors = &errors.at_controls(&[("acl", "rules")]);
     let no_match = Field::new("no_match", "No match").value(form.text("no_match"));
+    let forgotten = Field::new("forgotten", "Forgotten clients")
+        .value(form.text("forgotten"))
+        .help("For clients without a ticket whose login the nodes do not remember.");
+    let prefix = Field::new("client_id_prefix", "Client ID prefix")
+        .value(form.text("client_id_prefix"))
+        .help("Optional. With `${namespace}:`, the client IDs of the namespace acme must begin with `acme:`.");
     let body = html! {
         (errors.summary())
         form.form method="post" action=(urls::permissions(chain)) data-guard {
             (hidden("revision", &revision.to_string()))
             (rules_field(form, errors, why_disabled.is_some()))
             (radio_buttons(no_match.disabled(why_disabled.is_some()), &[("deny", "Deny"), ("allow", "Allow every other topic")]))
+            (radio_buttons(forgotten.disabled(why_disabled.is_some()), &[("least", "Allow the least that their names can mean"), ("deny", "Deny")]))
+            (text(prefix.disabled(why_disabled.is_some()).errors(errors)))
             div.foot { (Button::primary("Save permissions").disabled(why_disabled)) (link(&urls::chain(chain), "Cancel")) }
         }
     };
@@ -80,10 +94,16 @@ pub(super) async fn save(
     let call = session.call(op::UpdateRules, ChainName(query.name().to_owned()))?;
     let (chain, mut errors) = (query.name(), FormErrors::default());
     let mut revision = input.number("revision").unwrap_or_default();
-    let (acl, allows) = (read_rules(&input, &mut errors), input.text("no_match") == "allow");
+    let has_settings = input.has("forgotten");
+    let patch = ChainRulesPatch {
+        acl: Some(read_rules(&input, &mut errors)),
+        allows_no_match: Some(input.text("no_match") == "allow"),
+        denies_forgotten: has_settings.then(|| input.text("forgotten") == "deny"),
+        client_id_prefix: has_settings.then(|| input.text("client_id_prefix").trim().to_owned()),
+    };
     if errors.is_empty() {
         let call = call.if_revision(Some(revision));
-        let updated = session.admin().update_chain_rules(&call, Some(acl), Some(allows));
+        let updated = session.admin().update_chain_rules(&call, patch);
         errors = match updated.await {
             Ok(_) => return Ok(Flash::new("Permissions saved.").redirect(&urls::permissions(chain))),
             Err(AdminError::RevisionMismatch { actual, .. }) => {

@@ -182,6 +182,12 @@ fn chain(chain: &pb::DeclaredChain) -> Map<String, Value> {
             rules.no_match().as_str_name().to_ascii_lowercase().into(),
         ),
     ]);
+    if rules.deny_forgotten() {
+        fields.insert("forgotten".to_owned(), "deny".into());
+    }
+    if let Some(prefix) = rules.client_id_prefix {
+        fields.insert("client_id_prefix".to_owned(), prefix.into());
+    }
     for set in &chain.rule_sets {
         let mut path = if set.namespace.is_empty() {
             Vec::new()

@@ -14,13 +14,15 @@ use crate::cli::options::duration;
 use crate::wire::pb::v1 as pb;
 use crate::wire::pb::v1::cluster_settings::NoAuthenticator;
 
-const KEYS: [&str; 10] = [
+const KEYS: [&str; 12] = [
     "revision",
     "settings",
     "chain",
     "authenticators",
     "rules",
     "no_match",
+    "forgotten",
+    "client_id_prefix",
     "groups",
     "namespaces",
     "name_rules",
@@ -130,6 +132,19 @@ impl Files {
                     });
                     chain.rules.get_or_insert_default().no_match = decision.unwrap_or_default().into();
                 }
+                "forgotten" if self.claim(format!("{path}.rules.deny_forgotten"), &place) => {
+                    let denies = match value.as_str() {
+                        Some("deny") => Ok(true),
+                        Some("least") => Ok(false),
+                        _ => Err("must be `least` or `deny`"),
+                    };
+                    chain.rules.get_or_insert_default().deny_forgotten = self.mistakes.take(&place, denies);
+                }
+                "client_id_prefix" if self.claim(format!("{path}.rules.client_id_prefix"), &place) => {
+                    let prefix = value.as_str().ok_or("must be text, such as `${namespace}:`");
+                    chain.rules.get_or_insert_default().client_id_prefix =
+                        self.mistakes.take(&place, prefix).map(str::to_owned);
+                }
                 "groups" => self.groups(&mut chain, &path, "", &place, value),
                 "namespaces" => self.namespaces(&mut chain, &path, &place, value),
                 "name_rules" | "bans" => {
@@ -144,12 +159,14 @@ impl Files {
                 _ => {}
             }
         }
-        // Otherwise a file with this key alone would remove the rules.
-        if value.get("no_match").is_some() && value.get("rules").is_none() {
-            self.mistakes.add(
-                &place.key("no_match"),
-                "needs `rules` in the same file; write `rules: []` for none",
-            );
+        // Otherwise a file with such a key alone would remove the rules.
+        for key in ["no_match", "forgotten", "client_id_prefix"] {
+            if value.get(key).is_some() && value.get("rules").is_none() {
+                self.mistakes.add(
+                    &place.key(key),
+                    "needs `rules` in the same file; write `rules: []` for none",
+                );
+            }
         }
         self.state.chains.insert(at, chain);
     }

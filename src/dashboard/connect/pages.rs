@@ -9,6 +9,7 @@ use maud::{Markup, html};
 use super::address::{AdapterAddress, AdapterPorts};
 use super::first_login;
 use super::programs::{KEY_PLACEHOLDER, PROGRAMS, Program};
+use crate::admin::ChainRulesPatch;
 use crate::admin::{AdminError, ChainName, ClusterView, NewOperator, Role, WholeCluster, op};
 use crate::auth::{AclRule, Adapter, GLOBAL_CHAIN, KeyScope};
 use crate::form::FormData;
@@ -162,7 +163,13 @@ impl<'a> Guide<'a> {
                 let rules = self.session.form_call(op::UpdateRules, ChainName(chain.clone()))?;
                 let rules = rules.if_revision(Some(admin.chain_rules(&chain)?.revision));
                 admin
-                    .update_chain_rules(&rules, Some(FIRST_RULE.parse::<AclRule>().into_iter().collect()), None)
+                    .update_chain_rules(
+                        &rules,
+                        ChainRulesPatch {
+                            acl: Some(FIRST_RULE.parse::<AclRule>().into_iter().collect()),
+                            ..ChainRulesPatch::default()
+                        },
+                    )
                     .await?;
             }
         }

@@ -50,7 +50,7 @@ pub use self::namespace::{
     NAMESPACE_ATTRIBUTE, RABBITMQ_TAGS_ATTRIBUTE, RequestedNamespace, UserKind, UserName, UserSource, namespace_error,
 };
 pub use self::password_record::{PasswordRecord, SEALED_PREFIX};
-pub use self::permissions::{ChainRules, ClientRules, Grant, Permission, PermissionSource};
+pub use self::permissions::{ChainRules, ClientRules, Grant, Permission, PermissionSource, client_id_prefix_error};
 pub use self::provider::{
     BoxFuture, Challenge, ClientIdentity, Credentials, FailureScope, Provider, ProviderError, Rejection, UserMatch,
     Verdict,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::clock::Timestamp;
-
+use super::encoding::{Since, is_unset};
 use super::reason::Reason;
 use super::rule::Placeholders;
 use super::rule::{Access, AclRule, Action, ClientNames, RulePart};
@@ -22,6 +22,40 @@ pub struct ChainRules {
     pub revision: u64,
     pub updated_at: Timestamp,
     pub updated_by: String,
+    /// Whether a client is cut off if it has no ticket, and the nodes do not remember its login.
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<3>")]
+    pub denies_forgotten: bool,
+    /// How the client IDs of each namespace must begin, with `${namespace}` for its name. Empty: in any way.
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<3>")]
+    pub client_id_prefix: String,
+}
+
+const NAMESPACE_PLACEHOLDER: &str = "${namespace}";
+const MAX_PREFIX_BYTES: usize = 64;
+
+impl ChainRules {
+    /// `None` if the clients of a namespace may have any client ID.
+    pub fn client_id_prefix_of(&self, namespace: &str) -> Option<String> {
+        let prefix = &self.client_id_prefix;
+        (!prefix.is_empty()).then(|| prefix.replace(NAMESPACE_PLACEHOLDER, namespace))
+    }
+}
+
+/// Why this text cannot be the `client_id_prefix` of a chain.
+pub fn client_id_prefix_error(prefix: &str) -> Option<&'static str> {
+    if prefix.is_empty() {
+        return None;
+    }
+    if prefix.len() > MAX_PREFIX_BYTES || prefix.contains(char::is_control) {
+        return Some("must have at most 64 bytes, and no control characters");
+    }
+    let parts = prefix.split_once(NAMESPACE_PLACEHOLDER);
+    let Some((_, after)) = parts.filter(|_| prefix.matches("${").count() == 1) else {
+        return Some("must contain `${namespace}` once and no other placeholder, as in `${namespace}:`");
+    };
+    // Otherwise the IDs of the namespace `acme-2` would also be those of `acme`.
+    let ends_name = after.starts_with(|sign: char| !sign.is_ascii_alphanumeric() && !"._-".contains(sign));
+    (!ends_name).then_some("must have a character after `${namespace}` that no namespace has, such as `:` or `/`")
 }
 
 /// Everything that decides about the topics of one client.
@@ -186,6 +220,29 @@ impl Grant {
         match self {
             Self::User { authenticator, user_id } => authenticator.len() + user_id.len(),
             Self::Rules { acl, .. } => acl.iter().map(|rule| size_of::<AclRule>() + rule.topic.len()).sum(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::client_id_prefix_error;
+
+    #[test]
+    fn the_prefix_of_one_namespace_cannot_begin_that_of_another() {
+        for valid in ["", "${namespace}:", "site-${namespace}/x"] {
+            assert_eq!(client_id_prefix_error(valid), None, "{valid}");
+        }
+        let too_long = format!("${{namespace}}:{}", "x".repeat(52));
+        for invalid in [
+            "acme:",
+            "${namespace}",
+            "${namespace}-",
+            "${namespace}:${username}",
+            "${namespace}:\n",
+            &too_long,
+        ] {
+            assert!(client_id_prefix_error(invalid).is_some(), "{invalid}");
         }
     }
 }

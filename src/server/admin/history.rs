@@ -111,7 +111,10 @@ impl Admin {
             }
             // Faster than printing them.
             (Some(VersionContent::Rules(old)), Some(VersionContent::Rules(new))) => {
-                old.acl == new.acl && old.allows_no_match == new.allows_no_match
+                old.acl == new.acl
+                    && old.allows_no_match == new.allows_no_match
+                    && old.denies_forgotten == new.denies_forgotten
+                    && old.client_id_prefix == new.client_id_prefix
             }
             (Some(old), Some(new)) => self.values(&old, Role::Admin) == self.values(new, Role::Admin),
             _ => false,
@@ -213,10 +216,7 @@ impl Admin {
                 })
             }
             VersionContent::Order(ids) => json!({"order": ids.join(", ")}),
-            VersionContent::Rules(rules) => json!({
-                "rules": rules.acl.iter().map(ToString::to_string).collect::<Vec<_>>().join(RULE_SEPARATOR),
-                "no_match": if rules.allows_no_match { "allow" } else { "deny" },
-            }),
+            VersionContent::Rules(rules) => rule_values(rules),
             VersionContent::Settings(settings) => json!({
                 "no_authenticator": word(&settings.no_authenticator),
                 "detailed_reasons": settings.detailed_reasons,
@@ -299,11 +299,15 @@ impl Admin {
                 })
             }
             (Some(VersionContent::Rules(old)), VersionedObject::Rules(chain)) => {
-                Command::from(command::UpdateChainRules {
+                let present = self.store.chain_rules(&chain);
+                let command = command::UpdateChainRules {
                     chain,
                     acl: Some(old.acl),
                     allows_no_match: Some(old.allows_no_match),
-                })
+                    denies_forgotten: Some(old.denies_forgotten),
+                    client_id_prefix: Some(old.client_id_prefix),
+                };
+                Command::from(command.without_unchanged(&present))
             }
             (Some(VersionContent::Settings(old)), _) => Command::from(command::UpdateSettings {
                 change: SettingsChange {
@@ -379,4 +383,19 @@ fn flatten(path: &str, value: &Value) -> FieldValues {
         )]
         .into(),
     }
+}
+
+/// Settings that most chains do not use are left out while they have their default.
+fn rule_values(rules: &ChainRules) -> serde_json::Value {
+    let lines: Vec<_> = rules.acl.iter().map(ToString::to_string).collect();
+    let values = [
+        Some(("rules", lines.join(RULE_SEPARATOR))),
+        Some((
+            "no_match",
+            if rules.allows_no_match { "allow" } else { "deny" }.to_owned(),
+        )),
+        rules.denies_forgotten.then(|| ("forgotten", "deny".to_owned())),
+        (!rules.client_id_prefix.is_empty()).then(|| ("client_id_prefix", rules.client_id_prefix.clone())),
+    ];
+    values.into_iter().flatten().collect()
 }

@@ -73,7 +73,7 @@ pub use self::users::rotate::UserRotation;
 pub use self::users::update::UserPatch;
 pub use self::view::ClusterView;
 
-pub use self::rules::{check_chain_rules, check_rules};
+pub use self::rules::{ChainRulesPatch, check_chain_rules, check_rules};
 pub use crate::auth::default_id;
 pub use crate::backends::{BackendInfo, HIDDEN, NameLock, ParsedSettings, check_precondition, kind, kinds, receivers};
 pub use crate::cluster::{ImportReport, ImportState, NodeStatus};

@@ -6,9 +6,11 @@ use crate::admin::access::{Call, op};
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::handle::{Admin, already_applied};
 use crate::auth::KeyScope;
-use crate::auth::{AclRule, ChainRules};
+use crate::auth::{AclRule, AuthenticatorFeed as _, AuthenticatorKey, ChainRules, client_id_prefix_error};
+use crate::backends::user_source;
 use crate::fields::Violation;
-use crate::store::{Reply, command};
+use crate::permissions::{Separator, Tenant};
+use crate::store::{Reply, TICKETS_VERSION, command};
 use crate::text::byte_size;
 
 /// Every node keeps the rules of all users in memory.
@@ -17,6 +19,34 @@ const MAX_BYTES: usize = 12 << 10;
 const MAX_CHAIN_RULES: usize = 1000;
 /// As a form of the dashboard, they can be three times as long.
 const MAX_CHAIN_BYTES: usize = 256 << 10;
+
+/// New values for the rules of a chain. `None` keeps a value.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ChainRulesPatch {
+    pub acl: Option<Vec<AclRule>>,
+    pub allows_no_match: Option<bool>,
+    pub denies_forgotten: Option<bool>,
+    pub client_id_prefix: Option<String>,
+}
+
+impl ChainRulesPatch {
+    pub(crate) fn check(&self) -> Vec<Violation> {
+        let mut violations = check_chain_rules(self.acl.as_deref().unwrap_or_default());
+        let why = self.client_id_prefix.as_deref().and_then(client_id_prefix_error);
+        violations.extend(why.map(|why| Violation::new("client_id_prefix", why)));
+        violations
+    }
+
+    pub(crate) fn into_command(self, chain: &str) -> command::UpdateChainRules {
+        command::UpdateChainRules {
+            chain: chain.to_owned(),
+            acl: self.acl,
+            allows_no_match: self.allows_no_match,
+            denies_forgotten: self.denies_forgotten,
+            client_id_prefix: self.client_id_prefix,
+        }
+    }
+}
 
 impl Admin {
     /// The rules for all clients of a chain.
@@ -36,23 +66,46 @@ impl Admin {
         Ok(())
     }
 
-    /// Changes the rules of a chain. `None` keeps a value.
+    /// Why the clients of a namespace cannot have this client ID.
+    pub(crate) fn check_tenants_client_id(&self, owner: &AuthenticatorKey, client_id: &str) -> Option<Violation> {
+        if owner.namespace().is_empty() || client_id.is_empty() {
+            return None;
+        }
+        let records = self.store.authenticators();
+        let separators = records
+            .iter()
+            .filter(|record| record.key.chain == owner.chain)
+            .filter_map(|record| {
+                Some(Separator {
+                    authenticator: &record.key.id,
+                    sign: user_source(record)?.separator?,
+                })
+            });
+        let tenant = Tenant {
+            store: &self.store,
+            chain: &owner.chain,
+            namespace: owner.namespace(),
+        };
+        let why = tenant.client_id_error(client_id, separators)?;
+        Some(Violation::new("client_id", why))
+    }
+
+    /// Changes the rules of a chain.
     pub async fn update_chain_rules(
         &self,
         call: &Call<op::UpdateRules>,
-        acl: Option<Vec<AclRule>>,
-        allows_no_match: Option<bool>,
+        patch: ChainRulesPatch,
     ) -> Result<Arc<ChainRules>, AdminError> {
-        let mut violations = check_chain_rules(acl.as_deref().unwrap_or_default());
-        violations.extend((acl.is_none() && allows_no_match.is_none()).then(nothing_to_change));
+        let mut violations = patch.check();
+        violations.extend((patch == ChainRulesPatch::default()).then(nothing_to_change));
         AdminError::unless_empty(violations)?;
-        self.require_placeholders(acl.as_deref().unwrap_or_default()).await?;
+        self.require_placeholders(patch.acl.as_deref().unwrap_or_default())
+            .await?;
         let (options, chain) = (&call.options, call.target.0.as_str());
-        let command = command::UpdateChainRules {
-            chain: chain.to_owned(),
-            acl,
-            allows_no_match,
-        };
+        let mut command = patch.into_command(chain);
+        if self.store.cluster_version() < TICKETS_VERSION {
+            command = command.without_unchanged(&ChainRules::default());
+        }
         let outcome = self.write(options, command).await?;
         let Reply::ChainRules(rules) = outcome.reply else {
             return Err(already_applied(options, outcome.revision));

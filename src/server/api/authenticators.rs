@@ -7,6 +7,7 @@ use super::convert::{
     revision_from, struct_to_json, with_caller,
 };
 use super::mask::UpdateMask;
+use crate::admin::ChainRulesPatch;
 use crate::admin::{
     Admin, AdminError, AuthenticatorDraft, AuthenticatorPatch, AuthenticatorStatus, AuthenticatorView, BackendInfo,
     ChainName, CommonStatus, ListPage, NodeAuthenticatorStatus, NodeResult, NodeTest, Position, Violation,
@@ -108,17 +109,21 @@ impl Authenticators for Admin {
             required(request.rules, "rules").map_err(AdminError::from)?,
             request.update_mask.unwrap_or_default().paths,
         );
-        let mut mask = UpdateMask::new(&paths, &["acl", "no_match"]);
+        let mut mask = UpdateMask::new(&paths, &["acl", "no_match", "deny_forgotten", "client_id_prefix"]);
         let allows = match pb::Decision::try_from(sent.no_match) {
             Ok(pb::Decision::Unspecified) => None,
             Ok(pb::Decision::Allow) => Some(Ok(true)),
             Ok(pb::Decision::Deny) => Some(Ok(false)),
             _ => Some(Err(Violation::new("no_match", "must be ALLOW or DENY"))),
         };
-        let allows = mask.replaced("no_match", allows);
-        let acl = mask.changed("acl", sent.acl.into_iter().map(Into::into).collect());
+        let patch = ChainRulesPatch {
+            allows_no_match: mask.replaced("no_match", allows),
+            acl: mask.changed("acl", sent.acl.into_iter().map(Into::into).collect()),
+            denies_forgotten: mask.changed("deny_forgotten", sent.deny_forgotten.unwrap_or_default()),
+            client_id_prefix: mask.changed("client_id_prefix", sent.client_id_prefix.unwrap_or_default()),
+        };
         AdminError::unless_empty(mask.violations)?;
-        let rules = self.update_chain_rules(&call, acl, allows).await?;
+        let rules = self.update_chain_rules(&call, patch).await?;
         Ok(chain_rules(&rules, call.target().0.clone()).into())
     }
 
@@ -410,6 +415,8 @@ pub(super) fn chain_rules(rules: &ChainRules, chain: String) -> pb::ChainRules {
         revision: rules.revision,
         updated_at: known_timestamp(rules.updated_at),
         updated_by: rules.updated_by.clone(),
+        deny_forgotten: rules.denies_forgotten.then_some(true),
+        client_id_prefix: Some(rules.client_id_prefix.clone()).filter(|prefix| !prefix.is_empty()),
     }
 }
 

@@ -4,6 +4,7 @@ use tonic::Request;
 
 use super::convert::{RpcResult, required, with_caller};
 use super::{authenticators, nodes};
+use crate::admin::ChainRulesPatch;
 use crate::admin::{
     Admin, AdminError, DeclaredChain, DeclaredState, DumpedChain, Violation, WholeCluster, chain_or_global, op,
 };
@@ -77,10 +78,12 @@ fn declared(at: usize, sent: pb::DeclaredChain, faults: &mut Vec<Violation>) -> 
                 "must be ALLOW or DENY",
             ));
         }
-        (
-            rules.acl.into_iter().map(Into::into).collect(),
-            no_match == Ok(pb::Decision::Allow),
-        )
+        ChainRulesPatch {
+            acl: Some(rules.acl.into_iter().map(Into::into).collect()),
+            allows_no_match: Some(no_match == Ok(pb::Decision::Allow)),
+            denies_forgotten: rules.deny_forgotten,
+            client_id_prefix: rules.client_id_prefix,
+        }
     });
     DeclaredChain {
         name: chain_or_global(&sent.name),

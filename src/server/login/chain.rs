@@ -11,7 +11,9 @@ use crate::auth::{
     Secret, StepVerdict,
 };
 use crate::backends::{Attempt, AttemptResult, GuessLimiter, with_dummy_hash};
-use crate::permissions::{AllowedLogin, Client, StoreView, ban_of, is_in_deleted_namespace, sent_names};
+use crate::permissions::{
+    AllowedLogin, Client, Separator, StoreView, Tenant, ban_of, is_in_deleted_namespace, sent_names,
+};
 use crate::store::{BannedNames, Store};
 
 /// A chain with all that it needs to decide.
@@ -122,10 +124,35 @@ impl LimitedChain<'_> {
                 "the client's namespace was deleted; a user, a rule or an operator of that namespace creates it again";
             return bans::refusal("Namespace", Reason::NamespaceDeleted, why.to_owned(), decision.steps).into();
         }
+        let is_replaced = !identity.client_id_override.is_empty();
+        let client_id = if is_replaced {
+            &identity.client_id_override
+        } else {
+            &credentials.client_id
+        };
+        if let Some(why) = self.client_id_error(&client, client_id) {
+            let why = format!("the client ID {why}");
+            return bans::refusal("Namespace", Reason::ClientIdMismatch, why, decision.steps).into();
+        }
         ChainAnswer {
             decision,
             client: Some(client),
         }
+    }
+
+    fn client_id_error(&self, client: &Client, client_id: &str) -> Option<String> {
+        let separators = self.chain.links.iter().filter_map(|link| {
+            Some(Separator {
+                authenticator: &link.id,
+                sign: link.users?.separator?,
+            })
+        });
+        let tenant = Tenant {
+            store: self.store,
+            chain: &client.chain,
+            namespace: &client.namespace,
+        };
+        tenant.client_id_error(client_id, separators)
     }
 }
 

@@ -59,9 +59,12 @@ impl LoginMemory {
     }
 
     fn clients_by_names(&self, question: Question<'_>) -> Vec<Candidate> {
-        if released::is_guess_in_force(question.view) {
+        let is_vouched = question.asker == Asker::Service;
+        if !is_vouched && question.view.store.chain_rules(&question.chain.name).denies_forgotten {
+            vec![Candidate::refused(question, Reason::LoginForgotten)]
+        } else if released::is_guess_in_force(question.view) {
             vec![released::guess(self, question)]
-        } else if question.asker == Asker::Service {
+        } else if is_vouched {
             vec![forgotten::vouched_client(self, question)]
         } else {
             forgotten::possible_clients(self, question)

@@ -119,6 +119,7 @@ fn is_found_by_name(login: NewLogin<'_>, view: StoreView<'_>) -> bool {
         && claimed.namespace == user.namespace
         && claimed.user_id == user.user_id
         && !has_namespace_from_attribute(view.sent)
+        && !view.store.chain_rules(&login.chain.name).denies_forgotten
 }
 
 /// A broker can replace the client ID, and can take the proven name for a client that has sent none.

@@ -4,6 +4,7 @@
 //! `rules.rs` decide, from that client and the store alone.
 
 mod client;
+mod client_ids;
 mod cut_off;
 mod find;
 mod forgotten;
@@ -20,6 +21,7 @@ mod ticket;
 
 pub(crate) use self::client::{AllowedLogin, StoreView};
 pub use self::client::{Client, Source};
+pub(crate) use self::client_ids::{Separator, Tenant};
 pub(crate) use self::cut_off::{ban_of, is_in_deleted_namespace, sent_names};
 pub(crate) use self::key::{LoginKey, Purpose};
 pub use self::least::{Basis, ClientPermissions};
@@ -28,4 +30,4 @@ pub(crate) use self::question::Question;
 pub use self::question::{Asker, LaterQuestions, PastLogin};
 pub(crate) use self::rules::rules_at_login;
 #[cfg(test)]
-pub(crate) use self::{released::GUESS_AFTER_UPGRADE, table::LoginTable};
+pub(crate) use self::table::LoginTable;

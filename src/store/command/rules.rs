@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets};
-use crate::auth::{AclRule, ChainRules, GLOBAL_CHAIN};
+use crate::auth::{AclRule, ChainRules, GLOBAL_CHAIN, Since, is_unset};
 use crate::error::StoreError;
 use crate::history::{ChangeSummary, VersionedObject};
 use crate::key;
@@ -14,11 +14,27 @@ use crate::transaction::Transaction;
 /// Changes the permission rules of a chain. `None` keeps a value.
 ///
 /// The rules outlive the last authenticator of their chain, so that an operator can replace it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateChainRules {
     pub chain: String,
     pub acl: Option<Vec<AclRule>>,
     pub allows_no_match: Option<bool>,
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<3>")]
+    pub denies_forgotten: Option<bool>,
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<3>")]
+    pub client_id_prefix: Option<String>,
+}
+
+impl UpdateChainRules {
+    /// Leaves out the fields of cluster version 3 that change nothing, so that an older cluster accepts the command.
+    #[must_use]
+    pub fn without_unchanged(self, present: &ChainRules) -> Self {
+        Self {
+            denies_forgotten: self.denies_forgotten.filter(|new| *new != present.denies_forgotten),
+            client_id_prefix: self.client_id_prefix.filter(|new| *new != present.client_id_prefix),
+            ..self
+        }
+    }
 }
 
 impl Definition for UpdateChainRules {
@@ -40,6 +56,8 @@ impl Definition for UpdateChainRules {
             chain,
             acl,
             allows_no_match,
+            denies_forgotten,
+            client_id_prefix,
         } = self;
         check_chain(tx, chain)?;
         let key = key::chain_rules(chain);
@@ -51,6 +69,8 @@ impl Definition for UpdateChainRules {
             revision: tx.index,
             updated_at: tx.at,
             updated_by: tx.options.by.clone(),
+            denies_forgotten: denies_forgotten.unwrap_or(old.denies_forgotten),
+            client_id_prefix: client_id_prefix.clone().unwrap_or(old.client_id_prefix),
         };
         tx.put("acl", key, &rules)?;
         Ok(Reply::Done)

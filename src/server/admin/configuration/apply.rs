@@ -6,10 +6,11 @@ use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
 use super::plan::{Plan, Step, object_name};
+use crate::admin::ChainRulesPatch;
 use crate::admin::differences::field_differences;
 use crate::admin::nodes::settings;
 use crate::admin::{Admin, AdminError, AuthenticatorDraft, Call, EffectiveChain, Violation, effective_chain, op};
-use crate::auth::{AclRule, ClusterSettings, GLOBAL_CHAIN, NoAuthenticator};
+use crate::auth::{ClusterSettings, GLOBAL_CHAIN, NoAuthenticator};
 use crate::store::{Role, SettingsChange, VersionContent, VersionedObject, command};
 use crate::wire::pb::v1::planned_change::Action;
 use crate::wire::pb::v1::{ApplyRequest, ApplyResponse, DeclaredRules, PlannedChange};
@@ -32,8 +33,7 @@ pub struct DeclaredState {
 pub struct DeclaredChain {
     pub name: String,
     pub authenticators: Vec<AuthenticatorDraft>,
-    /// With whether an access that matches none is allowed.
-    pub rules: Option<(Vec<AclRule>, bool)>,
+    pub rules: Option<ChainRulesPatch>,
     pub rule_sets: Vec<DeclaredRules>,
 }
 

@@ -6,36 +6,38 @@ use super::plan::{LastChange, Plan, object_name, of_chain};
 use crate::admin::Violation;
 use crate::admin::differences::{difference, rule_difference};
 use crate::admin::rule_sets::name_error;
-use crate::admin::rules::{check_chain_rules, check_rules};
-use crate::auth::{AclRule, RuleSetKey, RuleSetKind, namespace_error};
+use crate::admin::rules::{ChainRulesPatch, check_rules};
+use crate::auth::{AclRule, ChainRules, RuleSetKey, RuleSetKind, namespace_error};
 use crate::store::{VersionedObject, command};
-use crate::wire::pb::v1::DeclaredRules;
 use crate::wire::pb::v1::planned_change::Action;
+use crate::wire::pb::v1::{DeclaredRules, Difference};
 
 impl Plan<'_> {
-    pub(super) fn chain_rules(&mut self, chain: &str, path: &str, declared: Option<(Vec<AclRule>, bool)>) {
-        let Some((acl, allows_no_match)) = declared.or_else(|| self.request.prune.then(Default::default)) else {
+    /// The settings for client IDs and forgotten clients stay as they are unless a file names them, or the plan prunes.
+    pub(super) fn chain_rules(&mut self, chain: &str, path: &str, declared: Option<ChainRulesPatch>) {
+        let prunes = self.request.prune;
+        let Some(mut patch) = declared.or_else(|| prunes.then(Default::default)) else {
             return;
         };
         let (old, path) = (self.admin.store.chain_rules(chain), format!("{path}.rules"));
-        let word = |allows| if allows { "allow" } else { "deny" };
-        let no_match = (old.allows_no_match != allows_no_match)
-            .then(|| difference("no_match", word(old.allows_no_match), word(allows_no_match)));
-        let differences: Vec<_> = rule_difference(&old.acl, &acl).into_iter().chain(no_match).collect();
+        if prunes {
+            patch.denies_forgotten.get_or_insert_default();
+            patch.client_id_prefix.get_or_insert_default();
+        }
+        let allows_no_match = *patch.allows_no_match.get_or_insert_default();
+        let mut differences = Vec::from_iter(rule_difference(&old.acl, patch.acl.get_or_insert_default()));
+        let violations = patch.check();
+        let command = patch.into_command(chain).without_unchanged(&old);
+        differences.extend(setting_differences(&old, &command));
         if differences.is_empty() {
             return;
         }
-        self.refuse(&path, check_chain_rules(&acl));
+        self.refuse(&path, violations);
         self.warnings.extend(
             allows_no_match.then(|| format!("the clients of chain `{chain}` may use every topic that no rule denies")),
         );
         let object = VersionedObject::Rules(chain.to_owned());
         let last = self.last_change(&object, Some((old.revision, old.updated_at, &old.updated_by)));
-        let command = command::UpdateChainRules {
-            chain: chain.to_owned(),
-            acl: Some(acl),
-            allows_no_match: Some(allows_no_match),
-        };
         self.add(
             (Action::Update, object_name(&object), &path),
             differences,
@@ -128,4 +130,24 @@ impl Plan<'_> {
             command.into(),
         );
     }
+}
+
+fn setting_differences(old: &ChainRules, new: &command::UpdateChainRules) -> Vec<Difference> {
+    let no_match = |allows| if allows { "allow" } else { "deny" };
+    let forgotten = |denies| if denies { "deny" } else { "least" };
+    let mut differences = Vec::new();
+    if let Some(allows) = new.allows_no_match.filter(|allows| *allows != old.allows_no_match) {
+        differences.push(difference("no_match", no_match(old.allows_no_match), no_match(allows)));
+    }
+    if let Some(denies) = new.denies_forgotten {
+        differences.push(difference(
+            "forgotten",
+            forgotten(old.denies_forgotten),
+            forgotten(denies),
+        ));
+    }
+    if let Some(prefix) = &new.client_id_prefix {
+        differences.push(difference("client_id_prefix", &old.client_id_prefix, prefix));
+    }
+    differences
 }

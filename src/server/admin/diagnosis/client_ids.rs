@@ -1,10 +1,12 @@
 //! Finds rules that trust a name which another client can have too.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::admin::handle::Admin;
 use crate::auth::{AclRule, AuthenticatorFeed as _, AuthenticatorRecord, UserDirectory as _, UserRecord};
-use crate::backends::ParsedSettings;
+use crate::backends::{ParsedSettings, user_source};
+use crate::store::Role;
 use crate::wire::pb::v1::Finding;
 use crate::wire::pb::v1::finding::Severity;
 
@@ -30,7 +32,7 @@ impl Admin {
         let with_namespaces = all
             .iter()
             .filter(|record| self.store.has_namespaces(&record.key.chain, &record.key.id));
-        let chains: std::collections::BTreeSet<_> = with_namespaces.map(|record| &record.key.chain).collect();
+        let chains: BTreeSet<_> = with_namespaces.map(|record| &record.key.chain).collect();
         let finding = |chain: &String| {
             let rules = self.store.chain_rules(chain);
             let rule = rules.acl.iter().find(|rule| {
@@ -50,6 +52,55 @@ impl Admin {
             ))
         };
         chains.into_iter().filter_map(finding).collect()
+    }
+
+    /// Finds chains in which a tenant can take the client ID of another, and with it the session.
+    pub(super) fn check_shared_client_ids(&self) -> Vec<Finding> {
+        let mut namespaces_by_chain = BTreeMap::<String, BTreeSet<String>>::new();
+        let mut has_separator = false;
+        for record in self.store.authenticators() {
+            let owners = self.store.namespaces_of(&record.key);
+            has_separator |= !owners.is_empty() && user_source(&record).is_some_and(|users| users.separator.is_some());
+            let namespaces = namespaces_by_chain.entry(record.key.chain).or_default();
+            namespaces.extend(owners.iter().map(|(owner, _)| owner.namespace().to_owned()));
+        }
+        let keys = self.store.operators();
+        let brokers: Vec<_> = keys.iter().filter(|key| key.role == Role::Client).collect();
+        if !has_separator && !brokers.is_empty() && brokers.iter().all(|key| key.scope.namespace.is_some()) {
+            return Vec::new();
+        }
+        namespaces_by_chain.retain(|chain, namespaces| {
+            namespaces.len() > 1 && self.store.chain_rules(chain).client_id_prefix.is_empty()
+        });
+        let finding = |(chain, namespaces): (String, BTreeSet<String>)| {
+            let found = format!(
+                "{} namespaces can share a broker, and take each other's client IDs there",
+                namespaces.len()
+            );
+            let advice = format!(
+                "Run `portcullis rules set --chain {chain} --client-id-prefix '${{namespace}}:'`, after the devices have such IDs."
+            );
+            Finding::new(Severity::Warning, "rules", &chain, found, advice)
+        };
+        namespaces_by_chain.into_iter().map(finding).collect()
+    }
+
+    /// Tokens and backends can give a client rules that deny it something, and only its login shows these.
+    pub(super) fn check_forgotten_clients(&self) -> Vec<Finding> {
+        let can_return_rules = |record: &AuthenticatorRecord| {
+            record.enabled && record.mechanism != "cinfo" && user_source(record).is_none()
+        };
+        let records = self.store.authenticators().into_iter().filter(can_return_rules);
+        let mut chains: BTreeSet<_> = records.map(|record| record.key.chain).collect();
+        chains.retain(|chain| !self.store.chain_rules(chain).denies_forgotten);
+        let finding = |chain: String| {
+            let found =
+                "a client without a ticket loses the rules from its token or backend if the nodes forget its login";
+            let advice =
+                format!("If such rules deny topics, run `portcullis rules set --chain {chain} --forgotten deny`.");
+            Finding::new(Severity::Ok, "security", &chain, found, advice)
+        };
+        chains.into_iter().map(finding).collect()
     }
 
     /// A rule through which a client of this authenticator gets the topics of another by taking its client ID.

@@ -235,7 +235,7 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
         "--- --- y21 yyy -yy" Change UpdateAuthenticator => admin.update_authenticator(call, AuthenticatorPatch::default()).await;
         "--- --- y1- yyy -yy" Change ReorderChain => admin.reorder_authenticators(call, None, Vec::new()).await;
         "--- y1- y1- yyy yyy" Read GetRules => admin.get_rules(call).await;
-        "--- --- y1- yyy -yy" Change UpdateRules => admin.update_chain_rules(call, None, Some(false)).await;
+        "--- --- y1- yyy -yy" Change UpdateRules => admin.update_chain_rules(call, crate::admin::ChainRulesPatch { allows_no_match: Some(false), ..Default::default() }).await;
         "--- y21 y21 yyy yyy" Read ListVersions => admin.list_versions(call, part, None).await;
         "--- --- y21 yyy -yy" Change RestoreVersion => admin.restore_version(call, part, 1).await;
 

@@ -59,6 +59,7 @@ impl Admin {
         let mut violations = check_attributes(&draft.attributes);
         violations.extend(check_rules(&draft.acl));
         violations.extend(check_client_id(&draft.client_id));
+        violations.extend(self.check_tenants_client_id(owner, &draft.client_id));
         violations.extend(check_groups(&draft.groups));
         violations.extend(check_rules_inside(&call.scope, &draft.acl));
         violations.extend(check_in_namespace(

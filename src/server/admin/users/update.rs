@@ -75,6 +75,7 @@ impl Admin {
         let mut violations = change.attributes.as_ref().map(check_attributes).unwrap_or_default();
         violations.extend(check_rules(change.acl.as_deref().unwrap_or_default()));
         violations.extend(change.client_id.as_deref().and_then(check_client_id));
+        violations.extend(self.check_tenants_client_id(owner, change.client_id.as_deref().unwrap_or_default()));
         violations.extend(change.groups.as_deref().and_then(check_groups));
         violations.extend(check_rules_inside(
             &call.scope,

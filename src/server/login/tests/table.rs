@@ -167,7 +167,7 @@ async fn prepare(node: &TestNode, kinds: &[Kind]) {
     node.write(command::UpdateChainRules {
         chain: "global".to_owned(),
         acl: Some(rules(&["allow all open"])),
-        allows_no_match: None,
+        ..Default::default()
     });
     create_user(node, &user_key("passwords", "ops")).await;
     for kind in kinds.iter().filter(|kind| kind.has_user) {

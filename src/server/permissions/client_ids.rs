@@ -1,0 +1,47 @@
+//! Keeps the client IDs of tenants apart. A broker finds a session by its client ID alone, so a client with another's ID takes it over.
+
+use crate::auth::{UserDirectory as _, UserName, namespace_error};
+use crate::store::Store;
+
+/// The clients of one namespace in one chain.
+#[derive(Clone, Copy)]
+pub(crate) struct Tenant<'a> {
+    pub(crate) store: &'a Store,
+    pub(crate) chain: &'a str,
+    /// Empty for the clients without a namespace, which have no limit.
+    pub(crate) namespace: &'a str,
+}
+
+/// An authenticator whose users have a namespace in front of their names.
+pub(crate) struct Separator<'a> {
+    pub(crate) authenticator: &'a str,
+    pub(crate) sign: char,
+}
+
+impl Tenant<'_> {
+    /// Why the tenant cannot have this client ID, as the end of a sentence about the ID. `separators` are those of its chain.
+    pub(crate) fn client_id_error<'s>(
+        self,
+        client_id: &str,
+        mut separators: impl Iterator<Item = Separator<'s>>,
+    ) -> Option<String> {
+        if self.namespace.is_empty() || client_id.is_empty() {
+            return None;
+        }
+        if let Some(prefix) = self.store.chain_rules(self.chain).client_id_prefix_of(self.namespace) {
+            // A token can name any text as its namespace, also one that continues the prefix of another.
+            let is_inside = client_id.starts_with(&prefix) && namespace_error(self.namespace).is_none();
+            return (!is_inside).then(|| format!("must begin with `{prefix}`"));
+        }
+        let is_foreign = separators.any(|separator| self.names_other_namespace(client_id, &separator));
+        is_foreign.then(|| "must not begin with the name of another namespace".to_owned())
+    }
+
+    fn names_other_namespace(self, client_id: &str, separator: &Separator<'_>) -> bool {
+        let Some((namespace, user_id)) = client_id.split_once(separator.sign) else {
+            return false;
+        };
+        let owner = UserName { namespace, user_id }.owner(separator.authenticator);
+        namespace != self.namespace && namespace_error(namespace).is_none() && self.store.has_users(self.chain, &owner)
+    }
+}
