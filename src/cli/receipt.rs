@@ -88,8 +88,13 @@ fn describe(receipt: &Receipt, effect: &str) -> String {
             nanos: 0,
         });
         format!(
-            "\nNode {} is silent. It can still accept until {}.",
+            "\nNode {} {}. It can still accept until {}.",
             node.node,
+            if node.is_removed {
+                "was removed while it was silent"
+            } else {
+                "is silent"
+            },
             time(until.as_ref())
         )
     });

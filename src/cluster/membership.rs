@@ -14,10 +14,12 @@ use crate::store::{Reply, WriteOptions, command};
 use crate::wire::pb::peer::v1::leader_request::Request;
 use crate::wire::pb::peer::v1::leader_response::Response;
 use crate::wire::pb::peer::v1::membership_change::Change;
-use crate::wire::pb::peer::v1::{self as pb, MembershipChange, RemoveNode};
+use crate::wire::pb::peer::v1::{self as pb, MembershipChange, RemoveNode, node_request, node_response};
 use crate::wire::pb::v1::NodeRole;
 
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a removal waits for the removed node.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(2);
 /// A node that was silent can become a voter after it has reported for this time.
 pub(super) const STABLE_TIME: Duration = Duration::from_secs(10);
 /// This node learns of a change from the leader within a heartbeat.
@@ -228,6 +230,7 @@ impl Inner {
         // Retired first: after a failure the node is still a member, which learns that it was removed, and the command can be repeated.
         // In the other order its id could be used again.
         self.retire(id, member.incarnation, by, timeout).await?;
+        self.confirm_removal(id, member, timeout).await?;
         if let Some(checked) = checked {
             raft.change_voters(checked, timeout).await?;
         }
@@ -254,6 +257,23 @@ impl Inner {
             Reply::Refused(why) => Err(ClusterError::Refused(why.to_string())),
             _ => Ok(()),
         }
+    }
+
+    /// Asks a retired node whether it knows that. Otherwise receipts name it for as long as it can decide logins.
+    async fn confirm_removal(&self, id: u64, member: &Member, timeout: Duration) -> Result<(), ClusterError> {
+        if self.store.unconfirmed_removals().iter().all(|(other, _)| *other != id) {
+            return Ok(());
+        }
+        let question = node_request::Request::AwaitRevision(self.store.applied().index);
+        let response = self
+            .peers
+            .execute(&member.peer_node(id), question, CONFIRMATION_TIMEOUT)
+            .await;
+        if matches!(response, Ok(Some(node_response::Response::Result(_)))) {
+            let envelope = self.envelope(WriteOptions::system(), command::ConfirmRemoval(id).into());
+            self.propose(self.encode(&envelope)?, timeout).await?;
+        }
+        Ok(())
     }
 
     async fn transfer(&self, to: u64, timeout: Duration) -> Result<u64, ClusterError> {

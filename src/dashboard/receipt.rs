@@ -27,8 +27,13 @@ impl Session {
                 .unwrap_or_default()
                 .plus(std::time::Duration::from_secs(1));
             format!(
-                " {} is silent, and can still accept until {}.",
+                " {} {}, and can still accept until {}.",
                 node_name(node.node),
+                if node.is_removed {
+                    "was removed while it was silent"
+                } else {
+                    "is silent"
+                },
                 format::time(until, "%-d %b %T")
             )
         });

@@ -109,6 +109,7 @@ macro_rules! commands {
 
         /// A replicated change. It is refused if what it changes does not exist, or what it creates does, unless noted otherwise.
         #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        #[expect(clippy::large_enum_variant, reason = "changes of users are the largest commands, and the most frequent")]
         pub enum Command {
             $($(#[$condition])* $name($name),)*
         }
@@ -210,6 +211,7 @@ commands! {
     configuration::ApplyConfiguration,
     end_logins::EndLogins,
     end_logins::AnnounceEndOfTickets,
+    cluster::ConfirmRemoval,
     #[cfg(feature = "next-version")]
     cluster::NextVersionProbe,
 }

@@ -56,6 +56,8 @@ pub(super) const UPGRADED_TO_TICKETS: u8 = 26;
 pub(super) const VALID_FROM: u8 = 27;
 /// By name.
 const DELETED_NAMESPACES: u8 = 28;
+/// When each node was removed that has not confirmed its removal, by id.
+pub(super) const UNCONFIRMED_REMOVALS: u8 = 29;
 
 pub(super) fn valid_from(authenticator: &AuthenticatorKey) -> Vec<u8> {
     named(VALID_FROM, &[&authenticator.chain, &authenticator.id])

@@ -8,7 +8,7 @@ use super::error::StoreError;
 use super::handle::Store;
 use super::key;
 use super::transaction::{ApplyError, Transaction};
-use crate::auth::{AuthenticatorKey, Moment, UserRecord};
+use crate::auth::{AuthenticatorKey, Moment, Timestamp, UserRecord};
 
 /// The first cluster version with these records, and so with tickets.
 pub const TICKETS_VERSION: u32 = 3;
@@ -51,6 +51,14 @@ impl Store {
         let moment = user.logins_valid_from();
         let upgrade = decoded.upgraded_to_tickets.unwrap_or_default();
         (decoded.cluster_version >= TICKETS_VERSION && moment.revision > upgrade.revision).then_some(moment)
+    }
+
+    /// The removed nodes that may not know of their removal, each with its id and the time of that.
+    pub fn unconfirmed_removals(&self) -> Vec<(u64, Timestamp)> {
+        let keys = self.view().keys_with(&[key::UNCONFIRMED_REMOVALS]).unwrap_or_default();
+        keys.iter()
+            .filter_map(|key| Some((key::number(key)?, self.get(key)?)))
+            .collect()
     }
 
     /// A user for decisions about its connected clients. Its password stays encrypted, which saves time.

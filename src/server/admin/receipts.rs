@@ -12,6 +12,8 @@ use crate::wire::pb::timestamp;
 use crate::wire::pb::v1::{Receipt, SilentNode};
 
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// A change has the time at which it was proposed. Nodes can be fresh without it until it is committed.
+const COMMIT_MARGIN: Duration = Duration::from_secs(5);
 
 impl Admin {
     /// A node's staleness counts from a moment at which it had all committed changes. For a node that lacks this one, that moment
@@ -37,7 +39,19 @@ impl Admin {
                 Err(_) => receipt.silent_nodes.push(SilentNode {
                     node: answer.node,
                     may_accept_until: Some(timestamp(now.plus(self.longest_staleness(answer.node)))),
+                    is_removed: false,
                 }),
+            }
+        }
+        let members = self.cluster.membership().members;
+        for (node, removed_at) in self.store.unconfirmed_removals() {
+            let end = removed_at.plus(COMMIT_MARGIN + self.longest_staleness(node));
+            if now < end && !members.contains_key(&node) {
+                receipt.silent_nodes.push(SilentNode {
+                    node,
+                    may_accept_until: Some(timestamp(end)),
+                    is_removed: true,
+                });
             }
         }
         Ok(receipt)

@@ -129,7 +129,31 @@ impl Definition for RetireNode {
         let key = key::numbered(key::RETIRED_NODES, &[id]);
         if !tx.exists(&key) {
             tx.put("incarnation", key, &incarnation)?;
+            if tx.has_tickets() {
+                let removed_at = tx.at;
+                tx.put("id", key::numbered(key::UNCONFIRMED_REMOVALS, &[id]), &removed_at)?;
+            }
         }
+        Ok(Reply::Done)
+    }
+}
+
+/// Records that the node with this id knows of its removal, and so decides no more logins.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConfirmRemoval(pub u64);
+
+impl Definition for ConfirmRemoval {
+    const SINCE: u32 = TICKETS_VERSION;
+    const ROLE: Option<Role> = Some(Role::Admin);
+    const SECRETS: Secrets<Self> = None;
+    const IS_ALLOWED_ON_LOW_DISK: bool = true;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        None
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        tx.remove(key::numbered(key::UNCONFIRMED_REMOVALS, &[self.0]));
         Ok(Reply::Done)
     }
 }
