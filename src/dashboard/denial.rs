@@ -40,9 +40,11 @@ pub(super) async fn page(session: Session, Path(id): Path<String>) -> Result<Res
                 [&login.username, &login.client_id],
                 view.record.key.in_namespace(&login.namespace),
             );
-            let name = names.into_iter().find(|name| admin.local_user(&owner, name).is_ok())?;
+            let (name, user) = names
+                .into_iter()
+                .find_map(|name| Some((name, admin.user_of_login(&owner, name).ok()?)))?;
             Some((
-                urls::user(&owner, name, ""),
+                urls::user(&user.key.owner(), &user.key.user_id, ""),
                 name,
                 words::authenticator(&view.record.key.id),
             ))

@@ -221,7 +221,6 @@ pub(super) async fn create(
 ) -> Result<Response, PageError> {
     let call = session.call(op::CreateUser, key.in_namespace(input.text("namespace").trim()))?;
     let authenticator = session.authenticator(&key)?;
-    let owner = call.target();
     let mut errors = FormErrors::default();
     let draft = UserDraft {
         user_id: input.text("user_id").to_owned(),
@@ -240,7 +239,7 @@ pub(super) async fn create(
             Ok(user) if user.generated.is_some() => return Ok(password_page(&session, &authenticator, &user, "")),
             Ok(user) => {
                 let flash = Flash::new(format!("{} can log in.", user.key.user_id));
-                return Ok(flash.redirect(&urls::authenticator(owner, "/users")));
+                return Ok(flash.redirect(&urls::authenticator(&user.key.owner(), "/users")));
             }
             Err(AdminError::AlreadyExists { .. }) => FormErrors::new("user_id", "already exists"),
             Err(error) => FormErrors::from(&error),
@@ -256,7 +255,10 @@ pub(super) async fn edit(
     UserName(user_id): UserName,
 ) -> Result<Response, PageError> {
     let authenticator = session.authenticator(&key)?;
-    let user = session.admin().local_user(&key, &user_id)?;
+    let admin = session.admin();
+    let user = admin
+        .local_user(&key, &user_id)
+        .or_else(|_| admin.user_of_login(&key, &user_id))?;
     let (form, errors) = (form_data(&user), FormErrors::default());
     Ok(edit_page(&session, &authenticator, &user, &form, &errors))
 }

@@ -176,9 +176,14 @@ pub(super) async fn redirect_to_users(session: Session) -> Response {
 pub(super) async fn list(
     session: Session,
     OwnerInUrl(owner): OwnerInUrl,
-    Query(query): Query<UserListQuery>,
+    Query(mut query): Query<UserListQuery>,
 ) -> Result<Response, PageError> {
     let owner = session.call(op::ListUsers, owner)?.target().clone();
+    if let Some(claimed) = session.admin().claimed_user(&owner, &query.prefix) {
+        let list = urls::authenticator(&claimed.owner(), "/users");
+        query.prefix = claimed.user_id;
+        return Ok(redirect(&query.url(&list, "", "")));
+    }
     let (admin, url, why_disabled) = (
         session.admin(),
         urls::authenticator(&owner, "/users"),

@@ -44,6 +44,15 @@ impl Store {
                 .count(&key::namespaces_of(&authenticator.chain, &authenticator.id))
     }
 
+    /// Whether the ID of some user of this owner begins with the prefix.
+    pub fn has_user_with_prefix(&self, owner: &AuthenticatorKey, prefix: &str) -> bool {
+        let table = key::users_of(owner);
+        let start = key::user(&owner.chain, &owner.id, prefix);
+        let view = self.view();
+        let first = view.blocks.records_from(&table, &start).next();
+        first.is_some_and(|(key, _)| key.starts_with(&start))
+    }
+
     fn owners(&self, start: &[u8]) -> Vec<(AuthenticatorKey, u64)> {
         let tables = self.view().blocks.prefixes(start, usize::MAX);
         tables

@@ -1,12 +1,13 @@
 //! Reads and changes the rules of groups, user names, client IDs and namespaces.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::access::{Call, op};
 use super::error::AdminError;
 use super::handle::Admin;
 use super::paging::{ListPage, name_before, page_size, token_after};
 use super::rules::{check_rules, check_rules_inside};
+use crate::admin::users::prefixes::options_of_part;
 use crate::auth::{AclRule, RuleSet, RuleSetKey, RuleSetKind, group_error};
 use crate::fields::Violation;
 use crate::store::command;
@@ -62,7 +63,10 @@ impl Admin {
         name: &str,
     ) -> Result<RuleSet, AdminError> {
         let namespace = call.namespace(namespace)?;
-        let set = self.store.rule_set(&call.target.0, &namespace, kind, name);
+        let chain = &call.target.0;
+        let (own_namespace, own_name) = self.meant_name(chain, &namespace, kind, name);
+        let set = self.store.rule_set(chain, &own_namespace, kind, &own_name);
+        let set = set.or_else(|| self.store.rule_set(chain, &namespace, kind, name));
         set.ok_or_else(|| {
             AdminError::not_found(
                 &format!("rule set of the {}", kind.noun()),
@@ -87,13 +91,47 @@ impl Admin {
         AdminError::unless_empty(check_sets(call, &namespace, &sets))?;
         self.require_finalised("rules of groups, names and namespaces need")
             .await?;
-        let command = command::SetRuleSets {
-            chain: call.target.0.clone(),
-            namespace,
-            sets,
-            only_new,
-        };
-        Ok(self.write(&call.options, command).await?.revision)
+        let chain = &call.target.0;
+        let mut by_namespace = BTreeMap::<String, Vec<NewRuleSet>>::new();
+        for (kind, name, acl) in sets {
+            let (own_namespace, own_name) = self.meant_name(chain, &namespace, kind, &name);
+            // Earlier releases have stored such a name as a whole. Its rules can still be removed.
+            let removes_whole_name = acl.is_empty() && self.store.rule_set(chain, &namespace, kind, &name).is_some();
+            if removes_whole_name {
+                by_namespace
+                    .entry(namespace.clone())
+                    .or_default()
+                    .push((kind, name, acl));
+            } else {
+                by_namespace
+                    .entry(own_namespace)
+                    .or_default()
+                    .push((kind, own_name, acl));
+            }
+        }
+        let mut revision = 0;
+        for (part, (namespace, sets)) in by_namespace.into_iter().enumerate() {
+            let command = command::SetRuleSets {
+                chain: chain.clone(),
+                namespace,
+                sets,
+                only_new,
+            };
+            revision = self
+                .write(&options_of_part(&call.options, part), command)
+                .await?
+                .revision;
+        }
+        Ok(revision)
+    }
+
+    /// The namespace and the name under which clients find the rules. A user name can begin with its namespace.
+    fn meant_name(&self, chain: &str, namespace: &str, kind: RuleSetKind, name: &str) -> (String, String) {
+        let claimed = (kind == RuleSetKind::Username).then(|| self.claimed_user_in(Some(chain), namespace, name));
+        match claimed.flatten() {
+            Some(user) => (user.owner().namespace().to_owned(), user.user_id),
+            None => (namespace.to_owned(), name.to_owned()),
+        }
     }
 }
 

@@ -22,6 +22,7 @@ use crate::auth::ClientIdentity;
 use crate::auth::ClientRules;
 use crate::auth::Credentials;
 use crate::auth::UserDirectory as _;
+use crate::auth::UserKey;
 use crate::auth::{AuthenticatorKey, ChainRules, Timestamp};
 use crate::backends::user_source;
 use crate::cluster::NodeStatus;
@@ -196,6 +197,19 @@ impl ClusterView {
             now: self.admin.clock.now(),
         };
         rules_at_login(login, view)
+    }
+
+    /// The user in the namespace with which a name begins, if logins read the name in this way.
+    pub fn claimed_user(&self, owner: &AuthenticatorKey, name: &str) -> Option<UserKey> {
+        self.admin.claimed_user(&self.own(owner).ok()?, name)
+    }
+
+    /// The user that a login with this name finds.
+    pub fn user_of_login(&self, owner: &AuthenticatorKey, name: &str) -> Result<User, AdminError> {
+        match self.claimed_user(owner, name) {
+            Some(claimed) => self.local_user(&claimed.owner(), &claimed.user_id),
+            None => self.local_user(owner, name),
+        }
     }
 
     /// Counting all users can take as long as reading them.

@@ -46,7 +46,14 @@ pub struct UserDraft {
 impl Admin {
     /// Creates a user in the database of the call and in those that the draft names, or in none. Returns the user in the first one.
     pub async fn create_user(&self, call: &Call<op::CreateUser>, mut draft: UserDraft) -> Result<User, AdminError> {
-        let (options, owner) = (&call.options, &call.target);
+        let options = &call.options;
+        let mut owner = call.target.clone();
+        self.catch_up_for_prefixes(&owner, &draft.user_id).await?;
+        if let Some(claimed) = self.claimed_user(&owner, &draft.user_id) {
+            owner = claimed.owner();
+            draft.user_id = claimed.user_id;
+        }
+        let owner = &owner;
         if !draft.also_in.is_empty() {
             call.require_within(&ChainName(owner.chain.clone()))?;
         }

@@ -119,6 +119,10 @@ impl Admin {
     ) -> Result<UserList, AdminError> {
         request.owner.clone_from(&call.target);
         self.ensure_linearizable().await?;
+        if let Some(claimed) = self.claimed_user(&request.owner, &request.prefix) {
+            request.owner = claimed.owner();
+            request.prefix = claimed.user_id;
+        }
         self.local_users(call.role, request, true).await
     }
 

@@ -44,13 +44,24 @@ impl Admin {
         namespace: &str,
         user_id: &str,
     ) -> Result<Unlocked, AdminError> {
-        let namespace = &call.namespace(namespace)?;
-        audit_object(&AuthenticatorKey::default().in_namespace(namespace), user_id);
+        let namespace = call.namespace(namespace)?;
+        let claimed = self.claimed_user_in(None, &namespace, user_id);
+        let mut warnings = Vec::new();
+        if claimed.is_some() {
+            // Backends, and databases without the separator, count the whole name.
+            warnings = self.unlock(&name_of(&namespace, user_id)).await;
+        }
+        let user = claimed.unwrap_or_else(|| AuthenticatorKey::default().in_namespace(&namespace).user(user_id));
+        let owner = user.owner();
+        let namespace = owner.namespace();
+        let user_id = user.user_id.as_str();
+        audit_object(&owner, user_id);
         if let Some(why) = stored_user_id_error(user_id) {
             return Err(AdminError::invalid("user_id", why));
         }
         let lock = self.lock_of(namespace, user_id);
-        let warnings = self.unlock(&name_of(namespace, user_id)).await;
+        warnings.extend(self.unlock(&name_of(namespace, user_id)).await);
+        warnings.dedup();
         Ok(Unlocked { lock, warnings })
     }
 

@@ -10,6 +10,7 @@ pub(crate) mod list;
 pub(crate) mod locks;
 pub(crate) mod names;
 pub(crate) mod passwords;
+pub(crate) mod prefixes;
 pub(crate) mod rehash;
 pub(crate) mod rotate;
 pub(crate) mod update;

@@ -71,8 +71,12 @@ impl Admin {
         if let Some(fault) = stored_user_id_error(user_id) {
             return Err(AdminError::invalid("user_id", fault));
         }
-        let names = self.stored_names(owner, vec![user_id.to_owned()]).await?;
-        Ok(owner.user(names.first().map_or(user_id, String::as_str)))
+        self.catch_up_for_prefixes(owner, user_id).await?;
+        let mut key = self.meant_user(owner, user_id)?;
+        if let Some(stored) = self.stored_names(&key.owner(), vec![key.user_id.clone()]).await?.pop() {
+            key.user_id = stored;
+        }
+        Ok(key)
     }
 
     /// The names under which these users are stored. In a SCRAM database, a name that no user has means its SASLprep form.

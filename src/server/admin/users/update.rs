@@ -12,9 +12,12 @@ use crate::admin::users::create::{check_attributes, check_client_id};
 use crate::admin::users::list::User;
 use crate::admin::users::names::stored_user_id_error;
 use crate::admin::users::passwords::NewPassword;
+use crate::admin::users::prefixes::options_of_part;
 use crate::auth::OldPassword;
 use crate::auth::{AclRule, Timestamp};
+use crate::auth::{AuthenticatorKey, UserKey};
 use crate::fields::Violation;
+use crate::store::{ChangeRecord, WriteOptions};
 use crate::store::{Command, Reply, UserChange, command};
 use crate::wire::pb::v1::BatchDeleteUsersResponse;
 
@@ -48,8 +51,9 @@ impl Admin {
         user_id: &str,
         mut patch: UserPatch,
     ) -> Result<User, AdminError> {
-        let (options, owner) = (&call.options, &call.target);
-        let key = self.find_user_key(owner, user_id).await?;
+        let options = &call.options;
+        let key = self.find_user_key(&call.target, user_id).await?;
+        let owner = &key.owner();
         // Only a new password depends on the settings of the authenticator.
         if patch.password.is_some() || self.store.authenticator(&owner.authenticator()).is_none() {
             self.ensure_linearizable().await?;
@@ -120,10 +124,8 @@ impl Admin {
         user_id: &str,
         deletion: u64,
     ) -> Result<User, AdminError> {
-        let (options, owner) = (&call.options, &call.target);
-        let key = owner.user(user_id);
-        let command = command::RestoreUser { key, deletion };
-        self.user_from_outcome(options, self.write(options, command).await?)
+        let (key, deletion) = self.find_deletion(call, user_id, Some(deletion)).await?;
+        self.restore(call, key, deletion).await
     }
 
     /// The same for the last deletion of this name by the same operator.
@@ -132,27 +134,86 @@ impl Admin {
         call: &Call<op::RestoreUser>,
         user_id: &str,
     ) -> Result<User, AdminError> {
-        let (options, owner) = (&call.options, &call.target);
-        let key = self.find_user_key(owner, user_id).await?;
-        self.ensure_linearizable().await?;
-        let (user_id, can_restore) = (key.user_id.clone(), true);
-        let summary = Command::from(command::DeleteUser { key, can_restore }).summary();
-        let deletion = self
-            .store
-            .changes()
-            .find(|change| change.by == options.by && Some(&change.summary) == summary.as_ref())
-            .ok_or_else(|| AdminError::not_found("deleted user", &user_id))?;
-        self.restore_user(call, &user_id, deletion.revision).await
+        let (key, deletion) = self.find_deletion(call, user_id, None).await?;
+        self.restore(call, key, deletion).await
     }
 
-    /// Deletes several users in one write. It is no error if some do not exist.
+    async fn restore(&self, call: &Call<op::RestoreUser>, key: UserKey, deletion: u64) -> Result<User, AdminError> {
+        let outcome = self
+            .write(&call.options, command::RestoreUser { key, deletion })
+            .await?;
+        self.user_from_outcome(&call.options, outcome)
+    }
+
+    /// The user with this name that the caller has deleted at a revision, or else last. Also returns that revision.
+    async fn find_deletion(
+        &self,
+        call: &Call<op::RestoreUser>,
+        user_id: &str,
+        revision: Option<u64>,
+    ) -> Result<(UserKey, u64), AdminError> {
+        let meant = self.find_user_key(&call.target, user_id).await?;
+        let whole = call.target.user(user_id);
+        if let Some(revision) = revision.filter(|_| meant == whole) {
+            return Ok((meant, revision));
+        }
+        self.ensure_linearizable().await?;
+        let summary_of = |key: &UserKey| {
+            Command::from(command::DeleteUser {
+                key: key.clone(),
+                can_restore: true,
+            })
+            .summary()
+        };
+        let candidates = [&meant, &whole].map(|key| (key, summary_of(key)));
+        let is_wanted = |change: &ChangeRecord| {
+            change.by == call.options.by && revision.is_none_or(|revision| revision == change.revision)
+        };
+        let found = self.store.changes().filter(is_wanted).find_map(|change| {
+            let (key, _) = candidates
+                .iter()
+                .find(|(_, summary)| summary.as_ref() == Some(&change.summary))?;
+            Some((UserKey::clone(key), change.revision))
+        });
+        found.ok_or_else(|| AdminError::not_found("deleted user", &meant.user_id))
+    }
+
+    /// Deletes several users, in one write for each namespace. It is no error if some do not exist.
     pub async fn delete_users(
         &self,
         call: &Call<op::DeleteUsers>,
         user_ids: Vec<String>,
     ) -> Result<BatchDeleteUsersResponse, AdminError> {
-        let (options, owner) = (&call.options, call.target.clone());
         check_names(&user_ids)?;
+        let reader = self.prefix_reader(&call.target);
+        if reader.is_some() {
+            self.ensure_linearizable().await?;
+        }
+        let mut by_owner = BTreeMap::<AuthenticatorKey, Vec<String>>::new();
+        for name in &user_ids {
+            let key = reader
+                .as_ref()
+                .map_or_else(|| Ok(call.target.user(name)), |reader| reader.existing(name))?;
+            by_owner.entry(key.owner()).or_default().push(key.user_id);
+        }
+        let mut total = BatchDeleteUsersResponse::default();
+        for (part, (owner, names)) in by_owner.into_iter().enumerate() {
+            let response = self
+                .delete_users_of(&options_of_part(&call.options, part), owner, names)
+                .await?;
+            total.deleted += response.deleted;
+            total.missing += response.missing;
+            total.revision = response.revision;
+        }
+        Ok(total)
+    }
+
+    async fn delete_users_of(
+        &self,
+        options: &WriteOptions,
+        owner: AuthenticatorKey,
+        user_ids: Vec<String>,
+    ) -> Result<BatchDeleteUsersResponse, AdminError> {
         // Two names can become the same stored name.
         let user_ids: BTreeSet<_> = self.stored_names(&owner, user_ids).await?.into_iter().collect();
         let command = command::DeleteUsers {

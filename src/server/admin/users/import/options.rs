@@ -5,6 +5,7 @@ use std::io::Read;
 use crate::admin::error::AdminError;
 use crate::admin::users::names::user_database;
 use crate::admin::users::passwords::choose_algorithm;
+use crate::admin::users::prefixes::PrefixReader;
 use crate::auth::AuthenticatorKey;
 use crate::hash::Algorithm;
 use crate::store::OnConflict;
@@ -80,6 +81,8 @@ pub struct ImportOptions {
     pub has_preview: bool,
     /// The import sets it if the cluster cannot store namespaces, groups and rotations yet.
     pub is_before_finalising: bool,
+    /// The import sets it if the names of the authenticator can begin with a namespace.
+    pub prefixes: Option<PrefixReader>,
 }
 
 impl From<ImportUsersHeader> for ImportOptions {
@@ -101,6 +104,7 @@ impl From<ImportUsersHeader> for ImportOptions {
             },
             owner: user_database(&header.chain, &header.authenticator).in_namespace(&header.namespace),
             is_before_finalising: false,
+            prefixes: None,
             dry_run: header.dry_run,
             all_or_nothing: header.all_or_nothing,
             algorithm: header.algorithm,

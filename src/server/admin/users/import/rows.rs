@@ -18,6 +18,7 @@ use crate::admin::users::create::{check_attributes, check_client_id};
 use crate::admin::users::create::{check_groups, check_in_namespace};
 use crate::admin::users::names::stored_name;
 use crate::admin::users::passwords::{CheckedPassword, NewPassword};
+use crate::admin::users::prefixes::PrefixReader;
 use crate::auth::{AclRule, LastLogin, OldPassword, namespace_error};
 use crate::auth::{PasswordRecord, Secret};
 use crate::fields::Violation;
@@ -106,6 +107,7 @@ pub(super) struct RowChecker {
     algorithms: Algorithms,
     /// Of all rows; empty if each names its own.
     namespace: String,
+    prefixes: Option<PrefixReader>,
     is_before_finalising: bool,
     /// The first refused hash means that the whole file was made by another algorithm.
     expects_other_hashes: bool,
@@ -121,6 +123,7 @@ impl RowChecker {
         Self {
             password_type: options.password_type,
             namespace: options.owner.namespace().to_owned(),
+            prefixes: options.prefixes.clone(),
             is_before_finalising: options.is_before_finalising,
             // A SCRAM authenticator accepts no other hashes, so another algorithm would not help.
             expects_other_hashes: options.algorithm.is_empty()
@@ -141,11 +144,27 @@ impl RowChecker {
         self.seen.len() >= MAX_REMEMBERED_USERS
     }
 
+    /// If a name begins with a namespace, gives that to the row and returns the rest. A row that names another namespace stays as it is.
+    fn move_prefix_to_column(&self, name: &str, row: &mut FileRow) -> Option<String> {
+        let claimed = self.prefixes.as_ref()?.claimed(name)?;
+        let owner = claimed.owner();
+        if !is_missing(&row.namespace) && row.namespace.as_str().map(str::trim) != Some(owner.namespace()) {
+            return None;
+        }
+        row.namespace = owner.namespace().into();
+        Some(claimed.user_id)
+    }
+
     /// Validates a row. The outer error ends the import.
     pub(super) fn check(&mut self, line: u64, mut row: FileRow) -> Result<Result<ImportedUser, BadRow>, AdminError> {
         let mut faults = Vec::new();
         let name = take("user_id", text(row.user_id.take()), &mut faults).unwrap_or_default();
-        let user_id = stored_name(&name, self.algorithms.of_hashes.is_scram()).map(String::from);
+        let local_name = self.move_prefix_to_column(&name, &mut row);
+        let user_id = stored_name(
+            local_name.as_deref().unwrap_or(&name),
+            self.algorithms.of_hashes.is_scram(),
+        )
+        .map(String::from);
         if let (Err(why), true) = (&user_id, faults.is_empty()) {
             faults.push(Violation::new("user_id", why));
         }

@@ -135,6 +135,7 @@ impl Admin {
     ) -> Result<ImportMessages, AdminError> {
         audit_object(&options.owner, "");
         options.is_before_finalising = self.store.cluster_version() < 2;
+        options.prefixes = self.prefix_reader(&options.owner);
         let algorithms = Algorithms::new(&options, self.algorithm_of(&options.owner)?)?;
         let id = match options.request_id.as_str() {
             "" => uuid::Uuid::new_v4().to_string(),
