@@ -1,5 +1,6 @@
 //! Tests of logins and later questions about topics. They use the real store and authenticators, but no cluster.
 
 mod credentials;
+mod model;
 mod node;
 mod table;

@@ -1,0 +1,319 @@
+//! Takes a step in the model and in the product, and then asks both about each connected client.
+//!
+//! Each place where a caller without a ticket may get another answer is a rule that `docs/tickets.md` states.
+
+use std::time::Duration;
+
+use super::commands::{make_change, proof};
+use super::reference::{Stored, TrueClient, Who};
+use super::steps::{Credential, Step, TOPICS};
+use crate::auth::Clock as _;
+use crate::login::tests::node::{Names, TestNode, publish};
+use crate::permissions::{Asker, LoginTable, PastLogin};
+use crate::store::{NEWEST_VERSION, command};
+
+const MAX_CONNECTIONS: usize = 14;
+/// About five entries.
+const SMALL_TABLE_BYTES: usize = 1500;
+/// The manual says that the name of a deleted user is denied for a day.
+const ALMOST_A_DAY: Duration = Duration::from_secs(23 * 3600);
+
+/// How often the runs have reached each case.
+#[derive(Debug, Default)]
+pub(super) struct Counts {
+    steps: u64,
+    allowed_logins: u64,
+    denied_logins: u64,
+    allowed_by_ticket: u64,
+    cut_off_by_ticket: u64,
+    equal_by_names: u64,
+    with_namesake: u64,
+    forgotten: u64,
+}
+
+struct Connected {
+    client: TrueClient,
+    session: PastLogin,
+    /// Whether the node has saved its login.
+    is_saved: bool,
+    can_be_forgotten: bool,
+    /// Its login is from before a restore or a new key.
+    is_of_old_cluster: bool,
+    /// The node cannot tell it from a later client that has taken the place of its remembered login.
+    is_replaced: bool,
+    ended_at: Option<Duration>,
+}
+
+pub(super) struct Comparison<'a> {
+    node: TestNode,
+    stored: Stored,
+    backup: Stored,
+    connections: Vec<Connected>,
+    /// Also those that have disconnected.
+    all_clients: Vec<TrueClient>,
+    has_small_table: bool,
+    counts: &'a mut Counts,
+}
+
+impl Counts {
+    pub(super) fn has_each_kind(&self) -> bool {
+        let logins = [self.allowed_logins, self.denied_logins];
+        let answers = [
+            self.allowed_by_ticket,
+            self.cut_off_by_ticket,
+            self.equal_by_names,
+            self.with_namesake,
+            self.forgotten,
+        ];
+        logins.into_iter().chain(answers).all(|count| count > self.steps / 20)
+    }
+}
+
+impl<'a> Comparison<'a> {
+    pub(super) fn new(has_small_table: bool, counts: &'a mut Counts) -> Self {
+        let mut comparison = Self {
+            node: TestNode::new(NEWEST_VERSION),
+            stored: Stored::default(),
+            backup: Stored::default(),
+            connections: Vec::new(),
+            all_clients: Vec::new(),
+            has_small_table,
+            counts,
+        };
+        // The model knows nothing of guesses.
+        let mut change = command::SettingsChange::default();
+        change.guess_limit.unknown = Some(0);
+        change.guess_limit.known = Some(0);
+        comparison.node.write(command::UpdateSettings { change });
+        if has_small_table {
+            comparison.node.caches.memory.table = LoginTable::with_limit(SMALL_TABLE_BYTES);
+        }
+        comparison
+    }
+
+    fn now(&self) -> Duration {
+        Duration::from_millis(self.node.clock.now().0)
+    }
+
+    /// Fails with the first difference.
+    pub(super) async fn take(&mut self, step: &Step) -> Result<(), String> {
+        self.counts.steps += 1;
+        // A token names its expiry in whole seconds.
+        self.node
+            .clock
+            .advance(Duration::from_millis(1000 - self.node.clock.now().0 % 1000));
+        let now = self.now();
+        match step {
+            Step::LogIn(names, credential) => self.log_in(names, credential).await?,
+            Step::Change(change) => {
+                make_change(&self.node, change, now).await;
+                self.stored.change(
+                    change,
+                    now,
+                    self.connections.iter_mut().map(|connected| &mut connected.client),
+                );
+            }
+            Step::Wait(time) => self.node.clock.advance(*time),
+            Step::Restart => {
+                self.node.save_logins();
+                self.node.start_again();
+                self.connections
+                    .iter_mut()
+                    .for_each(|connected| connected.is_saved = true);
+            }
+            Step::Crash => {
+                self.node.start_again();
+                self.connections
+                    .iter_mut()
+                    .for_each(|connected| connected.can_be_forgotten |= !connected.is_saved);
+            }
+            Step::BackUp => {
+                self.node.back_up();
+                self.backup = self.stored.clone();
+            }
+            Step::Restore => {
+                self.node.restore();
+                self.stored = self.backup.clone();
+                self.end_all_logins();
+            }
+            Step::ReplaceKeyAfterCompromise => {
+                self.node.replace_logins_key();
+                self.end_all_logins();
+            }
+        }
+        for connected in self
+            .connections
+            .iter_mut()
+            .filter(|connected| connected.client.is_ended)
+        {
+            connected.ended_at.get_or_insert(now);
+        }
+        (0..self.connections.len()).try_for_each(|number| self.compare(number))
+    }
+
+    fn end_all_logins(&mut self) {
+        for connected in &mut self.connections {
+            connected.client.is_ended = true;
+            connected.can_be_forgotten = true;
+            connected.is_of_old_cluster = true;
+        }
+    }
+
+    async fn log_in(&mut self, names: &Names, credential: &Credential) -> Result<(), String> {
+        let now = self.now();
+        let expected = self.stored.log_in(names, credential, now);
+        let (client, connection) = match (expected, self.node.log_in(names, &proof(credential, now)).await) {
+            (Some(client), Ok(connection)) => (client, connection),
+            (None, Err(_)) => {
+                self.counts.denied_logins += 1;
+                return Ok(());
+            }
+            (expected, real) => return Err(format!("the login gives {expected:?} in the model, but {real:?}")),
+        };
+        self.counts.allowed_logins += 1;
+        for earlier in &mut self.connections {
+            earlier.can_be_forgotten |= self.has_small_table;
+            let is_cut_off = self.stored.is_cut_off(&earlier.client, now);
+            earlier.is_replaced |=
+                takes_names_of(&client, &earlier.client) && (is_cut_off || is_same_client(&client, &earlier.client));
+        }
+        self.all_clients.push(client.clone());
+        self.connections.push(Connected {
+            client,
+            session: connection.session,
+            is_saved: false,
+            can_be_forgotten: false,
+            is_of_old_cluster: false,
+            is_replaced: false,
+            ended_at: None,
+        });
+        if self.connections.len() > MAX_CONNECTIONS {
+            self.connections.remove(0);
+        }
+        Ok(())
+    }
+
+    /// The topics that the product allows.
+    fn real_topics(&self, asker: Asker, client: &TrueClient, past: &PastLogin) -> Vec<&'static str> {
+        let permissions = self.node.permissions(asker, &client.names, past);
+        TOPICS
+            .into_iter()
+            .filter(|topic| publish(&permissions, &client.names, topic).denial.is_none())
+            .collect()
+    }
+
+    fn true_topics(&self, client: &TrueClient) -> Vec<&'static str> {
+        TOPICS
+            .into_iter()
+            .filter(|topic| self.stored.allows(client, topic, self.now()))
+            .collect()
+    }
+
+    fn compare(&mut self, number: usize) -> Result<(), String> {
+        let connected = &self.connections[number];
+        let client = &connected.client;
+        let expected = self.true_topics(client);
+        let is_cut_off = self.stored.is_cut_off(client, self.now());
+        let difference = |how: &str, real: &[&str], limit: &[&str]| {
+            Err(format!("{how}, {client:?} may use {real:?} and not {limit:?}"))
+        };
+
+        let by_ticket = self.real_topics(Asker::Broker, client, &connected.session);
+        if by_ticket != expected {
+            return difference("with its ticket", &by_ticket, &expected);
+        }
+        let check = self
+            .node
+            .permissions(Asker::Watcher, &client.names, &connected.session)
+            .cut_off();
+        if check.is_some() != is_cut_off {
+            return Err(format!("a check of {client:?} says {check:?}"));
+        }
+        self.counts.allowed_by_ticket += u64::from(!expected.is_empty());
+        self.counts.cut_off_by_ticket += u64::from(is_cut_off);
+
+        let by_names = self.real_topics(Asker::Broker, client, &PastLogin::default());
+        let is_within = |limit: &[&str]| by_names.iter().all(|topic| limit.contains(topic));
+        let has_namesake = self
+            .all_clients
+            .iter()
+            .filter(|other| takes_names_of(other, client))
+            .count()
+            > 1;
+        if connected.is_replaced || connected.can_be_forgotten && has_namesake {
+            return Ok(());
+        }
+        if connected.can_be_forgotten {
+            self.counts.forgotten += 1;
+            let limit = [expected, self.limit_if_forgotten(connected)].concat();
+            return if is_within(&limit) {
+                Ok(())
+            } else {
+                difference("forgotten", &by_names, &limit)
+            };
+        }
+        if has_namesake {
+            self.counts.with_namesake += 1;
+            return if is_within(&expected) {
+                Ok(())
+            } else {
+                difference("beside a namesake", &by_names, &expected)
+            };
+        }
+        self.counts.equal_by_names += 1;
+        if by_names == expected {
+            Ok(())
+        } else {
+            difference("by its names", &by_names, &expected)
+        }
+    }
+
+    /// A forgotten client is never a superuser. Otherwise it counts as its user is now, or as a client without rules of its own.
+    fn limit_if_forgotten(&self, connected: &Connected) -> Vec<&'static str> {
+        let mut client = connected.client.clone();
+        let has_other_chain = self.stored.chain_of(&client.names) != client.chain;
+        let is_long_gone = connected.ended_at.is_some_and(|end| self.now() > end + ALMOST_A_DAY);
+        let mut limit = TOPICS.to_vec();
+        if !connected.is_of_old_cluster && !has_other_chain && !is_long_gone {
+            client.is_ended = false;
+            if !matches!(client.who, Who::User(_)) {
+                client.who = Who::Anybody;
+                client.namespace.clone_from(&client.names.namespace);
+            }
+            limit = self.true_topics(&client);
+        }
+        limit.retain(|topic| *topic != "admin");
+        limit
+    }
+}
+
+/// Whether a question about `other` without a ticket can find the login of `client`.
+fn takes_names_of(client: &TrueClient, other: &TrueClient) -> bool {
+    let (own, asked) = (&client.names, &other.names);
+    let is_found_in_namespace =
+        own.namespace == asked.namespace || !client.namespace.is_empty() && client.namespace == asked.namespace;
+    own.operator == asked.operator
+        && own.username == asked.username
+        && own.client_id == asked.client_id
+        && is_found_in_namespace
+}
+
+/// Whether both are the same user, or have the same subject.
+fn is_same_client(one: &TrueClient, other: &TrueClient) -> bool {
+    let has_same_proof = match (&one.who, &other.who) {
+        (
+            Who::Token { subject, rights, .. },
+            Who::Token {
+                subject: other,
+                rights: others,
+                ..
+            },
+        ) => {
+            let has_same_rights = (rights.is_superuser, &rights.rules, rights.group)
+                == (others.is_superuser, &others.rules, others.group);
+            subject == other && (!subject.is_empty() || has_same_rights)
+        }
+        (one, other) => one == other,
+    };
+    has_same_proof && one.chain == other.chain && one.namespace == other.namespace
+}

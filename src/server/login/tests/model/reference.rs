@@ -1,0 +1,419 @@
+//! The reference model. It follows `docs/permissions.md`, `revocation.md` and `fleets.md`, and shares no code with the product.
+//!
+//! It has no revisions, tickets or caches: an event that ends a login marks the client.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::steps::{Authenticator, Change, Credential, Name, Rights, Rule, RuleOwner, UserPlace};
+use crate::auth::RuleSetKind;
+use crate::login::tests::credentials::Mechanism;
+use crate::login::tests::node::Names;
+
+/// What operators have stored. A backup is a copy of it.
+#[derive(Clone, Default)]
+pub(super) struct Stored {
+    /// In the order in which they are asked.
+    authenticators: Vec<Authenticator>,
+    disabled: BTreeSet<Authenticator>,
+    pub(super) users: BTreeMap<UserPlace, User>,
+    /// The namespace and the user name.
+    bans: BTreeSet<(Name, Name)>,
+    chain_rules: BTreeMap<Name, Vec<Rule>>,
+    shared_rules: BTreeMap<RuleOwner, Vec<Rule>>,
+    deleted_namespaces: BTreeSet<String>,
+}
+
+#[derive(Clone)]
+pub(super) struct User {
+    rights: Rights,
+    end: Option<Duration>,
+    is_disabled: bool,
+}
+
+/// A connected client.
+#[derive(Clone, Debug)]
+pub(super) struct TrueClient {
+    pub(super) names: Names,
+    pub(super) chain: Name,
+    pub(super) namespace: String,
+    pub(super) who: Who,
+    /// An event has ended its login for good.
+    pub(super) is_ended: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Who {
+    User(UserPlace),
+    Token {
+        authenticator: Authenticator,
+        subject: Name,
+        names_namespace: bool,
+        rights: Rights,
+        end: Option<Duration>,
+    },
+    /// A certificate without a user, with its name in its namespace.
+    Certificate {
+        authenticator: Authenticator,
+        name: String,
+    },
+    /// A chain without an enabled authenticator has admitted it.
+    Anybody,
+}
+
+/// What one authenticator says about a login.
+enum Answer {
+    Unknown,
+    Denied,
+    Allowed { namespace: String, who: Who },
+}
+
+impl Stored {
+    /// Makes a change, and marks the clients whose login it ends.
+    pub(super) fn change<'a>(
+        &mut self,
+        change: &Change,
+        now: Duration,
+        clients: impl Iterator<Item = &'a mut TrueClient>,
+    ) {
+        let exists = match change {
+            Change::DeleteNamespace(name) => self.has_anything_in(name),
+            _ => true,
+        };
+        if exists {
+            clients.for_each(|client| client.is_ended |= ends_login(change, client));
+            self.store(change, now);
+        }
+    }
+
+    fn store(&mut self, change: &Change, now: Duration) {
+        let user_with = |rights: &Rights, is_disabled| User {
+            rights: rights.clone(),
+            end: rights.lifetime.map(|lifetime| now + lifetime),
+            is_disabled,
+        };
+        match *change {
+            Change::CreateUser(place, _) if self.users.contains_key(&place) => {}
+            Change::CreateUser(place, ref rights) | Change::ImportUser(place, ref rights)
+                if self.authenticators.contains(&place.authenticator) =>
+            {
+                self.users.insert(place, user_with(rights, false));
+                self.deleted_namespaces.remove(place.namespace);
+            }
+            Change::SetRights(place, ref rights) => {
+                self.users
+                    .entry(place)
+                    .and_modify(|user| *user = user_with(rights, user.is_disabled));
+            }
+            Change::SetDisabled(place, is_disabled) => {
+                self.users
+                    .entry(place)
+                    .and_modify(|user| user.is_disabled = is_disabled);
+            }
+            Change::DeleteUser(place) => drop(self.users.remove(&place)),
+            Change::SetBanned {
+                namespace,
+                username,
+                is_banned,
+            } => set(&mut self.bans, (namespace, username), is_banned),
+            Change::CreateAuthenticator(new) if !self.authenticators.contains(&new) => {
+                self.authenticators.push(new);
+                self.disabled.remove(&new);
+            }
+            Change::SetEnabled(authenticator, is_enabled) => set(&mut self.disabled, authenticator, !is_enabled),
+            Change::DeleteAuthenticator(deleted) => {
+                self.authenticators.retain(|other| *other != deleted);
+                self.users.retain(|place, _| place.authenticator != deleted);
+            }
+            Change::DeleteNamespace(name) => {
+                self.users.retain(|place, _| place.namespace != name);
+                self.bans.retain(|(namespace, _)| *namespace != name);
+                self.shared_rules.retain(|owner, _| owner.namespace != name);
+                self.deleted_namespaces.insert(name.to_owned());
+            }
+            Change::SetChainRules(chain, ref rules) if self.has_chain(chain) => {
+                drop(self.chain_rules.insert(chain, rules.clone()))
+            }
+            Change::SetRules(owner, ref rules) if rules.is_empty() => drop(self.shared_rules.remove(&owner)),
+            Change::SetRules(owner, ref rules) if self.has_chain(owner.chain) => {
+                self.shared_rules.insert(owner, rules.clone());
+                self.deleted_namespaces.remove(owner.namespace);
+            }
+            _ => {}
+        }
+    }
+
+    fn has_anything_in(&self, name: &str) -> bool {
+        self.users.keys().any(|place| place.namespace == name)
+            || self.bans.iter().any(|(namespace, _)| *namespace == name)
+            || self.shared_rules.keys().any(|owner| owner.namespace == name)
+    }
+
+    fn has_chain(&self, chain: &str) -> bool {
+        chain == "global"
+            || self
+                .authenticators
+                .iter()
+                .any(|authenticator| authenticator.chain == chain)
+    }
+
+    pub(super) fn chain_of(&self, names: &Names) -> Name {
+        if names.listener == "plant" && self.has_chain("plant") {
+            "plant"
+        } else {
+            "global"
+        }
+    }
+
+    fn is_enabled(&self, authenticator: Authenticator) -> bool {
+        self.authenticators.contains(&authenticator) && !self.disabled.contains(&authenticator)
+    }
+
+    /// `None` if the login is denied.
+    pub(super) fn log_in(&self, names: &Names, credential: &Credential, now: Duration) -> Option<TrueClient> {
+        let chain = self.chain_of(names);
+        let mut client = TrueClient {
+            names: names.clone(),
+            chain,
+            namespace: names.namespace.clone(),
+            who: Who::Anybody,
+            is_ended: false,
+        };
+        let asked: Vec<_> = self
+            .authenticators
+            .iter()
+            .filter(|one| one.chain == chain && self.is_enabled(**one))
+            .collect();
+        if asked
+            .iter()
+            .any(|authenticator| self.is_claim_banned(**authenticator, names, credential))
+        {
+            return None;
+        }
+        if !asked.is_empty() {
+            let mut answers = asked
+                .iter()
+                .map(|authenticator| self.ask(**authenticator, names, credential, now));
+            let Answer::Allowed { namespace, who } = answers.find(|answer| !matches!(answer, Answer::Unknown))? else {
+                return None;
+            };
+            client.namespace = namespace;
+            client.who = who;
+        }
+        (!self.is_cut_off(&client, now)).then_some(client)
+    }
+
+    /// Bans are checked before the chain, also in the namespace in which a database would look the name up.
+    fn is_claim_banned(&self, authenticator: Authenticator, names: &Names, credential: &Credential) -> bool {
+        let checks_secret = match credential {
+            Credential::Password | Credential::Token { .. } => authenticator.mechanism == Mechanism::Password,
+            Credential::Scram => authenticator.mechanism == Mechanism::Scram,
+            Credential::Certificate => false,
+        };
+        let (namespace, id) = self.look_up(authenticator, names);
+        checks_secret && (self.is_banned(namespace, id) || self.is_banned(namespace, &names.username))
+    }
+
+    fn ask(&self, authenticator: Authenticator, names: &Names, credential: &Credential, now: Duration) -> Answer {
+        let (namespace, id) = self.look_up(authenticator, names);
+        let user = self.find_user(authenticator, namespace, id);
+        let as_user = |place: UserPlace| Answer::Allowed {
+            namespace: place.namespace.to_owned(),
+            who: Who::User(place),
+        };
+        match (authenticator.mechanism, credential) {
+            (Mechanism::Password, Credential::Password) => user.map_or(Answer::Unknown, as_user),
+            (Mechanism::Password, Credential::Token { .. }) => user.map_or(Answer::Unknown, |_| Answer::Denied),
+            (Mechanism::Scram, Credential::Scram) => user.map_or(Answer::Denied, as_user),
+            (Mechanism::Certificate, Credential::Certificate) => {
+                user.map_or_else(|| self.certificate_without_user(authenticator, names), as_user)
+            }
+            (Mechanism::Token, Credential::Token { namespace, .. })
+                if names.is_limited() && *namespace != names.namespace =>
+            {
+                Answer::Denied
+            }
+            (
+                Mechanism::Token,
+                Credential::Token {
+                    subject,
+                    namespace,
+                    rights,
+                },
+            ) => Answer::Allowed {
+                namespace: if namespace.is_empty() {
+                    names.namespace.clone()
+                } else {
+                    (*namespace).to_owned()
+                },
+                who: Who::Token {
+                    authenticator,
+                    subject,
+                    names_namespace: !namespace.is_empty(),
+                    rights: Rights {
+                        is_superuser: rights.is_superuser && !names.is_limited(),
+                        ..rights.clone()
+                    },
+                    end: rights.lifetime.map(|lifetime| now + lifetime),
+                },
+            },
+            _ => Answer::Unknown,
+        }
+    }
+
+    fn certificate_without_user(&self, authenticator: Authenticator, names: &Names) -> Answer {
+        let (namespace, name) = names
+            .username
+            .split_once(':')
+            .unwrap_or((&names.namespace, &names.username));
+        let names_other_namespace = !names.namespace.is_empty() && namespace != names.namespace;
+        let has_user_outside = self.find_user(authenticator, "", &names.username).is_some();
+        if names_other_namespace || has_user_outside || names.is_limited() && !names.username.contains(':') {
+            return Answer::Denied;
+        }
+        Answer::Allowed {
+            namespace: namespace.to_owned(),
+            who: Who::Certificate {
+                authenticator,
+                name: name.to_owned(),
+            },
+        }
+    }
+
+    /// The namespace and the ID with which a database looks a client up.
+    fn look_up<'a>(&self, authenticator: Authenticator, names: &'a Names) -> (&'a str, &'a str) {
+        let (namespace, id) = match names.username.split_once(':') {
+            Some((prefix, id)) if names.namespace.is_empty() || names.namespace == prefix => (prefix, id),
+            _ => (names.namespace.as_str(), names.username.as_str()),
+        };
+        let mut places = self.users.keys().filter(|place| place.authenticator == authenticator);
+        // For SCRAM, a namespace that the broker names falls back only while no SCRAM user has a namespace.
+        let any_namespace_counts = authenticator.mechanism == Mechanism::Scram && !names.namespace.is_empty();
+        let has_users =
+            places.any(|place| place.namespace == namespace || any_namespace_counts && !place.namespace.is_empty());
+        if has_users || names.is_limited() {
+            (namespace, id)
+        } else {
+            ("", &names.username)
+        }
+    }
+
+    fn find_user(&self, authenticator: Authenticator, namespace: &str, id: &str) -> Option<UserPlace> {
+        let mut places = self.users.keys().copied();
+        places.find(|place| place.authenticator == authenticator && place.namespace == namespace && place.id == id)
+    }
+
+    fn is_banned(&self, namespace: &str, username: &str) -> bool {
+        self.bans
+            .iter()
+            .any(|(scope, name)| *name == username && (scope.is_empty() || *scope == namespace))
+    }
+
+    pub(super) fn is_cut_off(&self, client: &TrueClient, now: Duration) -> bool {
+        let names = &client.names;
+        let has_ended = |end: Option<Duration>| end.is_some_and(|end| end <= now);
+        let is_banned = |name: &str| self.is_banned(&client.namespace, name);
+        let is_in_deleted_namespace =
+            self.deleted_namespaces.contains(&client.namespace) || self.deleted_namespaces.contains(&names.namespace);
+        let is_out = match &client.who {
+            Who::User(place) => {
+                let is_blocked = self
+                    .users
+                    .get(place)
+                    .is_none_or(|user| user.is_disabled || has_ended(user.end));
+                let whole_name = format!("{}:{}", place.namespace, place.id);
+                is_blocked || !self.is_enabled(place.authenticator) || is_banned(place.id) || is_banned(&whole_name)
+            }
+            Who::Token {
+                authenticator,
+                subject,
+                names_namespace,
+                rights,
+                end,
+            } => {
+                let has_own_rights = !rights.rules.is_empty() || rights.group.is_some() || *names_namespace;
+                !self.is_enabled(*authenticator)
+                    || is_banned(subject)
+                    || is_in_deleted_namespace
+                    || has_own_rights && has_ended(*end)
+            }
+            Who::Certificate { authenticator, name } => {
+                !self.is_enabled(*authenticator) || is_banned(name) || is_in_deleted_namespace
+            }
+            Who::Anybody => is_in_deleted_namespace,
+        };
+        is_out || client.is_ended || is_banned(&names.username) || self.is_banned(&names.namespace, &names.username)
+    }
+
+    pub(super) fn allows(&self, client: &TrueClient, topic: &str, now: Duration) -> bool {
+        if self.is_cut_off(client, now) {
+            return false;
+        }
+        let mut rights = Rights::default();
+        let mut username = client.names.username.as_str();
+        match &client.who {
+            Who::User(place) => {
+                rights = self.users[place].rights.clone();
+                username = place.id;
+            }
+            Who::Token { rights: own, end, .. } => {
+                rights = own.clone();
+                rights.is_superuser &= end.is_none_or(|end| now < end);
+            }
+            Who::Certificate { name, .. } => username = name,
+            Who::Anybody => {}
+        }
+        let owners = [
+            (RuleSetKind::ClientId, client.names.client_id.as_str()),
+            (RuleSetKind::Username, username),
+            (RuleSetKind::Group, rights.group.unwrap_or("none")),
+            (RuleSetKind::Namespace, ""),
+        ];
+        let shared = owners
+            .into_iter()
+            .flat_map(|(kind, name)| self.shared_rules_of(client, kind, name));
+        let mut rules = rights
+            .rules
+            .iter()
+            .chain(shared)
+            .chain(self.chain_rules.get(client.chain).into_iter().flatten());
+        let matches = |rule: &&Rule| {
+            rule.topic
+                .replace("${namespace}", &client.namespace)
+                .replace("${username}", username)
+                == topic
+        };
+        rights.is_superuser || rules.find(matches).is_some_and(|rule| rule.allows)
+    }
+
+    fn shared_rules_of(&self, client: &TrueClient, kind: RuleSetKind, name: &str) -> &[Rule] {
+        let is_own = |owner: &RuleOwner| owner.chain == client.chain && owner.namespace == client.namespace;
+        let found = self
+            .shared_rules
+            .iter()
+            .find(|(owner, _)| is_own(owner) && owner.kind == kind && owner.name == name);
+        found.map_or(&[], |(_, rules)| rules)
+    }
+}
+
+/// Disabling and banning only last until they are undone. These changes end a login for good.
+fn ends_login(change: &Change, client: &TrueClient) -> bool {
+    match (change, &client.who) {
+        (Change::DeleteNamespace(name), _) => client.namespace == *name || client.names.namespace == *name,
+        (Change::ReplacePassword(place) | Change::DeleteUser(place), Who::User(own)) => place == own,
+        (Change::DeleteAuthenticator(deleted), Who::User(own)) => *deleted == own.authenticator,
+        (
+            Change::DeleteAuthenticator(changed) | Change::PurgeCache(changed),
+            Who::Token { authenticator, .. } | Who::Certificate { authenticator, .. },
+        ) => changed == authenticator,
+        _ => false,
+    }
+}
+
+fn set<T: Ord>(set: &mut BTreeSet<T>, value: T, is_member: bool) {
+    if is_member {
+        set.insert(value);
+    } else {
+        set.remove(&value);
+    }
+}

@@ -1,0 +1,290 @@
+//! What can happen in a run. All choices are from a few names, so that they meet often.
+
+use std::time::Duration;
+
+use proptest::prelude::Rng as _;
+use proptest::test_runner::{RngAlgorithm, TestRng};
+
+use crate::auth::RuleSetKind;
+use crate::login::tests::credentials::Mechanism;
+use crate::login::tests::node::Names;
+
+pub(super) type Name = &'static str;
+
+/// No rule allows `admin`.
+pub(super) const TOPICS: [Name; 9] = [
+    "a",
+    "b",
+    "c",
+    "acme/x",
+    "zeta/x",
+    "u/ada",
+    "u/bob",
+    "u/acme:ada",
+    "admin",
+];
+const NAMESPACES: [Name; 4] = ["", "", "acme", "zeta"];
+const USERS: [Name; 3] = ["ada", "ada", "bob"];
+const SENT_NAMES: [Name; 5] = ["ada", "ada", "bob", "acme:ada", "zeta:ada"];
+const GROUP: Name = "quarantine";
+const AUTHENTICATORS: [Authenticator; 7] = [
+    Authenticator::new("global", "tokens", Mechanism::Token),
+    Authenticator::new("global", "passwords", Mechanism::Password),
+    Authenticator::new("global", "spare", Mechanism::Password),
+    Authenticator::new("global", "scram", Mechanism::Scram),
+    Authenticator::new("global", "certificates", Mechanism::Certificate),
+    Authenticator::new("plant", "passwords", Mechanism::Password),
+    Authenticator::new("plant", "scram", Mechanism::Scram),
+];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Authenticator {
+    pub(super) chain: Name,
+    pub(super) id: Name,
+    pub(super) mechanism: Mechanism,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct UserPlace {
+    pub(super) authenticator: Authenticator,
+    pub(super) namespace: Name,
+    pub(super) id: Name,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Rule {
+    pub(super) allows: bool,
+    pub(super) topic: Name,
+}
+
+/// What a user or a token gives a client.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Rights {
+    pub(super) is_superuser: bool,
+    pub(super) rules: Vec<Rule>,
+    pub(super) group: Option<Name>,
+    /// It ends this long after the step.
+    pub(super) lifetime: Option<Duration>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Credential {
+    Password,
+    Scram,
+    Certificate,
+    Token {
+        subject: Name,
+        namespace: Name,
+        rights: Rights,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct RuleOwner {
+    pub(super) chain: Name,
+    pub(super) namespace: Name,
+    pub(super) kind: RuleSetKind,
+    pub(super) name: Name,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Step {
+    LogIn(Names, Credential),
+    Change(Change),
+    Wait(Duration),
+    Restart,
+    /// The logins since the last restart are lost.
+    Crash,
+    BackUp,
+    Restore,
+    ReplaceKeyAfterCompromise,
+}
+
+/// What an operator does. The store can refuse it.
+#[derive(Clone, Debug)]
+pub(super) enum Change {
+    CreateUser(UserPlace, Rights),
+    SetRights(UserPlace, Rights),
+    /// With the password that the user has.
+    ImportUser(UserPlace, Rights),
+    SetDisabled(UserPlace, bool),
+    ReplacePassword(UserPlace),
+    RotateWithOverlap(UserPlace),
+    DeleteUser(UserPlace),
+    SetBanned {
+        namespace: Name,
+        username: Name,
+        is_banned: bool,
+    },
+    CreateAuthenticator(Authenticator),
+    SetEnabled(Authenticator, bool),
+    DeleteAuthenticator(Authenticator),
+    PurgeCache(Authenticator),
+    DeleteNamespace(Name),
+    SetChainRules(Name, Vec<Rule>),
+    SetRules(RuleOwner, Vec<Rule>),
+}
+
+impl Authenticator {
+    const fn new(chain: Name, id: Name, mechanism: Mechanism) -> Self {
+        Self { chain, id, mechanism }
+    }
+}
+
+pub(super) struct Dice(TestRng);
+
+impl Dice {
+    pub(super) fn new(seed: u64) -> Self {
+        Self(TestRng::from_seed(RngAlgorithm::ChaCha, &seed.to_le_bytes().repeat(4)))
+    }
+
+    fn below(&mut self, limit: usize) -> usize {
+        self.0.next_u32() as usize % limit
+    }
+
+    fn one_in(&mut self, count: usize) -> bool {
+        self.below(count) == 0
+    }
+
+    fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.below(choices.len())]
+    }
+
+    /// A cluster with most authenticators, some rules and some users.
+    pub(super) fn first_steps(&mut self) -> Vec<Step> {
+        let authenticators = AUTHENTICATORS.into_iter().filter(|_| !self.one_in(5));
+        let mut changes: Vec<_> = authenticators.map(Change::CreateAuthenticator).collect();
+        changes.extend(["global", "plant"].map(|chain| Change::SetChainRules(chain, self.chain_rules())));
+        changes.extend((0..14).map(|_| self.new_user()));
+        changes.into_iter().map(Step::Change).chain([Step::BackUp]).collect()
+    }
+
+    pub(super) fn step(&mut self) -> Step {
+        match self.below(200) {
+            0..80 => Step::LogIn(self.names(), self.credential()),
+            80..186 => Step::Change(self.change()),
+            186..190 => Step::Wait(Duration::from_secs(self.pick(&[2400, 2400, 9 * 3600]))),
+            190..194 => Step::Restart,
+            194..196 => Step::Crash,
+            196..198 => Step::BackUp,
+            198 => Step::Restore,
+            _ => Step::ReplaceKeyAfterCompromise,
+        }
+    }
+
+    fn change(&mut self) -> Change {
+        match self.below(100) {
+            0..18 => self.new_user(),
+            18..26 => self.with_rights(Change::SetRights),
+            26..30 => self.with_rights(Change::ImportUser),
+            30..40 => Change::SetDisabled(self.user(), self.one_in(2)),
+            40..45 => Change::ReplacePassword(self.user()),
+            45..48 => Change::RotateWithOverlap(self.user()),
+            48..56 => Change::DeleteUser(self.user()),
+            56..68 => Change::SetBanned {
+                namespace: self.pick(&["", "acme"]),
+                username: self.pick(&["ada", "acme:ada", "stolen"]),
+                is_banned: self.one_in(4),
+            },
+            68..76 => Change::CreateAuthenticator(self.pick(&AUTHENTICATORS)),
+            76..84 => Change::SetEnabled(self.pick(&AUTHENTICATORS), !self.one_in(4)),
+            84..87 => Change::DeleteAuthenticator(self.pick(&AUTHENTICATORS)),
+            87..89 => Change::PurgeCache(self.pick(&AUTHENTICATORS)),
+            89..92 => Change::DeleteNamespace(self.pick(&["acme", "zeta"])),
+            92..94 => Change::SetChainRules(self.pick(&["global", "plant"]), self.chain_rules()),
+            _ => Change::SetRules(self.rule_owner(), self.rules()),
+        }
+    }
+
+    fn new_user(&mut self) -> Change {
+        self.with_rights(Change::CreateUser)
+    }
+
+    fn with_rights(&mut self, change: fn(UserPlace, Rights) -> Change) -> Change {
+        let user = self.user();
+        let mut rights = self.rights();
+        rights.is_superuser &= user.namespace.is_empty();
+        change(user, rights)
+    }
+
+    fn user(&mut self) -> UserPlace {
+        UserPlace {
+            authenticator: self.pick(&AUTHENTICATORS[1..]),
+            namespace: self.pick(&NAMESPACES),
+            id: self.pick(&USERS),
+        }
+    }
+
+    fn rights(&mut self) -> Rights {
+        Rights {
+            is_superuser: self.one_in(4),
+            rules: self.rules(),
+            group: self.one_in(3).then_some(GROUP),
+            lifetime: self.one_in(4).then_some(Duration::from_secs(3600)),
+        }
+    }
+
+    fn rules(&mut self) -> Vec<Rule> {
+        let count = self.below(3);
+        let rule = |_| Rule {
+            allows: self.one_in(2),
+            topic: self.pick(&TOPICS[..5]),
+        };
+        (0..count).map(rule).collect()
+    }
+
+    fn chain_rules(&mut self) -> Vec<Rule> {
+        let allowed = ["a", "b", "${namespace}/x", "u/${username}"]
+            .into_iter()
+            .filter(|_| !self.one_in(5));
+        allowed.map(|topic| Rule { allows: true, topic }).collect()
+    }
+
+    fn rule_owner(&mut self) -> RuleOwner {
+        let namespace = self.pick(&NAMESPACES);
+        let (kind, name) = match self.below(4) {
+            0 => (RuleSetKind::ClientId, "c1"),
+            1 => (RuleSetKind::Username, "ada"),
+            2 if !namespace.is_empty() => (RuleSetKind::Namespace, ""),
+            _ => (RuleSetKind::Group, GROUP),
+        };
+        RuleOwner {
+            chain: self.pick(&["global", "global", "plant"]),
+            namespace,
+            kind,
+            name,
+        }
+    }
+
+    fn names(&mut self) -> Names {
+        let brokers = [
+            ("one", ""),
+            ("one", ""),
+            ("two", ""),
+            ("one", "acme"),
+            ("two", "zeta"),
+            ("acme", "acme"),
+        ];
+        let (operator, namespace) = self.pick(&brokers);
+        Names {
+            operator: operator.to_owned(),
+            listener: self.pick(&["tcp", "tcp", "tcp", "plant"]).to_owned(),
+            namespace: namespace.to_owned(),
+            username: self.pick(&SENT_NAMES).to_owned(),
+            client_id: self.pick(&["c1", "c1", "c2", "c3"]).to_owned(),
+        }
+    }
+
+    fn credential(&mut self) -> Credential {
+        match self.below(10) {
+            0..4 => Credential::Password,
+            4 => Credential::Scram,
+            5..7 => Credential::Certificate,
+            _ => Credential::Token {
+                subject: self.pick(&["", "ada", "stolen"]),
+                namespace: self.pick(&NAMESPACES),
+                rights: self.rights(),
+            },
+        }
+    }
+}
