@@ -30,6 +30,8 @@ pub(super) struct Authenticators {
     /// Whether the settings are complete, so that rows without an authenticator were not in use.
     knows_all: bool,
     pub(super) namespaces: BTreeSet<String>,
+    /// Some listener does not authenticate its clients.
+    pub(super) has_open_listener: bool,
 }
 
 impl Authenticators {
@@ -80,8 +82,10 @@ impl Authenticators {
                 .pointer(&format!("{parent}/enable_authn"))
                 .is_some_and(|enabled| enabled == false || enabled == "false")
             {
+                all.has_open_listener = true;
                 output.loss(format!(
-                    "The listener `{chain}` does not authenticate. That stays a setting of the broker."
+                    "The listener `{chain}` does not authenticate, so its clients get only the rules of their names and of the chain. \
+                     For that, the new lines require tickets, which need EMQX 5.7 or later."
                 ))?;
             }
         }

@@ -44,6 +44,7 @@ authorization {
     url = "http://127.0.0.1:7603/emqx/authorize"
     headers { authorization = "Bearer KEY" }
     body { username = "${username}", clientid = "${clientid}", peerhost = "${peerhost}", listener = "${listener}"
+      ticket = "${client_attrs.portcullis}"
       namespace = "${client_attrs.tns}", action = "${action}", topic = "${topic}", qos = "${qos}", retain = "${retain}" }
   }]
 }"#;
@@ -124,7 +125,16 @@ pub fn emqx(files: &EmqxFiles, output: &mut Output, progress: Progress<'_>) -> a
             ..rules.clone()
         })?;
     }
-    output.line(BROKER_FILE, &BROKER_LINES)
+    output.line(BROKER_FILE, &broker_lines(authenticators.has_open_listener))
+}
+
+/// On a listener without authentication a client can send any name, so only a ticket may give it the rights of a user.
+fn broker_lines(has_open_listener: bool) -> String {
+    if has_open_listener {
+        BROKER_LINES.replace("body { ", "body { require_ticket = \"true\", ")
+    } else {
+        BROKER_LINES.to_owned()
+    }
 }
 
 fn is_acl_conf(content: &str) -> bool {
