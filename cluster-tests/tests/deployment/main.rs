@@ -1,5 +1,6 @@
 //! Tests of everything in `deploy/`, and of upgrades.
 
+mod connected_clients;
 mod containers; // the guide, compose, the Debian package and Kubernetes
 mod monitoring;
 mod upgrade;

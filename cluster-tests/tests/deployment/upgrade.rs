@@ -12,6 +12,7 @@ use portcullis::store::{Command, NEWEST_VERSION};
 use portcullis::wire::pb::v1::FinaliseRequest;
 
 use crate::ROOT;
+use crate::connected_clients::ConnectedClients;
 
 /// Restarts a node with another program. Every login at the other nodes must succeed meanwhile. Returns their number.
 async fn replace(cluster: &mut Cluster, id: u64, binary: &str) -> Result<u64> {
@@ -104,20 +105,29 @@ async fn upgrade_from(release: Release) -> Result<()> {
     let mut cluster = Options::new(old, 3).with_small_snapshots().start().await?;
     create_user(&cluster.client(1).await?, "ada", "pw").await?;
     cluster.agree().await?;
+    let mut connected = ConnectedClients::start(&cluster, release.name).await?;
     let (load, mut users, mut logins) = (Load::start(&cluster, 2, Duration::from_millis(20))?, Vec::new(), 0);
     for (round, binary) in [new, old, new].into_iter().enumerate() {
         for id in cluster.ids() {
+            connected.connect_more().await?;
             logins += replace(&mut cluster, id, binary).await?;
             users.extend(write_and_retry(&cluster, &format!("step-{round}-{id}")).await?);
+            connected.check().await?;
         }
     }
     let finalised = wait_for("the end of the upgrade", async || finalise(&cluster).await.map(Some)).await?;
     ensure!(finalised == NEWEST_VERSION);
     // Each node now replays a log, and opens a state, that both programs have written.
     for id in cluster.ids() {
+        connected.connect_more().await?;
+        connected.check().await?;
         logins += replace(&mut cluster, id, new).await?;
         users.extend(write_and_retry(&cluster, &format!("finalised-{id}")).await?);
     }
+    println!(
+        "{} clients of Mosquitto have kept their topics",
+        connected.check().await?
+    );
     let acknowledged = load.finish().await?;
     ensure!(
         acknowledged.len() >= 50,

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use cluster_tests::calls::{
-    create_authenticator, create_user, import, login, message, set_algorithm, set_max_staleness, transfer_leadership,
+    create_authenticator, create_user, get_user, import, login, message, set_algorithm, set_max_staleness,
+    transfer_leadership,
 };
 use cluster_tests::proxy::Fault;
 use cluster_tests::token_fixtures::{hs256_authenticator, hs256_token};
@@ -239,5 +240,78 @@ async fn a_reader_continues_at_another_node_and_a_silent_node_keeps_its_receipt(
         "the silent node still decides"
     );
     cluster.heal();
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_receipt_names_a_node_that_was_removed_while_it_was_silent() -> Result<()> {
+    let cluster = Cluster::start(node_binary!(), 4).await?;
+    let shell = Shell::new(&cluster, 1)?;
+    transfer_leadership(&cluster.client(1).await?, 1).await?;
+    shell.script("user create ada --generate\ncluster remove 4").await?;
+    assert!(
+        shell
+            .text("user disable ada --wait")
+            .await?
+            .contains("3 of 3 nodes refuse ada")
+    );
+
+    cluster.node(3)?.pause()?;
+    shell.text("cluster remove 3").await?;
+    let output = shell.run("ban add --username ada --wait").await?;
+    cluster.node(3)?.resume()?;
+    let text = String::from_utf8(output.stdout)?;
+    assert!(
+        text.contains("2 of 3 nodes") && text.contains("Node 3 was removed while it was silent"),
+        "{text}"
+    );
+    assert_eq!(output.status.code(), Some(3));
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_import_cuts_off_only_the_clients_whose_password_it_changes() -> Result<()> {
+    let cluster = Cluster::start(node_binary!(), 1).await?;
+    let (shell, client) = (Shell::new(&cluster, 1)?, cluster.client(1).await?);
+    let import_fleet = async |password: &str| {
+        let rows: String = (0..150).map(|number| format!("u{number},{password}\n")).collect();
+        import(
+            &client,
+            v1::ImportUsersHeader::default(),
+            format!("user_id,password\nsame,pw\n{rows}").into(),
+        )
+        .await
+    };
+    // The MD5 of `pw`. The first login replaces it by a stronger hash.
+    let import_weak = "user import - --algorithm '{\"name\":\"md5\",\"salt_position\":\"disable\"}' \
+                       <<< user_id,password_hash\nweak,8fe4c11451281c094a6578e6ddbf5eed\n";
+    shell
+        .text("authenticator update password_based:built_in_database --set allow_legacy_hashes=true")
+        .await?;
+    shell.text(import_weak).await?;
+    import_fleet("pw").await?;
+    shell
+        .script("user create rotated --password-stdin <<< pw\nuser create changed --password-stdin <<< pw")
+        .await?;
+    let mut clients = Vec::new();
+    for name in ["u7", "same", "rotated", "changed", "weak"] {
+        let response = login(&client, name, "pw").await?;
+        clients.push(json!({"username": name, "clientId": "test", "ticket": response.ticket}));
+        clients.push(json!({"username": name, "loginRevision": response.revision}));
+    }
+    wait_for("the stronger hash", async || {
+        Ok((get_user(&client, "weak").await?.hash != "md5").then_some(()))
+    })
+    .await?;
+
+    shell
+        .script("user rotate rotated --generate --overlap 7d\nuser update changed --attribute site=north")
+        .await?;
+    shell.text(import_weak).await?;
+    let counts = import_fleet("new").await?;
+    assert_eq!((counts.replaced, counts.unchanged), (150, 1));
+    let check = message::<v1::CheckClientsRequest>(json!({"clients": clients}))?;
+    assert_eq!(client.login().check_clients(check).await?.get_ref().revoked, [0, 1]);
+    assert_ne!(get_user(&client, "weak").await?.hash, "md5");
     cluster.passed()
 }

@@ -76,7 +76,7 @@ pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Re
     cluster.passed()
 }
 
-fn sha256_hash(user: u64) -> String {
+pub(crate) fn sha256_hash(user: u64) -> String {
     let salt = salt(user);
     let hash = hex::encode(Sha256::digest(format!("{salt}{PASSWORD}")));
     format!("$sha256$prefix${}${hash}", STANDARD_NO_PAD.encode(salt))

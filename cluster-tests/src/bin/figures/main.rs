@@ -24,6 +24,7 @@ mod scram;
 mod sql;
 mod storm;
 mod table;
+mod tickets;
 mod tokens;
 mod writes;
 
@@ -76,6 +77,7 @@ enum Section {
     Mosquitto,
     Ldap,
     Storm,
+    Tickets,
 }
 
 impl Section {
@@ -95,6 +97,7 @@ impl Section {
             Self::Pages => pages::measure(table, span, users).await,
             Self::Ldap => ldap::measure(table, span, users).await,
             Self::Storm => storm::measure(table, users).await,
+            Self::Tickets => tickets::measure(table, span, users).await,
             Self::Mosquitto => mosquitto::measure(table, span, users).await,
         }
     }

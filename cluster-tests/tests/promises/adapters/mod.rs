@@ -12,3 +12,4 @@ mod mqtt;
 mod port;
 mod proxies;
 mod setup;
+mod tickets;

@@ -1,0 +1,131 @@
+//! Clients that stay connected to Mosquitto during an upgrade, with the released plugin and with that of this source.
+
+use anyhow::{Context as _, Result};
+use cluster_tests::calls::{create_authenticator, create_operator, message, set_rules};
+use cluster_tests::mqtt::{Connect, MqttClient};
+use cluster_tests::servers::Mosquitto;
+use cluster_tests::token_fixtures::{hs256_authenticator, hs256_token};
+use cluster_tests::{Cluster, wait_for};
+use portcullis::wire::pb::v1;
+use serde_json::json;
+use tempfile::TempDir;
+
+use crate::ROOT;
+
+const TOPICS: [&str; 4] = ["open", "own", "secret", "devices/plain"];
+
+/// Two brokers with their clients.
+pub(crate) struct ConnectedClients {
+    brokers: Vec<Mosquitto>,
+    clients: Vec<ConnectedClient>,
+    _plugin_folder: TempDir,
+}
+
+struct ConnectedClient {
+    id: String,
+    connection: MqttClient,
+    topics: &'static str,
+}
+
+/// The user name, the password, and the topics of each kind of client.
+fn kinds() -> [(&'static str, String, &'static str); 6] {
+    let acl = json!([
+        {"permission": "allow", "action": "all", "topic": "own"},
+        {"permission": "deny", "action": "all", "topic": "open"},
+    ]);
+    [
+        ("plain", "pw".to_owned(), "open devices/plain"),
+        ("ruled", "pw".to_owned(), "own"),
+        ("root", "pw".to_owned(), "open own secret devices/plain"),
+        ("holder", hs256_token(&json!({"sub": "one", "acl": acl})), "own"),
+        ("bare", hs256_token(&json!({"sub": "two"})), "open"),
+        ("root", hs256_token(&json!({"sub": "three"})), "open"),
+    ]
+}
+
+impl ConnectedClients {
+    /// Creates users and rules, and starts the brokers. `release` is the one whose plugin the first broker has.
+    pub(crate) async fn start(cluster: &Cluster, release: &str) -> Result<Self> {
+        let client = cluster.client(1).await?;
+        create_authenticator(&client, hs256_authenticator()).await?;
+        let order = json!({"chain": "global", "ids": ["jwt", "password_based:built_in_database"]});
+        client
+            .authenticators()
+            .reorder(message::<v1::ReorderAuthenticatorsRequest>(order)?)
+            .await?;
+        set_rules(&client, "", &["allow all open", "allow all devices/${username}"]).await?;
+        let acl = json!([
+            {"permission": "allow", "action": "all", "topic": "own"},
+            {"permission": "deny", "action": "all", "topic": "open"},
+        ]);
+        for user in [
+            json!({"userId": "plain"}),
+            json!({"userId": "ruled", "acl": acl}),
+            json!({"userId": "root", "isSuperuser": true}),
+        ] {
+            let request = json!({"user": user, "password": {"password": "pw"}});
+            client
+                .users()
+                .create(message::<v1::CreateUserRequest>(request)?)
+                .await?;
+        }
+        let key = create_operator(&client, "brokers", v1::Role::Client).await?.api_key;
+        cluster.agree().await?;
+
+        let mut urls = String::new();
+        for id in cluster.ids() {
+            urls += &format!(" http://{}", cluster.node(id)?.adapters);
+        }
+        let folder = tempfile::tempdir()?;
+        let mut brokers = Vec::new();
+        for plugin in [
+            format!("{ROOT}/target/releases/portcullis-{release}.so").into(),
+            Mosquitto::build_plugin(folder.path())?,
+        ] {
+            let options = format!(
+                "plugin_opt_url{urls}\nplugin_opt_api_key {key}\nplugin_opt_timeout_ms 5000\nplugin_opt_cache_ms 0"
+            );
+            brokers.push(Mosquitto::start(&format!("plugin {}\n{options}", plugin.display())).await?);
+        }
+        Ok(Self {
+            brokers,
+            clients: Vec::new(),
+            _plugin_folder: folder,
+        })
+    }
+
+    /// Connects one more client of each kind to each broker.
+    pub(crate) async fn connect_more(&mut self) -> Result<()> {
+        for broker in &self.brokers {
+            for (username, password, topics) in kinds() {
+                let id = format!("{username}-{}", self.clients.len());
+                let login = Connect {
+                    client_id: &id,
+                    ..Connect::new(username, &password)
+                };
+                let connection = wait_for("a login", async || login.attempt(broker.address()).await).await?;
+                self.clients.push(ConnectedClient { id, connection, topics });
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if a client was disconnected, or has lost or gained a topic. Returns the number of clients.
+    pub(crate) async fn check(&mut self) -> Result<usize> {
+        for client in &mut self.clients {
+            let mut allowed = Vec::new();
+            for topic in TOPICS {
+                if client
+                    .connection
+                    .may_subscribe(topic)
+                    .await
+                    .with_context(|| client.id.clone())?
+                {
+                    allowed.push(topic);
+                }
+            }
+            assert_eq!(allowed.join(" "), client.topics, "{}", client.id);
+        }
+        Ok(self.clients.len())
+    }
+}
