@@ -124,7 +124,7 @@ async fn a_tenant_can_neither_take_nor_get_the_client_id_of_another() -> Result<
     shell.text(&format!("dump {dump}")).await?;
     shell.text("rules set --client-id-prefix ''").await?;
     assert_eq!(log_in("pump").await?, "ALLOW");
-    shell.text(&format!("apply -f {dump} --yes --force")).await?;
+    shell.text(&format!("apply -f {dump} --yes --overwrite")).await?;
     assert_eq!(log_in("pump").await?, "BAD_USERNAME_OR_PASSWORD");
     cluster.passed()
 }
