@@ -13,7 +13,7 @@ use super::namespaces;
 use super::passwords::{HashSettings, PasswordAttempt, PasswordChecker};
 use crate::auth::{
     AuthenticatorKey, BoxFuture, ClientIdentity, Credentials, Health, LookupName, NameKind, Provider, ProviderError,
-    Reason, Rejection, Timestamp, UserIdType, UserRecord, Verdict,
+    Reason, Rejection, Timestamp, UserIdType, UserOwner, UserRecord, Verdict,
 };
 use crate::auth::{LastLogin, PasswordRecord, UserKind, UserName, UserSource};
 use crate::hash::is_generated;
@@ -247,7 +247,7 @@ impl Provider for Builtin {
         if let (Some(revision), Some(password), Some(user)) =
             (identity.rehash_revision, &credentials.password, &identity.user)
         {
-            let user = self.key.in_namespace(&user.namespace).user(&user.user_id);
+            let user = UserOwner::new(&self.key, &user.namespace).user(&user.user_id);
             self.context.upgrades.offer(user, revision, password);
         }
     }

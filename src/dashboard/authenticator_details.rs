@@ -11,7 +11,7 @@ use super::request::Session;
 use super::ui::{Button, link_unless, menu, with_code};
 use super::{format, urls};
 use crate::admin::{AdminError, ClusterView, op};
-use crate::auth::AuthenticatorKey;
+use crate::auth::{AuthenticatorKey, UserOwner};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Tab {
@@ -38,7 +38,12 @@ fn load(admin: &ClusterView, key: &AuthenticatorKey) -> Result<AuthenticatorDeta
 impl Session {
     /// Without the data that the operator's role must not see.
     pub(super) fn authenticator(&self, key: &AuthenticatorKey) -> Result<AuthenticatorDetails, AdminError> {
-        load(self.admin(), &key.authenticator())
+        load(self.admin(), key)
+    }
+
+    /// The same for the authenticator of these users.
+    pub(super) fn database(&self, owner: &UserOwner) -> Result<AuthenticatorDetails, AdminError> {
+        self.authenticator(&owner.authenticator())
     }
 }
 
@@ -85,7 +90,7 @@ impl AuthenticatorDetails {
     pub(super) fn user_page<'a>(
         &self,
         session: &Session,
-        owner: &AuthenticatorKey,
+        owner: &UserOwner,
         title: &'a str,
         body: &Markup,
     ) -> DashboardPage<'a> {
@@ -98,11 +103,12 @@ impl AuthenticatorDetails {
         };
         DashboardPage::new(Section::Users, title, body.clone())
             .live(format!("status:{}", self.topic()), self.view.record.revision)
-            .breadcrumbs(
-                own_page
-                    .into_iter()
-                    .chain([(urls::authenticator(owner, "/users"), list)]),
-            )
+            .breadcrumbs(own_page.into_iter().chain([(urls::of_owner(owner, "/users"), list)]))
+    }
+
+    /// The owner of its users that have no namespace.
+    pub(super) fn owner(&self) -> UserOwner {
+        self.key().clone().into()
     }
 
     pub(super) fn has_certificates(&self) -> bool {
@@ -114,7 +120,7 @@ impl AuthenticatorDetails {
         let (record, url) = (&self.view.record, |page| urls::authenticator(self.key(), page));
         let live = |page: DashboardPage<'a>| page.live(format!("status:{}", self.topic()), record.revision);
         if tab == Tab::Users {
-            return self.user_page(session, self.key(), title, body);
+            return self.user_page(session, &self.owner(), title, body);
         }
         let why_disabled = session.why_disabled(op::UpdateAuthenticator);
         let body = html! { (self.tabs(tab)) (body) };

@@ -134,7 +134,7 @@ impl<'a> ImportsOfUser<'a> {
     fn new(admin: &ClusterView, name: &'a str) -> Self {
         let views = admin.authenticators("").into_iter().filter(|view| view.keeps_users);
         let databases = views.filter_map(|view| {
-            let revision = admin.local_user(&view.record.key, name).ok()?.revision;
+            let revision = admin.local_user(&view.record.key.clone().into(), name).ok()?.revision;
             Some((view.record.key, revision))
         });
         Self {

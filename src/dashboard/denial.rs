@@ -13,7 +13,7 @@ use super::ui::{icon_link, node_name, node_names};
 use super::{format, login_result, urls, words};
 use crate::admin::op;
 use crate::admin::{AuthenticatorView, ClusterDenial, DenialFilter, NodeLoginTest};
-use crate::auth::{DeniedLogin, LoginTestResult};
+use crate::auth::{DeniedLogin, LoginTestResult, UserOwner};
 
 /// `GET /denials/{id}`.
 pub(super) async fn page(session: Session, Path(id): Path<String>) -> Result<Response, PageError> {
@@ -38,7 +38,7 @@ pub(super) async fn page(session: Session, Path(id): Path<String>) -> Result<Res
         .filter_map(|view| {
             let (names, owner) = (
                 [&login.username, &login.client_id],
-                view.record.key.in_namespace(&login.namespace),
+                UserOwner::new(&view.record.key, &login.namespace),
             );
             let (name, user) = names
                 .into_iter()

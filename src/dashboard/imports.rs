@@ -24,13 +24,13 @@ use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{Button, FormErrors, Tone, banner, folded, link, node_name, table, with_code};
 use super::urls;
-use super::urls::KeyInUrl;
+use super::urls::DatabaseInUrl;
 use super::words::capitalized;
 use crate::admin::{
     AdminError, ImportFormat, ImportOptions, ImportPreview, ImportState, NodeImport, PasswordType, RowEstimate, Upload,
     as_spreadsheet_text, op,
 };
-use crate::auth::AuthenticatorKey;
+use crate::auth::UserOwner;
 use crate::net::BodyDeadline;
 
 /// Rejected rows on the page. The download has more.
@@ -50,9 +50,9 @@ pub(super) struct ImportPath {
 }
 
 /// `GET /authenticators/{id}/users/import`.
-pub(super) async fn new(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
+pub(super) async fn new(session: Session, DatabaseInUrl(key): DatabaseInUrl) -> Result<Response, PageError> {
     session.require(op::ImportUsers)?;
-    let authenticator = session.authenticator(&key)?;
+    let authenticator = session.database(&key)?;
     let options = ImportOptions {
         all_or_nothing: true,
         ..ImportOptions::default()
@@ -66,15 +66,15 @@ fn form_page(
     options: &ImportOptions,
     errors: &FormErrors,
 ) -> Response {
-    let owner = authenticator.key();
+    let owner = &authenticator.owner();
     let why_disabled = session.why_disabled(op::ImportUsers);
     let template = |kind: &str| {
-        let url = urls::authenticator(owner, "/users/import/template.csv");
+        let url = urls::of_owner(owner, "/users/import/template.csv");
         urls::with(&url, &[("kind", kind)])
     };
     let body = html! {
         (errors.summary())
-        form.form method="post" action=(urls::authenticator(owner, "/users/import")) enctype="multipart/form-data" {
+        form.form method="post" action=(urls::of_owner(owner, "/users/import")) enctype="multipart/form-data" {
             div.field {
                 label for="f-file" { "File" }
                 input type="file" id="f-file" name="file" required aria-describedby="f-file-help" aria-invalid=[errors.field("file").map(|_| "true")];
@@ -91,7 +91,7 @@ fn form_page(
             div.foot {
                 (Button::primary("Import users").disabled(why_disabled))
                 (Button::new("Check only").value("check_only", "on").disabled(why_disabled))
-                (link(&urls::authenticator(owner, "/users"), "Cancel"))
+                (link(&urls::of_owner(owner, "/users"), "Cancel"))
             }
         }
         p.muted.small {
@@ -112,7 +112,7 @@ pub(super) struct TemplateQuery {
 /// `GET /authenticators/{id}/users/import/template.csv`.
 pub(super) async fn template(
     session: Session,
-    KeyInUrl(key): KeyInUrl,
+    DatabaseInUrl(key): DatabaseInUrl,
     Query(template): Query<TemplateQuery>,
 ) -> Result<Response, PageError> {
     let (admin, passwords) = (session.admin(), password_type(&template.kind));
@@ -139,13 +139,13 @@ fn password_type(name: &str) -> PasswordType {
 /// `POST /authenticators/{id}/users/import`.
 pub(super) async fn upload(
     session: Session,
-    KeyInUrl(key): KeyInUrl,
+    DatabaseInUrl(key): DatabaseInUrl,
     Extension(deadline): Extension<BodyDeadline>,
     mut form: Multipart,
 ) -> Result<Response, PageError> {
     let call = session.call(op::ImportUsers, key.clone())?;
-    let authenticator = session.authenticator(&key)?;
-    let owner = authenticator.key();
+    let authenticator = session.database(&key)?;
+    let owner = &authenticator.owner();
     let admin = session.admin();
     // Before the file is received, so that the number of uploaded files is limited.
     let permit = admin
@@ -197,7 +197,7 @@ fn check(session: &Session, options: &ImportOptions) -> Result<FormErrors, PageE
 /// `POST …/imports/{import}`: imports or checks the same file again.
 pub(super) async fn repeat(
     session: Session,
-    KeyInUrl(key): KeyInUrl,
+    DatabaseInUrl(key): DatabaseInUrl,
     Path(ImportPath { import }): Path<ImportPath>,
     input: FormData,
 ) -> Result<Response, PageError> {
@@ -260,21 +260,22 @@ fn not_saved(error: io::Error) -> PageError {
     PageError::disk_full("This node cannot save the file. See its log.")
 }
 
-fn import_url(owner: &AuthenticatorKey, import: &str, page: &str) -> String {
-    urls::authenticator(owner, &format!("/users/imports/{import}{page}"))
+fn import_url(owner: &UserOwner, import: &str, page: &str) -> String {
+    urls::of_owner(owner, &format!("/users/imports/{import}{page}"))
 }
 
-fn find(session: &Session, owner: &AuthenticatorKey, id: &str) -> Result<NodeImport, PageError> {
+fn find(session: &Session, owner: &UserOwner, id: &str) -> Result<NodeImport, PageError> {
     let import = session.admin().find_import(id);
-    let is_owned =
-        |import: &NodeImport| (&import.report.chain, &import.report.authenticator) == (&owner.chain, &owner.id);
+    let is_owned = |import: &NodeImport| {
+        (&*import.report.chain, &*import.report.authenticator) == (owner.chain(), owner.stored_id())
+    };
     import.filter(is_owned).ok_or_else(|| PageError::expired(EXPIRED))
 }
 
 /// `GET /authenticators/{id}/users/imports/{import}`.
 pub(super) async fn show(
     session: Session,
-    KeyInUrl(key): KeyInUrl,
+    DatabaseInUrl(key): DatabaseInUrl,
     Path(ImportPath { import }): Path<ImportPath>,
 ) -> Result<Response, PageError> {
     let import = find(&session, &key, &import)?;
@@ -302,13 +303,13 @@ fn needs_algorithm(import: &NodeImport) -> bool {
 /// `options` and `errors` are those of the form that repeats the import.
 async fn result_page(
     session: &Session,
-    key: &AuthenticatorKey,
+    key: &UserOwner,
     import: &NodeImport,
     options: &ImportOptions,
     errors: &FormErrors,
 ) -> Result<Response, PageError> {
-    let authenticator = session.authenticator(key)?;
-    let owner = authenticator.key();
+    let authenticator = session.database(key)?;
+    let owner = &authenticator.owner();
     let report = &import.report;
     let rows = match report.failed + report.duplicates {
         0 => Vec::new(),
@@ -332,13 +333,13 @@ async fn result_page(
                 div.foot {
                     (Button::primary("Import now").disabled(why_disabled))
                     (Button::new("Check again").value("check_only", "on").disabled(why_disabled))
-                    (link(&urls::authenticator(owner, "/users/import"), "Choose another file"))
+                    (link(&urls::of_owner(owner, "/users/import"), "Choose another file"))
                 }
             }
         } @else {
             p {
-                (link(&urls::authenticator(owner, "/users"), "Users")) " "
-                (link(&urls::authenticator(owner, "/users/import"), "Import a file"))
+                (link(&urls::of_owner(owner, "/users"), "Users")) " "
+                (link(&urls::of_owner(owner, "/users/import"), "Import a file"))
             }
         }
         (rejected_rows(owner, &report.id, &rows))
@@ -408,7 +409,7 @@ fn progress(import: &NodeImport) -> Markup {
     }
 }
 
-fn rejected_rows(owner: &AuthenticatorKey, import: &str, rows: &[u8]) -> Markup {
+fn rejected_rows(owner: &UserOwner, import: &str, rows: &[u8]) -> Markup {
     let mut shown = parse_rows(rows).take(MAX_SHOWN_ROWS).peekable();
     if shown.peek().is_none() {
         return html! {};
@@ -432,7 +433,7 @@ fn parse_rows(rows: &[u8]) -> impl Iterator<Item = csv::StringRecord> {
 /// `GET …/imports/{import}/rejected.csv`.
 pub(super) async fn download_rejected(
     session: Session,
-    KeyInUrl(key): KeyInUrl,
+    DatabaseInUrl(key): DatabaseInUrl,
     Path(ImportPath { import }): Path<ImportPath>,
 ) -> Result<Response, PageError> {
     let import = find(&session, &key, &import)?;
@@ -456,7 +457,7 @@ fn for_spreadsheets(rows: &[u8]) -> Vec<u8> {
 /// `POST …/imports/{import}/stop`.
 pub(super) async fn stop(
     session: Session,
-    KeyInUrl(key): KeyInUrl,
+    DatabaseInUrl(key): DatabaseInUrl,
     Path(ImportPath { import }): Path<ImportPath>,
 ) -> Result<Response, PageError> {
     let call = session.call(op::ImportUsers, key.clone())?;

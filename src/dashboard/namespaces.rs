@@ -25,14 +25,14 @@ pub(super) async fn list(session: Session, Query(query): Query<FormData>) -> Res
         .list_namespaces(&session.call(op::ListNamespaces, WholeCluster)?);
     all.retain(|(name, _)| name.contains(contains));
     let found = ListPage::new(all, PAGE_SIZE, query.text("after"))?;
-    let own = [("chain", &*database.chain), ("authenticator", &database.id)];
+    let own = [("chain", database.chain()), ("authenticator", database.stored_id())];
     let rows = html! {
         @for (name, users) in &found.items {
             tr {
-                th scope="row" { a href=(urls::authenticator(&database.in_namespace(name), "/users")) { (name) } }
+                th scope="row" { a href=(urls::of_owner(&database.in_namespace(name), "/users")) { (name) } }
                 td.num { (format::count(*users)) }
                 td { div.actions {
-                    (link(&urls::groups(&database.chain, name), "Groups"))
+                    (link(&urls::groups(database.chain(), name), "Groups"))
                     (link_unless(&format!("/namespaces/{name}/delete"), "Delete…", session.why_disabled(op::DeleteNamespace)))
                 } }
             }
@@ -54,7 +54,7 @@ pub(super) async fn list(session: Session, Query(query): Query<FormData>) -> Res
     let lead = html! { "Each has its own users, groups, bans and operators." };
     Ok(session.page(
         DashboardPage::new(Section::Users, "Namespaces", body)
-            .breadcrumbs([(urls::authenticator(&database, "/users"), "Users")])
+            .breadcrumbs([(urls::of_owner(&database, "/users"), "Users")])
             .lead(lead),
     ))
 }

@@ -80,14 +80,14 @@ pub(super) async fn search(session: Session, Query(query): Query<SearchQuery>) -
         }
         if view.keeps_users && !text.is_empty() {
             let request = UserListRequest {
-                owner: key.clone(),
+                owner: key.into(),
                 prefix: text.to_owned(),
                 page_size: MAX_USERS,
                 ..UserListRequest::default()
             };
             let found = admin.local_users(request, false).await?.users.into_iter();
             users.extend(found.map(|user| {
-                let url = urls::user(&key, &user.key.user_id, "");
+                let url = urls::user(&user.key.owner(), &user.key.user_id, "");
                 SearchResult::new(url, user.key.user_id, "user")
             }));
         }

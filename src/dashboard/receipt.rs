@@ -5,7 +5,7 @@ use super::format;
 use super::request::Session;
 use super::ui::{node_count, node_name};
 use crate::admin::{millis, op};
-use crate::auth::{AuthenticatorKey, UserKind};
+use crate::auth::{UserKind, UserOwner};
 
 impl Session {
     /// A message with the receipt of a change. `effect` continues "3 of 3 nodes". A cluster that is not finalised gives none.
@@ -55,7 +55,7 @@ impl Session {
 
 impl Session {
     /// The other databases of the chain in which a user of this name can log in, as the second user of a SCRAM pair can.
-    pub(super) fn namesakes(&self, owner: &AuthenticatorKey, user_id: &str) -> Vec<(AuthenticatorKey, UserKind)> {
+    pub(super) fn namesakes(&self, owner: &UserOwner, user_id: &str) -> Vec<(UserOwner, UserKind)> {
         let databases = self
             .form_call(op::ListDatabases, ())
             .map(|call| self.admin().list_databases(&call))
@@ -63,14 +63,14 @@ impl Session {
         let others = databases
             .into_iter()
             .map(|(key, kind)| (key.in_namespace(owner.namespace()), kind))
-            .filter(|(key, _)| key.chain == owner.chain && key != owner);
+            .filter(|(key, _)| key.chain() == owner.chain() && key != owner);
         others
             .filter(|(key, _)| self.admin().local_user(key, user_id).is_ok_and(|user| !user.disabled))
             .collect()
     }
 
     /// Adds to the receipt of these users that they are not out everywhere.
-    pub(super) fn warn_of_namesakes(&self, mut flash: Flash, owner: &AuthenticatorKey, names: &[String]) -> Flash {
+    pub(super) fn warn_of_namesakes(&self, mut flash: Flash, owner: &UserOwner, names: &[String]) -> Flash {
         if let Some((name, (other, _))) = names
             .iter()
             .find_map(|name| Some((name, self.namesakes(owner, name).pop()?)))

@@ -263,7 +263,8 @@ fn without_password(
         let settings: Value = serde_json::from_str(&view.record.settings).ok()?;
         let is_client_id = settings.get("user_id_type").is_some_and(|kind| kind == "clientid");
         let name = form.text(if is_client_id { "client_id" } else { "username" });
-        (!name.is_empty()).then(|| session.admin().user_of_login(&view.record.key, name).is_ok())
+        let owner = view.record.key.clone().into();
+        (!name.is_empty()).then(|| session.admin().user_of_login(&owner, name).is_ok())
     };
     let explain = |mut result: LoginTestResult| {
         if result.outcome == Err(Reason::UnknownUser) {

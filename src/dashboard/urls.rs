@@ -10,7 +10,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 
 use super::app_state::AppState;
-use crate::auth::{AuthenticatorKey, GLOBAL_CHAIN};
+use crate::auth::{AuthenticatorKey, GLOBAL_CHAIN, UserOwner};
 
 /// Characters that are not percent-encoded.
 const UNRESERVED: &AsciiSet = &NON_ALPHANUMERIC
@@ -109,7 +109,7 @@ impl FromRequestParts<Arc<AppState>> for KeyInUrl {
 }
 
 /// The same with the query parameter `namespace`: the owner of users.
-pub(super) struct OwnerInUrl(pub AuthenticatorKey);
+pub(super) struct OwnerInUrl(pub UserOwner);
 
 impl FromRequestParts<Arc<AppState>> for OwnerInUrl {
     type Rejection = Response;
@@ -118,12 +118,20 @@ impl FromRequestParts<Arc<AppState>> for OwnerInUrl {
         let query = Query::<ChainQuery>::from_request_parts(parts, app)
             .await
             .map_err(IntoResponse::into_response)?;
-        Ok(Self(
-            KeyInUrl::from_request_parts(parts, app)
-                .await?
-                .0
-                .in_namespace(&query.namespace),
-        ))
+        let KeyInUrl(authenticator) = KeyInUrl::from_request_parts(parts, app).await?;
+        Ok(Self(UserOwner::new(&authenticator, &query.namespace)))
+    }
+}
+
+/// The same for imports and exports, whose files hold the users of all namespaces.
+pub(super) struct DatabaseInUrl(pub UserOwner);
+
+impl FromRequestParts<Arc<AppState>> for DatabaseInUrl {
+    type Rejection = Response;
+
+    async fn from_request_parts(parts: &mut Parts, app: &Arc<AppState>) -> Result<Self, Response> {
+        let KeyInUrl(authenticator) = KeyInUrl::from_request_parts(parts, app).await?;
+        Ok(Self(authenticator.into()))
     }
 }
 
@@ -179,17 +187,22 @@ pub(super) fn new_of_type(chain: &str, mechanism: &str, backend: &str) -> String
 
 /// A page of an authenticator; `page` is empty or starts with a slash.
 pub(super) fn authenticator(key: &AuthenticatorKey, page: &str) -> String {
-    let (segment, query) = AUTHENTICATOR.write(key.authenticator_id());
+    of_owner(&key.clone().into(), page)
+}
+
+/// The same for a page about users, which stays in their namespace.
+pub(super) fn of_owner(owner: &UserOwner, page: &str) -> String {
+    let (segment, query) = AUTHENTICATOR.write(owner.authenticator_id());
     with(
-        &with_chain(&format!("/authenticators/{segment}{page}"), &key.chain),
-        &[query[0], ("namespace", key.namespace())],
+        &with_chain(&format!("/authenticators/{segment}{page}"), owner.chain()),
+        &[query[0], ("namespace", owner.namespace())],
     )
 }
 
 /// A page of a user; `page` is empty or starts with a slash.
-pub(super) fn user(owner: &AuthenticatorKey, user_id: &str, page: &str) -> String {
+pub(super) fn user(owner: &UserOwner, user_id: &str, page: &str) -> String {
     let (segment, query) = USER.write(user_id);
-    with(&authenticator(owner, &format!("/users/{segment}{page}")), &query)
+    with(&of_owner(owner, &format!("/users/{segment}{page}")), &query)
 }
 
 /// A page of an account; `page` is empty or starts with a slash.
@@ -247,7 +260,7 @@ mod tests {
 
     #[test]
     fn a_name_that_would_lead_to_another_page_is_in_the_query() {
-        let url = user(&key("shop", "new"), "..", "/delete");
+        let url = user(&key("shop", "new").into(), "..", "/delete");
         assert_eq!(
             url,
             "/authenticators/_/users/_/delete?chain=shop&authenticator_id=new&user_id=.."
@@ -268,7 +281,7 @@ mod tests {
 
     #[test]
     fn names_are_percent_encoded() {
-        let url = user(&key("global", "db"), "a/b?c=d&é", "");
+        let url = user(&key("global", "db").into(), "a/b?c=d&é", "");
         assert_eq!(url, "/authenticators/db/users/a%2Fb%3Fc%3Dd%26%C3%A9");
         assert_eq!(with("/a?b=c", &[("q", "x y"), ("none", "")]), "/a?b=c&q=x%20y");
     }

@@ -20,7 +20,7 @@ use super::user_rotation::{generate_field, password_page, pin_field};
 use super::users::hash_name;
 use super::{attribute_lines, format, time_zone};
 use crate::admin::{AdminError, NewPassword, User, UserDraft, UserPatch, WholeCluster, op};
-use crate::auth::{AuthenticatorKey, Secret, Timestamp};
+use crate::auth::{Secret, Timestamp, UserOwner};
 
 /// API field names with their controls, in the forms for new and existing users.
 const CONTROLS: &[(&str, &str)] = &[
@@ -63,7 +63,7 @@ fn form_data(user: &User) -> FormData {
 /// The fields of both forms.
 fn common_fields(
     session: &Session,
-    owner: &AuthenticatorKey,
+    owner: &UserOwner,
     form: &FormData,
     errors: &FormErrors,
     is_read_only: bool,
@@ -165,7 +165,7 @@ pub(super) fn read_password(input: &FormData) -> NewPassword {
 /// `GET /authenticators/{id}/users/new`.
 pub(super) async fn new(session: Session, OwnerInUrl(key): OwnerInUrl) -> Result<Response, PageError> {
     session.require(op::CreateUser)?;
-    let authenticator = session.authenticator(&key)?;
+    let authenticator = session.database(&key)?;
     let (form, errors) = (FormData::default(), FormErrors::default());
     Ok(new_page(&session, &authenticator, &key, &form, &errors))
 }
@@ -173,14 +173,14 @@ pub(super) async fn new(session: Session, OwnerInUrl(key): OwnerInUrl) -> Result
 fn new_page(
     session: &Session,
     authenticator: &AuthenticatorDetails,
-    owner: &AuthenticatorKey,
+    owner: &UserOwner,
     form: &FormData,
     errors: &FormErrors,
 ) -> Response {
     let errors = &errors.at_controls(&[CONTROLS_FOR_NEW_USERS, CONTROLS].concat());
     let body = html! {
         (errors.summary())
-        form.form method="post" action=(urls::authenticator(owner, "/users/new")) data-guard {
+        form.form method="post" action=(urls::of_owner(owner, "/users/new")) data-guard {
             (text(Field::new("user_id", "Username").value(form.text("user_id")).required().errors(errors).help("As clients send it.")))
             @if authenticator.has_certificates() {
                 (pin_field(form, errors, "Any of the CA"))
@@ -201,7 +201,7 @@ fn new_page(
             (common_fields(session, owner, form, errors, false))
             div.foot {
                 (Button::primary("Add user").disabled(session.why_disabled(op::CreateUser)))
-                (link(&urls::authenticator(owner, "/users"), "Cancel"))
+                (link(&urls::of_owner(owner, "/users"), "Cancel"))
             }
         }
     };
@@ -220,7 +220,7 @@ pub(super) async fn create(
     input: FormData,
 ) -> Result<Response, PageError> {
     let call = session.call(op::CreateUser, key.in_namespace(input.text("namespace").trim()))?;
-    let authenticator = session.authenticator(&key)?;
+    let authenticator = session.database(&key)?;
     let mut errors = FormErrors::default();
     let draft = UserDraft {
         user_id: input.text("user_id").to_owned(),
@@ -239,7 +239,7 @@ pub(super) async fn create(
             Ok(user) if user.generated.is_some() => return Ok(password_page(&session, &authenticator, &user, "")),
             Ok(user) => {
                 let flash = Flash::new(format!("{} can log in.", user.key.user_id));
-                return Ok(flash.redirect(&urls::authenticator(&user.key.owner(), "/users")));
+                return Ok(flash.redirect(&urls::of_owner(&user.key.owner(), "/users")));
             }
             Err(AdminError::AlreadyExists { .. }) => FormErrors::new("user_id", "already exists"),
             Err(error) => FormErrors::from(&error),
@@ -254,7 +254,7 @@ pub(super) async fn edit(
     OwnerInUrl(key): OwnerInUrl,
     UserName(user_id): UserName,
 ) -> Result<Response, PageError> {
-    let authenticator = session.authenticator(&key)?;
+    let authenticator = session.database(&key)?;
     let admin = session.admin();
     let user = admin
         .local_user(&key, &user_id)
@@ -289,7 +289,7 @@ fn edit_page(
             }
             div.foot {
             (Button::primary("Save user").disabled(why_disabled))
-            (link(&urls::authenticator(owner, "/users"), "Cancel"))
+            (link(&urls::of_owner(owner, "/users"), "Cancel"))
         }
     }
     };
@@ -316,12 +316,12 @@ fn edit_page(
     )
 }
 
-pub(super) fn try_url(owner: &AuthenticatorKey, name: &str) -> String {
+pub(super) fn try_url(owner: &UserOwner, name: &str) -> String {
     let attribute = Some(owner.namespace())
         .filter(|name| !name.is_empty())
         .map(|name| format!("tns: {name}"));
     urls::with(
-        &urls::with_chain("/try", &owner.chain),
+        &urls::with_chain("/try", owner.chain()),
         &[("username", name), ("client_attrs", &attribute.unwrap_or_default())],
     )
 }
@@ -379,7 +379,7 @@ pub(super) async fn update(
     input: FormData,
 ) -> Result<Response, PageError> {
     let call = session.call(op::UpdateUser, key.clone())?;
-    let authenticator = session.authenticator(&key)?;
+    let authenticator = session.database(&key)?;
     let (admin, owner) = (session.admin(), &key);
     let mut errors = FormErrors::default();
     admin
@@ -411,7 +411,7 @@ pub(super) async fn update(
                     ),
                     None => Flash::new(text),
                 };
-                return Ok(flash.redirect(&urls::authenticator(owner, "/users")));
+                return Ok(flash.redirect(&urls::of_owner(owner, "/users")));
             }
             Err(AdminError::RevisionMismatch { .. }) => {
                 FormErrors::general("Another editor has changed this user. Save again to replace the changes.")
@@ -431,14 +431,10 @@ pub(super) async fn delete(
 ) -> Result<Response, PageError> {
     Ok(delete_with_undo(&session, &owner, &user_id)
         .await?
-        .redirect(&urls::authenticator(&owner, "/users")))
+        .redirect(&urls::of_owner(&owner, "/users")))
 }
 
-pub(super) async fn delete_with_undo(
-    session: &Session,
-    owner: &AuthenticatorKey,
-    user_id: &str,
-) -> Result<Flash, PageError> {
+pub(super) async fn delete_with_undo(session: &Session, owner: &UserOwner, user_id: &str) -> Result<Flash, PageError> {
     let call = session.call(op::DeleteUsers, owner.clone())?;
     let deletion = session.admin().delete_user(&call, user_id).await?;
     let flash = session
@@ -447,7 +443,7 @@ pub(super) async fn delete_with_undo(
     Ok(session
         .warn_of_namesakes(flash, owner, &[user_id.to_owned()])
         .with_undo(
-            urls::authenticator(owner, "/users/restore"),
+            urls::of_owner(owner, "/users/restore"),
             &[("user_id", user_id), ("deletion", &deletion.to_string())],
         ))
 }
@@ -469,5 +465,5 @@ pub(super) async fn restore(
         }
         Err(error) => return Err(error.into()),
     };
-    Ok(flash.redirect(&urls::authenticator(&owner, "/users")))
+    Ok(flash.redirect(&urls::of_owner(&owner, "/users")))
 }

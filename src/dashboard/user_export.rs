@@ -12,34 +12,29 @@ use super::form::FormData;
 use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{Button, Field, FormErrors, link, radio_buttons};
-use super::urls::KeyInUrl;
+use super::urls::DatabaseInUrl;
 use super::{format, urls};
 use crate::admin::{ImportFormat, op};
-use crate::auth::AuthenticatorKey;
+use crate::auth::UserOwner;
 
 /// `GET /authenticators/{id}/export`.
-pub(super) async fn form(session: Session, KeyInUrl(owner): KeyInUrl) -> Result<Response, PageError> {
+pub(super) async fn form(session: Session, DatabaseInUrl(owner): DatabaseInUrl) -> Result<Response, PageError> {
     session.require(op::ExportUsers)?;
     export_page(&session, &owner, "csv", &FormErrors::default())
 }
 
-fn export_page(
-    session: &Session,
-    owner: &AuthenticatorKey,
-    chosen: &str,
-    errors: &FormErrors,
-) -> Result<Response, PageError> {
-    let authenticator = session.authenticator(owner)?;
-    let users = format::count_of(session.admin().count_users(owner), "user");
+fn export_page(session: &Session, owner: &UserOwner, chosen: &str, errors: &FormErrors) -> Result<Response, PageError> {
+    let authenticator = session.database(owner)?;
+    let users = format::count_of(session.admin().count_users_of(owner), "user");
     let body = html! {
         (errors.summary())
-        form.form method="post" action=(urls::authenticator(owner, "/export")) data-download {
+        form.form method="post" action=(urls::of_owner(owner, "/export")) data-download {
             p { "The file contains the password hashes, so keep it secret. An import reads it without loss." }
             (radio_buttons(Field::new("format", "Format").value(chosen), &[("csv", "CSV"), ("json", "JSON")]))
             (session.password_confirmation(errors))
             div.foot {
                 (Button::primary(&format!("Export {users}")).disabled(session.why_disabled(op::ExportUsers)))
-                (link(&urls::authenticator(owner, "/users"), "Back to users"))
+                (link(&urls::of_owner(owner, "/users"), "Back to users"))
             }
         }
     };
@@ -54,7 +49,7 @@ fn export_page(
 /// `POST /authenticators/{id}/export`. A later error breaks the connection, so that the browser keeps no partial file.
 pub(super) async fn download(
     session: Session,
-    KeyInUrl(owner): KeyInUrl,
+    DatabaseInUrl(owner): DatabaseInUrl,
     input: FormData,
 ) -> Result<Response, PageError> {
     let call = session.call(op::ExportUsers, owner.clone())?;

@@ -67,7 +67,7 @@ pub(super) fn password_page(
         section.stack {
             (banner(Tone::Ok, &html! { strong { "This password is shown once." } " Copy it now. " (receipt) }, None))
             (copyable("password", "Password", &generated.unwrap_or_default()))
-            p { (link(&urls::authenticator(&owner, "/users"), "Done")) }
+            p { (link(&urls::of_owner(&owner, "/users"), "Done")) }
         }
     };
     session.page(authenticator.user_page(session, &owner, &user.key.user_id, &body))
@@ -90,7 +90,7 @@ pub(super) async fn form(
 
 fn page(session: &Session, user: &User, form: &FormData, errors: &FormErrors) -> Result<Response, PageError> {
     let (owner, name, errors) = (user.key.owner(), &user.key.user_id, &errors.at_controls(&CONTROLS));
-    let authenticator = session.authenticator(&owner)?;
+    let authenticator = session.database(&owner)?;
     let field = |name, label| Field::new(name, label).value(form.text(name)).errors(errors);
     let body = html! {
         (errors.summary())
@@ -164,7 +164,7 @@ pub(super) async fn rotate(
         .flash_with_receipt(format!("{user_id} is rotated."), user.revision, effect)
         .await;
     Ok(match user.generated {
-        Some(_) => password_page(&session, &session.authenticator(&owner)?, &user, &flash.text),
+        Some(_) => password_page(&session, &session.database(&owner)?, &user, &flash.text),
         None => flash.redirect(&urls::user(&owner, &user_id, "")),
     })
 }

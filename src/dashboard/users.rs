@@ -18,7 +18,7 @@ use super::ui::{
 use super::urls::OwnerInUrl;
 use super::{format, urls, user, words};
 use crate::admin::{User, UserList, UserListRequest, UserPatch, op};
-use crate::auth::{AuthenticatorKey, GLOBAL_CHAIN, Reason};
+use crate::auth::{GLOBAL_CHAIN, Reason, UserOwner};
 use std::time::Duration;
 
 const PAGE_SIZE: i32 = 50;
@@ -63,7 +63,7 @@ impl UserListQuery {
             && self.logins.is_empty()
     }
 
-    fn request(&self, owner: &AuthenticatorKey) -> UserListRequest {
+    fn request(&self, owner: &UserOwner) -> UserListRequest {
         UserListRequest {
             owner: owner.clone(),
             prefix: self.prefix.clone(),
@@ -136,7 +136,7 @@ impl UserListQuery {
 }
 
 /// The authenticators that store users.
-fn databases(session: &Session) -> impl DoubleEndedIterator<Item = AuthenticatorKey> {
+fn databases(session: &Session) -> impl DoubleEndedIterator<Item = UserOwner> {
     let call = session.form_call(op::ListDatabases, ());
     call.map(|call| session.admin().list_databases(&call))
         .unwrap_or_default()
@@ -144,8 +144,8 @@ fn databases(session: &Session) -> impl DoubleEndedIterator<Item = Authenticator
         .map(|(key, _)| key)
 }
 
-fn database_name(key: &AuthenticatorKey) -> String {
-    match (words::authenticator(&key.id), key.chain.as_str()) {
+fn database_name(key: &UserOwner) -> String {
+    match (words::authenticator(key.authenticator_id()), key.chain()) {
         (name, GLOBAL_CHAIN) => name.to_owned(),
         (name, chain) => format!("{name} · {chain}"),
     }
@@ -155,9 +155,9 @@ fn database_name(key: &AuthenticatorKey) -> String {
 pub(super) async fn redirect_to_users(session: Session) -> Response {
     if let Some(key) = databases(&session)
         .rev()
-        .max_by_key(|key| session.admin().count_users(key))
+        .max_by_key(|key| session.admin().count_users_of(key))
     {
-        return redirect(&urls::authenticator(&key, "/users"));
+        return redirect(&urls::of_owner(&key, "/users"));
     }
     let url = urls::new_of_type(GLOBAL_CHAIN, "password_based", "built_in_database");
     let add = primary_link(
@@ -180,17 +180,17 @@ pub(super) async fn list(
 ) -> Result<Response, PageError> {
     let owner = session.call(op::ListUsers, owner)?.target().clone();
     if let Some(claimed) = session.admin().claimed_user(&owner, &query.prefix) {
-        let list = urls::authenticator(&claimed.owner(), "/users");
+        let list = urls::of_owner(&claimed.owner(), "/users");
         query.prefix = claimed.user_id;
         return Ok(redirect(&query.url(&list, "", "")));
     }
     let (admin, url, why_disabled) = (
         session.admin(),
-        urls::authenticator(&owner, "/users"),
+        urls::of_owner(&owner, "/users"),
         session.why_disabled(op::CreateUser),
     );
     let users = admin.local_users(query.request(&owner), true).await?;
-    let authenticator = session.authenticator(&owner)?;
+    let authenticator = session.database(&owner)?;
     let inside = urls::with(&url, &[("contains", &query.prefix)]);
     let body = html! {
         @if session.may(op::GetAuthenticator) { (authenticator.tabs(Tab::Users)) }
@@ -216,7 +216,7 @@ pub(super) async fn list(
     let choices: Vec<_> = databases(&session)
         .map(|key| {
             (
-                urls::authenticator(&key.in_namespace(owner.namespace()), "/users"),
+                urls::of_owner(&key.in_namespace(owner.namespace()), "/users"),
                 database_name(&key),
             )
         })
@@ -226,14 +226,14 @@ pub(super) async fn list(
         @if !owner.namespace().is_empty() { " " span { "of the namespace " strong { (owner.namespace()) } } }
     };
     let actions = html! {
-        @if session.namespace().is_none() && admin.has_namespaces(&owner) { (link(&urls::with(&urls::with_chain("/namespaces", &owner.chain), &[("authenticator", owner.authenticator_id())]), "Namespaces")) }
-        @if admin.has_rule_sets() || !owner.namespace().is_empty() { (link(&urls::groups(&owner.chain, owner.namespace()), "Groups")) }
+        @if session.namespace().is_none() && admin.has_namespaces(&owner.authenticator()) { (link(&urls::with(&urls::with_chain("/namespaces", owner.chain()), &[("authenticator", owner.authenticator_id())]), "Namespaces")) }
+        @if admin.has_rule_sets() || !owner.namespace().is_empty() { (link(&urls::groups(owner.chain(), owner.namespace()), "Groups")) }
         @if owner.namespace().is_empty() {
-            (icon_link(&urls::authenticator(&owner, "/users/import"), "import", "Import", why_disabled))
-            (icon_link(&urls::authenticator(&owner, "/export"), "export", "Export", session.why_disabled(op::ExportUsers)))
+            (icon_link(&urls::of_owner(&owner, "/users/import"), "import", "Import", why_disabled))
+            (icon_link(&urls::of_owner(&owner, "/export"), "export", "Export", session.why_disabled(op::ExportUsers)))
         }
         @if why_disabled.is_some() || authenticator.has_certificates() {
-            (primary_link(&urls::authenticator(&owner, "/users/new"), "Add user", why_disabled))
+            (primary_link(&urls::of_owner(&owner, "/users/new"), "Add user", why_disabled))
         } @else { (add_user(&owner)) }
     };
     Ok(session.page(
@@ -259,8 +259,8 @@ fn generated_password() -> String {
         .unwrap_or_default()
 }
 
-fn add_user(owner: &AuthenticatorKey) -> Markup {
-    let url = urls::authenticator(owner, "/users/new");
+fn add_user(owner: &UserOwner) -> Markup {
+    let url = urls::of_owner(owner, "/users/new");
     html! {
         details.menu {
             summary.button.primary { (icon("add")) "Add user" }
@@ -315,7 +315,7 @@ fn filters(query: &UserListQuery, url: &str) -> Markup {
     }
 }
 
-fn user_table(session: &Session, owner: &AuthenticatorKey, users: &UserList, url: &str) -> Markup {
+fn user_table(session: &Session, owner: &UserOwner, users: &UserList, url: &str) -> Markup {
     let why_disabled = session.why_disabled(op::UpdateUser);
     html! {
         form.users method="post" action=(url) {
@@ -340,7 +340,7 @@ pub(super) fn hash_name(user: &User) -> Markup {
     html! { @if user.has_weak_hash { (pill(Tone::Warn, &format!("{}, weak", user.hash))) } @else { (user.hash) } }
 }
 
-fn row(session: &Session, owner: &AuthenticatorKey, user: &User, why_disabled: Option<&str>) -> Markup {
+fn row(session: &Session, owner: &UserOwner, user: &User, why_disabled: Option<&str>) -> Markup {
     let (name, now) = (&user.key.user_id, session.now());
     let items = html! {
         @if session.may(op::TestLogin) { a href=(user::try_url(owner, name)) { "Try a login" } }
@@ -375,7 +375,7 @@ pub(super) async fn change_selected(
 ) -> Result<Response, PageError> {
     let call = session.call(op::UpdateUser, owner.clone())?;
     let (admin, names, action) = (session.admin(), input.all("user"), input.text("action"));
-    let url = query.url(&urls::authenticator(&owner, "/users"), &query.after, &query.trail);
+    let url = query.url(&urls::of_owner(&owner, "/users"), &query.after, &query.trail);
     let users = format::count_of(names.len() as u64, "user");
     match action {
         _ if names.len() > PAGE_SIZE as usize => {

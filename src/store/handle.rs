@@ -22,7 +22,7 @@ use super::view::{AppliedState, View};
 use super::writer::Writer;
 use crate::auth::{
     AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, ChainRules, ClusterKey, ClusterSettings, KeyRing,
-    PasswordRecord, SharedKeys, UserDirectory, UserRecord,
+    PasswordRecord, SharedKeys, UserDirectory, UserOwner, UserRecord,
 };
 use crate::disk::Disk;
 
@@ -300,7 +300,7 @@ impl Store {
     }
 
     /// The users of one namespace, or those without one.
-    pub fn users_of(&self, owner: &AuthenticatorKey) -> u64 {
+    pub fn users_of(&self, owner: &UserOwner) -> u64 {
         self.view().blocks.count(&key::users_of(owner))
     }
 

@@ -6,7 +6,7 @@ use super::entry::Origin;
 use super::key;
 use super::operators::Role;
 use super::reply::shortened;
-use crate::auth::{AuthenticatorKey, AuthenticatorRecord, ChainRules, ClusterSettings, Timestamp};
+use crate::auth::{AuthenticatorKey, AuthenticatorRecord, ChainRules, ClusterSettings, Timestamp, UserOwner};
 
 /// One change. It contains no secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,7 +28,7 @@ pub struct ChangeSummary {
     /// Such as `created user`.
     pub action: String,
     /// The chain and authenticator, as far as the change is about one.
-    pub owner: AuthenticatorKey,
+    pub owner: UserOwner,
     /// Of a user, an operator or a node.
     pub name: String,
     /// The changed fields of objects that have no versions.
@@ -36,10 +36,10 @@ pub struct ChangeSummary {
 }
 
 impl ChangeSummary {
-    pub(super) fn new(action: &str, owner: AuthenticatorKey, name: &str) -> Self {
+    pub(super) fn new(action: &str, owner: impl Into<UserOwner>, name: &str) -> Self {
         Self {
             action: action.to_owned(),
-            owner,
+            owner: owner.into(),
             name: shortened(name),
             detail: String::new(),
         }
@@ -51,7 +51,7 @@ impl ChangeSummary {
     }
 
     pub(super) fn of_cluster(action: &str, name: &str) -> Self {
-        Self::new(action, AuthenticatorKey::default(), name)
+        Self::new(action, UserOwner::default(), name)
     }
 
     pub(super) fn with_detail(self, parts: impl IntoIterator<Item = Option<String>>) -> Self {

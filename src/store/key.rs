@@ -1,6 +1,6 @@
 //! Keys of the database: a byte for the table, then names with a NUL between them, so that a scan returns records in the order of names.
 
-use crate::auth::{AuthenticatorKey, BanSubject, RuleSetKey, RuleSetKind, UserKey};
+use crate::auth::{AuthenticatorKey, BanSubject, RuleSetKey, RuleSetKind, UserKey, UserOwner};
 
 /// How far the log has been applied. The only record that differs between nodes.
 pub(super) const META: u8 = 0;
@@ -143,8 +143,8 @@ pub(super) fn user(chain: &str, authenticator: &str, user_id: &str) -> Vec<u8> {
 }
 
 /// The prefix of all users of an authenticator.
-pub(super) fn users_of(owner: &AuthenticatorKey) -> Vec<u8> {
-    user(&owner.chain, &owner.id, "")
+pub(super) fn users_of(owner: &UserOwner) -> Vec<u8> {
+    user(owner.chain(), owner.stored_id(), "")
 }
 
 pub(super) fn authenticator(chain: &str, id: &str) -> Vec<u8> {

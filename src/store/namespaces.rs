@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::handle::Store;
 use super::key;
-use crate::auth::AuthenticatorKey;
+use crate::auth::{AuthenticatorKey, UserOwner};
 
 impl Store {
     /// Each namespace with the number of its users.
@@ -31,13 +31,13 @@ impl Store {
     }
 
     /// The namespaces in which an authenticator has users, as their owners, with the number of these.
-    pub fn namespaces_of(&self, authenticator: &AuthenticatorKey) -> Vec<(AuthenticatorKey, u64)> {
+    pub fn namespaces_of(&self, authenticator: &AuthenticatorKey) -> Vec<(UserOwner, u64)> {
         self.owners(&key::namespaces_of(&authenticator.chain, &authenticator.id))
     }
 
     /// The users of an authenticator in all namespaces, and those without one.
     pub fn all_users_of(&self, authenticator: &AuthenticatorKey) -> u64 {
-        self.users_of(authenticator)
+        self.users_of(&authenticator.clone().into())
             + self
                 .view()
                 .blocks
@@ -45,27 +45,19 @@ impl Store {
     }
 
     /// Whether the ID of some user of this owner begins with the prefix.
-    pub fn has_user_with_prefix(&self, owner: &AuthenticatorKey, prefix: &str) -> bool {
+    pub fn has_user_with_prefix(&self, owner: &UserOwner, prefix: &str) -> bool {
         let table = key::users_of(owner);
-        let start = key::user(&owner.chain, &owner.id, prefix);
+        let start = key::user(owner.chain(), owner.stored_id(), prefix);
         let view = self.view();
         let first = view.blocks.records_from(&table, &start).next();
         first.is_some_and(|(key, _)| key.starts_with(&start))
     }
 
-    fn owners(&self, start: &[u8]) -> Vec<(AuthenticatorKey, u64)> {
+    fn owners(&self, start: &[u8]) -> Vec<(UserOwner, u64)> {
         let tables = self.view().blocks.prefixes(start, usize::MAX);
         tables
             .iter()
             .filter_map(|(table, users)| Some((key::to_user(table)?.owner(), *users)))
             .collect()
-    }
-}
-
-impl Store {
-    /// The users of an authenticator, with those of its namespaces.
-    pub fn count_users_in_all_namespaces(&self, owner: &crate::auth::AuthenticatorKey) -> u64 {
-        let view = self.view();
-        view.blocks.count(&key::users_of(owner)) + view.blocks.count(&key::namespaces_of(&owner.chain, &owner.id))
     }
 }

@@ -6,7 +6,7 @@ use super::error::StoreError;
 use super::handle::Store;
 use super::transaction::Transaction;
 use super::{key, value};
-use crate::auth::{AuthenticatorKey, BanSubject, Moment, Timestamp, UserKey};
+use crate::auth::{BanSubject, Moment, Timestamp, UserKey, UserOwner};
 
 const MAX_REVOCATIONS: u64 = 100_000;
 /// A change of more users is recorded for their whole authenticator or namespace.
@@ -31,7 +31,7 @@ pub enum Revoked {
     User(UserKey),
     /// Clients of an authenticator, or of one of its namespaces, that are not named. With the cause
     /// [`RevocationCause::UserDeleted`], too many users were deleted to name them.
-    Owner(AuthenticatorKey),
+    Owner(UserOwner),
     /// With its namespace.
     Ban(String, BanSubject),
 }

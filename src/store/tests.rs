@@ -181,7 +181,7 @@ fn delete_authenticator(id: &str) -> Command {
 
 fn import(on_conflict: OnConflict, rows: &[(&str, &str)]) -> Command {
     Command::from(command::ImportUsers {
-        owner: authenticator_key(BUILT_IN),
+        owner: authenticator_key(BUILT_IN).into(),
         rows: rows
             .iter()
             .map(|(name, password)| ((*name).to_owned(), new_user(password)))
@@ -208,7 +208,7 @@ fn read(store: &Store, user_id: &str) -> Option<UserRecord> {
 
 fn query(limit: usize) -> UserQuery {
     UserQuery {
-        owner: authenticator_key(BUILT_IN),
+        owner: authenticator_key(BUILT_IN).into(),
         limit,
         with_total: true,
         ..UserQuery::default()

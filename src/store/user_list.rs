@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use super::error::StoreError;
 use super::view::View;
 use super::{key, value};
-use crate::auth::{AuthenticatorKey, Reason, Timestamp, UserKey, UserRecord};
+use crate::auth::{Reason, Timestamp, UserKey, UserOwner, UserRecord};
 
 /// Users read for one page at most. If a filter matches few of them, the page is short and `more` is set.
 const MAX_READ: usize = 20_000;
@@ -13,7 +13,7 @@ const MAX_READ: usize = 20_000;
 /// Which users to list.
 #[derive(Clone, Debug, Default)]
 pub struct UserQuery {
-    pub owner: AuthenticatorKey,
+    pub owner: UserOwner,
     /// Only users whose names begin with this.
     pub prefix: String,
     /// Only users whose names contain this.
@@ -49,7 +49,7 @@ pub struct UserPage {
 /// Blocking, for as long as it takes to read [`MAX_READ`] users, and to count them if requested.
 pub(super) fn list_users(view: &View, query: &UserQuery) -> Result<UserPage, StoreError> {
     let owner = key::users_of(&query.owner);
-    let key_of = |name: &str| key::user(&query.owner.chain, &query.owner.id, name);
+    let key_of = |name: &str| key::user(query.owner.chain(), query.owner.stored_id(), name);
     let prefix = key_of(&query.prefix);
     let mut page = UserPage::default();
     if query.with_total

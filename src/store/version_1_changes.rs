@@ -53,7 +53,7 @@ fn changes_in(record: ChangeRecord) -> Vec<Version1Change> {
     } = record.summary;
     let has = |part| detail.split(", ").any(|changed| changed == part);
     match action.as_str() {
-        "deleted authenticator" => vec![Version1Change::AuthenticatorDeleted(owner)],
+        "deleted authenticator" => vec![Version1Change::AuthenticatorDeleted(owner.authenticator())],
         "changed user" if has("disabled") => vec![Version1Change::UserDisabled(owner.user(&name))],
         "changed user" if has("enabled") => vec![Version1Change::UserEnabled(owner.user(&name))],
         "created user" => vec![Version1Change::UserEnabled(owner.user(&name))],

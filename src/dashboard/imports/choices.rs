@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use serde_json::{Value, json};
 
 use crate::admin::{ImportOptions, ImportPreview, OnConflict, PasswordType};
-use crate::auth::AuthenticatorKey;
+use crate::auth::UserOwner;
 use crate::form::FormData;
 use crate::ui::{Field, FormErrors, checkbox, folded, radio_buttons, select, text};
 
@@ -38,7 +38,7 @@ pub(super) const CONTROLS: [(&str, &str); 5] = [
     ("algorithm", "algorithm"),
 ];
 
-pub(super) fn read(owner: &AuthenticatorKey, input: &FormData) -> ImportOptions {
+pub(super) fn read(owner: &UserOwner, input: &FormData) -> ImportOptions {
     // What is no number stays text, so that it gets the error of its field.
     let number = |name| match input.text(name).trim() {
         "" => Value::Null,

@@ -12,6 +12,7 @@ mod guess;
 mod login_test;
 mod metrics;
 mod namespace;
+mod owner;
 mod password_record;
 mod permissions;
 mod provider;
@@ -49,6 +50,7 @@ pub use self::metrics::{LoginMetrics, LoginResult, MetricsSnapshot};
 pub use self::namespace::{
     NAMESPACE_ATTRIBUTE, RABBITMQ_TAGS_ATTRIBUTE, RequestedNamespace, UserKind, UserName, UserSource, namespace_error,
 };
+pub use self::owner::UserOwner;
 pub use self::password_record::{PasswordRecord, SEALED_PREFIX};
 pub use self::permissions::{ChainRules, ClientRules, Grant, Permission, PermissionSource, client_id_prefix_error};
 pub use self::provider::{

@@ -1,12 +1,8 @@
 //! Namespaces separate the built-in users, rules and bans of tenants. All namespaces share the chains.
-//!
-//! The users of a namespace have the owner `ID/NAMESPACE`, and the id of an authenticator has no slash. So all that is keyed by the
-//! owner of a user is keyed by its namespace too.
 
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use super::authenticator::AuthenticatorKey;
 use super::chain::UserIdType;
 use super::user::UserDirectory;
 use super::user_fields::UserRecord;
@@ -29,38 +25,6 @@ pub fn namespace_error(name: &str) -> Option<&'static str> {
         Some("is reserved: leave the namespace empty for users without one")
     } else {
         None
-    }
-}
-
-impl AuthenticatorKey {
-    /// The owner of its users in this namespace. An empty name changes nothing.
-    #[must_use]
-    pub fn in_namespace(&self, namespace: &str) -> Self {
-        match namespace {
-            "" => self.clone(),
-            _ => Self {
-                chain: self.chain.clone(),
-                id: format!("{}/{namespace}", self.authenticator_id()),
-            },
-        }
-    }
-
-    /// Empty if it has none.
-    pub fn namespace(&self) -> &str {
-        self.id.split_once('/').map_or("", |(_, namespace)| namespace)
-    }
-
-    pub fn authenticator_id(&self) -> &str {
-        self.id.split_once('/').map_or(&self.id, |(id, _)| id)
-    }
-
-    /// The authenticator itself, without a namespace.
-    #[must_use]
-    pub fn authenticator(&self) -> Self {
-        Self {
-            chain: self.chain.clone(),
-            id: self.authenticator_id().to_owned(),
-        }
     }
 }
 
@@ -103,10 +67,7 @@ pub struct UserName<'a> {
 impl UserName<'_> {
     /// The id of its owner at this authenticator.
     pub fn owner<'i>(self, id: &'i str) -> Cow<'i, str> {
-        match self.namespace {
-            "" => id.into(),
-            namespace => format!("{id}/{namespace}").into(),
-        }
+        super::owner::stored_id(id, self.namespace)
     }
 
     pub fn find(self, users: &dyn UserDirectory, chain: &str, id: &str) -> Option<Arc<UserRecord>> {

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::authenticator::AuthenticatorKey;
 use super::clock::Timestamp;
 use super::reason::Reason;
 use super::secrets::Secret;
@@ -18,27 +17,6 @@ pub struct UserKey {
     pub authenticator: String,
     /// User name or client ID. Case matters.
     pub user_id: String,
-}
-
-impl UserKey {
-    /// The authenticator that the user belongs to.
-    pub fn owner(&self) -> AuthenticatorKey {
-        AuthenticatorKey {
-            chain: self.chain.clone(),
-            id: self.authenticator.clone(),
-        }
-    }
-}
-
-impl AuthenticatorKey {
-    /// The key of one of its users.
-    pub fn user(&self, user_id: &str) -> UserKey {
-        UserKey {
-            chain: self.chain.clone(),
-            authenticator: self.id.clone(),
-            user_id: user_id.to_owned(),
-        }
-    }
 }
 
 impl UserRecord {

@@ -7,7 +7,7 @@ use super::access::{Call, op};
 use super::error::{AdminError, UnavailableReason};
 use super::handle::{Admin, NodeResult};
 use crate::audit::{self, AuditClass, AuditEvent, AuditFilter, parse_event};
-use crate::auth::AuthenticatorKey;
+use crate::auth::{AuthenticatorKey, UserOwner};
 use crate::cluster::request;
 use crate::wire::pb::peer::v1::AuditQuery;
 use crate::wire::pb::v1::{AuditEvents, AuditVerification};
@@ -18,10 +18,16 @@ const VERIFY_TIMEOUT: Duration = Duration::from_secs(60);
 const CHECKPOINT: &str = "Checkpoint";
 const CHECKPOINT_SECONDS: u64 = 3600;
 
+/// Names an authenticator as the object of the running call in its audit event.
+pub fn audit_authenticator(key: &AuthenticatorKey) {
+    audit_object(&key.clone().into(), "");
+}
+
 /// Names the object of the running call in its audit event.
-pub fn audit_object(owner: &AuthenticatorKey, name: &str) {
+pub fn audit_object(owner: &UserOwner, name: &str) {
     audit::annotate(|event| {
-        (event.chain, event.authenticator, event.name) = (owner.chain.clone(), owner.id.clone(), name.to_owned());
+        (event.chain, event.authenticator, event.name) =
+            (owner.chain().to_owned(), owner.stored_id().to_owned(), name.to_owned());
     });
 }
 

@@ -3,7 +3,7 @@
 use super::access::{Call, Target as _, op};
 use super::error::AdminError;
 use super::handle::{Admin, already_applied};
-use crate::auth::{AuthenticatorKey, UserKind};
+use crate::auth::{UserKind, UserOwner};
 use crate::backends::user_source;
 use crate::store::{Reply, command};
 use portcullis_model::auth::AuthenticatorFeed as _;
@@ -35,14 +35,14 @@ impl Admin {
     }
 
     /// The authenticators with built-in users, each in the namespace of the caller.
-    pub fn list_databases(&self, call: &Call<op::ListDatabases>) -> Vec<(AuthenticatorKey, UserKind)> {
+    pub fn list_databases(&self, call: &Call<op::ListDatabases>) -> Vec<(UserOwner, UserKind)> {
         let (records, namespace) = (
             self.store.authenticators(),
             call.scope.namespace.as_deref().unwrap_or_default(),
         );
         let databases = records
             .iter()
-            .filter_map(|record| Some((record.key.in_namespace(namespace), user_source(record)?.kind)));
+            .filter_map(|record| Some((UserOwner::new(&record.key, namespace), user_source(record)?.kind)));
         databases.filter(|(owner, _)| owner.is_within(&call.scope)).collect()
     }
 }

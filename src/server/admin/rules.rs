@@ -5,8 +5,7 @@ use std::sync::Arc;
 use crate::admin::access::{Call, op};
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::handle::{Admin, already_applied};
-use crate::auth::KeyScope;
-use crate::auth::{AclRule, AuthenticatorFeed as _, AuthenticatorKey, ChainRules, client_id_prefix_error};
+use crate::auth::{AclRule, AuthenticatorFeed as _, ChainRules, KeyScope, UserOwner, client_id_prefix_error};
 use crate::backends::user_source;
 use crate::fields::Violation;
 use crate::permissions::{Separator, Tenant};
@@ -67,14 +66,14 @@ impl Admin {
     }
 
     /// Why the clients of a namespace cannot have this client ID.
-    pub(crate) fn check_tenants_client_id(&self, owner: &AuthenticatorKey, client_id: &str) -> Option<Violation> {
+    pub(crate) fn check_tenants_client_id(&self, owner: &UserOwner, client_id: &str) -> Option<Violation> {
         if owner.namespace().is_empty() || client_id.is_empty() {
             return None;
         }
         let records = self.store.authenticators();
         let separators = records
             .iter()
-            .filter(|record| record.key.chain == owner.chain)
+            .filter(|record| record.key.chain == owner.chain())
             .filter_map(|record| {
                 Some(Separator {
                     authenticator: &record.key.id,
@@ -83,7 +82,7 @@ impl Admin {
             });
         let tenant = Tenant {
             store: &self.store,
-            chain: &owner.chain,
+            chain: owner.chain(),
             namespace: owner.namespace(),
         };
         let why = tenant.client_id_error(client_id, separators)?;

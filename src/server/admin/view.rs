@@ -18,12 +18,10 @@ use super::paging::ListPage;
 use super::users::import::{ImportFormat, ImportOptions, NodeImport, PasswordType};
 use super::users::list::{User, UserList, UserListRequest};
 use crate::audit::{AuditEvent, Difference};
-use crate::auth::ClientIdentity;
-use crate::auth::ClientRules;
-use crate::auth::Credentials;
 use crate::auth::UserDirectory as _;
-use crate::auth::UserKey;
-use crate::auth::{AuthenticatorKey, ChainRules, Timestamp};
+use crate::auth::{
+    AuthenticatorKey, ChainRules, ClientIdentity, ClientRules, Credentials, Timestamp, UserKey, UserOwner,
+};
 use crate::backends::user_source;
 use crate::cluster::NodeStatus;
 use crate::permissions::{AllowedLogin, StoreView, rules_at_login};
@@ -80,11 +78,19 @@ impl ClusterView {
     }
 
     /// The users of one namespace, or those without one.
-    pub fn count_listed_users(&self, owner: &AuthenticatorKey) -> u64 {
+    pub fn count_listed_users(&self, owner: &UserOwner) -> u64 {
         self.own(owner).map_or(0, |owner| self.admin.store.users_of(&owner))
     }
 
-    fn own(&self, owner: &AuthenticatorKey) -> Result<AuthenticatorKey, AdminError> {
+    /// The users of one namespace, or without one those of the whole authenticator.
+    pub fn count_users_of(&self, owner: &UserOwner) -> u64 {
+        match owner.namespace() {
+            "" => self.admin.count_users(&owner.authenticator()),
+            _ => self.admin.store.users_of(owner),
+        }
+    }
+
+    fn own(&self, owner: &UserOwner) -> Result<UserOwner, AdminError> {
         Ok(self
             .admin
             .call(op::ListUsers, self.caller.clone(), owner.clone())?
@@ -121,10 +127,10 @@ impl ClusterView {
         chain_rules(chain: &str) -> Result<Arc<ChainRules>, AdminError>;
         chain_status(chain: &str) -> Vec<(AuthenticatorView, AuthenticatorStatus)>;
         authenticator_status(key: &AuthenticatorKey) -> Result<AuthenticatorStatus, AdminError>;
-        count_users(owner: &AuthenticatorKey) -> u64;
+        count_users(authenticator: &AuthenticatorKey) -> u64;
         check_import(options: &ImportOptions) -> Result<(), AdminError>;
         find_import(id: &str) -> Option<NodeImport>;
-        import_template(owner: Option<&AuthenticatorKey>, format: ImportFormat, password_type: PasswordType)
+        import_template(owner: Option<&UserOwner>, format: ImportFormat, password_type: PasswordType)
             -> Result<ImportTemplate, AdminError>;
         cluster_health() -> ClusterHealth;
         quorum_without(node: u64) -> Quorum;
@@ -154,7 +160,7 @@ impl ClusterView {
     }
 
     /// Whether the authenticator admits certificates that have no user.
-    pub fn admits_without_user(&self, owner: &AuthenticatorKey) -> bool {
+    pub fn admits_without_user(&self, owner: &UserOwner) -> bool {
         let record = self.admin.store.authenticator(&owner.authenticator());
         record
             .and_then(|record| user_source(&record))
@@ -162,7 +168,7 @@ impl ClusterView {
     }
 
     pub fn has_namespaces(&self, key: &AuthenticatorKey) -> bool {
-        self.admin.store.has_namespaces(&key.chain, key.authenticator_id())
+        self.admin.store.has_namespaces(&key.chain, &key.id)
     }
 
     /// The rules that a client gets after a test of its login. The node that has decided does not say which user it has found.
@@ -200,12 +206,12 @@ impl ClusterView {
     }
 
     /// The user in the namespace with which a name begins, if logins read the name in this way.
-    pub fn claimed_user(&self, owner: &AuthenticatorKey, name: &str) -> Option<UserKey> {
+    pub fn claimed_user(&self, owner: &UserOwner, name: &str) -> Option<UserKey> {
         self.admin.claimed_user(&self.own(owner).ok()?, name)
     }
 
     /// The user that a login with this name finds.
-    pub fn user_of_login(&self, owner: &AuthenticatorKey, name: &str) -> Result<User, AdminError> {
+    pub fn user_of_login(&self, owner: &UserOwner, name: &str) -> Result<User, AdminError> {
         match self.claimed_user(owner, name) {
             Some(claimed) => self.local_user(&claimed.owner(), &claimed.user_id),
             None => self.local_user(owner, name),
@@ -218,7 +224,7 @@ impl ClusterView {
         self.admin.local_users(self.caller.role, request, with_total).await
     }
 
-    pub fn local_user(&self, owner: &AuthenticatorKey, user_id: &str) -> Result<User, AdminError> {
+    pub fn local_user(&self, owner: &UserOwner, user_id: &str) -> Result<User, AdminError> {
         Ok(self
             .admin
             .local_user(&self.own(owner)?, user_id)?

@@ -8,10 +8,10 @@ use tonic::{Request, Response, Status};
 
 use super::error::unauthenticated;
 use crate::admin::{
-    Admin, AdminError, Call, Caller, Operation, Role, Violation, audit_object, authenticator_key, chain_or_global,
-    user_database,
+    Admin, AdminError, Call, Caller, Operation, Role, Violation, audit_authenticator, audit_object, authenticator_key,
+    chain_or_global, user_database,
 };
-use crate::auth::{AuthenticatorKey, Timestamp};
+use crate::auth::{AuthenticatorKey, Timestamp, UserOwner};
 pub(super) use crate::wire::pb::timestamp;
 use crate::wire::pb::v1 as pb;
 
@@ -40,12 +40,12 @@ pub(super) fn named_authenticator(chain: &str, id: &str) -> AuthenticatorKey {
         chain: chain_or_global(chain),
         id: id.to_owned(),
     };
-    audit_object(&key, "");
+    audit_authenticator(&key);
     key
 }
 
 /// The same for a request about users.
-pub(super) fn named_database(chain: &str, id: &str, namespace: &str) -> AuthenticatorKey {
+pub(super) fn named_database(chain: &str, id: &str, namespace: &str) -> UserOwner {
     let key = user_database(chain, id).in_namespace(namespace);
     audit_object(&key, "");
     key

@@ -12,7 +12,7 @@ use crate::admin::{
     Admin, AdminError, NameLock, NewPassword, User, UserDraft, UserListRequest, UserPatch, Violation, WholeCluster, op,
 };
 use crate::admin::{ListPage, UserRotation};
-use crate::auth::{AuthenticatorKey, Secret};
+use crate::auth::{Secret, UserOwner};
 use crate::wire::pb::v1 as pb;
 use crate::wire::pb::v1::rotate_user_request::Keep;
 use crate::wire::pb::v1::users_server::Users;
@@ -212,7 +212,7 @@ impl Users for Admin {
 }
 
 /// A request without a user names no chain, so it is outside every scope.
-fn database_of(user: Option<&pb::User>) -> AuthenticatorKey {
+fn database_of(user: Option<&pb::User>) -> UserOwner {
     user.map(|user| named_database(&user.chain, &user.authenticator, &user.namespace))
         .unwrap_or_default()
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use super::service::LoginService;
-use crate::auth::{AuthenticatorKey, BoxFuture, UserMatch};
+use crate::auth::{BoxFuture, UserMatch, UserOwner};
 use crate::store::WriteOptions;
 use crate::store::command::{RecordLogins, RecordedLogin};
 use crate::tasks::run_blocking;
@@ -22,13 +22,13 @@ const MAX_BATCH: usize = 10_000;
 const MAX_BATCH_BYTES: usize = 400 << 10;
 
 /// By a hash of the user, so that a repeated login allocates nothing.
-type Pending = HashMap<u64, (Arc<AuthenticatorKey>, RecordedLogin)>;
+type Pending = HashMap<u64, (Arc<UserOwner>, RecordedLogin)>;
 /// The logins of one log entry, each with its key in [`Pending`].
-type Batch = Vec<(u64, Arc<AuthenticatorKey>, RecordedLogin)>;
+type Batch = Vec<(u64, Arc<UserOwner>, RecordedLogin)>;
 
 #[derive(Default)]
 pub(super) struct LastLogins {
-    pending: Mutex<(Pending, Arc<AuthenticatorKey>)>,
+    pending: Mutex<(Pending, Arc<UserOwner>)>,
     has_enough: Notify,
 }
 
@@ -42,13 +42,10 @@ impl LastLogins {
         if let Some((_, known)) = pending.get_mut(&tag) {
             (known.1, known.2) = (user.revision, login);
         } else if pending.len() < MAX_PENDING {
-            if (&*owner.chain, owner.authenticator_id(), owner.namespace()) != (chain, authenticator, &user.namespace) {
-                *owner = AuthenticatorKey {
-                    chain: chain.to_owned(),
-                    id: authenticator.to_owned(),
-                }
-                .in_namespace(&user.namespace)
-                .into();
+            if (owner.chain(), owner.authenticator_id(), owner.namespace()) != (chain, authenticator, &user.namespace) {
+                *owner = UserOwner::from_stored(chain, authenticator)
+                    .in_namespace(&user.namespace)
+                    .into();
             }
             pending.insert(
                 tag,
@@ -70,7 +67,7 @@ impl LastLogins {
         all.sort_unstable_by(|(_, one, login), (_, other, next)| (one, &login.0).cmp(&(other, &next.0)));
         let (mut batches, mut bytes) = (Vec::<Batch>::new(), 0);
         for (tag, owner, login) in all {
-            let (own_bytes, owner_bytes) = (login.0.len() + 20, owner.chain.len() + owner.id.len());
+            let (own_bytes, owner_bytes) = (login.0.len() + 20, owner.chain().len() + owner.stored_id().len());
             match batches.last_mut() {
                 Some(batch) if batch.len() < MAX_BATCH && bytes <= MAX_BATCH_BYTES => {
                     let has_owner = batch.last().is_some_and(|(_, last, _)| *last == owner);
@@ -98,7 +95,7 @@ impl LastLogins {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, (Pending, Arc<AuthenticatorKey>)> {
+    fn lock(&self) -> MutexGuard<'_, (Pending, Arc<UserOwner>)> {
         self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -129,7 +126,7 @@ fn command(batch: &Batch) -> RecordLogins {
     let by_owner = batch.chunk_by(|(_, one, _), (_, other, _)| one == other);
     let by_owner = by_owner.filter_map(|same| {
         let logins = same.iter().map(|(.., login)| login.clone()).collect();
-        Some((AuthenticatorKey::clone(&same.first()?.1), logins))
+        Some((UserOwner::clone(&same.first()?.1), logins))
     });
     RecordLogins(by_owner.collect())
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::service::{LoginError, LoginService};
-use crate::auth::{AuthenticatorKey, BanSubject, Timestamp, UserIdType, UserKey};
+use crate::auth::{BanSubject, Timestamp, UserIdType, UserKey, UserOwner};
 use crate::cluster::{Freshness, ReadRequirement};
 use crate::store::{Revocation, RevocationCause, Revoked};
 
@@ -116,7 +116,7 @@ impl LoginService {
                 // The name can stand behind that of any namespace.
                 news.check_everybody |= is_name && namespace.is_empty() && !separators.is_empty();
                 let clients = banned_names(&namespace, subject, &separators);
-                (AuthenticatorKey::default().user(""), namespace, clients)
+                (UserOwner::default().user(""), namespace, clients)
             }
         };
         if feed

@@ -122,7 +122,7 @@ fn removed_users(memory: &LoginMemory, question: Question<'_>) -> Vec<RemovedNam
     let mut removed = memory.removals.of_names(question.chain, question.view);
     removed.retain(|name| {
         store
-            .connected_user(&name.owner.chain, &name.owner.id, &name.user_id)
+            .connected_user(name.owner.chain(), name.owner.stored_id(), &name.user_id)
             .is_none()
     });
     removed

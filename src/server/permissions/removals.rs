@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::client::{Client, LoginTime, Source, StoreView};
 use super::question::Question;
-use crate::auth::{AuthenticatorKey, Chain, Moment, Timestamp, UserIdType, UserKey, UserName};
+use crate::auth::{AuthenticatorKey, Chain, Moment, Timestamp, UserIdType, UserKey, UserName, UserOwner};
 use crate::store::{Revocation, RevocationCause, Revoked, Store, Version1Change};
 
 /// How long the name of a deleted user is denied, unless it was disabled first. The user can have moved to another authenticator.
@@ -21,12 +21,12 @@ pub(super) struct Removals(RwLock<RemovalIndex>);
 
 /// A user that was disabled or deleted.
 pub(super) struct RemovedName {
-    pub(super) owner: AuthenticatorKey,
+    pub(super) owner: UserOwner,
     pub(super) user_id: String,
 }
 
 /// Until when each owner denies a name.
-type DenyingOwners = BTreeMap<AuthenticatorKey, Timestamp>;
+type DenyingOwners = BTreeMap<UserOwner, Timestamp>;
 
 #[derive(Default)]
 struct RemovalIndex {
@@ -43,7 +43,7 @@ struct RemovalIndex {
     /// The last revocation of each user.
     revoked_users: HashMap<UserKey, Moment>,
     /// The last revocation of users that it does not name.
-    revoked_owners: HashMap<AuthenticatorKey, Moment>,
+    revoked_owners: HashMap<UserOwner, Moment>,
     /// The last deletion of each authenticator.
     deleted_authenticators: HashMap<AuthenticatorKey, Moment>,
     /// Revocations before this one are not known.
@@ -114,12 +114,12 @@ impl Removals {
             chain: client.chain.clone(),
             id: client.authenticator.clone(),
         };
-        let owner = authenticator.in_namespace(&client.namespace);
+        let owner = UserOwner::new(&authenticator, &client.namespace);
         self.read(store, |index| {
             let revocations = [
                 index.revoked_users.get(&owner.user(user_id)),
                 index.revoked_owners.get(&owner),
-                index.revoked_owners.get(&authenticator),
+                index.revoked_owners.get(&UserOwner::from(authenticator)),
                 index.oldest.as_ref(),
             ];
             revocations
@@ -161,9 +161,9 @@ fn readings<'a>(name: &'a str, view: StoreView<'a>) -> impl Iterator<Item = User
 }
 
 /// Whether the owner belongs to the chain, and takes this name of a client. A deleted authenticator can have used either name.
-fn looks_up(chain: &Chain, owner: &AuthenticatorKey, id_type: UserIdType) -> bool {
+fn looks_up(chain: &Chain, owner: &UserOwner, id_type: UserIdType) -> bool {
     let users = chain.link(owner.authenticator_id()).and_then(|link| link.users);
-    owner.chain == chain.name && users.is_none_or(|users| users.id_type == id_type)
+    owner.chain() == chain.name && users.is_none_or(|users| users.id_type == id_type)
 }
 
 impl RemovalIndex {
@@ -199,7 +199,7 @@ impl RemovalIndex {
     }
 
     /// The owners whose user of this name stays denied, also if its record is gone.
-    fn owners_of(&self, user: UserName<'_>, now: Timestamp) -> impl Iterator<Item = &AuthenticatorKey> {
+    fn owners_of(&self, user: UserName<'_>, now: Timestamp) -> impl Iterator<Item = &UserOwner> {
         let named = self.users.get(user.user_id).into_iter().flatten();
         let named = named.filter(move |(owner, _)| owner.namespace() == user.namespace);
         let unnamed = ["", user.namespace]
@@ -220,7 +220,8 @@ impl RemovalIndex {
                 owners.insert(owner.clone(), end);
             }
             (AuthenticatorDeleted, Revoked::Owner(owner)) => {
-                self.deleted_authenticators.insert(owner.clone(), revocation.moment());
+                self.deleted_authenticators
+                    .insert(owner.authenticator(), revocation.moment());
             }
             _ => {}
         }

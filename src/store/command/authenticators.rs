@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, check_name};
-use crate::auth::{AuthenticatorKey, AuthenticatorRecord, OnFailure};
+use crate::auth::{AuthenticatorKey, AuthenticatorRecord, OnFailure, UserOwner};
 use crate::error::StoreError;
 use crate::history::{ChangeSummary, VersionedObject};
 use crate::operators::Role;
@@ -136,7 +136,11 @@ impl Definition for UpdateAuthenticator {
         record.on_failure = on_failure.unwrap_or(record.on_failure);
         record.timeout = timeout.unwrap_or(record.timeout);
         if tx.has_tickets() && record.enabled && enabled == Some(false) {
-            revocations::record(tx, RevocationCause::LoginsEnded, Revoked::Owner(self.key.clone()))?;
+            revocations::record(
+                tx,
+                RevocationCause::LoginsEnded,
+                Revoked::Owner(self.key.clone().into()),
+            )?;
         }
         record.enabled = enabled.unwrap_or(record.enabled);
         put(tx, key, &mut record)?;
@@ -169,8 +173,8 @@ impl Definition for DeleteAuthenticator {
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
-        let owner = &self.key;
-        let AuthenticatorKey { chain, id } = owner;
+        let owner = &UserOwner::from(self.key.clone());
+        let AuthenticatorKey { chain, id } = &self.key;
         let key = key::authenticator(chain, id);
         let Some(record) = tx.get::<AuthenticatorRecord>(&key)? else {
             return Ok(Reply::AuthenticatorDeleted {
@@ -183,9 +187,9 @@ impl Definition for DeleteAuthenticator {
         users.extend(tx.keys_with(&key::namespaces_of(chain, id))?);
         let deleted = super::users::remove_all(tx, owner, users, RevocationCause::AuthenticatorDeleted)?;
         tx.remove(key);
-        tx.remove(key::bootstraps(owner));
+        tx.remove(key::bootstraps(&self.key));
         if tx.has_tickets() {
-            tx.remove(key::valid_from(owner));
+            tx.remove(key::valid_from(&self.key));
         }
         let mut ids = order(tx, chain)?;
         ids.retain(|other| other != id);

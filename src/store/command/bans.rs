@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, check_name, check_namespace, check_note};
-use crate::auth::{AuthenticatorKey, Ban, BanSubject, Timestamp};
+use crate::auth::{Ban, BanSubject, Timestamp, UserOwner};
 use crate::history::ChangeSummary;
 use crate::key;
 use crate::operators::Role;
@@ -104,6 +104,6 @@ fn summary(verb: &str, namespace: &str, first: &BanSubject, count: usize, reason
         (count > 1).then(|| format!("and {} more", count - 1)),
         (!reason.is_empty()).then(|| reason.to_owned()),
     ];
-    let owner = AuthenticatorKey::default().in_namespace(namespace);
+    let owner = UserOwner::whole_namespace(namespace);
     ChangeSummary::new(&format!("{verb} {}", first.kind()), owner, &first.to_string()).with_detail(detail)
 }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets};
-use crate::auth::AuthenticatorKey;
+use crate::auth::{AuthenticatorKey, UserOwner};
 use crate::history::ChangeSummary;
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply};
@@ -32,7 +32,11 @@ impl Definition for EndLogins {
             return Err(Refusal::not_found("authenticator", &authenticator.id).into());
         }
         validity::end_logins(tx, authenticator)?;
-        revocations::record(tx, RevocationCause::LoginsEnded, Revoked::Owner(authenticator.clone()))?;
+        revocations::record(
+            tx,
+            RevocationCause::LoginsEnded,
+            Revoked::Owner(authenticator.clone().into()),
+        )?;
         Ok(Reply::Done)
     }
 }
@@ -53,11 +57,7 @@ impl Definition for AnnounceEndOfTickets {
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
         if tx.has_tickets() {
-            revocations::record(
-                tx,
-                RevocationCause::LoginsEnded,
-                Revoked::Owner(AuthenticatorKey::default()),
-            )?;
+            revocations::record(tx, RevocationCause::LoginsEnded, Revoked::Owner(UserOwner::default()))?;
         }
         Ok(Reply::Done)
     }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::check_namespace;
 use super::users::{check_authenticator, digest, record};
 use super::{ApplyResult, Definition, Secrets, check_name};
-use crate::auth::{AuthenticatorKey, NewUser, UserRecord};
+use crate::auth::{NewUser, UserOwner, UserRecord};
 use crate::auth::{Since, is_unset};
 use crate::error::StoreError;
 use crate::history::ChangeSummary;
@@ -62,7 +62,7 @@ impl AddAssign for ImportCounts {
 /// Users of one authenticator in the order of their file: the last row of a name wins.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImportUsers {
-    pub owner: AuthenticatorKey,
+    pub owner: UserOwner,
     pub rows: Vec<(String, NewUser)>,
     pub on_conflict: OnConflict,
     /// The namespace of each row. Empty if all have that of `owner`.
@@ -100,10 +100,10 @@ impl Definition for ImportUsers {
 
 /// The owner of an import, and the namespaces of its rows.
 #[derive(Clone, Copy)]
-struct RowOwners<'a>(&'a AuthenticatorKey, &'a [String]);
+struct RowOwners<'a>(&'a UserOwner, &'a [String]);
 
 impl<'a> RowOwners<'a> {
-    fn of(self, row: usize) -> Cow<'a, AuthenticatorKey> {
+    fn of(self, row: usize) -> Cow<'a, UserOwner> {
         self.1.get(row).map_or(Cow::Borrowed(self.0), |namespace| {
             Cow::Owned(self.0.in_namespace(namespace))
         })
@@ -111,7 +111,7 @@ impl<'a> RowOwners<'a> {
 
     fn key(self, row: usize, name: &str) -> Vec<u8> {
         let owner = self.of(row);
-        key::user(&owner.chain, &owner.id, name)
+        key::user(owner.chain(), owner.stored_id(), name)
     }
 }
 
@@ -205,7 +205,7 @@ fn replacement(tx: &Transaction<'_>, user: &NewUser, old: &UserRecord) -> UserRe
 /// The first node that reads the file to its end closes it for all nodes, so users that are deleted afterwards stay deleted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BootstrapUsers {
-    pub owner: AuthenticatorKey,
+    pub owner: UserOwner,
     pub source: String,
     pub rows: Vec<(String, NewUser)>,
     pub is_last: bool,
@@ -233,7 +233,7 @@ impl Definition for BootstrapUsers {
             namespaces,
         } = self;
         check_name("source", source)?;
-        let key = key::bootstraps(owner);
+        let key = key::bootstraps(&owner.authenticator());
         let mut sources: Vec<String> = tx.get(&key)?.unwrap_or_default();
         if sources.iter().any(|other| other == source) {
             return Err(Refusal::already_exists("bootstrap", source).into());

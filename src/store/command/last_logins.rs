@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets};
-use crate::auth::{AuthenticatorKey, LastLogin, OldPassword, UserRecord};
+use crate::auth::{LastLogin, OldPassword, UserOwner, UserRecord};
 use crate::history::ChangeSummary;
 use crate::key;
 use crate::operators::Role;
@@ -17,7 +17,7 @@ pub struct RecordedLogin(pub String, pub u64, pub LastLogin);
 
 /// Skips users that no longer exist.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RecordLogins(pub Vec<(AuthenticatorKey, Vec<RecordedLogin>)>);
+pub struct RecordLogins(pub Vec<(UserOwner, Vec<RecordedLogin>)>);
 
 impl Definition for RecordLogins {
     const SINCE: u32 = 2;
@@ -31,7 +31,7 @@ impl Definition for RecordLogins {
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
         for (owner, logins) in &self.0 {
             for RecordedLogin(user_id, revision, login) in logins {
-                let key = key::user(&owner.chain, &owner.id, user_id);
+                let key = key::user(owner.chain(), owner.stored_id(), user_id);
                 let Some(mut user) = tx
                     .get::<UserRecord>(&key)?
                     .filter(|user| user.last_login.day <= login.day)

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, check_name, check_namespace, deleted_users, rule_sets, sessions, users};
-use crate::auth::{AuthenticatorKey, AuthenticatorRecord};
+use crate::auth::{AuthenticatorRecord, UserOwner};
 use crate::history::ChangeSummary;
 use crate::operators::Role;
 use crate::operators::{AccountRecord, OperatorRecord};
@@ -31,7 +31,7 @@ impl Definition for DeleteNamespace {
         check_namespace(name)?;
         let mut deleted = 0;
         for (_, authenticator) in tx.list::<AuthenticatorRecord>(key::AUTHENTICATORS)? {
-            let owner = authenticator.key.in_namespace(name);
+            let owner = UserOwner::new(&authenticator.key, name);
             let keys = tx.keys_with(&key::users_of(&owner))?;
             if !keys.is_empty() {
                 deleted += users::remove_all(tx, &owner, keys, RevocationCause::NamespaceDeleted)?;
@@ -65,7 +65,7 @@ impl Definition for DeleteNamespace {
         others.into_iter().for_each(|key| tx.remove(key));
         if tx.has_tickets() {
             validity::record_namespace_deletion(tx, name)?;
-            let in_all_chains = AuthenticatorKey::default().in_namespace(name);
+            let in_all_chains = UserOwner::whole_namespace(name);
             revocations::record(tx, RevocationCause::NamespaceDeleted, Revoked::Owner(in_all_chains))?;
         }
         Ok(Reply::UsersDeleted { deleted, missing: 0 })

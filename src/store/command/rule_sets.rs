@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::rules::check_chain;
 use super::{ApplyResult, Definition, Secrets, check_namespace, check_note};
-use crate::auth::{AclRule, AuthenticatorKey, RuleSet, RuleSetKind};
+use crate::auth::{AclRule, RuleSet, RuleSetKind, UserOwner};
 use crate::history::ChangeSummary;
 use crate::key;
 use crate::operators::Role;
@@ -30,11 +30,7 @@ impl Definition for SetRuleSets {
 
     fn summary(&self) -> Option<ChangeSummary> {
         let ((kind, name, _), others) = self.sets.split_first()?;
-        let owner = AuthenticatorKey {
-            chain: self.chain.clone(),
-            id: String::new(),
-        }
-        .in_namespace(&self.namespace);
+        let owner = UserOwner::from_stored(&self.chain, "").in_namespace(&self.namespace);
         let more = (!others.is_empty()).then(|| format!("and {} more", others.len()));
         Some(ChangeSummary::new(&format!("changed permissions of {}", kind.noun()), owner, name).with_detail([more]))
     }

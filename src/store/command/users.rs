@@ -6,8 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::check_namespace;
 use super::{ApplyResult, Definition, Secrets, check_name, deleted_users};
-use crate::auth::{AuthenticatorKey, NewUser, PasswordRecord, UserChange, UserKey, UserRecord};
-use crate::auth::{Moment, OldPassword};
+use crate::auth::{Moment, NewUser, OldPassword, PasswordRecord, UserChange, UserKey, UserOwner, UserRecord};
 use crate::error::StoreError;
 use crate::history::{ChangeSummary, named};
 use crate::operators::Role;
@@ -173,7 +172,7 @@ impl Definition for DeleteUser {
 /// Users that do not exist are counted in the reply.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteUsers {
-    pub owner: AuthenticatorKey,
+    pub owner: UserOwner,
     pub user_ids: Vec<String>,
 }
 
@@ -193,7 +192,7 @@ impl Definition for DeleteUsers {
         check_authenticator(tx, owner)?;
         let (mut deleted, mut missing) = (0, 0);
         for user_id in user_ids {
-            let key = key::user(&owner.chain, &owner.id, user_id);
+            let key = key::user(owner.chain(), owner.stored_id(), user_id);
             if tx.exists(&key) {
                 tx.remove(key);
                 revocations::record(tx, RevocationCause::UserDeleted, Revoked::User(owner.user(user_id)))?;
@@ -209,7 +208,7 @@ impl Definition for DeleteUsers {
 /// Replaces weak password hashes after logins. Skips users that have changed since.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpgradePasswords {
-    pub owner: AuthenticatorKey,
+    pub owner: UserOwner,
     pub upgrades: Vec<PasswordUpgrade>,
 }
 
@@ -230,7 +229,7 @@ impl Definition for UpgradePasswords {
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
         let Self { owner, upgrades } = self;
         for upgrade in upgrades {
-            let key = key::user(&owner.chain, &owner.id, &upgrade.user_id);
+            let key = key::user(owner.chain(), owner.stored_id(), &upgrade.user_id);
             let user: Option<UserRecord> = tx.get(&key)?;
             // A user that has changed since the login can have another password.
             let Some(user) = user.filter(|user| user.revision == upgrade.if_revision) else {
@@ -273,20 +272,20 @@ pub(super) fn insert(tx: &mut Transaction<'_>, user_key: &UserKey, user: &UserRe
 }
 
 /// Refuses an authenticator that does not exist.
-pub(super) fn check_authenticator(tx: &Transaction<'_>, owner: &AuthenticatorKey) -> Result<(), Refusal> {
-    check_name("chain", &owner.chain)?;
-    check_name("authenticator", &owner.id)?;
+pub(super) fn check_authenticator(tx: &Transaction<'_>, owner: &UserOwner) -> Result<(), Refusal> {
+    check_name("chain", owner.chain())?;
+    check_name("authenticator", owner.stored_id())?;
     // Nodes of release 0.1.0 know no namespaces, and must get the same result.
     let id = if tx.version < 2 {
-        &owner.id
+        owner.stored_id()
     } else {
         owner.authenticator_id()
     };
-    if id != owner.id {
+    if id != owner.stored_id() {
         check_name("namespace", owner.namespace())?;
         check_namespace(owner.namespace())?;
     }
-    if tx.exists(&key::authenticator(&owner.chain, id)) {
+    if tx.exists(&key::authenticator(owner.chain(), id)) {
         Ok(())
     } else {
         Err(Refusal::not_found("authenticator", id))
@@ -296,7 +295,7 @@ pub(super) fn check_authenticator(tx: &Transaction<'_>, owner: &AuthenticatorKey
 /// Deletes the users of an authenticator or a namespace, and revokes all its clients. Returns the number of users.
 pub(super) fn remove_all(
     tx: &mut Transaction<'_>,
-    owner: &AuthenticatorKey,
+    owner: &UserOwner,
     keys: BTreeSet<Vec<u8>>,
     cause: RevocationCause,
 ) -> Result<u64, StoreError> {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::records::OldUser;
 use crate::auth::{
-    AuthenticatorKey, AuthenticatorRecord, NoAuthenticator, OnFailure, PasswordRecord, Timestamp, UserKey,
+    AuthenticatorKey, AuthenticatorRecord, NoAuthenticator, OnFailure, PasswordRecord, Timestamp, UserKey, UserOwner,
 };
 use crate::command::{
     self, AuthenticatorChange, Command, NewUser, OnConflict, PasswordUpgrade, Position, SettingsChange, UserChange,
@@ -52,7 +52,7 @@ enum OldCommand {
     CreateUser(UserKey, OldUser),
     UpdateUser(UserKey, OldUserChange, IfRevision),
     DeleteUser(UserKey, IfRevision),
-    ImportUsers(AuthenticatorKey, OldRows, OnConflict),
+    ImportUsers(UserOwner, OldRows, OnConflict),
     CreateAuthenticator(OldAuthenticator),
     UpdateAuthenticator(AuthenticatorKey, AuthenticatorChange, IfRevision),
     DeleteAuthenticator(AuthenticatorKey, IfRevision),
@@ -62,9 +62,9 @@ enum OldCommand {
     DeleteOperator(String, IfRevision),
     UpdateSettings(OldSettingsChange, IfRevision),
     RetireNode(u64, u64),
-    DeleteUsers(AuthenticatorKey, Vec<String>),
-    UpgradePasswords(AuthenticatorKey, Vec<PasswordUpgrade>),
-    BootstrapUsers(AuthenticatorKey, String, OldRows, bool),
+    DeleteUsers(UserOwner, Vec<String>),
+    UpgradePasswords(UserOwner, Vec<PasswordUpgrade>),
+    BootstrapUsers(UserOwner, String, OldRows, bool),
     CreateUsers(Vec<(UserKey, OldUser)>),
     RotateKeys(u32, [u8; 32], [u8; 32]),
     Found(String, String, SecretHash, SetupTokenRecord),

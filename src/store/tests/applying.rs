@@ -263,7 +263,7 @@ fn an_import_counts_each_row_and_the_last_row_of_a_name_wins() {
 
 fn delete_users(authenticator: &str, user_ids: &[&str]) -> Command {
     Command::from(command::DeleteUsers {
-        owner: authenticator_key(authenticator),
+        owner: authenticator_key(authenticator).into(),
         user_ids: user_ids.iter().map(|id| (*id).to_owned()).collect(),
     })
 }

@@ -7,7 +7,7 @@ fn bootstrap(source: &str, rows: &[(&str, &str)], is_last: bool) -> Command {
         unreachable!()
     };
     Command::from(command::BootstrapUsers {
-        owner: authenticator_key(BUILT_IN),
+        owner: authenticator_key(BUILT_IN).into(),
         source: source.into(),
         rows,
         is_last,

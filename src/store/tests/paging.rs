@@ -108,7 +108,7 @@ fn filters_select_users_and_disable_the_total() {
         .unwrap();
     assert!(page.users.is_empty());
     let other = UserQuery {
-        owner: authenticator_key("other"),
+        owner: authenticator_key("other").into(),
         is_superuser: Some(true),
         ..query(10)
     };
@@ -120,7 +120,7 @@ fn an_authenticator_without_users_has_an_empty_page() {
     let (_dir, store) = filled();
     let page = store
         .users(&UserQuery {
-            owner: authenticator_key("none"),
+            owner: authenticator_key("none").into(),
             ..query(10)
         })
         .unwrap();
@@ -185,7 +185,7 @@ fn a_list_contains_all_users_that_exist_while_it_is_read() {
                 apply(
                     &store,
                     Command::from(command::DeleteUsers {
-                        owner: authenticator_key(BUILT_IN),
+                        owner: authenticator_key(BUILT_IN).into(),
                         user_ids: temporary,
                     }),
                 );

@@ -127,7 +127,7 @@ fn a_missing_user_is_not_changed_or_deleted() {
 fn users_of_a_missing_authenticator_are_not_deleted() {
     let command = |authenticator: &str| {
         Command::from(command::DeleteUsers {
-            owner: authenticator_key(authenticator),
+            owner: authenticator_key(authenticator).into(),
             user_ids: vec!["ann".into()],
         })
     };

@@ -9,7 +9,7 @@ fn upgrade(upgrades: &[(&str, u64, &str)]) -> Command {
         password: PasswordRecord::new(*password),
     };
     Command::from(command::UpgradePasswords {
-        owner: authenticator_key(BUILT_IN),
+        owner: authenticator_key(BUILT_IN).into(),
         upgrades: upgrades.iter().map(upgrade).collect(),
     })
 }

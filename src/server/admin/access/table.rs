@@ -4,7 +4,7 @@ use super::policy::Roles::{AtLeast, Logins, Public, UnlimitedAdmin};
 use super::policy::{Operation, Policy};
 use super::target::{ChainName, Listener, Target, WholeCluster};
 use crate::audit::AuditClass::{Change, Read, Sensitive, Unrecorded};
-use crate::auth::AuthenticatorKey;
+use crate::auth::{AuthenticatorKey, UserOwner};
 use crate::store::Role::{Admin, Editor, Viewer};
 
 /// A line is `Operation [its gRPC methods] on Target: roles, audit class;`.
@@ -48,17 +48,17 @@ operations! {
     // All reads of `ClusterView`.
     ViewCluster [] on WholeCluster: AtLeast(Viewer), Unrecorded;
 
-    ListUsers ["Users/List"] on AuthenticatorKey: AtLeast(Viewer), Read, in_namespaces;
-    GetUser ["Users/Get"] on AuthenticatorKey: AtLeast(Viewer), Read, in_namespaces;
-    CreateUser ["Users/Create"] on AuthenticatorKey: AtLeast(Editor), Change, in_namespaces;
-    UpdateUser ["Users/Update"] on AuthenticatorKey: AtLeast(Editor), Change, in_namespaces;
-    RotateUser ["Users/Rotate"] on AuthenticatorKey: AtLeast(Editor), Change, in_namespaces;
-    DeleteUsers ["Users/Delete" "Users/BatchDelete"] on AuthenticatorKey: AtLeast(Editor), Change, in_namespaces;
-    RestoreUser ["Users/Restore"] on AuthenticatorKey: AtLeast(Editor), Change, in_namespaces;
+    ListUsers ["Users/List"] on UserOwner: AtLeast(Viewer), Read, in_namespaces;
+    GetUser ["Users/Get"] on UserOwner: AtLeast(Viewer), Read, in_namespaces;
+    CreateUser ["Users/Create"] on UserOwner: AtLeast(Editor), Change, in_namespaces;
+    UpdateUser ["Users/Update"] on UserOwner: AtLeast(Editor), Change, in_namespaces;
+    RotateUser ["Users/Rotate"] on UserOwner: AtLeast(Editor), Change, in_namespaces;
+    DeleteUsers ["Users/Delete" "Users/BatchDelete"] on UserOwner: AtLeast(Editor), Change, in_namespaces;
+    RestoreUser ["Users/Restore"] on UserOwner: AtLeast(Editor), Change, in_namespaces;
     UnlockUser ["Users/Unlock"] on WholeCluster: AtLeast(Editor), Change, in_namespaces;
-    ImportUsers ["Users/Import"] on AuthenticatorKey: AtLeast(Editor), Change;
+    ImportUsers ["Users/Import"] on UserOwner: AtLeast(Editor), Change;
     // An export contains the password hashes.
-    ExportUsers ["Users/Export"] on AuthenticatorKey: AtLeast(Admin), Sensitive;
+    ExportUsers ["Users/Export"] on UserOwner: AtLeast(Admin), Sensitive;
     GetImportTemplate ["Users/GetImportTemplate"] on (): AtLeast(Viewer), Read;
 
     // The databases that have users, without their settings.

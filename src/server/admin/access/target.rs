@@ -1,6 +1,6 @@
 //! What operations touch, and whether that is within the scope of an API key.
 
-use crate::auth::{AuthenticatorKey, KeyScope};
+use crate::auth::{AuthenticatorKey, KeyScope, UserOwner};
 
 /// What an operation touches, as far as that is known without the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,10 +30,17 @@ impl Target for () {
     }
 }
 
-/// An authenticator with its users.
+/// An authenticator. It serves all namespaces.
 impl Target for AuthenticatorKey {
     fn is_within(&self, scope: &KeyScope) -> bool {
-        scope.allows(&self.chain, Some(self.authenticator_id())) && scope.allows_namespace(self.namespace())
+        scope.allows(&self.chain, Some(&self.id)) && scope.allows_namespace("")
+    }
+}
+
+/// The users of an authenticator in one namespace, or those without one.
+impl Target for UserOwner {
+    fn is_within(&self, scope: &KeyScope) -> bool {
+        scope.allows(self.chain(), Some(self.authenticator_id())) && scope.allows_namespace(self.namespace())
     }
 
     fn enter(&mut self, namespace: &str) {

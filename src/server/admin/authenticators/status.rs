@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::admin::access::{Call, op};
-use crate::admin::audit::audit_object;
+use crate::admin::audit::audit_authenticator;
 use crate::admin::authenticators::create::AuthenticatorDraft;
 use crate::admin::authenticators::list::AuthenticatorView;
 use crate::admin::error::AdminError;
@@ -83,7 +83,7 @@ impl Admin {
     /// Sets the metrics of an authenticator to zero on all nodes.
     pub async fn reset_metrics(&self, call: &Call<op::ResetMetrics>) -> Result<Vec<NodeResult<()>>, AdminError> {
         let key = call.target.clone();
-        audit_object(&key, "");
+        audit_authenticator(&key);
         self.authenticator_record(&key)?;
         let request = request::ResetMetrics { key };
         Ok(self.ask_nodes(None, request, RESET_TIMEOUT).await)
@@ -92,7 +92,7 @@ impl Admin {
     /// Empties the cache of an authenticator on all nodes, and cuts off its clients that are no built-in users.
     pub async fn purge_cache(&self, call: &Call<op::PurgeCache>) -> Result<Vec<NodeResult<()>>, AdminError> {
         let key = call.target.clone();
-        audit_object(&key, "");
+        audit_authenticator(&key);
         self.authenticator_record(&key)?;
         let request = request::PurgeCache { key: key.clone() };
         let results = self.ask_nodes(None, request, RESET_TIMEOUT).await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Map, Value};
 
 use crate::admin::access::{Call, op};
-use crate::admin::audit::audit_object;
+use crate::admin::audit::audit_authenticator;
 use crate::admin::authenticators::chains::chain_or_global;
 use crate::admin::authenticators::create::{check_timeout, merge_setting};
 use crate::admin::authenticators::list::{AuthenticatorView, authenticator_key};
@@ -62,7 +62,7 @@ impl Admin {
         } = check_patch(&before, &stored, patch)?;
         let is_current = options.if_revision.is_none_or(|revision| revision == before.revision);
         if is_current && !changes(&before, &change) && !self.is_recorded(&options.request_id) {
-            audit_object(key, "");
+            audit_authenticator(key);
             return Ok(self.view_with(before, &stored, Role::Editor));
         }
         // Secrets were copied from this revision, so the write must not replace a newer one.

@@ -165,7 +165,7 @@ impl Plan<'_> {
     fn delete(&mut self, old: AuthenticatorRecord) {
         let object = VersionedObject::Authenticator(old.key.clone());
         let last = self.last_change(&object, Some((old.revision, old.updated_at, &old.updated_by)));
-        let users = self.admin.store.count_users_in_all_namespaces(&old.key);
+        let users = self.admin.store.all_users_of(&old.key);
         self.after.retain(|other| other.key != old.key);
         self.add(
             (Action::Delete, object_name(&object), ""),

@@ -8,7 +8,7 @@ use crate::admin::{
     AuthenticatorPatch, Caller, ChainName, ChainPart, ClusterView, ImportFormat, ImportOptions, Listener, NewPassword,
     OPERATIONS, PasswordType, Policy, UserDraft, UserListRequest, UserPatch, op,
 };
-use crate::auth::{Adapter, AuthenticatorKey, KeyScope, Timestamp};
+use crate::auth::{Adapter, AuthenticatorKey, KeyScope, Timestamp, UserOwner};
 
 fn key(chain: &str, id: &str) -> AuthenticatorKey {
     let (chain, id) = (chain.into(), id.into());
@@ -109,6 +109,12 @@ trait Samples: Sized {
 impl Samples for AuthenticatorKey {
     fn samples() -> Vec<Self> {
         vec![key("shop", "own"), key("shop", "other"), key("global", "own")]
+    }
+}
+
+impl Samples for UserOwner {
+    fn samples() -> Vec<Self> {
+        AuthenticatorKey::samples().into_iter().map(Self::from).collect()
     }
 }
 
@@ -307,7 +313,10 @@ async fn the_arguments_of_a_call_cannot_widen_it() {
         .create_authenticator(&Call::system(other.clone()), database())
         .await
         .unwrap();
-    admin.create_user(&Call::system(other.clone()), user()).await.unwrap();
+    admin
+        .create_user(&Call::system(other.clone().into()), user())
+        .await
+        .unwrap();
     create_own(admin).await;
     let editor = new_key(admin, Role::Editor, in_shop(Some("own"))).await;
 
@@ -322,14 +331,14 @@ async fn the_arguments_of_a_call_cannot_widen_it() {
     let refused = admin.create_authenticator(&create, elsewhere).await;
     assert!(matches!(refused, Err(AdminError::AlreadyExists { .. })), "{refused:?}");
 
-    let list = admin.call(op::ListUsers, editor.clone(), own.clone()).unwrap();
+    let list = admin.call(op::ListUsers, editor.clone(), own.clone().into()).unwrap();
     let elsewhere = UserListRequest {
-        owner: other,
+        owner: other.into(),
         ..UserListRequest::default()
     };
     assert!(admin.list_users(&list, elsewhere).await.unwrap().users.is_empty());
 
-    let create = admin.call(op::CreateUser, editor.clone(), own.clone()).unwrap();
+    let create = admin.call(op::CreateUser, editor.clone(), own.clone().into()).unwrap();
     let in_two = UserDraft {
         also_in: vec!["other".into()],
         ..user()

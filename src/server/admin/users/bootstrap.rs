@@ -126,7 +126,7 @@ impl Bootstrapper {
             }
         };
         let options = ImportOptions {
-            owner: owner.clone(),
+            owner: owner.clone().into(),
             format: ImportFormat::of_file(&bootstrap.file),
             password_type: Some(if bootstrap.is_hashed {
                 PasswordType::Hash

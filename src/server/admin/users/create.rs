@@ -10,9 +10,7 @@ use crate::admin::rules::check_rules_inside;
 use crate::admin::users::list::User;
 use crate::admin::users::names::stored_name;
 use crate::admin::users::passwords::{CheckedPassword, NewPassword};
-use crate::auth::RABBITMQ_TAGS_ATTRIBUTE;
-use crate::auth::{AclRule, AuthenticatorKey, Timestamp, UserKey};
-use crate::auth::{NAMESPACE_ATTRIBUTE, group_error};
+use crate::auth::{AclRule, NAMESPACE_ATTRIBUTE, RABBITMQ_TAGS_ATTRIBUTE, Timestamp, UserKey, UserOwner, group_error};
 use crate::fields::Violation;
 use crate::hash::Algorithm;
 use crate::store::{NewUser, command};
@@ -55,7 +53,7 @@ impl Admin {
         }
         let owner = &owner;
         if !draft.also_in.is_empty() {
-            call.require_within(&ChainName(owner.chain.clone()))?;
+            call.require_within(&ChainName(owner.chain().to_owned()))?;
         }
         if !owner.namespace().is_empty() {
             self.require_finalised("namespaces need").await?;
@@ -98,10 +96,10 @@ impl Admin {
     /// The databases in which the user is created, with the algorithms of their passwords.
     pub(super) async fn databases(
         &self,
-        first: &AuthenticatorKey,
+        first: &UserOwner,
         also_in: &[String],
         password: &NewPassword,
-    ) -> Result<Vec<(AuthenticatorKey, Algorithm)>, AdminError> {
+    ) -> Result<Vec<(UserOwner, Algorithm)>, AdminError> {
         check_further_databases(first.authenticator_id(), also_in)?;
         // A hash that names its algorithm does not depend on the settings of the authenticator.
         let needs_settings = !also_in.is_empty() || !password.names_algorithm();
@@ -110,11 +108,7 @@ impl Admin {
         }
         let mut databases = vec![(first.clone(), self.algorithm_of(first)?)];
         for (at, id) in also_in.iter().enumerate() {
-            let key = AuthenticatorKey {
-                id: id.clone(),
-                ..first.clone()
-            }
-            .in_namespace(first.namespace());
+            let key = UserOwner::from_stored(first.chain(), id).in_namespace(first.namespace());
             let algorithm = self.password_algorithm(&key, &format!("also_in[{at}]"))?;
             databases.push((key, algorithm));
         }
@@ -147,7 +141,7 @@ fn check_further_databases(first: &str, also_in: &[String]) -> Result<(), AdminE
 /// Checks name and password for each database. Violations that several databases share are reported once.
 fn check_in_databases(
     draft: &UserDraft,
-    databases: &[(AuthenticatorKey, Algorithm)],
+    databases: &[(UserOwner, Algorithm)],
     violations: &mut Vec<Violation>,
 ) -> Vec<(UserKey, CheckedPassword)> {
     let scram = databases.iter().filter(|(_, algorithm)| algorithm.is_scram()).count();

@@ -14,8 +14,7 @@ use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::handle::Admin;
 use crate::admin::users::file::UserFile;
 use crate::admin::users::import::{ImportFormat, PasswordType};
-use crate::auth::AuthenticatorKey;
-use crate::auth::UserName;
+use crate::auth::{UserName, UserOwner};
 use crate::store::{Store, UserQuery};
 use crate::wire::pb::v1::ExportUsersResponse;
 
@@ -66,7 +65,7 @@ impl Admin {
 
 struct Export {
     store: Store,
-    owner: AuthenticatorKey,
+    owner: UserOwner,
     query: UserQuery,
     file: UserFile,
     /// Users in the chunks that were sent.
@@ -77,7 +76,7 @@ struct Export {
 impl Export {
     fn new(
         store: Store,
-        owner: AuthenticatorKey,
+        owner: UserOwner,
         prefix: String,
         format: ImportFormat,
         chunks: mpsc::Sender<ExportResult>,
@@ -101,7 +100,7 @@ impl Export {
     /// Exports the file, and logs who has received hashes. Blocking.
     fn run(mut self, by: &str) -> Result<(), AdminError> {
         let result = self.send_file();
-        let (chain, authenticator, users) = (&self.owner.chain, &self.owner.id, self.sent_users);
+        let (chain, authenticator, users) = (self.owner.chain(), self.owner.stored_id(), self.sent_users);
         match &result {
             Ok(()) => tracing::info!(by, chain, authenticator, users, "users exported"),
             Err(error) => tracing::warn!(by, chain, authenticator, users, %error, "export failed"),
@@ -111,12 +110,16 @@ impl Export {
 
     fn send_file(&mut self) -> Result<(), AdminError> {
         let mut text = self.file.head().as_bytes().to_vec();
-        let mut namespaces = self.store.namespaces_of(&self.owner).into_iter();
+        let namespaces = match self.owner.namespace() {
+            "" => self.store.namespaces_of(&self.owner.authenticator()),
+            _ => Vec::new(),
+        };
+        let mut namespaces = namespaces.into_iter();
         loop {
             let page = self.store.users(&self.query)?;
             // Deleting an authenticator deletes its users. What is left of them must not look like a complete file.
             if self.store.authenticator(&self.owner.authenticator()).is_none() {
-                return Err(AdminError::not_found("authenticator", &self.owner.id));
+                return Err(AdminError::not_found("authenticator", self.owner.stored_id()));
             }
             for (key, record) in &page.users {
                 self.file.write(

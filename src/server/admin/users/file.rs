@@ -11,8 +11,7 @@ use serde_json::Value;
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
 use crate::admin::users::import::{ImportFormat, PasswordType};
-use crate::auth::UserName;
-use crate::auth::{AuthenticatorKey, NewUser, PasswordRecord, Timestamp, UserRecord};
+use crate::auth::{NewUser, PasswordRecord, Timestamp, UserName, UserOwner, UserRecord};
 use crate::backends::rules_to_json;
 use crate::hash::Algorithm;
 use crate::wire::pb::v1::ImportTemplate;
@@ -248,7 +247,7 @@ impl Admin {
     /// A file with two sample users that this authenticator accepts; `None`: that every database for passwords accepts.
     pub(crate) fn import_template(
         &self,
-        owner: Option<&AuthenticatorKey>,
+        owner: Option<&UserOwner>,
         format: ImportFormat,
         password_type: PasswordType,
     ) -> Result<ImportTemplate, AdminError> {

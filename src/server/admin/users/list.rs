@@ -8,8 +8,9 @@ use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, WriteOptions, already_applied};
 use crate::admin::paging::{name_before, page_size, token_after};
-use crate::auth::Secret;
-use crate::auth::{AclRule, AuthenticatorKey, Reason, Timestamp, UserDirectory as _, UserKey, UserRecord};
+use crate::auth::{
+    AclRule, AuthenticatorKey, Reason, Secret, Timestamp, UserDirectory as _, UserKey, UserOwner, UserRecord,
+};
 use crate::backends::NameLock;
 use crate::hash;
 use crate::store::{Outcome, Reply, Role, UserQuery};
@@ -85,7 +86,7 @@ impl User {
 /// Selects users. Empty filters match all.
 #[derive(Clone, Debug, Default)]
 pub struct UserListRequest {
-    pub owner: AuthenticatorKey,
+    pub owner: UserOwner,
     pub prefix: String,
     pub contains: String,
     pub is_superuser: Option<bool>,
@@ -185,7 +186,7 @@ impl Admin {
     }
 
     /// Returns a user as this node has it. Needs no quorum.
-    pub(crate) fn local_user(&self, owner: &AuthenticatorKey, user_id: &str) -> Result<User, AdminError> {
+    pub(crate) fn local_user(&self, owner: &UserOwner, user_id: &str) -> Result<User, AdminError> {
         self.authenticator_record(&owner.authenticator())?;
         self.stored_user(owner.user(user_id))
     }
@@ -211,8 +212,8 @@ impl Admin {
         }
     }
 
-    /// The number of users of a namespace on this node, or of an authenticator with all its namespaces.
-    pub(crate) fn count_users(&self, owner: &AuthenticatorKey) -> u64 {
-        self.store.all_users_of(owner)
+    /// The number of users of an authenticator on this node, with all its namespaces.
+    pub(crate) fn count_users(&self, authenticator: &AuthenticatorKey) -> u64 {
+        self.store.all_users_of(authenticator)
     }
 }

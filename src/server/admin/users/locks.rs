@@ -7,7 +7,7 @@ use crate::admin::audit::audit_object;
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
 use crate::admin::users::names::stored_user_id_error;
-use crate::auth::{AuthenticatorKey, LookupName, NameKind};
+use crate::auth::{LookupName, NameKind, UserOwner};
 use crate::backends::NameLock;
 use crate::cluster::request;
 
@@ -51,7 +51,7 @@ impl Admin {
             // Backends, and databases without the separator, count the whole name.
             warnings = self.unlock(&name_of(&namespace, user_id)).await;
         }
-        let user = claimed.unwrap_or_else(|| AuthenticatorKey::default().in_namespace(&namespace).user(user_id));
+        let user = claimed.unwrap_or_else(|| UserOwner::whole_namespace(&namespace).user(user_id));
         let owner = user.owner();
         let namespace = owner.namespace();
         let user_id = user.user_id.as_str();

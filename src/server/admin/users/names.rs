@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use crate::admin::authenticators::chains::chain_or_global;
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
-use crate::auth::{AuthenticatorKey, UserDirectory as _, UserKey, default_id};
+use crate::auth::{UserDirectory as _, UserKey, UserOwner, default_id};
 use crate::hash::saslprep;
 
 const MAX_BYTES: usize = 512;
@@ -13,16 +13,13 @@ const MAX_BYTES: usize = 512;
 const MAX_STORED_BYTES: usize = 1024;
 
 /// The authenticator that a request about users names. By default, that is the built-in database for passwords of the chain `global`.
-pub fn user_database(chain: &str, id: &str) -> AuthenticatorKey {
+pub fn user_database(chain: &str, id: &str) -> UserOwner {
     let id = if id.is_empty() {
         default_id("password_based", "built_in_database")
     } else {
         id.to_owned()
     };
-    AuthenticatorKey {
-        chain: chain_or_global(chain),
-        id,
-    }
+    UserOwner::from_stored(&chain_or_global(chain), &id)
 }
 
 /// Why a new user cannot have this name.
@@ -67,7 +64,7 @@ pub(crate) fn stored_name(user_id: &str, is_scram: bool) -> Result<Cow<'_, str>,
 
 impl Admin {
     /// The key of the user that an operator means by this name.
-    pub(crate) async fn find_user_key(&self, owner: &AuthenticatorKey, user_id: &str) -> Result<UserKey, AdminError> {
+    pub(crate) async fn find_user_key(&self, owner: &UserOwner, user_id: &str) -> Result<UserKey, AdminError> {
         if let Some(fault) = stored_user_id_error(user_id) {
             return Err(AdminError::invalid("user_id", fault));
         }
@@ -82,7 +79,7 @@ impl Admin {
     /// The names under which these users are stored. In a SCRAM database, a name that no user has means its SASLprep form.
     pub(crate) async fn stored_names(
         &self,
-        owner: &AuthenticatorKey,
+        owner: &UserOwner,
         mut names: Vec<String>,
     ) -> Result<Vec<String>, AdminError> {
         let prepared: Vec<_> = names.iter().map(|name| saslprep_form(name)).collect();
@@ -95,7 +92,7 @@ impl Admin {
         }
         for (name, prepared) in names.iter_mut().zip(prepared) {
             if let Some(prepared) = prepared
-                && self.store.user(&owner.chain, &owner.id, name).is_none()
+                && self.store.user(owner.chain(), owner.stored_id(), name).is_none()
             {
                 *name = prepared;
             }
@@ -117,8 +114,11 @@ mod tests {
     #[test]
     fn users_belong_to_the_built_in_database_of_the_global_chain_by_default() {
         let key = user_database("", "");
-        assert_eq!((&*key.chain, &*key.id), ("global", "password_based:built_in_database"));
-        assert_eq!(user_database("tcp:1", "other").id, "other");
+        assert_eq!(
+            (key.chain(), key.stored_id()),
+            ("global", "password_based:built_in_database")
+        );
+        assert_eq!(user_database("tcp:1", "other").stored_id(), "other");
     }
 
     #[test]

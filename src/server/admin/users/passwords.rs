@@ -6,8 +6,7 @@ use super::list::User;
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
 use crate::admin::handle::WriteOptions;
-use crate::auth::namespace_error;
-use crate::auth::{AuthenticatorKey, PasswordRecord, Secret};
+use crate::auth::{PasswordRecord, Secret, UserOwner, namespace_error};
 use crate::backends;
 use crate::fields::Violation;
 use crate::hash::{Algorithm, ScramRecord, marked_password, prepare_scram_password};
@@ -203,13 +202,13 @@ pub(crate) fn choose_algorithm(requested: &str, default: &Algorithm) -> Result<A
 
 impl Admin {
     /// The algorithm for new passwords of an authenticator, which must have a built-in database.
-    pub(crate) fn algorithm_of(&self, key: &AuthenticatorKey) -> Result<Algorithm, AdminError> {
+    pub(crate) fn algorithm_of(&self, key: &UserOwner) -> Result<Algorithm, AdminError> {
         self.password_algorithm(key, "authenticator")
     }
 
     /// The same. `field` is where the request names the authenticator.
-    pub(crate) fn password_algorithm(&self, key: &AuthenticatorKey, field: &str) -> Result<Algorithm, AdminError> {
-        if let Some(why) = namespace_error(key.namespace()).filter(|_| key.id.contains('/')) {
+    pub(crate) fn password_algorithm(&self, key: &UserOwner, field: &str) -> Result<Algorithm, AdminError> {
+        if let Some(why) = namespace_error(key.namespace()).filter(|_| key.names_namespace()) {
             return Err(AdminError::invalid("namespace", why));
         }
         let record = self.authenticator_record(&key.authenticator())?;
@@ -221,7 +220,7 @@ impl Admin {
         let algorithm = backends::ParsedSettings::stored(&record)
             .password_algorithm()
             .cloned()
-            .ok_or_else(|| AdminError::invalid(field, format!("`{}` has no built-in database", key.id)))?;
+            .ok_or_else(|| AdminError::invalid(field, format!("`{}` has no built-in database", key.stored_id())))?;
         self.last_algorithm.store(Some((record, algorithm.clone()).into()));
         Ok(algorithm)
     }

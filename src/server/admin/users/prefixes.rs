@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
-use crate::auth::{AuthenticatorFeed as _, AuthenticatorKey, UserDirectory as _, UserKey, namespace_error};
+use crate::auth::{AuthenticatorFeed as _, UserDirectory as _, UserKey, UserOwner, namespace_error};
 use crate::backends::user_source;
 use crate::store::{Store, WriteOptions};
 
@@ -13,7 +13,7 @@ use crate::store::{Store, WriteOptions};
 pub struct PrefixReader {
     store: Store,
     /// With the namespace that the operator has chosen, if any.
-    owner: AuthenticatorKey,
+    owner: UserOwner,
     separator: char,
 }
 
@@ -34,7 +34,7 @@ impl PrefixReader {
         let claimed = self.owner.in_namespace(namespace);
         // Logins fall back to such users, and the first user of that namespace would lock them out.
         let is_start_of_whole_names = chosen.is_empty()
-            && !self.store.has_users(&claimed.chain, &claimed.id)
+            && !self.store.has_users(claimed.chain(), claimed.stored_id())
             && self
                 .store
                 .has_user_with_prefix(&self.owner, &format!("{namespace}{}", self.separator));
@@ -75,7 +75,7 @@ impl PrefixReader {
 
 impl Admin {
     /// `None` if the authenticator has no separator.
-    pub(crate) fn prefix_reader(&self, owner: &AuthenticatorKey) -> Option<PrefixReader> {
+    pub(crate) fn prefix_reader(&self, owner: &UserOwner) -> Option<PrefixReader> {
         let record = self.store.authenticator(&owner.authenticator())?;
         // Faster than reading all settings.
         if !record.settings.contains("namespace_separator") {
@@ -89,7 +89,7 @@ impl Admin {
     }
 
     /// The user in the namespace with which a name begins. Its ID is empty if the name ends with the separator.
-    pub(crate) fn claimed_user(&self, owner: &AuthenticatorKey, name: &str) -> Option<UserKey> {
+    pub(crate) fn claimed_user(&self, owner: &UserOwner, name: &str) -> Option<UserKey> {
         self.prefix_reader_for(owner, name)?.claimed(name)
     }
 
@@ -99,12 +99,12 @@ impl Admin {
         let mut of_chain = records
             .iter()
             .filter(|record| chain.is_none_or(|chain| chain == record.key.chain));
-        let claimed = of_chain.find_map(|record| self.claimed_user(&record.key.in_namespace(namespace), name));
+        let claimed = of_chain.find_map(|record| self.claimed_user(&UserOwner::new(&record.key, namespace), name));
         claimed.filter(|claimed| !claimed.user_id.is_empty())
     }
 
     /// The user that an operator means by this name, as this node has it.
-    pub(crate) fn meant_user(&self, owner: &AuthenticatorKey, name: &str) -> Result<UserKey, AdminError> {
+    pub(crate) fn meant_user(&self, owner: &UserOwner, name: &str) -> Result<UserKey, AdminError> {
         match self.prefix_reader_for(owner, name) {
             Some(reader) => reader.existing(name),
             None => Ok(owner.user(name)),
@@ -112,7 +112,7 @@ impl Admin {
     }
 
     /// This node may lack the users that decide how a name is read.
-    pub(crate) async fn catch_up_for_prefixes(&self, owner: &AuthenticatorKey, name: &str) -> Result<(), AdminError> {
+    pub(crate) async fn catch_up_for_prefixes(&self, owner: &UserOwner, name: &str) -> Result<(), AdminError> {
         if self
             .prefix_reader_for(owner, name)
             .is_some_and(|reader| name.contains(reader.separator))
@@ -122,7 +122,7 @@ impl Admin {
         Ok(())
     }
 
-    fn prefix_reader_for(&self, owner: &AuthenticatorKey, name: &str) -> Option<PrefixReader> {
+    fn prefix_reader_for(&self, owner: &UserOwner, name: &str) -> Option<PrefixReader> {
         can_have_separator(name).then(|| self.prefix_reader(owner))?
     }
 }

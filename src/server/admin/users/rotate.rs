@@ -33,7 +33,7 @@ impl Admin {
         mut rotation: UserRotation,
     ) -> Result<User, AdminError> {
         if !rotation.also_in.is_empty() {
-            call.require_within(&ChainName(call.target.chain.clone()))?;
+            call.require_within(&ChainName(call.target.chain().to_owned()))?;
         }
         if rotation.overlap > MAX_OVERLAP {
             return Err(AdminError::invalid("overlap", "must be at most 366 days"));

@@ -13,9 +13,7 @@ use crate::admin::users::list::User;
 use crate::admin::users::names::stored_user_id_error;
 use crate::admin::users::passwords::NewPassword;
 use crate::admin::users::prefixes::options_of_part;
-use crate::auth::OldPassword;
-use crate::auth::{AclRule, Timestamp};
-use crate::auth::{AuthenticatorKey, UserKey};
+use crate::auth::{AclRule, OldPassword, Timestamp, UserKey, UserOwner};
 use crate::fields::Violation;
 use crate::store::{ChangeRecord, WriteOptions};
 use crate::store::{Command, Reply, UserChange, command};
@@ -189,7 +187,7 @@ impl Admin {
         if reader.is_some() {
             self.ensure_linearizable().await?;
         }
-        let mut by_owner = BTreeMap::<AuthenticatorKey, Vec<String>>::new();
+        let mut by_owner = BTreeMap::<UserOwner, Vec<String>>::new();
         for name in &user_ids {
             let key = reader
                 .as_ref()
@@ -211,7 +209,7 @@ impl Admin {
     async fn delete_users_of(
         &self,
         options: &WriteOptions,
-        owner: AuthenticatorKey,
+        owner: UserOwner,
         user_ids: Vec<String>,
     ) -> Result<BatchDeleteUsersResponse, AdminError> {
         // Two names can become the same stored name.

@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use sha2::{Digest as _, Sha256};
 
-use crate::auth::{AclRule, AuthenticatorKey, CacheTag, ClientNames, Grant, SharedCache, Timestamp, UserName};
+use crate::auth::{
+    AclRule, AuthenticatorKey, CacheTag, ClientNames, Grant, SharedCache, Timestamp, UserName, UserOwner,
+};
 
 const MAX_GRANTS: usize = 100_000;
 /// Of two entries for one client, all nodes keep the one that expires later. So these times also set an order: a login wins over a
@@ -154,10 +156,7 @@ impl GrantedClient {
         match grant {
             Grant::User { user_id, .. } if user_id.is_empty() => Self::Revoked,
             Grant::User { authenticator, user_id } => {
-                let owner = AuthenticatorKey {
-                    chain: String::new(),
-                    id: authenticator,
-                };
+                let owner = UserOwner::from_stored("", &authenticator);
                 Self::User {
                     authenticator: owner.authenticator_id().to_owned(),
                     namespace: owner.namespace().to_owned(),

@@ -11,18 +11,15 @@ use super::{
     AdminError, Export, ExportResult, ExportUsersResponse, MAX_CHUNK_BYTES, PAGE_USERS, READ_TIMEOUT, spawn_blocking,
 };
 use crate::admin::users::import::ImportFormat;
-use crate::auth::{AuthenticatorKey, AuthenticatorRecord, OnFailure, PasswordRecord, Timestamp};
+use crate::auth::{AuthenticatorRecord, OnFailure, PasswordRecord, Timestamp, UserOwner};
 use crate::store::{
     Command, CommittedEntry, Envelope, NewUser, OnConflict, Payload, Settings, Store, WriteOptions, command,
 };
 
 const HASH: &str = "$sha256$prefix$c2FsdA$00";
 
-fn owner() -> AuthenticatorKey {
-    AuthenticatorKey {
-        chain: "global".into(),
-        id: "built-in".into(),
-    }
+fn owner() -> UserOwner {
+    UserOwner::from_stored("global", "built-in")
 }
 
 fn apply(store: &Store, command: Command) {
@@ -82,7 +79,7 @@ fn store_of(names: impl Iterator<Item = String>) -> (TempDir, Store) {
     let folder = TempDir::new().unwrap();
     let (store, _) = Store::open(folder.path(), 1, None, &Settings::default()).unwrap();
     let record = AuthenticatorRecord {
-        key: owner(),
+        key: owner().authenticator(),
         mechanism: "password_based".into(),
         backend: "built_in_database".into(),
         enabled: true,
@@ -212,7 +209,13 @@ async fn an_export_fails_if_the_authenticator_is_deleted_meanwhile() {
     let (_folder, store) = store_of((0..4 * PAGE_USERS).map(numbered));
     let (mut chunks, export) = start(&store, "");
     assert!(chunks.recv().await.is_some());
-    apply(&store, command::DeleteAuthenticator { key: owner() }.into());
+    apply(
+        &store,
+        command::DeleteAuthenticator {
+            key: owner().authenticator(),
+        }
+        .into(),
+    );
     while chunks.recv().await.is_some() {}
     assert!(matches!(export.await.unwrap(), Err(AdminError::NotFound { .. })));
 }

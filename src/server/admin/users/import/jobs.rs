@@ -15,7 +15,7 @@ use super::upload::{JobFile, UploadTask};
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
-use crate::auth::{AuthenticatorKey, BoxFuture};
+use crate::auth::{BoxFuture, UserOwner};
 use crate::cluster::{ImportRepetition, ImportReport, ImportState, TypedRequest, request};
 use crate::wire::pb::v1::ImportUsersProgress;
 
@@ -200,11 +200,8 @@ fn new_id() -> String {
 }
 
 impl NodeImport {
-    fn owner(&self) -> AuthenticatorKey {
-        AuthenticatorKey {
-            chain: self.report.chain.clone(),
-            id: self.report.authenticator.clone(),
-        }
+    fn owner(&self) -> UserOwner {
+        UserOwner::from_stored(&self.report.chain, &self.report.authenticator)
     }
 
     /// What the operator has chosen for it. A node of release 0.1.0 does not report that.
@@ -225,8 +222,8 @@ impl Admin {
         Box::pin(async move {
             options.owner.clone_from(&call.target);
             let report = ImportReport {
-                chain: options.owner.chain.clone(),
-                authenticator: options.owner.id.clone(),
+                chain: options.owner.chain().to_owned(),
+                authenticator: options.owner.stored_id().to_owned(),
                 file_name: upload.name,
                 expected_rows: upload.rows,
                 ..ImportReport::default()

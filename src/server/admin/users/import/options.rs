@@ -6,7 +6,7 @@ use crate::admin::error::AdminError;
 use crate::admin::users::names::user_database;
 use crate::admin::users::passwords::choose_algorithm;
 use crate::admin::users::prefixes::PrefixReader;
-use crate::auth::AuthenticatorKey;
+use crate::auth::UserOwner;
 use crate::hash::Algorithm;
 use crate::store::OnConflict;
 use crate::wire::pb::v1::{ImportUsersHeader, import_users_header as header};
@@ -60,7 +60,7 @@ pub enum PasswordType {
 #[derive(Clone, Debug, Default)]
 pub struct ImportOptions {
     /// The authenticator that gets the users.
-    pub owner: AuthenticatorKey,
+    pub owner: UserOwner,
     /// Decides only where the content does not.
     pub format: ImportFormat,
     /// What the column `password` holds, and which column counts if a row has both. `None`: the header decides.

@@ -229,7 +229,7 @@ impl ImportTask {
         if self.options.dry_run {
             for user in &users {
                 let owner = self.options.owner.in_namespace(&user.namespace);
-                let stored = self.admin.store.user(&owner.chain, &owner.id, &user.user_id);
+                let stored = self.admin.store.user(owner.chain(), owner.stored_id(), &user.user_id);
                 predict(user, stored.as_deref(), self.options.on_conflict, &mut batch.counts);
             }
             return Ok((batch, Vec::new()));
@@ -249,7 +249,7 @@ impl ImportTask {
         if let Some(password) = &user.plain_password {
             let deadline = Instant::now() + HASH_TIMEOUT;
             let owner = self.options.owner.in_namespace(&user.namespace);
-            let stored = self.admin.store.user(&owner.chain, &owner.id, &user.user_id);
+            let stored = self.admin.store.user(owner.chain(), owner.stored_id(), &user.user_id);
             let replaced = stored.filter(|_| self.options.on_conflict == OnConflict::Replace);
             record.password = loop {
                 match self.hash_password(password, replaced.as_deref()).await {

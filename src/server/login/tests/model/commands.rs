@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::steps::{Authenticator, Change, Credential, Rights, Rule, UserPlace};
-use crate::auth::{AclRule, AuthenticatorKey, BanSubject, NewUser, Timestamp, UserChange, UserKey};
+use crate::auth::{AclRule, AuthenticatorKey, BanSubject, NewUser, Timestamp, UserChange, UserKey, UserOwner};
 use crate::login::tests::node::{Proof, TestNode};
 use crate::store::command::{self, Rotation};
 use crate::store::{AuthenticatorChange, Command, OnConflict};
@@ -21,7 +21,7 @@ impl Authenticator {
 
 impl UserPlace {
     fn key(self) -> UserKey {
-        self.authenticator.key().in_namespace(self.namespace).user(self.id)
+        UserOwner::new(&self.authenticator.key(), self.namespace).user(self.id)
     }
 
     async fn new_user(self, rights: &Rights, now: Duration) -> NewUser {
