@@ -230,6 +230,12 @@ async fn a_certificate_is_admitted_by_its_ca_or_its_pin_and_denied_with_its_reas
         ("solo.crt", "USER_DISABLED"),
     ])
     .await?;
+    shell.text("user create leaver --authenticator certificate").await?;
+    let deleted = shell
+        .run("user delete leaver --authenticator certificate --wait")
+        .await?;
+    assert!(String::from_utf8(deleted.stderr)?.contains("the certificate can log in again"));
+    assert!(String::from_utf8(deleted.stdout)?.contains("leaver can still log in"));
     shell
         .script("rules set 'allow all devices/${username}'\nban add --username ada")
         .await?;

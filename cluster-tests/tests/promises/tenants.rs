@@ -1,10 +1,11 @@
 //! Tenants do not meet: in backends, in their client IDs, and in names that have a namespace in front.
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use cluster_tests::auth_server::{AuthServer, Reply};
-use cluster_tests::calls::{create_authenticator, create_built_in};
+use cluster_tests::calls::{create_authenticator, create_built_in, message};
 use cluster_tests::{Cluster, Options, node_binary};
-use serde_json::json;
+use portcullis::wire::pb::v1::WatchRevocationsRequest;
+use serde_json::{Value, json};
 
 use super::shell::Shell;
 
@@ -49,13 +50,13 @@ async fn a_key_of_a_namespace_finds_only_the_clients_that_a_backend_puts_there()
     let tenant = shell.with_new_key("portal --role editor --namespace acme").await?;
     let log_in = async |options: &str| tenant.json(&format!("login --password-stdin {options}")).await;
 
+    shell.text("settings set --detailed-reasons true").await?;
     for name in ["staff", "of-zeta"] {
-        let with_right = log_in(&format!("--explain --username {name} <<< right")).await?;
-        let with_wrong = log_in(&format!("--explain --username {name} <<< wrong")).await?;
-        assert_eq!(with_right["decision"]["decision"], "DENY");
-        for field in ["reason", "detail"] {
-            assert_eq!(with_right["steps"][0][field], with_wrong["steps"][0][field], "{name}");
-        }
+        let with_right = log_in(&format!("--username {name} <<< right")).await?;
+        let with_wrong = log_in(&format!("--username {name} <<< wrong")).await?;
+        assert_eq!(with_right["decision"], "DENY");
+        assert!(with_right["reason"].is_string());
+        assert_eq!(with_right["reason"], with_wrong["reason"], "{name}");
     }
     let own = log_in("--username of-acme <<< right").await?;
     assert_eq!(
@@ -175,9 +176,9 @@ async fn each_command_reads_a_name_with_a_separator_as_a_login_does() -> Result<
     assert_eq!(log_in("acme:bob").await?, "ALLOW");
     shell.text("user rotate acme:bob --generate --overlap 0s").await?;
     assert_eq!(log_in("acme:bob").await?, "BAD_USERNAME_OR_PASSWORD");
-    assert_eq!(shell.json("user get acme:bob").await?["lock"]["guesses"], 1);
+    assert_eq!(shell.json("user get acme:bob").await?["lock"]["wrongPasswords"], 1);
     shell.text("user unlock acme:bob").await?;
-    assert_ne!(shell.json("user get acme:bob").await?["lock"]["guesses"], 1);
+    assert_eq!(shell.json("user get acme:bob").await?["lock"], Value::Null);
     assert_eq!(
         shell.json("user delete acme:cid new:dan acme:nobody --yes").await?["deleted"],
         "2"
@@ -226,6 +227,44 @@ async fn an_address_that_is_banned_in_a_namespace_gets_no_password_checked_there
             expected
         );
     }
-    assert_ne!(shell.json("user get acme:ada").await?["lock"]["guesses"], 1);
+    assert_eq!(shell.json("user get acme:ada").await?["lock"], Value::Null);
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_tenants_user_that_is_found_by_client_id_has_the_rules_of_the_name_that_it_sends() -> Result<()> {
+    let (cluster, _) = Options::new(node_binary!(), 1).start_without_authenticators().await?;
+    let settings = json!({"user_id_type": "clientid"});
+    create_built_in(&cluster.client(1).await?, json!({"settings": settings})).await?;
+    let shell = Shell::new(&cluster, 1)?;
+    shell
+        .script("user create pump-1 --namespace acme --generate\nrules set 'allow all users/${username}'")
+        .await?;
+    let client = "--namespace acme --username ada --client-id pump-1";
+    let permission = async |topic: &str| shell.permission(&format!("{client} publish {topic}")).await;
+    assert_eq!(permission("users/ada").await?, "ALLOW CHAIN_RULE");
+    assert!(permission("users/pump-1").await?.starts_with("DENY"));
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_ban_is_announced_with_each_name_that_its_clients_can_have_sent() -> Result<()> {
+    let (cluster, shell) = start_with_separator().await?;
+    let request = message::<WatchRevocationsRequest>(json!({}))?;
+    let mut stream = cluster
+        .client(1)
+        .await?
+        .login()
+        .watch_revocations(request)
+        .await?
+        .into_inner();
+    stream.message().await?;
+    shell.text("ban add --username ada --namespace acme").await?;
+    let mut names = Vec::new();
+    while names.is_empty() {
+        let news = stream.message().await?.context("the stream has ended")?;
+        names.extend(news.revocations.into_iter().map(|revocation| revocation.username));
+    }
+    assert_eq!(names, ["acme:ada", "ada"]);
     cluster.passed()
 }

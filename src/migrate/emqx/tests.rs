@@ -240,3 +240,23 @@ fn mutated_input_makes_no_reader_panic() {
     }
     assert!((2000..38_000).contains(&accepted), "{accepted}");
 }
+
+#[test]
+fn a_listener_without_authentication_makes_both_bodies_require_tickets() {
+    for (enable_authn, expected) in [(true, 0), (false, 2)] {
+        let folder = tempfile::tempdir().unwrap();
+        let (file, out) = (folder.path().join("emqx.conf"), folder.path().join("out"));
+        std::fs::write(&file, format!("listeners.tcp.inner.enable_authn = {enable_authn}")).unwrap();
+        let mut output = Output::create(&out).unwrap();
+        let files = EmqxFiles {
+            file,
+            config: None,
+            acl: None,
+        };
+        emqx(&files, &mut output, &|_, _| ()).unwrap();
+        output.finish().unwrap();
+        let lines = std::fs::read_to_string(out.join("broker.conf")).unwrap();
+        assert_eq!(lines.matches("require_ticket = \"true\"").count(), expected);
+        assert!(lines.contains("ticket = \"${client_attrs.portcullis}\""));
+    }
+}

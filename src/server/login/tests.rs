@@ -3,4 +3,5 @@
 mod credentials;
 mod model;
 mod node;
+mod remembering;
 mod table;

@@ -1,0 +1,138 @@
+//! Tests of what a node remembers for callers without a ticket: across an upgrade, and in its file.
+
+use std::fs;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use super::credentials::Mechanism;
+use super::node::{Names, Proof, TestNode, publish};
+use crate::auth::{AuthenticatorKey, NewUser, Reason, UserOwner};
+use crate::permissions::{Asker, PastLogin};
+use crate::store::{TICKETS_VERSION, command};
+
+const DAY: Duration = Duration::from_secs(24 * 3600);
+
+/// A node with the superuser `root`. Only a login that the node knows of gives a client of a broker this flag.
+async fn node_with_superuser(version: u32) -> TestNode {
+    let node = TestNode::new(version);
+    let key = AuthenticatorKey {
+        chain: "global".to_owned(),
+        id: "passwords".to_owned(),
+    };
+    let root = NewUser {
+        is_superuser: true,
+        ..NewUser::new(Mechanism::Password.password_record().await)
+    };
+    let users = vec![(UserOwner::from(key.clone()).user("root"), root)];
+    node.write(command::CreateAuthenticator(Box::new(
+        Mechanism::Password.authenticator(key),
+    )));
+    node.write(command::CreateUsers { users });
+    node.write(command::UpdateChainRules {
+        chain: "global".to_owned(),
+        acl: Some(vec!["deny all #".parse().unwrap()]),
+        ..Default::default()
+    });
+    node
+}
+
+fn root(client_id: &str) -> Names {
+    Names {
+        username: "root".to_owned(),
+        client_id: client_id.to_owned(),
+        ..Names::default()
+    }
+}
+
+fn denial(node: &TestNode, client_id: &str) -> Option<Reason> {
+    let names = root(client_id);
+    let permissions = node.permissions(Asker::Broker, &names, &PastLogin::default());
+    publish(&permissions, &names, "topic").denial
+}
+
+fn is_superuser(node: &TestNode, client_id: &str) -> bool {
+    denial(node, client_id).is_none()
+}
+
+fn saved_file(node: &TestNode) -> PathBuf {
+    node.folder.path().join("logins-1")
+}
+
+/// Saves the logins `first` and `second`, each in a part of its own.
+async fn node_with_two_saved_logins() -> TestNode {
+    let node = node_with_superuser(TICKETS_VERSION).await;
+    for client_id in ["first", "second"] {
+        node.log_in(&root(client_id), &Proof::Password).await.unwrap();
+        node.save_logins();
+    }
+    node
+}
+
+#[tokio::test]
+async fn a_client_from_before_the_upgrade_keeps_its_rights_for_seven_days() {
+    let node = node_with_superuser(2).await;
+    node.log_in(&root("old"), &Proof::Password).await.unwrap();
+    node.write(command::SetClusterVersion(TICKETS_VERSION));
+    node.log_in(&root("new"), &Proof::Password).await.unwrap();
+    node.clock.advance(DAY * 7 - Duration::from_secs(1));
+    assert!(is_superuser(&node, "old"));
+    node.clock.advance(Duration::from_secs(2));
+    assert!(!is_superuser(&node, "old"));
+    assert!(is_superuser(&node, "new"));
+}
+
+#[tokio::test]
+async fn denying_forgotten_clients_ends_the_guess_at_once() {
+    let node = node_with_superuser(2).await;
+    node.write(command::SetClusterVersion(TICKETS_VERSION));
+    node.write(command::UpdateChainRules {
+        chain: "global".to_owned(),
+        denies_forgotten: Some(true),
+        ..Default::default()
+    });
+    assert_eq!(denial(&node, "old"), Some(Reason::LoginForgotten));
+}
+
+#[tokio::test]
+async fn a_new_cluster_never_guesses() {
+    let node = node_with_superuser(TICKETS_VERSION).await;
+    assert!(!is_superuser(&node, "stranger"));
+}
+
+#[tokio::test]
+async fn the_saved_file_shows_no_name() {
+    let node = node_with_two_saved_logins().await;
+    let saved = String::from_utf8_lossy(&fs::read(saved_file(&node)).unwrap()).into_owned();
+    assert!(!saved.is_empty());
+    assert!(!saved.contains("passwords") && !saved.contains("second"));
+}
+
+#[tokio::test]
+async fn a_file_that_ends_anywhere_gives_the_logins_before_that_place() {
+    let mut node = node_with_two_saved_logins().await;
+    let whole = fs::read(saved_file(&node)).unwrap();
+    let mut results = Vec::new();
+    for length in 0..=whole.len() {
+        fs::write(saved_file(&node), &whole[..length]).unwrap();
+        node.start_again();
+        results.push([is_superuser(&node, "first"), is_superuser(&node, "second")]);
+    }
+    results.dedup();
+    assert_eq!(results, [[false, false], [true, false], [true, true]]);
+}
+
+#[tokio::test]
+async fn a_damaged_file_is_replaced_by_the_next_save() {
+    let mut node = node_with_two_saved_logins().await;
+    let mut damaged = fs::read(saved_file(&node)).unwrap();
+    damaged[..4].fill(0xff);
+    damaged[20] ^= 1;
+    fs::write(saved_file(&node), damaged).unwrap();
+    node.start_again();
+    assert!(!is_superuser(&node, "first"));
+
+    node.log_in(&root("third"), &Proof::Password).await.unwrap();
+    node.save_logins();
+    node.start_again();
+    assert!(is_superuser(&node, "third"));
+}
