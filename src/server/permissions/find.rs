@@ -39,7 +39,11 @@ impl LoginMemory {
         if let Some(granted) = released::granted(self, question) {
             return ClientPermissions::new(Basis::RememberedLogin, vec![granted], question);
         }
-        ClientPermissions::new(Basis::Names, self.clients_by_names(question), question)
+        let mut candidates = self.clients_by_names(question);
+        for candidate in &mut candidates {
+            forgotten::spare_if_older_than_its_user(&mut candidate.client, self, question.view.store);
+        }
+        ClientPermissions::new(Basis::Names, candidates, question)
     }
 
     fn holder_of_ticket(&self, question: Question<'_>) -> Result<Client, Reason> {
@@ -64,6 +68,8 @@ impl LoginMemory {
             vec![Candidate::refused(question, Reason::LoginForgotten)]
         } else if released::is_guess_in_force(question.view) {
             vec![released::guess(self, question)]
+        } else if forgotten::is_certificate_of_other_namespace(question) {
+            vec![Candidate::refused(question, Reason::CertificateNameMismatch)]
         } else if is_vouched {
             vec![forgotten::vouched_client(self, question)]
         } else {

@@ -1,11 +1,12 @@
 //! Who a client can be if the node has only its names: it has not logged in here, or its login is forgotten.
 
-use super::client::{BackendRights, Client, Source};
+use super::client::{BackendRights, Client, LoginTime, Source};
 use super::least::Candidate;
 use super::memory::LoginMemory;
 use super::question::Question;
 use super::removals::RemovedName;
-use crate::auth::{Link, Reason, UserKind, UserName};
+use crate::auth::{Link, Reason, UserKind, UserName, namespace_error};
+use crate::store::Store;
 
 /// Every built-in user that can have these names, and a client without rules of its own if a token or a backend can have admitted it.
 pub(super) fn possible_clients(memory: &LoginMemory, question: Question<'_>) -> Vec<Candidate> {
@@ -62,6 +63,24 @@ pub(super) fn vouched_client(memory: &LoginMemory, question: Question<'_>) -> Ca
     }
 }
 
+/// Whether the name can be that of a certificate without a user, and has another namespace in front than the caller names. Its login
+/// would be refused, but a broker can admit a certificate by itself.
+pub(super) fn is_certificate_of_other_namespace(question: Question<'_>) -> bool {
+    let sent = question.view.sent;
+    let names_other_namespace = |link: &Link| {
+        let separator = link
+            .users
+            .filter(|users| users.is_optional)
+            .and_then(|users| users.separator);
+        let parts = separator.and_then(|separator| sent.username.split_once(separator));
+        parts.is_some_and(|(prefix, _)| prefix != sent.namespace.name && namespace_error(prefix).is_none())
+    };
+    let links = &question.chain.links;
+    !sent.namespace.name.is_empty()
+        && links.iter().any(names_other_namespace)
+        && links.iter().all(|link| users_at(link, question).is_empty())
+}
+
 /// The user that a login with these names would find at this authenticator now.
 pub(super) fn located_user(link: &Link, question: Question<'_>) -> Option<Client> {
     let (users, view) = (link.users?, question.view);
@@ -100,6 +119,20 @@ pub(super) fn existing_user(link: &Link, name: UserName<'_>, question: Question<
         ..Client::of_user(&question.chain.name, &link.id, link.users?, name)
     };
     client.user(question.view.store).map(|_| client)
+}
+
+/// A broker can have admitted a client by itself, before its users moved here. Creating the user must not disconnect that client, so its
+/// connection counts from then on. That does not apply if an earlier user of this name was revoked meanwhile.
+pub(super) fn spare_if_older_than_its_user(client: &mut Client, memory: &LoginMemory, store: &Store) {
+    let LoginTime::Time(connected_at) = client.login else {
+        return;
+    };
+    let valid_from = client.user(store).and_then(|user| store.valid_from(&user));
+    if let Some(valid_from) = valid_from
+        && !memory.removals.has_revoked_user(client, store)
+    {
+        client.login = LoginTime::Time(connected_at.max(valid_from.at));
+    }
 }
 
 fn unproven(client: Client) -> Candidate {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::credentials::Mechanism;
 use super::node::{Names, Proof, TestNode, publish};
-use crate::auth::{AuthenticatorKey, NewUser, Reason, UserOwner};
+use crate::auth::{AuthenticatorKey, NewUser, Reason, Timestamp, UserOwner};
 use crate::permissions::{Asker, PastLogin};
 use crate::store::{TICKETS_VERSION, command};
 
@@ -97,6 +97,56 @@ async fn denying_forgotten_clients_ends_the_guess_at_once() {
 async fn a_new_cluster_never_guesses() {
     let node = node_with_superuser(TICKETS_VERSION).await;
     assert!(!is_superuser(&node, "stranger"));
+}
+
+#[tokio::test]
+async fn a_connection_that_is_older_than_its_user_stays_until_that_is_revoked() {
+    let node = node_with_superuser(TICKETS_VERSION).await;
+    let before_the_move = PastLogin {
+        at: Some(Timestamp(1000)),
+        ..PastLogin::default()
+    };
+    let cut_off = || {
+        node.permissions(Asker::Watcher, &root("old"), &before_the_move)
+            .cut_off()
+    };
+    assert_eq!(cut_off(), None);
+
+    let key = UserOwner::from_stored("global", "passwords").user("root");
+    node.write(command::DeleteUser {
+        key: key.clone(),
+        can_restore: false,
+    });
+    let namesake = NewUser::new(Mechanism::Password.password_record().await);
+    node.write(command::CreateUsers {
+        users: vec![(key, namesake)],
+    });
+    assert_eq!(cut_off(), Some(Reason::CredentialExpired));
+}
+
+#[tokio::test]
+async fn a_certificate_that_its_broker_has_admitted_gets_nothing_in_another_namespace() {
+    let node = node_with_superuser(TICKETS_VERSION).await;
+    let key = UserOwner::from_stored("global", "certificates").authenticator();
+    node.write(command::CreateAuthenticator(Box::new(
+        Mechanism::Certificate.authenticator(key),
+    )));
+    for (username, expected) in [
+        ("acme:lost", None),
+        ("zeta:lost", Some(Reason::CertificateNameMismatch)),
+    ] {
+        let names = Names {
+            namespace: "acme".to_owned(),
+            username: username.to_owned(),
+            ..Names::default()
+        };
+        for asker in [Asker::Broker, Asker::Service] {
+            assert_eq!(
+                node.permissions(asker, &names, &PastLogin::default()).cut_off(),
+                expected
+            );
+        }
+    }
 }
 
 #[tokio::test]
