@@ -1,7 +1,7 @@
 //! Decides whether a client is cut off, and why. Such a client may use no topic, and its broker should disconnect it.
 
 use super::client::{BackendRights, Client, Source, StoreView};
-use crate::auth::{Ban, Credentials, Reason, UserIdType, UserRecord};
+use crate::auth::{Ban, Credentials, Reason, UserIdType, UserName, UserRecord};
 use crate::store::BannedNames;
 
 /// `user` is the result of [`Client::user`].
@@ -43,9 +43,24 @@ fn backend_reason(client: &Client, rights: &BackendRights, view: StoreView<'_>) 
             return Some(Reason::CredentialExpired);
         }
     }
+    if has_got_user(client, view) {
+        return Some(Reason::CredentialExpired);
+    }
     // Without them the client would have the rules of the chain, which can allow more.
     let has_own_rights = !rights.acl.is_empty() || !rights.attributes.is_empty() || client.rule_name.is_some();
     (has_own_rights && rights.has_expired(view.now)).then_some(Reason::TokenExpired)
+}
+
+/// Whether a certificate that has logged in without a user has one now. Only a new login can find out what that user allows it.
+fn has_got_user(client: &Client, view: StoreView<'_>) -> bool {
+    let Some(rule_name) = &client.rule_name else {
+        return false;
+    };
+    let exists = |namespace, user_id| {
+        let owner = UserName { namespace, user_id }.owner(&client.authenticator);
+        view.store.connected_user(&client.chain, &owner, user_id).is_some()
+    };
+    exists(&client.namespace, rule_name) || exists("", &client.subject)
 }
 
 /// Whether its own namespace, or the one that its broker names, was deleted since its login. A namespace that is still deleted also

@@ -150,6 +150,34 @@ async fn a_certificate_that_its_broker_has_admitted_gets_nothing_in_another_name
 }
 
 #[tokio::test]
+async fn a_certificate_that_has_logged_in_without_a_user_is_cut_off_when_it_gets_one() {
+    let node = node_with_superuser(TICKETS_VERSION).await;
+    let owner = UserOwner::from_stored("global", "certificates");
+    node.write(command::CreateAuthenticator(Box::new(
+        Mechanism::Certificate.authenticator(owner.authenticator()),
+    )));
+    for (username, user) in [
+        ("pump", owner.user("pump")),
+        ("acme:valve", owner.in_namespace("acme").user("valve")),
+    ] {
+        let names = Names {
+            username: username.to_owned(),
+            ..Names::default()
+        };
+        let session = node.log_in(&names, &Proof::Certificate).await.unwrap().session;
+        let cut_off = |past| node.permissions(Asker::Broker, &names, past).cut_off();
+        let by_names = PastLogin::default();
+        assert_eq!([cut_off(&session), cut_off(&by_names)], [None; 2]);
+        let users = vec![(user, NewUser::new(Mechanism::Certificate.password_record().await))];
+        node.write(command::CreateUsers { users });
+        assert_eq!(
+            [cut_off(&session), cut_off(&by_names)],
+            [Some(Reason::CredentialExpired); 2]
+        );
+    }
+}
+
+#[tokio::test]
 async fn the_saved_file_shows_no_name() {
     let node = node_with_two_saved_logins().await;
     let saved = String::from_utf8_lossy(&fs::read(saved_file(&node)).unwrap()).into_owned();

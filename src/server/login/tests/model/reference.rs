@@ -338,7 +338,9 @@ impl Stored {
                     || has_own_rights && has_ended(*end)
             }
             Who::Certificate { authenticator, name } => {
-                !self.is_enabled(*authenticator) || is_banned(name) || is_in_deleted_namespace
+                let has_got_user = self.find_user(*authenticator, &client.namespace, name).is_some()
+                    || self.find_user(*authenticator, "", &names.username).is_some();
+                !self.is_enabled(*authenticator) || is_banned(name) || is_in_deleted_namespace || has_got_user
             }
             Who::Anybody => is_in_deleted_namespace,
         };
