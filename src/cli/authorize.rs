@@ -10,7 +10,7 @@ use super::options::{GlobalOptions, one_of};
 use super::output::exit_code;
 use crate::dashboard::words;
 use crate::text::printable;
-use crate::wire::pb::v1::{Access, Action, AssumedClient, AuthorizeRequest};
+use crate::wire::pb::v1::{Access, Action, AssumedClient, AuthorizeRequest, Permission, Reason};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -68,8 +68,14 @@ pub(super) async fn run(options: AuthorizeOptions, global: &GlobalOptions) -> an
     };
     let response = client.login().authorize(request).await?.into_inner();
     global.show(&response, |response| {
-        let assumed: String = response.assumed.iter().map(assumption).collect();
-        permission_table(&accesses, &response.permissions) + &assumed
+        // One client can have logged in at several brokers.
+        let mut notes: Vec<_> = response.assumed.iter().map(assumption).collect();
+        notes.dedup();
+        let is_ticket_invalid = |permission: &Permission| permission.reason() == Reason::TicketInvalid;
+        if response.permissions.iter().any(is_ticket_invalid) {
+            notes.push("\nA ticket works only with the --username and --client-id of its login.".to_owned());
+        }
+        permission_table(&accesses, &response.permissions) + &notes.concat()
     })?;
     Ok(exit_code(all_allowed(&response.permissions)))
 }

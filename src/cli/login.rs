@@ -17,7 +17,7 @@ use crate::hash::{ScramClient, ScramHash};
 use crate::wire::Client;
 use crate::wire::pb::v1::permission::Source;
 use crate::wire::pb::v1::{
-    Access, Action, AuthenticateRequest, AuthenticateResponse, Consistency, Decision, Permission,
+    Access, Action, AuthenticateRequest, AuthenticateResponse, Consistency, Decision, Permission, Reason,
 };
 use std::path::PathBuf;
 
@@ -202,7 +202,7 @@ pub(super) fn permission_table(accesses: &[Access], permissions: &[Permission]) 
             // On a terminal, the column would be empty or say the same as the next one.
             match permission.source() {
                 Source::UserStatus => reason_name(permission.reason()),
-                _ if screen().stdout.is_some() => String::new(),
+                _ if screen().stdout.is_some() && permission.reason() != Reason::ClientUncertain => String::new(),
                 _ => reason_name(permission.reason()),
             },
             join(
@@ -221,7 +221,6 @@ pub(super) fn permission_table(accesses: &[Access], permissions: &[Permission]) 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::pb::v1::Reason;
 
     #[test]
     fn denied_and_undecided_logins_have_different_exit_codes() {

@@ -75,8 +75,10 @@ pub(super) async fn refusal(client: &Client, user: &User) -> String {
             "refuse {} in `{}`, but it can still log in with another authenticator",
             user.user_id, user.authenticator
         )
-    } else {
+    } else if user.namespace.is_empty() {
         format!("refuse {}", user.user_id)
+    } else {
+        format!("refuse {} of the namespace {}", user.user_id, user.namespace)
     }
 }
 

@@ -87,6 +87,12 @@ impl DenialFilter {
         move |denial| {
             let login = &denial.login;
             let names = [&login.username, &login.client_id, &login.peer_host];
+            // `acme:bob` also finds `bob` whose broker has named the namespace.
+            let own_name = behind_namespace(&client, &login.namespace);
+            let has_client = |name: &&String| {
+                let name = name.to_lowercase();
+                name.contains(&client) || own_name == Some(&name)
+            };
             self.since.is_none_or(|since| since <= denial.last_at)
                 && self.until.is_none_or(|until| denial.first_at <= until)
                 && (self.id.is_empty() || self.id == denial.id)
@@ -94,9 +100,17 @@ impl DenialFilter {
                 && (self.chain.is_empty() || self.chain == login.step.chain)
                 && (self.reasons.is_empty() || self.reasons.contains(&login.reason))
                 && (authenticator.is_empty() || authenticator == login.step.id || ids.contains(&login.step.id))
-                && (client.is_empty() || names.iter().any(|name| name.to_lowercase().contains(&client)))
+                && (client.is_empty() || names.iter().any(has_client))
         }
     }
+}
+
+/// The rest of a name in lower case, if it begins with this namespace and a separator.
+fn behind_namespace<'a>(name: &'a str, namespace: &str) -> Option<&'a str> {
+    let rest = name
+        .strip_prefix(&namespace.to_lowercase())
+        .filter(|_| !namespace.is_empty())?;
+    rest.strip_prefix(|sign: char| sign.is_ascii_punctuation())
 }
 
 pub(crate) struct RecentDenials {
@@ -278,13 +292,17 @@ mod tests {
         let mut recent = RecentDenials::new(Timestamp(0));
         recent.add(1, denial("Ann", "password_based:postgresql", 10, 1));
         recent.add(1, denial("Ann", "password_based:postgresql", 30, 2));
-        recent.add(1, denial("bob", "staff", 20, 1));
+        let mut of_tenant = denial("bob", "staff", 20, 1);
+        of_tenant.login.namespace = "acme".into();
+        recent.add(1, of_tenant);
         let with = |change: fn(&mut DenialFilter)| {
             let mut filter = DenialFilter::default();
             change(&mut filter);
             names(&recent.page(&filter, 0, "").unwrap()).join(" ")
         };
         assert_eq!(with(|filter| filter.client = " aN".into()), "Ann");
+        assert_eq!(with(|filter| filter.client = "acme:bob".into()), "bob");
+        assert_eq!(with(|filter| filter.client = "zeta:bob".into()), "");
         assert_eq!(with(|filter| filter.client = "0.0.7".into()), "Ann bob");
         assert_eq!(with(|filter| filter.authenticator = "PostgreSQL".into()), "Ann");
         assert_eq!(with(|filter| filter.authenticator = "staff".into()), "bob");
