@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 
 use crate::auth::{
     AuthenticatorKey, AuthenticatorRecord, CachePages, ClusterKey, GuessCursor, GuessPage, Health, LoginCursor,
-    LoginPage, LoginTest, LoginTestResult,
+    LoginEntry, LoginPage, LoginTest, LoginTestResult,
 };
 use crate::raft::{decode, encode};
 use crate::wire::pb::peer::v1::node_request::Request;
@@ -104,6 +104,8 @@ requests! {
     AwaitRevision { revision: u64 } -> () as 0;
     /// Asks for remembered logins. Also returns the run of the node.
     ReadLogins { cursor: LoginCursor } -> (u64, LoginPage) as 9;
+    /// Adds remembered logins, if the node has the key for tickets with this id.
+    AddLogins { key_id: String, entries: Vec<LoginEntry> } -> () as 0;
 }
 
 impl NodeRequest {
@@ -132,6 +134,7 @@ impl NodeRequest {
             Self::ReadCaches(request) => Request::ReadCaches(request.cursor),
             Self::ReadGuesses(request) => Request::ReadGuesses(encode(&request.cursor)?),
             Self::ReadLogins(request) => Request::ReadLogins(encode(&request.cursor)?),
+            Self::AddLogins(request) => Request::AddLogins(encode(&(request.key_id, request.entries))?),
             Self::Unlock(request) => Request::Unlock(request.name),
             Self::AwaitRevision(request) => Request::AwaitRevision(request.revision),
             Self::RotateIdentity(_) => Request::RotateIdentity(true),
@@ -158,6 +161,9 @@ impl NodeRequest {
             Request::ReadCaches(cursor) => ReadCaches { cursor }.into(),
             Request::ReadGuesses(sent) => decode(&sent).map(|cursor| ReadGuesses { cursor })?.into(),
             Request::ReadLogins(sent) => decode(&sent).map(|cursor| ReadLogins { cursor })?.into(),
+            Request::AddLogins(sent) => decode(&sent)
+                .map(|(key_id, entries)| AddLogins { key_id, entries })?
+                .into(),
             Request::Unlock(name) => Unlock { name }.into(),
             Request::AwaitRevision(revision) => AwaitRevision { revision }.into(),
             Request::RotateIdentity(_) => RotateIdentity {}.into(),

@@ -55,6 +55,11 @@ impl LocalNode {
             }
             NodeRequest::ReadCaches(request) => request.respond(self.caches.pages(request.cursor)),
             NodeRequest::ReadLogins(request) => request.respond(self.caches.login_page(&self.store, &request.cursor)?),
+            NodeRequest::AddLogins(request) => {
+                self.caches
+                    .add_logins(&self.store, &request.key_id, request.entries.clone())?;
+                request.respond(())
+            }
             NodeRequest::ReadGuesses(request) => request.respond(self.caches.guesses.page(request.cursor)),
             NodeRequest::Unlock(request) => {
                 self.caches.guesses.unlock(request.name);

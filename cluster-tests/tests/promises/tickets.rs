@@ -1,5 +1,6 @@
 //! Tickets and remembered logins on real nodes. The tests in `src/server/login/tests` cover which rights they give.
 
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -290,5 +291,53 @@ async fn a_node_that_lacks_the_user_of_a_ticket_does_not_deny_it() -> Result<()>
     })
     .await?;
     assert_eq!(answer.get_ref().permissions[0].decision(), v1::Decision::Allow);
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn another_node_knows_at_once_that_a_login_has_narrowed_the_rights_of_its_names() -> Result<()> {
+    let (cluster, _) = start(3).await?;
+    let (first, second) = (Emqx::at(&cluster, 1)?, Emqx::at(&cluster, 2)?);
+    let superuser = hs256_token(&json!({"sub": "boss", "is_superuser": true}));
+    let attempts = AtomicU32::new(0);
+    let is_narrowed_at_once = async |subject: &str| {
+        let name = format!("client-{}", attempts.fetch_add(1, Ordering::Relaxed));
+        let client = json!({"username": name, "clientid": "c"});
+        first.log_in(&name, "c", &superuser).await?;
+        let was_superuser = second.topics(client.clone()).await?.contains("secret");
+        first.log_in(&name, "c", &hs256_token(&json!({"sub": subject}))).await?;
+        let mut question = client;
+        question["action"] = json!("publish");
+        question["topic"] = json!("secret");
+        anyhow::Ok(was_superuser && second.post("authorize", &question).await?["result"] == "deny")
+    };
+    // A login waits only 0.1 s, which a busy machine can miss. The copy of each second cannot be in time so often in a row.
+    wait_for("six narrowed clients in a row", async || {
+        for subject in ["boss", "guest"].repeat(3) {
+            if !is_narrowed_at_once(subject).await? {
+                return Ok(None);
+            }
+        }
+        Ok(Some(()))
+    })
+    .await?;
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_client_id_counts_for_the_prefix_only_at_a_broker_that_applies_it() -> Result<()> {
+    let (cluster, shell) = start(1).await?;
+    shell.text("rules set --client-id-prefix '${namespace}:'").await?;
+    let token = hs256_token(&json!({"client_attrs": {"tns": "zeta"}, "clientid_override": "zeta:1"}));
+    let emqx = Emqx::at(&cluster, 1)?;
+    emqx.log_in("pump", "acme:1", &token).await?;
+    let mosquitto = Emqx {
+        url: emqx.url.replace("/emqx", "/mosquitto"),
+        ..emqx
+    };
+    for (client_id, expected) in [("acme:1", "deny"), ("zeta:2", "allow")] {
+        let login = json!({"username": "pump", "client_id": client_id, "password": token});
+        assert_eq!(mosquitto.post("login", &login).await?["result"], expected);
+    }
     cluster.passed()
 }

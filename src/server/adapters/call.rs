@@ -112,6 +112,8 @@ pub(super) struct AdapterCall<'a> {
     /// What the broker has kept of the login of the client.
     pub(super) past_login: PastLogin,
     pub(super) later: LaterQuestions,
+    /// Whether the program gives a client the ID that its login returns.
+    pub(super) replaces_client_ids: bool,
     pub(super) checks: BrokerChecks,
     pub(super) timeout: Duration,
     pub(super) traceparent: Arc<str>,
@@ -189,6 +191,7 @@ impl AdapterCall<'_> {
             login: self.past_login.clone(),
             default_chain: Some(self.name),
             later: self.later,
+            keeps_client_id: !self.replaces_client_ids,
             asker: Asker::Broker,
             operator: Arc::clone(&self.broker),
             timeout: self.timeout,

@@ -138,6 +138,7 @@ impl NatsCallout {
             only_namespace: None,
             past_login: PastLogin::default(),
             later: LaterQuestions::None,
+            replaces_client_ids: false,
             checks: BrokerChecks::default(),
             timeout: self.timeout,
             traceparent: Arc::default(),

@@ -78,6 +78,7 @@ impl Adapters {
             only_namespace: caller.scope.namespace,
             past_login: PastLogin::default(),
             later: later_questions(adapter, grpc.is_some()),
+            replaces_client_ids: adapter == Adapter::Emqx && grpc.is_none(),
             checks: BrokerChecks::default(),
             timeout: self.timeout,
             traceparent: header(request.headers(), "traceparent").into(),

@@ -40,6 +40,7 @@ pub(super) fn login_request(request: v1::AuthenticateRequest, timeout: Duration,
         login: PastLogin::default(),
         default_chain: None,
         later: LaterQuestions::ByTicketOrNames,
+        keeps_client_id: false,
         asker: Asker::Service,
         operator: Default::default(),
         credentials: Credentials {

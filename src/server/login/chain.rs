@@ -25,6 +25,8 @@ pub(super) struct LimitedChain<'a> {
     pub(super) clock: &'a dyn Clock,
     /// The revision that this node had applied before it chose the chain.
     pub(super) revision: u64,
+    /// The broker ignores a client ID that a token or a backend returns.
+    pub(super) keeps_client_id: bool,
 }
 
 pub(super) struct ChainAnswer {
@@ -124,7 +126,7 @@ impl LimitedChain<'_> {
                 "the client's namespace was deleted; a user, a rule or an operator of that namespace creates it again";
             return bans::refusal("Namespace", Reason::NamespaceDeleted, why.to_owned(), decision.steps).into();
         }
-        let is_replaced = !identity.client_id_override.is_empty();
+        let is_replaced = !self.keeps_client_id && !identity.client_id_override.is_empty();
         let client_id = if is_replaced {
             &identity.client_id_override
         } else {

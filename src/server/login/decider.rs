@@ -10,7 +10,7 @@ use super::request::LoginRequest;
 use super::service::LoginError;
 use crate::auth::{Chain, Clock, ClusterSettings, Credentials, Decision, LoginOutcome};
 use crate::backends::Reconciler;
-use crate::permissions::{AllowedLogin, ClientPermissions, NewLogin, Question, StoreView};
+use crate::permissions::{AddedLogin, AllowedLogin, ClientPermissions, NewLogin, Question, StoreView};
 use crate::store::Store;
 
 /// The parts of a node that a decision reads.
@@ -33,8 +33,8 @@ pub(super) struct LoginStart {
 
 pub(super) struct LoginEnd {
     pub(super) decision: Decision,
-    /// Empty unless the login is allowed, and its caller can use one.
-    pub(super) ticket: String,
+    /// Empty unless the login is allowed.
+    pub(super) added: AddedLogin,
 }
 
 impl<'a> Decider<'a> {
@@ -69,9 +69,10 @@ impl<'a> Decider<'a> {
             store: self.store,
             clock: self.clock,
             revision: start.revision,
+            keeps_client_id: request.keeps_client_id,
         };
         let ChainAnswer { decision, client } = limited.ask(&mut request.credentials, start.deadline).await;
-        let mut ticket = String::new();
+        let mut added = AddedLogin::default();
         if let (LoginOutcome::Allow(identity), Some(client)) = (&decision.outcome, &client)
             && !request.credentials.trace.is_recording()
         {
@@ -83,9 +84,9 @@ impl<'a> Decider<'a> {
                 later: request.later,
                 operator: &request.operator,
             };
-            ticket = self.caches.memory.add_login(login, self.view(&request.credentials));
+            added = self.caches.memory.add_login(login, self.view(&request.credentials));
         }
-        LoginEnd { decision, ticket }
+        LoginEnd { decision, added }
     }
 
     /// Finds out who a client is that has logged in earlier, and what it may do.

@@ -1,4 +1,4 @@
-//! Copies the remembered logins of the other nodes: every second, and at once when a question needs them.
+//! Copies remembered logins between the nodes: every second, at once when a question needs them, and at once when a login changes rights.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,11 +9,11 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, timeout};
 
 use super::caches::{INTERVAL, LoginCaches, ROUND_TIMEOUT};
-use crate::auth::{BoxFuture, LoginCursor, LoginPage};
+use crate::auth::{BoxFuture, LoginCursor, LoginEntry, LoginPage};
 use crate::cluster::{Cluster, request};
 use crate::store::{Store, TICKETS_VERSION};
 
-/// How long a question waits for the other nodes.
+/// How long a question or a login waits for the other nodes.
 const QUESTION_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The other nodes, by id.
@@ -53,9 +53,7 @@ impl LoginSources {
 impl LoginCaches {
     /// The next remembered logins for another node, and the run of this one.
     pub fn login_page(&self, store: &Store, cursor: &LoginCursor) -> Result<(u64, LoginPage), String> {
-        if self.memory.key(store).is_none_or(|key| key.id != cursor.key_id) {
-            return Err("this node has another key for tickets".to_owned());
-        }
+        self.require_key(store, &cursor.key_id)?;
         let position = if cursor.run == self.run { cursor.position } else { 0 };
         Ok((self.run, self.memory.table.page(position, !cursor.has_copies)))
     }
@@ -91,6 +89,49 @@ impl LoginCaches {
             });
             !join_all(rounds).await.is_empty()
         })
+    }
+
+    /// Gives the other nodes entries that they must have before the broker asks them about the client.
+    pub(super) fn send_logins<'a>(
+        &'a self,
+        cluster: &'a Cluster,
+        store: &'a Store,
+        entries: Vec<LoginEntry>,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let Some(key) = self.memory.key(store) else {
+                return;
+            };
+            let mut sources = self.login_sources.all();
+            sources.retain(|(_, source)| source.is_responsive.load(Ordering::Relaxed));
+            let calls = sources.iter().map(|(id, source)| {
+                let request = request::AddLogins {
+                    key_id: key.id.clone(),
+                    entries: entries.clone(),
+                };
+                async move {
+                    let response = cluster.send_to(Some(*id), request, QUESTION_TIMEOUT).await.pop();
+                    source
+                        .is_responsive
+                        .store(matches!(response, Some((_, Ok(())))), Ordering::Relaxed);
+                }
+            });
+            join_all(calls).await;
+        })
+    }
+
+    /// Takes what [`Self::send_logins`] has sent.
+    pub fn add_logins(&self, store: &Store, key_id: &str, entries: Vec<LoginEntry>) -> Result<(), String> {
+        self.require_key(store, key_id)?;
+        self.memory.table.merge(entries, self.clock.now());
+        Ok(())
+    }
+
+    fn require_key(&self, store: &Store, key_id: &str) -> Result<(), String> {
+        if self.memory.key(store).is_none_or(|key| key.id != key_id) {
+            return Err("this node has another key for tickets".to_owned());
+        }
+        Ok(())
     }
 
     /// Returns whether this node now has all that the other one had at `asked_at`. After an error, the next round continues there.

@@ -33,6 +33,7 @@ pub async fn test_login(
             store,
             clock: &**clock,
             revision,
+            keeps_client_id: false,
         },
         clock,
         limit,

@@ -38,6 +38,8 @@ pub struct LoginRequest {
     pub default_chain: Option<&'static str>,
     /// For a login: how its caller will ask about the client.
     pub later: LaterQuestions,
+    /// For a login: the caller cannot give the client the ID that a token or a backend returns.
+    pub keeps_client_id: bool,
     pub asker: Asker,
     /// The id of the caller's API key, or `nats`.
     pub operator: Arc<str>,

@@ -173,7 +173,12 @@ impl LoginService {
             deadline,
         };
         let chain_started = self.clock.instant();
-        let LoginEnd { decision, ticket } = self.decider().log_in(request, &start).await;
+        let LoginEnd { decision, added } = self.decider().log_in(request, &start).await;
+        if !added.urgent_entries.is_empty() {
+            self.caches
+                .send_logins(&self.cluster, &self.store, added.urgent_entries)
+                .await;
+        }
         let credentials = &request.credentials;
         if !credentials.trace.is_recording() {
             self.count_and_log(credentials, &decision, chain_started);
@@ -194,7 +199,7 @@ impl LoginService {
                 retry_after: retry_after(credentials, &decision),
                 decision,
                 freshness,
-                ticket,
+                ticket: added.ticket,
             },
             detailed_reasons: start.settings.detailed_reasons,
             chain_started,

@@ -12,7 +12,7 @@ use super::remembered::{self, LoginPlace};
 use super::removals::Removals;
 use super::table::LoginTable;
 use super::ticket::Tickets;
-use crate::auth::{Chain, ClientIdentity, ClientNames, Credentials, NAMESPACE_ATTRIBUTE};
+use crate::auth::{Chain, ClientIdentity, ClientNames, Credentials, LoginEntry, NAMESPACE_ATTRIBUTE};
 use crate::store::{Store, TICKETS_VERSION};
 
 #[derive(Default)]
@@ -34,6 +34,15 @@ pub(crate) struct NewLogin<'a> {
     pub(crate) later: LaterQuestions,
     /// The id of the caller's API key.
     pub(crate) operator: &'a str,
+}
+
+/// What the caller of a login and the other nodes must get.
+#[derive(Default)]
+pub(crate) struct AddedLogin {
+    /// Empty if the caller cannot use one.
+    pub(crate) ticket: String,
+    /// Without these, another node would give the client the rights of an earlier login with its names.
+    pub(crate) urgent_entries: Vec<LoginEntry>,
 }
 
 impl LoginMemory {
@@ -59,33 +68,37 @@ impl LoginMemory {
         Some(key)
     }
 
-    /// Prepares for questions about the client of a login. Returns its ticket, which is empty if the caller cannot use one.
-    pub(crate) fn add_login(&self, login: NewLogin<'_>, view: StoreView<'_>) -> String {
+    /// Prepares for questions about the client of a login.
+    pub(crate) fn add_login(&self, login: NewLogin<'_>, view: StoreView<'_>) -> AddedLogin {
+        let mut added = AddedLogin::default();
         if login.later == LaterQuestions::None {
-            return String::new();
+            return added;
         }
         if view.store.cluster_version() < TICKETS_VERSION {
             released::remember(self, login, view);
-            return String::new();
+            return added;
         }
         let key = self.key(view.store);
         let names = later_names(view.sent, login.allowed.identity);
         if login.later != LaterQuestions::ByTicket {
-            self.remember(login, &names, view);
+            added.urgent_entries = self.remember(login, &names, view);
         }
         let takes_ticket = matches!(login.later, LaterQuestions::ByTicket | LaterQuestions::ByTicketOrNames);
         let Some(key) = key.filter(|_| takes_ticket) else {
-            return String::new();
+            return added;
         };
         let tickets = Tickets {
             key: &key,
             table: &self.table,
             now: view.now,
         };
-        tickets.issue(login.client, &names).unwrap_or_default()
+        added.ticket = tickets.issue(login.client, &names).unwrap_or_default();
+        added
     }
 
-    fn remember(&self, login: NewLogin<'_>, names: &[ClientNames<'_>], view: StoreView<'_>) {
+    /// Returns the urgent entries.
+    fn remember(&self, login: NewLogin<'_>, names: &[ClientNames<'_>], view: StoreView<'_>) -> Vec<LoginEntry> {
+        let mut urgent = Vec::new();
         let is_found_by_name = is_found_by_name(login, view);
         let without_client_id = ClientNames {
             username: &view.sent.username,
@@ -101,10 +114,11 @@ impl LoginMemory {
                     chain: &login.chain.name,
                 };
                 if !is_found_by_name || remembered::has_any(&self.table, place, view.now) {
-                    remembered::add(&self.table, place, login.operator, login.client, view);
+                    urgent.extend(remembered::add(&self.table, place, login.operator, login.client, view));
                 }
             }
         }
+        urgent
     }
 }
 

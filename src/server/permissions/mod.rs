@@ -25,7 +25,7 @@ pub(crate) use self::client_ids::{Separator, Tenant};
 pub(crate) use self::cut_off::{ban_of, is_in_deleted_namespace, sent_names};
 pub(crate) use self::key::{LoginKey, Purpose};
 pub use self::least::{Basis, ClientPermissions};
-pub(crate) use self::memory::{LoginMemory, NewLogin};
+pub(crate) use self::memory::{AddedLogin, LoginMemory, NewLogin};
 pub(crate) use self::question::Question;
 pub use self::question::{Asker, LaterQuestions, PastLogin};
 pub(crate) use self::rules::rules_at_login;

@@ -105,7 +105,15 @@ pub(super) fn has_any(table: &LoginTable, place: LoginPlace<'_>, now: Timestamp)
 
 /// Replaces the earlier login of the same client. Other clients with these names stay, unless they are cut off: they would deny the new
 /// one everything.
-pub(super) fn add(table: &LoginTable, place: LoginPlace<'_>, operator: &str, client: &Client, view: StoreView<'_>) {
+///
+/// Returns the new entry if it is urgent: a node that lacks it would give the client the rights of an earlier login.
+pub(super) fn add(
+    table: &LoginTable,
+    place: LoginPlace<'_>,
+    operator: &str,
+    client: &Client,
+    view: StoreView<'_>,
+) -> Option<LoginEntry> {
     let key = LoginEntryKey {
         names: place.tag(),
         operator: number_of(operator),
@@ -117,19 +125,14 @@ pub(super) fn add(table: &LoginTable, place: LoginPlace<'_>, operator: &str, cli
     let written_at = view
         .now
         .max(latest.map_or(view.now, |latest| latest.plus(Duration::from_millis(1))));
-    let write = |key, bytes| {
-        let kept_until = view.now.plus(KEPT_FOR);
-        table.put(
-            LoginEntry {
-                key,
-                bytes,
-                written_at,
-                kept_until,
-            },
-            view.now,
-        );
+    let new_entry = |key, bytes| LoginEntry {
+        key,
+        bytes,
+        written_at,
+        kept_until: view.now.plus(KEPT_FOR),
     };
 
+    let mut is_urgent = false;
     let mut is_known = false;
     for earlier in place
         .clients(entries)
@@ -137,9 +140,11 @@ pub(super) fn add(table: &LoginTable, place: LoginPlace<'_>, operator: &str, cli
         .filter(|earlier| earlier.entry.key.operator == key.operator)
     {
         let is_cut_off = || place.is_cut_off(&earlier.client, view);
+        // A question that is denied fetches the new logins by itself.
+        is_urgent |= (earlier.entry.key != key || has_other_rules(&earlier.client, client)) && !is_cut_off();
         if earlier.entry.key != key {
             if is_cut_off() {
-                write(earlier.entry.key, Vec::new());
+                table.put(new_entry(earlier.entry.key, Vec::new()), view.now);
             }
         } else if Some(earlier.logged_in_at()) == latest && has_same_rights(&earlier.client, client) && !is_cut_off() {
             earlier.keep(table, view.now);
@@ -147,15 +152,16 @@ pub(super) fn add(table: &LoginTable, place: LoginPlace<'_>, operator: &str, cli
         }
     }
     if is_known {
-        return;
+        return None;
     }
     let login = StoredLogin {
         listener: place.listener.to_owned(),
         client: client.clone(),
     };
-    if let Ok(bytes) = encode_frame(&login) {
-        write(key, bytes);
-    }
+    let entry = new_entry(key, encode_frame(&login).ok()?);
+    let urgent = is_urgent.then(|| entry.clone());
+    table.put(entry, view.now);
+    urgent
 }
 
 /// Remembers a client that is too long for a ticket. Returns the digest by which [`of_ticket`] finds it.
@@ -227,4 +233,12 @@ fn identity_of(client: &Client) -> u64 {
 
 fn has_same_rights(earlier: &Client, later: &Client) -> bool {
     earlier.source == later.source && earlier.subject == later.subject && earlier.rule_name == later.rule_name
+}
+
+/// Most new tokens of a client differ only in their expiry, which does not count here.
+fn has_other_rules(earlier: &Client, later: &Client) -> bool {
+    let (Source::Backend(earlier), Source::Backend(later)) = (&earlier.source, &later.source) else {
+        return false;
+    };
+    earlier.is_superuser != later.is_superuser || earlier.acl != later.acl || earlier.attributes != later.attributes
 }

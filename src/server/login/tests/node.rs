@@ -231,7 +231,7 @@ impl TestNode {
             Proof::Certificate => credentials.cert_pem = certificate(&names.username),
             Proof::Scram => request = self.answer_challenge(names).await?,
         }
-        let LoginEnd { decision, ticket } = self.decide(&mut request).await;
+        let LoginEnd { decision, added } = self.decide(&mut request).await;
         let identity = match decision.outcome {
             LoginOutcome::Allow(identity) => identity,
             LoginOutcome::Deny(reason) => return Err(reason),
@@ -240,7 +240,7 @@ impl TestNode {
         let user_id = identity.user.map(|user| user.user_id);
         let session = PastLogin {
             revision: Some(self.store.applied().index),
-            ticket,
+            ticket: added.ticket,
             authenticator: decision.authenticator,
             subject: identity.subject.or(user_id).unwrap_or_default(),
             ..PastLogin::default()
