@@ -159,6 +159,12 @@ def add_a_fleet(node: Node) -> None:
     node.run("namespace", "delete", "gone", "--yes")
 
 
+def add_tickets(node: Node) -> None:
+    """Writes the fields and records that format 3 has added."""
+    node.run("authenticator", "purge-cache", "jwt")
+    node.run("rules", "set", "--chain", "tcp:office", "--forgotten", "deny", "--client-id-prefix", "${namespace}/")
+
+
 def fill(node: Node, second: Node) -> list[str]:
     """Writes every kind of record. Returns API keys of clients."""
     add_authenticators(node)
@@ -179,6 +185,7 @@ def fill(node: Node, second: Node) -> list[str]:
     node.run("settings", "set", "--no-authenticator", "deny", "--max-staleness", "10m")
     node.run("cluster", "finalise")
     add_a_fleet(node)
+    add_tickets(node)
     remove_a_compromised_node(node, second)
     node.run("cluster", "snapshot")
 
@@ -214,6 +221,7 @@ def record(node: Node, client_keys: list[str]) -> list[dict[str, Any]]:
         "ban list",
         "rules list",
         "rules get",
+        "rules get --chain tcp:office",
         "rules history",
         "settings get",
         "settings history",
@@ -236,8 +244,8 @@ def record(node: Node, client_keys: list[str]) -> list[dict[str, Any]]:
     for arguments, text in reads:
         output = without_varying(node.documents(*arguments, text=text))
         for document in output:
-            # The revision of the node, and the random signature of a SCRAM exchange.
-            for name in ["revision", "authData"]:
+            # The revision of the node, the ticket that has it too, and the random signature of a SCRAM exchange.
+            for name in ["revision", "ticket", "authData"]:
                 document.pop(name, None)
         needs_folder = arguments[:2] == ["audit", "list"]
         recorded.append({"arguments": arguments, "input": text, "output": output, "needs_folder": needs_folder})

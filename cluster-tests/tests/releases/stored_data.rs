@@ -1,4 +1,4 @@
-//! The data folders and backups of formats 1 and 2, each written by a build of its own.
+//! The data folders and backups of the formats from 1 on, each written by a build of its own.
 
 use std::fs;
 
@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use crate::sample::{SampleNode, data, unpack};
 
-const FORMATS: [&str; 2] = ["format-1", "format-2"];
+const FORMATS: [&str; 3] = ["format-1", "format-2", "format-3"];
 
 /// What the release has read from its own data.
 #[derive(Deserialize)]
