@@ -11,7 +11,7 @@ use crate::auth::{CacheTag, LoginEntry, LoginEntryKey, LoginPage, Timestamp};
 /// The memory of all entries together. Beyond it, the entries that were written or extended first are forgotten.
 const MAX_TABLE_BYTES: usize = 512 << 20;
 /// The memory of an entry besides its bytes.
-const ENTRY_OVERHEAD: usize = 220;
+const ENTRY_OVERHEAD: usize = 270;
 /// Different clients with the same names at one operator.
 const MAX_NAMESAKES: usize = 16;
 /// A page ends after this many entries or bytes.

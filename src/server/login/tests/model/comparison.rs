@@ -14,7 +14,7 @@ use crate::store::{NEWEST_VERSION, command};
 
 const MAX_CONNECTIONS: usize = 14;
 /// About five entries.
-const SMALL_TABLE_BYTES: usize = 1500;
+const SMALL_TABLE_BYTES: usize = 1750;
 /// The manual says that the name of a deleted user is denied for a day.
 const ALMOST_A_DAY: Duration = Duration::from_secs(23 * 3600);
 
