@@ -6,6 +6,7 @@ use cluster_tests::mqtt::{Connect, MqttClient};
 use cluster_tests::servers::Mosquitto;
 use cluster_tests::token_fixtures::{hs256_authenticator, hs256_token};
 use cluster_tests::{Cluster, wait_for};
+use portcullis::wire::Client;
 use portcullis::wire::pb::v1;
 use serde_json::json;
 use tempfile::TempDir;
@@ -23,8 +24,29 @@ pub(crate) struct ConnectedClients {
 
 struct ConnectedClient {
     id: String,
+    username: &'static str,
     connection: MqttClient,
     topics: &'static str,
+}
+
+impl ConnectedClient {
+    /// The topics that one node allows it.
+    async fn topics_at(&self, node: &Client) -> Result<String> {
+        let accesses = TOPICS.map(|topic| json!({"action": "SUBSCRIBE", "topic": topic}));
+        let question =
+            json!({"username": self.username, "clientId": self.id, "listener": "mosquitto", "accesses": accesses});
+        let answer = node
+            .login()
+            .authorize(message::<v1::AuthorizeRequest>(question)?)
+            .await?;
+        let mut allowed = Vec::new();
+        for (topic, permission) in TOPICS.into_iter().zip(&answer.get_ref().permissions) {
+            if permission.decision() == v1::Decision::Allow {
+                allowed.push(topic);
+            }
+        }
+        Ok(allowed.join(" "))
+    }
 }
 
 /// The user name, the password, and the topics of each kind of client.
@@ -94,8 +116,11 @@ impl ConnectedClients {
         })
     }
 
-    /// Connects one more client of each kind to each broker.
-    pub(crate) async fn connect_more(&mut self) -> Result<()> {
+    /// Connects one more client of each kind to each broker, and waits until all nodes know them.
+    ///
+    /// Before `cluster finalise`, a node that stops within a second of a login takes the rules of its token with it, as the releases do.
+    pub(crate) async fn connect_more(&mut self, cluster: &Cluster) -> Result<()> {
+        let known = self.clients.len();
         for broker in &self.brokers {
             for (username, password, topics) in kinds() {
                 let id = format!("{username}-{}", self.clients.len());
@@ -104,7 +129,22 @@ impl ConnectedClients {
                     ..Connect::new(username, &password)
                 };
                 let connection = wait_for("a login", async || login.attempt(broker.address()).await).await?;
-                self.clients.push(ConnectedClient { id, connection, topics });
+                self.clients.push(ConnectedClient {
+                    id,
+                    username,
+                    connection,
+                    topics,
+                });
+            }
+        }
+        for node in cluster.ids() {
+            let node = cluster.client(node).await?;
+            for client in self.clients.iter().skip(known) {
+                let what = format!("a copy of the login of {}", client.id);
+                wait_for(&what, async || {
+                    Ok((client.topics_at(&node).await? == client.topics).then_some(()))
+                })
+                .await?;
             }
         }
         Ok(())

@@ -109,7 +109,7 @@ async fn upgrade_from(release: Release) -> Result<()> {
     let (load, mut users, mut logins) = (Load::start(&cluster, 2, Duration::from_millis(20))?, Vec::new(), 0);
     for (round, binary) in [new, old, new].into_iter().enumerate() {
         for id in cluster.ids() {
-            connected.connect_more().await?;
+            connected.connect_more(&cluster).await?;
             logins += replace(&mut cluster, id, binary).await?;
             users.extend(write_and_retry(&cluster, &format!("step-{round}-{id}")).await?);
             connected.check().await?;
@@ -119,7 +119,7 @@ async fn upgrade_from(release: Release) -> Result<()> {
     ensure!(finalised == NEWEST_VERSION);
     // Each node now replays a log, and opens a state, that both programs have written.
     for id in cluster.ids() {
-        connected.connect_more().await?;
+        connected.connect_more(&cluster).await?;
         connected.check().await?;
         logins += replace(&mut cluster, id, new).await?;
         users.extend(write_and_retry(&cluster, &format!("finalised-{id}")).await?);
