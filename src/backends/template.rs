@@ -29,7 +29,7 @@ pub(super) enum Placeholder {
     CertPem,
     Zone,
     Listener,
-    /// That of the API key, or else of the request.
+    /// The namespace that the API key is limited to, or else the one that the request names.
     Namespace,
     ClientAttr(String),
 }

@@ -20,7 +20,8 @@ use super::shell::Shell;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_ban_denies_logins_and_topics_until_it_ends() -> Result<()> {
     let cluster = Cluster::start(node_binary!(), 1).await?;
-    let (shell, client) = (Shell::new(&cluster, 1)?, cluster.client(1).await?);
+    let shell = Shell::new(&cluster, 1)?;
+    let client = cluster.client(1).await?;
     create_authenticator(&client, hs256_authenticator()).await?;
     shell
         .script(
@@ -272,7 +273,8 @@ async fn a_receipt_names_a_node_that_was_removed_while_it_was_silent() -> Result
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_import_cuts_off_only_the_clients_whose_password_it_changes() -> Result<()> {
     let cluster = Cluster::start(node_binary!(), 1).await?;
-    let (shell, client) = (Shell::new(&cluster, 1)?, cluster.client(1).await?);
+    let shell = Shell::new(&cluster, 1)?;
+    let client = cluster.client(1).await?;
     let import_fleet = async |password: &str| {
         let rows: String = (0..150).map(|number| format!("u{number},{password}\n")).collect();
         import(

@@ -37,7 +37,8 @@ async fn a_key_of_a_namespace_finds_only_the_clients_that_a_backend_puts_there()
     })
     .await?;
     let (cluster, _) = Options::new(node_binary!(), 1).start_without_authenticators().await?;
-    let (client, shell) = (cluster.client(1).await?, Shell::new(&cluster, 1)?);
+    let client = cluster.client(1).await?;
+    let shell = Shell::new(&cluster, 1)?;
     for (chain, tenant) in [("global", ""), ("asking", "${namespace}")] {
         let body = json!({"username": "${username}", "password": "${password}", "tenant": tenant});
         let settings = json!({"method": "post", "url": server.url(), "body": body});

@@ -16,7 +16,8 @@ use super::shell::Shell;
 /// A cluster with the superuser `root`, and with tokens before the built-in database. All clients may use `open`.
 async fn start(nodes: u64) -> Result<(Cluster, Shell)> {
     let cluster = Cluster::start(node_binary!(), nodes).await?;
-    let (client, shell) = (cluster.client(1).await?, Shell::new(&cluster, 1)?);
+    let client = cluster.client(1).await?;
+    let shell = Shell::new(&cluster, 1)?;
     create_authenticator(&client, hs256_authenticator()).await?;
     set_rules(&client, "", &["allow all open"]).await?;
     shell
@@ -268,8 +269,10 @@ async fn the_api_takes_a_ticket_within_the_scope_of_its_key_and_says_whom_it_ass
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_lacks_the_user_of_a_ticket_does_not_deny_it() -> Result<()> {
     let (cluster, _) = start(3).await?;
-    let (leader, behind) = (cluster.leader().await?, cluster.follower().await?);
-    let (shell, client) = (Shell::new(&cluster, leader)?, cluster.client(behind).await?);
+    let leader = cluster.leader().await?;
+    let behind = cluster.follower().await?;
+    let shell = Shell::new(&cluster, leader)?;
+    let client = cluster.client(behind).await?;
     cluster.isolate(behind, Fault::Silence);
     shell.text("user create new --password-stdin <<< pw").await?;
     let login = cluster
@@ -297,7 +300,8 @@ async fn a_node_that_lacks_the_user_of_a_ticket_does_not_deny_it() -> Result<()>
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn another_node_knows_at_once_that_a_login_has_narrowed_the_rights_of_its_names() -> Result<()> {
     let (cluster, _) = start(3).await?;
-    let (first, second) = (Emqx::at(&cluster, 1)?, Emqx::at(&cluster, 2)?);
+    let first = Emqx::at(&cluster, 1)?;
+    let second = Emqx::at(&cluster, 2)?;
     let superuser = hs256_token(&json!({"sub": "boss", "is_superuser": true}));
     let attempts = AtomicU32::new(0);
     let is_narrowed_at_once = async |subject: &str| {

@@ -245,7 +245,8 @@ fn mutated_input_makes_no_reader_panic() {
 fn a_listener_without_authentication_makes_both_bodies_require_tickets() {
     for (enable_authn, expected) in [(true, 0), (false, 2)] {
         let folder = tempfile::tempdir().unwrap();
-        let (file, out) = (folder.path().join("emqx.conf"), folder.path().join("out"));
+        let file = folder.path().join("emqx.conf");
+        let out = folder.path().join("out");
         std::fs::write(&file, format!("listeners.tcp.inner.enable_authn = {enable_authn}")).unwrap();
         let mut output = Output::create(&out).unwrap();
         let files = EmqxFiles {

@@ -138,7 +138,8 @@ impl LoginCaches {
             if let Some(id) = cluster.cluster_id() {
                 self.memory.join_cluster(&id);
             }
-            let (caches, store) = (Arc::clone(self), store.clone());
+            let caches = Arc::clone(self);
+            let store = store.clone();
             if run_blocking(move || caches.load(&store)).await {
                 return;
             }

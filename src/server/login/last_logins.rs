@@ -67,7 +67,8 @@ impl LastLogins {
         all.sort_unstable_by(|(_, one, login), (_, other, next)| (one, &login.0).cmp(&(other, &next.0)));
         let (mut batches, mut bytes) = (Vec::<Batch>::new(), 0);
         for (tag, owner, login) in all {
-            let (own_bytes, owner_bytes) = (login.0.len() + 20, owner.chain().len() + owner.stored_id().len());
+            let own_bytes = login.0.len() + 20;
+            let owner_bytes = owner.chain().len() + owner.stored_id().len();
             match batches.last_mut() {
                 Some(batch) if batch.len() < MAX_BATCH && bytes <= MAX_BATCH_BYTES => {
                     let has_owner = batch.last().is_some_and(|(_, last, _)| *last == owner);

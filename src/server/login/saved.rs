@@ -225,7 +225,8 @@ impl LoginCaches {
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
                 ticks.tick().await;
-                let (caches, store) = (Arc::clone(&self), store.clone());
+                let caches = Arc::clone(&self);
+                let store = store.clone();
                 if !run_blocking(move || caches.save(&store)).await {
                     ticks.reset_after(RETRY_INTERVAL);
                 }

@@ -83,7 +83,8 @@ pub(super) fn is_certificate_of_other_namespace(question: Question<'_>) -> bool 
 
 /// The user that a login with these names would find at this authenticator now.
 pub(super) fn located_user(link: &Link, question: Question<'_>) -> Option<Client> {
-    let (users, view) = (link.users?, question.view);
+    let users = link.users?;
+    let view = question.view;
     let name = users.id_type.pick(view.sent.names());
     let located = users.locate(view.store, (&question.chain.name, &link.id), &view.sent.namespace, name);
     existing_user(link, located, question)
@@ -94,7 +95,8 @@ fn users_at(link: &Link, question: Question<'_>) -> Vec<Client> {
     let Some(users) = link.users else {
         return Vec::new();
     };
-    let (sent, past) = (question.view.sent, question.past);
+    let sent = question.view.sent;
+    let past = question.past;
     // With SCRAM, the proven name can differ from the one that the client has sent.
     let is_proven = users.kind == UserKind::Scram && !past.subject.is_empty();
     let name = if is_proven {

@@ -259,7 +259,8 @@ mod tests {
 
     #[test]
     fn two_nodes_keep_all_clients_and_the_later_login_of_each() {
-        let (one, other) = (LoginTable::default(), LoginTable::default());
+        let one = LoginTable::default();
+        let other = LoginTable::default();
         one.put(entry(7, 1, 10), NOW);
         one.put(entry(7, 2, 11), NOW);
         other.put(entry(7, 1, 12), NOW);

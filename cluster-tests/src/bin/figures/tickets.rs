@@ -105,7 +105,8 @@ async fn ask_with_calls(
     span: Duration,
     questions: &Arc<Vec<v1::AuthorizeRequest>>,
 ) -> Result<f64> {
-    let (client, questions) = (client.clone(), Arc::clone(questions));
+    let client = client.clone();
+    let questions = Arc::clone(questions);
     let measured = measure_server(node, span, move |task, turn| {
         let question = questions.get((turn * IN_FLIGHT + task) as usize % questions.len());
         let question = question.cloned().unwrap_or_default();

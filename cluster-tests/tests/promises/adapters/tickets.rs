@@ -81,7 +81,8 @@ async fn clients_with_the_same_names_at_two_brokers_keep_their_own_rights() -> R
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_banned_client_is_disconnected_if_mosquitto_has_taken_its_name_from_a_certificate() -> Result<()> {
     let mut test = AdapterTest::start().await?;
-    let (shell, tls) = (Shell::new(&test.cluster, 1)?, test.ports.take()?);
+    let shell = Shell::new(&test.cluster, 1)?;
+    let tls = test.ports.take()?;
     let files = Certificates::create(&shell).await?;
     let [trusted, own, key, stranger] =
         ["ca.crt", "server.crt", "device.key", "stranger.crt"].map(|name| files.path(name));

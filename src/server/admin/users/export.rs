@@ -100,7 +100,9 @@ impl Export {
     /// Exports the file, and logs who has received hashes. Blocking.
     fn run(mut self, by: &str) -> Result<(), AdminError> {
         let result = self.send_file();
-        let (chain, authenticator, users) = (self.owner.chain(), self.owner.stored_id(), self.sent_users);
+        let chain = self.owner.chain();
+        let authenticator = self.owner.stored_id();
+        let users = self.sent_users;
         match &result {
             Ok(()) => tracing::info!(by, chain, authenticator, users, "users exported"),
             Err(error) => tracing::warn!(by, chain, authenticator, users, %error, "export failed"),

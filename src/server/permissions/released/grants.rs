@@ -343,7 +343,9 @@ mod tests {
 
     #[test]
     fn a_revocation_reaches_a_node_that_missed_it_and_ends_with_the_next_login() {
-        let (here, there, now) = (Grants::default(), Grants::default(), Timestamp(5 * HOUR));
+        let here = Grants::default();
+        let there = Grants::default();
+        let now = Timestamp(5 * HOUR);
         here.insert("one", NAMES, "", &superuser("jwt"), Timestamp(0));
         here.insert("two", NAMES, "", &superuser("other"), Timestamp(0));
         exchange(&here, &there, now);

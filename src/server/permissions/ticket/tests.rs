@@ -62,7 +62,8 @@ fn with_rules(count: usize) -> Client {
 /// Connections outlast upgrades, so each release must open these.
 #[test]
 fn tickets_of_format_1_keep_their_bytes() {
-    let (key, table) = (key("one"), LoginTable::default());
+    let key = key("one");
+    let table = LoginTable::default();
     let clients = [user(), with_rules(1), Client::without_login("global", "")];
     let issued = clients
         .each_ref()
@@ -114,7 +115,9 @@ fn a_ticket_opens_only_unchanged_with_its_names_and_in_its_cluster() {
 
 #[test]
 fn rules_that_are_too_long_for_a_ticket_are_remembered_once() {
-    let (key, table, empty_table) = (key("one"), LoginTable::default(), LoginTable::default());
+    let key = key("one");
+    let table = LoginTable::default();
+    let empty_table = LoginTable::default();
     let later = Client {
         login: LoginTime::Revision(10),
         ..with_rules(500)

@@ -289,7 +289,8 @@ impl<'a> Comparison<'a> {
 
 /// Whether a question about `other` without a ticket can find the login of `client`.
 fn takes_names_of(client: &TrueClient, other: &TrueClient) -> bool {
-    let (own, asked) = (&client.names, &other.names);
+    let own = &client.names;
+    let asked = &other.names;
     let is_found_in_namespace =
         own.namespace == asked.namespace || !client.namespace.is_empty() && client.namespace == asked.namespace;
     own.operator == asked.operator
