@@ -1,8 +1,6 @@
 //! Reads the limits of a new API key from their texts.
 
-use std::net::IpAddr;
-
-use crate::auth::{Adapter, GLOBAL_CHAIN, KeyScope, Timestamp};
+use crate::auth::{Adapter, GLOBAL_CHAIN, KeyScope, Timestamp, parse_network};
 use crate::fields::Violation;
 pub use crate::wire::pb::v1::KeyScope as KeyLimits;
 
@@ -12,13 +10,10 @@ pub fn key_scope(sent: KeyLimits, expires_at: Option<Timestamp>) -> Result<KeySc
         let names = Adapter::ALL.map(Adapter::name).join(", ");
         return Err(Violation::new("scope.adapter", format!("must be one of {names}")));
     }
-    let networks = sent
-        .from
-        .iter()
-        .map(|text| text.parse().or_else(|_| text.parse::<IpAddr>().map(Into::into)));
+    let networks = sent.from.iter().map(|text| parse_network(text));
     let networks = networks
-        .collect::<Result<_, _>>()
-        .map_err(|_| Violation::new("scope.from", "must be addresses or networks such as 10.0.0.0/8"))?;
+        .collect::<Option<_>>()
+        .ok_or_else(|| Violation::new("scope.from", "must be addresses or networks such as 10.0.0.0/8"))?;
     let [chain, authenticator] =
         [sent.chain, sent.authenticator].map(|text| Some(text).filter(|text| !text.is_empty()));
     Ok(KeyScope {
@@ -38,4 +33,20 @@ pub fn certificate_fingerprint(text: &str) -> Result<Option<[u8; 32]>, Violation
     bytes
         .transpose()
         .map_err(|_| Violation::new("certificate_sha256", "must have 64 hexadecimal digits"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_ipv4_address_in_the_form_of_ipv6_admits_that_address() {
+        let limits = KeyLimits {
+            from: vec!["::ffff:192.0.2.1".to_owned()],
+            ..KeyLimits::default()
+        };
+        let scope = key_scope(limits, None).unwrap();
+        assert!(scope.allows_address([192, 0, 2, 1].into()));
+        assert!(!scope.allows_address([192, 0, 2, 2].into()));
+    }
 }
