@@ -237,7 +237,7 @@ fn test_page(
     };
     session.page(
         DashboardPage::new(Section::Try, "Try a login", body)
-            .lead(html! { "Shows what each step would answer. Passwords are not stored, and nothing is counted." })
+            .lead(html! { "Shows what each step would answer. Passwords are not stored. A wrong one counts as a guess, so several can lock the name." })
             .refused(!errors.is_empty()),
     )
 }

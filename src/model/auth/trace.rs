@@ -46,7 +46,7 @@ impl LoginTrace {
         Self(Some(Arc::new(Recorder { clock, recorded })))
     }
 
-    /// Whether the login is explained to an operator. Such a login counts nothing and changes nothing.
+    /// Whether the login is explained to an operator. Such a login changes nothing, but a wrong password is a guess.
     pub const fn is_recording(&self) -> bool {
         self.0.is_some()
     }

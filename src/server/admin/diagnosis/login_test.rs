@@ -1,4 +1,4 @@
-//! Tests a login on the nodes, to show why a client is denied. Nothing is stored or counted.
+//! Tests a login on the nodes, to show why a client is denied. Nothing is stored, and only a wrong password is counted.
 
 use std::time::Duration;
 
