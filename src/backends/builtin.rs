@@ -15,7 +15,7 @@ use crate::auth::{
     AuthenticatorKey, BoxFuture, ClientIdentity, Credentials, Health, LookupName, NameKind, Provider, ProviderError,
     Reason, Rejection, Timestamp, UserIdType, UserOwner, UserRecord, Verdict,
 };
-use crate::auth::{LastLogin, PasswordRecord, UserKind, UserName, UserSource};
+use crate::auth::{LastLogin, PasswordRecord, UserKind, UserName, UserPresence, UserSource};
 use crate::hash::is_generated;
 use crate::hash::{Algorithm, StoredHash};
 
@@ -240,6 +240,10 @@ impl Provider for Builtin {
         };
         let name = self.locate(credentials);
         Some(LookupName::new(kind, name.user_id)?.in_namespace(name.namespace))
+    }
+
+    fn presence(&self, name: &LookupName<'_>) -> UserPresence {
+        name.presence_in(&*self.context.users, &self.key)
     }
 
     /// Has a weak hash replaced, because the password is known only now.

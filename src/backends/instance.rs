@@ -22,7 +22,7 @@ use super::secrets::NamedSecrets;
 use super::tenants::confine;
 use crate::auth::{
     AuthenticatorKey, AuthenticatorRecord, BackendUsage, BoxFuture, ClientIdentity, Credentials, Health, LookupName,
-    NameKind, Provider, ProviderError, ProviderStatus, Reason, StepLimit, Timestamp, Verdict,
+    NameKind, Provider, ProviderError, ProviderStatus, Reason, StepLimit, Timestamp, UserPresence, Verdict,
 };
 use crate::fields::Violation;
 
@@ -304,6 +304,11 @@ impl Provider for Instance {
         provider
             .lookup_name(credentials)
             .filter(|_| precondition.as_ref().is_none_or(applies))
+    }
+
+    fn presence(&self, name: &LookupName<'_>) -> UserPresence {
+        self.provider()
+            .map_or(UserPresence::Remote, |provider| provider.presence(name))
     }
 
     /// True until the authenticator is open, so that no method gets a client past it.

@@ -56,7 +56,10 @@ pub use self::catalog::{BackendInfo, check, check_precondition, kind, kinds, use
 pub use self::certificate::claimed_name;
 pub use self::credential_cache::CredentialCache;
 pub use self::egress::receivers;
-pub use self::guesses::{Attempt, AttemptResult, GuessCounts, GuessLimiter, NameLock, Ticket};
+pub use self::guesses::{
+    Attempt, AttemptResult, GuessCounts, GuessLimiter, LimitedAddress, LinkAnswer, LinkName, NameLock, Ticket,
+    limited_network,
+};
 #[cfg(fuzzing)]
 pub use self::jwt::{check_token, check_token_parts};
 pub use self::mask::{HIDDEN, mask_constants, mask_query};

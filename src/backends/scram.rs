@@ -30,7 +30,7 @@ use super::client_id::wrong_client_id;
 use super::http::HttpRequests;
 use super::namespaces;
 use super::resilience::BackendClient;
-use crate::auth::{self, LastLogin, PasswordRecord, UserKind, UserName};
+use crate::auth::{self, LastLogin, PasswordRecord, UserKind, UserName, UserPresence};
 use crate::auth::{
     AuthenticatorKey, BackendUsage, BoxFuture, Challenge, ClientIdentity, Credentials, Health, LookupName, NameKind,
     Provider, ProviderError, ProviderStatus, Reason, Rejection, SharedKeys, Timestamp, Verdict,
@@ -398,8 +398,22 @@ impl Provider for ScramAuthenticator {
         let sealed = Some(&credentials.exchange).filter(|sealed| !sealed.is_empty())?;
         let keys = self.context.keys.shared_keys()?;
         let exchange = Exchange::decrypt(sealed, &keys).ok()?;
+        if exchange.authenticator != self.key.id {
+            return None;
+        }
         let name = self.locate(credentials, &exchange.username);
-        Some(LookupName::new(NameKind::Username, name.user_id.to_owned())?.in_namespace(name.namespace.to_owned()))
+        let namespace = match &self.users {
+            UserSource::BuiltIn(_) => name.namespace.to_owned().into(),
+            UserSource::Http(client) => client.lookup_namespace(credentials),
+        };
+        Some(LookupName::new(NameKind::Username, name.user_id.to_owned())?.in_namespace(namespace))
+    }
+
+    fn presence(&self, name: &LookupName<'_>) -> UserPresence {
+        match self.users {
+            UserSource::BuiltIn(_) => name.presence_in(&*self.context.users, &self.key),
+            UserSource::Http(_) => UserPresence::Remote,
+        }
     }
 
     fn looks_up_namespace(&self) -> bool {

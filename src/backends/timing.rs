@@ -45,7 +45,8 @@ pub async fn with_dummy_hash(
 ) -> Decision {
     let with_plan = async { (decision.await, PLAN.with(RefCell::take)) };
     let (mut decision, plan) = PLAN.scope(RefCell::default(), with_plan).await;
-    let is_denied = matches!(decision.outcome, LoginOutcome::Deny(reason) if !reason.is_failure());
+    let is_denied =
+        matches!(decision.outcome, LoginOutcome::Deny(reason) if !reason.is_failure() && !reason.is_guess_limit());
     if !is_denied || credentials.password.is_none() || plan.asked.is_empty() {
         return decision;
     }

@@ -11,7 +11,9 @@ use super::history::{HistoryCommand, HistoryTarget};
 use super::options::{GlobalOptions, IfRevision, duration, one_of};
 use super::output::{Column, details, span, time, warn, yes_no};
 use crate::wire::pb::v1::cluster_settings::NoAuthenticator;
-use crate::wire::pb::v1::{ChainPart, ClusterSettings, GetSettingsRequest, GuessLimit, UpdateSettingsRequest};
+use crate::wire::pb::v1::{
+    ChainPart, ClusterSettings, GetSettingsRequest, GuessLimit, Networks, UpdateSettingsRequest,
+};
 
 const COLUMNS: &[Column<ClusterSettings>] = &[
     ("no_authenticator", |settings| {
@@ -30,10 +32,16 @@ const COLUMNS: &[Column<ClusterSettings>] = &[
     ("guess_limit.address", |settings| {
         limit(settings.guess_limit.and_then(|limits| limits.address))
     }),
+    ("exempt_networks", |settings| exempt_networks(settings).join(", ")),
     ("revision", |settings| settings.revision.to_string()),
     ("updated", |settings| time(settings.updated_at.as_ref())),
     ("updated by", |settings| settings.updated_by.clone()),
 ];
+
+/// Nodes of earlier releases send none.
+pub(super) fn exempt_networks(settings: &ClusterSettings) -> Vec<String> {
+    settings.exempt_networks.clone().unwrap_or_default().networks
+}
 
 /// A node of release 0.1.0 has no limits.
 fn limit(limit: Option<u32>) -> String {
@@ -88,6 +96,9 @@ pub(super) struct SetOptions {
     /// Wrong passwords from one address before it gets only 6 a minute (default 30; 0: no limit)
     #[arg(long, value_name = "COUNT")]
     guess_limit_address: Option<u32>,
+    /// Replace the networks whose addresses have no limit on wrong passwords, separated by commas ('': none)
+    #[arg(long, value_name = "NETWORKS", value_delimiter = ',')]
+    exempt_networks: Option<Vec<String>>,
     #[command(flatten)]
     condition: IfRevision,
     #[command(flatten)]
@@ -125,6 +136,7 @@ impl SetOptions {
         };
         let settings = ClusterSettings {
             guess_limit: Some(limits).filter(|limits| *limits != GuessLimit::default()),
+            exempt_networks: self.exempt_networks.map(|networks| Networks { networks }),
             no_authenticator: self.no_authenticator.unwrap_or_default().into(),
             detailed_reasons: self.detailed_reasons,
             max_staleness: self.max_staleness.map(Into::into),

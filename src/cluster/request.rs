@@ -98,7 +98,7 @@ requests! {
     VerifyAudit { heads: Vec<String> } -> (u64, Vec<String>) as 7;
     /// Asks for wrong passwords and known clients.
     ReadGuesses { cursor: GuessCursor } -> GuessPage as 8;
-    /// Forgets the wrong passwords for the name with this tag.
+    /// Forgets the wrong passwords of the name or the address with this tag.
     Unlock { name: u64 } -> () as 0;
     /// Returns when the node has applied this revision.
     AwaitRevision { revision: u64 } -> () as 0;

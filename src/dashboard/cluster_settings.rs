@@ -12,13 +12,15 @@ use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{Button, Field, FormErrors, Tone, banner, checkbox, hidden, radio_buttons, text};
-use crate::admin::{AdminError, SettingsChange, WholeCluster, op};
+use crate::admin::{AdminError, SettingsChange, WholeCluster, op, read_exempt_networks};
 use crate::auth::{ClusterSettings, GuessLimit, GuessLimitChange, NoAuthenticator};
 
 fn form_data(settings: &ClusterSettings) -> FormData {
     let [staleness, idle, lifetime] =
         [settings.max_staleness, settings.session_idle, settings.session_lifetime].map(format::duration);
+    let exempt_networks = settings.exempt_network_names().join(", ");
     let mut pairs = vec![
+        ("exempt_networks", &*exempt_networks),
         ("max_staleness", &*staleness),
         ("session_idle", &idle),
         ("session_lifetime", &lifetime),
@@ -47,6 +49,13 @@ fn read_change(input: &FormData) -> Result<SettingsChange, FormErrors> {
             .map_err(|_| errors.add(name, format!("must be a number from 0 to {}", GuessLimit::MAX)))
             .ok()
     });
+    let mut exempt_networks = None;
+    if input.has("exempt_networks") {
+        match read_exempt_networks(input.text("exempt_networks").split([',', ';', ' '])) {
+            Ok(networks) => exempt_networks = Some(networks),
+            Err(violation) => errors.add("exempt_networks", violation.why),
+        }
+    }
     let mut duration = |name: &str| -> Option<Duration> {
         let parsed = crate::fields::parse_duration(input.text(name).trim());
         parsed.map_err(|why| errors.add(name, why)).ok()
@@ -60,6 +69,7 @@ fn read_change(input: &FormData) -> Result<SettingsChange, FormErrors> {
         max_staleness: duration("max_staleness"),
         session_idle: duration("session_idle"),
         session_lifetime: duration("session_lifetime"),
+        exempt_networks,
         guess_limit: GuessLimitChange {
             unknown,
             known,
@@ -103,7 +113,8 @@ fn settings_page(session: &Session, form: &FormData, errors: &FormErrors) -> Res
             }
             (text(field("guess_limit.unknown", "Unknown clients", "For one name in 24 hours, from all clients that have not logged in with it. `0` is no limit.")))
             (text(field("guess_limit.known", "Known clients", "For one name in 24 hours, from each client that has logged in with it. `0` is no limit.")))
-            (text(field("guess_limit.address", "One address", "After this many, an address gets 6 a minute. Use `0` if a proxy hides the addresses of clients.")))
+            (text(field("guess_limit.address", "One address", "After this many, an address gets 6 a minute. `0` is no limit.")))
+            (text(field("exempt_networks", "Exempt networks", "Their addresses have no limit, as a proxy or a large site needs. Such as `10.0.0.0/8, 192.0.2.7`.")))
             h2.next { "Dashboard sessions" }
             (text(field("session_idle", "Idle timeout", "Signs out an operator who is inactive for this long. From `1m` to `24h`.")))
             (text(field("session_lifetime", "Session lifetime", "Signs out every operator after this time. From `5m` to `30d`.")))

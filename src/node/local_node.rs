@@ -60,7 +60,12 @@ impl LocalNode {
                     .add_logins(&self.store, &request.key_id, request.entries.clone())?;
                 request.respond(())
             }
-            NodeRequest::ReadGuesses(request) => request.respond(self.caches.guesses.page(request.cursor)),
+            NodeRequest::ReadGuesses(request) => {
+                let mut page = self.caches.guesses.page(request.cursor);
+                let version = self.store.cluster_version();
+                page.events.retain(|event| event.since() <= version);
+                request.respond(page)
+            }
             NodeRequest::Unlock(request) => {
                 self.caches.guesses.unlock(request.name);
                 request.respond(())

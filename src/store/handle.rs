@@ -443,6 +443,11 @@ impl UserDirectory for Store {
         Some(Arc::new(user))
     }
 
+    fn has_user(&self, chain: &str, authenticator: &str, user_id: &str) -> bool {
+        let key = key::user(chain, authenticator, user_id);
+        self.view().read(&key, |record| record.is_some())
+    }
+
     fn has_users(&self, chain: &str, owner: &str) -> bool {
         self.view().blocks.has_table(&key::user(chain, owner, ""))
     }

@@ -1,45 +1,153 @@
 //! The budgets of addresses, which refill at a constant rate.
 //!
-//! A guess counts after its check, so that many first logins behind one address need not wait for each other. Parallel guesses gain
-//! nothing by that: they put the address into debt.
+//! A guess counts after its check, so that many first logins behind one address need not wait for each other. Parallel guesses put the
+//! address into debt. A wrong password that comes again is taken for that of an outdated device, and the address gets its guess back.
 
-use std::sync::Mutex;
+use std::collections::HashMap;
+use std::net::IpAddr;
 use std::time::Duration;
 
-use super::tables::{Times, lock};
+use ipnet::IpNet;
+
+use super::tables::Times;
 use crate::auth::{GuessEvent, Timestamp};
 
+const DAY: Duration = Duration::from_secs(24 * 3600);
 /// Six guesses a minute.
 const REFILL: Duration = Duration::from_secs(10);
-const MAX_DEBT: Duration = Duration::from_secs(24 * 3600);
+const MAX_DEBT: Duration = DAY;
+/// An attacker can repeat its guesses too. So refunds add only about a quarter to the 8,640 guesses that an address has in a day.
+const MAX_REFUNDS_A_DAY: u32 = 2000;
+/// A quicker repeat earns no refund, so that an attacker cannot use all of them at once.
+const MIN_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// As many as a hash table of 65,536 slots holds.
 const MAX_ADDRESSES: usize = 57_344;
+/// An address under load is below its limit for a moment every 10 seconds, so it stays in the list for a while.
+const LISTED_FOR: Duration = Duration::from_secs(600);
+/// How often a node tells the others that an address is still limited.
+const LISTED_AGAIN_AFTER: Duration = Duration::from_secs(30);
+const MAX_LISTED: usize = 1000;
+/// Takes the place of a deleted time, because deleted slots would make a table grow.
+const NEVER: Timestamp = Timestamp(0);
 
-/// When each address has its whole budget again.
+/// An address that has been over its limit in the last 10 minutes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LimitedAddress {
+    pub network: IpNet,
+    pub last_limited_at: Timestamp,
+    /// Set while its unknown clients are refused.
+    pub until: Option<Timestamp>,
+}
+
+/// The addresses that share a budget with this one: one IPv4 address, or a /64 of IPv6.
+pub fn limited_network(address: IpAddr) -> IpNet {
+    let prefix = if address.is_ipv4() { 32 } else { 64 };
+    IpNet::new_assert(address, prefix).trunc()
+}
+
+struct Listing {
+    network: IpNet,
+    at: Timestamp,
+}
+
+/// All methods take the tag of an address.
 #[derive(Default)]
-pub(super) struct Addresses(Mutex<Times<MAX_ADDRESSES>>);
+pub(super) struct Addresses {
+    /// When each address has its whole budget again.
+    refilled_at: Times<MAX_ADDRESSES>,
+    /// When each address has all its refunds again.
+    refunds_refilled_at: Times<MAX_ADDRESSES>,
+    /// When each guess without a refund was counted. The key combines the tags of the address and the guess.
+    counted_at: Times<MAX_ADDRESSES>,
+    listed: HashMap<u64, Listing>,
+}
 
 impl Addresses {
     /// How long the address must wait, if it has sent more wrong passwords than `limit`.
     pub(super) fn wait(&self, address: u64, limit: u32, now: Timestamp) -> Option<Duration> {
-        let debt = Duration::from_millis(lock(&self.0).get(address)?.0.saturating_sub(now.0));
+        let debt = Duration::from_millis(self.refilled_at.get(address)?.0.saturating_sub(now.0));
         debt.checked_sub(REFILL * limit)
             .filter(|wait| limit > 0 && !wait.is_zero())
     }
 
-    pub(super) fn add_guess(&self, address: u64, at: Timestamp) {
-        let mut times = lock(&self.0);
-        let refilled_at = times.get(address).unwrap_or(at).max(at).plus(REFILL);
-        times.raise(address, refilled_at.min(at.plus(MAX_DEBT)));
+    pub(super) fn add_guess(&mut self, address: u64, guess: u64, at: Timestamp) {
+        let refilled_at = self.refilled_at.get(address).unwrap_or(at).max(at).plus(REFILL);
+        self.merge(address, refilled_at, at);
+        self.counted_at.raise(address ^ guess, at);
     }
 
-    pub(super) fn merge(&self, address: u64, refilled_at: Timestamp, now: Timestamp) {
-        lock(&self.0).raise(address, refilled_at.min(now.plus(MAX_DEBT)));
+    /// Takes back a guess that the address has repeated. Returns whether that has changed anything.
+    pub(super) fn refund(&mut self, address: u64, guess: u64, at: Timestamp) -> bool {
+        let counted_at = self.counted_at.get(address ^ guess).unwrap_or(NEVER);
+        if counted_at == NEVER || at < counted_at.plus(MIN_RETRY_INTERVAL) {
+            return false;
+        }
+        let earlier_refunds = self.refunds_refilled_at.get(address).unwrap_or(at).max(at);
+        let refunds_refilled_at = earlier_refunds.plus(DAY / MAX_REFUNDS_A_DAY);
+        if refunds_refilled_at > at.plus(DAY) {
+            return false;
+        }
+        self.refunds_refilled_at.raise(address, refunds_refilled_at);
+        self.counted_at.lower(address ^ guess, NEVER);
+        let refilled_at = self.refilled_at.get(address).unwrap_or(NEVER);
+        let sooner = refilled_at.0.saturating_sub(REFILL.as_millis() as u64);
+        self.refilled_at.lower(address, Timestamp(sooner));
+        true
+    }
+
+    pub(super) fn merge(&mut self, address: u64, refilled_at: Timestamp, now: Timestamp) {
+        self.refilled_at.raise(address, refilled_at.min(now.plus(MAX_DEBT)));
+    }
+
+    /// Gives the address its whole budget again, unless it has been limited after `at`.
+    pub(super) fn unlock(&mut self, address: u64, at: Timestamp) {
+        if self.listed.get(&address).is_some_and(|listing| at < listing.at) {
+            return;
+        }
+        self.refilled_at.lower(address, NEVER);
+        self.refunds_refilled_at.lower(address, NEVER);
+        self.listed.remove(&address);
+    }
+
+    /// Notes that the address is over its limit. Returns whether that is news.
+    pub(super) fn list(&mut self, address: u64, network: IpNet, at: Timestamp) -> bool {
+        match self.listed.get(&address) {
+            Some(listing) if at < listing.at.plus(LISTED_AGAIN_AFTER) => return false,
+            None if self.listed.len() >= MAX_LISTED => {
+                self.listed.retain(|_, listing| at < listing.at.plus(LISTED_FOR));
+                if self.listed.len() >= MAX_LISTED {
+                    return false;
+                }
+            }
+            _ => {}
+        }
+        self.listed.insert(address, Listing { network, at });
+        true
+    }
+
+    pub(super) fn limited(&self, limit: u32, now: Timestamp) -> Vec<LimitedAddress> {
+        let mut limited = Vec::new();
+        for (&address, listing) in &self.listed {
+            let wait = self.wait(address, limit, now);
+            if wait.is_some() || now < listing.at.plus(LISTED_FOR) {
+                limited.push(LimitedAddress {
+                    network: listing.network,
+                    last_limited_at: listing.at,
+                    until: wait.map(|wait| now.plus(wait)),
+                });
+            }
+        }
+        limited.sort_by_key(|address| address.network);
+        limited
     }
 
     pub(super) fn copy(&self, now: Timestamp, events: &mut Vec<GuessEvent>) {
-        let times = lock(&self.0);
-        let in_debt = times.0.iter().filter(|(_, refilled_at)| now < **refilled_at);
+        let in_debt = self.refilled_at.0.iter().filter(|(_, refilled_at)| now < **refilled_at);
         events.extend(in_debt.map(|(&address, &refilled_at)| GuessEvent::Address { address, refilled_at }));
+        events.extend(
+            self.listed
+                .values()
+                .map(|&Listing { network, at }| GuessEvent::Limited { network, at }),
+        );
     }
 }

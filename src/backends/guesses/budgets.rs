@@ -1,44 +1,17 @@
 //! The wrong passwords of the last 24 hours for each name, and the checks that are in progress.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::budget::{Allowance, Guess, WINDOW, as_retry, is_retry};
+use super::budget_key::{BudgetKey, Holder, Target};
 use crate::auth::{GuessEvent, GuessLimit, Timestamp};
 
-const WINDOW: Duration = Duration::from_secs(24 * 3600);
-/// After this many guesses, unknown clients wait 1, 2, 4 … seconds for each further one.
-const WITHOUT_WAIT: usize = 5;
-const MAX_WAIT: Duration = Duration::from_secs(60);
 /// Of one shard: 24 MiB in all.
 pub(super) const MAX_BYTES: usize = 384 << 10;
 /// A budget in a half-empty node of the tree.
 const BUDGET_BYTES: usize = 112;
 /// The list of a budget grows by this many guesses.
 const GROWTH: usize = 4;
-
-/// The client of the budget that all unknown clients of a name share.
-pub(super) const UNKNOWN: u64 = 0;
-
-/// Identifies a budget.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct BudgetKey {
-    pub(super) name: u64,
-    pub(super) client: u64,
-}
-
-impl BudgetKey {
-    const fn of_unknown(name: u64) -> Self {
-        Self { name, client: UNKNOWN }
-    }
-
-    const fn limit(self, limits: GuessLimit) -> usize {
-        (if self.client == UNKNOWN {
-            limits.unknown
-        } else {
-            limits.known
-        }) as usize
-    }
-}
 
 /// What the limits do to the clients of one name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -47,13 +20,23 @@ pub struct NameLock {
     pub wrong_passwords: u32,
     /// Set while clients that have not logged in with the name are refused.
     pub until: Option<Timestamp>,
-    /// Clients that have logged in with the name, and are refused now.
+    /// Clients that are refused now because of their own wrong passwords.
     pub known_clients: u32,
 }
 
 impl NameLock {
     pub const fn is_locked(&self) -> bool {
         self.until.is_some() || self.known_clients > 0
+    }
+
+    /// What applies to a client that must pass both locks. They can have counted the same passwords and clients.
+    #[must_use]
+    pub fn and(self, other: Self) -> Self {
+        Self {
+            wrong_passwords: self.wrong_passwords.max(other.wrong_passwords),
+            until: self.until.max(other.until),
+            known_clients: self.known_clients.max(other.known_clients),
+        }
     }
 }
 
@@ -70,33 +53,49 @@ pub(super) enum Admission {
 
 #[derive(Default)]
 struct Budget {
-    /// The time and the tag of each wrong password, oldest first.
-    guesses: Vec<(Timestamp, u64)>,
-    /// Guesses up to this time do not count, also if another node still reports them. Only in the budget of unknown clients.
+    /// The oldest comes first.
+    guesses: Vec<Guess>,
+    /// Guesses up to this time do not count, also if another node still reports them. Only the first budget of a name has it.
     unlocked_at: Timestamp,
 }
 
 impl Budget {
-    fn recent(&self, now: Timestamp) -> &[(Timestamp, u64)] {
-        let expired = self.guesses.partition_point(|(at, _)| at.plus(WINDOW) <= now);
+    fn recent(&self, now: Timestamp) -> &[Guess] {
+        let expired = self.guesses.partition_point(|guess| guess.at.plus(WINDOW) <= now);
         self.guesses.get(expired..).unwrap_or_default()
     }
 
     fn bytes(&self) -> usize {
-        BUDGET_BYTES + self.guesses.capacity() * size_of::<(Timestamp, u64)>()
+        BUDGET_BYTES + self.guesses.capacity() * size_of::<Guess>()
     }
 
-    fn locked_until(&self, key: BudgetKey, limits: GuessLimit, now: Timestamp) -> Option<Timestamp> {
-        let (guesses, limit) = (self.recent(now), key.limit(limits));
-        let (last, _) = guesses.last().filter(|_| limit > 0)?;
-        let used_up = guesses.len().checked_sub(limit).and_then(|index| guesses.get(index));
-        let doublings = guesses
-            .len()
-            .checked_sub(WITHOUT_WAIT)
-            .filter(|_| key.client == UNKNOWN);
-        let wait = doublings.map(|doublings| MAX_WAIT.min(Duration::from_secs(1 << doublings.min(6))));
-        let ends = [used_up.map(|(at, _)| at.plus(WINDOW)), wait.map(|wait| last.plus(wait))];
-        ends.into_iter().flatten().max().filter(|end| now < *end)
+    /// What this budget alone does to the clients of its name.
+    fn lock(&self, holder: Holder, limits: GuessLimit, now: Timestamp) -> NameLock {
+        let guesses = self.recent(now);
+        let first_attempt = Allowance {
+            guesses,
+            holder,
+            limits,
+            is_retry: false,
+        };
+        let mut lock = NameLock::default();
+        match holder {
+            Holder::Strangers => {
+                lock.until = first_attempt.locked_until(now);
+                let retry = Allowance {
+                    is_retry: true,
+                    ..first_attempt
+                };
+                let has_retries = guesses.iter().any(|guess| is_retry(guess.secret));
+                lock.known_clients = u32::from(has_retries && retry.locked_until(now).is_some());
+            }
+            Holder::Client | Holder::Prover => {
+                lock.known_clients = u32::from(first_attempt.locked_until(now).is_some())
+            }
+            // The clients of these budgets go on as strangers.
+            Holder::Network | Holder::Address => {}
+        }
+        lock
     }
 }
 
@@ -118,12 +117,17 @@ pub(super) struct Budgets {
 
 impl Budgets {
     pub(super) fn reserve(&mut self, key: BudgetKey, secret: u64, limits: GuessLimit, now: Timestamp) -> Admission {
-        let budget = self.by_key.get(&key);
-        let guesses = budget.map_or(&[][..], |budget| budget.recent(now));
-        if guesses.iter().any(|(_, wrong)| *wrong == secret) {
+        let guesses = self.by_key.get(&key).map_or(&[][..], |budget| budget.recent(now));
+        if guesses.iter().any(|guess| guess.secret == secret) {
             return Admission::Repeat;
         }
-        if let Some(end) = budget.and_then(|budget| budget.locked_until(key, limits, now)) {
+        let allowance = Allowance {
+            guesses,
+            holder: key.holder(),
+            limits,
+            is_retry: is_retry(secret),
+        };
+        if let Some(end) = allowance.locked_until(now) {
             return Admission::LockedUntil(end);
         }
         let mut running = 0;
@@ -134,13 +138,7 @@ impl Budgets {
             }
             running += 1;
         }
-        let limit = key.limit(limits);
-        let at_once = if key.client == UNKNOWN {
-            limit.min(WITHOUT_WAIT)
-        } else {
-            limit
-        };
-        if limit > 0 && running > 0 && guesses.len() + running >= at_once {
+        if allowance.is_taken_by(running) {
             return Admission::Busy;
         }
         self.checks.push(Check { key, secret, logins: 1 });
@@ -156,13 +154,13 @@ impl Budgets {
 
     /// Returns whether the guess is new.
     pub(super) fn add(&mut self, key: BudgetKey, secret: u64, at: Timestamp, now: Timestamp) -> bool {
-        let shared = self.by_key.get(&BudgetKey::of_unknown(key.name));
+        let shared = self.by_key.get(&BudgetKey::first_of(key.name));
         if at.plus(WINDOW) <= now || shared.is_some_and(|shared| at < shared.unlocked_at) {
             return false;
         }
         self.change(key, now, |Budget { guesses, .. }| {
-            guesses.retain(|(at, _)| now < at.plus(WINDOW));
-            if guesses.iter().any(|(_, wrong)| *wrong == secret) {
+            guesses.retain(|guess| now < guess.at.plus(WINDOW));
+            if guesses.iter().any(|guess| guess.secret == secret) {
                 return false;
             }
             // Only without a limit, or if several nodes have admitted the last guess.
@@ -172,31 +170,54 @@ impl Budgets {
             if guesses.len() == guesses.capacity() {
                 guesses.reserve_exact(GROWTH);
             }
-            guesses.insert(guesses.partition_point(|(other, _)| *other <= at), (at, secret));
+            guesses.insert(guesses.partition_point(|other| other.at <= at), Guess { at, secret });
             true
         })
     }
 
+    pub(super) fn withdraw(&mut self, key: BudgetKey, secret: u64) {
+        if let Some(budget) = self.by_key.get_mut(&key) {
+            budget.guesses.retain(|guess| guess.secret != secret);
+        }
+    }
+
+    /// The number of guesses in the last 24 hours.
+    pub(super) fn count(&self, key: BudgetKey, now: Timestamp) -> usize {
+        self.by_key.get(&key).map_or(0, |budget| budget.recent(now).len())
+    }
+
     /// Forgets the guesses of all clients of a name up to this time.
     pub(super) fn unlock(&mut self, name: u64, at: Timestamp) {
-        for (_, budget) in self.by_key.range_mut(Self::keys_of(name)) {
-            budget.guesses.retain(|(guessed, _)| at < *guessed);
+        for (_, budget) in self.by_key.range_mut(BudgetKey::all_of(name)) {
+            budget.guesses.retain(|guess| at < guess.at);
         }
-        self.change(BudgetKey::of_unknown(name), at, |shared| {
+        self.change(BudgetKey::first_of(name), at, |shared| {
             shared.unlocked_at = at.max(shared.unlocked_at)
         });
     }
 
-    pub(super) fn lock_of(&self, name: u64, limits: GuessLimit, now: Timestamp) -> NameLock {
-        let mut lock = NameLock::default();
-        for (key, budget) in self.by_key.range(Self::keys_of(name)) {
-            lock.wrong_passwords += budget.recent(now).len() as u32;
-            match (key.client, budget.locked_until(*key, limits, now)) {
-                (UNKNOWN, end) => lock.until = end,
-                (_, end) => lock.known_clients += u32::from(end.is_some()),
+    pub(super) fn lock_of(&self, name: u64, target: Target, limits: GuessLimit, now: Timestamp) -> NameLock {
+        let mut shared = NameLock::default();
+        let mut known_clients = 0;
+        let mut passwords = BTreeSet::new();
+        for (key, budget) in self.by_key.range(BudgetKey::all_of(name)) {
+            if key.target() != target || key.holder() == Holder::Address {
+                continue;
+            }
+            // A proof can stand in one budget with the mark of a retry, and in another without it.
+            passwords.extend(budget.recent(now).iter().map(|guess| as_retry(guess.secret)));
+            let lock = budget.lock(key.holder(), limits, now);
+            if key.holder() == Holder::Strangers {
+                shared = shared.and(lock);
+            } else {
+                known_clients += lock.known_clients;
             }
         }
-        lock
+        shared.and(NameLock {
+            wrong_passwords: passwords.len() as u32,
+            until: None,
+            known_clients,
+        })
     }
 
     /// The number of names that refuse some clients now.
@@ -204,7 +225,7 @@ impl Budgets {
         let locked = self
             .by_key
             .iter()
-            .filter(|(key, budget)| budget.locked_until(**key, limits, now).is_some());
+            .filter(|(key, budget)| budget.lock(key.holder(), limits, now).is_locked());
         let mut last = None;
         locked
             .filter(|(key, _)| last.replace(key.name) != Some(key.name))
@@ -215,7 +236,7 @@ impl Budgets {
         for (&BudgetKey { name, client }, budget) in &self.by_key {
             let at = budget.unlocked_at;
             events.extend((now < at.plus(WINDOW)).then_some(GuessEvent::Unlocked { name, at }));
-            let wrong = |&(at, secret): &(Timestamp, u64)| GuessEvent::Wrong {
+            let wrong = |&Guess { at, secret }: &Guess| GuessEvent::Wrong {
                 name,
                 client,
                 secret,
@@ -226,13 +247,9 @@ impl Budgets {
         }
     }
 
-    const fn keys_of(name: u64) -> std::ops::RangeInclusive<BudgetKey> {
-        BudgetKey::of_unknown(name)..=BudgetKey { name, client: u64::MAX }
-    }
-
     fn change<T>(&mut self, key: BudgetKey, now: Timestamp, change: impl FnOnce(&mut Budget) -> T) -> T {
         // Before the change, so that a new name survives its first guess.
-        if self.bytes + BUDGET_BYTES + GROWTH * size_of::<(Timestamp, u64)>() > MAX_BYTES {
+        if self.bytes + BUDGET_BYTES + GROWTH * size_of::<Guess>() > MAX_BYTES {
             self.make_room(now);
         }
         self.bytes -= self.by_key.get(&key).map_or(0, Budget::bytes);
@@ -244,7 +261,7 @@ impl Budgets {
 
     /// Frees an eighth of the memory: the budgets with the fewest guesses, and of these the oldest.
     fn make_room(&mut self, now: Timestamp) {
-        let rank = |guesses: &[(Timestamp, u64)]| (guesses.len(), guesses.last().map(|(at, _)| *at));
+        let rank = |guesses: &[Guess]| (guesses.len(), guesses.last().map(|guess| guess.at));
         let mut ranked: Vec<_> = self
             .by_key
             .iter()

@@ -60,7 +60,7 @@ impl GuessLimiter {
         let now = self.clock.now();
         while next.part < PARTS && events.len() < PAGE_EVENTS {
             if next.part == PARTS - 1 {
-                self.addresses.copy(now, &mut events);
+                lock(&self.addresses).copy(now, &mut events);
             } else {
                 self.known.copy_shard(next.part.into(), &mut events);
                 lock(&self.names.of(next.part.into()).budgets).copy(now, &mut events);

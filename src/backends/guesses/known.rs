@@ -9,8 +9,8 @@ use crate::auth::{GuessEvent, Timestamp};
 const KNOWN_FOR: Duration = Duration::from_secs(30 * 24 * 3600);
 /// A login renews its entry at most this often, so that most logins write nothing.
 const RENEWED_AFTER: Duration = Duration::from_secs(3600);
-/// As many as a hash table of 32,768 slots holds: 1,835,008 in all shards.
-const MAX_IN_SHARD: usize = 28_672;
+/// As many as a hash table of 65,536 slots holds: 3,670,016 in all shards. A client takes one for its ID and one for its network.
+const MAX_IN_SHARD: usize = 57_344;
 
 #[derive(Default)]
 pub(super) struct KnownClients(Shards<Mutex<Times<MAX_IN_SHARD>>>);

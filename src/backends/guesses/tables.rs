@@ -36,6 +36,13 @@ impl<const MAX: usize> Times<MAX> {
         self.0.get(&tag).copied()
     }
 
+    /// Does nothing if the table lacks the tag.
+    pub(super) fn lower(&mut self, tag: u64, time: Timestamp) {
+        if let Some(known) = self.0.get_mut(&tag) {
+            *known = time.min(*known);
+        }
+    }
+
     pub(super) fn raise(&mut self, tag: u64, time: Timestamp) {
         if let Some(known) = self.0.get_mut(&tag) {
             *known = time.max(*known);

@@ -8,7 +8,7 @@ use siphasher::sip::SipHasher24;
 use stringprep::tables::{case_fold_for_nfkc, commonly_mapped_to_nothing};
 use unicode_normalization::UnicodeNormalization as _;
 
-use crate::auth::{LookupName, NameKind, SharedKeys};
+use crate::auth::{LookupName, NameKind, SharedKeys, UserPresence};
 
 pub(super) use crate::auth::parse_address;
 
@@ -28,9 +28,13 @@ impl Tags {
     }
 
     /// The same for all chains, and for all spellings that a backend could take for the same user.
-    pub(super) fn name(self, name: &LookupName<'_>) -> u64 {
+    pub(super) fn name(self, name: &LookupName<'_>, presence: UserPresence) -> u64 {
         let purpose = if name.kind == NameKind::Account { b'a' } else { b'n' };
-        self.of(purpose, &[folded(&name.text).as_bytes(), name.namespace.as_bytes()])
+        let text = folded(&name.text);
+        if presence == UserPresence::Remote && !name.namespace.is_empty() {
+            return self.of(b'r', &[text.as_bytes(), folded(&name.namespace).as_bytes()]);
+        }
+        self.of(purpose, &[text.as_bytes(), name.namespace.as_bytes()])
     }
 
     /// The tag of a known client. It covers the chain and the exact name, so a login as `Ada` does not make a client known for `ada`.
@@ -51,6 +55,17 @@ impl Tags {
             name.namespace.as_bytes(),
         ];
         (address.is_some() || !client_id.is_empty()).then(|| self.of(name.kind as u8, &parts))
+    }
+
+    /// The tag of a client that a backend has passed on to the authenticator that allowed it. Such a client has proved nothing about
+    /// the backend's name, so the tag differs from that of a known client.
+    pub(super) fn passer(self, client: u64) -> u64 {
+        self.of(b'p', &[&client.to_le_bytes()])
+    }
+
+    /// Separates the budgets that belong to one chain or authenticator, and to passwords or proofs.
+    pub(super) fn scope(self, owner: &str, is_proof: bool) -> u64 {
+        self.of(b'o', &[owner.as_bytes(), &[is_proof.into()]])
     }
 
     pub(super) fn secret(self, name: u64, secret: &[u8]) -> u64 {

@@ -1,18 +1,22 @@
 //! Tests the limits with a clock that the tests move, on one node and on several.
 
+mod outdated_devices;
+
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::{FutureExt as _, poll};
 
-use super::budgets::{Admission, BudgetKey, Budgets, MAX_BYTES};
+use super::budget_key::BudgetKey;
+use super::budgets::{Admission, Budgets, MAX_BYTES};
 use super::copies::MAX_EVENTS;
 use super::tables::Times;
 use super::tags::parse_address;
-use super::{Attempt, AttemptResult, GuessLimiter, Ticket};
+use super::{Attempt, AttemptResult, GuessLimiter, LinkAnswer, LinkName, NameLock, Ticket};
 use crate::auth::{
     ClusterKey, GuessCursor, GuessLimit, KeyRing, LookupName, NameKind, Reason, SharedKeys, TestClock, Timestamp,
+    UserPresence,
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -53,7 +57,9 @@ fn attempt<'a>(secret: &'a str, (client_id, address): Client<'a>) -> Attempt<'a>
         secret: secret.as_bytes(),
         client_id,
         address,
-        is_behind_gateway: false,
+        is_proof: false,
+        is_address_exempt: false,
+        can_use_certificate: false,
         has_secret_id: false,
         is_signed_in: false,
         deadline: Instant::now() + DAY,
@@ -76,7 +82,7 @@ impl Node {
 
     async fn admit(&self, name: &str, attempt: &Attempt<'_>) -> Ticket<'_> {
         self.limiter
-            .admit(attempt, [(0, username(name))].into_iter(), self.limits)
+            .admit(attempt, [LinkName::single(username(name))].into_iter(), self.limits)
             .await
     }
 
@@ -86,17 +92,27 @@ impl Node {
 
     /// Whether the password is right, or why it is not checked.
     fn log_in(&self, name: &str, password: &str, client: Client<'_>) -> Result<bool, (Reason, Duration)> {
-        let ticket = self.begin(name, &attempt(password, client));
+        self.send(name, &attempt(password, client))
+    }
+
+    fn lock_of(&self, name: &LookupName<'_>) -> NameLock {
+        self.limiter.lock_of(name, UserPresence::Stored, self.limits)
+    }
+
+    fn send(&self, name: &str, attempt: &Attempt<'_>) -> Result<bool, (Reason, Duration)> {
+        let mut ticket = self.begin(name, attempt);
         if let Some(refusal) = ticket.refusal {
             ticket.end(AttemptResult::Unchecked);
             return Err((refusal.reason, refusal.retry_after));
         }
-        ticket.end(if password == RIGHT {
-            AttemptResult::Right(Some(0))
+        let is_right = attempt.secret == RIGHT.as_bytes();
+        if is_right {
+            ticket.note_answers(|_| LinkAnswer::Right);
+            ticket.end(AttemptResult::Right(Some(0)));
         } else {
-            AttemptResult::Wrong
-        });
-        Ok(password == RIGHT)
+            ticket.end(AttemptResult::Wrong);
+        }
+        Ok(is_right)
     }
 
     /// Returns how many of these new guesses are checked.
@@ -145,13 +161,13 @@ fn a_known_client_has_its_own_ten_guesses_in_its_network_for_thirty_days() {
         (("sensor", "::ffff:10.0.0.9"), true),
         (("sensor", "10.0.1.7"), false),
         (("sensor", ""), false),
-        (("other", "10.0.0.7"), false),
+        (("other", "10.0.0.7"), true),
     ] {
         assert_eq!(node.log_in("ada", RIGHT, client).is_ok(), is_known, "{client:?}");
     }
     assert_eq!(node.guess("ada", HOME, 20), 10);
     assert_eq!(node.log_in("ada", RIGHT, HOME), Err((Reason::Locked, DAY)));
-    let lock = node.limiter.lock_of(&username("ada"), node.limits);
+    let lock = node.lock_of(&username("ada"));
     assert_eq!(
         (lock.wrong_passwords, lock.known_clients, lock.until.is_some()),
         (15, 1, true)
@@ -208,7 +224,7 @@ fn all_spellings_of_a_name_share_its_budget() {
     }
     assert_eq!(node.guess("strasse2", STRANGER, 1), 1);
     let account = LookupName::new(NameKind::Account, "strasse").unwrap();
-    assert!(!node.limiter.lock_of(&account, node.limits).is_locked());
+    assert!(!node.lock_of(&account).is_locked());
 }
 
 #[test]
@@ -254,10 +270,7 @@ fn an_error_is_free_unless_the_password_was_compared_and_never_counts_for_the_ad
             .end(AttemptResult::Unchecked);
         drop(node.begin(&format!("user-{number}"), &attempt(RIGHT, HOME)));
     }
-    assert_eq!(
-        node.limiter.lock_of(&username("user-7"), node.limits).wrong_passwords,
-        1
-    );
+    assert_eq!(node.lock_of(&username("user-7")).wrong_passwords, 1);
     assert_eq!(node.guess("ada", HOME, 20), 5);
 }
 
@@ -278,7 +291,7 @@ fn an_address_that_sprays_gets_six_guesses_a_minute_and_its_known_clients_go_on(
     assert_eq!(node.log_in("ada", RIGHT, home), Ok(true));
     assert_eq!(node.log_in("bob", RIGHT, ("x", "2001:db8:0:1::1")), Ok(true));
     let gateway = Attempt {
-        is_behind_gateway: true,
+        is_address_exempt: true,
         ..attempt(RIGHT, home)
     };
     assert_eq!(node.begin("eve", &gateway).refusal, None);
@@ -313,24 +326,6 @@ fn a_token_passes_a_locked_name_and_a_short_imitation_does_not() {
 }
 
 #[test]
-fn a_lock_of_a_later_link_stops_a_stranger_at_the_first_link() {
-    let node = Node::new();
-    assert_eq!(node.log_in("ada", RIGHT, HOME), Ok(true));
-    node.guess("sensor", STRANGER, 5);
-    for (name, link) in [("ada", 2), ("bob", 1)] {
-        let names = [
-            (1, username(name)),
-            (2, LookupName::new(NameKind::ClientId, "sensor").unwrap()),
-        ];
-        let ticket = node
-            .limiter
-            .admit(&attempt(RIGHT, HOME), names.into_iter(), node.limits)
-            .now_or_never();
-        assert_eq!(ticket.unwrap().refusal.unwrap().link, link);
-    }
-}
-
-#[test]
 fn a_limit_of_zero_is_off() {
     let mut node = Node::new();
     node.limits = GuessLimit {
@@ -341,10 +336,7 @@ fn a_limit_of_zero_is_off() {
     assert_eq!(node.guess("ada", HOME, 1200), 1200);
     assert_eq!(node.log_in("ada", RIGHT, HOME), Ok(true));
     assert_eq!(node.guess("ada", HOME, 50), 50);
-    assert_eq!(
-        node.limiter.lock_of(&username("ada"), node.limits).wrong_passwords,
-        1050
-    );
+    assert_eq!(node.lock_of(&username("ada")).wrong_passwords, 1050);
 }
 
 #[test]
@@ -381,7 +373,8 @@ fn a_new_node_gets_what_a_lost_one_had_counted_and_an_unlock_outlives_old_copies
     assert_eq!(new.log_in("ada", RIGHT, HOME), Ok(true));
 
     lost.clock.advance(Duration::from_millis(1));
-    new.limiter.unlock(new.limiter.name_tag(&username("ada")));
+    new.limiter
+        .unlock(new.limiter.name_tag(&username("ada"), UserPresence::Stored));
     new.copy_from(&other, &mut GuessCursor::default());
     other.copy_from(&new, &mut GuessCursor::default());
     for node in [&new, &other] {

@@ -1,5 +1,6 @@
 //! Client of one backend: each lookup passes the cache, the circuit breaker and the limits.
 
+use std::borrow::Cow;
 use std::future::Future;
 use std::hash::{BuildHasher as _, RandomState};
 use std::pin::pin;
@@ -16,8 +17,8 @@ use super::limiter::Limiter;
 use super::settings::{LookupTimeout, OnMissingValue, RemoteSettings};
 use crate::Context;
 use crate::auth::{
-    AuthenticatorKey, BackendUsage, Credentials, Deadline, Health, LookupName, NameKind, Phase, ProviderError,
-    ProviderStatus, Reason,
+    AuthenticatorKey, BackendUsage, Credentials, Deadline, Health, LookupName, NAMESPACE_ATTRIBUTE, NameKind, Phase,
+    ProviderError, ProviderStatus, Reason,
 };
 use crate::backend::unavailable;
 use crate::tasks::supervise;
@@ -248,7 +249,22 @@ impl<L: Lookup> BackendClient<L> {
             ),
         ];
         let mut used = names.into_iter().filter(|(input, ..)| self.inputs.contains(input));
-        used.find_map(|(_, kind, name)| LookupName::new(kind, name))
+        let name = used.find_map(|(_, kind, name)| LookupName::new(kind, name))?;
+        Some(name.in_namespace(self.lookup_namespace(credentials)))
+    }
+
+    /// The namespace in which wrong passwords count. A namespace that cannot change which user is found must not earn further guesses.
+    pub(crate) fn lookup_namespace<'a>(&self, credentials: &'a Credentials) -> Cow<'a, str> {
+        let namespace = &credentials.namespace;
+        let is_attribute =
+            |input: &Placeholder| matches!(input, Placeholder::ClientAttr(name) if name == NAMESPACE_ATTRIBUTE);
+        if namespace.is_from_key || self.looks_up_namespace() {
+            return Cow::Borrowed(&namespace.name);
+        }
+        match credentials.client_attrs.get(NAMESPACE_ATTRIBUTE) {
+            Some(attribute) if self.inputs.iter().any(is_attribute) => Cow::Borrowed(attribute),
+            _ => Cow::Borrowed(""),
+        }
     }
 
     pub(crate) fn looks_up_namespace(&self) -> bool {

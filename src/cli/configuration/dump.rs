@@ -15,6 +15,7 @@ use crate::auth::AclRule;
 use crate::cli::options::GlobalOptions;
 use crate::cli::output::{normalize, note};
 use crate::cli::output_file::OutputFile;
+use crate::cli::settings::exempt_networks;
 use crate::migrate::chain_file;
 use crate::text::{self, MAX_SETTINGS_BYTES, shown_path};
 use crate::wire::pb::v1 as pb;
@@ -163,6 +164,7 @@ fn settings(settings: &pb::ClusterSettings) -> Value {
         "session_idle": exact(settings.session_idle),
         "session_lifetime": exact(settings.session_lifetime),
         "guess_limit": {"unknown": limits.unknown, "known": limits.known, "address": limits.address},
+        "exempt_networks": exempt_networks(settings),
     })
 }
 

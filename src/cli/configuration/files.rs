@@ -28,13 +28,14 @@ const KEYS: [&str; 12] = [
     "name_rules",
     "bans",
 ];
-const SETTINGS: [&str; 6] = [
+const SETTINGS: [&str; 7] = [
     "no_authenticator",
     "detailed_reasons",
     "max_staleness",
     "session_idle",
     "session_lifetime",
     "guess_limit",
+    "exempt_networks",
 ];
 
 #[derive(Default)]
@@ -192,6 +193,16 @@ impl Files {
                 "max_staleness" => settings.max_staleness = mistakes.take(&place, time()),
                 "session_idle" => settings.session_idle = mistakes.take(&place, time()),
                 "session_lifetime" => settings.session_lifetime = mistakes.take(&place, time()),
+                "exempt_networks" => {
+                    let mut networks = Vec::new();
+                    for (place, value) in mistakes.list(&place, value) {
+                        let text = value
+                            .as_str()
+                            .ok_or("must be an address or a network such as 10.0.0.0/8");
+                        networks.extend(mistakes.take(&place, text).map(str::to_owned));
+                    }
+                    settings.exempt_networks = Some(pb::Networks { networks });
+                }
                 _ => {
                     let limits = settings.guess_limit.get_or_insert_default();
                     for (key, place, value) in mistakes.fields(&place, value, &["unknown", "known", "address"]) {

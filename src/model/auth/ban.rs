@@ -54,6 +54,11 @@ impl fmt::Display for BanSubject {
     }
 }
 
+/// Writes a single address without its prefix length.
+pub fn network_name(network: IpNet) -> String {
+    BanSubject::Network(network).to_string()
+}
+
 /// Reads an address as brokers and proxies write it: also with a port, brackets or a zone.
 pub fn parse_address(text: &str) -> Option<IpAddr> {
     let with_port = || text.parse::<SocketAddr>().ok().map(|address| address.ip());

@@ -19,6 +19,7 @@ use super::provider::{Challenge, ClientIdentity, Credentials, Provider, Provider
 use super::reason::Reason;
 use super::rule::ClientNames;
 use super::settings::NoAuthenticator;
+use super::standing::{GuessRefusal, PassOnly};
 use super::trace::StepTimes;
 
 /// One authenticator of a chain.
@@ -171,6 +172,7 @@ impl Chain {
             last_message: Vec::new(),
             steps: Vec::with_capacity(self.links.len()),
         };
+        let mut pass_only = PassOnly::new(&credentials.standing.pass_only);
         for (index, link) in self.links.iter().enumerate() {
             let started = clock.instant();
             let refusal = credentials.standing.refusal.filter(|refusal| refusal.link == index);
@@ -185,7 +187,11 @@ impl Chain {
                             Err(ProviderError::new(Reason::DeadlineExceeded, error))
                         }
                     };
-                    (verdict, clock.instant())
+                    credentials.standing.end_link(index);
+                    (
+                        verdict.and_then(|verdict| pass_only.limit(index, verdict)),
+                        clock.instant(),
+                    )
                 }
             };
             let took = ended.since(started);
@@ -210,6 +216,9 @@ impl Chain {
                 NoAuthenticator::Deny => LoginOutcome::Deny(Reason::NoAuthenticator),
             }
         };
+        if let Some(refusal) = pass_only.first_passed {
+            decision.refuse(refusal);
+        }
         decision
     }
 }
@@ -345,6 +354,18 @@ impl Decision {
             ..LoginStep::new(link, verdict)
         });
         outcome
+    }
+
+    /// Ends a login that no authenticator has decided as if the limits had stopped it, because they would have stopped a user.
+    fn refuse(&mut self, refusal: GuessRefusal) {
+        if self.outcome == LoginOutcome::Deny(Reason::BackendUnavailable) {
+            return;
+        }
+        self.outcome = LoginOutcome::Deny(refusal.reason);
+        if let Some(step) = self.steps.get_mut(refusal.link) {
+            step.verdict = StepVerdict::Denied;
+            self.authenticator.clone_from(&step.authenticator);
+        }
     }
 
     /// Why the login is denied if no authenticator decided.

@@ -1,14 +1,14 @@
-//! Limits on guessing passwords: their settings, what they say about one login, and what nodes tell each other.
+//! Limits on guessing passwords: their settings, the names that they count for, and what nodes tell each other.
 
 use std::borrow::Cow;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
+use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
+use super::authenticator::AuthenticatorKey;
 use super::clock::Timestamp;
-use super::provider::{ProviderError, Rejection, Verdict};
-use super::reason::Reason;
+use super::owner::stored_id;
+use super::user::UserDirectory;
 
 /// How many different wrong passwords are checked. 0 turns a limit off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,7 +88,7 @@ pub enum NameKind {
 pub struct LookupName<'a> {
     pub kind: NameKind,
     pub text: Cow<'a, str>,
-    /// Of a built-in user; otherwise empty.
+    /// Empty if the lookup finds the same user for every namespace.
     pub namespace: Cow<'a, str>,
 }
 
@@ -103,6 +103,16 @@ impl<'a> LookupName<'a> {
         })
     }
 
+    /// Whether an authenticator whose users the cluster stores has this user.
+    pub fn presence_in(&self, users: &dyn UserDirectory, authenticator: &AuthenticatorKey) -> UserPresence {
+        let owner = stored_id(&authenticator.id, &self.namespace);
+        if users.has_user(&authenticator.chain, &owner, &self.text) {
+            UserPresence::Stored
+        } else {
+            UserPresence::Absent
+        }
+    }
+
     #[must_use]
     pub fn in_namespace(self, namespace: impl Into<Cow<'a, str>>) -> Self {
         Self {
@@ -112,59 +122,15 @@ impl<'a> LookupName<'a> {
     }
 }
 
-/// Why the password of a login is not checked.
+/// What an authenticator knows about a name before it checks a password.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct GuessRefusal {
-    /// The position in the chain at which the login ends.
-    pub link: usize,
-    /// `Locked`, `RateLimited`, or `Overloaded` if other checks of the name did not end in time.
-    pub reason: Reason,
-    pub retry_after: Duration,
-}
-
-impl GuessRefusal {
-    pub(super) fn verdict(self) -> Result<Verdict, ProviderError> {
-        let of = match self.reason {
-            Reason::Locked => "for this name",
-            Reason::RateLimited => "from this address",
-            reason => return Err(ProviderError::new(reason, "other logins with this name have not ended")),
-        };
-        let seconds = self.retry_after.as_millis().div_ceil(1000);
-        let detail = format!("too many wrong passwords {of}; the next one is checked in {seconds} s");
-        Ok(Verdict::Deny(Rejection::new(self.reason, detail)))
-    }
-}
-
-/// What the limits know about one login.
-#[derive(Debug, Default)]
-pub struct Standing {
-    /// The client has logged in with this name before. Its password is hashed before those of unknown clients.
-    pub is_known: bool,
-    /// Equal for all logins with the same name; `None` without one.
-    pub name: Option<u64>,
-    pub refusal: Option<GuessRefusal>,
-    is_compared: AtomicBool,
-}
-
-impl Standing {
-    /// To be called before the password is compared with a hash or looked up in a cache. From then on, even an error tells the
-    /// client that its password is not the remembered one.
-    pub fn mark_compared(&self) {
-        self.is_compared.store(true, Ordering::Relaxed);
-    }
-
-    pub fn is_compared(&self) -> bool {
-        self.is_compared.load(Ordering::Relaxed)
-    }
-}
-
-impl Clone for Standing {
-    fn clone(&self) -> Self {
-        Self {
-            is_compared: self.is_compared().into(),
-            ..*self
-        }
-    }
+pub enum UserPresence {
+    /// The cluster stores a user of this name, so the login ends at this authenticator.
+    Stored,
+    /// The cluster stores the authenticator's users, and none has this name.
+    Absent,
+    /// Only another system knows whether the user exists.
+    Remote,
 }
 
 /// What a node has learned about guesses. Names, clients, passwords and addresses are keyed hashes. Applying an event twice changes
@@ -175,7 +141,7 @@ pub enum GuessEvent {
         client: u64,
         at: Timestamp,
     },
-    /// `client` is 0 for an unknown one, and `address` if the guess does not count for one.
+    /// `client` selects one of the name's budgets. `address` is 0 if the guess does not count for one.
     Wrong {
         name: u64,
         client: u64,
@@ -188,10 +154,38 @@ pub enum GuessEvent {
         address: u64,
         refilled_at: Timestamp,
     },
+    /// `name` is the tag of a name or of an address.
     Unlocked {
         name: u64,
         at: Timestamp,
     },
+    /// What was counted as [`Self::Wrong`] has turned out to be no guess.
+    Withdrawn {
+        name: u64,
+        client: u64,
+        secret: u64,
+    },
+    /// An address has sent the same wrong password again, as an outdated device does.
+    Repeated {
+        address: u64,
+        guess: u64,
+        at: Timestamp,
+    },
+    /// An address is over its limit. Operators need to see it, so the event has it in plain form.
+    Limited {
+        network: IpNet,
+        at: Timestamp,
+    },
+}
+
+impl GuessEvent {
+    /// The first cluster version at which every node can decode the event.
+    pub const fn since(&self) -> u32 {
+        match self {
+            Self::Known { .. } | Self::Wrong { .. } | Self::Address { .. } | Self::Unlocked { .. } => 1,
+            Self::Withdrawn { .. } | Self::Repeated { .. } | Self::Limited { .. } => 3,
+        }
+    }
 }
 
 /// How far a node has copied the events of another.

@@ -24,6 +24,7 @@ mod scope;
 mod secrets;
 mod settings;
 mod shared_cache;
+mod standing;
 mod status;
 mod testing;
 mod topic;
@@ -36,14 +37,14 @@ pub use self::activity::{Denial, DeniedLogin, FirstLogin, LoginActivity, LoginCo
 pub use self::authenticator::{
     AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, GLOBAL_CHAIN, OnFailure, default_id,
 };
-pub use self::ban::{Ban, BanSubject, parse_address, parse_network};
+pub use self::ban::{Ban, BanSubject, network_name, parse_address, parse_network};
 pub use self::cause::FailureCause;
 pub use self::chain::{Chain, Decision, Link, LiveChains, LoginOutcome, LoginStep, StepVerdict, UserIdType};
 pub use self::clock::{Clock, Instant, Moment, SystemClock, Timestamp};
 pub use self::deadline::{Deadline, StepLimit};
 pub use self::encoding::{Since, is_unset};
 pub use self::guess::{
-    GuessCursor, GuessEvent, GuessLimit, GuessLimitChange, GuessPage, GuessRefusal, LookupName, NameKind, Standing,
+    GuessCursor, GuessEvent, GuessLimit, GuessLimitChange, GuessPage, LookupName, NameKind, UserPresence,
 };
 pub use self::login_test::{LoginTest, LoginTestResult};
 pub use self::metrics::{LoginMetrics, LoginResult, MetricsSnapshot};
@@ -65,6 +66,7 @@ pub use self::scope::{Adapter, KeyScope};
 pub use self::secrets::{ClusterKey, KeyRing, SealingKey, Secret, SharedKeys, without_token};
 pub use self::settings::{ClusterSettings, NoAuthenticator};
 pub use self::shared_cache::{CachePage, CachePages, CacheTag, SharedCache};
+pub use self::standing::{GuessRefusal, Standing};
 pub use self::status::{AuthenticatorReport, BackendUsage, CacheUsage, Health, ProviderStatus};
 pub use self::testing::TestClock;
 pub use self::topic::{covers, overlaps};

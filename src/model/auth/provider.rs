@@ -8,12 +8,13 @@ use serde::{Deserialize, Serialize};
 
 use super::clock::Timestamp;
 use super::deadline::Deadline;
-use super::guess::{LookupName, Standing};
+use super::guess::{LookupName, UserPresence};
 use super::namespace::{NAMESPACE_ATTRIBUTE, RequestedNamespace, UserName};
 use super::reason::Reason;
 use super::rule::{AclRule, ClientNames};
 use super::rule_set::groups_in;
 use super::secrets::Secret;
+use super::standing::Standing;
 use super::status::{BackendUsage, Health};
 use super::trace::LoginTrace;
 use super::user_fields::UserRecord;
@@ -80,6 +81,11 @@ pub trait Provider: Send + Sync {
     /// The name whose password or proof [`Self::authenticate`] would check. Wrong ones count against it. `None` if there is nothing to guess.
     fn lookup_name<'a>(&self, _credentials: &'a Credentials) -> Option<LookupName<'a>> {
         None
+    }
+
+    /// Whether a name from [`Self::lookup_name`] has a user. Must not block.
+    fn presence(&self, _name: &LookupName<'_>) -> UserPresence {
+        UserPresence::Remote
     }
 
     /// Whether it finds a client only within the namespace of the login.

@@ -75,6 +75,11 @@ impl Reason {
         }
     }
 
+    /// Whether the limits on guesses have refused the login.
+    pub const fn is_guess_limit(self) -> bool {
+        matches!(self, Self::Locked | Self::RateLimited)
+    }
+
     /// Whether this node cannot decide now. Such a login ends without a decision, because another node or a retry may allow it.
     pub const fn is_undecided(self) -> bool {
         matches!(

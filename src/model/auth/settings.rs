@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
+use super::ban::{network_name, parse_address};
 use super::clock::Timestamp;
 use super::encoding::{Since, is_unset};
 use super::guess::GuessLimit;
@@ -38,6 +40,25 @@ pub struct ClusterSettings {
     pub updated_by: String,
     #[serde(default, skip_serializing_if = "is_unset", with = "Since::<2>")]
     pub guess_limit: GuessLimit,
+    /// The addresses in these networks have no limit on wrong passwords. The limits of names still apply.
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<3>")]
+    pub exempt_networks: Vec<IpNet>,
+}
+
+impl ClusterSettings {
+    /// Whether an address, as a broker writes it, is in one of the exempt networks.
+    pub fn exempts(&self, address: &str) -> bool {
+        if self.exempt_networks.is_empty() {
+            return false;
+        }
+        parse_address(address)
+            .is_some_and(|address| self.exempt_networks.iter().any(|network| network.contains(&address)))
+    }
+
+    /// The exempt networks as operators write them.
+    pub fn exempt_network_names(&self) -> Vec<String> {
+        self.exempt_networks.iter().copied().map(network_name).collect()
+    }
 }
 
 impl Default for ClusterSettings {
@@ -52,6 +73,7 @@ impl Default for ClusterSettings {
             updated_at: Timestamp::default(),
             updated_by: String::new(),
             guess_limit: GuessLimit::default(),
+            exempt_networks: Vec::new(),
         }
     }
 }

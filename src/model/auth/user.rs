@@ -36,6 +36,11 @@ impl UserRecord {
 pub trait UserDirectory: Send + Sync {
     fn user(&self, chain: &str, authenticator: &str, user_id: &str) -> Option<Arc<UserRecord>>;
 
+    /// Can be faster than [`Self::user`], because it need not decode the record.
+    fn has_user(&self, chain: &str, authenticator: &str, user_id: &str) -> bool {
+        self.user(chain, authenticator, user_id).is_some()
+    }
+
     /// Whether an authenticator, or one of its namespaces, has any user.
     fn has_users(&self, _chain: &str, _owner: &str) -> bool {
         false

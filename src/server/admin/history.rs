@@ -224,6 +224,7 @@ impl Admin {
                 "session_idle": word(&settings.session_idle),
                 "session_lifetime": word(&settings.session_lifetime),
                 "guess_limit": settings.guess_limit,
+                "exempt_networks": settings.exempt_network_names().join(", "),
             }),
         };
         values.extend(flatten("", &fields));
@@ -317,7 +318,9 @@ impl Admin {
                     session_idle: Some(old.session_idle),
                     session_lifetime: Some(old.session_lifetime),
                     guess_limit: GuessLimitChange::between(self.store.settings().guess_limit, old.guess_limit),
-                },
+                    exempt_networks: Some(old.exempt_networks),
+                }
+                .for_version(self.store.cluster_version()),
             }),
             _ => {
                 return Err(AdminError::invalid(

@@ -46,7 +46,7 @@ pub use self::handle::{Admin, Caller, NodeResult};
 pub use self::nodes::first_admin::{FirstAdmin, api_key_in_file, secret_in_file};
 pub use self::nodes::health::{ClusterHealth, Quorum};
 pub use self::nodes::members::NodeList;
-pub use self::nodes::settings::SettingsView;
+pub use self::nodes::settings::{SettingsView, read_exempt_networks};
 pub use self::operators::accounts::AccountPatch;
 pub use self::operators::api_keys::NewOperator;
 pub use self::operators::key_limits::{KeyLimits, certificate_fingerprint, key_scope};
@@ -75,7 +75,9 @@ pub use self::view::ClusterView;
 
 pub use self::rules::{ChainRulesPatch, check_chain_rules, check_rules};
 pub use crate::auth::default_id;
-pub use crate::backends::{BackendInfo, HIDDEN, NameLock, ParsedSettings, check_precondition, kind, kinds, receivers};
+pub use crate::backends::{
+    BackendInfo, HIDDEN, LimitedAddress, NameLock, ParsedSettings, check_precondition, kind, kinds, receivers,
+};
 pub use crate::cluster::{ImportReport, ImportState, NodeStatus};
 pub use crate::fields::Violation;
 pub use crate::store::{AccountRecord, OnConflict, OperatorRecord, Position, Role, SettingsChange, VersionedObject};

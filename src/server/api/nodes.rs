@@ -9,14 +9,16 @@ use super::convert::{RpcResult, duration_from, known_timestamp, required, revisi
 use super::guard::while_key_works;
 use super::mask::UpdateMask;
 use super::user_files::ResponseStream;
-use crate::admin::{Admin, AdminError, SettingsChange, SettingsView, Violation, WholeCluster, op};
+use crate::admin::{
+    Admin, AdminError, SettingsChange, SettingsView, Violation, WholeCluster, op, read_exempt_networks,
+};
 use crate::auth::{GuessLimitChange, NoAuthenticator};
 use crate::cluster::{NodeReport, NodeStatus};
 use crate::wire::pb::v1 as pb;
 use crate::wire::pb::v1::cluster_settings::NoAuthenticator as PbNoAuthenticator;
 use crate::wire::pb::v1::nodes_server::Nodes;
 
-const UPDATABLE: [&str; 9] = [
+const UPDATABLE: [&str; 10] = [
     "no_authenticator",
     "detailed_reasons",
     "max_staleness",
@@ -26,6 +28,7 @@ const UPDATABLE: [&str; 9] = [
     "guess_limit.unknown",
     "guess_limit.known",
     "guess_limit.address",
+    "exempt_networks",
 ];
 
 #[tonic::async_trait]
@@ -265,6 +268,9 @@ pub(super) fn settings(view: SettingsView) -> pb::ClusterSettings {
             known: Some(settings.guess_limit.known),
             address: Some(settings.guess_limit.address),
         }),
+        exempt_networks: Some(pb::Networks {
+            networks: settings.exempt_network_names(),
+        }),
         revision: settings.revision,
         updated_at: known_timestamp(settings.updated_at),
         updated_by: settings.updated_by.clone(),
@@ -290,6 +296,11 @@ pub(super) fn change(sent: &pb::ClusterSettings, paths: &[String]) -> (SettingsC
         known: limit("guess_limit.known", limits.known),
         address: limit("guess_limit.address", limits.address),
     };
+    let networks = sent
+        .exempt_networks
+        .as_ref()
+        .map(|sent| read_exempt_networks(sent.networks.iter().map(String::as_str)));
+    let exempt_networks = mask.replaced("exempt_networks", networks);
     let mut duration = |field: &str, sent: Option<pbjson_types::Duration>| {
         mask.replaced(field, sent.map(|sent| duration_from(sent, field)))
     };
@@ -300,6 +311,7 @@ pub(super) fn change(sent: &pb::ClusterSettings, paths: &[String]) -> (SettingsC
         session_idle: duration("session_idle", sent.session_idle),
         session_lifetime: duration("session_lifetime", sent.session_lifetime),
         guess_limit,
+        exempt_networks,
     };
     (change, mask.violations)
 }

@@ -6,11 +6,11 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 use super::bans;
+use super::guesses::{attempt_result, link_answer};
 use crate::auth::{
     Ban, Chain, Clock, ClusterSettings, Credentials, Deadline, Decision, LoginOutcome, LookupName, NameKind, Reason,
-    Secret, StepVerdict,
 };
-use crate::backends::{Attempt, AttemptResult, GuessLimiter, with_dummy_hash};
+use crate::backends::{GuessLimiter, LinkAnswer, with_dummy_hash};
 use crate::permissions::{
     AllowedLogin, Client, Separator, StoreView, Tenant, ban_of, is_in_deleted_namespace, sent_names,
 };
@@ -50,37 +50,33 @@ impl LimitedChain<'_> {
             return bans::denial(&ban, Vec::new()).into();
         }
         credentials.deadline = Deadline::at(deadline.into_std());
-        let secret = match credentials.auth_method.is_empty() {
-            true => credentials.password.as_ref().map(Secret::expose),
-            false => Some(credentials.auth_data.as_slice()),
-        };
-        let attempt = Attempt {
-            chain: &self.chain.name,
-            secret: secret.unwrap_or_default(),
-            client_id: &credentials.client_id,
-            address: &credentials.peer_host,
-            is_behind_gateway: credentials.is_behind_gateway,
-            has_secret_id: false,
-            is_signed_in: false,
-            deadline: deadline.into_std(),
-        };
-        let names = secret
-            .map(|_| self.chain.lookup_names(credentials))
-            .into_iter()
-            .flatten();
-        let ticket = self.guesses.admit(&attempt, names, self.settings.guess_limit).await;
+        let mut ticket = self.admit(credentials, deadline).await;
         let standing = &mut credentials.standing;
-        (standing.is_known, standing.name, standing.refusal) = (ticket.is_known(), ticket.name(), ticket.refusal);
+        standing.is_known = ticket.is_known();
+        standing.name = ticket.name();
+        standing.refusal = ticket.refusal;
+        standing.pass_only.clone_from(&ticket.pass_only);
+        let credentials = &*credentials;
 
-        // Most logins end before the timer is first polled, and then it is never created.
-        let timer = pin!(async { sleep_until(deadline).await });
-        // Pinned here, because each layer that takes the future by value would hold a copy of it.
-        let decision = pin!(
-            self.chain
-                .decide(credentials, self.settings.no_authenticator, self.clock, timer)
-        );
-        let decision = with_dummy_hash(credentials, self.clock, decision).await;
-        ticket.end(attempt_result(credentials, &decision));
+        let mut is_right = false;
+        let decision = {
+            // Most logins end before the timer is first polled, and then it is never created.
+            let timer = pin!(async { sleep_until(deadline).await });
+            // Pinned here, because each layer that takes the future by value would hold a copy of it.
+            let decision = pin!(async {
+                let decision = self
+                    .chain
+                    .decide(credentials, self.settings.no_authenticator, self.clock, timer)
+                    .await;
+                // A dummy hash that fails changes the steps, so they are read before it.
+                let answer_at = |link| link_answer(self.chain, credentials, &decision, link);
+                is_right = (0..decision.steps.len()).any(|link| answer_at(link) == LinkAnswer::Right);
+                ticket.note_answers(answer_at);
+                decision
+            });
+            with_dummy_hash(credentials, self.clock, decision).await
+        };
+        ticket.end(attempt_result(credentials, &decision, is_right));
         self.check_client(credentials, decision)
     }
 
@@ -158,29 +154,10 @@ impl LimitedChain<'_> {
     }
 }
 
-fn attempt_result(credentials: &Credentials, decision: &Decision) -> AttemptResult {
-    match decision.outcome {
-        LoginOutcome::Allow(_) => {
-            let link = decision
-                .steps
-                .iter()
-                .position(|step| step.verdict == StepVerdict::Allowed);
-            // An operator can claim any client ID and address.
-            AttemptResult::Right(link.filter(|_| !credentials.trace.is_recording()))
-        }
-        LoginOutcome::Deny(reason) if !reason.is_failure() && !is_refusal(reason) => AttemptResult::Wrong,
-        _ if credentials.standing.is_compared() => AttemptResult::Inconclusive,
-        LoginOutcome::Deny(_) | LoginOutcome::Continue(_) => AttemptResult::Unchecked,
-    }
-}
-
-const fn is_refusal(reason: Reason) -> bool {
-    matches!(reason, Reason::Locked | Reason::RateLimited)
-}
-
 /// When the client may try again, if the limits have denied it.
 pub(super) fn retry_after(credentials: &Credentials, decision: &Decision) -> Option<Duration> {
-    let refusal = credentials.standing.refusal?;
-    (decision.outcome == LoginOutcome::Deny(refusal.reason) && is_refusal(refusal.reason))
-        .then_some(refusal.retry_after)
+    match decision.outcome {
+        LoginOutcome::Deny(reason) => credentials.standing.retry_after(reason),
+        LoginOutcome::Allow(_) | LoginOutcome::Continue(_) => None,
+    }
 }

@@ -5,6 +5,7 @@ mod bans;
 mod caches;
 mod chain;
 mod decider;
+mod guesses;
 mod last_logins;
 mod log;
 mod login_copies;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets};
@@ -35,6 +36,12 @@ pub struct SettingsChange {
         with = "crate::auth::Since::<2>"
     )]
     pub guess_limit: GuessLimitChange,
+    #[serde(
+        default,
+        skip_serializing_if = "crate::auth::is_unset",
+        with = "crate::auth::Since::<3>"
+    )]
+    pub exempt_networks: Option<Vec<IpNet>>,
 }
 
 impl SettingsChange {
@@ -46,8 +53,19 @@ impl SettingsChange {
             session_idle: self.session_idle.unwrap_or(old.session_idle),
             session_lifetime: self.session_lifetime.unwrap_or(old.session_lifetime),
             guess_limit: self.guess_limit.applied_to(old.guess_limit),
+            exempt_networks: self.exempt_networks.as_ref().unwrap_or(&old.exempt_networks).clone(),
             ..old.clone()
         }
+    }
+
+    /// Leaves out an empty list of exempt networks while the cluster cannot have any. A program that sends back what it has read
+    /// must not be refused.
+    #[must_use]
+    pub fn for_version(mut self, cluster_version: u32) -> Self {
+        if cluster_version < 3 {
+            self.exempt_networks.take_if(|networks| networks.is_empty());
+        }
+        self
     }
 }
 

@@ -95,7 +95,7 @@ impl Admin {
             after: before.clone(),
         };
         let when_empty = state.settings.no_authenticator.unwrap_or(old_settings.no_authenticator);
-        plan.settings(&old_settings, state.settings)?;
+        plan.settings(&old_settings, state.settings.for_version(self.store.cluster_version()))?;
 
         let absent: Vec<_> = self
             .chains()

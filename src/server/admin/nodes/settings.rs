@@ -4,16 +4,19 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ipnet::IpNet;
+
 use crate::admin::access::{Call, op};
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::handle::{Admin, already_applied};
-use crate::auth::{ClusterSettings, GuessLimit, GuessLimitChange};
+use crate::auth::{ClusterSettings, GuessLimit, GuessLimitChange, parse_network};
 use crate::fields::Violation;
 use crate::store::{Reply, SettingsChange, command};
 
 const STALENESS: RangeInclusive<Duration> = Duration::from_millis(100)..=days(7);
 const SESSION_IDLE: RangeInclusive<Duration> = Duration::from_secs(60)..=days(1);
 const SESSION_LIFETIME: RangeInclusive<Duration> = Duration::from_secs(300)..=days(30);
+const MAX_EXEMPT_NETWORKS: usize = 256;
 
 const fn days(days: u64) -> Duration {
     Duration::from_secs(days * 24 * 3600)
@@ -49,6 +52,7 @@ impl Admin {
             let defaults = GuessLimit::default();
             change.guess_limit = GuessLimitChange::between(defaults, change.guess_limit.applied_to(defaults));
         }
+        let change = change.for_version(self.store.cluster_version());
         let outcome = self.write(options, command::UpdateSettings { change }).await?;
         let Reply::Settings(settings) = outcome.reply else {
             return Err(already_applied(options, outcome.revision));
@@ -69,8 +73,39 @@ pub(crate) fn limit_warnings(settings: &ClusterSettings) -> Vec<String> {
         .named()
         .into_iter()
         .filter(|(_, limit)| *limit == 0);
-    off.map(|(name, _)| format!("`{name}` is 0: this limit on wrong passwords is off"))
-        .collect()
+    let mut warnings: Vec<_> = off
+        .map(|(name, _)| format!("`{name}` is 0: this limit on wrong passwords is off"))
+        .collect();
+    if let Some(everything) = settings
+        .exempt_networks
+        .iter()
+        .find(|network| network.prefix_len() == 0)
+    {
+        warnings.push(format!(
+            "`exempt_networks` has {everything}: the limit on wrong passwords from one address is off"
+        ));
+    }
+    warnings
+}
+
+/// Reads the setting `exempt_networks`. Empty entries and repeated ones are left out.
+pub fn read_exempt_networks<'a>(texts: impl Iterator<Item = &'a str>) -> Result<Vec<IpNet>, Violation> {
+    let invalid = |why: String| Violation::new("exempt_networks", why);
+    let mut networks = Vec::new();
+    for text in texts.map(str::trim).filter(|text| !text.is_empty()) {
+        let network = parse_network(text).ok_or_else(|| {
+            invalid(format!(
+                "must be addresses or networks such as 10.0.0.0/8, and `{text:.60}` is neither"
+            ))
+        })?;
+        if !networks.contains(&network) {
+            networks.push(network);
+        }
+        if networks.len() > MAX_EXEMPT_NETWORKS {
+            return Err(invalid(format!("must have at most {MAX_EXEMPT_NETWORKS} networks")));
+        }
+    }
+    Ok(networks)
 }
 
 pub(crate) fn check(change: &SettingsChange, mut violations: Vec<Violation>) -> Result<(), AdminError> {

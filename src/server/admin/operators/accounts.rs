@@ -6,6 +6,7 @@ use crate::admin::access::{Call, op};
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::handle::{Admin, WriteOptions, already_applied};
 use crate::admin::operators::sign_in::account_name;
+use crate::auth::UserPresence;
 use crate::auth::{PasswordRecord, Secret};
 use crate::fields::Violation;
 use crate::hash::Algorithm;
@@ -93,7 +94,8 @@ impl Admin {
         let new_password = password.is_some();
         let outcome = self.write_with_passwords(options, command.into(), &[password]).await?;
         if new_password {
-            self.unlock(&account_name(name)).await;
+            self.unlock(self.guesses.name_tag(&account_name(name), UserPresence::Stored))
+                .await;
         }
         tracing::info!(account = name, ?role, new_password, by = options.by, "account changed");
         account_from_outcome(options, outcome)

@@ -12,7 +12,7 @@ use crate::admin::operators::sessions::{BrowserInfo, session_ended};
 use crate::admin::operators::tokens::{SecretToken, new_token};
 use crate::audit::{self, AuditEvent};
 use crate::auth::{LookupName, NameKind, Secret};
-use crate::backends::{Attempt, AttemptResult, Ticket};
+use crate::backends::{Attempt, AttemptResult, LinkName, Ticket};
 use crate::hash::StoredHash;
 use crate::store::{AccountChange, AccountRecord, SessionRecord, command};
 
@@ -47,7 +47,9 @@ fn attempt<'a>(password: &'a Secret, client_id: &'a str, address: &'a str) -> At
         secret: password.expose(),
         client_id,
         address,
-        is_behind_gateway: false,
+        is_proof: false,
+        is_address_exempt: false,
+        can_use_certificate: false,
         has_secret_id: true,
         is_signed_in: false,
         deadline: (tokio::time::Instant::now() + TURN_TIMEOUT).into_std(),
@@ -175,12 +177,15 @@ impl Admin {
     }
 
     pub(super) async fn admit_browser(&self, name: &str, password: &Secret, browser: &BrowserInfo) -> Ticket<'_> {
-        self.admit(name, &attempt(password, &browser.id, &browser.address))
-            .await
+        let attempt = Attempt {
+            is_address_exempt: self.store.settings().exempts(&browser.address),
+            ..attempt(password, &browser.id, &browser.address)
+        };
+        self.admit(name, &attempt).await
     }
 
     async fn admit(&self, name: &str, attempt: &Attempt<'_>) -> Ticket<'_> {
-        let names = [(0, account_name(name))].into_iter();
+        let names = [LinkName::single(account_name(name))].into_iter();
         self.guesses
             .admit(attempt, names, self.store.settings().guess_limit)
             .await

@@ -207,7 +207,7 @@ impl Admin {
 
     fn user_with_lock(&self, key: UserKey, record: &UserRecord) -> User {
         User {
-            lock: self.lock_of(key.owner().namespace(), &key.user_id),
+            lock: self.lock_of(&key),
             ..User::new(key, record, self.clock.now())
         }
     }

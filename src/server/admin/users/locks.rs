@@ -1,40 +1,100 @@
 //! Shows and lifts the locks that wrong passwords cause.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
+
+use futures_util::future::join_all;
 
 use crate::admin::access::{Call, op};
 use crate::admin::audit::audit_object;
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
 use crate::admin::users::names::stored_user_id_error;
-use crate::auth::{LookupName, NameKind, UserOwner};
-use crate::backends::NameLock;
+use crate::auth::{
+    AuthenticatorFeed as _, AuthenticatorRecord, LookupName, NameKind, UserKey, UserOwner, UserPresence,
+};
+use crate::backends::{NameLock, user_source};
 use crate::cluster::request;
 
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(2);
+const OUTSIDE_NAMESPACE: &str =
+    "the name is also locked at a backend that all namespaces share. Ask an operator without a namespace to unlock it";
 
 /// The result of an unlock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unlocked {
     /// As it was before.
     pub lock: NameLock,
-    /// One for each node that has not confirmed it.
+    /// Has one for each node that has not confirmed it, and one for a lock that the caller may not lift.
     pub warnings: Vec<String>,
 }
 
 /// User names and client IDs share their budgets.
-fn name_of<'a>(namespace: &'a str, user_id: &'a str) -> LookupName<'a> {
+fn name_of(namespace: &str, user_id: &str) -> LookupName<'static> {
     LookupName {
         kind: NameKind::Username,
-        text: user_id.into(),
-        namespace: namespace.into(),
+        text: user_id.to_owned().into(),
+        namespace: namespace.to_owned().into(),
     }
 }
 
+fn is_password_backend(record: &AuthenticatorRecord) -> bool {
+    record.enabled && record.mechanism == "password_based" && record.backend != "built_in_database"
+}
+
+/// Whether a backend finds the same user for the clients of all namespaces.
+fn ignores_namespaces(record: &AuthenticatorRecord) -> bool {
+    !record.settings.contains("${namespace}") && !record.settings.contains("${client_attrs.tns}")
+}
+
 impl Admin {
-    pub(crate) fn lock_of(&self, namespace: &str, user_id: &str) -> NameLock {
-        self.guesses
-            .lock_of(&name_of(namespace, user_id), self.store.settings().guess_limit)
+    /// The locks that a login of this user meets: its own, and those of its name at the backends that are asked before its database.
+    pub(crate) fn lock_of(&self, user: &UserKey) -> NameLock {
+        let owner = user.owner();
+        let limits = self.store.settings().guess_limit;
+        let name = name_of(owner.namespace(), &user.user_id);
+        let mut lock = self.guesses.lock_of(&name, UserPresence::Stored, limits);
+        let records = self.store.authenticators();
+        let mut backends = Vec::new();
+        for record in records.iter().filter(|record| record.key.chain == user.chain) {
+            if record.key.id == owner.authenticator_id() {
+                match record.mechanism.as_str() {
+                    "certificate" => return NameLock::default(),
+                    "scram" => return lock,
+                    _ => break,
+                }
+            }
+            if is_password_backend(record) {
+                backends.push(record);
+            }
+        }
+        if backends.is_empty() {
+            return lock;
+        }
+        let has_global_backend = backends.iter().any(|backend| ignores_namespaces(backend));
+        for name in self.names_at_backends(owner.namespace(), &user.user_id) {
+            if has_global_backend || name.namespace == owner.namespace() {
+                lock = lock.and(self.guesses.lock_of(&name, UserPresence::Remote, limits));
+            }
+        }
+        lock
+    }
+
+    /// The names under which backends can count the logins of a user. They get the name as the client has sent it.
+    fn names_at_backends(&self, namespace: &str, user_id: &str) -> Vec<LookupName<'static>> {
+        let mut names = vec![name_of(namespace, user_id)];
+        if namespace.is_empty() {
+            return names;
+        }
+        names.push(name_of("", user_id));
+        let records = self.store.authenticators();
+        let databases = records.iter().filter(|record| record.backend == "built_in_database");
+        for separator in databases.filter_map(|record| user_source(record)?.separator) {
+            let whole_name = format!("{namespace}{separator}{user_id}");
+            names.push(name_of(namespace, &whole_name));
+            names.push(name_of("", &whole_name));
+        }
+        names
     }
 
     /// Forgets the wrong passwords for a name. That applies to all chains, so a key that is limited to one may not do it.
@@ -46,10 +106,13 @@ impl Admin {
     ) -> Result<Unlocked, AdminError> {
         let namespace = call.namespace(namespace)?;
         let claimed = self.claimed_user_in(None, &namespace, user_id);
-        let mut warnings = Vec::new();
+        let mut tags = BTreeSet::new();
         if claimed.is_some() {
             // Backends, and databases without the separator, count the whole name.
-            warnings = self.unlock(&name_of(&namespace, user_id)).await;
+            tags.insert(
+                self.guesses
+                    .name_tag(&name_of(&namespace, user_id), UserPresence::Stored),
+            );
         }
         let user = claimed.unwrap_or_else(|| UserOwner::whole_namespace(&namespace).user(user_id));
         let owner = user.owner();
@@ -59,18 +122,45 @@ impl Admin {
         if let Some(why) = stored_user_id_error(user_id) {
             return Err(AdminError::invalid("user_id", why));
         }
-        let lock = self.lock_of(namespace, user_id);
-        warnings.extend(self.unlock(&name_of(namespace, user_id)).await);
-        warnings.dedup();
-        Ok(Unlocked { lock, warnings })
+        tags.insert(
+            self.guesses
+                .name_tag(&name_of(namespace, user_id), UserPresence::Stored),
+        );
+        let limits = self.store.settings().guess_limit;
+        let mut warnings = BTreeSet::new();
+        let has_global_backend = self
+            .store
+            .authenticators()
+            .iter()
+            .any(|record| is_password_backend(record) && ignores_namespaces(record));
+        for name in self.names_at_backends(namespace, user_id) {
+            let tag = self.guesses.name_tag(&name, UserPresence::Remote);
+            if name.namespace == namespace {
+                tags.insert(tag);
+            } else if has_global_backend && self.guesses.lock_of(&name, UserPresence::Remote, limits).is_locked() {
+                if call.scope.namespace.is_none() {
+                    tags.insert(tag);
+                } else {
+                    warnings.insert(OUTSIDE_NAMESPACE.to_owned());
+                }
+            }
+        }
+        let locks = tags.iter().map(|tag| self.guesses.all_locks_of(*tag, limits));
+        let lock = locks.fold(NameLock::default(), NameLock::and);
+        let unconfirmed = join_all(tags.into_iter().map(|tag| self.unlock(tag))).await;
+        warnings.extend(unconfirmed.into_iter().flatten());
+        Ok(Unlocked {
+            lock,
+            warnings: warnings.into_iter().collect(),
+        })
     }
 
-    /// Asks all nodes, so that the next login need not wait until they have copied it. Returns the warnings.
-    pub(crate) async fn unlock(&self, name: &LookupName<'_>) -> Vec<String> {
-        let name = self.guesses.name_tag(name);
-        self.guesses.unlock(name);
+    /// Unlocks the name or the address with this tag, and returns the warnings. Asks all nodes, so that the next login need not wait
+    /// until they have copied it.
+    pub(crate) async fn unlock(&self, tag: u64) -> Vec<String> {
+        self.guesses.unlock(tag);
         let nodes = self
-            .ask_nodes(None, request::Unlock { name }, UNLOCK_TIMEOUT)
+            .ask_nodes(None, request::Unlock { name: tag }, UNLOCK_TIMEOUT)
             .await
             .into_iter();
         let others = nodes.filter(|node| node.node != self.cluster.node_id());

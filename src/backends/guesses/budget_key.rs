@@ -1,0 +1,82 @@
+//! Tells the budgets of a name apart: by what the wrong passwords were compared with, and by who has sent them.
+
+use std::ops::RangeInclusive;
+
+const ID_BITS: u32 = 56;
+const ID_MASK: u64 = (1 << ID_BITS) - 1;
+
+/// What has happened to the passwords that a budget counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Target {
+    /// They were compared with the password of a built-in user.
+    StoredUser,
+    /// A backend has denied them.
+    BackendUser,
+    /// One backend has passed them on. It may have compared them, but its lock must not stop the users of later authenticators.
+    BackendMiss,
+    /// No authenticator of one chain has such a user. They count only so that a lock does not show who exists.
+    NoUser,
+}
+
+/// Who draws on a budget.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Holder {
+    /// All clients that have not logged in with the name.
+    Strangers,
+    /// One client that has logged in with the name.
+    Client,
+    /// The clients with a new ID in one network from which the name has logged in.
+    Network,
+    /// One client that sends SCRAM proofs, whether it is known or not.
+    Prover,
+    /// The SCRAM clients at one address that have failed once and have not come back. This budget only counts, and has no limit.
+    Address,
+}
+
+/// Identifies a budget.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct BudgetKey {
+    pub(super) name: u64,
+    /// Has the target and the holder in its highest byte, because the events of release 0.2.0 have no other field for them. That
+    /// release sends 0 for strangers and a random tag for a known client.
+    pub(super) client: u64,
+}
+
+impl BudgetKey {
+    /// `id` is a tag that separates the budgets with the same target and holder.
+    pub(super) const fn new(name: u64, target: Target, holder: Holder, id: u64) -> Self {
+        let kind = (holder as u64) << 2 | target as u64;
+        Self {
+            name,
+            client: kind << ID_BITS | id & ID_MASK,
+        }
+    }
+
+    /// The budget of the strangers of a built-in user. It also records when the name was unlocked.
+    pub(super) const fn first_of(name: u64) -> Self {
+        Self::new(name, Target::StoredUser, Holder::Strangers, 0)
+    }
+
+    pub(super) const fn all_of(name: u64) -> RangeInclusive<Self> {
+        Self::first_of(name)..=Self { name, client: u64::MAX }
+    }
+
+    pub(super) const fn target(self) -> Target {
+        match self.client >> ID_BITS & 3 {
+            0 => Target::StoredUser,
+            1 => Target::BackendUser,
+            2 => Target::BackendMiss,
+            _ => Target::NoUser,
+        }
+    }
+
+    pub(super) const fn holder(self) -> Holder {
+        match self.client >> (ID_BITS + 2) {
+            0 => Holder::Strangers,
+            2 => Holder::Network,
+            3 => Holder::Prover,
+            4 => Holder::Address,
+            _ => Holder::Client,
+        }
+    }
+}

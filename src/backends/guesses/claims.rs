@@ -1,0 +1,150 @@
+//! Chooses the budgets that an attempt draws on.
+
+use super::attempt::LinkAnswer;
+use super::budget::{WITHOUT_WAIT, as_retry};
+use super::budget_key::{BudgetKey, Holder, Target};
+use super::limiter::GuessLimiter;
+use super::visit::{Visit, known_tag};
+use crate::auth::{Timestamp, UserPresence};
+
+/// The share of an attempt in one budget.
+#[derive(Clone, Copy)]
+pub(super) struct Claim {
+    pub(super) link: usize,
+    pub(super) key: BudgetKey,
+    pub(super) secret: u64,
+    pub(super) state: ClaimState,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ClaimState {
+    /// The budget has not been asked yet, or has refused.
+    Unreserved,
+    Reserved,
+    /// The budget has counted this password before.
+    Repeat,
+}
+
+impl Claim {
+    /// Whether this answer of the authenticator is a guess in this budget.
+    pub(super) fn counts(&self, answer: LinkAnswer) -> bool {
+        match (self.key.target(), self.key.holder()) {
+            (Target::BackendMiss, _) => answer == LinkAnswer::NotFound,
+            (Target::BackendUser, Holder::Strangers) => answer == LinkAnswer::Wrong,
+            _ => matches!(answer, LinkAnswer::Wrong | LinkAnswer::NotFound),
+        }
+    }
+}
+
+/// Equal for all attempts of one outdated device: the tag of its password or, since proofs never repeat, that of the client.
+pub(super) fn repeat_tag(key: BudgetKey, secret: u64) -> u64 {
+    if key.holder() == Holder::Prover {
+        key.client
+    } else {
+        secret
+    }
+}
+
+/// Collects the claims of one attempt.
+pub(super) struct ClaimPlan<'a> {
+    pub(super) limiter: &'a GuessLimiter,
+    pub(super) is_proof: bool,
+    /// The tag of the address, if the attempt is a proof.
+    pub(super) prover_address: Option<u64>,
+    /// False once the budget of the client's network has turned out to be used up.
+    pub(super) trusts_network: bool,
+    pub(super) now: Timestamp,
+    pub(super) claims: Vec<Claim>,
+}
+
+impl ClaimPlan<'_> {
+    /// Returns the claims in the order of the chain.
+    pub(super) fn claims_for(mut self, visits: &mut [Visit]) -> Vec<Claim> {
+        let can_have_user = visits.iter().any(|visit| visit.presence != UserPresence::Absent);
+        let had_user = visits.iter().any(Visit::is_known);
+        for visit in visits {
+            // Such a name is not the client's own, and a whole fleet may send it.
+            let is_foreign = can_have_user || had_user && !visit.is_known();
+            if visit.presence == UserPresence::Absent && is_foreign {
+                continue;
+            }
+            if self.is_proof {
+                self.claim_for_proof(visit);
+            } else {
+                self.claim_for_password(visit);
+            }
+        }
+        self.claims
+    }
+
+    fn claim_for_password(&mut self, visit: &Visit) {
+        if let Some(client) = known_tag(visit.client) {
+            return self.claim(visit, key_of(visit, Holder::Client, client), visit.secret);
+        }
+        if let Some(network) = self.network_key(visit) {
+            return self.claim(visit, network, visit.secret);
+        }
+        let key = match known_tag(visit.passer) {
+            Some(passer) => key_of(visit, Holder::Client, passer),
+            None => key_of(visit, Holder::Strangers, 0),
+        };
+        self.claim(visit, key, visit.secret);
+        if visit.presence == UserPresence::Remote {
+            let misses = BudgetKey::new(visit.name, Target::BackendMiss, Holder::Strangers, visit.scope);
+            self.claim(visit, misses, visit.secret);
+        }
+    }
+
+    /// A node cannot see that two proofs come from the same password. So it recognises an outdated device by its ID, or, if that
+    /// changes, by a series of clients at one address that fail and never come back.
+    fn claim_for_proof(&mut self, visit: &mut Visit) {
+        if let Some(client) = visit.client {
+            let own = key_of(visit, Holder::Prover, client.tag);
+            self.claim(visit, own, visit.secret);
+            if client.last_seen.is_some() {
+                return;
+            }
+            visit.is_retry = self.count(own) > 0;
+        }
+        if !visit.is_retry
+            && let Some(network) = self.network_key(visit)
+        {
+            return self.claim(visit, network, visit.secret);
+        }
+        let mut is_retry = visit.is_retry;
+        if let Some(address) = self.prover_address {
+            let key = key_of(visit, Holder::Address, address);
+            // The next first attempt that fails would make all strangers wait.
+            is_retry |= self.count(key) >= WITHOUT_WAIT - 1;
+            self.claim(visit, key, visit.client.map_or(visit.secret, |client| client.tag));
+        }
+        let secret = if is_retry { as_retry(visit.secret) } else { visit.secret };
+        self.claim(visit, key_of(visit, Holder::Strangers, 0), secret);
+    }
+
+    fn network_key(&self, visit: &Visit) -> Option<BudgetKey> {
+        let network = known_tag(visit.network)?;
+        self.trusts_network.then(|| key_of(visit, Holder::Network, network))
+    }
+
+    fn count(&self, key: BudgetKey) -> usize {
+        self.limiter.budgets(key.name).count(key, self.now)
+    }
+
+    fn claim(&mut self, visit: &Visit, key: BudgetKey, secret: u64) {
+        self.claims.push(Claim {
+            link: visit.link,
+            key,
+            secret,
+            state: ClaimState::Unreserved,
+        });
+    }
+}
+
+fn key_of(visit: &Visit, holder: Holder, id: u64) -> BudgetKey {
+    match visit.presence {
+        UserPresence::Stored => BudgetKey::new(visit.name, Target::StoredUser, holder, id),
+        UserPresence::Remote => BudgetKey::new(visit.name, Target::BackendUser, holder, id),
+        UserPresence::Absent => BudgetKey::new(visit.name, Target::NoUser, holder, id ^ visit.scope),
+    }
+}

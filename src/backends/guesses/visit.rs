@@ -1,0 +1,103 @@
+//! Finds out whether the authenticators of a chain have seen a client before.
+
+use std::net::IpAddr;
+
+use super::attempt::{Attempt, LinkAnswer, LinkName};
+use super::known::needs_renewal;
+use super::limiter::GuessLimiter;
+use crate::auth::{Timestamp, UserPresence};
+
+/// One way to recognise a client.
+#[derive(Clone, Copy)]
+pub(super) struct Mark {
+    pub(super) tag: u64,
+    pub(super) last_seen: Option<Timestamp>,
+}
+
+/// The tag of a mark that has been seen before.
+pub(super) fn known_tag(mark: Option<Mark>) -> Option<u64> {
+    let mark = mark?;
+    mark.last_seen.is_some().then_some(mark.tag)
+}
+
+/// An attempt at one authenticator.
+pub(super) struct Visit {
+    pub(super) link: usize,
+    pub(super) presence: UserPresence,
+    /// The tag of the name.
+    pub(super) name: u64,
+    /// The tag of the password.
+    pub(super) secret: u64,
+    /// Separates the budgets of passwords that have met no user.
+    pub(super) scope: u64,
+    /// The client ID in its network.
+    pub(super) client: Option<Mark>,
+    /// The network alone, for clients whose ID changes.
+    pub(super) network: Option<Mark>,
+    /// The client ID as that of a user of a later authenticator.
+    pub(super) passer: Option<Mark>,
+    /// The attempt is a SCRAM proof of an unknown client that has failed before.
+    pub(super) is_retry: bool,
+    /// A login that is cancelled has no answer, and counts as wrong.
+    pub(super) answer: LinkAnswer,
+}
+
+impl Visit {
+    /// Whether the client has logged in with this name, or may have done so with another ID.
+    pub(super) fn is_known(&self) -> bool {
+        known_tag(self.client).or(known_tag(self.network)).is_some()
+    }
+}
+
+impl GuessLimiter {
+    pub(super) fn visit(
+        &self,
+        attempt: &Attempt<'_>,
+        link: &LinkName<'_>,
+        address: Option<IpAddr>,
+        now: Timestamp,
+    ) -> Visit {
+        let tags = self.tags();
+        let mark = |tag| Mark {
+            tag,
+            last_seen: self.known.last_login(tag, now),
+        };
+        let address = if attempt.has_secret_id { None } else { address };
+        let name = tags.name(&link.name, link.presence);
+        let mut visit = Visit {
+            link: link.link,
+            presence: link.presence,
+            name,
+            secret: tags.secret(name, attempt.secret),
+            scope: match link.presence {
+                UserPresence::Stored => 0,
+                UserPresence::Absent => tags.scope(attempt.chain, attempt.is_proof),
+                UserPresence::Remote => tags.scope(link.authenticator, attempt.is_proof),
+            },
+            client: None,
+            network: None,
+            passer: None,
+            is_retry: false,
+            answer: LinkAnswer::Wrong,
+        };
+        if !attempt.client_id.is_empty() {
+            visit.client = tags
+                .client(attempt.chain, &link.name, attempt.client_id, address)
+                .map(mark);
+        }
+        if let Some(client) = &mut visit.client {
+            if attempt.is_signed_in {
+                client.last_seen = Some(now);
+            }
+            // Most logins end here, and need no further hashes.
+            if !needs_renewal(client.last_seen, now) {
+                return visit;
+            }
+            if link.presence == UserPresence::Remote && client.last_seen.is_none() {
+                visit.passer = Some(mark(tags.passer(client.tag)));
+            }
+        }
+        visit.network = tags.client(attempt.chain, &link.name, "", address).map(mark);
+        visit
+    }
+}
