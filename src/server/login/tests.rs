@@ -1,6 +1,8 @@
 //! Tests of logins and later questions about topics. They use the real store and authenticators, but no cluster.
 
 mod credentials;
+mod fleet;
+mod guesses;
 mod model;
 mod node;
 mod remembering;

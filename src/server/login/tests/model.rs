@@ -3,10 +3,13 @@
 //! `reference.rs` follows the manual, and knows who each client really is. With a ticket, the answers must be equal. Without one, the code
 //! must never allow more, and must allow the same while it has forgotten nothing and the client has no namesake.
 //!
+//! `guesses.rs` adds outdated devices and attackers, and compares who gets in.
+//!
 //! `PORTCULLIS_MODEL_RUNS` and `PORTCULLIS_MODEL_SEED` choose more runs, or others.
 
 mod commands;
 mod comparison;
+mod guesses;
 mod reference;
 mod steps;
 

@@ -273,7 +273,7 @@ impl TestNode {
         Ok(answer)
     }
 
-    async fn decide(&self, request: &mut LoginRequest) -> LoginEnd {
+    pub(super) async fn decide(&self, request: &mut LoginRequest) -> LoginEnd {
         let start = LoginStart {
             revision: self.store.applied().index,
             chain: self.decider().choose_chain(request).unwrap(),

@@ -10,7 +10,7 @@ use super::steps::{Credential, Step, TOPICS};
 use crate::auth::Clock as _;
 use crate::login::tests::node::{Names, TestNode, publish};
 use crate::permissions::{Asker, LoginTable, PastLogin};
-use crate::store::{NEWEST_VERSION, command};
+use crate::store::NEWEST_VERSION;
 
 const MAX_CONNECTIONS: usize = 14;
 /// About five entries.
@@ -80,11 +80,6 @@ impl<'a> Comparison<'a> {
             has_small_table,
             counts,
         };
-        // The model knows nothing of guesses.
-        let mut change = command::SettingsChange::default();
-        change.guess_limit.unknown = Some(0);
-        change.guess_limit.known = Some(0);
-        comparison.node.write(command::UpdateSettings { change });
         if has_small_table {
             comparison.node.caches.memory.table = LoginTable::with_limit(SMALL_TABLE_BYTES);
         }
