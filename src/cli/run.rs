@@ -30,7 +30,7 @@ use super::rules::{self, RulesCommand};
 use super::secrets::{self, SecretsCommand};
 use super::settings::{self, SettingsCommand};
 use super::users::{self, UserCommand};
-use super::{bans, configuration, migrate, namespaces, revocations};
+use super::{addresses, bans, configuration, migrate, namespaces, revocations};
 use super::{doctor, help, layout, serve, status};
 
 const INVALID_ARGUMENTS: u8 = 2;
@@ -117,6 +117,9 @@ Exit codes: 0 stopped by a signal, 1 cannot start, 70 failed while running, 78 i
     /// Deny a user name, a client ID or a network everything
     #[command(subcommand)]
     Ban(bans::BanCommand),
+    /// List, unlock and exempt addresses with many wrong passwords
+    #[command(subcommand)]
+    Address(addresses::AddressCommand),
     /// Follow revocations, and disconnect their clients
     #[command(subcommand)]
     Revocations(revocations::RevocationsCommand),
@@ -242,6 +245,7 @@ fn run(command: RootCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode>
         RootCommand::Denials(options) => call(global, denials::run(options, global)),
         RootCommand::Operator(command) => call(global, operators::run(command, global)),
         RootCommand::Rules(command) => call(global, rules::run(command, global)),
+        RootCommand::Address(command) => call(global, addresses::run(command, global)),
         RootCommand::Namespace(command) => call(global, namespaces::run(command, global)),
         RootCommand::Dump(options) => call(global, configuration::dump(options, global)),
         RootCommand::Apply(options) => call(global, configuration::apply(options, global)),

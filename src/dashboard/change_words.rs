@@ -44,6 +44,12 @@ const CALLS: &[(&str, &str)] = &[
         "asked to unlock a user",
     ),
     (
+        "Denials/UnlockAddress|POST /addresses/unlock",
+        "asked to unlock an address",
+    ),
+    ("POST /addresses/exempt", "asked to exempt an address"),
+    ("Denials/ListLimitedAddresses", "listed the limited addresses"),
+    (
         "Users/Import|POST /authenticators/*/users/import|POST /authenticators/*/users/imports/*",
         "uploaded users",
     ),

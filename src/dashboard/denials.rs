@@ -8,12 +8,12 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::app_state::AppState;
-use super::bans;
 use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
 use super::request::Session;
 use super::time_range::TimeRange;
 use super::ui::{Button, Field, FormErrors, empty_state, hidden, link, node_names, select, table, text};
+use super::{addresses, bans};
 use super::{format, urls, words};
 use crate::admin::op;
 use crate::admin::{ClusterDenial, DenialFilter};
@@ -193,11 +193,15 @@ pub(super) async fn page(
         Err(errors) => (html! {}, errors),
     };
     let lead = html! { span { "The last 1,000 denied clients, since " (format::moment(now, admin.denials_known_since())) ". The logs of the nodes have older ones." } };
-    let body = html! { (query.filters(&session, &range, &errors, is_filtered)) (list) };
+    let body = html! { (addresses::warning(&session)) (query.filters(&session, &range, &errors, is_filtered)) (list) };
+    let actions = html! {
+        @if session.may(op::ListLimitedAddresses) { (link("/addresses", "Limited addresses")) }
+        (link("/bans", "Bans"))
+    };
     Ok(session.page(
         DashboardPage::new(Section::Denials, "Denials", body)
             .lead(lead)
-            .actions(link("/bans", "Bans"))
+            .actions(actions)
             .refused(!errors.is_empty()),
     ))
 }

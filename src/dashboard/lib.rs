@@ -4,6 +4,7 @@
 #![recursion_limit = "256"]
 
 mod account;
+mod addresses;
 mod api_keys;
 mod app_state;
 mod assets;

@@ -15,7 +15,7 @@ use super::live::LiveParts;
 use super::page::{DashboardPage, Section};
 use super::request::Session;
 use super::ui::{Tone, icon_link, link_unless, node_name, pill, section_head};
-use super::{change_words, connect, denials, format, urls};
+use super::{addresses, change_words, connect, denials, format, urls};
 use crate::admin::{ClusterHealth, NodeStatus, op};
 use crate::auth::{GLOBAL_CHAIN, ProviderStatus};
 
@@ -34,6 +34,7 @@ pub(super) async fn page(session: Session, Query(query): Query<ChartQuery>) -> R
     backends.sort_by_key(AuthenticatorDetails::state);
     let body = html! {
         (connect::offer(&session))
+        (addresses::warning(&session))
         div.strip { (nodes) (updated) }
         div.columns {
             section.logins { (figures) (query.controls("/")) (chart) }

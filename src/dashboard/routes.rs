@@ -22,7 +22,7 @@ use super::{
     cluster_settings, connect, denial, denials, help, history, imports, live, operators, origin, overview, page_audit,
     palette, permissions, read_your_writes, sign_in, time_zone, try_login, user, user_export, users,
 };
-use super::{bans, groups, namespaces, user_rotation};
+use super::{addresses, bans, groups, namespaces, user_rotation};
 use crate::tasks::supervise;
 
 type Routes = Router<Arc<AppState>>;
@@ -180,6 +180,9 @@ fn system_routes() -> Routes {
     let one_node = get(cluster::confirm_removal).post(cluster::remove);
     let leadership = get(cluster::confirm_hand_over).post(cluster::hand_over);
     Router::new()
+        .route("/addresses", get(addresses::page))
+        .route("/addresses/unlock", post(addresses::unlock))
+        .route("/addresses/exempt", post(addresses::exempt))
         .route("/namespaces", get(namespaces::list))
         .route(
             "/namespaces/{name}/delete",

@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::response::Response;
 use maud::{Markup, html};
 
+use super::addresses::unlock_receipt;
 use super::authenticator_details::AuthenticatorDetails;
 use super::flash::Flash;
 use super::form::FormData;
@@ -355,20 +356,8 @@ pub(super) async fn unlock(
     UserName(user_id): UserName,
 ) -> Result<Response, PageError> {
     let call = session.call(op::UnlockUser, WholeCluster)?;
-    let text = match session
-        .admin()
-        .unlock_user(&call, owner.namespace(), &user_id)
-        .await?
-        .warnings
-        .len()
-    {
-        0 => format!("{user_id} is unlocked."),
-        silent => format!(
-            "{user_id} is unlocked. {} did not answer, and will follow.",
-            format::count_of(silent as u64, "node")
-        ),
-    };
-    Ok(Flash::new(text).redirect(&urls::user(&owner, &user_id, "")))
+    let unlocked = session.admin().unlock_user(&call, owner.namespace(), &user_id).await?;
+    Ok(unlock_receipt(&user_id, &unlocked.warnings).redirect(&urls::user(&owner, &user_id, "")))
 }
 
 /// `POST /authenticators/{id}/users/{user}`.

@@ -65,6 +65,7 @@ async fn guesses_are_limited_over_all_nodes_and_the_owner_stays_in() -> Result<(
     a_lock_outlives_the_node_that_has_counted(&mut cluster).await?;
     operators_see_a_lock_and_lift_it_everywhere(&cluster).await?;
     explanations_proofs_and_addresses_are_limited_too(&cluster).await?;
+    operators_see_unlock_and_exempt_an_address(&cluster).await?;
     cluster.passed()
 }
 
@@ -192,5 +193,55 @@ async fn explanations_proofs_and_addresses_are_limited_too(cluster: &Cluster) ->
     }
     assert!(sprayed >= 5);
     assert_eq!(reason(&client, device()).await?, Reason::Unspecified);
+    Ok(())
+}
+
+/// Sends wrong passwords for new names. Returns whether that has limited the address.
+async fn spray(client: &Client, address: &str) -> Result<bool> {
+    for _ in 0..12 {
+        let request = from("x", address, &uuid::Uuid::new_v4().to_string(), "123456");
+        if reason(client, request).await? == Reason::RateLimited {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+async fn operators_see_unlock_and_exempt_an_address(cluster: &Cluster) -> Result<()> {
+    const NETWORK: &str = "2001:db8:1::/64";
+    let client = cluster.client(3).await?;
+    let browser = WebClient::new(format!("http://{}", cluster.node(1)?.http))?
+        .sign_in("ann", ACCOUNT_PASSWORD)
+        .await?;
+    let wait_until_listed = async |is_listed: bool| {
+        let has_changed = async || {
+            let list = succeed(cluster, &["address", "list"]).await?;
+            Ok((list.contains(NETWORK) == is_listed).then_some(()))
+        };
+        wait_for("the list of limited addresses follows", has_changed).await
+    };
+    assert!(spray(&client, "2001:db8:1::7").await?);
+    wait_until_listed(true).await?;
+    let doctor = ask(cluster, 3, &["doctor"], "").await?;
+    assert!(String::from_utf8_lossy(&doctor.stdout).contains(NETWORK), "{doctor:?}");
+    let is_on_page = async || Ok(browser.get("/addresses").await?.body.contains(NETWORK).then_some(()));
+    wait_for("the dashboard shows the address", is_on_page).await?;
+    assert!(browser.get("/").await?.body.contains("sent too many wrong passwords"));
+    assert!(browser.get("/try").await?.body.contains("counts as a guess"));
+
+    let unlocked = succeed(cluster, &["address", "unlock", "2001:db8:1::9"]).await?;
+    assert_eq!(unlocked.trim(), format!("Unlocked {NETWORK}"));
+    wait_until_listed(false).await?;
+    let refused = ask(cluster, 1, &["address", "unlock", "10.0.0.0/8"], "").await?;
+    assert!(errors(&refused).contains("must be one address"), "{refused:?}");
+
+    succeed(cluster, &["address", "exempt", "198.51.100.9/24"]).await?;
+    let both = succeed(cluster, &["address", "exempt", "::ffff:203.0.113.1"]).await?;
+    assert_eq!(both.trim(), "Exempt networks: 198.51.100.0/24, 203.0.113.1");
+    cluster.agree().await?;
+    assert!(!spray(&client, "198.51.100.200").await?);
+    succeed(cluster, &["address", "exempt", "--remove", "198.51.100.0/24"]).await?;
+    cluster.agree().await?;
+    assert!(spray(&client, "198.51.100.200").await?);
     Ok(())
 }

@@ -23,6 +23,7 @@ const FOR_ALL: &[&str] = &[
     "/?range=24h&view=table",
     "/denials",
     "/bans",
+    "/addresses",
     "/groups",
     "/namespaces",
     "/connect",

@@ -41,7 +41,7 @@ pub(super) async fn unlock(name: String, namespace: NamespaceOption, global: &Gl
     })?;
     if response.lifted.is_none() {
         note(
-            "A dashboard account is unlocked by a new password: see `portcullis operator account update --help`. An address recovers by itself.",
+            "A dashboard account is unlocked by a new password: see `portcullis operator account update --help`. For an address, see `portcullis address list`.",
         );
     }
     Ok(())

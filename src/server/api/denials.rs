@@ -4,8 +4,8 @@ use tonic::Request;
 
 use super::convert::{RpcResult, timestamp, timestamp_from, with_caller};
 use super::login_messages::{reason, step};
-use crate::admin::{Admin, AdminError, ChainName, ClusterDenial, DenialFilter, op};
-use crate::auth::Reason;
+use crate::admin::{Admin, AdminError, ChainName, ClusterDenial, DenialFilter, LimitedAddress, WholeCluster, op};
+use crate::auth::{Reason, network_name};
 use crate::wire::pb::v1 as pb;
 use crate::wire::pb::v1::denials_server::Denials;
 
@@ -46,6 +46,34 @@ impl Denials for Admin {
             known_since: Some(timestamp(known_since)),
         };
         Ok(response.into())
+    }
+
+    async fn list_limited_addresses(
+        &self,
+        request: Request<pb::ListLimitedAddressesRequest>,
+    ) -> RpcResult<pb::ListLimitedAddressesResponse> {
+        let (caller, _) = with_caller(request)?;
+        let call = self.call(op::ListLimitedAddresses, caller, WholeCluster)?;
+        let addresses = self
+            .list_limited_addresses(&call)
+            .into_iter()
+            .map(limited_address)
+            .collect();
+        Ok(pb::ListLimitedAddressesResponse { addresses }.into())
+    }
+
+    async fn unlock_address(&self, request: Request<pb::UnlockAddressRequest>) -> RpcResult<pb::UnlockAddressResponse> {
+        let (caller, request) = with_caller(request)?;
+        let call = self.call(op::UnlockAddress, caller, WholeCluster)?;
+        Ok(self.unlock_address(&call, &request.address).await?.into())
+    }
+}
+
+fn limited_address(address: LimitedAddress) -> pb::LimitedAddress {
+    pb::LimitedAddress {
+        address: network_name(address.network),
+        last_limited_at: Some(timestamp(address.last_limited_at)),
+        until: address.until.map(timestamp),
     }
 }
 

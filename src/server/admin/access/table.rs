@@ -45,6 +45,8 @@ operations! {
     // In addition to the two above, if the login has a secret.
     TestPassword [] on Listener: AtLeast(Editor), Sensitive;
     ListDenials ["Denials/List"] on ChainName: AtLeast(Viewer), Read, on_fresh_node, in_namespaces;
+    ListLimitedAddresses ["Denials/ListLimitedAddresses"] on WholeCluster: AtLeast(Viewer), Read;
+    UnlockAddress ["Denials/UnlockAddress"] on WholeCluster: AtLeast(Editor), Change;
     // All reads of `ClusterView`.
     ViewCluster [] on WholeCluster: AtLeast(Viewer), Unrecorded;
 

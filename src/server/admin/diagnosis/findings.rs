@@ -54,6 +54,7 @@ impl Admin {
         findings.extend(self.check_shared_topics());
         findings.extend(self.check_shared_client_ids());
         findings.extend(self.check_forgotten_clients());
+        findings.extend(self.check_limited_addresses());
         for warning in crate::admin::nodes::settings::limit_warnings(&settings) {
             let advice = "Set it again; see `portcullis settings set --help`.";
             findings.push(Finding::new(Severity::Warning, "settings", CLUSTER, &warning, advice));

@@ -1,5 +1,6 @@
 //! Health checks of the cluster, and test logins that show why a client is denied.
 
+mod addresses;
 pub(crate) mod backends;
 mod client_ids;
 pub(crate) mod denials;

@@ -229,6 +229,8 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
         "--- --- yy- yyy -yy" Sensitive TestPassword => done(call);
         "--- y-- y-- yyy yyy" Sensitive TestLogin => admin.test_login(call, LoginTest::default(), None, None).await;
         "--- y1- y1- yyy yyy" Read ListDenials => admin.list_denials(call, Default::default(), 0, "");
+        "--- y-- y-- yyy yyy" Read ListLimitedAddresses => done(admin.list_limited_addresses(call));
+        "--- --- y-- yyy -yy" Change UnlockAddress => admin.unlock_address(call, "192.0.2.1").await;
         "--- y-- y-- yyy yyy" Unrecorded ViewCluster => done(call);
 
         "--- yyy yyy yyy yyy" Read ListBackends => done(call);
