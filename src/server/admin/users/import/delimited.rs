@@ -5,13 +5,13 @@ use std::io::BufRead;
 use super::lines::LineReader;
 use super::sink::{RowSink, bad_file, bad_row};
 use super::table::{
-    Cell, CellKind, HEADER_ROWS, NO_HEADER, SEPARATORS, Table, check_title, incomplete_header, layout_of,
+    Cell, CellKind, HEADER_ROWS, SEPARATORS, Table, check_title, incomplete_header, layout_of, no_header,
     unseparated_header,
 };
 use crate::admin::error::AdminError;
 use crate::admin::users::file::is_comment;
 use crate::fields::Violation;
-use crate::text::lines;
+use crate::text::{byte_size, lines};
 
 /// Where the header of a file is.
 #[derive(Clone, Copy)]
@@ -55,8 +55,14 @@ pub(super) fn find_header(start: &str) -> Option<CsvHeader> {
     None
 }
 
-/// Why a text in which [`find_header`] finds nothing cannot be read.
-pub(super) fn missing_header(start: &str) -> AdminError {
+/// Why a text in which [`find_header`] finds nothing cannot be read. `byte_limit` is set if the file is longer than `start`.
+pub(super) fn missing_header(start: &str, byte_limit: Option<usize>) -> AdminError {
+    let rows = lines(start).filter(|text| !text.trim().is_empty()).count();
+    let limit = if rows > HEADER_ROWS {
+        Some(format!("{HEADER_ROWS} rows"))
+    } else {
+        byte_limit.map(byte_size)
+    };
     let mut first_lines = candidates(start).filter(|(_, cells)| cells.len() > 1).take(3);
     let mut uncommented = (1..)
         .zip(lines(start))
@@ -65,7 +71,7 @@ pub(super) fn missing_header(start: &str) -> AdminError {
     uncommented
         .find_map(|(line, text)| unseparated_header(line, text))
         .or_else(|| first_lines.find_map(|(header, cells)| incomplete_header(header.line, &cells)))
-        .unwrap_or_else(|| bad_file(NO_HEADER))
+        .unwrap_or_else(|| no_header(limit))
 }
 
 /// Reads a whole file. Blocking.

@@ -163,7 +163,8 @@ impl FileStart {
         } else if content.starts_with('{') {
             Ok(TextFormat::Json(JsonShape::Objects))
         } else if hint == ImportFormat::Csv {
-            Err(missing_header(self.whole_lines()))
+            let byte_limit = (!self.is_whole).then_some(START_BYTES as usize);
+            Err(missing_header(self.whole_lines(), byte_limit))
         } else if hint == ImportFormat::Ndjson && content.contains('{') {
             Ok(TextFormat::JsonLines)
         } else {

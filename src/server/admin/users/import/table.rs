@@ -12,8 +12,11 @@ use crate::wire::pb::v1::BadRow;
 
 /// Rows at the beginning of a table in which the header is looked for.
 pub(super) const HEADER_ROWS: usize = 50;
-pub(super) const NO_HEADER: &str = "has no header: add a first line that names the columns, such as `user_id,password`";
 const LIKE_COMMENT: &str = "begins like a comment: delete the row, or put its first value in quotes";
+const FORMULA_ERROR: &str =
+    "is the error of a formula: a spreadsheet has changed it. Format the column as text, and enter it again";
+const CONVERTED: &str = "is a date, a truth value or a rounded number: a spreadsheet has changed it. \
+    Format the column as text, and enter it again";
 pub(super) const SEPARATORS: [(char, &str); 4] = [(',', "commas"), (';', "semicolons"), ('\t', "tabs"), ('|', "bars")];
 
 #[derive(Clone, Default)]
@@ -39,6 +42,15 @@ impl Cell {
         self.text.trim().is_empty()
     }
 
+    /// Reads `="007"`, which is the usual way to make Excel keep leading zeros.
+    fn unwrap_text_formula(&mut self) {
+        if let Some(text) = self.text.strip_prefix("=\"").and_then(|rest| rest.strip_suffix('"'))
+            && !text.contains('"')
+        {
+            self.text = text.to_owned();
+        }
+    }
+
     fn is_padded(&self) -> bool {
         // Most cells begin and end with a visible ASCII character.
         let is_plain = matches!(
@@ -59,6 +71,15 @@ pub(super) fn layout_of(cells: &[Cell]) -> Layout {
         _ => return layout,
     }
     Layout::new(&names)
+}
+
+/// The error for a table without a header. `limit` is set if the search has ended before the table did, such as "50 rows".
+pub(super) fn no_header(limit: Option<String>) -> AdminError {
+    let advice = "add a first line that names the columns, such as `user_id,password`";
+    bad_file(match limit {
+        Some(limit) => format!("has no header in its first {limit}: delete the rows above the header, or {advice}"),
+        None => format!("has no header: {advice}"),
+    })
 }
 
 /// The error for a table in which no row is a complete header. It quotes no cell, because the rows may be users.
@@ -134,6 +155,12 @@ impl Table {
             is_export: texts.eq(exported),
             is_past_marks: false,
         })
+    }
+
+    /// Whether the column at this position holds times.
+    pub(super) fn has_times_at(&self, position: usize) -> bool {
+        let column = self.layout.columns.get(position).copied().flatten();
+        matches!(column, Some(Column::ExpiresAt | Column::OverlapEnd | Column::LastLogin))
     }
 
     /// Passes a row of the table on.
@@ -329,6 +356,9 @@ impl Table {
         if matches!(column, Column::PasswordHash | Column::ClientId) && is_null(&cell.text) {
             cell.text.clear();
         }
+        if matches!(column, Column::Namespace | Column::Groups) {
+            return check_membership(line, cell, warnings);
+        }
         let is_exact = matches!(
             column,
             Column::UserId | Column::Password | Column::Salt | Column::ClientId
@@ -336,25 +366,13 @@ impl Table {
         if !is_exact || (self.is_export && self.separator.is_some() && column == Column::UserId) {
             return Ok(());
         }
-        // The usual way to make Excel keep leading zeros.
-        if let Some(text) = cell.text.strip_prefix("=\"").and_then(|rest| rest.strip_suffix('"'))
-            && !text.contains('"')
-        {
-            cell.text = text.to_owned();
-        }
+        cell.unwrap_text_formula();
         if is_formula_error(&cell.text) {
-            return Err(
-                "is the error of a formula: a spreadsheet has changed it. Format the column as text, and enter it again",
-            );
+            return Err(FORMULA_ERROR);
         }
         let is_missing = column != Column::Salt && is_null(&cell.text);
         let warning = match cell.kind {
-            CellKind::Converted => {
-                return Err(
-                    "is a date, a truth value or a rounded number: a spreadsheet has changed it. \
-                    Format the column as text, and enter it again",
-                );
-            }
+            CellKind::Converted => return Err(CONVERTED),
             CellKind::Bare if is_missing => {
                 return Err("is what databases write for a missing value: enter one, or put this one in quotes");
             }
@@ -375,6 +393,23 @@ impl Table {
         warnings.add(line, warning);
         Ok(())
     }
+}
+
+/// Checks a cell with a namespace or with groups. A changed name would give the user other rules.
+fn check_membership(line: u64, cell: &mut Cell, warnings: &mut Warnings) -> Result<(), &'static str> {
+    cell.unwrap_text_formula();
+    if is_formula_error(&cell.text) {
+        return Err(FORMULA_ERROR);
+    }
+    if cell.kind == CellKind::Converted {
+        return Err(CONVERTED);
+    }
+    if cell.kind == CellKind::Number {
+        let why = "a namespace or group is a number in the spreadsheet, and is read without its format: `1.10` as `1.1`. \
+            If the cell shows other text, format the column as text, and enter it again";
+        warnings.add(line, why);
+    }
+    Ok(())
 }
 
 /// Without the empty ones at the end.

@@ -9,7 +9,7 @@ use super::columns::shown;
 use super::lines::{check_row_size, read_error};
 use super::sink::{RowSink, Warnings, bad_file};
 use super::table::{
-    Cell, CellKind, HEADER_ROWS, NO_HEADER, Table, check_title, incomplete_header, layout_of, unseparated_header,
+    Cell, CellKind, HEADER_ROWS, Table, check_title, incomplete_header, layout_of, no_header, unseparated_header,
 };
 use crate::admin::error::AdminError;
 use crate::text::{byte_size, read_limited};
@@ -30,6 +30,10 @@ const MAX_ROWS: u64 = 1 << 20;
 const MAX_COLUMNS: usize = 1024;
 /// A spreadsheet keeps 15 digits of a number.
 const FIRST_ROUNDED: f64 = 1e15;
+/// The day number of 1 January 1904 in the usual date system, which begins in 1900.
+const FIRST_DAY_OF_1904: f64 = 1462.0;
+/// A time with more than five digits is no day number.
+const DAY_NUMBERS_END: f64 = 100_000.0;
 
 const ZIP: &[u8] = b"PK\x03\x04";
 /// The container of `.xls`, and of every workbook with a password.
@@ -62,15 +66,30 @@ pub(super) fn read_workbook(file: impl Read, sink: &mut dyn RowSink) -> Result<(
         }
     }
     check_formulas(&mut workbook, &sheet, header_line, sink.warnings())?;
+    let counts_from_1904 = workbook.has_1904_epoch();
     let mut table: Option<Table> = None;
     read_sheet(&mut workbook, &sheet, &mut |line, cells| {
         match &mut table {
+            Some(table) if counts_from_1904 => table.push(line, with_days_from_1900(table, cells), sink)?,
             Some(table) => table.push(line, cells, sink)?,
             None if line < header_line => check_title(line, &cells, sink.warnings()),
             None => table = Some(Table::new(line, &cells, None, sink.warnings())?),
         }
         Ok(true)
     })
+}
+
+/// Converts the day numbers of a workbook with the 1904 date system. Cells with a date format are converted already.
+fn with_days_from_1900(table: &Table, mut cells: Vec<Cell>) -> Vec<Cell> {
+    for (position, cell) in cells.iter_mut().enumerate() {
+        if table.has_times_at(position)
+            && let Ok(day) = cell.text.trim().parse::<f64>()
+            && day < DAY_NUMBERS_END
+        {
+            cell.text = (day + FIRST_DAY_OF_1904).to_string();
+        }
+    }
+    cells
 }
 
 fn too_large(limit: &str) -> AdminError {
@@ -128,6 +147,7 @@ fn find_sheet(workbook: &mut Workbook<'_>, sink: &mut dyn RowSink) -> Result<(St
         return Err(too_large(&format!("{MAX_SHEETS} sheets")));
     }
     let (mut found, mut incomplete, mut others) = (Vec::new(), None, Vec::new());
+    let mut limit = None;
     for sheet in sheets.into_iter().filter(|sheet| sheet.typ == SheetType::WorkSheet) {
         let (mut header_line, mut rows) = (None, 0);
         read_sheet(workbook, &sheet.name, &mut |line, cells| {
@@ -142,6 +162,9 @@ fn find_sheet(workbook: &mut Workbook<'_>, sink: &mut dyn RowSink) -> Result<(St
             }
             Ok(header_line.is_none() && rows < HEADER_ROWS)
         })?;
+        if rows >= HEADER_ROWS {
+            limit = Some(format!("{HEADER_ROWS} rows"));
+        }
         match header_line {
             Some(line) if sheet.visible == SheetVisible::Visible => found.push((sheet.name, line)),
             _ if rows > 0 => others.push(shown(&sheet.name)),
@@ -163,7 +186,7 @@ fn find_sheet(workbook: &mut Workbook<'_>, sink: &mut dyn RowSink) -> Result<(St
     }
     found
         .pop()
-        .ok_or_else(|| incomplete.unwrap_or_else(|| bad_file(NO_HEADER)))
+        .ok_or_else(|| incomplete.unwrap_or_else(|| no_header(limit)))
 }
 
 /// Libraries save formulas without their results. An empty cell in their place could enable a user.

@@ -25,6 +25,10 @@ fn archive(parts: &[(String, String)]) -> Vec<u8> {
 
 /// Each sheet is its state and its rows. A cell is text, a formula, a number, `STYLE:NUMBER` or `FORMULA:RESULT`.
 fn workbook(sheets: &[(&str, &str)]) -> Vec<u8> {
+    workbook_with("", sheets)
+}
+
+fn workbook_with(properties: &str, sheets: &[(&str, &str)]) -> Vec<u8> {
     let cell = |text: &str| match text.split_once(':').unwrap_or(("0", text)) {
         (formula, result) if formula.starts_with('=') => format!("<c><f>{}</f><v>{result}</v></c>", &formula[1..]),
         (style, number) if number.parse::<f64>().is_ok() => format!(r#"<c s="{style}"><v>{number}</v></c>"#),
@@ -55,7 +59,7 @@ fn workbook(sheets: &[(&str, &str)]) -> Vec<u8> {
         ),
         (
             "xl/workbook.xml",
-            format!(r#"<workbook xmlns:r="{RELATIONS}"><sheets>{listed}</sheets></workbook>"#),
+            format!(r#"<workbook xmlns:r="{RELATIONS}">{properties}<sheets>{listed}</sheets></workbook>"#),
         ),
         ("xl/styles.xml", STYLES.to_owned()),
     ];
@@ -116,4 +120,36 @@ fn other_workbooks_are_named_and_large_ones_refused() {
         let error = error_of(CSV, file);
         assert!(error.contains(message), "{error}");
     }
+}
+
+#[test]
+fn a_number_as_namespace_or_group_causes_a_warning_and_a_date_is_refused() {
+    for column in ["namespace", "groups"] {
+        let cells = format!("user_id,password,{column}\nann,x,1.10\nbob,x,2:42\ncid,x,1:47931");
+        let rows = read(CSV, None, workbook(&[("visible", &cells)]));
+        assert!(rows.warns("line 2: a namespace or group is a number"), "{column}");
+        assert!(matches!(rows.bad()[..], [(4, _, why)] if why.contains("is a date")));
+    }
+}
+
+#[test]
+fn a_day_number_counts_from_the_epoch_of_its_workbook() {
+    let cells = "user_id,password,expires_at\nann,46469,46469.5\nbob,x,1:46469.5\ncid,x,1932120000";
+    let rows = read(
+        CSV,
+        None,
+        workbook_with(r#"<workbookPr date1904="1"/>"#, &[("visible", cells)]),
+    );
+    let ends: Vec<_> = rows.users.iter().map(|user| user.record.expires_at).collect();
+    assert_eq!(ends, [Some(Timestamp(1_932_120_000_000)); 3]);
+    assert_eq!(rows.passwords()[0], ("ann", "46469"));
+}
+
+#[test]
+fn the_error_for_a_late_header_names_the_limit() {
+    let late = "A title\n".repeat(50) + USERS;
+    assert!(error_of(CSV, &late).contains("no header in its first 50 rows"));
+    assert!(error_of(CSV, workbook(&[("visible", &late)])).contains("no header in its first 50 rows"));
+    let long_line = "A title ".repeat(1000) + "\n";
+    assert!(error_of(CSV, long_line.repeat(9) + USERS).contains("no header in its first 64 KiB"));
 }
