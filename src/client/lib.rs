@@ -3,6 +3,7 @@
 pub mod pb;
 
 mod client;
+mod import_losses;
 mod retry;
 
 use portcullis_model::{auth, text};

@@ -55,6 +55,7 @@ pub(super) async fn new(session: Session, DatabaseInUrl(key): DatabaseInUrl) -> 
     let authenticator = session.database(&key)?;
     let options = ImportOptions {
         all_or_nothing: true,
+        merges: true,
         ..ImportOptions::default()
     };
     Ok(form_page(&session, &authenticator, &options, &FormErrors::default()))
@@ -401,6 +402,7 @@ fn progress(import: &NodeImport) -> Markup {
                 (count(report.failed)) " rejected"
                 @if report.withheld > 0 { " · " (count(report.withheld)) " valid but not stored" }
             } }
+            (preview::losses(report))
             @if report.duplicates > 0 {
                 (banner(Tone::Warn, &html! { (count_of(report.duplicates, "row")) " replaced by a later row for the same user." }, None))
             }

@@ -16,11 +16,13 @@ mod handle;
 mod history;
 pub mod journal;
 mod key;
+mod merge;
 mod namespaces;
 mod operators;
 mod pending_snapshot;
 mod reply;
 mod requests;
+mod restrictions;
 mod revocations;
 mod rule_sets;
 mod secrets;
@@ -50,6 +52,7 @@ pub use self::entry::{CommittedEntry, Envelope, Origin, Payload, WriteOptions};
 pub use self::error::StoreError;
 pub use self::handle::{JournalFacts, LoadedSnapshot, Settings, Store};
 pub use self::history::{ChangeRecord, ChangeSummary, Version, VersionContent, VersionedObject};
+pub use self::merge::{MERGE_VERSION, StatedFields, UserField};
 pub use self::operators::{
     AccountChange, AccountRecord, NewAccount, NewSession, OperatorRecord, Role, SecretHash, SessionRecord,
     SetupTokenRecord, account_name_error,
@@ -57,6 +60,7 @@ pub use self::operators::{
 pub use self::pending_snapshot::PendingSnapshot;
 pub use self::reply::{Outcome, RecordLimit, Refusal, Reply};
 pub use self::requests::import_request_id;
+pub use self::restrictions::LiftedRestrictions;
 pub use self::revocations::{Revocation, RevocationCause, RevocationPage, Revoked};
 pub use self::snapshot_file::{SNAPSHOT_FORMAT, SnapshotHeader, snapshot_format};
 pub use self::user_list::{UserPage, UserQuery};

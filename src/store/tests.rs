@@ -21,6 +21,7 @@ mod bootstraps;
 mod damage;
 mod deleted_users;
 mod history;
+mod merging;
 mod model;
 mod paging;
 mod refusals;
@@ -188,6 +189,7 @@ fn import(on_conflict: OnConflict, rows: &[(&str, &str)]) -> Command {
             .collect(),
         on_conflict,
         namespaces: Default::default(),
+        stated_fields: Vec::new(),
     })
 }
 

@@ -1,5 +1,7 @@
 //! Import of user files.
 
+mod existing_users;
+
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use cluster_tests::calls::{create_operator, import, is_allowed, sha256_file};

@@ -88,3 +88,21 @@ async fn the_features_for_fleets_are_refused_with_advice_until_the_upgrade_is_fi
     }
     node.cluster.passed()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_import_merges_and_warns_before_the_upgrade_is_finalised() -> Result<()> {
+    for format in ["format-1", "format-2"] {
+        let mut node = SampleNode::with_folder(format).await?;
+        node.start().await?;
+        node.succeed(&["user", "create", "stolen", "--disabled", "--password-stdin"], "one")
+            .await?;
+        let file = "user_id,password\nstolen,two\n";
+        node.succeed(&["user", "import", "-", "--on-conflict", "merge"], file)
+            .await?;
+        // The replacement can enable the user only if the merge has left it disabled.
+        let warnings = String::from_utf8(node.run(&["user", "import", "-"], file).await?.stderr)?;
+        ensure!(warnings.contains("1 enabled again"), "{format}: {warnings}");
+        node.cluster.passed()?;
+    }
+    Ok(())
+}

@@ -67,6 +67,7 @@ pub(super) fn read(owner: &UserOwner, input: &FormData) -> ImportOptions {
             "skip" => OnConflict::Skip,
             _ => OnConflict::Replace,
         },
+        merges: !matches!(input.text("on_conflict"), "skip" | "replace"),
         all_or_nothing: input.has("all_or_nothing"),
         dry_run: input.has("check_only"),
         algorithm: if algorithm.is_null() {
@@ -162,11 +163,18 @@ pub(super) fn conflict_fields(options: &ImportOptions, has_bad_rows: bool) -> Ma
     };
     let value = if options.on_conflict == OnConflict::Skip {
         "skip"
+    } else if options.merges {
+        "merge"
     } else {
         "replace"
     };
+    let choices = [
+        ("merge", "Merge: change only what the file has a column for"),
+        ("replace", "Replace: also clear all other fields"),
+        ("skip", "Skip: keep the user as it is"),
+    ];
     html! {
-        (radio_buttons(Field::new("on_conflict", "If a user exists").value(value), &[("replace", "Replace it"), ("skip", "Keep it")]))
+        (radio_buttons(Field::new("on_conflict", "If a user exists").value(value), &choices))
         (checkbox(Field::new("all_or_nothing", "All or nothing").help(help), options.all_or_nothing))
     }
 }

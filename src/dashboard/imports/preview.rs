@@ -1,11 +1,11 @@
-//! The first rows of a file as the import has read them.
+//! The first rows of a file as the import has read them, and what existing users lose.
 
 use maud::{Markup, html};
 
 use super::choices::describe;
-use crate::admin::ImportPreview;
+use crate::admin::{ImportPreview, ImportReport};
 use crate::format::count;
-use crate::ui::{table, with_code};
+use crate::ui::{Tone, banner, table, with_code};
 
 const COLUMNS: [&str; 8] = [
     "Line",
@@ -46,6 +46,18 @@ pub(super) fn first_rows(preview: &ImportPreview) -> Markup {
                     }
                 }
             }))
+        }
+    }
+}
+
+pub(super) fn losses(report: &ImportReport) -> Markup {
+    let Some(losses) = &report.losses else {
+        return html! {};
+    };
+    html! {
+        @if let Some(warning) = losses.lifted_warning(report.dry_run) { (banner(Tone::Warn, &html! { (warning) }, None)) }
+        @if let Some(warning) = losses.cleared_warning(report.dry_run) {
+            (banner(Tone::Warn, &html! { (warning) " “Merge” keeps such fields." }, None))
         }
     }
 }

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::request::{Caller, EmqxError, Reply, bad_request, ok};
 use crate::channel::read_body;
 use crate::wire::pb::v1 as pb;
-use crate::wire::pb::v1::import_users_header::{Format, PasswordType};
+use crate::wire::pb::v1::import_users_header::{Format, OnConflict, PasswordType};
 use crate::wire::pb::v1::import_users_request::Part;
 use crate::wire::pb::v1::users_client::UsersClient;
 
@@ -30,6 +30,8 @@ pub(super) async fn import(mut caller: Caller) -> Reply {
         // Only a hint: the content decides.
         format: Format::Csv.into(),
         password_type: password_type.into(),
+        // A script for EMQX does not know that users can be disabled or restricted.
+        on_conflict: OnConflict::Merge.into(),
         all_or_nothing: true,
         ..Default::default()
     };
@@ -64,9 +66,14 @@ pub(super) async fn import(mut caller: Caller) -> Reply {
         PasswordType::Plain => (last.replaced + last.unchanged, last.skipped),
         _ => (last.replaced, last.unchanged + last.skipped),
     };
-    ok(
-        &json!({"total": last.total, "success": last.created, "override": replaced, "skipped": skipped, "failed": last.failed}),
-    )
+    let mut reply = json!({"total": last.total, "success": last.created, "override": replaced, "skipped": skipped, "failed": last.failed});
+    let lifted = last.losses.unwrap_or_default().restrictions_lifted;
+    if lifted > 0
+        && let Some(members) = reply.as_object_mut()
+    {
+        members.insert("restrictions_lifted".to_owned(), lifted.into());
+    }
+    ok(&reply)
 }
 
 async fn read_file(caller: &mut Caller) -> Result<Bytes, EmqxError> {

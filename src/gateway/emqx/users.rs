@@ -154,6 +154,10 @@ fn plain(password: String) -> pb::NewPassword {
     }
 }
 
+/// EMQX has no disabled users, so only these get a further field.
 fn shown(user: &pb::User) -> Value {
+    if user.disabled {
+        return json!({"user_id": user.user_id, "is_superuser": user.is_superuser, "disabled": true});
+    }
     json!({"user_id": user.user_id, "is_superuser": user.is_superuser})
 }

@@ -12,9 +12,11 @@ use crate::auth::{NewUser, UserOwner, UserRecord};
 use crate::auth::{Since, is_unset};
 use crate::error::StoreError;
 use crate::history::ChangeSummary;
+use crate::merge::{MERGE_VERSION, StatedFields};
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply};
 use crate::requests::{RememberedRequest, import_of};
+use crate::restrictions::LiftedRestrictions;
 use crate::revocations::{self, RevocationCause, Revoked};
 use crate::secrets::SecretField;
 use crate::transaction::{ApplyError, Transaction};
@@ -42,6 +44,9 @@ pub struct ImportCounts {
     pub unchanged: u64,
     /// Users that [`OnConflict::Skip`] has kept.
     pub skipped: u64,
+    /// Replaced users that have lost a restriction. Apply counts them from [`MERGE_VERSION`] on.
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<3>")]
+    pub restrictions_lifted: u64,
 }
 
 impl ImportCounts {
@@ -56,6 +61,7 @@ impl AddAssign for ImportCounts {
         self.replaced += other.replaced;
         self.unchanged += other.unchanged;
         self.skipped += other.skipped;
+        self.restrictions_lifted += other.restrictions_lifted;
     }
 }
 
@@ -68,6 +74,9 @@ pub struct ImportUsers {
     /// The namespace of each row. Empty if all have that of `owner`.
     #[serde(default, skip_serializing_if = "is_unset", with = "Since::<2>")]
     pub namespaces: Vec<String>,
+    /// The fields that each row changes in an existing user. If the list is empty, the rows replace whole users.
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<3>")]
+    pub stated_fields: Vec<StatedFields>,
 }
 
 impl Definition for ImportUsers {
@@ -86,6 +95,7 @@ impl Definition for ImportUsers {
             RowOwners(&self.owner, &self.namespaces),
             &self.rows,
             self.on_conflict,
+            &self.stated_fields,
         )
     }
 
@@ -122,6 +132,7 @@ fn import(
     owners: RowOwners<'_>,
     rows: &[(String, NewUser)],
     on_conflict: OnConflict,
+    stated_fields: &[StatedFields],
 ) -> ApplyResult {
     check_authenticator(tx, owners.0)?;
     owners.1.iter().try_for_each(|name| check_namespace(name))?;
@@ -140,12 +151,19 @@ fn import(
                 continue;
             }
             Some(old) => {
-                let user = with_upgraded_password(user, &old);
+                let mut user = with_upgraded_password(user, &old);
+                if let Some(stated) = stated_fields.get(row) {
+                    user = Cow::Owned(stated.merge(&user, &old));
+                }
                 if user.adds_nothing_to(&old) {
                     counts.unchanged += 1;
                     continue;
                 }
                 counts.replaced += 1;
+                let is_lifted = tx.version >= MERGE_VERSION && !LiftedRestrictions::between(&old, &user).is_empty();
+                if is_lifted && !is_of_this_import(tx, &old)? {
+                    counts.restrictions_lifted += 1;
+                }
                 revoked.extend(revocation_cause(&user, &old).map(|cause| (cause, owners.of(row).user(user_id))));
                 replacement(tx, &user, &old)
             }
@@ -238,7 +256,7 @@ impl Definition for BootstrapUsers {
         if sources.iter().any(|other| other == source) {
             return Err(Refusal::already_exists("bootstrap", source).into());
         }
-        let reply = import(tx, RowOwners(owner, namespaces), rows, OnConflict::Skip)?;
+        let reply = import(tx, RowOwners(owner, namespaces), rows, OnConflict::Skip, &[])?;
         if *is_last {
             sources.push(source.to_owned());
             sources.drain(..sources.len().saturating_sub(MAX_SOURCES));

@@ -191,6 +191,7 @@ impl OldCommand {
             Self::DeleteUsers(owner, user_ids) => command::DeleteUsers { owner, user_ids }.into(),
             Self::ImportUsers(owner, rows, on_conflict) => Command::from(command::ImportUsers {
                 namespaces: Vec::new(),
+                stated_fields: Vec::new(),
                 owner,
                 rows: users(rows),
                 on_conflict,

@@ -238,7 +238,8 @@ fn an_import_counts_each_row_and_the_last_row_of_a_name_wins() {
             created: 1,
             replaced: 2,
             unchanged: 1,
-            skipped: 0
+            skipped: 0,
+            restrictions_lifted: 0
         })
     );
     assert_eq!(read(&store, "new").unwrap().password.expose(), "2");
@@ -254,7 +255,8 @@ fn an_import_counts_each_row_and_the_last_row_of_a_name_wins() {
             created: 1,
             replaced: 1,
             unchanged: 0,
-            skipped: 1
+            skipped: 1,
+            restrictions_lifted: 0
         })
     );
     assert_eq!(read(&store, "old").unwrap().password.expose(), "2");

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
+use crate::wire::pb::v1::import_users_header::OnConflict;
 use crate::wire::pb::v1::import_users_request::Part;
 use crate::wire::pb::v1::{ImportUsersHeader, ImportUsersProgress, ImportUsersRequest};
 use crate::wire::{Client, ClientError};
@@ -42,14 +43,28 @@ pub(super) async fn exchange(
     client: &Client,
     header: ImportUsersHeader,
     file: &mut (dyn AsyncRead + Unpin),
-    on_progress: impl FnMut(ImportUsersProgress) -> anyhow::Result<()>,
+    mut on_progress: impl FnMut(ImportUsersProgress) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let (parts, received) = mpsc::channel(CHUNKS_AHEAD);
     // If the file cannot be read to its end, the call must be cancelled before the stream ends. Otherwise the node would take
     // the file for a shorter one.
     let mut keep_open = Some(parts.clone());
+    // An older node takes a merge for a replacement. So a node gets the file only after it has shown that it can merge.
+    let merges = header.on_conflict() == OnConflict::Merge;
+    let may_send = Notify::new();
+    if !merges {
+        may_send.notify_one();
+    }
+    let on_progress = |progress: ImportUsersProgress| {
+        ensure!(
+            !merges || progress.losses.is_some(),
+            "this node is too old to merge users. Upgrade it."
+        );
+        may_send.notify_one();
+        on_progress(progress)
+    };
     let sending = async {
-        send(header, file, parts).await?;
+        send(header, may_send.notified(), file, parts).await?;
         keep_open.take();
         Ok(())
     };
@@ -57,19 +72,26 @@ pub(super) async fn exchange(
     Ok(())
 }
 
-/// Sends the header and the file. It stops early if the node has ended the call; `receive` gets the reason.
+/// Sends the header, and after `may_send` the file. It stops early if the node has ended the call; `receive` gets the reason.
 async fn send(
     header: ImportUsersHeader,
+    may_send: impl Future<Output = ()>,
     file: &mut (dyn AsyncRead + Unpin),
     parts: mpsc::Sender<ImportUsersRequest>,
 ) -> anyhow::Result<()> {
-    let mut part = Part::Header(header);
-    while parts.send(ImportUsersRequest { part: Some(part) }).await.is_ok() {
+    let request = |part| ImportUsersRequest { part: Some(part) };
+    if parts.send(request(Part::Header(header))).await.is_err() {
+        return Ok(());
+    }
+    may_send.await;
+    loop {
         let mut chunk = bytes::BytesMut::with_capacity(CHUNK_BYTES);
         if file.read_buf(&mut chunk).await.context("cannot read the file")? == 0 {
             break;
         }
-        part = Part::Data(chunk.freeze());
+        if parts.send(request(Part::Data(chunk.freeze()))).await.is_err() {
+            break;
+        }
     }
     Ok(())
 }
@@ -106,7 +128,7 @@ mod tests {
         let text = "user_id,password\n".repeat(20_000);
         let (parts, mut received) = mpsc::channel(CHUNKS_AHEAD);
         let mut file = text.as_bytes();
-        let sending = send(ImportUsersHeader::default(), &mut file, parts);
+        let sending = send(ImportUsersHeader::default(), async {}, &mut file, parts);
         let receiving = async {
             let first = received.recv().await.and_then(|request| request.part);
             assert!(matches!(first, Some(Part::Header(_))));
@@ -126,7 +148,7 @@ mod tests {
         let (parts, _received) = mpsc::channel(CHUNKS_AHEAD);
         // A folder can be opened and not read.
         let mut folder = tokio::fs::File::open("/").await.unwrap();
-        let sent = send(ImportUsersHeader::default(), &mut folder, parts).await;
+        let sent = send(ImportUsersHeader::default(), async {}, &mut folder, parts).await;
         assert!(format!("{:#}", sent.unwrap_err()).starts_with("cannot read the file: "));
     }
 

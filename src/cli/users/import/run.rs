@@ -13,15 +13,16 @@ use clap::{Arg, Args, Command};
 use indicatif::{HumanDuration, ProgressBar, ProgressStyle};
 use serde_json::json;
 use tokio::time::Instant;
-use tonic::Status;
+use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
 use super::exchange::{exchange, is_temporary};
 use super::file::SourceFile;
 use super::summary::Summary;
+use crate::cli::confirmation::Confirmation;
 use crate::cli::error::describe;
 use crate::cli::options::{DatabaseOptions, GlobalOptions, described, duration, one_of};
-use crate::cli::output::{OutputFormat, note};
+use crate::cli::output::{OutputFormat, note, warn};
 use crate::wire::Client;
 use crate::wire::pb::v1::ImportUsersHeader;
 use crate::wire::pb::v1::ImportUsersProgress;
@@ -31,10 +32,12 @@ use crate::wire::pb::v1::import_users_header::{Format, OnConflict, PasswordType}
 const TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 const MIN_BACKOFF: Duration = Duration::from_millis(200);
 const MAX_BACKOFF: Duration = Duration::from_secs(3);
+const MERGE_OPTION: &str = "--on-conflict merge";
 
 #[derive(Args, Debug)]
 #[command(after_help = r#"Examples:
   portcullis user import users.xlsx --dry-run
+  portcullis user import passwords.csv --on-conflict merge
   portcullis user import /etc/mosquitto/passwd
   portcullis user import emqx.csv --algorithm sha256 --salt-position suffix
   portcullis user import emqx.csv \
@@ -88,6 +91,8 @@ pub(in crate::cli) struct ImportArgs {
     #[arg(long, hide = true, value_name = "ID")]
     import_id: Option<String>,
     #[command(flatten)]
+    confirmation: Confirmation,
+    #[command(flatten)]
     pub(in crate::cli::users) database: DatabaseOptions,
 }
 
@@ -138,7 +143,8 @@ impl TypedValueParser for GivenType {
 
 fn on_conflict_parser() -> impl TypedValueParser<Value = OnConflict> {
     let values = [
-        described("replace", "Replace the user"),
+        described("merge", "Change only the fields that the file has a column for"),
+        described("replace", "Replace the whole user. This can enable a disabled one"),
         described("skip", "Keep the user as it is"),
     ];
     one_of(values, OnConflict::from_str_name)
@@ -158,11 +164,10 @@ pub(in crate::cli) async fn run(options: ImportArgs, global: &GlobalOptions) -> 
         Some(position) => json!({"name": options.algorithm, "salt_position": position}).to_string(),
     };
     let client = global.connect_with_timeout(TIMEOUT).await?;
-    let summary = Summary::new(options.skip_rows, options.rejects.as_deref())?;
     let mut import = FileImport {
         bar: progress_bar(&mut source).await?,
         source,
-        summary,
+        summary: Summary::new(options.skip_rows, None)?,
         has_begun: false,
         header: ImportUsersHeader {
             chain: options.database.chain,
@@ -178,8 +183,17 @@ pub(in crate::cli) async fn run(options: ImportArgs, global: &GlobalOptions) -> 
             namespace: String::new(),
         },
     };
+    let replaces_users = !options.dry_run && options.on_conflict != OnConflict::Skip;
+    if replaces_users && options.confirmation.will_ask() {
+        let consequences = import.check(client.clone(), global, options.retry_for).await;
+        import.bar.finish_and_clear();
+        options.confirmation.accept(&consequences?)?;
+        import.bar = progress_bar(&mut import.source).await?;
+    }
+    import.summary = Summary::new(options.skip_rows, options.rejects.as_deref())?;
     let result = import.run(client, global, options.retry_for).await;
     import.bar.finish_and_clear();
+    warn(&import.summary.loss_warnings(options.dry_run, MERGE_OPTION));
     import.summary.print(&import.header, result.is_ok(), global)?;
     if result.as_ref().is_err_and(is_temporary) {
         let ImportUsersHeader {
@@ -221,6 +235,12 @@ pub(in crate::cli) async fn import_file(
         )
         .await;
     import.bar.finish_and_clear();
+    for warning in import
+        .summary
+        .loss_warnings(import.header.dry_run, "on_conflict: merge")
+    {
+        warn(&[format!("{}: {warning}", file.display())]);
+    }
     result.map_err(|error| in_words(error, file))?;
     Ok(import.summary.total)
 }
@@ -256,6 +276,39 @@ struct FileImport {
 }
 
 impl FileImport {
+    /// Finds out in a dry run what existing users would lose. Returns the warnings that need a confirmation.
+    async fn check(
+        &mut self,
+        client: Client,
+        global: &GlobalOptions,
+        retry_for: Duration,
+    ) -> anyhow::Result<Vec<String>> {
+        if !self.source.can_be_read_again() {
+            if self.header.on_conflict() == OnConflict::Merge {
+                return Ok(Vec::new());
+            }
+            return Ok(vec![format!(
+                "A pipe cannot be checked first. The import replaces whole users, and can enable disabled ones. \
+                `{MERGE_OPTION}` keeps the fields that the file has no column for."
+            )]);
+        }
+        self.header.dry_run = true;
+        let result = self.run(client, global, retry_for).await;
+        self.header.dry_run = false;
+        self.has_begun = false;
+        // The import itself reports a damaged file. It stores the rows before the damage, so their losses count.
+        if let Err(error) = result
+            && error.downcast_ref::<Status>().map(Status::code) != Some(Code::InvalidArgument)
+        {
+            return Err(error);
+        }
+        self.source.rewind().await?;
+        if self.header.all_or_nothing && self.summary.total.failed > 0 {
+            return Ok(Vec::new());
+        }
+        Ok(self.summary.loss_warnings(true, MERGE_OPTION))
+    }
+
     /// Sends the file until it is imported, or no row was imported for `retry_for`.
     async fn run(&mut self, client: Client, global: &GlobalOptions, retry_for: Duration) -> anyhow::Result<()> {
         let mut connection = global.connection(TIMEOUT)?;

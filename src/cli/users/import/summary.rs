@@ -57,6 +57,9 @@ impl Summary {
         for (name, count) in &earlier.hashes {
             *progress.hashes.entry(name.clone()).or_default() += count;
         }
+        if let Some(losses) = &earlier.losses {
+            progress.losses.get_or_insert_default().add(losses);
+        }
         let mut bad_rows = std::mem::take(&mut self.total.bad_rows);
         bad_rows.append(&mut progress.bad_rows);
         bad_rows.truncate(PRINTED_BAD_ROWS);
@@ -83,6 +86,18 @@ impl Summary {
     /// The attempt has failed, and another one continues.
     pub(super) fn begin_attempt(&mut self) {
         self.failed_attempts = self.total.clone();
+    }
+
+    /// The warnings about what existing users lose. `merge_option` is how the operator chooses to merge.
+    pub(super) fn loss_warnings(&self, is_dry_run: bool, merge_option: &str) -> Vec<String> {
+        let Some(losses) = &self.total.losses else {
+            return Vec::new();
+        };
+        let mut warnings = Vec::from_iter(losses.lifted_warning(is_dry_run));
+        if let Some(warning) = losses.cleared_warning(is_dry_run) {
+            warnings.push(format!("{warning} `{merge_option}` keeps such fields."));
+        }
+        warnings
     }
 
     pub(super) fn print(
@@ -166,7 +181,9 @@ fn table(total: &ImportUsersProgress) -> String {
         ("hashes", hashes.collect::<Vec<_>>().join(", ")),
         ("revision", total.revision.to_string()),
     ];
-    fields(counts.into_iter().chain(withheld))
+    let lifted_users = total.losses.as_ref().map_or(0, |losses| losses.restrictions_lifted);
+    let lifted = (lifted_users > 0).then(|| ("lifted", format!("{lifted_users} (users with fewer restrictions)")));
+    fields(counts.into_iter().chain(withheld).chain(lifted))
 }
 
 /// The texts come from the file, so control characters are escaped.

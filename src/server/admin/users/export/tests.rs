@@ -62,6 +62,7 @@ fn import(store: &Store, rows: Vec<(String, NewUser)>) {
         rows,
         on_conflict: OnConflict::Replace,
         namespaces: Default::default(),
+        stated_fields: Vec::new(),
     });
     apply(store, command);
 }

@@ -14,10 +14,11 @@ use super::rows::{ImportedUser, RowChecker};
 use super::sink::{FileRow, RowSink, Warnings, bad_row, shortened};
 use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::users::file::time;
+use crate::auth::UserKey;
 use crate::fields::Violation;
 use crate::hash::{self, Algorithm};
-use crate::store::ImportCounts;
-use crate::wire::pb::v1::{BadRow, ImportPreview, PreviewRow};
+use crate::store::{ImportCounts, NewUser, StatedFields};
+use crate::wire::pb::v1::{BadRow, ImportLosses, ImportPreview, PreviewRow};
 
 /// Rows of a batch, …
 const MAX_ROWS: usize = 1000;
@@ -25,6 +26,8 @@ const MAX_ROWS: usize = 1000;
 const MAX_SLOW_ROWS: usize = 128;
 /// … and their bytes, well below the largest Raft entry.
 const MAX_BYTES: usize = 512 << 10;
+/// A row that this node merges can grow to the 16 KiB of a stored user.
+const MAX_MERGED_ROWS: usize = MAX_BYTES / (16 << 10);
 const PREVIEW_ROWS: usize = 5;
 const MAX_CHECKED_BAD_ROWS: usize = 10;
 
@@ -53,6 +56,28 @@ pub(super) struct Batch {
     /// Of the whole file. The last batch has them.
     pub(super) warnings: Vec<String>,
     pub(super) preview: Option<ImportPreview>,
+    /// The user of each row of the preview.
+    pub(super) previewed: Vec<PreviewedUser>,
+    pub(super) losses: ImportLosses,
+}
+
+#[derive(Clone)]
+pub(super) struct PreviewedUser {
+    pub(super) key: UserKey,
+    pub(super) record: NewUser,
+    pub(super) stated: StatedFields,
+}
+
+/// Returns the row of a preview with the fields of this user.
+pub(super) fn with_fields(row: PreviewRow, user: &NewUser) -> PreviewRow {
+    PreviewRow {
+        is_superuser: user.is_superuser,
+        disabled: user.disabled,
+        expires_at: user.expires_at.map(time).unwrap_or_default(),
+        attributes: user.attributes.len() as u32,
+        rules: user.acl.len() as u32,
+        ..row
+    }
 }
 
 /// Sends the rows of a file in batches. Blocking.
@@ -106,6 +131,7 @@ struct BatchReader<'a> {
     sends_only_bad_rows: bool,
     has_bad_rows: bool,
     preview: Option<ImportPreview>,
+    previewed: Vec<PreviewedUser>,
 }
 
 impl RowSink for BatchReader<'_> {
@@ -165,6 +191,7 @@ impl<'a> BatchReader<'a> {
             batches,
             sends_only_bad_rows: false,
             has_bad_rows: false,
+            previewed: Vec::new(),
             preview: options.has_preview.then(|| ImportPreview {
                 algorithm: algorithms.of_hashes.to_json().to_string(),
                 ..ImportPreview::default()
@@ -208,7 +235,13 @@ impl<'a> BatchReader<'a> {
 
     fn flush_if_full(&mut self) -> Result<(), AdminError> {
         let is_slow = self.has_passwords && self.is_algorithm_slow;
-        let max_rows = if is_slow { MAX_SLOW_ROWS } else { MAX_ROWS };
+        let max_rows = if self.options.merges_on_this_node {
+            MAX_MERGED_ROWS
+        } else if is_slow {
+            MAX_SLOW_ROWS
+        } else {
+            MAX_ROWS
+        };
         if self.batch.rows >= max_rows as u64 || self.batch.bytes >= MAX_BYTES {
             self.flush()?;
         }
@@ -224,18 +257,20 @@ impl<'a> BatchReader<'a> {
             return;
         };
         let record = &user.record;
-        preview.rows.push(PreviewRow {
+        let row = PreviewRow {
             line,
             user_id: shortened(&user.user_id),
             hash: match user.plain_password {
                 Some(_) => String::new(),
                 None => hash::algorithm_name(record.password.expose()).to_owned(),
             },
-            is_superuser: record.is_superuser,
-            disabled: record.disabled,
-            expires_at: record.expires_at.map(time).unwrap_or_default(),
-            attributes: record.attributes.len() as u32,
-            rules: record.acl.len() as u32,
+            ..PreviewRow::default()
+        };
+        preview.rows.push(with_fields(row, record));
+        self.previewed.push(PreviewedUser {
+            key: self.options.owner.in_namespace(&user.namespace).user(&user.user_id),
+            record: record.clone(),
+            stated: user.stated,
         });
     }
 
@@ -271,6 +306,7 @@ impl<'a> BatchReader<'a> {
     fn flush(&mut self) -> Result<(), AdminError> {
         let mut batch = std::mem::take(&mut self.batch);
         batch.preview = self.preview.clone();
+        batch.previewed.clone_from(&self.previewed);
         if let (Some(preview), Some(hash)) = (&mut batch.preview, self.checker.bare_hash) {
             (preview.bare_hash_length, preview.has_salt) = (hash.length as u32, hash.has_salt);
         }

@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::sink::FileRow;
 use crate::fields::closest;
+use crate::store::UserField;
 use crate::text::printable;
 
 /// Faults or unknown columns of a header that are named. A line that is no header can have thousands.
@@ -96,7 +97,26 @@ impl Column {
         matches!(self, Self::Password | Self::PasswordHash | Self::StoredKey)
     }
 
+    /// The field of a user that this column states.
+    const fn user_field(self) -> Option<UserField> {
+        match self {
+            Self::Password | Self::PasswordHash | Self::StoredKey | Self::ServerKey => Some(UserField::Password),
+            Self::Disabled | Self::Enabled => Some(UserField::Disabled),
+            Self::IsSuperuser => Some(UserField::IsSuperuser),
+            Self::ExpiresAt => Some(UserField::ExpiresAt),
+            Self::Attributes => Some(UserField::Attributes),
+            Self::Acl => Some(UserField::Acl),
+            Self::ClientId => Some(UserField::ClientId),
+            Self::Groups => Some(UserField::Groups),
+            Self::OldHash => Some(UserField::OldPassword),
+            Self::UserId | Self::Namespace | Self::Salt | Self::Iterations | Self::OverlapEnd | Self::LastLogin => None,
+        }
+    }
+
     pub(super) fn set(self, row: &mut FileRow, value: Value) {
+        if let Some(field) = self.user_field() {
+            row.stated.insert(field);
+        }
         let field = match self {
             Self::UserId => &mut row.user_id,
             Self::PasswordHash => &mut row.password_hash,

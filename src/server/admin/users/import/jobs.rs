@@ -183,6 +183,7 @@ impl ImportJob {
         report.failed = progress.failed;
         report.duplicates = progress.duplicates;
         report.withheld = progress.withheld;
+        report.losses = progress.losses;
         report.preview = progress.preview;
         report.warnings.extend(progress.warnings);
         if self.bad_rows.len() < MAX_BAD_ROW_BYTES {
@@ -253,6 +254,10 @@ impl Admin {
         options: &ImportOptions,
     ) -> Result<String, AdminError> {
         call.require_within(&import.owner())?;
+        if options.merges && import.report.losses.is_none() {
+            let why = "the node that has the file is too old to merge users: upgrade it, and choose the file again";
+            return Err(AdminError::Precondition(why.to_owned()));
+        }
         let id = new_id();
         let repetition = Box::new(ImportRepetition {
             id: import.report.id.clone(),

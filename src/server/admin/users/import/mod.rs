@@ -2,6 +2,7 @@
 
 mod batches;
 mod columns;
+mod comparison;
 mod delimited;
 mod estimate;
 mod jobs;

@@ -67,6 +67,8 @@ pub struct ImportOptions {
     pub password_type: Option<PasswordType>,
     /// What to do with users that exist already.
     pub on_conflict: OnConflict,
+    /// A replaced user keeps the fields that the file has no column for.
+    pub merges: bool,
     /// Check and count, but store nothing.
     pub dry_run: bool,
     /// Check the whole file first, and store nothing if a row is bad.
@@ -81,6 +83,8 @@ pub struct ImportOptions {
     pub has_preview: bool,
     /// The import sets it if the cluster cannot store namespaces, groups and rotations yet.
     pub is_before_finalising: bool,
+    /// The import sets it if the cluster cannot merge while it applies a batch, so that this node has to.
+    pub merges_on_this_node: bool,
     /// The import sets it if the names of the authenticator can begin with a namespace.
     pub prefixes: Option<PrefixReader>,
 }
@@ -100,8 +104,12 @@ impl From<ImportUsersHeader> for ImportOptions {
             },
             on_conflict: match header.on_conflict() {
                 header::OnConflict::Skip => OnConflict::Skip,
-                header::OnConflict::Replace | header::OnConflict::Unspecified => OnConflict::Replace,
+                header::OnConflict::Replace | header::OnConflict::Merge | header::OnConflict::Unspecified => {
+                    OnConflict::Replace
+                }
             },
+            merges: header.on_conflict() == header::OnConflict::Merge,
+            merges_on_this_node: false,
             owner: user_database(&header.chain, &header.authenticator).in_namespace(&header.namespace),
             is_before_finalising: false,
             prefixes: None,
@@ -131,6 +139,8 @@ impl ImportOptions {
         }
         if self.on_conflict == OnConflict::Skip {
             choices.set_on_conflict(header::OnConflict::Skip);
+        } else if self.merges {
+            choices.set_on_conflict(header::OnConflict::Merge);
         }
         choices
     }

@@ -15,6 +15,7 @@ use crate::admin::users::file::is_comment;
 use crate::admin::users::foreign::{self, ForeignEntry, ForeignFormat, ForeignUser};
 use crate::backends::rules_to_json;
 use crate::fields::Violation;
+use crate::store::{StatedFields, UserField};
 use crate::text::{Encoding, TextReader};
 
 /// Bytes that show whether a file is text.
@@ -67,7 +68,7 @@ fn read_text(text: &mut impl BufRead, hint: ImportFormat, sink: &mut dyn RowSink
         TextFormat::JsonLines => read_json_lines(file, sink),
         TextFormat::Foreign(format) => {
             sink.set_format(format.name().to_owned());
-            format.read(file, &mut |entry| pass_on(entry, sink))
+            format.read(file, &mut |entry| pass_on(format, entry, sink))
         }
     }
 }
@@ -198,9 +199,9 @@ fn split_member(text: &str) -> Option<(String, &str)> {
     Some((name, value.trim_start()))
 }
 
-fn pass_on(entry: ForeignEntry, sink: &mut dyn RowSink) -> Result<(), AdminError> {
+fn pass_on(format: ForeignFormat, entry: ForeignEntry, sink: &mut dyn RowSink) -> Result<(), AdminError> {
     match entry {
-        ForeignEntry::User { line, user } => sink.row(line, Ok(foreign_row(user))),
+        ForeignEntry::User { line, user } => sink.row(line, Ok(foreign_row(format, user))),
         ForeignEntry::Refused { line, user_id, why } => {
             sink.row(line, Err(bad_row(line, &user_id, &[Violation::new("", why)])))
         }
@@ -211,8 +212,32 @@ fn pass_on(entry: ForeignEntry, sink: &mut dyn RowSink) -> Result<(), AdminError
     }
 }
 
-fn foreign_row(user: ForeignUser) -> FileRow {
+/// Other programs have no columns. A user states the fields that it sets, and the rights that its format always lists in full.
+fn stated_fields(format: ForeignFormat, user: &ForeignUser) -> StatedFields {
+    let lists_rules = matches!(format, ForeignFormat::DynamicSecurity | ForeignFormat::Emqx4);
+    let fields = [
+        (UserField::Password, true),
+        (
+            UserField::IsSuperuser,
+            user.is_superuser || format == ForeignFormat::Emqx4,
+        ),
+        (UserField::Disabled, user.disabled),
+        (UserField::Attributes, !user.attributes.is_empty()),
+        (UserField::Acl, !user.acl.is_empty() || lists_rules),
+        (UserField::ClientId, !user.client_id.is_empty()),
+    ];
+    let mut stated = StatedFields::default();
+    for (field, is_stated) in fields {
+        if is_stated {
+            stated.insert(field);
+        }
+    }
+    stated
+}
+
+fn foreign_row(format: ForeignFormat, user: ForeignUser) -> FileRow {
     let mut row = FileRow {
+        stated: stated_fields(format, &user),
         user_id: user.user_id.into(),
         salt: user.salt.into(),
         is_superuser: user.is_superuser.into(),

@@ -7,7 +7,7 @@ use tokio::sync::mpsc;
 use super::batches::Batch;
 use crate::admin::error::AdminError;
 use crate::store::{Outcome, Reply};
-use crate::wire::pb::v1::ImportUsersProgress;
+use crate::wire::pb::v1::{ImportLosses, ImportUsersProgress};
 
 /// Bad rows in one message.
 const MAX_BAD_ROWS: usize = 1000;
@@ -23,6 +23,8 @@ impl Report {
     pub(super) fn new(skip_rows: u64, messages: mpsc::Sender<Result<ImportUsersProgress, AdminError>>) -> Self {
         let progress = ImportUsersProgress {
             settled_rows: skip_rows,
+            // This field of the first message shows that the node can merge.
+            losses: Some(ImportLosses::default()),
             ..ImportUsersProgress::default()
         };
         Self {
@@ -46,6 +48,10 @@ impl Report {
                 counts += written;
             }
         }
+        let mut losses = batch.losses;
+        // Only apply sees a user that was restricted just before the write, or replaced by an earlier attempt.
+        losses.restrictions_lifted = losses.restrictions_lifted.max(counts.restrictions_lifted);
+        progress.losses.get_or_insert_default().add(&losses);
         progress.created += counts.created;
         progress.replaced += counts.replaced;
         progress.unchanged += counts.unchanged;

@@ -24,7 +24,7 @@ use crate::auth::{PasswordRecord, Secret};
 use crate::fields::Violation;
 use crate::hash::Algorithm;
 use crate::hash::names_algorithm;
-use crate::store::NewUser;
+use crate::store::{NewUser, StatedFields};
 use crate::wire::pb::v1::BadRow;
 
 /// Bytes of a stored user with its name. The store takes a little more.
@@ -45,6 +45,7 @@ pub(super) struct ImportedUser {
     pub(super) user_id: String,
     /// Has an empty password record while `plain_password` is set.
     pub(super) record: NewUser,
+    pub(super) stated: StatedFields,
     /// Still has to be hashed.
     pub(super) plain_password: Option<Secret>,
     pub(super) earlier: Option<EarlierRow>,
@@ -221,6 +222,7 @@ impl RowChecker {
                 ..record
             },
             plain_password,
+            stated: row.stated,
             earlier: None,
         };
         // The store would refuse the whole batch.

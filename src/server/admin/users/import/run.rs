@@ -11,6 +11,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::batches::{Batch, read_batches};
+use super::comparison::ImportComparison;
 use super::options::{Algorithms, ImportFile, ImportOptions};
 use super::report::Report;
 use super::rows::ImportedUser;
@@ -20,7 +21,9 @@ use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::handle::{Admin, WriteOptions, accepted};
 use crate::auth::{PasswordRecord, Secret, UserDirectory as _, UserRecord};
 use crate::hash::{HashError, Lane};
-use crate::store::{self, Command, ImportCounts, NewUser, OnConflict, Outcome, WriteResponse, command};
+use crate::store::{
+    self, Command, ImportCounts, MERGE_VERSION, NewUser, OnConflict, Outcome, StatedFields, WriteResponse, command,
+};
 use crate::wire::pb::v1::ImportUsersProgress;
 
 /// Batches that the file is read ahead.
@@ -135,6 +138,7 @@ impl Admin {
     ) -> Result<ImportMessages, AdminError> {
         audit_object(&options.owner, "");
         options.is_before_finalising = self.store.cluster_version() < 2;
+        options.merges_on_this_node = options.merges && self.store.cluster_version() < MERGE_VERSION;
         options.prefixes = self.prefix_reader(&options.owner);
         let algorithms = Algorithms::new(&options, self.algorithm_of(&options.owner)?)?;
         let id = match options.request_id.as_str() {
@@ -160,8 +164,15 @@ impl Admin {
     }
 }
 
-/// A row to write, its password if the file has it in plain text, and its namespace.
-type HashedUser = ((String, NewUser), Option<Secret>, String);
+/// A row to write.
+struct HashedUser {
+    namespace: String,
+    user_id: String,
+    record: NewUser,
+    stated: StatedFields,
+    /// The password, if the file has it in plain text.
+    plain_password: Option<Secret>,
+}
 
 /// An import that is running.
 struct ImportTask {
@@ -194,7 +205,8 @@ impl ImportTask {
     /// Writes several batches at once, and counts them in the order of the file.
     async fn write_all(&self, batches: mpsc::Receiver<Batch>, report: &mut Report) -> Result<(), AdminError> {
         let permits = Semaphore::new(MAX_WRITES as usize);
-        let prepared = ReceiverStream::new(batches).then(|batch| self.prepare(batch));
+        let mut comparison = ImportComparison::new(&self.admin.store, &self.options, self.admin.clock.now());
+        let prepared = ReceiverStream::new(batches).then(|batch| self.prepare(comparison.compare(batch)));
         let written = prepared.map(|prepared| async {
             let (batch, users) = prepared?;
             // The last row of a user wins. So a batch that replaces earlier rows is written after them, and before all later batches.
@@ -227,10 +239,15 @@ impl ImportTask {
     async fn prepare(&self, mut batch: Batch) -> Result<(Batch, Vec<HashedUser>), AdminError> {
         let users = std::mem::take(&mut batch.users);
         if self.options.dry_run {
-            for user in &users {
+            for mut user in users {
                 let owner = self.options.owner.in_namespace(&user.namespace);
                 let stored = self.admin.store.user(owner.chain(), owner.stored_id(), &user.user_id);
-                predict(user, stored.as_deref(), self.options.on_conflict, &mut batch.counts);
+                if self.options.merges
+                    && let Some(stored) = &stored
+                {
+                    user.record = user.stated.merge(&user.record, stored);
+                }
+                predict(&user, stored.as_deref(), self.options.on_conflict, &mut batch.counts);
             }
             return Ok((batch, Vec::new()));
         }
@@ -259,7 +276,13 @@ impl ImportTask {
             };
             self.hashed.fetch_add(1, Ordering::Relaxed);
         }
-        Ok(((user.user_id, record), user.plain_password, user.namespace))
+        Ok(HashedUser {
+            namespace: user.namespace,
+            user_id: user.user_id,
+            record,
+            stated: user.stated,
+            plain_password: user.plain_password,
+        })
     }
 
     /// Returns the user's present hash if it has the same password, because a new hash would disconnect the user's clients.
@@ -274,6 +297,18 @@ impl ImportTask {
         hasher.hash_in(Lane::Background, algorithm, password.expose()).await
     }
 
+    /// Merges for a cluster that is not finalised. A change of a user between this read and the write of its batch is lost.
+    async fn merge_with_stored(&self, users: &mut [HashedUser]) -> Result<(), AdminError> {
+        self.admin.ensure_linearizable().await?;
+        for user in users {
+            let owner = self.options.owner.in_namespace(&user.namespace);
+            if let Some(stored) = self.admin.store.user(owner.chain(), owner.stored_id(), &user.user_id) {
+                user.record = user.stated.merge(&user.record, &stored);
+            }
+        }
+        Ok(())
+    }
+
     /// Commits a batch, and waits for a new leader if there is none. The request id makes sure that it is applied once.
     #[expect(
         clippy::disallowed_methods,
@@ -283,12 +318,25 @@ impl ImportTask {
         &self,
         first_row: u64,
         row_count: u64,
-        users: Vec<HashedUser>,
+        mut users: Vec<HashedUser>,
     ) -> Result<Option<Outcome>, AdminError> {
         if users.is_empty() {
             return Ok(None);
         }
-        let (users, plain, mut namespaces): (Vec<_>, Vec<_>, Vec<String>) = users.into_iter().collect();
+        let mut stated_fields = Vec::new();
+        if self.options.merges_on_this_node {
+            self.merge_with_stored(&mut users).await?;
+        } else if self.options.merges {
+            stated_fields.extend(users.iter().map(|user| user.stated));
+        }
+        let mut rows = Vec::with_capacity(users.len());
+        let mut plain = Vec::with_capacity(users.len());
+        let mut namespaces = Vec::with_capacity(users.len());
+        for user in users {
+            rows.push((user.user_id, user.record));
+            plain.push(user.plain_password);
+            namespaces.push(user.namespace);
+        }
         if namespaces.iter().all(String::is_empty) {
             namespaces.clear();
         }
@@ -297,15 +345,16 @@ impl ImportTask {
             Some(source) => Command::from(command::BootstrapUsers {
                 owner,
                 source,
-                rows: users,
+                rows,
                 namespaces,
                 is_last: false,
             }),
             None => Command::from(command::ImportUsers {
                 owner,
-                rows: users,
+                rows,
                 namespaces,
                 on_conflict: self.options.on_conflict,
+                stated_fields,
             }),
         };
         // A batch that was cut short because the upload broke off is another one than the whole batch.
@@ -313,6 +362,8 @@ impl ImportTask {
             request_id: store::import_request_id(&self.id, &format!("{first_row}+{row_count}")),
             ..self.author.clone()
         };
+        // Rows that this node has merged would become outdated while they wait.
+        let can_wait = !self.options.merges_on_this_node;
         let deadline = Instant::now() + QUORUM_TIMEOUT;
         loop {
             let result = self.admin.cluster.write_once(&options, command.clone()).await;
@@ -323,7 +374,7 @@ impl ImportTask {
                         reason: UnavailableReason::NoQuorum,
                         ..
                     },
-                ) if Instant::now() < deadline => tokio::time::sleep(QUORUM_RETRY).await,
+                ) if can_wait && Instant::now() < deadline => tokio::time::sleep(QUORUM_RETRY).await,
                 result => {
                     let WriteResponse { outcome, first_attempt } = result?;
                     if let Some(first) = first_attempt {

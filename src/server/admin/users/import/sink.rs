@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use crate::admin::error::AdminError;
 use crate::fields::Violation;
+use crate::store::StatedFields;
 use crate::text::printable;
 use crate::wire::pb::v1::BadRow;
 
@@ -51,6 +52,7 @@ pub(super) struct FileRow {
     pub(super) last_login: Value,
     /// The format says that `password` is plain text, whatever it looks like.
     pub(super) is_plain: bool,
+    pub(super) stated: StatedFields,
 }
 
 /// Reports the column of the first violation, and the reasons of all.

@@ -94,6 +94,7 @@ pub(super) async fn make_change(node: &TestNode, change: &Change, now: Duration)
             rows: vec![(place.id.to_owned(), place.new_user(rights, now).await)],
             on_conflict: OnConflict::Replace,
             namespaces: Vec::new(),
+            stated_fields: Vec::new(),
         }),
         Change::SetRights(place, rights) => {
             let user = place.new_user(rights, now).await;

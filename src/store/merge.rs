@@ -1,0 +1,72 @@
+//! Merges a row of an import with the stored user.
+
+use serde::{Deserialize, Serialize};
+
+use crate::auth::{NewUser, UserRecord};
+
+/// From this cluster version on, apply merges the rows of an import.
+pub const MERGE_VERSION: u32 = 3;
+
+/// A field of a user that a file can have a column for. The log stores these numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UserField {
+    Password = 0,
+    IsSuperuser = 1,
+    Disabled = 2,
+    ExpiresAt = 3,
+    Attributes = 4,
+    Acl = 5,
+    ClientId = 6,
+    Groups = 7,
+    OldPassword = 8,
+}
+
+/// The fields that a row has a column for, even if its cell is empty.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct StatedFields(u32);
+
+impl StatedFields {
+    pub const fn insert(&mut self, field: UserField) {
+        self.0 |= 1 << field as u32;
+    }
+
+    const fn lacks(self, field: UserField) -> bool {
+        self.0 & (1 << field as u32) == 0
+    }
+
+    /// Returns a user with the stated fields of `row`, and the other fields of `stored`.
+    pub fn merge(self, row: &NewUser, stored: &UserRecord) -> NewUser {
+        let mut user = row.clone();
+        // Only the user of a certificate can lack this column. Its password is the pin.
+        if self.lacks(UserField::Password) {
+            user.password.clone_from(&stored.password);
+        }
+        if self.lacks(UserField::IsSuperuser) {
+            user.is_superuser = stored.is_superuser;
+        }
+        if self.lacks(UserField::Disabled) {
+            user.disabled = stored.disabled;
+        }
+        if self.lacks(UserField::ExpiresAt) {
+            user.expires_at = stored.expires_at;
+        }
+        if self.lacks(UserField::Attributes) {
+            user.attributes.clone_from(&stored.attributes);
+        }
+        if self.lacks(UserField::Acl) {
+            user.acl.clone_from(&stored.acl);
+        }
+        if self.lacks(UserField::ClientId) {
+            user.client_id.clone_from(&stored.client_id);
+        }
+        if self.lacks(UserField::Groups) {
+            user.groups.clone_from(&stored.groups);
+        }
+        // A new password ends a rotation, as it does in an update.
+        if self.lacks(UserField::OldPassword) && user.password == stored.password {
+            user.old_password.clone_from(&stored.old_password);
+        }
+        user
+    }
+}
