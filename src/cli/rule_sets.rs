@@ -3,7 +3,7 @@
 use clap::Args;
 
 use super::options::{GlobalOptions, NamespaceOption};
-use super::output::{fields, table, time};
+use super::output::{fields, table, time, warn};
 use super::rules::rule_table;
 use crate::wire::Client;
 use crate::wire::pb::v1::rule_set::Kind;
@@ -101,6 +101,7 @@ pub(super) async fn set(
         request_id: global.request_id(),
     };
     let changed = global.connect().await?.rule_sets().set(request).await?;
+    warn(&changed.get_ref().warnings);
     global.show(changed.get_ref(), |changed| {
         format!(
             "{} the rules of {owner} (revision {}){}",

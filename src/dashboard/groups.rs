@@ -13,7 +13,7 @@ use super::permissions::{read_rules, rule_lines, rules_field};
 use super::request::Session;
 use super::ui::{Button, Field, FormErrors, empty_state, hidden, link, primary_link, table, text};
 use super::{format, urls};
-use crate::admin::{AdminError, ChainName, chain_or_global, op};
+use crate::admin::{AdminError, ChainName, User, chain_or_global, op};
 use crate::auth::RuleSetKind;
 
 const PAGE_SIZE: i32 = 50;
@@ -173,12 +173,16 @@ pub(super) async fn save(
         read_rules(&input, &mut errors),
     )];
     if errors.is_empty() {
+        let flash = match session.admin().empty_group_hint(&call, &query.namespace, &sets).await {
+            Some(hint) => Flash::warning(format!("Rules saved. {hint}")),
+            None => Flash::new("Rules saved."),
+        };
         errors = match session
             .admin()
             .set_rule_sets(&call, &query.namespace, sets, false)
             .await
         {
-            Ok(_) => return Ok(Flash::new("Rules saved.").redirect(&query.url("/groups", &query.kind, ""))),
+            Ok(_) => return Ok(flash.redirect(&query.url("/groups", &query.kind, ""))),
             Err(AdminError::RevisionMismatch { actual, .. }) => {
                 revision = actual;
                 FormErrors::general("This name has other rules by now. Save again to replace them.")
@@ -188,4 +192,22 @@ pub(super) async fn save(
         };
     }
     Ok(page(&session, &query, revision, &input, &errors))
+}
+
+/// Adds a hint to the message about a saved user for each of its groups that has no rules.
+pub(super) fn warn_of_groups_without_rules(session: &Session, mut flash: Flash, user: &User) -> Flash {
+    let owner = user.key.owner();
+    let Ok(call) = session.call(op::ListRuleSets, ChainName(owner.chain().to_owned())) else {
+        return flash;
+    };
+    for group in &user.groups {
+        let rules = session
+            .admin()
+            .get_rule_set(&call, owner.namespace(), RuleSetKind::Group, group);
+        if matches!(rules, Err(AdminError::NotFound { .. })) {
+            flash.is_warning = true;
+            flash.text += format!(" The group “{group}” has no rules, so it has no effect.").as_str();
+        }
+    }
+    flash
 }

@@ -10,6 +10,7 @@ use super::addresses::unlock_receipt;
 use super::authenticator_details::AuthenticatorDetails;
 use super::flash::Flash;
 use super::form::FormData;
+use super::groups::warn_of_groups_without_rules;
 use super::page_error::PageError;
 use super::permissions::{read_rules, rule_lines, rules_field};
 use super::request::Session;
@@ -237,9 +238,13 @@ pub(super) async fn create(
     };
     if errors.is_empty() {
         errors = match session.admin().create_user(&call, draft).await {
-            Ok(user) if user.generated.is_some() => return Ok(password_page(&session, &authenticator, &user, "")),
+            Ok(user) if user.generated.is_some() => {
+                let hints = warn_of_groups_without_rules(&session, Flash::new(""), &user);
+                return Ok(password_page(&session, &authenticator, &user, &hints.text));
+            }
             Ok(user) => {
                 let flash = Flash::new(format!("{} can log in.", user.key.user_id));
+                let flash = warn_of_groups_without_rules(&session, flash, &user);
                 return Ok(flash.redirect(&urls::of_owner(&user.key.owner(), "/users")));
             }
             Err(AdminError::AlreadyExists { .. }) => FormErrors::new("user_id", "already exists"),
@@ -400,6 +405,7 @@ pub(super) async fn update(
                     ),
                     None => Flash::new(text),
                 };
+                let flash = warn_of_groups_without_rules(&session, flash, &saved);
                 return Ok(flash.redirect(&urls::of_owner(owner, "/users")));
             }
             Err(AdminError::RevisionMismatch { .. }) => {

@@ -14,6 +14,12 @@ impl Store {
         self.get(&key::rule_set(chain, namespace, kind, name))
     }
 
+    /// Whether the set exists. Its rules are not decoded.
+    pub fn has_rule_set(&self, chain: &str, namespace: &str, kind: RuleSetKind, name: &str) -> bool {
+        self.view()
+            .read(&key::rule_set(chain, namespace, kind, name), |bytes| bytes.is_some())
+    }
+
     /// Up to `limit` sets of the kind of `after` that follow its name, and the number of all sets of that kind.
     pub fn rule_sets(&self, after: &RuleSetKey, limit: usize) -> (Vec<(RuleSetKey, RuleSet)>, u64) {
         let (view, table) = (

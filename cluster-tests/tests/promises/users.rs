@@ -1,5 +1,7 @@
 //! Management of users.
 
+mod lists;
+
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 

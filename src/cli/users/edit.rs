@@ -5,6 +5,8 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgAction, Args};
 use pbjson_types::{FieldMask, Timestamp};
 
+use super::list_edits::ListEdits;
+use super::list_hints::warn_of_groups_without_rules;
 use super::namesakes;
 use crate::cli::input;
 use crate::cli::names::resolve_authenticator;
@@ -87,6 +89,7 @@ pub(in crate::cli) struct NewUserOptions {
 #[command(after_help = "\
 Examples:
   portcullis user update ann --ask-password
+  portcullis user update ann --add-group sensors --remove-group trial
   portcullis user update ann --disabled true")]
 pub(in crate::cli) struct UserChanges {
     /// User name
@@ -132,6 +135,8 @@ pub(in crate::cli) struct UserChanges {
     /// Remove all rules
     #[arg(long, conflicts_with = "rules")]
     no_rules: bool,
+    #[command(flatten)]
+    lists: ListEdits,
     #[command(flatten)]
     pub(super) database: DatabaseOptions,
     #[command(flatten)]
@@ -184,7 +189,9 @@ pub(super) async fn create(mut options: NewUserOptions, global: &GlobalOptions) 
         }),
         request_id: global.request_id(),
     };
-    Ok(client.users().create(request).await?.into_inner())
+    let user = client.users().create(request).await?.into_inner();
+    warn_of_groups_without_rules(&client, &user, &user.groups).await;
+    Ok(user)
 }
 
 pub(super) async fn update(options: UserChanges, global: &GlobalOptions) -> anyhow::Result<User> {
@@ -217,7 +224,7 @@ pub(super) async fn update(options: UserChanges, global: &GlobalOptions) -> anyh
         request_id: global.request_id(),
     };
     let client = global.connect().await?;
-    let user = client.users().update(request).await?.into_inner();
+    let user = options.lists.update(&client, request).await?;
     let differs = |other: &User| {
         changed.iter().any(|path| match path.as_str() {
             "client_id" => other.client_id != user.client_id,
@@ -278,9 +285,18 @@ impl UserChanges {
             ("disabled", self.disabled.is_some()),
             ("expires_at", self.expires_at.is_some() || self.never_expires),
             ("client_id", self.client_id.is_some() || self.any_client_id),
-            ("attributes", !self.attributes.is_empty() || self.no_attributes),
-            ("acl", !self.rules.is_empty() || self.no_rules),
-            ("groups", !self.groups.is_empty() || self.no_groups),
+            (
+                "attributes",
+                !self.attributes.is_empty() || self.no_attributes || self.lists.edits_attributes(),
+            ),
+            (
+                "acl",
+                !self.rules.is_empty() || self.no_rules || self.lists.edits_rules(),
+            ),
+            (
+                "groups",
+                !self.groups.is_empty() || self.no_groups || self.lists.edits_groups(),
+            ),
             ("old_password_until", self.end_overlap),
         ];
         let changed = fields.into_iter().filter(|(_, is_changed)| *is_changed);
@@ -330,7 +346,7 @@ fn time(text: &str) -> Result<Timestamp, crate::text::TimeError> {
     })
 }
 
-fn attribute(text: &str) -> anyhow::Result<(String, String)> {
+pub(super) fn attribute(text: &str) -> anyhow::Result<(String, String)> {
     let (key, value) = text.split_once('=').context("`=` is missing")?;
     ensure!(!key.is_empty(), "the key is missing");
     Ok((key.to_owned(), value.to_owned()))

@@ -5,6 +5,8 @@ mod delete;
 mod edit;
 mod export;
 mod import;
+mod list_edits;
+mod list_hints;
 mod lock;
 mod namesakes;
 mod rotate;

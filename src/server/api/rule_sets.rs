@@ -62,8 +62,10 @@ impl RuleSets for Admin {
             .call(op::SetRuleSets, caller, ChainName(chain_or_global(&request.chain)))?
             .request_id(request.request_id)
             .if_revision(revision_from(request.if_revision));
-        let sets = request.sets.into_iter().map(new_set).collect::<Result<_, _>>()?;
+        let sets = request.sets.into_iter().map(new_set).collect::<Result<Vec<_>, _>>()?;
+        let hint = self.empty_group_hint(&call, &request.namespace, &sets).await;
         Ok(pb::SetRuleSetsResponse {
+            warnings: hint.into_iter().collect(),
             revision: self
                 .set_rule_sets(&call, &request.namespace, sets, request.only_new)
                 .await?,

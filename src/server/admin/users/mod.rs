@@ -5,6 +5,7 @@ pub(crate) mod create;
 pub(crate) mod export;
 pub(crate) mod file;
 pub(crate) mod foreign;
+mod groups;
 pub(crate) mod import;
 pub(crate) mod list;
 pub(crate) mod locks;
