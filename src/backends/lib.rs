@@ -12,6 +12,7 @@ mod client_id;
 mod credential_cache;
 mod draft;
 mod egress;
+mod emqx_settings;
 mod expected;
 mod expression;
 mod failures;

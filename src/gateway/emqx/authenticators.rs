@@ -3,9 +3,11 @@
 use pbjson_types::FieldMask;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
+use tonic::Code;
 
 use super::paging::PAGE_SIZE;
-use super::request::{Caller, Reply, bad_request, no_content, ok};
+use super::request::{Caller, EmqxError, Reply, bad_request, no_content, ok};
+use crate::admin::{self, BackendInfo};
 use crate::api::{json_to_struct, struct_to_json};
 use crate::auth::GLOBAL_CHAIN;
 use crate::channel::Channel;
@@ -13,6 +15,9 @@ use crate::wire::pb::v1 as pb;
 use crate::wire::pb::v1::authenticator_status::Status;
 use crate::wire::pb::v1::authenticators_client::AuthenticatorsClient;
 use crate::wire::pb::v1::move_authenticator_request::Position;
+
+/// A PUT is tried this often if another write comes between its read and its write.
+const MAX_ATTEMPTS: usize = 10;
 
 fn client(caller: &Caller) -> AuthenticatorsClient<Channel> {
     AuthenticatorsClient::new(caller.channel.clone())
@@ -47,8 +52,13 @@ pub(super) async fn get(caller: Caller) -> Reply {
 }
 
 pub(super) async fn create(mut caller: Caller) -> Reply {
+    let mut settings: Map<String, Value> = caller.json().await?;
+    let text = |name| settings.get(name).and_then(Value::as_str).unwrap_or_default();
+    if let Some(kind) = admin::kind(text("mechanism"), text("backend")) {
+        read_timeouts(kind, &mut settings)?;
+    }
     let authenticator = Some(pb::Authenticator {
-        settings: Some(json_to_struct(caller.json().await?)),
+        settings: Some(json_to_struct(settings)),
         ..Default::default()
     });
     ok(&flat(
@@ -62,24 +72,57 @@ pub(super) async fn create(mut caller: Caller) -> Reply {
     ))
 }
 
-/// Replaces all that EMQX knows of an authenticator.
+/// Replaces all that EMQX knows of an authenticator, and keeps its other settings.
 pub(super) async fn update(mut caller: Caller) -> Reply {
     let mut settings: Map<String, Value> = caller.json().await?;
     settings.entry("enable").or_insert(true.into());
     settings.entry("precondition").or_insert("".into());
-    let request = pb::UpdateAuthenticatorRequest {
+    let mut attempts = 1;
+    loop {
+        let request = update_request(&caller, settings.clone()).await?;
+        match client(&caller).update(request).await {
+            Ok(_) => return no_content(),
+            Err(error) if error.code() == Code::Aborted && attempts < MAX_ATTEMPTS => attempts += 1,
+            Err(error) => return Err(error.into()),
+        }
+    }
+}
+
+/// Kept secrets are sent back hidden, so the service still refuses to give them to another server.
+async fn update_request(
+    caller: &Caller,
+    mut settings: Map<String, Value>,
+) -> Result<pb::UpdateAuthenticatorRequest, EmqxError> {
+    let request = pb::GetAuthenticatorRequest {
+        id: caller.path("id"),
+        ..Default::default()
+    };
+    let stored = client(caller).get(request).await?.into_inner();
+    if let Some(kind) = admin::kind(&stored.mechanism, &stored.backend) {
+        read_timeouts(kind, &mut settings)?;
+        kind.keep_own_settings(&mut settings, &struct_to_json(stored.settings.unwrap_or_default()));
+    }
+    Ok(pb::UpdateAuthenticatorRequest {
         authenticator: Some(pb::Authenticator {
-            id: caller.path("id"),
+            id: stored.id,
             settings: Some(json_to_struct(settings)),
             ..Default::default()
         }),
         update_mask: Some(FieldMask {
             paths: vec!["settings".into()],
         }),
+        if_revision: stored.revision,
         ..Default::default()
-    };
-    client(&caller).update(request).await?;
-    no_content()
+    })
+}
+
+fn read_timeouts(kind: &BackendInfo, settings: &mut Map<String, Value>) -> Result<(), EmqxError> {
+    let violations = kind.read_emqx_timeouts(settings);
+    if violations.is_empty() {
+        return Ok(());
+    }
+    let reasons: Vec<_> = violations.iter().map(ToString::to_string).collect();
+    Err(bad_request(reasons.join("; ")))
 }
 
 pub(super) async fn delete(caller: Caller) -> Reply {
@@ -203,8 +246,8 @@ fn flat(authenticator: pb::Authenticator) -> Value {
         .into_iter()
         .filter(|(_, value)| value != "")
         .map(|(name, value)| (name.to_owned(), value));
-    let settings = struct_to_json(authenticator.settings.unwrap_or_default())
-        .into_iter()
-        .filter(|(_, value)| !value.is_null());
+    let mut settings = struct_to_json(authenticator.settings.unwrap_or_default());
+    BackendInfo::write_emqx_timeouts(&mut settings);
+    let settings = settings.into_iter().filter(|(_, value)| !value.is_null());
     common.chain(settings).collect()
 }

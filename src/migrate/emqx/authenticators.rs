@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 
 use super::hocon::items;
 use super::term::Term;
-use crate::admin::{ForeignUser, HIDDEN, ParsedSettings, check_precondition, default_id};
+use crate::admin::{ForeignUser, HIDDEN, ParsedSettings, check_precondition, default_id, kind};
 use crate::auth::{GLOBAL_CHAIN, namespace_error};
 use crate::hash::Algorithm;
 use crate::migrate::output::{Output, chain_file, in_file_name};
@@ -141,6 +141,10 @@ impl Authenticators {
         }
         if mechanism == "jwt" {
             settings.entry("leeway").or_insert("0ms".into());
+        }
+        if let Some(kind) = kind(&mechanism, &backend) {
+            // The check below reports a timeout that is out of range.
+            kind.read_emqx_timeouts(&mut settings);
         }
         // HOCON does not tell the text 1234 from the number.
         for (_, value) in settings.iter_mut().filter(|(name, value)| {

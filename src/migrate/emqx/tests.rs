@@ -261,3 +261,23 @@ fn a_listener_without_authentication_makes_both_bodies_require_tickets() {
         assert!(lines.contains("ticket = \"${client_attrs.portcullis}\""));
     }
 }
+
+#[test]
+fn a_timeout_without_a_unit_is_carried_over_as_milliseconds() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("emqx.conf");
+    let settings = r#"authorization.sources = []
+        authentication = [{mechanism = password_based, backend = http, method = get, url = "http://a.test", request_timeout = 50}]"#;
+    std::fs::write(&file, settings).unwrap();
+    let out = folder.path().join("out");
+    let mut output = Output::create(&out).unwrap();
+    let files = EmqxFiles {
+        file,
+        config: None,
+        acl: None,
+    };
+    emqx(&files, &mut output, &|_, _| ()).unwrap();
+    output.finish().unwrap();
+    let written = std::fs::read_to_string(out.join("global.yaml")).unwrap();
+    assert!(written.contains("50ms"), "{written}");
+}
