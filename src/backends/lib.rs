@@ -46,6 +46,7 @@ mod tenants;
 mod testing;
 mod timeouts;
 mod timing;
+mod unfilled;
 
 use portcullis_hash as hash;
 use portcullis_model::{auth, fields, tasks, text};
@@ -71,4 +72,5 @@ pub use self::scram::rewrite_scram_message;
 pub use self::secrets::{named_secrets, names_a_secret};
 pub use self::settings::Settings;
 pub use self::timing::with_dummy_hash;
+pub use self::unfilled::unfilled_secrets;
 pub use crate::fields::Violation;

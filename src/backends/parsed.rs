@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{catalog, egress, secrets, timeouts};
+use super::{catalog, egress, secrets, timeouts, unfilled};
 use crate::auth::AuthenticatorRecord;
 use crate::fields::Violation;
 use crate::hash::Algorithm;
@@ -76,7 +76,13 @@ impl ParsedSettings {
 
     /// What is allowed but unwise about these settings in this authenticator.
     pub fn warnings(&self, record: &AuthenticatorRecord) -> Vec<String> {
-        [self.warnings.clone(), timeouts::warnings(&self.json, record)].concat()
+        let unfilled = self.unfilled_secrets().iter().map(ToString::to_string).collect();
+        [unfilled, self.warnings.clone(), timeouts::warnings(&self.json, record)].concat()
+    }
+
+    /// The secrets that are only a placeholder. Earlier releases have stored such settings.
+    pub fn unfilled_secrets(&self) -> Vec<Violation> {
+        unfilled::unfilled_secrets(&self.mechanism, &self.backend, &self.json)
     }
 
     /// The algorithm that hashes new passwords, if the authenticator has users of its own.

@@ -11,7 +11,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout, timeout_at};
 
 use super::backend::{Context, unavailable};
 use super::instance::{Instance, OpenAuthenticator};
-use super::secrets::doubtful_passwords;
+use super::secrets::{doubtful_passwords, unfilled_source};
 use super::{catalog, jwt};
 use crate::auth::{
     AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, AuthenticatorReport, Chain, Clock, Health, Link,
@@ -213,6 +213,11 @@ impl Reconciler {
 
     /// Opens an unsaved authenticator, and returns the state of its backend.
     pub async fn test_backend(&self, record: &AuthenticatorRecord, limit: Duration) -> Health {
+        let settings = record.settings.clone();
+        let secrets_dir = self.context.secrets_dir.clone();
+        if let Ok(Some(why)) = spawn_blocking(move || unfilled_source(&settings, &secrets_dir)).await {
+            return Health::new(ProviderStatus::Disconnected, why, self.clock().now());
+        }
         let mut health = self.unsaved_health(record, limit).await;
         if health.status != ProviderStatus::Connected {
             let (settings, secrets_dir) = (record.settings.clone(), self.context.secrets_dir.clone());

@@ -193,6 +193,21 @@ pub(super) fn doubtful_passwords(settings: &str, secrets_dir: &Path) -> Vec<Stri
     sources.into_iter().filter_map(doubt).collect()
 }
 
+/// Describes the first named file or variable whose content is only a placeholder. This function reads files.
+pub(super) fn unfilled_source(settings: &str, secrets_dir: &Path) -> Option<String> {
+    for (_, source) in collect("", &serde_json::from_str(settings).unwrap_or_default()) {
+        if let Ok(secret) = source.resolve(secrets_dir)
+            && std::str::from_utf8(secret.expose()).is_ok_and(text::is_unfilled)
+        {
+            let name = String::from(source);
+            return Some(format!(
+                "`{name}` has a placeholder that was not filled in: put the secret there"
+            ));
+        }
+    }
+    None
+}
+
 #[cfg(test)]
 mod tests {
     use std::hash::RandomState;
@@ -238,6 +253,15 @@ mod tests {
         assert_eq!(read(b"pw \n"), Ok((b"pw ".to_vec(), 1)));
         assert_eq!(read(b"\xfc\xa0\n"), Ok((b"\xfc\xa0".to_vec(), 1)));
         assert!(read(&[b'x'; 70_000]).unwrap_err().ends_with("the limit of 64 KiB"));
+    }
+
+    #[test]
+    fn a_file_with_an_unfilled_placeholder_is_named_but_still_read() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("key"), "${JWT_KEY}\n").unwrap();
+        let why = super::unfilled_source(r#"{"secret": "file:key"}"#, dir.path()).unwrap();
+        assert!(why.contains("`file:key`") && !why.contains("JWT_KEY"), "{why}");
+        assert!(parse("file:key").unwrap().resolve(dir.path()).is_ok());
     }
 
     #[test]

@@ -106,6 +106,13 @@ async fn a_mistake_names_its_file_and_line_and_changes_nothing() -> Result<()> {
         ),
         ("main.yaml", FILE, "# nothing", "only empty files"),
         ("users.csv", "eve,pw", "eve,", "users.csv:3:"),
+        ("users.csv", "eve,pw", "eve,${EVE_PASSWORD}", "users.csv:3:"),
+        (
+            "main.yaml",
+            "0123456789abcdef0123456789abcdef",
+            "${TOKEN_SECRET}",
+            "main.yaml:6: `authenticators[0].settings.secret`: has a placeholder",
+        ),
         ("names.ndjson", "allow all", "permit all", "names.ndjson:1:"),
     ] {
         write_files(folder.path())?;

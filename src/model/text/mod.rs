@@ -13,6 +13,7 @@ mod printable;
 mod redact;
 mod secret;
 mod time;
+mod unfilled;
 mod yes_no;
 
 pub use self::bounded::{
@@ -28,4 +29,5 @@ pub use self::printable::{is_direction_control, printable, printable_lines};
 pub use self::redact::{shown_address, shown_path, without_value};
 pub use self::secret::{ascii_key, decode_base64, key, password, read_key_file, secret_readings, without_line_end};
 pub use self::time::{TimeError, parse_time};
+pub use self::unfilled::{has_double_braces, has_unfilled, is_unfilled};
 pub use self::yes_no::parse_yes_no;

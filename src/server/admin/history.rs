@@ -348,6 +348,7 @@ impl Admin {
         );
         self.check_references(&options.by, &old.key, before.as_ref(), &after)?;
         self.check_hash_cost(&after)?;
+        AdminError::unless_empty(after.unfilled_secrets())?;
         let Some(present) = present else {
             warnings.push(
                 "The authenticator is now the last of its chain. Users that were deleted with it are not restored."

@@ -95,6 +95,8 @@ pub(crate) fn check_settings(
         .and_then(|stored| serde_json::from_str(stored.text()).ok())
         .unwrap_or_default();
     let schema = schema_of(mechanism, backend).unwrap_or(&Value::Null);
+    // Stored secrets are still hidden here, so an old placeholder does not block a change of other settings.
+    violations.extend(backends::unfilled_secrets(mechanism, backend, &settings));
     let mut restored = Vec::new();
     visit_hidden(schema, "settings", &mut settings, Some(&originals), &mut |hidden| {
         if !hidden.mask.hides(hidden.value) {

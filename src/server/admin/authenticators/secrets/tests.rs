@@ -381,3 +381,31 @@ fn settings_that_are_missing_in_the_schema_are_hidden() {
     let schema = json!({"oneOf": [{"properties": {"a": {}}}, {"properties": {"b": {}}}]});
     assert_eq!(hide(r#"{"b":1,"c":2}"#, Some(&schema), Role::Admin), r#"{"b":1}"#);
 }
+
+#[test]
+fn an_unfilled_placeholder_is_refused_as_any_secret() {
+    for (kind, settings) in with_secrets() {
+        let shown = seen(&record(kind, &settings), Role::Editor).to_string();
+        for placeholder in ["${FROM_CI}", "${{ secrets.FROM_CI }}", "{{ .Values.fromCi }}"] {
+            let unfilled = serde_json::from_str(&shown.replace(HIDDEN, placeholder)).unwrap();
+            let refusals = whys(sent(kind, unfilled, None));
+            let named = refusals.iter().filter(|why| why.contains("placeholder"));
+            assert_eq!(named.count(), shown.matches(HIDDEN).count(), "{refusals:?}");
+        }
+    }
+    let request = json!({"method": "get", "url": "https://a.test", "headers": {"x-user": "${username}"}});
+    assert!(sent(HTTP, request, None).is_ok());
+}
+
+#[test]
+fn a_stored_unfilled_placeholder_gets_a_warning_and_blocks_no_other_change() {
+    let stored = record(("jwt", ""), &json!({"algorithm": "hmac-based", "secret": "${FROM_CI}"}));
+    let warnings = ParsedSettings::stored(&stored).warnings(&stored).concat();
+    assert!(
+        warnings.contains("not filled in") && !warnings.contains("FROM_CI"),
+        "{warnings}"
+    );
+    let mut settings = seen(&stored, Role::Editor);
+    settings["from"] = "username".into();
+    assert!(sent(("jwt", ""), settings, Some(&stored)).is_ok());
+}

@@ -23,7 +23,7 @@ pub(super) fn is_null(text: &str) -> bool {
     matches!(text, "NULL" | "null" | "\\N" | "[NULL]" | "(null)" | "<null>")
 }
 
-/// What programs and people write for a password that is missing, hidden or locked. Others could guess it.
+/// What programs and people write for a password that is missing, hidden, locked or not filled in. Others could guess it.
 pub(super) fn is_placeholder(text: &str) -> bool {
     const WORDS: [&str; 8] = ["none", "nan", "na", "n/a", "undefined", "redacted", "hidden", "masked"];
     let word = text.trim_matches(['[', ']', '<', '>']);
@@ -31,6 +31,7 @@ pub(super) fn is_placeholder(text: &str) -> bool {
     // Django marks a user without a password in this way.
     let random = text.strip_prefix('!').filter(|rest| rest.len() == 40);
     is_mask
+        || crate::text::is_unfilled(text)
         || WORDS.iter().any(|known| known.eq_ignore_ascii_case(word))
         || random.is_some_and(|rest| rest.bytes().all(|byte| byte.is_ascii_alphanumeric()))
 }
