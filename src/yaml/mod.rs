@@ -1,6 +1,7 @@
 //! The YAML of `apply`: reads it with the line of each value, and writes it.
 
 mod read;
+mod tabs;
 #[cfg(test)]
 mod tests;
 mod write;

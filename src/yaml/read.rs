@@ -7,6 +7,10 @@ use serde_json::{Map, Value};
 use yaml_rust2::parser::{Event, Parser};
 use yaml_rust2::scanner::TScalarStyle;
 
+use super::tabs::without_tabs_after_keys;
+use crate::text::with_line_feeds;
+
+const NEEDS_QUOTES: &str = "aliases and tags are not supported: put a value that begins with `*`, `&` or `!` in quotes";
 const MAX_DEPTH: usize = 24;
 /// Each value keeps its path, which contains the keys above it.
 const MAX_PATH_BYTES: usize = 1024;
@@ -23,9 +27,24 @@ pub struct Document {
     pub value: Value,
     /// By paths such as `authenticators[0].settings.server`.
     lines: HashMap<String, usize>,
+    /// The key is the number of the line.
+    comments: HashMap<usize, CommentedLine>,
+}
+
+#[derive(Debug)]
+struct CommentedLine {
+    content: String,
+    /// The comment includes its `#`.
+    comment: String,
 }
 
 impl Document {
+    /// The comment that directly follows the unquoted `value` at a path. Its author may have meant it as a part of the value.
+    pub fn comment_after(&self, path: &str, value: &str) -> Option<&str> {
+        let line = self.comments.get(self.lines.get(path)?)?;
+        line.content.ends_with(value).then_some(&line.comment)
+    }
+
     /// The line of the value at a path, or else of the nearest one around it, with the length of that one's path.
     pub fn line_of(&self, path: &str) -> (usize, usize) {
         let ends = path.match_indices(['.', '[']).map(|(at, _)| at).chain([path.len()]);
@@ -37,8 +56,10 @@ impl Document {
 
 /// An empty document is null.
 pub fn read(text: &str) -> Result<Document, YamlError> {
+    let text = with_line_feeds(text);
+    let text = without_tabs_after_keys(&text);
     let mut reader = Reader {
-        parser: Parser::new_from_str(text),
+        parser: Parser::new_from_str(&text),
         lines: HashMap::new(),
         line: 1,
     };
@@ -49,6 +70,7 @@ pub fn read(text: &str) -> Result<Document, YamlError> {
                 return Ok(Document {
                     value,
                     lines: reader.lines,
+                    comments: comments(&text),
                 });
             }
             Event::StreamStart | Event::DocumentStart | Event::DocumentEnd | Event::Nothing => {}
@@ -69,6 +91,27 @@ pub fn read(text: &str) -> Result<Document, YamlError> {
     }
 }
 
+fn comments(text: &str) -> HashMap<usize, CommentedLine> {
+    let mut comments = HashMap::new();
+    for (number, line) in (1..).zip(text.lines()) {
+        if let Some(start) = [" #", "\t#"].into_iter().filter_map(|mark| line.find(mark)).min() {
+            let (content, comment) = line.split_at(start);
+            let content = content.trim().to_owned();
+            let comment = comment.trim().to_owned();
+            comments.insert(number, CommentedLine { content, comment });
+        }
+    }
+    comments
+}
+
+/// The errors of the parser have no kinds, only texts.
+fn explain(error: &str) -> String {
+    if ["anchor", " tag", "handle"].iter().any(|word| error.contains(word)) {
+        return NEEDS_QUOTES.to_owned();
+    }
+    format!("invalid YAML: {error}")
+}
+
 struct Reader<'a> {
     parser: Parser<Chars<'a>>,
     lines: HashMap<String, usize>,
@@ -80,7 +123,7 @@ impl Reader<'_> {
     fn next(&mut self) -> Result<Event, YamlError> {
         let (event, place) = self.parser.next_token().map_err(|error| YamlError {
             line: error.marker().line(),
-            why: format!("invalid YAML: {}", error.info()),
+            why: explain(error.info()),
         })?;
         self.line = place.line();
         Ok(event)
@@ -101,11 +144,12 @@ impl Reader<'_> {
         }
         self.lines.entry(path.to_owned()).or_insert(self.line);
         match event {
+            Event::Scalar(text, TScalarStyle::Plain, 1.., _) if text.is_empty() => Err(self.error(NEEDS_QUOTES)),
             Event::Scalar(text, TScalarStyle::Plain, _, None) => Ok(plain(text)),
             Event::Scalar(text, _, _, None) => Ok(text.into()),
             Event::SequenceStart(_, None) => self.list(path, depth),
             Event::MappingStart(_, None) => self.map(path, depth),
-            _ => Err(self.error("aliases (`*`) and tags (`!`) are not supported; if this is text, put it in quotes")),
+            _ => Err(self.error(NEEDS_QUOTES)),
         }
     }
 
@@ -122,14 +166,17 @@ impl Reader<'_> {
     fn map(&mut self, path: &str, depth: usize) -> Result<Value, YamlError> {
         let mut fields = Map::new();
         loop {
-            let key = match self.next()? {
-                Event::MappingEnd => return Ok(fields.into()),
-                Event::Scalar(key, ..) if fields.contains_key(&key) => {
-                    return Err(self.error(format!("`{key}` is there twice")));
-                }
-                Event::Scalar(key, ..) => key,
-                _ => return Err(self.error("a key must be text; put a value that begins with `{` in quotes")),
-            };
+            let key =
+                match self.next()? {
+                    Event::MappingEnd => return Ok(fields.into()),
+                    Event::Scalar(key, ..) if fields.contains_key(&key) => {
+                        return Err(self.error(format!("`{key}` is there twice")));
+                    }
+                    Event::Scalar(key, ..) => key,
+                    _ => return Err(self.error(
+                        "a key must be text; fill in a `{{ … }}`, and put another value that begins with `{` in quotes",
+                    )),
+                };
             let path = if path.is_empty() {
                 key.clone()
             } else {
@@ -137,8 +184,12 @@ impl Reader<'_> {
             };
             self.lines.insert(path.clone(), self.line);
             let (line, event) = (self.line, self.next()?);
+            if matches!(&event, Event::Scalar(text, ..) if text.is_empty()) {
+                // The parser places an empty value at the next token, which can be on a later line.
+                self.line = line;
+            }
             // In `{secret: a,b}`, the end of the secret would be such a key. So the error does not name it.
-            if matches!(&event, Event::Scalar(text, TScalarStyle::Plain, ..) if text.is_empty()) {
+            if matches!(&event, Event::Scalar(text, TScalarStyle::Plain, 0, None) if text.is_empty()) {
                 return Err(YamlError { line, why: "a key has no value: write `[]` for an empty list, and put a value with a comma or a `#` in quotes".into() });
             }
             fields.insert(key, self.value(event, &path, depth + 1)?);

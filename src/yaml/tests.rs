@@ -35,6 +35,12 @@ fn what_would_be_misread_or_explode_is_refused_with_its_line() {
         ("a: 1\nb: 2\na: 3", 3, "twice"),
         ("a: 1\nb: {secret: abc,def}", 2, "no value"),
         ("a: &x [1]\nb: *x", 2, "aliases"),
+        ("a: !clientid.startsWith('x')\nb: 1", 1, "`!` in quotes"),
+        ("a: !clientid.startsWith(\"x\")\nb: 1", 1, "`!` in quotes"),
+        ("a: !(x == 1)\nb: 1", 1, "`!` in quotes"),
+        ("a: ******\nb: 1", 1, "`!` in quotes"),
+        ("a: &secret\nb: 1", 1, "`!` in quotes"),
+        ("a: {{ .Values.a }}", 1, "fill in"),
         ("a: 1\n---\nb: 2", 3, "second document"),
         ("a:\n  b: 1\n c: 2", 3, "invalid YAML"),
         (&"- ".repeat(100_000), 1, "nested"),
@@ -43,4 +49,13 @@ fn what_would_be_misread_or_explode_is_refused_with_its_line() {
         let error = read(text).unwrap_err();
         assert!(error.line == line && error.why.contains(why), "{error}");
     }
+}
+
+#[test]
+fn a_tab_can_follow_a_key_and_stays_inside_of_a_value() {
+    let document = read("é:\tone\r\nb: |\r\n  é:\ty\r\nc:\t\t'x:\ty'\r\nd:\t{e:\t-1}").unwrap();
+    assert_eq!(
+        document.value,
+        json!({"é": "one", "b": "é:\ty\n", "c": "x:\ty", "d": {"e": -1}})
+    );
 }

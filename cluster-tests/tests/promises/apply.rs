@@ -22,7 +22,7 @@ authenticators:
       password_hash_algorithm: {name: sha256}
     users: [users.csv]
 rules:
-  - allow all devices/${username}/#
+  - allow all devices/${username}/# # a comment
   - 'deny subscribe #'
 groups:
   staff: [allow all staff]
@@ -91,6 +91,10 @@ async fn a_mistake_names_its_file_and_line_and_changes_nothing() -> Result<()> {
             "gruops:\n",
             "main.yaml:16: `gruops`: is not known; did you mean `groups`?",
         ),
+        ("main.yaml", "'deny subscribe #'", "deny subscribe eq #", "is cut off"),
+        ("main.yaml", "'deny subscribe #'", "deny all \"eq #\"", "is cut off"),
+        ("main.yaml", "'deny subscribe #'", "deny all a/ # qos=1", "is cut off"),
+        ("main.yaml", "1500ms", "5", "timeout`: must have a unit"),
         ("main.yaml", "  acme:", "  a/b:", "main.yaml:20:"),
         (
             "main.yaml",
@@ -145,6 +149,12 @@ async fn a_mistake_names_its_file_and_line_and_changes_nothing() -> Result<()> {
             "{part} in {shown}"
         );
     }
+
+    fs::write(folder.path().join("main.yaml"), format!("chain: Global\n{FILE}"))?;
+    shell
+        .refused(&format!("{apply} --dry-run"), "did you mean `global`?")
+        .await?;
+    write_files(folder.path())?;
 
     shell.text(&apply).await?;
     assert_eq!(

@@ -38,6 +38,9 @@ const SETTINGS: [&str; 7] = [
     "exempt_networks",
 ];
 
+const CUT_OFF_RULE: &str = "is cut off at ` #`, which begins a comment in YAML. Put the rule in single quotes, \
+    and a topic with spaces in double quotes, as in 'deny all \"eq #\"'";
+
 #[derive(Default)]
 pub(super) struct Files {
     pub(super) state: pb::DeclaredState,
@@ -227,6 +230,11 @@ impl Files {
 
     fn authenticators(&mut self, chain: &mut pb::DeclaredChain, place: &Place, value: &Value) {
         for (place, value) in self.mistakes.list(place, value) {
+            if value.get("timeout").is_some_and(Value::is_number) {
+                self.mistakes
+                    .add(&place.key("timeout"), "must have a unit, as in `5s` or `500ms`");
+                continue;
+            }
             let fields = self
                 .mistakes
                 .entries(&place, value)
@@ -295,7 +303,7 @@ impl Files {
     }
 
     fn rules(&mut self, place: &Place, value: &Value) -> Vec<pb::AclRule> {
-        let parse = |value: &Value| {
+        let parse = |place: &Place, value: &Value| {
             let line = value
                 .as_str()
                 .ok_or("must be one line, such as `allow publish a/#`; quote a rule that contains `: `")?;
@@ -303,15 +311,33 @@ impl Files {
                 Err(_) if line.split_whitespace().count() == 2 => {
                     Err("has no topic; if it is `#`, put the whole rule in quotes".to_owned())
                 }
+                _ if place
+                    .comment_after(line)
+                    .is_some_and(|comment| is_cut_off(line, comment)) =>
+                {
+                    Err(CUT_OFF_RULE.to_owned())
+                }
                 rule => rule.map(Into::into),
             }
         };
         self.mistakes
             .list(place, value)
             .into_iter()
-            .filter_map(|(place, value)| self.mistakes.take(&place, parse(value)))
+            .filter_map(|(place, value)| self.mistakes.take(&place, parse(&place, value)))
             .collect()
     }
+}
+
+/// Whether the `#` of a comment was probably meant as the end of the rule's topic.
+fn is_cut_off(line: &str, comment: &str) -> bool {
+    let is_valid_with_comment = format!("{line} {comment}").parse::<AclRule>().is_ok();
+    let Ok(rule) = line.parse::<AclRule>() else {
+        return is_valid_with_comment;
+    };
+    if rule.topic.ends_with('#') {
+        return false;
+    }
+    rule.topic == "eq" || !is_valid_with_comment
 }
 
 pub(super) fn text(value: &Value) -> Result<&str, &'static str> {

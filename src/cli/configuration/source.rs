@@ -42,6 +42,11 @@ impl Place {
         self.source.0.with_file_name("").join(name)
     }
 
+    /// The comment that directly follows this value, if the value has no quotes.
+    pub(super) fn comment_after(&self, value: &str) -> Option<&str> {
+        self.source.1.comment_after(&self.path, value)
+    }
+
     /// `FILE:LINE`
     pub(super) fn line(&self) -> String {
         let (file, document) = &*self.source;

@@ -15,6 +15,7 @@ use crate::store::{Role, SettingsChange, VersionContent, VersionedObject, comman
 use crate::wire::pb::v1::planned_change::Action;
 use crate::wire::pb::v1::{ApplyRequest, ApplyResponse, DeclaredRules, PlannedChange};
 use portcullis_model::auth::AuthenticatorFeed as _;
+use portcullis_model::fields::closest;
 
 /// Each has its settings checked, and that can take milliseconds.
 const MAX_AUTHENTICATORS: usize = 500;
@@ -150,12 +151,30 @@ impl Plan<'_> {
                 )],
             );
         }
+        self.warn_of_similar_chain(name);
         // Rules need their chain, so they come after its first authenticator and before the deletion of its last.
         let ids = self.authenticators(name, path, chain.authenticators)?;
         self.chain_rules(name, path, chain.rules);
         self.rule_sets(name, path, chain.rule_sets);
         self.order(name, &ids);
         Ok(())
+    }
+
+    fn warn_of_similar_chain(&mut self, name: &str) {
+        let chains = self.admin.chains();
+        if chains.iter().any(|chain| chain == name) {
+            return;
+        }
+        // The names of listeners often differ in one character, so only `global` is checked for typing errors.
+        let other_case = chains
+            .iter()
+            .map(String::as_str)
+            .find(|chain| chain.eq_ignore_ascii_case(name));
+        if let Some(meant) = other_case.or_else(|| closest(name, &[GLOBAL_CHAIN])) {
+            self.warnings.push(format!(
+                "`{name}` is a new chain, which the clients of `{meant}` do not use; did you mean `{meant}`?"
+            ));
+        }
     }
 
     fn settings(&mut self, old: &ClusterSettings, change: SettingsChange) -> Result<(), AdminError> {
