@@ -26,6 +26,12 @@ impl Store {
         self.get(&key::deleted_rule_set(&record))
     }
 
+    /// The revision of the last such deletion; 0: there was none.
+    pub fn last_rule_set_deletion(&self) -> u64 {
+        let deleted: Vec<RuleSet> = self.view().list(key::DELETED_RULE_SETS).unwrap_or_default();
+        deleted.iter().map(|set| set.revision).max().unwrap_or(0)
+    }
+
     /// The versions of all objects that a change has touched.
     pub fn versions_at(&self, revision: u64) -> Vec<Version> {
         let keys = self.view().keys_with(&key::version(revision, &[])).unwrap_or_default();

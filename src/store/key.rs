@@ -49,7 +49,7 @@ pub(super) const LOGINS_SINCE: u8 = 23;
 /// The revision at which each object was last applied from a configuration, by the key of its record.
 const APPLIED: u8 = 24;
 /// Who has deleted the rules of a group or a namespace, as a set without rules, by the key that its record had.
-const DELETED_RULE_SETS: u8 = 25;
+pub(super) const DELETED_RULE_SETS: u8 = 25;
 /// When a cluster with authenticators was finalised to the version with tickets; one record.
 pub(super) const UPGRADED_TO_TICKETS: u8 = 26;
 /// The moment from which the logins at each authenticator are valid.

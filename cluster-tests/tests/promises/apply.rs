@@ -8,6 +8,8 @@ use serde_json::json;
 
 use super::json_api::{send, start};
 
+mod conflicts;
+
 const FILE: &str = "\
 settings:
   max_staleness: 90s

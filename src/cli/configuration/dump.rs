@@ -60,10 +60,13 @@ pub(in crate::cli) async fn dump(
     std::fs::create_dir_all(&folder).with_context(|| format!("cannot create `{}`", shown_path(&folder)))?;
     let mut written = Vec::new();
     for (name, fields) in [settings].into_iter().chain(chains) {
-        let revision = [("revision".to_owned(), state.revision.into())];
+        let mut origin = vec![("revision".to_owned(), state.revision.into())];
+        if !state.cluster_id.is_empty() {
+            origin.push(("cluster_id".to_owned(), state.cluster_id.clone().into()));
+        }
         let (path, text) = (
             folder.join(name),
-            yaml::write(&revision.into_iter().chain(fields).collect()),
+            yaml::write(&origin.into_iter().chain(fields).collect()),
         );
         let checksum = checksum(&text);
         if earlier.contains(&path) {
@@ -94,7 +97,10 @@ pub(in crate::cli) async fn dump(
 /// Of what a text declares: its layout, its comments and its revision do not count.
 fn checksum(text: &str) -> String {
     let mut value = yaml::read(text).unwrap_or_default().value;
-    value.as_object_mut().map(|fields| fields.remove("revision"));
+    if let Some(fields) = value.as_object_mut() {
+        fields.remove("revision");
+        fields.remove("cluster_id");
+    }
     value.sort_all_objects();
     hex::encode(Sha256::digest(value.to_string()))
         .chars()

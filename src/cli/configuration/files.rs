@@ -1,6 +1,6 @@
 //! Turns YAML files into a declared state, and remembers where each part of it stands.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use serde_json::Value;
@@ -11,11 +11,13 @@ use super::users::UserFile;
 use crate::auth::{AclRule, GLOBAL_CHAIN};
 use crate::cli::authenticators::from_object;
 use crate::cli::options::duration;
+use crate::cli::output::note;
 use crate::wire::pb::v1 as pb;
 use crate::wire::pb::v1::cluster_settings::NoAuthenticator;
 
-const KEYS: [&str; 12] = [
+const KEYS: [&str; 13] = [
     "revision",
+    "cluster_id",
     "settings",
     "chain",
     "authenticators",
@@ -48,6 +50,8 @@ pub(super) struct Files {
     pub(super) lists: Vec<ListFile>,
     /// By the path in `state`.
     places: BTreeMap<String, Place>,
+    /// The clusters from which the files were dumped.
+    cluster_ids: BTreeSet<String>,
     mistakes: Mistakes,
 }
 
@@ -58,6 +62,11 @@ impl Files {
             files.document(&place, &value);
         }
         std::mem::take(&mut files.mistakes).check()?;
+        if files.cluster_ids.len() > 1 && files.state.revision > 0 {
+            note("warning: the files are dumps of different clusters, so their `revision` is ignored");
+            files.state.revision = 0;
+        }
+        files.state.cluster_id = files.cluster_ids.pop_first().unwrap_or_default();
         Ok(files)
     }
 
@@ -118,6 +127,10 @@ impl Files {
                         .filter(|known| *known > 0)
                         .min()
                         .unwrap_or(0);
+                }
+                "cluster_id" => {
+                    let id = self.mistakes.take(&place, text(value));
+                    self.cluster_ids.extend(id.map(str::to_owned));
                 }
                 "settings" if self.claim("settings".into(), &place) => self.settings(&place, value),
                 "authenticators" if self.claim(format!("{path}.authenticators"), &place) => {

@@ -15,13 +15,14 @@ use crate::wire::pb::v1::configuration_server::Configuration;
 impl Configuration for Admin {
     async fn dump(&self, request: Request<pb::DumpRequest>) -> RpcResult<pb::DeclaredState> {
         let (caller, _) = with_caller(request)?;
-        let (revision, settings, chains) = self
+        let state = self
             .dump(&self.call(op::DumpConfiguration, caller, WholeCluster)?)
             .await?;
         Ok(pb::DeclaredState {
-            revision,
-            settings: Some(nodes::settings(settings)),
-            chains: chains.into_iter().map(dumped).collect(),
+            revision: state.revision,
+            cluster_id: state.cluster_id,
+            settings: Some(nodes::settings(state.settings)),
+            chains: state.chains.into_iter().map(dumped).collect(),
         }
         .into())
     }
@@ -40,6 +41,7 @@ impl Configuration for Admin {
             .collect();
         let state = DeclaredState {
             revision: sent.revision,
+            cluster_id: sent.cluster_id,
             settings,
             chains,
             faults,

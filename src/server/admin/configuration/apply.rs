@@ -24,6 +24,8 @@ const MAX_AUTHENTICATORS: usize = 500;
 pub struct DeclaredState {
     /// Of the dump that it comes from; 0: there was none.
     pub revision: u64,
+    /// The cluster that was dumped. The dumps of release 0.2.0 do not name it.
+    pub cluster_id: String,
     pub settings: SettingsChange,
     pub chains: Vec<DeclaredChain>,
     /// What the interface found wrong; reported together with all other violations.
@@ -66,6 +68,17 @@ impl Admin {
         Ok(response)
     }
 
+    fn has_foreign_revision(&self, state: &DeclaredState) -> bool {
+        if state.revision == 0 {
+            return false;
+        }
+        if state.cluster_id.is_empty() {
+            // No dump of this cluster can have written a later revision.
+            return state.revision > self.configuration_revision();
+        }
+        state.cluster_id != self.own_cluster_id() || state.revision > self.store.applied().index
+    }
+
     fn plan(
         &self,
         call: &Call<op::ApplyConfiguration>,
@@ -84,6 +97,15 @@ impl Admin {
             ));
         }
         let (before, old_settings) = (self.store.authenticators(), self.store.settings());
+        let mut warnings = Vec::new();
+        if self.has_foreign_revision(&state) {
+            warnings.push(format!(
+                "`revision: {}` is not from this cluster, and is ignored. Only changes since the last `apply` here \
+                 count as conflicts, so check the difference",
+                state.revision
+            ));
+            state.revision = 0;
+        }
         let mut plan = Plan {
             admin: self,
             call,
@@ -92,7 +114,7 @@ impl Admin {
             changes: Vec::new(),
             steps: Vec::new(),
             violations: state.faults,
-            warnings: Vec::new(),
+            warnings,
             after: before.clone(),
         };
         let when_empty = state.settings.no_authenticator.unwrap_or(old_settings.no_authenticator);

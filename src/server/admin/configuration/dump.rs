@@ -17,12 +17,17 @@ pub struct DumpedChain {
     pub rule_sets: Vec<(RuleSetKey, RuleSet)>,
 }
 
+pub struct DumpedState {
+    /// The revision of the last change that the dump has seen.
+    pub revision: u64,
+    pub cluster_id: String,
+    pub settings: SettingsView,
+    pub chains: Vec<DumpedChain>,
+}
+
 impl Admin {
-    /// Also returns the revision of the last change. Every caller gets what a viewer may see, because dumps go into Git.
-    pub async fn dump(
-        &self,
-        _: &Call<op::DumpConfiguration>,
-    ) -> Result<(u64, SettingsView, Vec<DumpedChain>), AdminError> {
+    /// Every caller gets what a viewer may see, because dumps go into Git.
+    pub async fn dump(&self, _: &Call<op::DumpConfiguration>) -> Result<DumpedState, AdminError> {
         self.ensure_linearizable().await?;
         // What changes while the dump is read counts as later.
         let (seen, records) = (self.store.applied().index, self.store.authenticators());
@@ -38,18 +43,29 @@ impl Admin {
         };
         let chains: Vec<_> = self.chains().into_iter().map(dump).collect();
         let settings = self.settings();
-        let of_sets = chains.iter().flat_map(|chain| {
-            chain
-                .rule_sets
-                .iter()
-                .map(|(_, set)| set.revision)
-                .chain([chain.rules.revision])
-        });
-        let last = of_sets
-            .chain(records.iter().map(|record| record.revision))
-            .chain(self.store.version_revisions())
-            .fold(settings.settings.revision, u64::max);
-        Ok((last.min(seen).max(1), settings, chains))
+        Ok(DumpedState {
+            revision: self.configuration_revision().min(seen).max(1),
+            cluster_id: self.own_cluster_id(),
+            settings,
+            chains,
+        })
+    }
+
+    /// A revision has a meaning only together with this ID. A restored cluster has a new one.
+    pub(super) fn own_cluster_id(&self) -> String {
+        self.cluster.cluster_id().unwrap_or_default()
+    }
+
+    /// The revision of the last change or deletion of anything that can be declared. It is at least 1.
+    pub(super) fn configuration_revision(&self) -> u64 {
+        let mut revisions = vec![self.store.settings().revision, self.store.last_rule_set_deletion()];
+        revisions.extend(self.store.version_revisions());
+        revisions.extend(self.store.authenticators().iter().map(|record| record.revision));
+        for chain in self.chains() {
+            revisions.push(self.store.chain_rules(&chain).revision);
+            revisions.extend(self.declarable_sets(&chain).iter().map(|(_, set)| set.revision));
+        }
+        revisions.into_iter().fold(1, u64::max)
     }
 
     /// The sets of groups and namespaces. Those of names are data, as users are.
