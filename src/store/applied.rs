@@ -2,6 +2,7 @@
 
 use super::{Store, Version, VersionedObject, key};
 use crate::auth::{RuleSet, RuleSetKey};
+use crate::command::{DeclaredObject, MatchRecord};
 
 impl Store {
     /// The revision at which an object was last applied; 0: never.
@@ -18,6 +19,11 @@ impl Store {
             &set.name,
         )))
         .unwrap_or(0)
+    }
+
+    /// When `apply` last found an object equal to its files.
+    pub fn last_match(&self, object: &DeclaredObject) -> Option<MatchRecord> {
+        self.get(&object.match_key())
     }
 
     /// Who has deleted the rules of a group or a namespace, and when, as a set without rules.

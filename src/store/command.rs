@@ -9,6 +9,7 @@ mod deleted_users;
 mod end_logins;
 mod import;
 mod last_logins;
+mod matches;
 mod namespaces;
 mod operators;
 mod rotation;
@@ -24,6 +25,7 @@ pub use self::cluster::{RewrittenRecord, SettingsChange};
 pub(super) use self::deleted_users::drop_expired;
 pub use self::import::{ImportCounts, OnConflict};
 pub use self::last_logins::RecordedLogin;
+pub use self::matches::{DeclaredObject, MatchRecord, MatchedObject};
 pub use self::rotation::Rotation;
 pub use self::users::PasswordUpgrade;
 pub(super) use self::users::to_key as user_place;
@@ -212,6 +214,7 @@ commands! {
     end_logins::EndLogins,
     end_logins::AnnounceEndOfTickets,
     cluster::ConfirmRemoval,
+    matches::RecordMatches,
     #[cfg(feature = "next-version")]
     cluster::NextVersionProbe,
 }

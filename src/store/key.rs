@@ -58,6 +58,8 @@ pub(super) const VALID_FROM: u8 = 27;
 const DELETED_NAMESPACES: u8 = 28;
 /// When each node was removed that has not confirmed its removal, by id.
 pub(super) const UNCONFIRMED_REMOVALS: u8 = 29;
+/// The revision at which `apply` last found each object equal to its files, by the key of its record.
+const MATCHED: u8 = 30;
 
 pub(super) fn valid_from(authenticator: &AuthenticatorKey) -> Vec<u8> {
     named(VALID_FROM, &[&authenticator.chain, &authenticator.id])
@@ -69,6 +71,10 @@ pub(super) fn deleted_namespace(name: &str) -> Vec<u8> {
 
 pub(super) fn applied(record: &[u8]) -> Vec<u8> {
     [&[APPLIED], record].concat()
+}
+
+pub(super) fn matched(record: &[u8]) -> Vec<u8> {
+    [&[MATCHED], record].concat()
 }
 
 pub(super) fn deleted_rule_set(record: &[u8]) -> Vec<u8> {

@@ -48,6 +48,9 @@ pub(in crate::cli) struct ApplyOptions {
     /// Also replace what somebody has changed since the dump
     #[arg(long)]
     overwrite: bool,
+    /// The files take the conflicting change with this revision into account (repeatable)
+    #[arg(long, value_name = "REVISION", value_delimiter = ',')]
+    resolved: Vec<u64>,
     /// Do not test new and changed authenticators on the nodes
     #[arg(long)]
     no_test: bool,
@@ -78,6 +81,7 @@ pub(in crate::cli) async fn apply(options: ApplyOptions, global: &GlobalOptions)
         delete_users: options.delete_users,
         overwrite: options.overwrite,
         plan: String::new(),
+        resolved: options.resolved.clone(),
     };
     let mut response = client
         .configuration()
@@ -110,7 +114,8 @@ pub(in crate::cli) async fn apply(options: ApplyOptions, global: &GlobalOptions)
     if !options.no_test {
         test_backends(&client, &files, &response).await?;
     }
-    if !options.dry_run && !response.changes.is_empty() {
+    // Files without a difference are sent too, so that the cluster counts their objects as applied.
+    if !options.dry_run {
         let deleted = response.changes.iter().filter(|change| change.users_deleted > 0);
         let deleted = deleted.map(|change| {
             format!(
@@ -120,6 +125,7 @@ pub(in crate::cli) async fn apply(options: ApplyOptions, global: &GlobalOptions)
             )
         });
         options.confirmation.accept(&deleted.chain(open).collect::<Vec<_>>())?;
+        let shown = response.warnings;
         (request.dry_run, request.plan) = (false, response.plan);
         response = client
             .configuration()
@@ -127,6 +133,7 @@ pub(in crate::cli) async fn apply(options: ApplyOptions, global: &GlobalOptions)
             .await
             .map_err(|error| located(error, &files))?
             .into_inner();
+        warn(response.warnings.iter().filter(|warning| !shown.contains(warning)));
     }
 
     let added = add_files(&client, &files, &options, global).await;
@@ -181,17 +188,7 @@ fn obstacles(planned: &pb::ApplyResponse, options: &ApplyOptions) -> Mistakes {
     let mut lines = Vec::new();
     for change in &planned.changes {
         if let Some(conflict) = change.conflict.as_ref().filter(|_| !options.overwrite) {
-            lines.push(format!(
-                "`{}` has {} the {} meanwhile, at {}. Take that change into the files, or undo it with --overwrite.",
-                conflict.changed_by,
-                if change.action() == Action::Create {
-                    "deleted"
-                } else {
-                    "changed"
-                },
-                change.object,
-                time(conflict.changed_at.as_ref())
-            ));
+            lines.push(conflict_advice(change, conflict));
         }
         if change.users_deleted > 0 && !options.delete_users {
             lines.push(format!(
@@ -202,6 +199,22 @@ fn obstacles(planned: &pb::ApplyResponse, options: &ApplyOptions) -> Mistakes {
         }
     }
     Mistakes(lines)
+}
+
+fn conflict_advice(change: &pb::PlannedChange, conflict: &pb::Conflict) -> String {
+    let pb::PlannedChange { object, revision, .. } = change;
+    let author = &conflict.changed_by;
+    let at = time(conflict.changed_at.as_ref());
+    if change.action() == Action::Create {
+        return format!(
+            "`{author}` has deleted the {object} meanwhile, at {at}. Take that change into the files, \
+             or undo it with --resolved {revision}. --overwrite undoes all such changes."
+        );
+    }
+    format!(
+        "`{author}` has changed the {object} meanwhile, at {at}. Take that change into the files, and apply them. \
+         If they also have your own change of this object, add --resolved {revision}. --overwrite undoes all such changes."
+    )
 }
 
 async fn test_backends(client: &Client, files: &Files, planned: &pb::ApplyResponse) -> anyhow::Result<()> {

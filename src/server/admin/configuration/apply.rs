@@ -11,6 +11,7 @@ use crate::admin::differences::field_differences;
 use crate::admin::nodes::settings;
 use crate::admin::{Admin, AdminError, AuthenticatorDraft, Call, EffectiveChain, Violation, effective_chain, op};
 use crate::auth::{ClusterSettings, GLOBAL_CHAIN, NoAuthenticator};
+use crate::store::command::{DeclaredObject, MatchedObject};
 use crate::store::{Role, SettingsChange, VersionContent, VersionedObject, command};
 use crate::wire::pb::v1::planned_change::Action;
 use crate::wire::pb::v1::{ApplyRequest, ApplyResponse, DeclaredRules, PlannedChange};
@@ -19,6 +20,9 @@ use portcullis_model::fields::closest;
 
 /// Each has its settings checked, and that can take milliseconds.
 const MAX_AUTHENTICATORS: usize = 500;
+const MAX_RESOLVED: usize = 1000;
+/// This many objects with the longest names fit into one entry of the log.
+const MATCHES_IN_ONE_WRITE: usize = 1000;
 
 #[derive(Default)]
 pub struct DeclaredState {
@@ -40,6 +44,12 @@ pub struct DeclaredChain {
     pub rule_sets: Vec<DeclaredRules>,
 }
 
+struct FinishedPlan {
+    response: ApplyResponse,
+    steps: Vec<Step>,
+    matches: Vec<MatchedObject>,
+}
+
 impl Admin {
     /// Takes only the flags from `request`.
     pub async fn apply_configuration(
@@ -49,23 +59,59 @@ impl Admin {
         request: &ApplyRequest,
     ) -> Result<ApplyResponse, AdminError> {
         self.ensure_linearizable().await?;
-        let (mut response, steps) = self.plan(call, state, request)?;
-        if request.dry_run || steps.is_empty() {
+        if request.resolved.len() > MAX_RESOLVED {
+            return Err(AdminError::invalid(
+                "resolved",
+                format!("can have at most {MAX_RESOLVED} revisions"),
+            ));
+        }
+        let FinishedPlan {
+            mut response,
+            steps,
+            matches,
+        } = self.plan(call, state, request)?;
+        if request.dry_run {
             return Ok(response);
         }
+        if !steps.is_empty() {
+            response.revision = self.write_steps(call, steps, &response, request).await?;
+        }
+        for objects in matches.chunks(MATCHES_IN_ONE_WRITE) {
+            let command = command::RecordMatches {
+                objects: objects.to_vec(),
+            };
+            // The cluster has the declared state by now, so a failure here is no failure of the call.
+            if let Err(error) = self.cluster.write_once(&call.options, command.into()).await {
+                response.warnings.push(format!(
+                    "the unchanged objects do not count as applied yet ({error}): apply the files again"
+                ));
+                break;
+            }
+        }
+        Ok(response)
+    }
+
+    /// Returns the revision of the write.
+    async fn write_steps(
+        &self,
+        call: &Call<op::ApplyConfiguration>,
+        steps: Vec<Step>,
+        response: &ApplyResponse,
+        request: &ApplyRequest,
+    ) -> Result<u64, AdminError> {
         self.require_finalised("`apply` needs").await?;
-        check_changes(&response, request)?;
+        check_changes(response, request)?;
         let objects = response.changes.iter().map(|change| change.object.clone()).collect();
         let command = command::ApplyConfiguration {
             steps,
             deletes_users: request.delete_users,
             objects,
         };
-        response.revision = self.write(&call.options, command).await?.revision;
+        let revision = self.write(&call.options, command).await?.revision;
         for chain in &response.open_chains {
             self.warn_if_open(&call.options, chain);
         }
-        Ok(response)
+        Ok(revision)
     }
 
     fn has_foreign_revision(&self, state: &DeclaredState) -> bool {
@@ -84,7 +130,7 @@ impl Admin {
         call: &Call<op::ApplyConfiguration>,
         mut state: DeclaredState,
         request: &ApplyRequest,
-    ) -> Result<(ApplyResponse, Vec<Step>), AdminError> {
+    ) -> Result<FinishedPlan, AdminError> {
         if state
             .chains
             .len()
@@ -113,6 +159,7 @@ impl Admin {
             dumped_at: state.revision,
             changes: Vec::new(),
             steps: Vec::new(),
+            matches: Vec::new(),
             violations: state.faults,
             warnings,
             after: before.clone(),
@@ -152,7 +199,11 @@ impl Admin {
         };
         response.plan = hex::encode(Sha256::digest(response.encode_to_vec()));
         response.warnings = plan.warnings;
-        Ok((response, plan.steps))
+        Ok(FinishedPlan {
+            response,
+            steps: plan.steps,
+            matches: plan.matches,
+        })
     }
 }
 
@@ -201,10 +252,18 @@ impl Plan<'_> {
 
     fn settings(&mut self, old: &ClusterSettings, change: SettingsChange) -> Result<(), AdminError> {
         let new = change.applied_to(old);
-        if new == *old
-            || self
-                .checked("settings", settings::check(&change, Vec::new()))?
-                .is_none()
+        let object = VersionedObject::Settings;
+        let last = self.last_change(&object, Some((old.revision, old.updated_at, &old.updated_by)));
+        if new == *old {
+            let may_change = self.admin.role_of(&self.call.options.by) == Some(Role::Admin);
+            if may_change && change != SettingsChange::default() {
+                self.add_match(DeclaredObject::Versioned(object), &last);
+            }
+            return Ok(());
+        }
+        if self
+            .checked("settings", settings::check(&change, Vec::new()))?
+            .is_none()
         {
             return Ok(());
         }
@@ -212,8 +271,6 @@ impl Plan<'_> {
         self.warnings.extend(settings::limit_warnings(&new));
         let [before, after] =
             [old.clone(), new].map(|settings| self.admin.values(&VersionContent::Settings(settings), Role::Viewer));
-        let object = VersionedObject::Settings;
-        let last = self.last_change(&object, Some((old.revision, old.updated_at, &old.updated_by)));
         self.add(
             (Action::Update, object_name(&object), "settings"),
             field_differences(&before, &after),
@@ -230,8 +287,8 @@ fn check_changes(planned: &ApplyResponse, request: &ApplyRequest) -> Result<(), 
         "the cluster has changed since the dry run: look at the difference again".to_owned()
     } else if let Some(change) = first(|change| change.conflict.is_some()).filter(|_| !request.overwrite) {
         format!(
-            "somebody has changed the {} meanwhile: dump it again, or set `overwrite`",
-            change.object
+            "an operator has changed the {} meanwhile: take that change into the state and add {} to `resolved`, or set `overwrite`",
+            change.object, change.revision
         )
     } else if let Some(change) = first(|change| change.users_deleted > 0).filter(|_| !request.delete_users) {
         format!("the {} has users: declare it, or set `delete_users`", change.object)

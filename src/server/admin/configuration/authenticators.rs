@@ -6,7 +6,7 @@ use crate::admin::authenticators::create::{CheckedDraft, check_draft};
 use crate::admin::differences::{difference, field_differences};
 use crate::admin::{AdminError, AuthenticatorDraft, Violation};
 use crate::auth::AuthenticatorRecord;
-use crate::store::command::{self, AuthenticatorChange};
+use crate::store::command::{self, AuthenticatorChange, DeclaredObject};
 use crate::store::{Role, VersionContent, VersionedObject};
 use crate::wire::pb::v1::planned_change::Action;
 use portcullis_model::auth::AuthenticatorFeed as _;
@@ -70,14 +70,19 @@ impl Plan<'_> {
         }
         let has_settings = before.as_ref().is_none_or(|before| before.json() != settings.json());
         let common = |one: &AuthenticatorRecord| (one.enabled, one.precondition.clone(), one.on_failure, one.timeout);
+        let object = VersionedObject::Authenticator(record.key.clone());
+        let last = self.last_change(
+            &object,
+            old.as_ref().map(|old| (old.revision, old.updated_at, &*old.updated_by)),
+        );
         if !has_settings && old.as_ref().map(common) == Some(common(&record)) {
+            self.add_match(DeclaredObject::Versioned(object), &last);
             return Ok(());
         }
         if has_settings {
             admin.check_references(&self.call.options.by, &record.key, before.as_ref(), &settings)?;
             admin.check_hash_cost(&settings)?;
         }
-        let object = VersionedObject::Authenticator(record.key.clone());
         let name = object_name(&object);
         let weaker = before.and_then(|before| settings.weaker_passwords(&before));
         let warnings = admin.settings_warnings(&settings, &record).into_iter().chain(weaker);
@@ -87,10 +92,6 @@ impl Plan<'_> {
         self.after.push(record.clone());
 
         let values = |record: AuthenticatorRecord| admin.values(&VersionContent::Authenticator(record), Role::Viewer);
-        let last = self.last_change(
-            &object,
-            old.as_ref().map(|old| (old.revision, old.updated_at, &*old.updated_by)),
-        );
         let Some(old) = old else {
             let differences = field_differences(&Default::default(), &values(without_defaults(&record)));
             self.add(
@@ -145,8 +146,9 @@ impl Plan<'_> {
             .iter()
             .filter_map(|id| if declared.contains(id) { next.next() } else { Some(id) });
         let ids: Vec<_> = ids.cloned().collect();
+        let object = VersionedObject::Order(chain.to_owned());
+        let last = self.last_change(&object, None);
         if ids != present {
-            let object = VersionedObject::Order(chain.to_owned());
             let differences = vec![difference("order", &present.join(", "), &ids.join(", "))];
             let command = command::ReorderAuthenticators {
                 chain: chain.to_owned(),
@@ -156,9 +158,11 @@ impl Plan<'_> {
             self.add(
                 (Action::Update, object_name(&object), ""),
                 differences,
-                &self.last_change(&object, None),
+                &last,
                 command.into(),
             );
+        } else if declared.len() > 1 {
+            self.add_match(DeclaredObject::Versioned(object), &last);
         }
     }
 

@@ -2,6 +2,7 @@
 
 use crate::admin::{Admin, AdminError, Call, Violation, op};
 use crate::auth::{AuthenticatorRecord, GLOBAL_CHAIN, Timestamp};
+use crate::store::command::{DeclaredObject, MatchRecord, MatchedObject, RecordMatches};
 use crate::store::{Command, VersionedObject};
 use crate::wire::pb::timestamp;
 use crate::wire::pb::v1::planned_change::Action;
@@ -19,6 +20,8 @@ pub(super) struct Plan<'a> {
     pub(super) dumped_at: u64,
     pub(super) changes: Vec<PlannedChange>,
     pub(super) steps: Vec<Step>,
+    /// These objects equal the files, and the cluster has yet to record that.
+    pub(super) matches: Vec<MatchedObject>,
     pub(super) violations: Vec<Violation>,
     pub(super) warnings: Vec<String>,
     /// The authenticators after the changes, in no order.
@@ -33,8 +36,16 @@ pub(super) struct LastChange {
     pub(super) by: String,
     /// The revision at which it was last applied; 0: never.
     pub(super) applied_at: u64,
+    pub(super) last_match: Option<MatchRecord>,
     /// The object does not exist, so its command must expect the revision 0.
     pub(super) is_deletion: bool,
+}
+
+impl LastChange {
+    /// Whether `apply` has ever changed the object, or found it equal to its files.
+    const fn is_managed(&self) -> bool {
+        self.applied_at > 0 || self.last_match.is_some()
+    }
 }
 
 impl Plan<'_> {
@@ -55,7 +66,48 @@ impl Plan<'_> {
             at,
             by,
             applied_at: store.applied_at(object),
+            last_match: store.last_match(&DeclaredObject::Versioned(object.clone())),
             is_deletion: false,
+        }
+    }
+
+    /// Whether the files were written with knowledge of the last change of an object.
+    fn knows(&self, last: &LastChange) -> bool {
+        if last.revision <= self.dumped_at {
+            return true;
+        }
+        let was_applied = last.applied_at == last.revision;
+        let matched = last
+            .last_match
+            .as_ref()
+            .filter(|record| record.revision == last.revision);
+        if self.dumped_at == 0 {
+            return !last.is_managed() || was_applied || matched.is_some();
+        }
+        // Another operator can have newer files from the same dump, so only the caller's own `apply` counts.
+        let caller = &self.call.options.by;
+        if was_applied && last.by == *caller {
+            return true;
+        }
+        matched.is_some_and(|record| record.operators.contains(caller))
+    }
+
+    /// Lets an object that equals the files count as applied.
+    pub(super) fn add_match(&mut self, object: DeclaredObject, last: &LastChange) {
+        let has_conflict = !self.knows(last);
+        let revision = last.revision;
+        if self.admin.store.cluster_version() >= RecordMatches::VERSION {
+            let is_first_apply = self.dumped_at == 0 && !last.is_managed();
+            if has_conflict || is_first_apply {
+                self.matches.push(MatchedObject { object, revision });
+            }
+            return;
+        }
+        if has_conflict {
+            self.warnings.push(format!(
+                "the files have the change of revision {revision}, but the cluster cannot record that before \
+                 `portcullis cluster finalise`: the next change of that object needs `--resolved {revision}`"
+            ));
         }
     }
 
@@ -66,14 +118,8 @@ impl Plan<'_> {
         last: &LastChange,
         command: Command,
     ) {
-        let is_known = match self.dumped_at {
-            // Files that somebody has written know an object once they were applied to it.
-            0 => last.applied_at == 0 || last.applied_at == last.revision,
-            dumped_at => {
-                last.revision <= dumped_at || last.applied_at == last.revision && last.by == self.call.options.by
-            }
-        };
-        let conflict = (!is_known && last.revision > 0).then(|| Conflict {
+        let is_known = self.knows(last) || self.request.resolved.contains(&last.revision);
+        let conflict = (!is_known).then(|| Conflict {
             changed_by: self.admin.event_by(&last.by).actor,
             changed_at: Some(timestamp(last.at)),
         });

@@ -8,6 +8,7 @@ use crate::admin::differences::{difference, rule_difference};
 use crate::admin::rule_sets::name_error;
 use crate::admin::rules::{ChainRulesPatch, check_rules};
 use crate::auth::{AclRule, ChainRules, RuleSetKey, RuleSetKind, namespace_error};
+use crate::store::command::DeclaredObject;
 use crate::store::{VersionedObject, command};
 use crate::wire::pb::v1::planned_change::Action;
 use crate::wire::pb::v1::{DeclaredRules, Difference};
@@ -29,15 +30,16 @@ impl Plan<'_> {
         let violations = patch.check();
         let command = patch.into_command(chain).without_unchanged(&old);
         differences.extend(setting_differences(&old, &command));
+        let object = VersionedObject::Rules(chain.to_owned());
+        let last = self.last_change(&object, Some((old.revision, old.updated_at, &old.updated_by)));
         if differences.is_empty() {
+            self.add_match(DeclaredObject::Versioned(object), &last);
             return;
         }
         self.refuse(&path, violations);
         self.warnings.extend(
             allows_no_match.then(|| format!("the clients of chain `{chain}` may use every topic that no rule denies")),
         );
-        let object = VersionedObject::Rules(chain.to_owned());
-        let last = self.last_change(&object, Some((old.revision, old.updated_at, &old.updated_by)));
         self.add(
             (Action::Update, object_name(&object), &path),
             differences,
@@ -95,7 +97,18 @@ impl Plan<'_> {
     fn rule_set(&mut self, key: RuleSetKey, path: &str, acl: Vec<AclRule>) {
         let store = &self.admin.store;
         let old = store.rule_set(&key.chain, &key.namespace, key.kind, &key.name);
+        let object = DeclaredObject::RuleSet(key.clone());
+        let recorded = old.clone().or_else(|| store.deleted_rule_set(&key)).unwrap_or_default();
+        let last = LastChange {
+            is_deletion: old.is_none(),
+            revision: recorded.revision,
+            at: recorded.updated_at,
+            by: recorded.updated_by,
+            applied_at: store.rule_set_applied_at(&key),
+            last_match: store.last_match(&object),
+        };
         let Some(difference) = rule_difference(old.as_ref().map_or(&[], |old| &old.acl), &acl) else {
+            self.add_match(object, &last);
             return;
         };
         let action = match &old {
@@ -103,13 +116,6 @@ impl Plan<'_> {
             Some(_) if acl.is_empty() => Action::Delete,
             Some(_) => Action::Update,
         };
-        let last = old.or_else(|| store.deleted_rule_set(&key)).map(|old| LastChange {
-            is_deletion: old.acl.is_empty(),
-            revision: old.revision,
-            at: old.updated_at,
-            by: old.updated_by,
-            applied_at: store.rule_set_applied_at(&key),
-        });
         self.refuse(path, check_rules(&acl));
         let owner = match (key.name.as_str(), key.namespace.as_str()) {
             ("", namespace) => format!("namespace `{namespace}`"),
@@ -123,12 +129,7 @@ impl Plan<'_> {
             sets: vec![(key.kind, key.name, acl)],
             only_new: false,
         };
-        self.add(
-            (action, name, path),
-            vec![difference],
-            &last.unwrap_or_default(),
-            command.into(),
-        );
+        self.add((action, name, path), vec![difference], &last, command.into());
     }
 }
 

@@ -1,0 +1,83 @@
+//! Records that `apply` has found objects equal to its files, so that their last change is no conflict later.
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyResult, Definition, Secrets};
+use crate::auth::RuleSetKey;
+use crate::history::{ChangeSummary, VersionedObject};
+use crate::transaction::Transaction;
+use crate::{Reply, Role, key};
+
+/// One object remembers this many operators, and forgets the earliest.
+const MAX_OPERATORS: usize = 32;
+
+/// An object that the files of `apply` can declare.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DeclaredObject {
+    Versioned(VersionedObject),
+    RuleSet(RuleSetKey),
+}
+
+impl DeclaredObject {
+    pub(crate) fn match_key(&self) -> Vec<u8> {
+        let record = match self {
+            Self::Versioned(object) => object.key(),
+            Self::RuleSet(set) => key::rule_set(&set.chain, &set.namespace, set.kind, &set.name),
+        };
+        key::matched(&record)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MatchedObject {
+    pub object: DeclaredObject,
+    /// The object had this revision when it was compared. A change since then stays a conflict.
+    pub revision: u64,
+}
+
+/// The newest revision of an object that was equal to the files, and the operators who had these files.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MatchRecord {
+    pub revision: u64,
+    pub operators: Vec<String>,
+}
+
+/// Changes no object, and so has no entry in the history.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordMatches {
+    pub objects: Vec<MatchedObject>,
+}
+
+impl RecordMatches {
+    /// The first cluster version that can record matches.
+    pub const VERSION: u32 = 3;
+}
+
+impl Definition for RecordMatches {
+    const SINCE: u32 = Self::VERSION;
+    const ROLE: Option<Role> = Some(Role::Editor);
+    const SECRETS: Secrets<Self> = None;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        None
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        for matched in &self.objects {
+            let key = matched.object.match_key();
+            let mut record: MatchRecord = tx.get(&key)?.unwrap_or_default();
+            if record.revision > matched.revision {
+                continue;
+            }
+            if record.revision < matched.revision {
+                record.revision = matched.revision;
+                record.operators.clear();
+            }
+            record.operators.retain(|operator| *operator != tx.options.by);
+            record.operators.insert(0, tx.options.by.clone());
+            record.operators.truncate(MAX_OPERATORS);
+            tx.put("objects", key, &record)?;
+        }
+        Ok(Reply::Done)
+    }
+}
