@@ -298,3 +298,18 @@ async fn a_dump_changes_nothing_and_overwrites_or_deletes_nothing_in_silence() -
     assert!(shell.text("audit changes").await?.contains("applied configuration"));
     cluster.passed()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn files_that_are_too_large_are_named_with_the_limit() -> Result<()> {
+    let (cluster, shell, ..) = start().await?;
+    let folder = tempfile::tempdir()?;
+    let file = folder.path().join("groups.yaml");
+    let topic = "t".repeat(500);
+    for (count, setting) in [(1900, "raft.max_proposal_bytes"), (2500, "api.max_message_bytes")] {
+        let groups: Vec<_> = (0..count).map(|at| format!("  g{at}: [allow all {topic}]")).collect();
+        fs::write(&file, format!("groups:\n{}", groups.join("\n")))?;
+        let why = format!("groups.yaml` is too large for one `apply`; the limit is `{setting}`");
+        shell.refused(&format!("apply -f {}", file.display()), &why).await?;
+    }
+    cluster.passed()
+}

@@ -1,6 +1,6 @@
 //! `portcullis apply`
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::Context as _;
@@ -13,8 +13,10 @@ use super::difference::{FileOutcome, describe};
 use super::files::Files;
 use super::source::Mistakes;
 use crate::cli::confirmation::Confirmation;
+use crate::cli::error::Hint;
 use crate::cli::options::GlobalOptions;
 use crate::cli::output::{OutputFormat, count, note, print, time, warn};
+use crate::text::shown_path;
 use crate::wire::Client;
 use crate::wire::pb::v1 as pb;
 use crate::wire::pb::v1::authenticator_status::Status as BackendStatus;
@@ -83,12 +85,7 @@ pub(in crate::cli) async fn apply(options: ApplyOptions, global: &GlobalOptions)
         plan: String::new(),
         resolved: options.resolved.clone(),
     };
-    let mut response = client
-        .configuration()
-        .apply(request.clone())
-        .await
-        .map_err(|error| located(error, &files))?
-        .into_inner();
+    let mut response = send(&client, request.clone(), &files, &options.file).await?;
     if global.output == OutputFormat::Table {
         response
             .changes
@@ -127,12 +124,7 @@ pub(in crate::cli) async fn apply(options: ApplyOptions, global: &GlobalOptions)
         options.confirmation.accept(&deleted.chain(open).collect::<Vec<_>>())?;
         let shown = response.warnings;
         (request.dry_run, request.plan) = (false, response.plan);
-        response = client
-            .configuration()
-            .apply(request)
-            .await
-            .map_err(|error| located(error, &files))?
-            .into_inner();
+        response = send(&client, request, &files, &options.file).await?;
         warn(response.warnings.iter().filter(|warning| !shown.contains(warning)));
     }
 
@@ -164,6 +156,37 @@ pub(in crate::cli) async fn apply(options: ApplyOptions, global: &GlobalOptions)
     } else {
         0
     }))
+}
+
+async fn send(
+    client: &Client,
+    request: pb::ApplyRequest,
+    files: &Files,
+    path: &Path,
+) -> anyhow::Result<pb::ApplyResponse> {
+    // The difference can be much larger than the files, for example with --prune.
+    let mut service = client.configuration().max_decoding_message_size(usize::MAX);
+    let error = match service.apply(request).await {
+        Ok(response) => return Ok(response.into_inner()),
+        Err(error) => error,
+    };
+    let setting = if error.code() == Code::OutOfRange {
+        "api.max_message_bytes"
+    } else if error
+        .get_details_error_info()
+        .is_some_and(|info| info.reason == "TOO_LARGE")
+    {
+        "raft.max_proposal_bytes"
+    } else {
+        return Err(located(error, files));
+    };
+    let why = format!(
+        "nothing was changed: `{}` is too large for one `apply`; the limit is `{setting}` (default: 1 MiB)",
+        shown_path(path)
+    );
+    let advice = "Split it into several files and apply each without --prune, or raise the limit on every node.";
+    let status = Status::with_details(error.code(), why, error.details().to_vec().into());
+    Err(anyhow::Error::new(status).context(Hint(advice.to_owned())))
 }
 
 /// Names file and line instead of the fields of the request.
