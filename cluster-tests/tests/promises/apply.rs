@@ -253,7 +253,8 @@ async fn a_dump_changes_nothing_and_overwrites_or_deletes_nothing_in_silence() -
         &global,
         format!("---\n{}", fs::read_to_string(&global)?).replace('\n', "\r\n"),
     )?;
-    shell.text(&dump).await?;
+    let notes = String::from_utf8(shell.run(&dump).await?.stderr)?;
+    assert!(notes.contains("lack users, bans, and the rules of user names"));
     assert!(!kept.exists());
     edit("stuff/", "unapplied/")?;
     shell.text(&dump).await?;

@@ -28,7 +28,8 @@ const CHECKSUM: &str = "# Checksum: ";
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-The files have no users, bans or secrets, so they can be kept in Git.
+The files have no secrets, so they can be kept in Git. They also lack users,
+bans, and the rules of user names and client IDs: `portcullis cluster backup` has those.
 
 Example:
   portcullis dump config/")]
@@ -91,6 +92,9 @@ pub(in crate::cli) async fn dump(
     global.show(&json!({"revision": state.revision.to_string(), "files": names}), |_| {
         format!("Wrote {} (revision {})", names.join(", "), state.revision)
     })?;
+    note(
+        "The files lack users, bans, and the rules of user names and client IDs. `portcullis cluster backup` saves those too.",
+    );
     Ok(ExitCode::SUCCESS)
 }
 
