@@ -63,6 +63,7 @@ impl v1::AuditFilter {
             && self.until.is_none_or(|until| event.at() <= millis(until))
             && is_among(&self.actor, &[&event.actor, &event.key_id])
             && (is_among(&self.object, &[&event.chain, &event.authenticator, &event.name])
+                || event.objects.contains(&self.object)
                 || event.authenticator.split('/').any(|part| part == self.object))
             && is_among(&self.outcome, &[&event.outcome])
             && is_among(&self.method, &[&event.method])

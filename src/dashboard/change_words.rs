@@ -1,7 +1,7 @@
 //! The words for changes and audit events.
 
 use super::{format, words};
-use crate::admin::ClusterView;
+use crate::admin::{ClusterView, VersionedObject};
 use crate::audit::{AuditEvent, Difference};
 use crate::auth::GLOBAL_CHAIN;
 
@@ -240,10 +240,33 @@ pub(super) fn details(admin: &ClusterView, event: &AuditEvent) -> String {
             let rest = event.detail.strip_prefix(&format!("{}, ", object_name(admin, event)));
             rest.map_or_else(|| event.detail.clone(), words::capitalized)
         }
+        Some(("applied", "configuration")) => {
+            let mut text = event.detail.clone();
+            for id in &event.objects {
+                let title = format!("authenticator {}", words::authenticator(id));
+                text = text.replace(&format!("authenticator `{id}`"), &title);
+            }
+            words::capitalized(&text.replace('`', ""))
+        }
         _ if !event.detail.is_empty() => words::capitalized(&event.detail),
         Some((_, "user" | "users")) => words::authenticator(&event.authenticator).to_owned(),
         Some(("changed", _)) => field_names(&admin.differences_at(event.revision)),
         _ => String::new(),
+    }
+}
+
+pub(super) fn object_title(object: &VersionedObject) -> String {
+    let in_chain = |title: &str, chain: &str| {
+        if chain == GLOBAL_CHAIN {
+            return title.to_owned();
+        }
+        format!("{title} (chain {chain})")
+    };
+    match object {
+        VersionedObject::Authenticator(key) => in_chain(words::authenticator(&key.id), &key.chain),
+        VersionedObject::Order(chain) => in_chain("Order", chain),
+        VersionedObject::Rules(chain) => in_chain("Permissions", chain),
+        VersionedObject::Settings => "Cluster settings".to_owned(),
     }
 }
 

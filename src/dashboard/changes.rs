@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::authenticator_details::Tab;
-use super::change_words::{describe, details, field_names, object_name};
+use super::change_words::{describe, details, field_names, object_name, object_title};
 use super::flash::Flash;
 use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
@@ -46,8 +46,13 @@ impl ChangeQuery {
             ""
         };
         let is_object = is_among(&self.object, &[&name, &event.name, authenticator, detail])
-            || [&event.authenticator, &event.chain]
+            || event
+                .objects
                 .iter()
+                .any(|id| is_among(&self.object, &[words::authenticator(id)]))
+            || [&event.authenticator, &event.chain]
+                .into_iter()
+                .chain(&event.objects)
                 .any(|id| id.eq_ignore_ascii_case(self.object.trim()));
         is_object && (is_among(&self.actor, &[&event.actor]) || self.actor.trim() == event.key_id)
     }
@@ -293,6 +298,35 @@ async fn event_table(
     )
 }
 
+/// Chooses one of the objects of a change. `apply` changes several at once.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct PartQuery {
+    /// Empty: the first object.
+    part: String,
+}
+
+impl PartQuery {
+    fn choose<'a>(&self, objects: &'a [VersionedObject]) -> Option<&'a VersionedObject> {
+        objects
+            .iter()
+            .find(|object| self.part.is_empty() || self.part == part_name(object))
+    }
+}
+
+fn part_name(object: &VersionedObject) -> String {
+    match object {
+        VersionedObject::Authenticator(key) => format!("authenticator/{}/{}", key.chain, key.id),
+        VersionedObject::Order(chain) => format!("order/{chain}"),
+        VersionedObject::Rules(chain) => format!("rules/{chain}"),
+        VersionedObject::Settings => "settings".to_owned(),
+    }
+}
+
+fn part_url(path: &str, object: &VersionedObject) -> String {
+    urls::with(path, &[("part", &part_name(object))])
+}
+
 fn restoring(object: &VersionedObject) -> Policy {
     match object {
         VersionedObject::Settings => op::UpdateSettings.into(),
@@ -301,13 +335,19 @@ fn restoring(object: &VersionedObject) -> Policy {
 }
 
 /// `GET /changes/{revision}`. A version can outlive the record of its change, and the other way round.
-pub(super) async fn show(session: Session, Path(revision): Path<u64>) -> Result<Response, PageError> {
+pub(super) async fn show(
+    session: Session,
+    Path(revision): Path<u64>,
+    Query(query): Query<PartQuery>,
+) -> Result<Response, PageError> {
     let admin = session.admin();
     let event = admin
         .change_events()
         .find(|event| event.revision <= revision)
         .filter(|event| event.revision == revision);
-    let object = admin.changed_object(revision);
+    let objects = admin.changed_objects(revision);
+    let object = query.choose(&objects);
+    let is_apply = event.as_ref().is_some_and(|event| !event.objects.is_empty());
     let title = match (&event, &object) {
         (Some(event), _) => format!("{} {}", event.actor, describe(admin, event)),
         (None, Some(_)) => format!("Revision {revision}"),
@@ -315,16 +355,24 @@ pub(super) async fn show(session: Session, Path(revision): Path<u64>) -> Result<
     };
     let body = html! {
         @if let Some(event) = &event {
+            @let detail = if is_apply { details(admin, event) } else { event.detail.clone() };
             dl.pairs {
                 @for (name, value) in [
                     ("Time", &*format::date_time(event.at())), ("Authenticator", words::authenticator(&event.authenticator)),
-                    ("Details", &event.detail), ("API key", &event.key_id), ("Address", &event.address), ("Interface", &event.interface),
+                    ("Details", &detail), ("API key", &event.key_id), ("Address", &event.address), ("Interface", &event.interface),
                 ] {
                     @if !value.is_empty() { dt { (name) } dd { (value) } }
                 }
             }
         }
-        @if let Some(object) = &object { (versions(&session, object, Some(revision))?) }
+        @if is_apply && !objects.is_empty() {
+            nav.tabs aria-label="Changed objects" {
+                @for part in &objects {
+                    a href=(part_url(&format!("/changes/{revision}"), part)) aria-current=[(Some(part) == object).then_some("page")] { (object_title(part)) }
+                }
+            }
+        }
+        @if let Some(object) = object { (versions(&session, object, Some(revision))?) }
     };
     Ok(session.page(DashboardPage::new(Section::Changes, &title, body).breadcrumbs([("/changes", "Changes")])))
 }
@@ -340,14 +388,15 @@ fn versions(session: &Session, object: &VersionedObject, shown: Option<u64>) -> 
         @for (index, version) in versions.iter().enumerate() {
             tr {
                 th scope="row" {
-                    a href={ "/changes/" (version.revision) } aria-current=[(Some(version.revision) == shown).then_some("page")] { "Revision " (version.revision) }
+                    a href=(part_url(&format!("/changes/{}", version.revision), object)) aria-current=[(Some(version.revision) == shown).then_some("page")] { "Revision " (version.revision) }
                 }
                 td.muted { (format::ago(session.now(), version.time.map(audit::millis).unwrap_or_default())) }
                 td { (version.actor) }
                 td.muted { @if !version.deleted { (field_names(&version.differences)) } }
                 td {
                     @if version.deleted { "Deleted" } @else if index == 0 { "Current" } @else {
-                        form method="post" action={ "/changes/" (shown.unwrap_or(version.revision)) "/restore/" (version.revision) } {
+                        @let path = format!("/changes/{}/restore/{}", shown.unwrap_or(version.revision), version.revision);
+                        form method="post" action=(part_url(&path, object)) {
                             (Button::new("Restore this version").disabled(session.why_disabled(restoring(object))))
                         }
                     }
@@ -369,11 +418,10 @@ fn versions(session: &Session, object: &VersionedObject, shown: Option<u64>) -> 
 pub(super) async fn restore(
     session: Session,
     Path((change, version)): Path<(u64, u64)>,
+    Query(query): Query<PartQuery>,
 ) -> Result<Response, PageError> {
-    let object = session
-        .admin()
-        .changed_object(change)
-        .ok_or_else(PageError::no_such_page)?;
+    let objects = session.admin().changed_objects(change);
+    let object = query.choose(&objects).cloned().ok_or_else(PageError::no_such_page)?;
     let of_chain = |chain| AuthenticatorKey {
         chain,
         id: String::new(),

@@ -38,11 +38,18 @@ impl Store {
         deleted.iter().map(|set| set.revision).max().unwrap_or(0)
     }
 
+    /// The objects that have a version with this revision.
+    pub fn objects_at(&self, revision: u64) -> Vec<VersionedObject> {
+        let keys = self.view().keys_with(&key::version(revision, &[])).unwrap_or_default();
+        keys.iter()
+            .filter_map(|key| Some(self.get::<Version>(key)?.object))
+            .collect()
+    }
+
     /// The versions of all objects that a change has touched.
     pub fn versions_at(&self, revision: u64) -> Vec<Version> {
-        let keys = self.view().keys_with(&key::version(revision, &[])).unwrap_or_default();
-        let objects = keys.iter().filter_map(|key| Some(self.get::<Version>(key)?.object));
-        objects
+        self.objects_at(revision)
+            .into_iter()
             .filter_map(|object| self.version(Some(&object), revision))
             .collect()
     }

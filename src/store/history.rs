@@ -6,7 +6,9 @@ use super::entry::Origin;
 use super::key;
 use super::operators::Role;
 use super::reply::shortened;
-use crate::auth::{AuthenticatorKey, AuthenticatorRecord, ChainRules, ClusterSettings, Timestamp, UserOwner};
+use crate::auth::{
+    AuthenticatorKey, AuthenticatorRecord, ChainRules, ClusterSettings, Since, Timestamp, UserOwner, is_unset,
+};
 
 /// One change. It contains no secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,6 +22,9 @@ pub struct ChangeRecord {
     pub summary: ChangeSummary,
     /// Users that an import or a deletion has changed.
     pub users: u64,
+    /// The names of the objects that `apply` has changed.
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<3>")]
+    pub objects: Vec<String>,
 }
 
 /// What a command changes.
@@ -81,6 +86,15 @@ pub enum VersionedObject {
 }
 
 impl VersionedObject {
+    /// The names by which a filter finds the changes of this object.
+    pub fn names(self) -> Vec<String> {
+        match self {
+            Self::Authenticator(key) => vec![key.id, key.chain],
+            Self::Order(chain) | Self::Rules(chain) => vec![chain],
+            Self::Settings => Vec::new(),
+        }
+    }
+
     /// The key of its present record.
     pub(super) fn key(&self) -> Vec<u8> {
         match self {

@@ -9,6 +9,7 @@ use serde_json::json;
 use super::json_api::{send, start};
 
 mod conflicts;
+mod history;
 
 const FILE: &str = "\
 settings:

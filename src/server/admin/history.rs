@@ -1,6 +1,6 @@
 //! Recorded changes, and the versions of authenticators, chains and cluster settings: list, compare, restore.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
@@ -54,7 +54,11 @@ impl Admin {
                       request_id,
                       summary,
                       users,
+                      mut objects,
                   }| {
+                if objects.is_empty() && summary.action == command::ApplyConfiguration::ACTION {
+                    objects = self.names_before_version_3(revision, &summary.detail);
+                }
                 let key = self.store.operator(&by);
                 AuditEvent {
                     time: Some(timestamp(at)),
@@ -76,10 +80,19 @@ impl Admin {
                     request_id,
                     revision,
                     count: users,
+                    objects,
                     ..AuditEvent::default()
                 }
             },
         )
+    }
+
+    /// An older record of `apply` has its names only in the versions that are still kept, and between the backticks of its detail.
+    fn names_before_version_3(&self, revision: u64, detail: &str) -> Vec<String> {
+        let objects = self.changed_objects(revision);
+        let mut names: BTreeSet<_> = objects.into_iter().flat_map(VersionedObject::names).collect();
+        names.extend(detail.split('`').skip(1).step_by(2).map(str::to_owned));
+        names.into_iter().collect()
     }
 
     /// Time, author and object of the changes of settings, newest first.
@@ -121,9 +134,9 @@ impl Admin {
         }
     }
 
-    /// The object that got a version with this change, if that version is still kept.
-    pub(crate) fn changed_object(&self, revision: u64) -> Option<VersionedObject> {
-        self.store.version(None, revision).map(|version| version.object)
+    /// The objects that got a version with this change, as far as these versions are still kept. The main object is the first.
+    pub(crate) fn changed_objects(&self, revision: u64) -> Vec<VersionedObject> {
+        self.store.objects_at(revision)
     }
 
     /// What a change did to its object, if that has versions.

@@ -143,7 +143,7 @@ impl ClusterView {
         denials_known_since() -> Timestamp;
         setting_changes() -> impl Iterator<Item = (Timestamp, String, VersionedObject)>;
         changed_nothing(revision: u64) -> bool;
-        changed_object(revision: u64) -> Option<VersionedObject>;
+        changed_objects(revision: u64) -> Vec<VersionedObject>;
         author_name(by: &str) -> String;
     }
 

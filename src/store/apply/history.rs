@@ -70,6 +70,10 @@ fn record_change(tx: &mut Transaction<'_>, command: &Command, users: u64) -> Res
             }
         }
     }
+    let objects = match command {
+        Command::ApplyConfiguration(all) => all.recorded_names(tx.version),
+        _ => Vec::new(),
+    };
     let change = ChangeRecord {
         revision: tx.index,
         at: tx.at,
@@ -78,6 +82,7 @@ fn record_change(tx: &mut Transaction<'_>, command: &Command, users: u64) -> Res
         request_id: options.request_id.clone(),
         summary,
         users,
+        objects,
     };
     tx.set(key(last + 1), Some(value::encode_unhashed(tx.version, &change)?));
     if last >= MAX_CHANGES {

@@ -9,6 +9,9 @@ use crate::history::{ChangeSummary, VersionedObject};
 use crate::transaction::Transaction;
 use crate::{Refusal, Reply, Role, key};
 
+/// The record of one change has at most this many bytes of names.
+const MAX_NAME_BYTES: usize = 8 << 10;
+
 /// Applies all steps in their order, or none.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApplyConfiguration {
@@ -18,6 +21,36 @@ pub struct ApplyConfiguration {
     pub deletes_users: bool,
     /// The changed objects, for people.
     pub objects: Vec<String>,
+}
+
+impl ApplyConfiguration {
+    pub const ACTION: &str = "applied configuration";
+
+    /// The names by which a filter finds this change, with those of authenticators first. Nodes before version 3 cannot read them.
+    pub fn recorded_names(&self, cluster_version: u32) -> Vec<String> {
+        if cluster_version < 3 {
+            return Vec::new();
+        }
+        let mut names: Vec<_> = self
+            .versioned_objects()
+            .into_iter()
+            .flat_map(VersionedObject::names)
+            .collect();
+        for (_, step) in &self.steps {
+            if let Command::SetRuleSets(step) = step {
+                names.extend([step.chain.clone(), step.namespace.clone()]);
+                names.extend(step.sets.iter().map(|(_, name, _)| name.clone()));
+            }
+        }
+        let mut seen = BTreeSet::new();
+        names.retain(|name| !name.is_empty() && seen.insert(name.clone()));
+        let mut bytes = 0;
+        names.retain(|name| {
+            bytes += name.len();
+            bytes <= MAX_NAME_BYTES
+        });
+        names
+    }
 }
 
 impl Definition for ApplyConfiguration {
@@ -39,7 +72,7 @@ impl Definition for ApplyConfiguration {
     }
 
     fn summary(&self) -> Option<ChangeSummary> {
-        Some(ChangeSummary::of_cluster("applied configuration", "").with_detail(self.objects.iter().cloned().map(Some)))
+        Some(ChangeSummary::of_cluster(Self::ACTION, "").with_detail(self.objects.iter().cloned().map(Some)))
     }
 
     fn versioned_objects(&self) -> Vec<VersionedObject> {

@@ -10,6 +10,7 @@ use crate::admin::ChainRulesPatch;
 use crate::admin::differences::field_differences;
 use crate::admin::nodes::settings;
 use crate::admin::{Admin, AdminError, AuthenticatorDraft, Call, EffectiveChain, Violation, effective_chain, op};
+use crate::audit;
 use crate::auth::{ClusterSettings, GLOBAL_CHAIN, NoAuthenticator};
 use crate::store::command::{DeclaredObject, MatchedObject};
 use crate::store::{Role, SettingsChange, VersionContent, VersionedObject, command};
@@ -107,6 +108,8 @@ impl Admin {
             deletes_users: request.delete_users,
             objects,
         };
+        let names = command.recorded_names(self.store.cluster_version());
+        audit::annotate(|event| event.objects = names);
         let revision = self.write(&call.options, command).await?.revision;
         for chain in &response.open_chains {
             self.warn_if_open(&call.options, chain);
