@@ -15,8 +15,9 @@ const SUBSCRIBE: u8 = 0x82;
 const PINGREQ: u8 = 0xc0;
 const DISCONNECT: u8 = 0xe0;
 const AUTH: u8 = 0xf0;
+const PASSWORD_FLAG: u8 = 0x40;
 
-/// A CONNECT packet with a clean session.
+/// A CONNECT packet.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Connect<'a> {
     /// Otherwise 3.1.1.
@@ -27,6 +28,10 @@ pub struct Connect<'a> {
     pub will_topic: Option<&'a str>,
     /// MQTT 5 only.
     pub auth_method: Option<&'a str>,
+    /// Only MQTT 5 allows a password without a user name.
+    pub omits_username: bool,
+    /// In MQTT 3.1.1, the session then outlasts the connection.
+    pub keeps_session: bool,
 }
 
 impl<'a> Connect<'a> {
@@ -54,13 +59,19 @@ impl<'a> Connect<'a> {
             .will_topic
             .map(|topic| [properties(Vec::new()), text(topic), text("")].concat());
         let (version, will_flag) = (4 + u8::from(self.is_mqtt_5), u8::from(will.is_some()) << 2);
+        let username_flag = u8::from(!self.omits_username) << 7;
+        let clean_flag = u8::from(!self.keeps_session) << 1;
         let parts = [
             text("MQTT"),
-            vec![version, 0xc2 | will_flag, 0, 120],
+            vec![version, username_flag | PASSWORD_FLAG | will_flag | clean_flag, 0, 120],
             properties(method.unwrap_or_default()),
             text(self.client_id),
             will.unwrap_or_default(),
-            text(self.username),
+            if self.omits_username {
+                Vec::new()
+            } else {
+                text(self.username)
+            },
             text(self.password),
         ];
         let mut client = MqttClient(BufReader::with_capacity(256, TcpStream::connect(broker).await?));

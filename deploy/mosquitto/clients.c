@@ -75,6 +75,7 @@ struct client *new_client(struct plugin *plugin, struct mosquitto *connection, b
         .id = strdup(id ? id : ""),
         .login = ++plugin->login_count,
         .pending_address = is_pending ? strdup(address ? address : "") : NULL,
+        .last_reload = plugin->reload_count,
         .expires_at = NEVER,
         .names = new_request(plugin, connection),
     };
@@ -92,6 +93,7 @@ void admit_client(struct plugin *plugin, struct client *client, const cJSON *res
     const cJSON *time_left = cJSON_GetObjectItem(response, "expires_in_ms");
     free(client->pending_address);
     client->pending_address = NULL;
+    client->is_admitted = true;
     clear_expiry(client);
     if (!*text_of(client->names, "username") && *text_of(response, "username")) {
         cJSON_DeleteItemFromObject(client->names, "username");

@@ -70,6 +70,11 @@ struct client {
     /* The client's address while its login is not complete; otherwise NULL. */
     char *pending_address;
     bool has_left;
+    /* Whether a node has allowed a login of this connection. */
+    bool is_admitted;
+    /* These two tell a reload from a new login. The number is `reload_count` at the last password check. */
+    uint64_t last_reload;
+    unsigned char password_hash[SHA256_DIGEST_LENGTH];
     /* The state of a SCRAM exchange, or NULL. */
     char *auth_method;
     char *exchange;
@@ -118,6 +123,13 @@ struct plugin {
     int64_t next_expiry;
     bool is_disconnecting;
     uint64_t login_count;
+    uint64_t reload_count;
+    /* Whether a reload has begun since the last tick. */
+    bool is_reloading;
+    /* Mosquitto 2.0.11 has no ticks with `per_listener_settings`. */
+    bool has_ticks;
+    /* A kick checks the subscriptions of its session again. A reload must neither wait for that nor remove any. */
+    bool keeps_subscriptions;
     struct logins *logins;
     struct revocations *revocations;
     struct transfer topic_transfer;
@@ -191,6 +203,13 @@ bool start_logins(struct plugin *plugin);
 int log_in(struct plugin *plugin, cJSON *request, struct mosquitto *delayable, cJSON **response);
 bool continue_logins(struct plugin *plugin);
 void free_logins(struct plugin *plugin);
+
+/* reloads.c */
+int begin_reload(struct plugin *plugin);
+void end_reload(struct plugin *plugin);
+int ensure_username(struct mosquitto *connection);
+void hash_password(const char *password, unsigned char hash[SHA256_DIGEST_LENGTH]);
+bool keep_session(struct plugin *plugin, const struct mosquitto_evt_basic_auth *event);
 
 /* revocations.c */
 bool start_revocations(struct plugin *plugin);

@@ -45,6 +45,7 @@ static int result_of(const cJSON *response, int denied)
 
 static int on_tick(struct plugin *plugin, struct mosquitto_evt_tick *event)
 {
+    end_reload(plugin);
     disconnect_expired_clients(plugin);
     bool is_busy = follow_revocations(plugin);
     if (!continue_logins(plugin) && !is_busy) return MOSQ_ERR_SUCCESS;
@@ -67,6 +68,8 @@ static int reason_of(const cJSON *response)
 
 static int on_password(struct plugin *plugin, struct mosquitto_evt_basic_auth *event)
 {
+    if (keep_session(plugin, event)) return MOSQ_ERR_SUCCESS;
+    if (ensure_username(event->client)) return MOSQ_ERR_NOMEM;
     bool is_2_1 = mosquitto_complete_basic_auth && mosquitto_client, is_mqtt_5 = mosquitto_client_protocol_version(event->client) == 5;
     /* Mosquitto 2.0 sends no reason codes. For MQTT 3, 2.1 would turn each of them into "not authorized". */
     bool has_reason_codes = is_2_1 && is_mqtt_5;
@@ -84,8 +87,12 @@ static int on_password(struct plugin *plugin, struct mosquitto_evt_basic_auth *e
     if (result == MOSQ_ERR_SUCCESS) result = take_proven_name(event->client, response);
     if (result == MOSQ_ERR_SUCCESS) {
         struct client *client = new_client(plugin, event->client, false);
-        if (client) admit_client(plugin, client, response);
-        if (!client) result = MOSQ_ERR_NOMEM;
+        if (client) {
+            hash_password(event->password, client->password_hash);
+            admit_client(plugin, client, response);
+        } else {
+            result = MOSQ_ERR_NOMEM;
+        }
     }
     cJSON_Delete(response);
     return result;
@@ -108,7 +115,10 @@ static int on_exchange(struct plugin *plugin, struct mosquitto_evt_extended_auth
     if (is_start) {
         bool is_reauthentication = client && client->auth_method && !client->pending_address;
         client = new_client(plugin, event->client, !is_reauthentication);
-        if (client) client->auth_method = strdup(event->auth_method);
+        if (client) {
+            client->auth_method = strdup(event->auth_method);
+            client->is_admitted = is_reauthentication;
+        }
     }
     if (!client || !client->auth_method) return MOSQ_ERR_AUTH;
 
@@ -160,6 +170,7 @@ static int authorize(struct plugin *plugin, const char *body, struct client *cli
 static int on_topic(struct plugin *plugin, struct mosquitto_evt_acl_check *event)
 {
     if (event->access == MOSQ_ACL_UNSUBSCRIBE) return MOSQ_ERR_SUCCESS;
+    if (event->access == MOSQ_ACL_SUBSCRIBE && plugin->keeps_subscriptions) return MOSQ_ERR_SUCCESS;
     if (is_stranger(plugin, event->client)) return MOSQ_ERR_ACL_DENIED;
     bool is_delivery = event->access == MOSQ_ACL_READ, is_subscription = event->access == MOSQ_ACL_SUBSCRIBE;
     if (is_subscription && plugin->refuses_shared && !strncmp(event->topic, "$share/", 7)) return MOSQ_ERR_ACL_DENIED;
@@ -194,7 +205,7 @@ static int on_topic(struct plugin *plugin, struct mosquitto_evt_acl_check *event
 
 static const int EVENTS[] = {
     MOSQ_EVT_BASIC_AUTH, MOSQ_EVT_EXT_AUTH_START, MOSQ_EVT_EXT_AUTH_CONTINUE, MOSQ_EVT_ACL_CHECK,
-    MOSQ_EVT_DISCONNECT, MOSQ_EVT_TICK, EVT_CLIENT_OFFLINE,
+    MOSQ_EVT_DISCONNECT, MOSQ_EVT_TICK, MOSQ_EVT_RELOAD, EVT_CLIENT_OFFLINE,
 };
 
 static int on_event(int kind, void *event, void *plugin)
@@ -205,6 +216,7 @@ static int on_event(int kind, void *event, void *plugin)
     case MOSQ_EVT_EXT_AUTH_CONTINUE: return on_exchange(plugin, event, false);
     case MOSQ_EVT_ACL_CHECK: return on_topic(plugin, event);
     case MOSQ_EVT_TICK: return on_tick(plugin, event);
+    case MOSQ_EVT_RELOAD: return begin_reload(plugin);
     case MOSQ_EVT_DISCONNECT:
     case EVT_CLIENT_OFFLINE:
         /* Both events begin with the same fields. */

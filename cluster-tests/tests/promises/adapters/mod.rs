@@ -8,6 +8,7 @@ mod migrate;
 mod more_programs;
 mod mosquitto;
 mod mosquitto_logins;
+mod mosquitto_reloads;
 mod mqtt;
 mod port;
 mod proxies;

@@ -65,6 +65,7 @@ async fn the_first_message_passes_through_mosquitto() -> Result<()> {
         "clients.c",
         "logins.c",
         "nodes.c",
+        "reloads.c",
         "revocations.c",
     ] {
         let file = &format!("deploy/mosquitto/{name}");
