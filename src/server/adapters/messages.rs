@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use axum::body::{Body, to_bytes};
+use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
@@ -24,17 +24,24 @@ const MAX_BODY_BYTES: usize = 1 << 20;
 /// The named values of a request. A missing field, `null` and empty text are the same.
 pub(super) struct RequestFields(pub(super) Map<String, Value>);
 
+/// The body of a request, or its query if there is no body.
+pub(super) async fn read_body(request: Request) -> CallResult<Bytes> {
+    let (head, body) = request.into_parts();
+    let body = to_bytes(body, MAX_BODY_BYTES).await;
+    let body = body.map_err(|_| CallError::malformed("body", "is incomplete or has more than 1 MiB"))?;
+    if body.is_empty() {
+        return Ok(Bytes::copy_from_slice(head.uri.query().unwrap_or_default().as_bytes()));
+    }
+    Ok(body)
+}
+
 impl RequestFields {
-    /// Reads a JSON object or a form from the body, or the query if there is no body. Programs do not name the content type reliably.
     pub(super) async fn read(request: Request) -> CallResult<Self> {
-        let (head, body) = request.into_parts();
-        let body = to_bytes(body, MAX_BODY_BYTES).await;
-        let body = body.map_err(|_| CallError::malformed("body", "is incomplete or has more than 1 MiB"))?;
-        let text = if body.is_empty() {
-            head.uri.query().unwrap_or_default().as_bytes()
-        } else {
-            &body
-        };
+        Self::parse(&read_body(request).await?)
+    }
+
+    /// Reads a JSON object or a form. Programs do not name the content type reliably.
+    pub(super) fn parse(text: &[u8]) -> CallResult<Self> {
         if text.trim_ascii_start().starts_with(b"{") || !text.contains(&b'=') {
             let fields = serde_json::from_slice(text);
             return fields

@@ -1,15 +1,17 @@
 //! Mosquitto: the requests of our plugin in `deploy/mosquitto`.
 
+use std::ffi::CString;
 use std::time::Duration;
 
 use axum::extract::Request;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::{Value, json};
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
 
 use super::call::{AdapterCall, CallError, CallResult, HttpResult, Limit, allow_if};
-use super::messages::{RequestFields, json_response, not_found};
-use crate::auth::{Action, Credentials, LoginOutcome};
+use super::messages::{RequestFields, json_response, not_found, read_body};
+use crate::auth::{Action, Credentials, LoginOutcome, Secret};
 use crate::auth::{BanSubject, Reason};
 use crate::login::BrokerChecks;
 use crate::login::{LoginRequest, LoginResponse, RevocationFeed};
@@ -34,18 +36,42 @@ pub(super) async fn serve(mut call: AdapterCall<'_>, endpoint: &str, request: Re
     ))
 }
 
+/// An MQTT password can be any bytes, and the plugin writes them into its JSON as they are.
+#[derive(Deserialize)]
+struct BinaryLogin {
+    /// `serde_json` does not require UTF-8 for this type.
+    password: CString,
+    #[serde(flatten)]
+    others: Map<String, Value>,
+}
+
+/// Returns the fields of a login, and its password if that is not UTF-8.
+fn parse_login(body: &[u8]) -> CallResult<(RequestFields, Option<Secret>)> {
+    if str::from_utf8(body).is_err()
+        && let Ok(login) = serde_json::from_slice::<BinaryLogin>(body)
+    {
+        return Ok((
+            RequestFields(login.others),
+            Some(Secret::new(login.password.into_bytes())),
+        ));
+    }
+    Ok((RequestFields::parse(body)?, None))
+}
+
 async fn log_in(call: &mut AdapterCall<'_>, request: Request) -> CallResult<Value> {
-    let fields = RequestFields::read(request).await?;
+    let (fields, binary_password) = parse_login(&read_body(request).await?)?;
     // The plugin avoids a node that does not respond in time. One slow login must not cause that.
     if let Some(millis) = fields.parsed("timeout_ms")? {
         call.timeout = call.timeout.min(Duration::from_millis(millis));
     }
+    let sent = client(&fields)?;
     let credentials = Credentials {
+        password: binary_password.or(sent.password),
         auth_method: fields.text(&["auth_method"])?.into(),
         auth_data: fields.base64("auth_data")?,
         exchange: fields.base64("exchange")?,
         cert_pem: fields.certificate("certificate")?,
-        ..client(&fields)?
+        ..sent
     };
     let LoginResponse {
         decision,

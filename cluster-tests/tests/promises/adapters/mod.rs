@@ -1,5 +1,6 @@
 //! Brokers and proxies, configured with the lines from `docs/brokers.md`.
 
+mod binary_passwords;
 mod contracts;
 mod disconnects;
 mod dynamic_security;
