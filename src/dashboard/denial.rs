@@ -13,7 +13,7 @@ use super::ui::{icon_link, node_name, node_names};
 use super::{format, login_result, urls, words};
 use crate::admin::op;
 use crate::admin::{AuthenticatorView, ClusterDenial, DenialFilter, NodeLoginTest};
-use crate::auth::{DeniedLogin, LoginTestResult, UserOwner};
+use crate::auth::{DeniedLogin, LoginTestResult, Reason, UserOwner};
 
 /// `GET /denials/{id}`.
 pub(super) async fn page(session: Session, Path(id): Path<String>) -> Result<Response, PageError> {
@@ -67,8 +67,11 @@ pub(super) async fn page(session: Session, Path(id): Path<String>) -> Result<Res
         }
     };
     let actions = html! {
-        @if login.has_real_names && session.may(op::TestLogin) { (icon_link(&try_url(login), "login", "Try with a password", None)) }
-        (icon_link(&bans::url_for(login), "ban", "Ban…", session.why_disabled(op::ChangeBans)))
+        // A refused request is the fault of a broker, and its address can be that of the broker.
+        @if login.reason != Reason::RequestRefused {
+            @if login.has_real_names && session.may(op::TestLogin) { (icon_link(&try_url(login), "login", "Try with a password", None)) }
+            (icon_link(&bans::url_for(login), "ban", "Ban…", session.why_disabled(op::ChangeBans)))
+        }
     };
     Ok(session.page(
         DashboardPage::new(Section::Denials, client_name(login), body)

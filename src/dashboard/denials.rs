@@ -135,7 +135,7 @@ fn row(denial: &ClusterDenial, now: Timestamp, may_ban: bool) -> Markup {
             td.muted data-label="Client ID" { (login.client_id) }
             td.muted { (login.peer_host) }
             td.muted { (nodes(denial)) }
-            td { @if may_ban && login.reason != crate::auth::Reason::Banned { a href=(bans::url_for(login)) aria-label={ "Ban " (client_name(login)) } { "Ban…" } } }
+            td { @if may_ban && !matches!(login.reason, Reason::Banned | Reason::RequestRefused) { a href=(bans::url_for(login)) aria-label={ "Ban " (client_name(login)) } { "Ban…" } } }
         }
     }
 }

@@ -29,7 +29,7 @@ pub(super) fn status(app: &AppState, broker: &str) -> Markup {
         return html! {
             div.tight id="first-login" {
                 p { (pill(Tone::Off, "Waiting for the first login.")) }
-                p.muted { "Connect a client. If nothing arrives, read the log of the program, and look for " code { "request refused" } " in the logs of the nodes." }
+                p.muted { "Connect a client. If nothing arrives, read the log of the program, and look for refused requests among the " a href="/denials" target="_blank" { "denials" } "." }
             }
         };
     };

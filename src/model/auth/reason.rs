@@ -62,6 +62,7 @@ reasons! {
     TicketInvalid = "TICKET_INVALID": "the ticket is damaged, or belongs to other names, another scope or another cluster",
     LoginForgotten = "LOGIN_FORGOTTEN": "the nodes do not remember the client's login",
     ClientUncertain = "CLIENT_UNCERTAIN": "the names can mean several clients, and not all of them may do this",
+    RequestRefused = "REQUEST_REFUSED": "the request of a broker is invalid, or its API key does not allow it",
 }
 
 impl Reason {

@@ -1,8 +1,9 @@
 //! One request of a broker or proxy. It has three outcomes: allowed, denied, and not decided.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use axum::body::Bytes;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 
@@ -19,8 +20,10 @@ pub(super) enum CallError {
     Denied,
     /// A denial by the limits on guesses.
     Limited(Limit),
-    /// The program gets a denial, and the log gets this text.
+    /// The program gets a denial, and operators get this text.
     Malformed(String),
+    /// The login service has refused the request, and has listed it among the denials. The log gets this text.
+    Refused(String),
     /// This node or a backend has failed.
     Undecided(Reason),
 }
@@ -65,14 +68,9 @@ impl CallError {
 impl From<LoginError> for CallError {
     fn from(error: LoginError) -> Self {
         match error {
-            LoginError::Invalid(violations) => Self::Malformed(
-                violations
-                    .iter()
-                    .map(ToString::to_string)
-                    .collect::<Vec<_>>()
-                    .join("; "),
-            ),
-            LoginError::OtherChain { .. } | LoginError::OtherNamespace(_) => Self::Malformed(error.to_string()),
+            LoginError::Invalid(_) | LoginError::OtherChain { .. } | LoginError::OtherNamespace(_) => {
+                Self::Refused(error.detail())
+            }
             LoginError::Undecided { reason, .. } => Self::Undecided(reason),
         }
     }
@@ -117,6 +115,8 @@ pub(super) struct AdapterCall<'a> {
     pub(super) checks: BrokerChecks,
     pub(super) timeout: Duration,
     pub(super) traceparent: Arc<str>,
+    /// The denial of a malformed request takes the names of the client from this body.
+    pub(super) body: OnceLock<Bytes>,
 }
 
 impl AdapterCall<'_> {
@@ -171,6 +171,10 @@ impl AdapterCall<'_> {
             Ok(allowed) => Ok(Some(allowed)),
             Err(CallError::Denied | CallError::Limited(_)) => Ok(None),
             Err(CallError::Malformed(error)) => {
+                self.refuse(self.client_in_body(), error);
+                Ok(None)
+            }
+            Err(CallError::Refused(error)) => {
                 self.login
                     .log
                     .record_refusal(self.name, &error, self.login.clock.instant());

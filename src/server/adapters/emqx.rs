@@ -4,7 +4,7 @@ use axum::extract::Request;
 use serde_json::{Value, json};
 
 use super::call::{AdapterCall, CallError, CallResult, HttpResult};
-use super::messages::{RequestFields, json_response, not_found};
+use super::messages::{RequestFields, json_response};
 use crate::auth::{Action, Credentials, LoginOutcome};
 use crate::permissions::LaterQuestions;
 
@@ -17,7 +17,7 @@ pub(super) async fn serve(mut call: AdapterCall<'_>, endpoint: &str, request: Re
     let result = match endpoint {
         "authenticate" => authenticate(&mut call, request).await,
         "authorize" => authorize(&mut call, request).await,
-        _ => return Ok(not_found()),
+        _ => return Ok(call.refuse_path()),
     };
     Ok(json_response(
         &call.outcome(result)?.unwrap_or_else(|| json!({"result": "deny"})),
@@ -25,7 +25,7 @@ pub(super) async fn serve(mut call: AdapterCall<'_>, endpoint: &str, request: Re
 }
 
 async fn authenticate(call: &mut AdapterCall<'_>, request: Request) -> CallResult<Value> {
-    let sent = RequestFields::read(request).await?;
+    let sent = RequestFields::read(call, request).await?;
     if requires_ticket(&sent)? {
         call.later = LaterQuestions::ByTicket;
     }
@@ -60,7 +60,7 @@ async fn authenticate(call: &mut AdapterCall<'_>, request: Request) -> CallResul
 }
 
 async fn authorize(call: &mut AdapterCall<'_>, request: Request) -> CallResult<Value> {
-    let fields = RequestFields::read(request).await?;
+    let fields = RequestFields::read(call, request).await?;
     // `access` is the older form of `action`.
     let action = match (fields.text(&["action"])?, fields.parsed("access")?) {
         ("publish", _) | ("", Some(2)) => Action::Publish,

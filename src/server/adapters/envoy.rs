@@ -8,7 +8,7 @@ use tonic::{Code, Status};
 
 use super::call::{AdapterCall, Limit};
 use super::forward_auth::{CHALLENGE, USER_HEADER, log_in};
-use super::messages::{not_found, unary};
+use super::messages::unary;
 use crate::auth::Credentials;
 
 /// A value of `HeaderValueOption.append_action`.
@@ -16,8 +16,8 @@ const OVERWRITE_OR_ADD: i32 = 2;
 
 pub(super) async fn serve(call: &AdapterCall<'_>, method: &str, request: Request) -> Response {
     match method {
-        "Check" => unary(request, |sent: CheckRequest| check(call, sent.attributes)).await,
-        _ => not_found(),
+        "Check" => unary(call, request, |sent: CheckRequest| check(call, sent.attributes)).await,
+        _ => call.refuse_path(),
     }
 }
 

@@ -39,11 +39,11 @@ pub(super) async fn serve(call: &AdapterCall<'_>, method: &str, request: Request
         })
     };
     match method {
-        "OnProviderLoaded" => unary(request, list_hooks).await,
-        "OnClientAuthenticate" => unary(request, log_in).await,
-        "OnClientAuthorize" => unary(request, authorize).await,
-        "OnMessagePublish" => unary(request, ignore).await,
-        _ => unary(request, |()| async { Ok(()) }).await,
+        "OnProviderLoaded" => unary(call, request, list_hooks).await,
+        "OnClientAuthenticate" => unary(call, request, log_in).await,
+        "OnClientAuthorize" => unary(call, request, authorize).await,
+        "OnMessagePublish" => unary(call, request, ignore).await,
+        _ => unary(call, request, |()| async { Ok(()) }).await,
     }
 }
 

@@ -5,7 +5,7 @@ use http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderMap, StatusCode};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
-use super::call::{AdapterCall, CallResult, HttpResult, Limit};
+use super::call::{AdapterCall, CallError, CallResult, HttpResult, Limit};
 use super::messages::{authorization, header};
 use crate::auth::Credentials;
 
@@ -37,7 +37,13 @@ pub(super) async fn serve(call: &AdapterCall<'_>, headers: &HeaderMap) -> HttpRe
 
 /// Decides about a visitor with this `Authorization` header. Returns the value of [`USER_HEADER`].
 pub(super) async fn log_in(call: &AdapterCall<'_>, header: &str, mut visitor: Credentials) -> CallResult<String> {
-    (visitor.username, visitor.password) = authorization(header)?;
+    (visitor.username, visitor.password) = match authorization(header) {
+        Err(CallError::Malformed(why)) => {
+            call.refuse(visitor, why);
+            return Err(CallError::Denied);
+        }
+        read => read?,
+    };
     visitor.is_bearer = header
         .get(..7)
         .is_some_and(|scheme| scheme.eq_ignore_ascii_case("bearer "));

@@ -6,15 +6,15 @@ use http::StatusCode;
 use serde_json::{Value, json};
 
 use super::call::{AdapterCall, CallResult, HttpResult, Limit};
-use super::messages::{RequestFields, json_response, not_found, password};
+use super::messages::{RequestFields, json_response, password};
 use crate::auth::Credentials;
 
 /// Both endpoints check the password. `authorize` also tells FreeRADIUS to accept the request without a further check.
 pub(super) async fn serve(call: &AdapterCall<'_>, endpoint: &str, request: Request) -> HttpResult {
     if !matches!(endpoint, "authorize" | "authenticate") {
-        return Ok(not_found());
+        return Ok(call.refuse_path());
     }
-    let result = match credentials(request).await {
+    let result = match credentials(call, request).await {
         // Another module must handle it, such as EAP.
         Ok(client) if client.password.is_none() && endpoint == "authorize" => {
             return Ok(StatusCode::NOT_FOUND.into_response());
@@ -44,8 +44,8 @@ pub(super) async fn serve(call: &AdapterCall<'_>, endpoint: &str, request: Reque
     })
 }
 
-async fn credentials(request: Request) -> CallResult<Credentials> {
-    let mut fields = RequestFields::read(request).await?;
+async fn credentials(call: &AdapterCall<'_>, request: Request) -> CallResult<Credentials> {
+    let mut fields = RequestFields::read(call, request).await?;
     // Each attribute is `{"type": …, "value": […]}`.
     for attribute in fields.0.values_mut() {
         if let Some(value) = attribute.pointer_mut("/value/0") {

@@ -8,7 +8,7 @@ use http::StatusCode;
 use serde_json::json;
 
 use super::call::{AdapterCall, CallError, CallResult, HttpResult, Limit, denial_text};
-use super::messages::{RequestFields, json_response, not_found, password, unary};
+use super::messages::{RequestFields, json_response, password, unary};
 use crate::auth::{Access, Action, Credentials};
 
 /// The plugin sets no deadline for gRPC, and it blocks the broker's only thread.
@@ -20,10 +20,10 @@ pub(super) async fn serve(call: &AdapterCall<'_>, endpoint: &str, request: Reque
         .strip_suffix("/text")
         .map_or((endpoint, false), |check| (check, true));
     if !matches!(check, "user" | "superuser" | "acl") {
-        return Ok(not_found());
+        return Ok(call.refuse_path());
     }
     let result = async {
-        let fields = RequestFields::read(request).await?;
+        let fields = RequestFields::read(call, request).await?;
         let client = fields.client()?;
         match check {
             "user" => call.log_in(client).await.map(drop),
@@ -81,12 +81,12 @@ pub(super) async fn serve_grpc(call: AdapterCall<'_>, method: &str, request: Req
         Ok(call.outcome(result)?.is_some())
     };
     match method {
-        "GetUser" => unary(request, log_in).await,
-        "GetSuperuser" => unary(request, is_superuser).await,
-        "CheckAcl" => unary(request, check).await,
-        "GetName" => unary(request, |()| async { Ok("Portcullis".to_owned()) }).await,
-        "Halt" => unary(request, |()| async { Ok(()) }).await,
-        _ => not_found(),
+        "GetUser" => unary(call, request, log_in).await,
+        "GetSuperuser" => unary(call, request, is_superuser).await,
+        "CheckAcl" => unary(call, request, check).await,
+        "GetName" => unary(call, request, |()| async { Ok("Portcullis".to_owned()) }).await,
+        "Halt" => unary(call, request, |()| async { Ok(()) }).await,
+        _ => call.refuse_path(),
     }
 }
 

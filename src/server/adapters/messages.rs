@@ -10,11 +10,11 @@ use base64::engine::general_purpose::STANDARD;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use serde_json::{Map, Value};
-use tonic::Status;
 use tonic::server::Grpc;
+use tonic::{Code, Status};
 use tonic_prost::ProstCodec;
 
-use super::call::{CallError, CallResult};
+use super::call::{AdapterCall, CallError, CallResult};
 use crate::auth::RequestedNamespace;
 use crate::auth::{Access, Action, Credentials, Secret};
 
@@ -25,25 +25,26 @@ const MAX_BODY_BYTES: usize = 1 << 20;
 pub(super) struct RequestFields(pub(super) Map<String, Value>);
 
 /// The body of a request, or its query if there is no body.
-pub(super) async fn read_body(request: Request) -> CallResult<Bytes> {
+pub(super) async fn read_body(call: &AdapterCall<'_>, request: Request) -> CallResult<Bytes> {
     let (head, body) = request.into_parts();
     let body = to_bytes(body, MAX_BODY_BYTES).await;
-    let body = body.map_err(|_| CallError::malformed("body", "is incomplete or has more than 1 MiB"))?;
+    let mut body = body.map_err(|_| CallError::malformed("body", "is incomplete or has more than 1 MiB"))?;
     if body.is_empty() {
-        return Ok(Bytes::copy_from_slice(head.uri.query().unwrap_or_default().as_bytes()));
+        body = Bytes::copy_from_slice(head.uri.query().unwrap_or_default().as_bytes());
     }
-    Ok(body)
+    Ok(call.body.get_or_init(|| body).clone())
 }
 
 impl RequestFields {
-    pub(super) async fn read(request: Request) -> CallResult<Self> {
-        Self::parse(&read_body(request).await?)
+    pub(super) async fn read(call: &AdapterCall<'_>, request: Request) -> CallResult<Self> {
+        Self::parse(&read_body(call, request).await?)
     }
 
     /// Reads a JSON object or a form. Programs do not name the content type reliably.
     pub(super) fn parse(text: &[u8]) -> CallResult<Self> {
         if text.trim_ascii_start().starts_with(b"{") || !text.contains(&b'=') {
-            let fields = serde_json::from_slice(text);
+            let text = str::from_utf8(text).map_err(|_| CallError::malformed("body", "has text that is not UTF-8"))?;
+            let fields = serde_json::from_str(text);
             return fields
                 .map(Self)
                 .map_err(|_| CallError::malformed("body", "is not a JSON object or a form"));
@@ -174,7 +175,7 @@ pub(super) fn not_found() -> Response {
 }
 
 /// Serves a gRPC call with one request and one response.
-pub(super) async fn unary<In, Out, F>(request: Request, respond: impl Fn(In) -> F) -> Response
+pub(super) async fn unary<In, Out, F>(call: &AdapterCall<'_>, request: Request, respond: impl Fn(In) -> F) -> Response
 where
     In: prost::Message + Default + 'static,
     Out: prost::Message + 'static,
@@ -185,5 +186,12 @@ where
         async move { response.await.map(tonic::Response::new) }
     });
     let mut grpc = Grpc::new(ProstCodec::<Out, In>::default()).max_decoding_message_size(MAX_BODY_BYTES);
-    grpc.unary(service, request).await.map(Body::new)
+    let response = grpc.unary(service, request).await;
+    // The adapters fail only with UNAVAILABLE, so each other error comes from decoding.
+    let error = Status::from_header_map(response.headers());
+    if error.is_some_and(|status| status.code() != Code::Unavailable) {
+        let why = "the gRPC message is invalid, has more than 1 MiB, or has text that is not UTF-8";
+        call.refuse(Credentials::default(), why.to_owned());
+    }
+    response.map(Body::new)
 }

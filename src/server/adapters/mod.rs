@@ -11,6 +11,7 @@ mod messages;
 mod mosquitto;
 mod nats;
 mod rabbitmq;
+mod refusals;
 mod routes;
 mod settings;
 mod vernemq;

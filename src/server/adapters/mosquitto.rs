@@ -26,7 +26,9 @@ pub(super) async fn serve(mut call: AdapterCall<'_>, endpoint: &str, request: Re
         "login" => log_in(&mut call, request).await,
         "authorize" => authorize(&mut call, request).await,
         "revocations" => revocations(&call, request).await,
-        _ => return Ok(not_found()),
+        // The plugin only wants to know whether this node responds.
+        "probe" => return Ok(not_found()),
+        _ => return Ok(call.refuse_path()),
     };
     if let Some(limit) = Limit::of(&result) {
         return Ok(json_response(&json!({"result": "deny", "reason": limit.reason.name()})));
@@ -59,7 +61,7 @@ fn parse_login(body: &[u8]) -> CallResult<(RequestFields, Option<Secret>)> {
 }
 
 async fn log_in(call: &mut AdapterCall<'_>, request: Request) -> CallResult<Value> {
-    let (fields, binary_password) = parse_login(&read_body(request).await?)?;
+    let (fields, binary_password) = parse_login(&read_body(call, request).await?)?;
     // The plugin avoids a node that does not respond in time. One slow login must not cause that.
     if let Some(millis) = fields.parsed("timeout_ms")? {
         call.timeout = call.timeout.min(Duration::from_millis(millis));
@@ -117,7 +119,7 @@ async fn log_in(call: &mut AdapterCall<'_>, request: Request) -> CallResult<Valu
 }
 
 async fn authorize(call: &mut AdapterCall<'_>, request: Request) -> CallResult<Value> {
-    let fields = RequestFields::read(request).await?;
+    let fields = RequestFields::read(call, request).await?;
     let action = match fields.text(&["action"])? {
         "publish" => Action::Publish,
         "subscribe" => Action::Subscribe,
@@ -139,7 +141,7 @@ async fn authorize(call: &mut AdapterCall<'_>, request: Request) -> CallResult<V
 
 /// Returns the names in the revocations after a revision, and which of the given clients must be disconnected.
 async fn revocations(call: &AdapterCall<'_>, request: Request) -> CallResult<Value> {
-    let mut fields = RequestFields::read(request).await?;
+    let mut fields = RequestFields::read(call, request).await?;
     let mut feed = RevocationFeed {
         after: fields.parsed("after")?,
         only_chain: call.only_chain.clone(),

@@ -1,7 +1,7 @@
 //! NATS: its auth callout. This node connects to the NATS servers and answers their requests with signed tokens.
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_nats::{Client, ConnectOptions, Event, Message, ServerAddr};
@@ -142,6 +142,7 @@ impl NatsCallout {
             checks: BrokerChecks::default(),
             timeout: self.timeout,
             traceparent: Arc::default(),
+            body: OnceLock::new(),
         };
         let request = claims(&message.payload).unwrap_or_default();
         let result = self.user_token(&call, &request).await;

@@ -6,7 +6,7 @@ use axum::extract::Request;
 use axum::response::IntoResponse as _;
 
 use super::call::{AdapterCall, CallError, CallResult, HttpResult};
-use super::messages::{RequestFields, not_found};
+use super::messages::RequestFields;
 use crate::auth::{Access, Action, RABBITMQ_TAGS_ATTRIBUTE};
 
 /// The tags that the attribute `rabbitmq_tags` can give. The list is fixed, because RabbitMQ never frees the memory of a tag.
@@ -24,7 +24,7 @@ pub(super) async fn serve(call: &AdapterCall<'_>, endpoint: &str, request: Reque
         "vhost" => authorize(call, request, vhost).await,
         "resource" => authorize(call, request, resource).await,
         "topic" => authorize(call, request, topic).await,
-        _ => return Ok(not_found()),
+        _ => return Ok(call.refuse_path()),
     };
     // Most versions take any text after `deny` for an error.
     Ok(call
@@ -35,7 +35,7 @@ pub(super) async fn serve(call: &AdapterCall<'_>, endpoint: &str, request: Reque
 
 /// The virtual host does not select the chain: clients choose it, and AMQP logins do not have it yet.
 async fn log_in(call: &AdapterCall<'_>, request: Request) -> CallResult<String> {
-    let identity = call.log_in(RequestFields::read(request).await?.client()?).await?;
+    let identity = call.log_in(RequestFields::read(call, request).await?.client()?).await?;
     let tags = identity
         .client_attrs
         .get(RABBITMQ_TAGS_ATTRIBUTE)
@@ -49,7 +49,7 @@ async fn authorize(
     request: Request,
     needed: fn(&RequestFields) -> CallResult<Vec<Access>>,
 ) -> CallResult<String> {
-    let fields = RequestFields::read(request).await?;
+    let fields = RequestFields::read(call, request).await?;
     call.authorize(fields.client()?, needed(&fields)?).await?;
     Ok("allow".to_owned())
 }

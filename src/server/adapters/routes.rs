@@ -1,6 +1,6 @@
 //! The adapters' port: identifies the calling program, and passes its request to an adapter.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::extract::Request;
@@ -12,14 +12,16 @@ use tonic::{Code, Status};
 
 use super::call::AdapterCall;
 use super::messages::{authorization, header, not_found};
+use super::refusals::UNKNOWN_PATH;
 use super::settings::Settings;
 use super::{emqx, envoy, exhook, forward_auth, freeradius, go_auth, mosquitto, rabbitmq, vernemq};
 use crate::admin::{AccessError, Admin, Caller, Policy, op};
-use crate::auth::Adapter;
-use crate::login::{BrokerChecks, LoginService};
+use crate::auth::{Adapter, Credentials};
+use crate::login::{BrokerChecks, LoginRequest, LoginService};
 use crate::net::{ClientCertificate, Port, PortLimits, PortRoutes, PortTls, client_address};
 use crate::permissions::{LaterQuestions, PastLogin};
 
+const PORT_NAME: &str = "adapters";
 const GRPC_SERVICES: [(&str, Adapter); 4] = [
     ("envoy.service.auth.v3.Authorization", Adapter::Envoy),
     ("emqx.exhook.v2.HookProvider", Adapter::Emqx),
@@ -42,7 +44,7 @@ impl Adapters {
             timeout: Duration::from_millis(settings.timeout_ms),
         });
         Port {
-            name: "adapters",
+            name: PORT_NAME,
             listener,
             tls: PortTls::Files(settings.tls.clone()),
             routes: PortRoutes::new(move |request| Arc::clone(&adapters).serve(request)),
@@ -64,11 +66,15 @@ impl Adapters {
         let (name, endpoint) = first_segment(path);
         let grpc = GRPC_SERVICES.iter().find(|(service, _)| *service == name);
         let Some(adapter) = grpc.map(|(_, adapter)| *adapter).or_else(|| Adapter::named(name)) else {
+            // A request without a key can come from a port scan or a health check. This adapter accepts a key in every place.
+            if let Some(caller) = self.caller(Adapter::GoAuth, key, &request) {
+                self.record_refusal(PORT_NAME, Some(&caller), &request, UNKNOWN_PATH);
+            }
             return not_found();
         };
         let caller = match self.caller(adapter, key, &request) {
             Some(caller) if may_use(&caller, adapter) => caller,
-            caller => return self.refuse(adapter, caller.is_some(), grpc.is_some()),
+            caller => return self.refuse(adapter, caller.as_ref(), &request, grpc.is_some()),
         };
         let call = AdapterCall {
             login: &self.login,
@@ -82,12 +88,13 @@ impl Adapters {
             checks: BrokerChecks::default(),
             timeout: self.timeout,
             traceparent: header(request.headers(), "traceparent").into(),
+            body: OnceLock::new(),
         };
         let response = match (adapter, grpc.is_some()) {
             (Adapter::Emqx, true) => return exhook::serve(&call, endpoint, request).boxed().await,
             (Adapter::Envoy, true) => return envoy::serve(&call, endpoint, request).boxed().await,
             (Adapter::GoAuth, true) => return go_auth::serve_grpc(call, endpoint, request).boxed().await,
-            (Adapter::Envoy, false) => return not_found(),
+            (Adapter::Envoy, false) => return call.refuse_path(),
             (Adapter::Emqx, _) => emqx::serve(call, endpoint, request).boxed(),
             (Adapter::ForwardAuth, _) => forward_auth::serve(&call, request.headers()).boxed(),
             (Adapter::FreeRadius, _) => freeradius::serve(&call, endpoint, request).boxed(),
@@ -120,8 +127,25 @@ impl Adapters {
         }
     }
 
-    fn refuse(&self, adapter: Adapter, is_known: bool, is_grpc: bool) -> Response {
-        let (status, code, why) = if is_known {
+    /// The body is not read, so the denial has the address of the program and no names.
+    fn record_refusal(&self, adapter: &'static str, caller: Option<&Caller>, request: &Request, why: &str) {
+        self.login.log.record_refusal(adapter, why, self.login.clock.instant());
+        let address = client_address(request.extensions());
+        let refused = LoginRequest {
+            credentials: Credentials {
+                listener: adapter.to_owned(),
+                peer_host: address.as_ref().map(ToString::to_string).unwrap_or_default(),
+                ..Credentials::default()
+            },
+            only_chain: caller.and_then(|caller| caller.scope.chain.clone()),
+            only_namespace: caller.and_then(|caller| caller.scope.namespace.clone()),
+            ..LoginRequest::default()
+        };
+        self.login.list_refusal(&refused, why.to_owned());
+    }
+
+    fn refuse(&self, adapter: Adapter, caller: Option<&Caller>, request: &Request, is_grpc: bool) -> Response {
+        let (status, code, why) = if caller.is_some() {
             (
                 StatusCode::FORBIDDEN,
                 Code::PermissionDenied,
@@ -141,9 +165,7 @@ impl Adapters {
                 "the API key is missing, not valid or expired",
             )
         };
-        self.login
-            .log
-            .record_refusal(adapter.name(), why, self.login.clock.instant());
+        self.record_refusal(adapter.name(), caller, request, why);
         if is_grpc {
             Status::new(code, why).into_http()
         } else {

@@ -19,7 +19,7 @@ pub(super) async fn serve(call: &AdapterCall<'_>, request: Request) -> HttpResul
 
 async fn decide(call: &AdapterCall<'_>, request: Request) -> CallResult<Value> {
     let hook = header(request.headers(), "vernemq-hook").to_owned();
-    let fields = RequestFields::read(request).await?;
+    let fields = RequestFields::read(call, request).await?;
     let client = Credentials {
         listener: fields.text(&["mountpoint"])?.into(),
         peer_port: fields.parsed("peer_port")?.unwrap_or_default(),

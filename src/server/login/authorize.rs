@@ -33,7 +33,15 @@ impl LoginService {
         mut request: LoginRequest,
         checks: BrokerChecks,
     ) -> Result<Authorization, LoginError> {
-        let authorization = self.answer(&mut request, checks).await?;
+        let answer = self.answer(&mut request, checks).await;
+        // During an outage, the questions of all connected clients would push every denied login out of the list.
+        if let Err(error) = &answer
+            && request.asker == Asker::Broker
+            && !matches!(error, LoginError::Undecided { .. })
+        {
+            self.list_error(&request, error);
+        }
+        let authorization = answer?;
         for (access, permission) in request.accesses.iter().zip(&authorization.permissions) {
             if permission.denial.is_some() {
                 self.authorizations.denied.fetch_add(1, Ordering::Relaxed);

@@ -176,6 +176,15 @@ impl LoginLog {
         }
     }
 
+    /// Keeps a refused request among the denials. It does not count as a login of the chain.
+    pub(super) fn add_refusal(&self, chain: &Chain, client: &Credentials, decision: &Decision, now: Timestamp) {
+        if let LoginOutcome::Deny(reason) = decision.outcome {
+            let login = self.denied_login(chain, client, decision, reason);
+            let steps = recorded_steps(&decision.steps);
+            self.lock_activity().report.add_denial(login, now, steps);
+        }
+    }
+
     fn denied_login(&self, chain: &Chain, client: &Credentials, decision: &Decision, reason: Reason) -> DeniedLogin {
         let short = |text: &str| shortened(text, MAX_REPORTED_CHARS);
         let in_certificate = (client.username.is_empty() && !client.cert_pem.is_empty())

@@ -10,6 +10,7 @@ mod last_logins;
 mod log;
 mod login_copies;
 mod login_test;
+mod refusals;
 mod request;
 mod revocations;
 mod revoked_clients;

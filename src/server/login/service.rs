@@ -164,7 +164,8 @@ impl LoginService {
 
     async fn decide(&self, request: &mut LoginRequest) -> Result<Decided, LoginError> {
         let deadline = Instant::now() + request.timeout.min(MAX_TIMEOUT);
-        let (chain, freshness) = self.admit(request).await?;
+        let admitted = self.admit(request).await;
+        let (chain, freshness) = admitted.inspect_err(|error| self.list_error(request, error))?;
         let start = LoginStart {
             chain,
             // Read after the chain: if the last authenticator was just deleted, this setting is what the operator chose for that.

@@ -13,5 +13,6 @@ mod mosquitto_reloads;
 mod mqtt;
 mod port;
 mod proxies;
+mod refusals;
 mod setup;
 mod tickets;
