@@ -230,8 +230,9 @@ impl PasswordChecker {
         }
         let weakness = hash::weakness(encoded)?;
         let detail = format!(
-            "the password is right, but its hash is too weak ({weakness}): set the password again, or enable \
-             `allow_legacy_hashes` of the authenticator"
+            "the password is right, but {} ({weakness}): set the password again, or enable \
+             `allow_legacy_hashes` of the authenticator",
+            Reason::WEAK_HASH_DETAIL
         );
         Some(Rejection::new(Reason::CredentialExpired, detail))
     }

@@ -32,7 +32,10 @@ const COLUMNS: &[Column<Denial>] = &[
         name => name.to_owned(),
     }),
     ("COUNT", |denial| denial.count.to_string()),
-    ("WHY", |denial| reason_at(denial.reason(), &denial.authenticator)),
+    ("WHY", |denial| {
+        let step = denial.steps.iter().rfind(|step| step.reason == denial.reason);
+        reason_at(denial.reason(), &denial.authenticator, step)
+    }),
     ("REASON", |denial| reason_name(denial.reason())),
     ("AUTHENTICATOR", |denial| denial.authenticator.clone()),
     ("CHAIN", |denial| denial.chain.clone()),
@@ -144,6 +147,9 @@ pub(super) async fn run(options: DenialOptions, global: &GlobalOptions) -> anyho
 }
 
 fn reason(text: &str) -> Result<Reason, String> {
+    if text.eq_ignore_ascii_case(words::USER_EXPIRED) || text.eq_ignore_ascii_case(words::WEAK_HASH) {
+        return Ok(Reason::CredentialExpired);
+    }
     let matches = |known: &&auth::Reason| {
         known.name().eq_ignore_ascii_case(&text.replace(['-', ' '], "_"))
             || words::reason(**known).eq_ignore_ascii_case(text)

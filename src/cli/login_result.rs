@@ -22,8 +22,11 @@ fn domain_reason(reason: Reason) -> Option<auth::Reason> {
 }
 
 /// A reason in words, which name the authenticator if its backend has failed.
-pub(super) fn reason_at(reason: Reason, authenticator: &str) -> String {
-    domain_reason(reason).map_or_else(String::new, |reason| words::reason_at(reason, authenticator))
+pub(super) fn reason_at(reason: Reason, authenticator: &str, step: Option<&Step>) -> String {
+    let detail = step.map(|step| step.detail.as_str());
+    domain_reason(reason).map_or_else(String::new, |reason| {
+        words::reason_of_step(reason, authenticator, detail)
+    })
 }
 
 /// The name of a reason in the API, or nothing if there is none.
@@ -68,9 +71,9 @@ fn headline(response: &AuthenticateResponse, steps: &[Step]) -> String {
         .iter()
         .rfind(|step| matches!(step.verdict(), Verdict::Denied | Verdict::Failed));
     let why = match (cause, &response.error) {
-        (Some(step), _) => reason_at(step.reason(), &step.authenticator),
+        (Some(step), _) => reason_at(step.reason(), &step.authenticator, Some(step)),
         (None, Some(error)) => words::cause(&error.message),
-        (None, None) => reason_at(response.reason(), &response.authenticator),
+        (None, None) => reason_at(response.reason(), &response.authenticator, None),
     };
     let line = match response.decision() {
         Decision::Allow if response.authenticator.is_empty() => "Allowed: No authenticator is on.".to_owned(),
@@ -193,7 +196,10 @@ fn verdict(verdict: Verdict) -> &'static str {
 }
 
 fn why(step: &Step) -> String {
-    match join(". ", &[reason_at(step.reason(), ""), words::cause(&step.detail)]) {
+    match join(
+        ". ",
+        &[reason_at(step.reason(), "", Some(step)), words::cause(&step.detail)],
+    ) {
         why if why.is_empty() => why,
         why => why + ".",
     }

@@ -89,6 +89,14 @@ pub(super) fn client_name(login: &DeniedLogin) -> &str {
         .unwrap_or("No name")
 }
 
+fn deciding_detail(denial: &ClusterDenial) -> Option<&str> {
+    let step = denial
+        .steps
+        .iter()
+        .rfind(|step| step.reason == Some(denial.login.reason))?;
+    Some(&step.detail)
+}
+
 fn times(count: u64) -> Markup {
     html! { @if count > 1 { span.muted { " ×" (format::count(count)) } } }
 }
@@ -111,7 +119,7 @@ pub(super) fn latest(app: &AppState, limit: i32) -> Markup {
                 li {
                     time.muted { (format::time(denial.last_at, "%T")) }
                     span.cut { strong { (client_name(login)) } (times(denial.count)) }
-                    span.cut { (words::reason_at(login.reason, &login.step.id)) }
+                    span.cut { (words::reason_of_step(login.reason, &login.step.id, deciding_detail(denial))) }
                     span.muted.cut { (nodes(denial)) }
                     span.muted.cut { (login.peer_host) }
                     a href=(urls::denial(&denial.id)) { "Show steps" }
@@ -130,7 +138,7 @@ fn row(denial: &ClusterDenial, now: Timestamp, may_ban: bool) -> Markup {
             th scope="row" { a href=(urls::denial(&denial.id)) { (client_name(login)) } (times(denial.count))
                 @if !login.namespace.is_empty() { span.muted { " in " (login.namespace) } }
             }
-            td { (words::reason(login.reason)) }
+            td { (words::reason_of_step(login.reason, "", deciding_detail(denial))) }
             td { (words::authenticator(&login.step.id)) @if login.step.chain != GLOBAL_CHAIN { span.muted { " (chain " (login.step.chain) ")" } } }
             td.muted data-label="Client ID" { (login.client_id) }
             td.muted { (login.peer_host) }

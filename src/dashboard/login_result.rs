@@ -70,7 +70,7 @@ fn panel(result: &LoginTestResult, chain: &[AuthenticatorView]) -> Markup {
         ),
         (Err(reason), Some(step)) => (
             StepVerdict::Denied,
-            words::reason_at(step.reason.unwrap_or(*reason), &step.authenticator),
+            words::reason_of_step(step.reason.unwrap_or(*reason), &step.authenticator, Some(&step.detail)),
         ),
         (Err(reason), None) => (StepVerdict::Denied, words::reason(*reason)),
     };
@@ -106,7 +106,7 @@ fn step_row(number: u32, step: &LoginStep, view: Option<&AuthenticatorView>) -> 
             span.name { @if let Some(record) = record { (backend_icon(&record.mechanism, &record.backend)) } (name) }
             (verdict_pill(step.verdict))
             div.why {
-                @if let Some(reason) = step.reason { (words::reason(reason)) ". " }
+                @if let Some(reason) = step.reason { (words::reason_of_step(reason, "", Some(&step.detail))) ". " }
                 @if !step.detail.is_empty() { span.muted { (with_code(&words::cause(&step.detail))) "." } }
                 @if let Some(record) = record.filter(|_| step.verdict == StepVerdict::Failed) {
                     div.actions {

@@ -5,6 +5,9 @@ use serde_json::Value;
 use crate::admin;
 use crate::auth::{FailureCause, Reason, StepVerdict, default_id};
 
+pub const USER_EXPIRED: &str = "User expired";
+pub const WEAK_HASH: &str = "Weak hash";
+
 /// Name, title, description.
 pub(super) static MECHANISMS: &[(&str, &str, &str)] = &[
     ("password_based", "Password", "Username or client ID, and a password."),
@@ -43,7 +46,7 @@ pub(super) fn capitalized(text: &str) -> String {
 pub fn reason(reason: Reason) -> String {
     match reason {
         Reason::BadUsernameOrPassword | Reason::ScramBadProof => "Wrong password",
-        Reason::CredentialExpired => "User expired",
+        Reason::CredentialExpired => "Expired or weak hash",
         Reason::ClientIdMismatch => "Wrong client ID",
         Reason::CertificateNameMismatch => "Wrong name in certificate",
         Reason::Locked => "Name is locked",
@@ -84,6 +87,15 @@ pub fn reason_at(why: Reason, id: &str) -> String {
         reason(why)
     } else {
         reason(why).replace("Backend", authenticator(id))
+    }
+}
+
+/// The words for the reason of a step. Its detail distinguishes a weak hash from an expired user.
+pub fn reason_of_step(why: Reason, id: &str, detail: Option<&str>) -> String {
+    match (why, detail) {
+        (Reason::CredentialExpired, Some(detail)) if detail.contains(Reason::WEAK_HASH_DETAIL) => WEAK_HASH.to_owned(),
+        (Reason::CredentialExpired, Some(_)) => USER_EXPIRED.to_owned(),
+        _ => reason_at(why, id),
     }
 }
 

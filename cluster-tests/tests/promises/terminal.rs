@@ -95,6 +95,7 @@ async fn commands_work_beside_dev_fit_the_terminal_and_ask_before_harm() -> Resu
     contexts_keep_their_keys_to_themselves(&shell, &state).await?;
     reports_fit_the_terminal(&shell).await?;
     harmful_changes_need_a_confirmation(&shell).await?;
+    a_weak_hash_is_not_shown_as_an_expired_user(&shell).await?;
 
     let link = std::fs::read_dir(home.path().join("portcullis/dev"))?.next();
     let link = link.context("`dev` has no link")??.path();
@@ -342,4 +343,23 @@ async fn harmful_changes_need_a_confirmation(shell: &Shell<'_>) -> Result<()> {
     refuse(&format!("authenticator restore built-in {off}"), opens).await?;
     has(&shell.terminal("authenticator rm built-in", "y\n", 0).await?, "Deleted");
     Ok(())
+}
+
+const DATABASE: &str = r#"{"mechanism": "password_based", "backend": "built_in_database"}"#;
+
+async fn a_weak_hash_is_not_shown_as_an_expired_user(shell: &Shell<'_>) -> Result<()> {
+    shell
+        .script("authenticator create -f - --chain legacy", DATABASE, 0)
+        .await?;
+    std::fs::write(shell.0.join("htpasswd"), "veteran:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g=\n")?;
+    shell.script("user import htpasswd --chain legacy", "", 0).await?;
+    let login = "login --listener legacy --username veteran --password-stdin";
+    let explained = shell.script(&format!("{login} --explain"), "password", 1).await?;
+    has(&explained, "Denied: Weak hash.");
+    shell.script(login, "password", 1).await?;
+    wait_for("the denial", async || {
+        let denials = shell.terminal("denials --client veteran", "", 0).await?;
+        Ok(denials.contains("Weak hash").then_some(()))
+    })
+    .await
 }

@@ -66,6 +66,10 @@ reasons! {
 }
 
 impl Reason {
+    /// The detail of a step contains this text if a weak hash has caused [`Self::CredentialExpired`]. The released API has one
+    /// reason for both causes.
+    pub const WEAK_HASH_DETAIL: &str = "its hash is too weak";
+
     /// The reason that a client may see. It does not reveal whether a user exists.
     pub const fn coarse(self) -> Self {
         match self {
