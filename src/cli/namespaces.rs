@@ -7,6 +7,7 @@ use clap::Subcommand;
 use super::confirmation::Confirmation;
 use super::options::GlobalOptions;
 use super::output::{count, table};
+use crate::wire::Client;
 use crate::wire::pb::v1::{DeleteNamespaceRequest, ListNamespacesRequest, ListNamespacesResponse};
 
 #[derive(Debug, Subcommand)]
@@ -24,24 +25,10 @@ pub(super) enum NamespaceCommand {
 }
 
 pub(super) async fn run(command: NamespaceCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
-    let mut users = global.connect().await?.users();
+    let client = global.connect().await?;
     match command {
         NamespaceCommand::List => {
-            let mut all = ListNamespacesResponse::default();
-            loop {
-                let page = users
-                    .list_namespaces(ListNamespacesRequest {
-                        page_size: 1000,
-                        page_token: all.next_page_token,
-                    })
-                    .await?
-                    .into_inner();
-                all.namespaces.extend(page.namespaces);
-                all.next_page_token = page.next_page_token;
-                if all.next_page_token.is_empty() {
-                    break;
-                }
-            }
+            let all = list_all(&client).await?;
             global.show(&all, |all| {
                 table(
                     ["NAMESPACE", "USERS"],
@@ -52,11 +39,15 @@ pub(super) async fn run(command: NamespaceCommand, global: &GlobalOptions) -> an
             })?;
         }
         NamespaceCommand::Delete { name, confirmation } => {
-            let warning = format!(
-                "All users, rules, bans, API keys and accounts of `{name}` will be deleted. This cannot be undone."
-            );
-            confirmation.accept(confirmation.will_ask().then_some(warning).as_slice())?;
-            let deleted = users
+            if confirmation.will_ask() {
+                let users = count(count_users(&client, &name).await?.unwrap_or_default(), "user");
+                let warning = format!(
+                    "This deletes {users}, and all rules, bans, API keys and accounts of `{name}`. This cannot be undone."
+                );
+                confirmation.accept(&[warning])?;
+            }
+            let deleted = client
+                .users()
                 .delete_namespace(DeleteNamespaceRequest {
                     name: name.clone(),
                     request_id: global.request_id(),
@@ -72,4 +63,29 @@ pub(super) async fn run(command: NamespaceCommand, global: &GlobalOptions) -> an
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn list_all(client: &Client) -> anyhow::Result<ListNamespacesResponse> {
+    let mut all = ListNamespacesResponse::default();
+    loop {
+        let request = ListNamespacesRequest {
+            page_size: 1000,
+            page_token: all.next_page_token,
+        };
+        let page = client.users().list_namespaces(request).await?.into_inner();
+        all.namespaces.extend(page.namespaces);
+        all.next_page_token = page.next_page_token;
+        if all.next_page_token.is_empty() {
+            return Ok(all);
+        }
+    }
+}
+
+/// Counts the users of a namespace in all authenticators. Returns `None` if the namespace does not exist.
+pub(super) async fn count_users(client: &Client, name: &str) -> anyhow::Result<Option<u64>> {
+    let all = list_all(client).await?.namespaces;
+    Ok(all
+        .iter()
+        .find(|namespace| namespace.name == name)
+        .map(|namespace| namespace.users))
 }

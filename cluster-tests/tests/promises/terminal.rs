@@ -96,6 +96,7 @@ async fn commands_work_beside_dev_fit_the_terminal_and_ask_before_harm() -> Resu
     reports_fit_the_terminal(&shell).await?;
     harmful_changes_need_a_confirmation(&shell).await?;
     a_weak_hash_is_not_shown_as_an_expired_user(&shell).await?;
+    deletions_count_every_kind_of_user(&shell).await?;
 
     let link = std::fs::read_dir(home.path().join("portcullis/dev"))?.next();
     let link = link.context("`dev` has no link")??.path();
@@ -362,4 +363,31 @@ async fn a_weak_hash_is_not_shown_as_an_expired_user(shell: &Shell<'_>) -> Resul
         Ok(denials.contains("Weak hash").then_some(()))
     })
     .await
+}
+
+async fn deletions_count_every_kind_of_user(shell: &Shell<'_>) -> Result<()> {
+    for file in [DATABASE, r#"{"mechanism": "certificate"}"#] {
+        shell.script("authenticator create -f - --chain plant", file, 0).await?;
+    }
+    let authority = cluster_tests::authority::Authority::new("plant")?;
+    std::fs::write(shell.0.join("valve.pem"), authority.client("valve")?.certificate)?;
+    for options in [
+        "--namespace north --generate",
+        "--namespace south --generate",
+        "--namespace north --authenticator certificate --certificate valve.pem",
+    ] {
+        shell
+            .script(&format!("user create valve --chain plant {options}"), "", 0)
+            .await?;
+    }
+    for (line, users) in [
+        ("authenticator delete built-in --chain plant", "its 2 users"),
+        ("authenticator delete certificate --chain plant", "its 1 user"),
+        ("namespace delete north", "deletes 2 users"),
+    ] {
+        let text = shell.terminal(line, "n\n", 1).await?;
+        has(&text, users);
+        has(&text, QUESTION);
+    }
+    Ok(())
 }

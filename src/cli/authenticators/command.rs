@@ -21,8 +21,8 @@ use crate::wire::Client;
 use crate::wire::pb::v1::move_authenticator_request::Position;
 use crate::wire::pb::v1::{
     Authenticator, ChainPart, DeleteAuthenticatorRequest, EveryNodeResponse, GetAuthenticatorRequest,
-    GetAuthenticatorStatusRequest, ListAuthenticatorsRequest, ListAuthenticatorsResponse, ListUsersRequest,
-    MoveAuthenticatorRequest, PurgeCacheRequest, ReorderAuthenticatorsRequest, ResetMetricsRequest, SetEnabledRequest,
+    GetAuthenticatorStatusRequest, ListAuthenticatorsRequest, ListAuthenticatorsResponse, MoveAuthenticatorRequest,
+    PurgeCacheRequest, ReorderAuthenticatorsRequest, ResetMetricsRequest, SetEnabledRequest,
 };
 
 const FILE_HELP: &str = "\
@@ -310,23 +310,25 @@ async fn delete(RiskyTarget { target, confirmation }: RiskyTarget, global: &Glob
 
 /// A warning if the authenticator stores users.
 async fn lost_users(client: &Client, chain: &str, id: &str) -> anyhow::Result<Vec<String>> {
+    // After this linearizable read, the node counts every user that was created before the command.
     match get(client, chain, id).await {
-        Ok(stored) if stored.backend == "built_in_database" => {}
+        Ok(stored) if stored.backend == "built_in_database" || stored.mechanism == "certificate" => {}
         Err(status) if status.code() != tonic::Code::NotFound => return Err(status.into()),
         _ => return Ok(Vec::new()),
     }
-    let request = ListUsersRequest {
+    let request = GetAuthenticatorStatusRequest {
         chain: chain.to_owned(),
-        authenticator: id.to_owned(),
-        page_size: 1,
-        ..ListUsersRequest::default()
+        id: id.to_owned(),
     };
-    let users = client.users().list(request).await?.into_inner().total_size;
-    let warning = format!(
-        "This deletes `{id}` and its {}. A restore brings back only its settings; `portcullis user export` saves users.",
-        count(users, "user")
-    );
-    Ok((users > 0).then_some(warning).into_iter().collect())
+    let users = match client.authenticators().get_status(request).await?.into_inner().users {
+        Some(0) => return Ok(Vec::new()),
+        Some(users) => count(users, "user"),
+        // A node of an earlier release does not count them.
+        None => "users".to_owned(),
+    };
+    Ok(vec![format!(
+        "This deletes `{id}` and its {users}. A restore brings back only its settings; `portcullis user export` saves users."
+    )])
 }
 
 async fn set_enabled(

@@ -40,6 +40,11 @@ impl Admin {
         self.authenticator_status(&call.target)
     }
 
+    /// Counts the users of all its namespaces.
+    pub fn get_user_count(&self, call: &Call<op::GetAuthenticator>) -> u64 {
+        self.count_users(&call.target)
+    }
+
     pub async fn get_rules(&self, call: &Call<op::GetRules>) -> Result<Arc<ChainRules>, AdminError> {
         self.ensure_linearizable().await?;
         self.chain_rules(&call.target.0)

@@ -194,7 +194,8 @@ impl Authenticators for Admin {
     ) -> RpcResult<pb::AuthenticatorStatus> {
         let (caller, request) = with_caller(request)?;
         let call = call_by_id(self, op::GetAuthenticator, caller, &request.chain, &request.id)?;
-        Ok(authenticator_status(self.get_authenticator_status(&call)?).into())
+        let status = self.get_authenticator_status(&call)?;
+        Ok(authenticator_status(status, self.get_user_count(&call)).into())
     }
 
     async fn list_backends(&self, _request: Request<pb::ListBackendsRequest>) -> RpcResult<pb::ListBackendsResponse> {
@@ -302,7 +303,7 @@ fn backend(info: &BackendInfo) -> pb::Backend {
     }
 }
 
-fn authenticator_status(status: AuthenticatorStatus) -> pb::AuthenticatorStatus {
+fn authenticator_status(status: AuthenticatorStatus, users: u64) -> pb::AuthenticatorStatus {
     let common = match status.status {
         CommonStatus::Unknown => PbStatus::Unspecified,
         CommonStatus::Same(status) => provider_status(status),
@@ -312,6 +313,7 @@ fn authenticator_status(status: AuthenticatorStatus) -> pb::AuthenticatorStatus 
         status: common.into(),
         nodes: status.nodes.into_iter().map(node_status).collect(),
         total: Some(metrics(&status.total)),
+        users: Some(users),
     }
 }
 
