@@ -97,6 +97,7 @@ async fn commands_work_beside_dev_fit_the_terminal_and_ask_before_harm() -> Resu
     harmful_changes_need_a_confirmation(&shell).await?;
     a_weak_hash_is_not_shown_as_an_expired_user(&shell).await?;
     deletions_count_every_kind_of_user(&shell).await?;
+    an_update_is_tested_first_on_a_terminal(&shell).await?;
 
     let link = std::fs::read_dir(home.path().join("portcullis/dev"))?.next();
     let link = link.context("`dev` has no link")??.path();
@@ -389,5 +390,35 @@ async fn deletions_count_every_kind_of_user(shell: &Shell<'_>) -> Result<()> {
         has(&text, users);
         has(&text, QUESTION);
     }
+    Ok(())
+}
+
+async fn an_update_is_tested_first_on_a_terminal(shell: &Shell<'_>) -> Result<()> {
+    let mut ports = PortBlock::reserve()?;
+    let unreachable = json!({
+        "mechanism": "password_based", "backend": "redis",
+        "settings": {"server": ports.take()?, "cmd": "HMGET user:${username} password_hash"},
+    });
+    shell
+        .script(
+            "authenticator create -f - --chain cache --no-test",
+            &unreachable.to_string(),
+            0,
+        )
+        .await?;
+    let update = |change: &str| format!("authenticator update redis --chain cache --set {change}");
+    let refusal = "nothing was changed, because the test failed";
+    has(&shell.terminal(&update("pool_size=2"), "", 1).await?, refusal);
+    has(&shell.script(&update("pool_size=2 --test"), "", 1).await?, refusal);
+    shell.script(&update("pool_size=2"), "", 0).await?;
+    for change in [
+        "pool_size=3 --no-test",
+        "on_failure=deny",
+        "enabled=false --yes",
+        "pool_size=4",
+    ] {
+        shell.terminal(&update(change), "", 0).await?;
+    }
+    has(&shell.terminal(&update("enabled=true"), "", 1).await?, refusal);
     Ok(())
 }

@@ -19,7 +19,7 @@ use crate::wire::pb::v1::{
 };
 
 /// Nodes wait up to 20 s for a backend that is tested.
-const TEST_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Args, Debug)]
 pub(in crate::cli) struct AuthenticatorId {
@@ -68,7 +68,12 @@ pub(super) async fn create(
             .accept_change(&client, RiskyChange::Disable { chain, id })
             .await?;
     } else if !no_test {
-        require_success(&client, &authenticator).await?;
+        let errors = test_errors(&client, &authenticator).await?;
+        ensure!(
+            errors.is_empty(),
+            "nothing was created, because the test failed:{errors}\n\
+             To create it anyway, use --no-test, or set `\"enable\": false` in the file."
+        );
     }
     let request = CreateAuthenticatorRequest {
         authenticator: Some(authenticator),
@@ -77,8 +82,8 @@ pub(super) async fn create(
     show(client.authenticators().create(request).await?.get_ref(), global)
 }
 
-/// Fails if the authenticator does not work on a node. Nodes that did not run the test are ignored.
-async fn require_success(client: &Client, authenticator: &Authenticator) -> anyhow::Result<()> {
+/// Returns a line for each node on which the authenticator does not work. Nodes that did not run the test are ignored.
+pub(super) async fn test_errors(client: &Client, authenticator: &Authenticator) -> anyhow::Result<String> {
     let response = request_test(client, authenticator.clone(), false).await?;
     let failed = response.nodes.iter();
     let failed = failed.filter(|node| node.answered && !is_connected(node));
@@ -91,12 +96,7 @@ async fn require_success(client: &Client, authenticator: &Authenticator) -> anyh
     if !errors.is_empty() {
         warn(&response.warnings);
     }
-    ensure!(
-        errors.is_empty(),
-        "nothing was created, because the test failed:{errors}\n\
-         To create it anyway, use --no-test, or set `\"enable\": false` in the file."
-    );
-    Ok(())
+    Ok(errors)
 }
 
 pub(super) async fn request_test(

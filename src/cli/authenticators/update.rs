@@ -8,13 +8,14 @@ use pbjson_types::FieldMask;
 use serde_json::Value;
 use tonic::{Code, Status};
 
-use super::changes::{ChangeTarget, request_test};
+use super::changes::{ChangeTarget, TEST_TIMEOUT, request_test, test_errors};
 use super::command::get;
 use super::file::{AuthenticatorFile, require_match};
 use super::patch::{self, Assignment};
 use super::tables::{authenticator_details, settings_of};
 use crate::admin::kind;
 use crate::cli::confirmation::{Confirmation, RiskyChange};
+use crate::cli::input::can_ask;
 use crate::cli::options::GlobalOptions;
 use crate::cli::output::{note, warn};
 use crate::wire::Client;
@@ -50,6 +51,12 @@ pub(in crate::cli) struct UpdateOptions {
     /// Keep all settings that the file does not name
     #[arg(long)]
     merge: bool,
+    /// Test the new settings first [default: only on a terminal]
+    #[arg(long, conflicts_with = "no_test")]
+    test: bool,
+    /// Change it without a test, for example before its new server runs
+    #[arg(long)]
+    no_test: bool,
     #[command(flatten)]
     confirmation: Confirmation,
 }
@@ -79,6 +86,9 @@ pub(super) async fn run(options: UpdateOptions, global: &GlobalOptions) -> anyho
     if options.file.is_none() || plan.file.authenticator.settings.is_some() {
         let stored = get(&client, chain, id).await?;
         plan.change_settings(&client, stored, &options).await?;
+    }
+    if options.test || (can_ask() && !options.no_test) {
+        plan.test(&get(&client, chain, id).await?, global).await?;
     }
     let AuthenticatorFile { authenticator, changes } = plan.file;
     if authenticator.enabled == Some(false) {
@@ -173,17 +183,39 @@ impl Plan {
 
     /// Lets the node check the settings, and keeps its new warnings.
     async fn check(&mut self, client: &Client, stored: &Authenticator) -> anyhow::Result<()> {
-        let changed = Authenticator {
+        self.warnings = request_test(client, self.applied_to(stored), true).await?.warnings;
+        self.warnings.retain(|warning| !stored.warnings.contains(warning));
+        Ok(())
+    }
+
+    /// Fails if logins would reach settings that do not work. Other changes, such as `on_failure`, must be possible during an outage.
+    async fn test(&self, stored: &Authenticator, global: &GlobalOptions) -> anyhow::Result<()> {
+        let new = &self.file.authenticator;
+        let will_be_enabled = new.enabled.unwrap_or(stored.enabled());
+        let is_in_use_already = stored.enabled() && new.settings.is_none();
+        if !will_be_enabled || is_in_use_already {
+            return Ok(());
+        }
+        let client = global.connect_with_timeout(TEST_TIMEOUT).await?;
+        let errors = test_errors(&client, &self.applied_to(stored)).await?;
+        ensure!(
+            errors.is_empty(),
+            "nothing was changed, because the test failed:{errors}\nTo change it anyway, use --no-test."
+        );
+        Ok(())
+    }
+
+    fn applied_to(&self, stored: &Authenticator) -> Authenticator {
+        let new = self.file.authenticator.clone();
+        Authenticator {
             chain: stored.chain.clone(),
             id: stored.id.clone(),
             mechanism: stored.mechanism.clone(),
             backend: stored.backend.clone(),
-            timeout: self.file.authenticator.timeout.or(stored.timeout),
-            ..self.file.authenticator.clone()
-        };
-        self.warnings = request_test(client, changed, true).await?.warnings;
-        self.warnings.retain(|warning| !stored.warnings.contains(warning));
-        Ok(())
+            timeout: new.timeout.or(stored.timeout),
+            settings: new.settings.or_else(|| stored.settings.clone()),
+            ..new
+        }
     }
 }
 
