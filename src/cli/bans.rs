@@ -5,10 +5,15 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
+use super::confirmation::Confirmation;
+use super::layout::screen;
+use super::namespaces::count_users;
 use super::options::{GlobalOptions, NamespaceOption, duration};
-use super::output::{Column, brief, count, list, note, time, without};
+use super::output::{Column, brief, count, list, note, time, warn, without};
 use super::receipt::Wait;
-use crate::auth::{Clock as _, SystemClock};
+use crate::admin::ban_subject;
+use crate::auth::{BanDoubt, Clock as _, SystemClock};
+use crate::wire::Client;
 use crate::wire::pb::timestamp;
 use crate::wire::pb::v1::ban::Kind;
 use crate::wire::pb::v1::{AddBansRequest, Ban, ListBansRequest, RemoveBansRequest};
@@ -17,7 +22,10 @@ const COLUMNS: &[Column<Ban>] = &[
     ("KIND", |ban| {
         ban.kind().as_str_name().to_ascii_lowercase().replace('_', "-")
     }),
-    ("VALUE", |ban| ban.value.clone()),
+    ("VALUE", |ban| match ban_subject(ban.kind(), &ban.value) {
+        Ok(subject) if screen().stdout.is_some() => subject.visible(),
+        _ => ban.value.clone(),
+    }),
     ("NAMESPACE", |ban| ban.namespace.clone()),
     ("UNTIL", |ban| time(ban.until.as_ref())),
     ("REASON", |ban| ban.reason.clone()),
@@ -30,6 +38,7 @@ pub(super) enum BanCommand {
     /// Deny all logins and topics, and revoke connected clients
     #[command(after_help = "\
 A user name also matches the subject of a token and the name in a certificate.
+Names must match exactly: there are no wildcards.
 
 Examples:
   portcullis ban add --username ada --reason stolen --wait
@@ -48,6 +57,8 @@ Examples:
         namespace: NamespaceOption,
         #[command(flatten)]
         wait: Wait,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// List the bans that have not expired
     List {
@@ -105,7 +116,8 @@ impl Clients {
 }
 
 pub(super) async fn run(command: BanCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
-    let mut client = global.connect().await?.bans();
+    let connection = global.connect().await?;
+    let mut client = connection.bans();
     match command {
         BanCommand::Add {
             clients,
@@ -113,6 +125,7 @@ pub(super) async fn run(command: BanCommand, global: &GlobalOptions) -> anyhow::
             reason,
             namespace,
             wait,
+            confirmation,
         } => {
             let until = lifetime.map(|lifetime| timestamp(SystemClock.now().plus(lifetime)));
             let request = AddBansRequest {
@@ -125,15 +138,18 @@ pub(super) async fn run(command: BanCommand, global: &GlobalOptions) -> anyhow::
                 only_new: false,
                 request_id: global.request_id(),
             };
+            let doubts = doubts(&connection, &request, confirmation).await?;
+            confirmation.accept(&doubts)?;
             let added = client.add(request).await?.into_inner();
+            warn(added.warnings.iter().filter(|warning| !doubts.contains(warning)));
             for longer in added.bans.iter().filter(|ban| ban.until != until) {
                 note(&format!(
-                    "`{}` keeps its ban, which lasts longer. To shorten it, remove it first.",
-                    longer.value
+                    "The ban of {} lasts longer, and stays. To shorten it, remove it first.",
+                    described(longer)
                 ));
             }
             let until = until.filter(|_| added.bans.iter().any(|ban| ban.until == until));
-            let values: Vec<_> = added.bans.iter().map(|ban| format!("`{}`", ban.value)).collect();
+            let values: Vec<_> = added.bans.iter().map(described).collect();
             let (values, end) = (
                 values.join(", "),
                 until
@@ -196,4 +212,31 @@ pub(super) async fn run(command: BanCommand, global: &GlobalOptions) -> anyhow::
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Returns a warning for each ban that may match no client. The node reports invalid bans.
+async fn doubts(client: &Client, request: &AddBansRequest, confirmation: Confirmation) -> anyhow::Result<Vec<String>> {
+    let mut of_namespace = None;
+    if confirmation.will_ask()
+        && !request.namespace.is_empty()
+        && count_users(client, &request.namespace).await?.is_none()
+    {
+        of_namespace = Some(BanDoubt::UnknownNamespace);
+    }
+    let warning = |ban: &Ban| {
+        let subject = ban_subject(ban.kind(), &ban.value).ok()?;
+        Some(subject.doubt().or(of_namespace)?.warning(&subject))
+    };
+    Ok(request.bans.iter().filter_map(warning).collect())
+}
+
+/// Such as "the user name `ada` in `acme`".
+fn described(ban: &Ban) -> String {
+    let Ok(subject) = ban_subject(ban.kind(), &ban.value) else {
+        return format!("`{}`", ban.value);
+    };
+    if ban.namespace.is_empty() {
+        return format!("the {}", subject.with_kind());
+    }
+    format!("the {} in `{}`", subject.with_kind(), ban.namespace)
 }

@@ -10,11 +10,12 @@ use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{
-    Button, Field, FormErrors, empty_state, folded, hidden, link, primary_link, radio_buttons, select, table, text,
+    Button, Field, FormErrors, Tone, banner, empty_state, folded, hidden, link, primary_link, radio_buttons, select,
+    table, text,
 };
 use super::{format, urls};
 use crate::admin::{AdminError, BanFilter, BanKind, Violation, WholeCluster, ban_kind, ban_subject, op};
-use crate::auth::{Ban, BanSubject, DeniedLogin, namespace_error};
+use crate::auth::{Ban, BanDoubt, BanSubject, DeniedLogin, namespace_error};
 use crate::fields::parse_duration;
 
 const PAGE_SIZE: i32 = 50;
@@ -90,7 +91,7 @@ fn row(session: &Session, ban: &Ban) -> Markup {
     let (_, kind, label) = kind.copied().unwrap_or_default();
     html! {
         tr {
-            th scope="row" { (value) @if !ban.namespace.is_empty() { span.muted { " in " (ban.namespace) } } }
+            th scope="row" { (ban.subject.visible()) @if !ban.namespace.is_empty() { span.muted { " in " (ban.namespace) } } }
             td { (label) }
             td data-label="Until" { @match ban.until { Some(end) => (format::date_time(end)), None => "For good" } }
             td data-label="Reason" { (ban.reason) }
@@ -108,10 +109,10 @@ fn row(session: &Session, ban: &Ban) -> Markup {
 /// `GET /bans/new`. The query can have the names of a client to choose from.
 pub(super) async fn form(session: Session, Query(query): Query<FormData>) -> Result<Response, PageError> {
     session.require(op::ChangeBans)?;
-    Ok(page(&session, &query, &FormErrors::default()))
+    Ok(page(&session, &query, &FormErrors::default(), None))
 }
 
-fn page(session: &Session, form: &FormData, errors: &FormErrors) -> Response {
+fn page(session: &Session, form: &FormData, errors: &FormErrors, question: Option<&Markup>) -> Response {
     let errors = &errors.at_controls(&[("value", "value"), ("reason", "reason"), ("namespace", "namespace")]);
     let field = |name, label| Field::new(name, label).value(form.text(name)).errors(errors);
     let offered: Vec<_> = KINDS
@@ -128,7 +129,7 @@ fn page(session: &Session, form: &FormData, errors: &FormErrors) -> Response {
                 (radio_buttons(field("kind", "Ban").value(if form.has("kind") { form.text("kind") } else { first }), &choices))
             } @else {
                 (select(field("kind", "Kind"), &KINDS.map(|(_, name, label)| (name, label))))
-                (text(field("value", "Name or address").required().help("An address can be a network, such as `203.0.113.0/24`.")))
+                (text(field("value", "Name or address").required().help("No wildcards. For a network such as `203.0.113.0/24`, choose the kind Address.")))
             }
             (select(field("lifetime", "Duration"), &LIFETIMES))
             (text(field("reason", "Reason").placeholder("Optional").help("For operators. Clients do not see it.")))
@@ -136,12 +137,14 @@ fn page(session: &Session, form: &FormData, errors: &FormErrors) -> Response {
                 (folded("Namespace", "For tenants", !form.text("namespace").is_empty(), &text(field("namespace", "Only in").placeholder("All namespaces"))))
             }
             div.foot { (Button::danger("Ban").disabled(session.why_disabled(op::ChangeBans))) (link("/bans", "Cancel")) }
+            // The question stands below the first button, so that a double click confirms nothing.
+            @if let Some(question) = question { (question) }
         }
     };
     session.page(
         DashboardPage::new(Section::Bans, "Add a ban", body)
             .breadcrumbs([("/bans", "Bans")])
-            .refused(!errors.is_empty()),
+            .refused(!errors.is_empty() || question.is_some()),
     )
 }
 
@@ -154,6 +157,26 @@ fn read_subject(input: &FormData) -> Result<BanSubject, Violation> {
     ban_subject(kind, input.text(if input.has("value") { "value" } else { name }))
 }
 
+/// Such as "user name ada in acme".
+fn described(subject: &BanSubject, namespace: &str) -> String {
+    let ban = format!("{} {}", subject.kind(), subject.visible());
+    if namespace.is_empty() {
+        return ban;
+    }
+    format!("{ban} in {namespace}")
+}
+
+/// The button sends the description back, so it confirms only the ban that the page has shown.
+fn question(description: &str, doubt: BanDoubt) -> Markup {
+    let warning = html! { strong { "A ban of the " (description) " may match no client. " } (doubt.to_string()) };
+    html! {
+        div.stack tabindex="-1" data-focus {
+            (banner(Tone::Warn, &warning, None))
+            div.actions { (Button::new("Ban anyway").value("confirmed", description)) }
+        }
+    }
+}
+
 /// `POST /bans/new`.
 pub(super) async fn add(session: Session, input: FormData) -> Result<Response, PageError> {
     let call = session.call(op::ChangeBans, WholeCluster)?;
@@ -164,27 +187,27 @@ pub(super) async fn add(session: Session, input: FormData) -> Result<Response, P
         .map_err(PageError::invalid_request)?;
     let added = async {
         let subject = read_subject(&input)?;
-        let ban = (
-            subject.clone(),
-            lifetime.map(|lifetime| session.now().plus(lifetime)),
-            input.text("reason").trim().to_owned(),
-        );
-        Ok::<_, AdminError>((
-            subject,
-            session
-                .admin()
-                .add_bans(&call, input.text("namespace").trim(), vec![ban], false)
-                .await?
-                .1,
-        ))
+        let namespace = input.text("namespace").trim();
+        let description = described(&subject, namespace);
+        let doubt = subject.doubt().or(session.admin().doubt_namespace(&call, namespace)?);
+        if let Some(doubt) = doubt
+            && input.text("confirmed") != description
+        {
+            let question = question(&description, doubt);
+            return Ok(page(&session, &input, &FormErrors::default(), Some(&question)));
+        }
+        let until = lifetime.map(|lifetime| session.now().plus(lifetime));
+        let ban = (subject, until, input.text("reason").trim().to_owned());
+        let (_, revision) = session.admin().add_bans(&call, namespace, vec![ban], false).await?;
+        let flash = session
+            .flash_with_receipt(format!("The {description} is banned."), revision, "refuse it")
+            .await;
+        Ok::<_, AdminError>(flash.redirect("/bans"))
     };
     match added.await {
-        Ok((subject, revision)) => Ok(session
-            .flash_with_receipt(format!("{subject} is banned."), revision, "refuse it")
-            .await
-            .redirect("/bans")),
+        Ok(response) => Ok(response),
         Err(error @ AdminError::Forbidden(_)) => Err(error.into()),
-        Err(error) => Ok(page(&session, &input, &FormErrors::from(&error))),
+        Err(error) => Ok(page(&session, &input, &FormErrors::from(&error), None)),
     }
 }
 
@@ -198,5 +221,9 @@ pub(super) async fn remove(session: Session, input: FormData) -> Result<Response
         .admin()
         .remove_bans(&call, input.text("namespace"), vec![subject.clone()])
         .await?;
-    Ok(Flash::new(format!("The ban of {subject} is lifted.")).redirect("/bans"))
+    Ok(Flash::new(format!(
+        "The ban of the {} is lifted.",
+        described(&subject, input.text("namespace"))
+    ))
+    .redirect("/bans"))
 }

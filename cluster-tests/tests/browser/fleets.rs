@@ -21,7 +21,9 @@ async fn a_denied_client_is_banned_and_a_password_is_rotated_with_a_receipt() ->
         browser.click_link("Ban a<b").await?;
         browser.fill("Reason", "stolen").await?;
         browser.click_button("Ban").await?;
-        browser.wait_for_text("a<b is banned. 1 of 1 node refuses it.").await?;
+        browser
+            .wait_for_text("The user name a<b is banned. 1 of 1 node refuses it.")
+            .await?;
         ensure!(!is_allowed("first").await?);
         browser.click_button("Lift the ban of a<b").await?;
         cluster_tests::wait_for("the end of the ban", async || {

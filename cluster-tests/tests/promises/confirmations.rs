@@ -49,8 +49,37 @@ async fn dangerous_changes_cause_a_warning_or_need_a_confirmation() -> Result<()
     forbidden_actions_are_disabled_with_a_reason(&cluster).await?;
     a_weaker_hash_algorithm_causes_a_warning(&cluster).await?;
     settings_that_fail_their_test_need_a_confirmation(&cluster).await?;
+    doubtful_bans_need_a_confirmation_or_return_a_warning(&cluster).await?;
     pages_warn_when_every_login_is_allowed(&cluster).await?;
     cluster.passed()
+}
+
+async fn doubtful_bans_need_a_confirmation_or_return_a_warning(cluster: &Cluster) -> Result<()> {
+    let editor = web_client(cluster, 1, Role::Editor).await?;
+    let ban = async |value: &str, confirmed: &str| {
+        let fields = [("kind", "username"), ("value", value), ("confirmed", confirmed)];
+        editor.post("/bans/new", &fields).await
+    };
+    let confirmed = "user name \"ada \"";
+    for question in [ban("ada ", "").await?, ban("198.51.100.0/24", confirmed).await?] {
+        ensure!(
+            question.status == 422 && question.body.contains("Ban anyway"),
+            "{question:?}"
+        );
+    }
+    page_contains(&editor, "/bans", &["No bans"]).await?;
+    assert_eq!(ban("ada ", confirmed).await?.status, 303);
+    page_contains(&editor, "/bans", &["&quot;ada &quot;"]).await?;
+
+    let http = reqwest::Client::builder().no_proxy().build()?;
+    let request = http
+        .post(format!("http://{}/api/v5/banned", cluster.node(1)?.http))
+        .bearer_auth(cluster.api_key())
+        .header("content-type", "application/json")
+        .body(r#"{"as": "clientid", "who": "pump-*"}"#);
+    let response = request.send().await?.error_for_status()?.text().await?;
+    ensure!(response.contains("no wildcards"), "{response}");
+    Ok(())
 }
 
 async fn pages_warn_when_every_login_is_allowed(cluster: &Cluster) -> Result<()> {

@@ -98,6 +98,7 @@ async fn commands_work_beside_dev_fit_the_terminal_and_ask_before_harm() -> Resu
     a_weak_hash_is_not_shown_as_an_expired_user(&shell).await?;
     deletions_count_every_kind_of_user(&shell).await?;
     an_update_is_tested_first_on_a_terminal(&shell).await?;
+    a_ban_that_may_match_no_client_is_questioned(&shell).await?;
 
     let link = std::fs::read_dir(home.path().join("portcullis/dev"))?.next();
     let link = link.context("`dev` has no link")??.path();
@@ -420,5 +421,27 @@ async fn an_update_is_tested_first_on_a_terminal(shell: &Shell<'_>) -> Result<()
         shell.terminal(&update(change), "", 0).await?;
     }
     has(&shell.terminal(&update("enabled=true"), "", 1).await?, refusal);
+    Ok(())
+}
+
+async fn a_ban_that_may_match_no_client_is_questioned(shell: &Shell<'_>) -> Result<()> {
+    for options in [
+        "--username 'ada '",
+        "--client-id 198.51.100.0/24",
+        "--username ada --namespace nroth",
+    ] {
+        has(
+            &shell.terminal(&format!("ban add {options}"), "n\n", 1).await?,
+            QUESTION,
+        );
+    }
+    assert_eq!(shell.json("ban list", 0).await?, json!({}));
+    let in_script = shell.script("ban add --client-id pump-* --wait", "", 0).await?;
+    has(&in_script, "refuses the client ID `pump-*`");
+    assert_eq!(in_script.matches("no wildcards").count(), 1);
+    let usual = shell
+        .terminal("ban add --username ada --namespace north", "", 0)
+        .await?;
+    has(&usual, "Banned the user name `ada` in `north`");
     Ok(())
 }

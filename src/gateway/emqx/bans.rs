@@ -118,7 +118,7 @@ pub(super) async fn create(mut caller: Caller) -> Reply {
             status: StatusCode::BAD_REQUEST,
             ..error.into()
         }),
-        added => ok(&added?.get_ref().bans.first().map(shown).unwrap_or_default()),
+        added => ok(&shown_with_warnings(added?.get_ref())),
     }
 }
 
@@ -186,6 +186,17 @@ fn kind_name(ban: &pb::Ban) -> &'static str {
             .find(|(_, own)| *own == kind)
             .map_or("", |(name, _)| name),
     }
+}
+
+/// EMQX has no field `warnings`, so a usual ban does not get it.
+fn shown_with_warnings(added: &pb::AddBansResponse) -> Value {
+    let mut ban = added.bans.first().map(shown).unwrap_or_default();
+    if !added.warnings.is_empty()
+        && let Some(fields) = ban.as_object_mut()
+    {
+        fields.insert("warnings".to_owned(), json!(added.warnings));
+    }
+    ban
 }
 
 fn shown(ban: &pb::Ban) -> Value {

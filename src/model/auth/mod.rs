@@ -3,6 +3,7 @@
 mod activity;
 mod authenticator;
 mod ban;
+mod ban_doubt;
 mod cause;
 mod chain;
 mod clock;
@@ -38,6 +39,7 @@ pub use self::authenticator::{
     AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, GLOBAL_CHAIN, OnFailure, default_id,
 };
 pub use self::ban::{Ban, BanSubject, network_name, parse_address, parse_network};
+pub use self::ban_doubt::BanDoubt;
 pub use self::cause::FailureCause;
 pub use self::chain::{Chain, Decision, Link, LiveChains, LoginOutcome, LoginStep, StepVerdict, UserIdType};
 pub use self::clock::{Clock, Instant, Moment, SystemClock, Timestamp};

@@ -8,7 +8,7 @@ use super::access::{Call, op};
 use super::error::AdminError;
 use super::handle::{Admin, WriteOptions, already_applied};
 use super::paging::{ListPage, name_before, page_size, token_after};
-use crate::auth::{Ban, BanSubject, Timestamp, parse_network};
+use crate::auth::{Ban, BanDoubt, BanSubject, Timestamp, parse_network};
 use crate::fields::Violation;
 use crate::store::{Reply, command};
 pub use crate::wire::pb::v1::ban::Kind as BanKind;
@@ -96,6 +96,19 @@ impl Admin {
         });
         read.await
             .map_err(|error| AdminError::Internal(format!("cannot read the bans: {error}")))
+    }
+
+    /// Doubts a ban in a namespace that does not exist. Call it before the ban is added, because a ban creates its namespace.
+    pub fn doubt_namespace(
+        &self,
+        call: &Call<op::ChangeBans>,
+        namespace: &str,
+    ) -> Result<Option<BanDoubt>, AdminError> {
+        let namespace = call.namespace(namespace)?;
+        if namespace.is_empty() || call.scope.namespace.is_some() || self.store.namespaces().contains_key(&namespace) {
+            return Ok(None);
+        }
+        Ok(Some(BanDoubt::UnknownNamespace))
     }
 
     /// Returns the bans as they are stored, and the revision.

@@ -41,8 +41,11 @@ impl Bans for Admin {
                 ban.reason,
             ))
         })?;
+        let of_namespace = self.doubt_namespace(&call, &request.namespace)?;
         let (bans, revision) = self.add_bans(&call, &request.namespace, bans, request.only_new).await?;
+        let warning = |ban: &Ban| Some(ban.subject.doubt().or(of_namespace)?.warning(&ban.subject));
         Ok(pb::AddBansResponse {
+            warnings: bans.iter().filter_map(warning).collect(),
             bans: bans.into_iter().map(|ban| message(self, ban)).collect(),
             revision,
         }
