@@ -144,6 +144,7 @@ bool is_stranger(struct plugin *plugin, struct mosquitto *connection)
 
 void end_connection(struct plugin *plugin, struct mosquitto *connection)
 {
+    note_departure(plugin, connection);
     struct client *client = find_client(plugin, connection);
     /* A delayed login gets this event only with its denial, and then has no will. */
     bool may_have_will = client && client->pending_address && client->auth_method && !client->has_left;

@@ -75,6 +75,8 @@ struct client {
     /* These two tell a reload from a new login. The number is `reload_count` at the last password check. */
     uint64_t last_reload;
     unsigned char password_hash[SHA256_DIGEST_LENGTH];
+    /* The login can be the check of an offline session. Mosquitto does not report its end, so the record can outlive it. */
+    bool may_be_offline;
     /* The state of a SCRAM exchange, or NULL. */
     char *auth_method;
     char *exchange;
@@ -128,6 +130,8 @@ struct plugin {
     bool is_reloading;
     /* Mosquitto 2.0.11 has no ticks with `per_listener_settings`. */
     bool has_ticks;
+    /* A tree of struct departure. */
+    void *departures;
     /* A kick checks the subscriptions of its session again. A reload must neither wait for that nor remove any. */
     bool keeps_subscriptions;
     struct logins *logins;
@@ -208,7 +212,8 @@ void free_logins(struct plugin *plugin);
 int begin_reload(struct plugin *plugin);
 void end_reload(struct plugin *plugin);
 int ensure_username(struct mosquitto *connection);
-void hash_password(const char *password, unsigned char hash[SHA256_DIGEST_LENGTH]);
+void note_departure(struct plugin *plugin, struct mosquitto *connection);
+void note_password(struct plugin *plugin, struct client *client, const char *password);
 bool keep_session(struct plugin *plugin, const struct mosquitto_evt_basic_auth *event);
 
 /* revocations.c */

@@ -88,7 +88,7 @@ static int on_password(struct plugin *plugin, struct mosquitto_evt_basic_auth *e
     if (result == MOSQ_ERR_SUCCESS) {
         struct client *client = new_client(plugin, event->client, false);
         if (client) {
-            hash_password(event->password, client->password_hash);
+            note_password(plugin, client, event->password);
             admit_client(plugin, client, response);
         } else {
             result = MOSQ_ERR_NOMEM;
@@ -328,6 +328,7 @@ int mosquitto_plugin_cleanup(void *userdata, struct mosquitto_opt *options, int 
     free_logins(plugin);
     free_revocations(plugin);
     free_clients(plugin);
+    tdestroy(plugin->departures, free);
     curl_easy_cleanup(plugin->topic_transfer.curl);
     curl_slist_free_all(plugin->headers);
     free(plugin->ca_file);

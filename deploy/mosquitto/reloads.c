@@ -27,10 +27,51 @@ int ensure_username(struct mosquitto *connection)
     return mosquitto_client_username(connection) ? MOSQ_ERR_SUCCESS : mosquitto_set_username(connection, "");
 }
 
-void hash_password(const char *password, unsigned char hash[SHA256_DIGEST_LENGTH])
+static void hash_password(const char *password, unsigned char hash[SHA256_DIGEST_LENGTH])
 {
     if (!password) password = "";
     SHA256((const unsigned char *)password, strlen(password), hash);
+}
+
+/* The last connection that has ended in a piece of memory. Its session can still be there. */
+struct departure {
+    struct mosquitto *connection;
+    uint64_t reload_count;
+    char client_id[];
+};
+
+static int compare_departures(const void *one, const void *other)
+{
+    const struct departure *a = one;
+    const struct departure *b = other;
+    return memcmp(&a->connection, &b->connection, sizeof a->connection);
+}
+
+/* Only a broker without ticks needs these records. There, the check of an offline session can look like a new login. */
+void note_departure(struct plugin *plugin, struct mosquitto *connection)
+{
+    const char *id = mosquitto_client_id(connection);
+    if (plugin->has_ticks || !id) return;
+    struct departure *departure = malloc(sizeof *departure + strlen(id) + 1);
+    if (!departure) return;
+    departure->connection = connection;
+    departure->reload_count = plugin->reload_count;
+    strcpy(departure->client_id, id);
+    struct departure **stored = tsearch(departure, &plugin->departures, compare_departures);
+    if (!stored) {
+        free(departure);
+    } else if (*stored != departure) {
+        free(*stored);
+        *stored = departure;
+    }
+}
+
+/* Records what the next reload needs to recognise an allowed login. */
+void note_password(struct plugin *plugin, struct client *client, const char *password)
+{
+    hash_password(password, client->password_hash);
+    struct departure **found = tfind(&(struct departure){.connection = client->connection}, &plugin->departures, compare_departures);
+    client->may_be_offline = found && (*found)->reload_count < plugin->reload_count && !strcmp((*found)->client_id, client->id);
 }
 
 /* Whether the state of Mosquitto proves that it has accepted this connection earlier. */
@@ -64,7 +105,7 @@ static struct client *find_admitted_client(struct plugin *plugin, struct mosquit
 static bool repeats_login(const struct plugin *plugin, const struct client *client, const struct mosquitto_evt_basic_auth *event)
 {
     if (mosquitto_client || !plugin->is_reloading || client->last_reload == plugin->reload_count) return false;
-    if (!has_name(client, "username", event->username)) return false;
+    if (client->may_be_offline || !has_name(client, "username", event->username)) return false;
     if (client->auth_method) return true;
     unsigned char hash[SHA256_DIGEST_LENGTH];
     hash_password(event->password, hash);

@@ -100,5 +100,19 @@ async fn check_reloads(broker: &Mosquitto, node: &AuthServer) -> Result<()> {
     let mut sleeper = admitted(broker, persistent).await?;
     witness.publish("news").await?;
     assert_eq!(sleeper.next_topic().await?, "news");
+
+    // Without ticks, the plugin asks about an offline session that has no subscriptions. An allowed one must not count as connected.
+    let idle = Connect {
+        client_id: "idle",
+        ..persistent
+    };
+    admitted(broker, idle).await?.disconnect().await?;
+    let mut repeated = [0; 2];
+    for logins in &mut repeated {
+        let before = count_logins(node);
+        reload(broker, &mut witness).await?;
+        *logins = count_logins(node) - before;
+    }
+    assert_eq!(repeated[0], repeated[1]);
     Ok(())
 }
