@@ -5,7 +5,8 @@ use serde_json::Value;
 use super::{catalog, egress, secrets, timeouts, unfilled};
 use crate::auth::AuthenticatorRecord;
 use crate::fields::Violation;
-use crate::hash::Algorithm;
+use crate::hash::{Algorithm, StoredHash};
+use crate::passwords::HashSettings;
 
 /// Reading settings compiles their queries and decodes their certificates, so callers pass this value on instead of the text.
 ///
@@ -83,6 +84,18 @@ impl ParsedSettings {
     /// The secrets that are only a placeholder. Earlier releases have stored such settings.
     pub fn unfilled_secrets(&self) -> Vec<Violation> {
         unfilled::unfilled_secrets(&self.mechanism, &self.backend, &self.json)
+    }
+
+    /// Whether a built-in user with this hash is denied even with the right password.
+    pub fn refuses_hash(&self, encoded: &str) -> bool {
+        let (Some(algorithm), Ok(stored)) = (&self.password_algorithm, StoredHash::parse(encoded)) else {
+            return false;
+        };
+        let settings = HashSettings {
+            password_hash_algorithm: algorithm.clone(),
+            allow_legacy_hashes: self.json.get("allow_legacy_hashes") == Some(&Value::Bool(true)),
+        };
+        self.mechanism == "password_based" && settings.refused_weakness(&stored, encoded).is_some()
     }
 
     /// The algorithm that hashes new passwords, if the authenticator has users of its own.

@@ -41,6 +41,14 @@ impl Default for HashSettings {
 }
 
 impl HashSettings {
+    /// Why a user with this hash may not log in. A hash by the algorithm that the operator has chosen is never too weak.
+    pub(super) fn refused_weakness(&self, stored: &StoredHash, encoded: &str) -> Option<&'static str> {
+        if self.allow_legacy_hashes || stored.is_made_by(&self.password_hash_algorithm) {
+            return None;
+        }
+        hash::weakness(encoded)
+    }
+
     /// What is allowed but unwise about the hashes of another system.
     pub(super) fn warnings(&self) -> Vec<String> {
         let broken = match &self.password_hash_algorithm {
@@ -218,17 +226,9 @@ impl PasswordChecker {
         stored.is_weaker_than(&self.settings.password_hash_algorithm)
     }
 
-    /// Rejects a login with the right password if the stored hash is too weak. A hash by the algorithm that the operator has chosen
-    /// never is. Clients cannot tell this from a wrong password.
+    /// Rejects a login with the right password if the stored hash is too weak. Clients cannot tell this from a wrong password.
     pub(super) fn too_weak(&self, stored: &StoredHash, encoded: &str) -> Option<Rejection> {
-        let HashSettings {
-            password_hash_algorithm,
-            allow_legacy_hashes,
-        } = &self.settings;
-        if *allow_legacy_hashes || stored.is_made_by(password_hash_algorithm) {
-            return None;
-        }
-        let weakness = hash::weakness(encoded)?;
+        let weakness = self.settings.refused_weakness(stored, encoded)?;
         let detail = format!(
             "the password is right, but {} ({weakness}): set the password again, or enable \
              `allow_legacy_hashes` of the authenticator",

@@ -65,6 +65,7 @@ mod urls;
 mod user;
 mod user_export;
 mod user_rotation;
+mod user_status;
 mod users;
 pub mod words;
 

@@ -22,7 +22,7 @@ use super::{
     cluster_settings, connect, denial, denials, help, history, imports, live, operators, origin, overview, page_audit,
     palette, permissions, read_your_writes, sign_in, time_zone, try_login, user, user_export, users,
 };
-use super::{addresses, bans, groups, namespaces, user_rotation};
+use super::{addresses, bans, groups, namespaces, user_rotation, user_status};
 use crate::tasks::supervise;
 
 type Routes = Router<Arc<AppState>>;
@@ -101,7 +101,7 @@ fn namespace_routes() -> Routes {
         .route("/authenticators/{id}/users/new", get(user::new).post(user::create))
         .route("/authenticators/{id}/users/restore", post(user::restore))
         .route("/authenticators/{id}/users/{user}", get(user::edit).post(user::update))
-        .route("/authenticators/{id}/users/{user}/unlock", post(user::unlock))
+        .route("/authenticators/{id}/users/{user}/unlock", post(user_status::unlock))
         .route("/authenticators/{id}/users/{user}/delete", post(user::delete))
         .route(
             "/authenticators/{id}/users/{user}/rotate",

@@ -1,12 +1,10 @@
-//! Creating, changing, unlocking, deleting and restoring a user.
+//! Creating, changing, deleting and restoring a user.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use axum::response::Response;
 use maud::{Markup, html};
 
-use super::addresses::unlock_receipt;
 use super::authenticator_details::AuthenticatorDetails;
 use super::flash::Flash;
 use super::form::FormData;
@@ -14,14 +12,14 @@ use super::groups::warn_of_groups_without_rules;
 use super::page_error::PageError;
 use super::permissions::{read_rules, rule_lines, rules_field};
 use super::request::Session;
-use super::ui::{Button, Field, FormErrors, Tone, banner, checkbox, hidden, icon_link, link, password, text, textarea};
+use super::ui::{Button, Field, FormErrors, checkbox, hidden, icon_link, link, password, text, textarea};
 use super::ui::{folded, link_unless};
 use super::urls::OwnerInUrl;
 use super::urls::{self, UserName};
 use super::user_rotation::{generate_field, password_page, pin_field};
 use super::users::hash_name;
-use super::{attribute_lines, format, time_zone};
-use crate::admin::{AdminError, NewPassword, User, UserDraft, UserPatch, WholeCluster, op};
+use super::{attribute_lines, format, time_zone, user_status};
+use crate::admin::{AdminError, NewPassword, User, UserDraft, UserPatch, op};
 use crate::auth::{Secret, Timestamp, UserOwner};
 
 /// API field names with their controls, in the forms for new and existing users.
@@ -281,7 +279,7 @@ fn edit_page(
     let errors = &errors.at_controls(CONTROLS);
     let body = html! {
     (errors.summary())
-    @if user.lock.is_locked() { (lock_banner(session, user)) }
+    (user_status::banners(session, user))
     form.form method="post" action=(urls::user(owner, name, "")) data-guard {
         (hidden("revision", &user.revision.to_string()))
         (common_fields(session, owner, form, errors, why_disabled.is_some()))
@@ -302,6 +300,7 @@ fn edit_page(
     let actions = html! {
         @if session.may(op::TestLogin) { (icon_link(&try_url(owner, name), "login", "Try a login", None)) }
         (link_unless(&urls::user(owner, name, "/rotate"), "Rotate…", why_disabled))
+        @if user.ban.is_none() { (link_unless(&user_status::ban_url(user), "Ban…", session.why_disabled(op::ChangeBans))) }
         form method="post" action=(urls::user(owner, name, "/delete")) { (Button::danger("Delete").disabled(why_disabled)) }
     };
     session.page(
@@ -309,6 +308,7 @@ fn edit_page(
             .user_page(session, owner, name, &body)
             .actions(actions)
             .lead(html! { span {
+                (user_status::status_pill(user)) " · "
                 @match user.certificate_sha256.as_deref() {
                     None if user.hash == "generated" => "Generated password",
                     None => { "Hashed with " (hash_name(user)) },
@@ -330,39 +330,6 @@ pub(super) fn try_url(owner: &UserOwner, name: &str) -> String {
         &urls::with_chain("/try", owner.chain()),
         &[("username", name), ("client_attrs", &attribute.unwrap_or_default())],
     )
-}
-
-fn lock_banner(session: &Session, user: &User) -> Markup {
-    let lock = user.lock;
-    let text = html! {
-        strong { "Locked after " (format::count_of(lock.wrong_passwords.into(), "wrong password")) " in 24 hours." }
-        @if let Some(until) = lock.until {
-            " Clients that have not logged in before are denied for "
-            (format::wait(Duration::from_millis(until.0.saturating_sub(session.now().0)))) "."
-        }
-        @if lock.known_clients > 0 {
-            " The lock applies to " (format::count_of(lock.known_clients.into(), "known client")) "."
-        } @else {
-            " Known clients can log in."
-        }
-    };
-    let unlock = html! {
-        form method="post" action=(urls::user(&user.key.owner(), &user.key.user_id, "/unlock")) {
-            (Button::new("Unlock").disabled(session.why_disabled(op::UnlockUser)))
-        }
-    };
-    banner(Tone::Warn, &text, Some(unlock))
-}
-
-/// `POST /authenticators/{id}/users/{user}/unlock`.
-pub(super) async fn unlock(
-    session: Session,
-    OwnerInUrl(owner): OwnerInUrl,
-    UserName(user_id): UserName,
-) -> Result<Response, PageError> {
-    let call = session.call(op::UnlockUser, WholeCluster)?;
-    let unlocked = session.admin().unlock_user(&call, owner.namespace(), &user_id).await?;
-    Ok(unlock_receipt(&user_id, &unlocked.warnings).redirect(&urls::user(&owner, &user_id, "")))
 }
 
 /// `POST /authenticators/{id}/users/{user}`.

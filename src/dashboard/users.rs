@@ -16,6 +16,7 @@ use super::ui::{
     primary_link, text,
 };
 use super::urls::OwnerInUrl;
+use super::user_status::status_pill;
 use super::{format, urls, user, words};
 use crate::admin::{User, UserList, UserListRequest, UserPatch, op};
 use crate::auth::{GLOBAL_CHAIN, Reason, UserOwner};
@@ -350,11 +351,7 @@ fn row(session: &Session, owner: &UserOwner, user: &User, why_disabled: Option<&
         tr {
             td { input.editors type="checkbox" name="user" value=(name) aria-label={ "Select " (name) }; }
             th scope="row" { a.name href=(urls::user(owner, name, "")) { (name) } }
-            td {
-                @if user.disabled { (pill(Tone::Off, "Disabled")) }
-                @else if user.expires_at.is_some_and(|end| end <= now) { (pill(Tone::Warn, "Expired")) }
-                @else { (pill(Tone::Ok, "Active")) }
-            }
+            td { (status_pill(user)) }
             td { @if user.is_superuser { "Superuser" } @else if !user.acl.is_empty() { (format::count_of(user.acl.len() as u64, "rule")) }
                 @if !user.groups.is_empty() { " " span.muted { (user.groups.join(", ")) } } }
             td { @if let Some(end) = user.expires_at { (format::time(end, "%-d %b %Y")) } }

@@ -82,4 +82,5 @@ mod terminal;
 mod tickets;
 mod tokens;
 mod traces;
+mod user_status;
 mod users;

@@ -3,6 +3,8 @@
 use super::lock;
 use crate::cli::output::{Column, brief, details, list, pairs, time, yes_no};
 use crate::cli::rules::rule_table;
+use crate::wire::pb::v1::ban::Kind;
+use crate::wire::pb::v1::user::Status;
 use crate::wire::pb::v1::{ListUsersResponse, User};
 
 const COLUMNS: &[Column<User>] = &[
@@ -15,6 +17,8 @@ const COLUMNS: &[Column<User>] = &[
     ("REVISION", |user| user.revision.to_string()),
 ];
 const OPTIONAL_COLUMNS: &[Column<User>] = &[
+    STATUS,
+    ("BAN", ban),
     ("CLIENT ID", |user| user.client_id.clone()),
     ("NAMESPACE", |user| user.namespace.clone()),
     ("GROUPS", |user| user.groups.join(", ")),
@@ -25,6 +29,7 @@ const OPTIONAL_COLUMNS: &[Column<User>] = &[
         overlap(user, !user.certificate_sha256.is_empty())
     }),
 ];
+const STATUS: Column<User> = ("STATUS", status);
 const LAST_LOGIN: Column<User> = ("LAST LOGIN", |user| {
     time(user.last_login.as_ref()).chars().take(10).collect()
 });
@@ -34,6 +39,34 @@ const DETAIL_COLUMNS: &[Column<User>] = &[
     ("AUTHENTICATOR", |user| user.authenticator.clone()),
     ("CHAIN", |user| user.chain.clone()),
 ];
+
+fn status(user: &User) -> String {
+    match user.status() {
+        // Nodes of earlier releases send no status.
+        Status::Unspecified if user.disabled => "disabled".to_owned(),
+        Status::Unspecified => "enabled".to_owned(),
+        status => status.as_str_name().to_ascii_lowercase().replace('_', " "),
+    }
+}
+
+fn ban(user: &User) -> String {
+    let Some(ban) = &user.ban else {
+        return String::new();
+    };
+    let kind = if ban.kind() == Kind::ClientId {
+        "client ID"
+    } else {
+        "user name"
+    };
+    let mut text = match &ban.until {
+        Some(end) => format!("{kind} `{}`, until {}", ban.value, time(Some(end))),
+        None => format!("{kind} `{}`, for good", ban.value),
+    };
+    if !ban.reason.is_empty() {
+        text += &format!(": {}", ban.reason);
+    }
+    text
+}
 
 fn overlap(user: &User, applies: bool) -> String {
     let Some(until) = user.old_password_until.as_ref().filter(|_| applies) else {
@@ -51,12 +84,14 @@ pub(super) fn user_list(found: &ListUsersResponse, with_last_login: bool) -> Str
     let mut columns = brief(
         COLUMNS,
         if with_last_login {
-            &["ATTRIBUTES", "REVISION", "EXPIRES", "HASH", "SUPERUSER"]
+            &["DISABLED", "ATTRIBUTES", "REVISION", "EXPIRES", "HASH", "SUPERUSER"]
         } else {
-            &["ATTRIBUTES", "REVISION"]
+            &["DISABLED", "ATTRIBUTES", "REVISION"]
         },
     );
     columns.extend(with_last_login.then_some(LAST_LOGIN));
+    // Scripts rely on the positions of the other columns.
+    columns.push(STATUS);
     let mut text = list(&columns, &found.users);
     if found.total_size > 0 {
         text += &format!("\n{} of {} users", found.users.len(), found.total_size);

@@ -70,12 +70,19 @@ fn each<T>(bans: Vec<pb::Ban>, read: impl Fn(pb::Ban) -> Result<T, Violation>) -
 
 fn message(admin: &Admin, ban: Ban) -> pb::Ban {
     pb::Ban {
+        created_by: admin.event_by(&ban.created_by).actor,
+        ..without_author(ban)
+    }
+}
+
+pub(super) fn without_author(ban: Ban) -> pb::Ban {
+    pb::Ban {
         kind: ban_kind(&ban.subject).into(),
         value: ban.subject.to_string(),
         until: ban.until.map(timestamp),
         reason: ban.reason,
         namespace: ban.namespace,
         created_at: Some(timestamp(ban.created_at)),
-        created_by: admin.event_by(&ban.created_by).actor,
+        created_by: String::new(),
     }
 }

@@ -241,6 +241,8 @@ fn message(user: User) -> pb::User {
         revision: user.revision,
         updated_at: known_timestamp(user.updated_at),
         lock: lock(user.lock),
+        status: user.status.into(),
+        ban: user.ban.map(super::bans::without_author),
         client_id: user.client_id,
     }
 }

@@ -8,8 +8,9 @@ use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, WriteOptions, already_applied};
 use crate::admin::paging::{name_before, page_size, token_after};
+use crate::admin::users::status::{StatusReader, UserStatus};
 use crate::auth::{
-    AclRule, AuthenticatorKey, Reason, Secret, Timestamp, UserDirectory as _, UserKey, UserOwner, UserRecord,
+    AclRule, AuthenticatorKey, Ban, Reason, Secret, Timestamp, UserDirectory as _, UserKey, UserOwner, UserRecord,
 };
 use crate::backends::NameLock;
 use crate::hash;
@@ -35,7 +36,8 @@ pub struct User {
     pub has_weak_hash: bool,
     pub revision: u64,
     pub updated_at: Timestamp,
-    /// Not in lists.
+    pub status: UserStatus,
+    pub ban: Option<Ban>,
     pub lock: NameLock,
     pub groups: Vec<String>,
     /// Set during the overlap of a rotation.
@@ -50,7 +52,8 @@ pub struct User {
 }
 
 impl User {
-    fn new(key: UserKey, record: &UserRecord, now: Timestamp) -> Self {
+    /// [`StatusReader`] adds the status, the ban and the lock.
+    pub(super) fn new(key: UserKey, record: &UserRecord, now: Timestamp) -> Self {
         let algorithm = hash::algorithm_name(record.password.expose());
         Self {
             key,
@@ -64,6 +67,8 @@ impl User {
             has_weak_hash: FAST_HASHES.contains(&algorithm) || hash::weakness(record.password.expose()).is_some(),
             revision: record.revision,
             updated_at: record.updated_at,
+            status: UserStatus::Unspecified,
+            ban: None,
             lock: NameLock::default(),
             groups: record.groups.clone(),
             old_password_until: record.old_password_at(now).map(|_| record.old_password.until),
@@ -150,7 +155,7 @@ impl Admin {
             group: request.group,
             unused_since,
             with_old_password_at: request.uses_old_password.then_some(now),
-            owner: request.owner,
+            owner: request.owner.clone(),
             prefix: request.prefix,
             contains: request.contains,
             is_superuser: request.is_superuser,
@@ -162,12 +167,17 @@ impl Admin {
         let store = self.store.clone();
         let page = spawn_blocking(move || store.users(&query)).await;
         let page = page.map_err(|error| AdminError::Internal(format!("a read of the store failed: {error}")))??;
+        let reader = StatusReader::new(self, &request.owner);
         let users = page
             .users
             .into_iter()
-            .map(|(key, record)| User::new(key, &record, now).seen_by(role));
+            .map(|(key, record)| reader.user(key, &record).seen_by(role));
+        let mut users: Vec<_> = users.collect();
+        if request.blocked == Some(None) {
+            users.retain(|user| user.status == UserStatus::Active);
+        }
         Ok(UserList {
-            users: users.collect(),
+            users,
             // A filtered page can be empty although more pages follow.
             next_page_token: if page.more {
                 token_after(&page.next_after)
@@ -194,22 +204,19 @@ impl Admin {
     fn stored_user(&self, key: UserKey) -> Result<User, AdminError> {
         let record = self.store.user(&key.chain, &key.authenticator, &key.user_id);
         let record = record.ok_or_else(|| AdminError::not_found("user", &key.user_id))?;
-        Ok(self.user_with_lock(key, &record))
+        Ok(self.user_with_status(key, &record))
     }
 
     /// The user that a write has stored.
     pub(crate) fn user_from_outcome(&self, options: &WriteOptions, outcome: Outcome) -> Result<User, AdminError> {
         match outcome.reply {
-            Reply::User { key, user } => Ok(self.user_with_lock(key, &user)),
+            Reply::User { key, user } => Ok(self.user_with_status(key, &user)),
             _ => Err(already_applied(options, outcome.revision)),
         }
     }
 
-    fn user_with_lock(&self, key: UserKey, record: &UserRecord) -> User {
-        User {
-            lock: self.lock_of(&key),
-            ..User::new(key, record, self.clock.now())
-        }
+    fn user_with_status(&self, key: UserKey, record: &UserRecord) -> User {
+        StatusReader::new(self, &key.owner()).user(key, record)
     }
 
     /// The number of users of an authenticator on this node, with all its namespaces.

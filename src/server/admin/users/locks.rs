@@ -47,54 +47,48 @@ fn ignores_namespaces(record: &AuthenticatorRecord) -> bool {
     !record.settings.contains("${namespace}") && !record.settings.contains("${client_attrs.tns}")
 }
 
+/// The names under which backends can count the logins of a user. They get the name as the client has sent it.
+fn names_at_backends(namespace: &str, user_id: &str, separators: &[char]) -> Vec<LookupName<'static>> {
+    let mut names = vec![name_of(namespace, user_id)];
+    if namespace.is_empty() {
+        return names;
+    }
+    names.push(name_of("", user_id));
+    for separator in separators {
+        let whole_name = format!("{namespace}{separator}{user_id}");
+        names.push(name_of(namespace, &whole_name));
+        names.push(name_of("", &whole_name));
+    }
+    names
+}
+
 impl Admin {
-    /// The locks that a login of this user meets: its own, and those of its name at the backends that are asked before its database.
-    pub(crate) fn lock_of(&self, user: &UserKey) -> NameLock {
-        let owner = user.owner();
-        let limits = self.store.settings().guess_limit;
-        let name = name_of(owner.namespace(), &user.user_id);
-        let mut lock = self.guesses.lock_of(&name, UserPresence::Stored, limits);
-        let records = self.store.authenticators();
-        let mut backends = Vec::new();
-        for record in records.iter().filter(|record| record.key.chain == user.chain) {
-            if record.key.id == owner.authenticator_id() {
-                match record.mechanism.as_str() {
-                    "certificate" => return NameLock::default(),
-                    "scram" => return lock,
-                    _ => break,
-                }
-            }
-            if is_password_backend(record) {
-                backends.push(record);
-            }
-        }
-        if backends.is_empty() {
-            return lock;
-        }
-        let has_global_backend = backends.iter().any(|backend| ignores_namespaces(backend));
-        for name in self.names_at_backends(owner.namespace(), &user.user_id) {
-            if has_global_backend || name.namespace == owner.namespace() {
-                lock = lock.and(self.guesses.lock_of(&name, UserPresence::Remote, limits));
-            }
-        }
-        lock
+    /// The lock of a built-in user's own password.
+    pub(super) fn own_lock(&self, user: &UserKey) -> NameLock {
+        let name = name_of(user.owner().namespace(), &user.user_id);
+        self.guesses
+            .lock_of(&name, UserPresence::Stored, self.store.settings().guess_limit)
     }
 
-    /// The names under which backends can count the logins of a user. They get the name as the client has sent it.
-    fn names_at_backends(&self, namespace: &str, user_id: &str) -> Vec<LookupName<'static>> {
-        let mut names = vec![name_of(namespace, user_id)];
-        if namespace.is_empty() {
-            return names;
+    /// The locks of a user's name at the backends that are asked before its database.
+    pub(super) fn lock_at_earlier_backends(&self, user: &UserKey, separator: Option<char>) -> NameLock {
+        let owner = user.owner();
+        let limits = self.store.settings().guess_limit;
+        let mut all = NameLock::default();
+        for name in names_at_backends(owner.namespace(), &user.user_id, separator.as_slice()) {
+            let lock = self.guesses.lock_of(&name, UserPresence::Remote, limits);
+            if !lock.is_locked() {
+                continue;
+            }
+            let records = self.store.authenticators();
+            let chain = records.iter().filter(|record| record.key.chain == user.chain);
+            let earlier = chain.take_while(|record| record.key.id != owner.authenticator_id());
+            let mut backends = earlier.filter(|record| is_password_backend(record));
+            if backends.any(|backend| name.namespace == owner.namespace() || ignores_namespaces(backend)) {
+                all = all.and(lock);
+            }
         }
-        names.push(name_of("", user_id));
-        let records = self.store.authenticators();
-        let databases = records.iter().filter(|record| record.backend == "built_in_database");
-        for separator in databases.filter_map(|record| user_source(record)?.separator) {
-            let whole_name = format!("{namespace}{separator}{user_id}");
-            names.push(name_of(namespace, &whole_name));
-            names.push(name_of("", &whole_name));
-        }
-        names
+        all
     }
 
     /// Forgets the wrong passwords for a name. That applies to all chains, so a key that is limited to one may not do it.
@@ -128,12 +122,15 @@ impl Admin {
         );
         let limits = self.store.settings().guess_limit;
         let mut warnings = BTreeSet::new();
-        let has_global_backend = self
-            .store
-            .authenticators()
+        let records = self.store.authenticators();
+        let separators: Vec<_> = records
+            .iter()
+            .filter_map(|record| user_source(record)?.separator)
+            .collect();
+        let has_global_backend = records
             .iter()
             .any(|record| is_password_backend(record) && ignores_namespaces(record));
-        for name in self.names_at_backends(namespace, user_id) {
+        for name in names_at_backends(namespace, user_id, &separators) {
             let tag = self.guesses.name_tag(&name, UserPresence::Remote);
             if name.namespace == namespace {
                 tags.insert(tag);

@@ -14,4 +14,5 @@ pub(crate) mod passwords;
 pub(crate) mod prefixes;
 pub(crate) mod rehash;
 pub(crate) mod rotate;
+pub(crate) mod status;
 pub(crate) mod update;

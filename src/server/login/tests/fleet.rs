@@ -225,6 +225,7 @@ impl Fleet {
             rows: vec![(account.name.clone(), user)],
             on_conflict: OnConflict::Replace,
             namespaces: Vec::new(),
+            stated_fields: Vec::new(),
         });
     }
 

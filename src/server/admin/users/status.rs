@@ -1,0 +1,125 @@
+//! Finds out what a login of a built-in user would get.
+
+use std::cell::OnceCell;
+
+use crate::admin::handle::Admin;
+use crate::admin::users::list::User;
+use crate::auth::{
+    AuthenticatorRecord, Ban, Reason, Timestamp, UserIdType, UserKey, UserOwner, UserRecord, UserSource,
+};
+use crate::backends::{NameLock, ParsedSettings, user_source};
+use crate::hash;
+use crate::store::BannedNames;
+pub use crate::wire::pb::v1::user::Status as UserStatus;
+
+/// Describes the users of one authenticator. Most users need none of its settings, so these are read on first use.
+pub(super) struct StatusReader<'a> {
+    admin: &'a Admin,
+    authenticator: AuthenticatorRecord,
+    settings: OnceCell<ParsedSettings>,
+    source: OnceCell<UserSource>,
+    now: Timestamp,
+}
+
+impl<'a> StatusReader<'a> {
+    pub(super) fn new(admin: &'a Admin, owner: &UserOwner) -> Self {
+        Self {
+            admin,
+            authenticator: admin.store.authenticator(&owner.authenticator()).unwrap_or_default(),
+            settings: OnceCell::new(),
+            source: OnceCell::new(),
+            now: admin.clock.now(),
+        }
+    }
+
+    pub(super) fn user(&self, key: UserKey, record: &UserRecord) -> User {
+        let mut user = User::new(key, record, self.now);
+        user.lock = self.lock_of(&user.key);
+        user.ban = self.ban_of(&user);
+        user.status = self.status_of(&user, record);
+        user
+    }
+
+    fn settings(&self) -> &ParsedSettings {
+        self.settings
+            .get_or_init(|| ParsedSettings::stored(&self.authenticator))
+    }
+
+    fn source(&self) -> &UserSource {
+        self.source
+            .get_or_init(|| user_source(&self.authenticator).unwrap_or_default())
+    }
+
+    /// The sign with which a client of this user can put its namespace before its name.
+    fn separator_of(&self, user: &UserKey) -> Option<char> {
+        if user.owner().namespace().is_empty() {
+            return None;
+        }
+        self.source().separator
+    }
+
+    fn lock_of(&self, user: &UserKey) -> NameLock {
+        match self.authenticator.mechanism.as_str() {
+            "certificate" => NameLock::default(),
+            "scram" => self.admin.own_lock(user),
+            _ => {
+                let at_backends = self.admin.lock_at_earlier_backends(user, self.separator_of(user));
+                self.admin.own_lock(user).and(at_backends)
+            }
+        }
+    }
+
+    /// A lock comes last, because it ends by itself and spares most clients.
+    fn status_of(&self, user: &User, record: &UserRecord) -> UserStatus {
+        if user.ban.is_some() {
+            return UserStatus::Banned;
+        }
+        match record.blocked(self.now) {
+            Some(Reason::UserDisabled) => return UserStatus::Disabled,
+            Some(_) => return UserStatus::Expired,
+            None => {}
+        }
+        if !self.authenticator.enabled {
+            return UserStatus::AuthenticatorOff;
+        }
+        let hash = record.password.expose();
+        if hash::weakness(hash).is_some() && self.settings().refuses_hash(hash) {
+            return UserStatus::HashTooWeak;
+        }
+        if user.lock.is_locked() {
+            return UserStatus::Locked;
+        }
+        UserStatus::Active
+    }
+
+    /// A ban that no client of this user can avoid.
+    fn ban_of(&self, user: &User) -> Option<Ban> {
+        let store = &self.admin.store;
+        if !store.has_bans() {
+            return None;
+        }
+
+        let owner = user.key.owner();
+        let namespace = owner.namespace();
+        let mut names = vec![user.key.user_id.clone()];
+        if let Some(separator) = self.separator_of(&user.key) {
+            names.push(format!("{namespace}{separator}{}", user.key.user_id));
+        }
+        let is_name_client_id = self.source().id_type == UserIdType::ClientId
+            || user.client_id.is_empty() && self.settings().ties_client_ids();
+        let mut ban = names.iter().find_map(|name| {
+            let banned = BannedNames {
+                namespace,
+                username: name,
+                client_id: if is_name_client_id { name } else { &user.client_id },
+                address: "",
+            };
+            store.ban_of(banned, self.now)
+        })?;
+        // The operators of a tenant may not list the bans of the whole cluster.
+        if ban.namespace != namespace {
+            ban.reason.clear();
+        }
+        Some(ban)
+    }
+}
