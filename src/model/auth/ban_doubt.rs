@@ -52,7 +52,7 @@ impl fmt::Display for BanDoubt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::AddressAsName => "The name looks like an address. To stop clients from there, ban it as an address.",
-            Self::OuterSpace => "The name begins or ends with a space, which counts as a part of it.",
+            Self::OuterSpace => "A space at the start or the end counts as a part of the name.",
             Self::InvisibleCharacter => "The name has an invisible character. Type it again.",
             Self::Pattern => "Bans have no wildcards or placeholders. Ban each name, or a network.",
             Self::Quotes => "The quotes count as a part of the name.",
