@@ -315,3 +315,30 @@ async fn files_that_are_too_large_are_named_with_the_limit() -> Result<()> {
     }
     cluster.passed()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn apply_can_merge_users_and_warns_of_a_ban_that_may_match_no_client() -> Result<()> {
+    let (cluster, shell, ..) = start().await?;
+    let folder = tempfile::tempdir()?;
+    let main = "authenticators:
+  - mechanism: password_based
+    backend: built_in_database
+    users: [{file: users.csv, on_conflict: merge}]
+bans: bans.ndjson
+";
+    fs::write(folder.path().join("main.yaml"), main)?;
+    fs::write(folder.path().join("users.csv"), "user_id,password\nada,old\n")?;
+    fs::write(folder.path().join("bans.ndjson"), r#"{"client_id": "pump-*"}"#)?;
+    let apply = format!("apply --yes -f {}", folder.path().display());
+    let notes = String::from_utf8(shell.run(&apply).await?.stderr)?;
+    assert!(notes.contains("no wildcards"), "{notes}");
+
+    shell.text("user disable ada").await?;
+    fs::write(folder.path().join("users.csv"), "user_id,password\nada,new\n")?;
+    shell.text(&apply).await?;
+    assert_eq!(shell.json("user get ada").await?["status"], "DISABLED");
+    shell
+        .script("user enable ada\nlogin --username ada --password-stdin <<< new")
+        .await?;
+    cluster.passed()
+}

@@ -13,6 +13,7 @@ use super::difference::FileOutcome;
 use super::source::Mistakes;
 use crate::admin::{ban_subject, check_rules};
 use crate::auth::{AclRule, Clock as _, SystemClock, namespace_error};
+use crate::cli::output::warn;
 use crate::text::{self, TextReader, shown_path};
 use crate::wire::Client;
 use crate::wire::pb::v1::{ban, rule_set};
@@ -165,6 +166,24 @@ impl ListFile {
             Ok(entries) => mistakes.0.extend(entries.filter_map(Result::err).take(MAX_SHOWN)),
             Err(error) => mistakes.0.push(format!("{error:#}")),
         }
+        if matches!(self.kind, ListKind::Bans) {
+            self.warn_of_doubtful_bans();
+        }
+    }
+
+    fn warn_of_doubtful_bans(&self) {
+        let Ok(entries) = self.entries() else {
+            return;
+        };
+        let warnings = entries.map_while(Result::ok).filter_map(|entry| {
+            let subject = ban_subject(entry.ban.kind(), &entry.ban.value).ok()?;
+            Some(format!(
+                "{}: {}",
+                shown_path(&self.path),
+                subject.doubt()?.warning(&subject)
+            ))
+        });
+        warn(&warnings.take(MAX_SHOWN).collect::<Vec<_>>());
     }
 
     /// Without `overwrite`, the cluster refuses an entry that differs from its own.

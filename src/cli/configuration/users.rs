@@ -54,7 +54,10 @@ impl UserFile {
             match (key, value.as_str()) {
                 ("algorithm", name) => header.algorithm = name.map_or_else(|| value.to_string(), str::to_owned),
                 ("on_conflict", Some("replace")) => header.set_on_conflict(OnConflict::Replace),
-                ("on_conflict", word) if word != Some("skip") => mistakes.add(&place, "must be `skip` or `replace`"),
+                ("on_conflict", Some("merge")) => header.set_on_conflict(OnConflict::Merge),
+                ("on_conflict", word) if word != Some("skip") => {
+                    mistakes.add(&place, "must be `skip`, `merge` or `replace`")
+                }
                 _ => {}
             }
         }
