@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Context as _, anyhow, bail, ensure};
 use zeroize::Zeroizing;
 
-use super::output::note;
+use super::output::{note, warn};
 use crate::text::{self, MAX_KEY_BYTES, MAX_SETTINGS_BYTES, PemKind, shown_path};
 
 /// Reads a file with certificates or a private key.
@@ -42,10 +42,20 @@ fn cannot_read(file: &Path) -> String {
     format!("cannot read `{}`", shown_path(file))
 }
 
-/// Reads a password from standard input, or asks for it on the terminal. `repeat` asks twice, for passwords that are stored.
+/// Reads a password from standard input, or asks for it on the terminal. `is_new` asks twice, for passwords that are stored.
 ///
 /// Call it before connecting, so that no timeout runs while the user types.
-pub(super) fn password(from_stdin: bool, repeat: bool) -> anyhow::Result<Zeroizing<String>> {
+pub(super) fn password(from_stdin: bool, is_new: bool) -> anyhow::Result<Zeroizing<String>> {
+    let password = read_password(from_stdin, is_new)?;
+    if is_new && text::is_unfilled(&password) {
+        warn([
+            &"the password is a placeholder that was not filled in, so others can guess it: set another one".to_owned(),
+        ]);
+    }
+    Ok(password)
+}
+
+fn read_password(from_stdin: bool, repeat: bool) -> anyhow::Result<Zeroizing<String>> {
     if from_stdin {
         let password = single_line(&read_secret()?)?;
         if password.trim().len() < password.len() {

@@ -358,3 +358,19 @@ async fn user_lists_are_filtered(cluster: &Cluster) -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unfilled_placeholder_as_a_new_password_causes_a_warning() -> Result<()> {
+    let cluster = Cluster::start(node_binary!(), 1).await?;
+    cluster_tests::calls::create_user(&cluster.client(1).await?, "ada", "lovelace").await?;
+    let shell = super::shell::Shell::new(&cluster, 1)?;
+    for (password, has_warning) in [("${DEVICE_SECRET}", true), ("x${y", false)] {
+        let output = shell
+            .run(&format!("user update ada --password-stdin <<< {password}"))
+            .await?;
+        let notes = String::from_utf8(output.stderr)?;
+        assert!(output.status.success() && !notes.contains(password), "{notes}");
+        assert_eq!(notes.contains("not filled in"), has_warning, "{notes}");
+    }
+    cluster.passed()
+}
