@@ -86,7 +86,7 @@ async fn a_lock_outlives_the_node_that_has_counted(cluster: &mut Cluster) -> Res
     assert_eq!(reason(&client, device()).await?, Reason::Unspecified);
     let revision = status(&client).await?.applied_index;
     assert_eq!((guess(&client, "ada").await?, guess(&client, "unknown").await?), (3, 3));
-    assert_eq!(guess(&client, " ADA").await?, 0);
+    assert_eq!(guess(&client, " ADA").await?, guess(&client, " UNKNOWN").await?);
     assert!(
         status(&client).await?.applied_index < revision + 3,
         "guesses were written to the log"

@@ -63,9 +63,14 @@ impl Tags {
         self.of(b'p', &[&client.to_le_bytes()])
     }
 
-    /// Separates the budgets that belong to one chain or authenticator, and to passwords or proofs.
-    pub(super) fn scope(self, owner: &str, is_proof: bool) -> u64 {
-        self.of(b'o', &[owner.as_bytes(), &[is_proof.into()]])
+    /// Separates the budgets of a name without a user as its users would be separate. Otherwise a lock of `ada` would also stop `ADA`
+    /// only if neither exists, and so show an attacker who does.
+    pub(super) fn missing_user(self, chain: &str, name: &LookupName<'_>, is_proof: bool) -> u64 {
+        self.of(b'm', &[chain.as_bytes(), name.text.as_bytes(), &[is_proof.into()]])
+    }
+
+    pub(super) fn authenticator(self, id: &str) -> u64 {
+        self.of(b'o', &[id.as_bytes()])
     }
 
     pub(super) fn secret(self, name: u64, secret: &[u8]) -> u64 {

@@ -71,8 +71,8 @@ impl GuessLimiter {
             secret: tags.secret(name, attempt.secret),
             scope: match link.presence {
                 UserPresence::Stored => 0,
-                UserPresence::Absent => tags.scope(attempt.chain, attempt.is_proof),
-                UserPresence::Remote => tags.scope(link.authenticator, attempt.is_proof),
+                UserPresence::Absent => tags.missing_user(attempt.chain, &link.name, attempt.is_proof),
+                UserPresence::Remote => tags.authenticator(link.authenticator),
             },
             client: None,
             network: None,

@@ -94,6 +94,13 @@ async fn a_name_without_a_user_is_locked_like_a_user_until_it_gets_one() {
         let reasons = attack(&fleet, &ada).await;
         assert_eq!(reasons.last(), Some(&Reason::Locked));
         assert_eq!(attack(&fleet, &bob).await, reasons);
+        for spelling in ["ADA", "BOB"] {
+            assert_eq!(
+                attack(&fleet, &database.account("", spelling)).await,
+                reasons,
+                "{spelling}"
+            );
+        }
         fleet.create(&bob).await;
         assert_eq!(fleet.connect(&bob.device(0)).await, Ok(()));
     }
