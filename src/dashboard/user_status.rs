@@ -69,7 +69,7 @@ fn lock_banner(session: &Session, user: &User) -> Markup {
             (format::wait(Duration::from_millis(until.0.saturating_sub(session.now().0)))) "."
         }
         @if lock.known_clients > 0 {
-            " The lock applies to " (format::count_of(lock.known_clients.into(), "known client")) "."
+            " The lock applies to " (format::count_of(lock.known_clients.into(), "client")) " with too many wrong passwords."
         } @else {
             " Known clients can log in."
         }

@@ -12,6 +12,8 @@ pub(super) const WITHOUT_WAIT: usize = 5;
 const STRANGER_WAITS: [u64; 7] = [1, 2, 4, 8, 16, 32, 60];
 /// The waits of one SCRAM client. Without them, an outdated device would use up its day in seconds, and stay out after its update.
 const PROVER_WAITS: [u64; 5] = [4, 30, 240, 1800, 14_400];
+/// One unknown SCRAM client gets this many of the strangers' guesses.
+const PROOFS_OF_NEW_CLIENT: u32 = 10;
 /// These bits mark the tag of a proof as that of a client which has failed before.
 const RETRY_MARK: u64 = 0xff_ffff << 40;
 
@@ -68,7 +70,8 @@ impl Allowance<'_> {
         let limit = match self.holder {
             Holder::Strangers => self.limits.unknown,
             Holder::Client | Holder::Network | Holder::Prover => self.limits.known,
-            Holder::Address => 0,
+            Holder::NewProver => self.limits.unknown.min(PROOFS_OF_NEW_CLIENT),
+            Holder::Origin => 0,
         };
         (limit > 0).then_some(limit as usize)
     }
@@ -76,8 +79,8 @@ impl Allowance<'_> {
     const fn waits(self) -> &'static [u64] {
         match self.holder {
             Holder::Strangers => &STRANGER_WAITS,
-            Holder::Prover => &PROVER_WAITS,
-            Holder::Client | Holder::Network | Holder::Address => &[],
+            Holder::Prover | Holder::NewProver => &PROVER_WAITS,
+            Holder::Client | Holder::Network | Holder::Origin => &[],
         }
     }
 

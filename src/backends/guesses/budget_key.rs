@@ -27,10 +27,12 @@ pub(super) enum Holder {
     Client,
     /// The clients with a new ID in one network from which the name has logged in.
     Network,
-    /// One client that sends SCRAM proofs, whether it is known or not.
+    /// One SCRAM client that has logged in with the name.
     Prover,
-    /// The SCRAM clients at one address that have failed once and have not come back. This budget only counts, and has no limit.
-    Address,
+    /// The SCRAM clients of one address or network that have failed once and have not come back. This budget has no limit.
+    Origin,
+    /// One SCRAM client that has not logged in with the name. It also draws on the budget of strangers.
+    NewProver,
 }
 
 /// Identifies a budget.
@@ -75,7 +77,8 @@ impl BudgetKey {
             0 => Holder::Strangers,
             2 => Holder::Network,
             3 => Holder::Prover,
-            4 => Holder::Address,
+            4 => Holder::Origin,
+            5 => Holder::NewProver,
             _ => Holder::Client,
         }
     }

@@ -89,11 +89,11 @@ impl Budget {
                 let has_retries = guesses.iter().any(|guess| is_retry(guess.secret));
                 lock.known_clients = u32::from(has_retries && retry.locked_until(now).is_some());
             }
-            Holder::Client | Holder::Prover => {
+            Holder::Client | Holder::Prover | Holder::NewProver => {
                 lock.known_clients = u32::from(first_attempt.locked_until(now).is_some())
             }
             // The clients of these budgets go on as strangers.
-            Holder::Network | Holder::Address => {}
+            Holder::Network | Holder::Origin => {}
         }
         lock
     }
@@ -175,10 +175,14 @@ impl Budgets {
         })
     }
 
-    pub(super) fn withdraw(&mut self, key: BudgetKey, secret: u64) {
-        if let Some(budget) = self.by_key.get_mut(&key) {
-            budget.guesses.retain(|guess| guess.secret != secret);
-        }
+    /// Returns whether the budget had the guess.
+    pub(super) fn withdraw(&mut self, key: BudgetKey, secret: u64) -> bool {
+        let Some(budget) = self.by_key.get_mut(&key) else {
+            return false;
+        };
+        let count = budget.guesses.len();
+        budget.guesses.retain(|guess| guess.secret != secret);
+        budget.guesses.len() < count
     }
 
     /// The number of guesses in the last 24 hours.
@@ -201,7 +205,7 @@ impl Budgets {
         let mut known_clients = 0;
         let mut passwords = BTreeSet::new();
         for (key, budget) in self.by_key.range(BudgetKey::all_of(name)) {
-            if key.target() != target || key.holder() == Holder::Address {
+            if key.target() != target || key.holder() == Holder::Origin {
                 continue;
             }
             // A proof can stand in one budget with the mark of a retry, and in another without it.

@@ -7,6 +7,11 @@ use super::limiter::GuessLimiter;
 use super::visit::{Visit, known_tag};
 use crate::auth::{Timestamp, UserPresence};
 
+/// After this many SCRAM clients of a network have failed, its further ones count as retries. One more would make all strangers wait.
+const FIRST_PROOFS_OF_NETWORK: usize = WITHOUT_WAIT - 1;
+/// One address reaches its number earlier, so that it leaves the rest of its network alone.
+const FIRST_PROOFS_OF_ADDRESS: usize = FIRST_PROOFS_OF_NETWORK - 1;
+
 /// The share of an attempt in one budget.
 #[derive(Clone, Copy)]
 pub(super) struct Claim {
@@ -38,7 +43,7 @@ impl Claim {
 
 /// Equal for all attempts of one outdated device: the tag of its password or, since proofs never repeat, that of the client.
 pub(super) fn repeat_tag(key: BudgetKey, secret: u64) -> u64 {
-    if key.holder() == Holder::Prover {
+    if key.holder() == Holder::NewProver {
         key.client
     } else {
         secret
@@ -96,14 +101,14 @@ impl ClaimPlan<'_> {
     }
 
     /// A node cannot see that two proofs come from the same password. So it recognises an outdated device by its ID, or, if that
-    /// changes, by a series of clients at one address that fail and never come back.
+    /// changes, by a series of clients at one address or in one network that fail and never come back.
     fn claim_for_proof(&mut self, visit: &mut Visit) {
+        if let Some(client) = known_tag(visit.client) {
+            return self.claim(visit, key_of(visit, Holder::Prover, client), visit.secret);
+        }
         if let Some(client) = visit.client {
-            let own = key_of(visit, Holder::Prover, client.tag);
+            let own = key_of(visit, Holder::NewProver, client.tag);
             self.claim(visit, own, visit.secret);
-            if client.last_seen.is_some() {
-                return;
-            }
             visit.is_retry = self.count(own) > 0;
         }
         if !visit.is_retry
@@ -112,11 +117,26 @@ impl ClaimPlan<'_> {
             return self.claim(visit, network, visit.secret);
         }
         let mut is_retry = visit.is_retry;
-        if let Some(address) = self.prover_address {
-            let key = key_of(visit, Holder::Address, address);
-            // The next first attempt that fails would make all strangers wait.
-            is_retry |= self.count(key) >= WITHOUT_WAIT - 1;
-            self.claim(visit, key, visit.client.map_or(visit.secret, |client| client.tag));
+        let client = visit.client.map_or(visit.secret, |client| client.tag);
+        let origins = [
+            (self.prover_address, FIRST_PROOFS_OF_ADDRESS),
+            (visit.network.map(|network| network.tag), FIRST_PROOFS_OF_NETWORK),
+        ];
+        for (origin, first_proofs) in origins {
+            let Some(origin) = origin else {
+                continue;
+            };
+            let key = key_of(visit, Holder::Origin, origin);
+            if visit.is_retry {
+                // The client has come back, so its ID does not change.
+                self.limiter.withdraw(key, client);
+                continue;
+            }
+            self.claim(visit, key, client);
+            if self.count(key) >= first_proofs {
+                is_retry = true;
+                break;
+            }
         }
         let secret = if is_retry { as_retry(visit.secret) } else { visit.secret };
         self.claim(visit, key_of(visit, Holder::Strangers, 0), secret);

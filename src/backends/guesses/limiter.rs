@@ -136,6 +136,12 @@ impl GuessLimiter {
         }
     }
 
+    /// Takes back a guess on all nodes.
+    pub(super) fn withdraw(&self, key: BudgetKey, secret: u64) {
+        let BudgetKey { name, client } = key;
+        self.record(GuessEvent::Withdrawn { name, client, secret });
+    }
+
     /// If the address is over its limit, lists it for operators and returns how long it must wait.
     pub(super) fn check_address(&self, address: IpAddr, limits: GuessLimit) -> Option<Duration> {
         let at = self.clock.now();
@@ -180,7 +186,7 @@ impl GuessLimiter {
                 lock(&self.addresses).unlock(tag, at.min(now));
             }
             GuessEvent::Withdrawn { name, client, secret } => {
-                self.budgets(name).withdraw(BudgetKey { name, client }, secret)
+                return self.budgets(name).withdraw(BudgetKey { name, client }, secret);
             }
             GuessEvent::Repeated { address, guess, at } => {
                 return lock(&self.addresses).refund(address, guess, at.min(now));

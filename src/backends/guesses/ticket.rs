@@ -4,7 +4,6 @@ use std::net::IpAddr;
 use std::sync::atomic::Ordering;
 
 use super::attempt::{AttemptResult, LinkAnswer};
-use super::budget_key::Holder;
 use super::claims::{Claim, ClaimState, repeat_tag};
 use super::known::needs_renewal;
 use super::limiter::GuessLimiter;
@@ -116,19 +115,9 @@ impl<'a> Ticket<'a> {
             let is_accepted = self
                 .visit_at(claim.link)
                 .is_some_and(|visit| visit.answer == LinkAnswer::Right);
-            if is_accepted {
-                self.withdraw(claim);
+            if is_accepted && claim.state == ClaimState::Repeat {
+                self.limiter.withdraw(claim.key, claim.secret);
             }
-        }
-    }
-
-    fn withdraw(&self, claim: &Claim) {
-        if claim.state == ClaimState::Repeat {
-            self.limiter.record(GuessEvent::Withdrawn {
-                name: claim.key.name,
-                client: claim.key.client,
-                secret: claim.secret,
-            });
         }
     }
 
@@ -140,10 +129,7 @@ impl<'a> Ticket<'a> {
             let Some(visit) = self.visit_at(claim.link) else {
                 continue;
             };
-            if visit.is_retry && claim.key.holder() == Holder::Address {
-                // The client has come back, so its ID does not change.
-                self.withdraw(claim);
-            } else if claim.state == ClaimState::Reserved && claim.counts(visit.answer) {
+            if claim.state == ClaimState::Reserved && claim.counts(visit.answer) {
                 is_new |= self.limiter.record(GuessEvent::Wrong {
                     name: claim.key.name,
                     client: claim.key.client,

@@ -20,7 +20,12 @@ fn locked_for(lock: UserLock) -> String {
     let unknown = lock
         .until
         .map(|end| format!("for unknown clients until {}", time(Some(&end))));
-    let known = (lock.known_clients > 0).then(|| format!("for {}", count(lock.known_clients.into(), "known client")));
+    let known = (lock.known_clients > 0).then(|| {
+        format!(
+            "for {} with too many wrong passwords",
+            count(lock.known_clients.into(), "client")
+        )
+    });
     match [unknown, known] {
         [None, None] => "no".to_owned(),
         parts => join(", and ", &parts.map(Option::unwrap_or_default)),

@@ -133,20 +133,28 @@ fn outdated_scram_devices_do_not_delay_new_ones_of_their_name_at_their_address()
                 ..attempt(RIGHT, ("new", SITE))
             },
         );
-        assert!(newcomer.refusal.is_none() || round < 3, "{round}");
+        assert_eq!(newcomer.refusal, None, "{round}");
         newcomer.end(AttemptResult::Unchecked);
         node.clock.advance(60 * SECOND);
     }
 }
 
 #[test]
-fn an_outdated_scram_device_with_changing_ids_does_not_delay_new_ones_at_other_addresses() {
-    let node = Node::new();
-    for round in 0..3000 {
-        assert_ne!(node.prove(false, (&new_id(), SITE)), Ok(true));
-        let elsewhere = format!("2001:db8:{round}::1");
-        assert_eq!(node.prove(true, ("new", &elsewhere)), Ok(true), "{round}");
-        node.clock.advance(60 * SECOND);
+fn an_outdated_scram_device_with_changing_ids_does_not_delay_new_ones_elsewhere() {
+    for (addresses, elsewhere) in [(1, "10.0.0.200"), (200, "10.0.1.1")] {
+        let node = Node::new();
+        let newcomer = Attempt {
+            is_proof: true,
+            ..attempt(RIGHT, ("new", elsewhere))
+        };
+        for round in 0..3000 {
+            let address = format!("10.0.0.{}", round % addresses);
+            assert_ne!(node.prove(false, (&new_id(), &address)), Ok(true));
+            let ticket = node.begin("ada", &newcomer);
+            assert_eq!(ticket.refusal, None, "{elsewhere} {round}");
+            ticket.end(AttemptResult::Unchecked);
+            node.clock.advance(60 * SECOND);
+        }
     }
 }
 
