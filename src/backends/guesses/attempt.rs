@@ -11,7 +11,7 @@ pub struct Attempt<'a> {
     pub secret: &'a [u8],
     /// The secret is a SCRAM proof, which differs at each login although the password is the same.
     pub is_proof: bool,
-    /// With the network of `address`, it identifies the client.
+    /// This ID and the network of `address` together identify the client.
     pub client_id: &'a str,
     /// Empty, or any other text, if it is not known.
     pub address: &'a str,

@@ -8,13 +8,13 @@ const ID_MASK: u64 = (1 << ID_BITS) - 1;
 /// What has happened to the passwords that a budget counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Target {
-    /// They were compared with the password of a built-in user.
+    /// The node has compared the passwords with that of a built-in user.
     StoredUser,
-    /// A backend has denied them.
+    /// A backend has denied the passwords.
     BackendUser,
-    /// One backend has passed them on. It may have compared them, but its lock must not stop the users of later authenticators.
+    /// One backend has passed the logins on. It may have compared the passwords, but its lock must not stop the users of later authenticators.
     BackendMiss,
-    /// No authenticator of one chain has such a user. They count only so that a lock does not show who exists.
+    /// No authenticator of one chain has such a user. The passwords count only so that a lock does not show who exists.
     NoUser,
 }
 

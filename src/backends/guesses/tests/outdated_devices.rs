@@ -125,7 +125,7 @@ fn outdated_scram_devices_do_not_delay_new_ones_of_their_name_at_their_address()
         for outdated in ["a", "b", "c", "d"] {
             assert_ne!(node.prove(false, (outdated, SITE)), Ok(true));
         }
-        // It does not log in, because its network would then be known.
+        // The new device does not log in, because its network would then be known.
         let newcomer = node.begin(
             "ada",
             &Attempt {
