@@ -1,14 +1,15 @@
 //! `portcullis migrate`
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::options::GlobalOptions;
-use super::output::count;
-use crate::migrate::{self, BROKER_FILE, EmqxFiles, LOSSES_FILE, Output};
+use super::output::{count, join};
+use crate::auth::GLOBAL_CHAIN;
+use crate::migrate::{self, BROKER_FILE, EmqxFiles, LOSSES_FILE, Output, Report};
 use crate::text::{printable, shown_path};
 
 #[derive(Debug, Subcommand)]
@@ -24,12 +25,15 @@ Example:
     Emqx {
         /// The archive of `emqx ctl data export`; or only settings, or only acl.conf
         file: PathBuf,
-        /// Settings that the archive lacks: emqx.conf, or the output of `emqx ctl conf show`
+        /// Settings that the archive lacks: emqx.conf, base.hocon, or the output of `emqx ctl conf show`
         #[arg(long, value_name = "FILE")]
         config: Option<PathBuf>,
         /// The acl.conf that the settings name
         #[arg(long, value_name = "FILE")]
         acl: Option<PathBuf>,
+        /// The version of EMQX, such as 5.8.9, if there is no archive that names it
+        #[arg(long, value_name = "VERSION")]
+        emqx_version: Option<String>,
         #[command(flatten)]
         out: Out,
     },
@@ -63,6 +67,9 @@ pub(super) struct Out {
     /// A new or empty folder for the files of `apply`
     #[arg(long = "out", value_name = "DIR")]
     folder: PathBuf,
+    /// The chain for this broker's clients; give each broker its own
+    #[arg(long, value_name = "NAME", default_value = GLOBAL_CHAIN)]
+    chain: String,
 }
 
 pub(super) fn run(command: MigrateCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
@@ -70,8 +77,15 @@ pub(super) fn run(command: MigrateCommand, global: &GlobalOptions) -> anyhow::Re
     | MigrateCommand::Mosquitto { out, .. }
     | MigrateCommand::Rabbitmq { out, .. }) = &command;
     let (mut output, folder) = (Output::create(&out.folder)?, out.folder.clone());
+    output.set_main_chain(&out.chain);
     match command {
-        MigrateCommand::Emqx { file, config, acl, .. } => {
+        MigrateCommand::Emqx {
+            file,
+            config,
+            acl,
+            emqx_version,
+            ..
+        } => {
             // It is drawn only on a terminal.
             let bar = ProgressBar::no_length()
                 .with_style(ProgressStyle::with_template("{bar:20} {percent}%, {eta} left")?)
@@ -80,41 +94,68 @@ pub(super) fn run(command: MigrateCommand, global: &GlobalOptions) -> anyhow::Re
                 bar.set_length(all);
                 bar.set_position(done);
             };
-            migrate::emqx(&EmqxFiles { file, config, acl }, &mut output, &progress)?;
+            let files = EmqxFiles {
+                file,
+                config,
+                acl,
+                version: emqx_version,
+            };
+            migrate::emqx(&files, &mut output, &progress)?;
         }
         MigrateCommand::Mosquitto { file, .. } => migrate::mosquitto(&file, &mut output)?,
         MigrateCommand::Rabbitmq { file, .. } => migrate::rabbitmq(&file, &mut output)?,
     }
     let report = output.finish()?;
-    global.show(&report, |report| {
-        let counts = [
-            (report.authenticators, "authenticator"),
-            (report.users, "user"),
-            (report.rules, "rule"),
-            (report.bans, "ban"),
-        ];
-        let mut lines = vec![format!(
-            "Wrote {} to `{}`.",
-            counts.map(|(number, noun)| count(number, noun)).join(", "),
-            shown_path(&folder)
-        )];
-        if !report.not_carried.is_empty() {
-            lines.push("\nNot carried over, or stricter than before:".into());
-            lines.extend(report.not_carried.iter().map(|loss| format!("- {}", printable(loss))));
-        }
-        if report.not_shown > 0 {
-            lines.push(format!(
-                "- and {} more in `{}`",
-                report.not_shown,
-                shown_path(&folder.join(LOSSES_FILE))
-            ));
-        }
-        lines.push(format!(
-            "\nNext:\n  1. portcullis apply -f {}\n  2. Give the broker the lines in `{}`.",
-            shown_path(&folder),
-            shown_path(&folder.join(BROKER_FILE))
-        ));
-        lines.join("\n")
-    })?;
+    global.show(&report, |report| describe(report, &folder))?;
     Ok(ExitCode::SUCCESS)
+}
+
+fn describe(report: &Report, folder: &Path) -> String {
+    let mut losses = report.not_carried.clone();
+    if report.not_shown > 0 {
+        let file = folder.join(LOSSES_FILE);
+        losses.push(format!("and {} more in `{}`", report.not_shown, shown_path(&file)));
+    }
+    let sections = [
+        section("No client could work after this move:", &report.no_client_works),
+        totals(report, folder),
+        section("Files read:", &report.files_read),
+        section("Not carried over, or stricter than before:", &losses),
+        section("Remove from the broker when you switch:", &report.must_remove),
+        next_steps(report, folder),
+    ];
+    join("\n\n", &sections)
+}
+
+/// Formats a list below its heading. An empty list gives an empty text.
+fn section(heading: &str, items: &[String]) -> String {
+    if items.is_empty() {
+        return String::new();
+    }
+    let mut lines = vec![heading.to_owned()];
+    for item in items {
+        lines.push(format!("- {}", printable(item)));
+    }
+    lines.join("\n")
+}
+
+fn totals(report: &Report, folder: &Path) -> String {
+    let counts = [
+        count(report.authenticators, "authenticator"),
+        count(report.users, "user"),
+        count(report.rules, "rule"),
+        count(report.bans, "ban"),
+    ];
+    format!("Wrote {} to `{}`.", counts.join(", "), shown_path(folder))
+}
+
+fn next_steps(report: &Report, folder: &Path) -> String {
+    if !report.no_client_works.is_empty() {
+        return "Do not switch the broker yet: no client could work. The causes are at the top.".to_owned();
+    }
+    format!(
+        "Next:\n  1. portcullis apply -f {}\n  2. Give the broker the lines in `{}`.",
+        shown_path(folder),
+        shown_path(&folder.join(BROKER_FILE))
+    )
 }

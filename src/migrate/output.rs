@@ -21,6 +21,7 @@ use crate::yaml;
 
 pub const BROKER_FILE: &str = "broker.conf";
 pub const LOSSES_FILE: &str = "not-carried.txt";
+const REMOVALS_FILE: &str = "remove-from-broker.txt";
 const BANS_FILE: &str = "bans.ndjson";
 const SHOWN_LOSSES: usize = 100;
 const MAX_NAME_BYTES: usize = 512;
@@ -50,6 +51,12 @@ pub struct Report {
     /// The first ones.
     pub not_carried: Vec<String>,
     pub not_shown: u64,
+    /// Every file that was read, in the order of reading.
+    pub files_read: Vec<String>,
+    /// What the operator must remove from the old broker.
+    pub must_remove: Vec<String>,
+    /// Why no client could work after the move. It is empty if some client can.
+    pub no_client_works: Vec<String>,
 }
 
 /// Whom rules or a ban are for.
@@ -85,6 +92,7 @@ pub(super) struct Chain {
 pub struct Output {
     target: PathBuf,
     folder: TempDir,
+    main_chain: String,
     files: BTreeMap<String, BufWriter<File>>,
     /// The files of users that can log in only with `allow_legacy_hashes`.
     with_weak_hashes: BTreeSet<String>,
@@ -110,12 +118,53 @@ impl Output {
             io::Result::Ok(Self {
                 target,
                 folder,
+                main_chain: GLOBAL_CHAIN.to_owned(),
                 files: BTreeMap::new(),
                 with_weak_hashes: BTreeSet::new(),
                 report: Report::default(),
             })
         };
         create().with_context(|| format!("cannot create `{}`", shown_path(target)))
+    }
+
+    /// Uses another chain in place of `global`.
+    pub fn set_main_chain(&mut self, name: &str) {
+        name.clone_into(&mut self.main_chain);
+    }
+
+    /// The chain for the clients of all listeners that have no settings of their own.
+    pub fn main_chain(&self) -> &str {
+        &self.main_chain
+    }
+
+    /// Lists a file as read. Each file is listed once.
+    pub fn record_read(&mut self, path: &Path) {
+        let path = path.to_string_lossy().into_owned();
+        if !self.report.files_read.contains(&path) {
+            self.report.files_read.push(path);
+        }
+    }
+
+    /// Lists something that the operator must remove from the old broker.
+    pub fn must_remove(&mut self, text: impl Into<String>) -> anyhow::Result<()> {
+        let text = text.into();
+        if self.report.must_remove.contains(&text) {
+            return Ok(());
+        }
+        self.line(REMOVALS_FILE, &printable(&text))?;
+        self.report.must_remove.push(text);
+        Ok(())
+    }
+
+    /// Records why no client could work after the move. The cause is in whole sentences, and says what to do.
+    pub fn no_client_works(&mut self, cause: impl Into<String>) -> anyhow::Result<()> {
+        let cause = cause.into();
+        if self.report.no_client_works.contains(&cause) {
+            return Ok(());
+        }
+        self.line(LOSSES_FILE, &format!("No client could work: {}", printable(&cause)))?;
+        self.report.no_client_works.push(cause);
+        Ok(())
     }
 
     /// Adds a line to a file.

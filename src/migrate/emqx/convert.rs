@@ -54,6 +54,8 @@ pub struct EmqxFiles {
     pub file: PathBuf,
     pub config: Option<PathBuf>,
     pub acl: Option<PathBuf>,
+    /// The version of EMQX, for input without an archive.
+    pub version: Option<String>,
 }
 
 /// Takes the bytes that were read, and those to read in all.

@@ -75,6 +75,7 @@ fn migrated(acl_conf: &str) -> (Value, Vec<Value>, Vec<String>) {
             file,
             config: None,
             acl: None,
+            version: None,
         },
         &mut output,
         &|_, _| (),
@@ -253,6 +254,7 @@ fn a_listener_without_authentication_makes_both_bodies_require_tickets() {
             file,
             config: None,
             acl: None,
+            version: None,
         };
         emqx(&files, &mut output, &|_, _| ()).unwrap();
         output.finish().unwrap();
@@ -275,6 +277,7 @@ fn a_timeout_without_a_unit_is_carried_over_as_milliseconds() {
         file,
         config: None,
         acl: None,
+        version: None,
     };
     emqx(&files, &mut output, &|_, _| ()).unwrap();
     output.finish().unwrap();
