@@ -1,5 +1,7 @@
 //! NATS: its auth callout. This node connects to the NATS servers and answers their requests with signed tokens.
 
+mod denials;
+
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -13,6 +15,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
+use self::denials::denied_filters;
 use super::call::{AdapterCall, CallError, CallResult, Limit, denial_text};
 use super::messages::password;
 use super::settings::Settings;
@@ -277,11 +280,18 @@ fn permissions(rules: &ClientRules, action: Action, names: ClientNames<'_>, need
     }
     let access = Access::new(action, "");
     let applicable = rules.in_order().filter(|rule| rule.applies_to(&access));
-    let filters = applicable.filter_map(|rule| Some((rule.allows(), rule.filter(rules.placeholders(names))?)));
+    let filters = applicable.flat_map(|rule| {
+        let filters = if rule.allows() {
+            Vec::from_iter(rule.filter(rules.placeholders(names)).map(String::from))
+        } else {
+            denied_filters(rule, rules, names)
+        };
+        filters.into_iter().map(|filter| (rule.allows(), filter))
+    });
     let (mut allowed, mut denied) = (Vec::<String>::new(), Vec::<(String, bool)>::new());
     for (allows, filter) in filters.chain(rules.chain.allows_no_match.then_some((true, "#".into()))) {
         if !allows {
-            denied.push((filter.into(), false));
+            denied.push((filter, false));
         } else if !denied.iter().any(|(earlier, _)| covers(earlier, &filter)) {
             // A denial is needed only against what later rules allow.
             for (earlier, is_needed) in &mut denied {
@@ -289,7 +299,7 @@ fn permissions(rules: &ClientRules, action: Action, names: ClientNames<'_>, need
                 *is_needed |=
                     overlaps(earlier, &filter) || (earlier.starts_with('$') && filter.starts_with(['+', '#']));
             }
-            allowed.push(filter.into());
+            allowed.push(filter);
         }
     }
     if allowed.iter().any(|filter| filter.starts_with(['+', '#'])) {
@@ -390,6 +400,22 @@ mod tests {
             ("allow subscribe a; allow all b qos=0", json!({"deny": [">"]})),
         ] {
             assert_eq!(converted(rules, "c1"), expected, "{rules}");
+        }
+    }
+
+    #[test]
+    fn a_denial_with_dots_covers_the_subject_and_the_topic() {
+        for (rules, expected) in [
+            ("deny all req.reboot; allow all req/#", json!(["req.reboot"])),
+            ("deny all req.admin/+; allow all req/#", json!(["req.admin.*"])),
+            ("deny all a/b.c; allow all a/#", json!(["a.b//c", "a.b.c"])),
+            ("deny all a.${clientid}; allow all a/#", json!(["a.c//1", "a.c.1"])),
+            ("deny all a.${client_attrs.site}; allow all a/+", json!(["a.*"])),
+            (r#"deny all "eq a.*.c"; allow all a/#"#, json!(["a.*.c"])),
+            (r#"deny all "eq a.b.>"; allow all a/#"#, json!(["a.b.*", "a.b.*.>"])),
+            ("deny all a.b; allow all a/b", json!([">"])),
+        ] {
+            assert_eq!(converted(rules, "c.1")["deny"], expected, "{rules}");
         }
     }
 
