@@ -8,6 +8,13 @@ use axum::response::IntoResponse as _;
 use super::call::{AdapterCall, CallError, CallResult, HttpResult};
 use super::messages::RequestFields;
 use crate::auth::{Access, Action, RABBITMQ_TAGS_ATTRIBUTE};
+use crate::login::{LoginError, QueueUse};
+use crate::permissions::ServerNamedQueue;
+
+/// RabbitMQ gives a queue that is declared without a name a random one with this prefix.
+///
+/// The queues of STOMP subscriptions get no owner, and need a rule: a client can compute or choose their names.
+const SERVER_NAMED_PREFIX: &str = "amq.gen-";
 
 /// The tags that the attribute `rabbitmq_tags` can give. The list is fixed, because RabbitMQ never frees the memory of a tag.
 const TAGS: [&str; 5] = [
@@ -22,7 +29,7 @@ pub(super) async fn serve(call: &AdapterCall<'_>, endpoint: &str, request: Reque
     let result = match endpoint {
         "user" => log_in(call, request).await,
         "vhost" => authorize(call, request, vhost).await,
-        "resource" => authorize(call, request, resource).await,
+        "resource" => authorize_resource(call, request).await,
         "topic" => authorize(call, request, topic).await,
         _ => return Ok(call.refuse_path()),
     };
@@ -54,6 +61,42 @@ async fn authorize(
     Ok("allow".to_owned())
 }
 
+async fn authorize_resource(call: &AdapterCall<'_>, request: Request) -> CallResult<String> {
+    let fields = RequestFields::read(call, request).await?;
+    let mut accesses = resource(&fields)?;
+    if is_own_server_named_queue(call, &fields, &accesses).await? {
+        accesses.clear();
+    }
+    call.authorize(fields.client()?, accesses).await?;
+    Ok("allow".to_owned())
+}
+
+async fn is_own_server_named_queue(
+    call: &AdapterCall<'_>,
+    fields: &RequestFields,
+    accesses: &[Access],
+) -> CallResult<bool> {
+    let queue = ServerNamedQueue {
+        vhost: fields.text(&["vhost"])?,
+        name: fields.text(&["name"])?,
+    };
+    if fields.text(&["resource"])? != "queue" || !queue.name.starts_with(SERVER_NAMED_PREFIX) {
+        return Ok(false);
+    }
+    let usage = match fields.text(&["permission"])? {
+        "configure" => QueueUse::DeclareOrDelete,
+        _ => QueueUse::ReadOrBind,
+    };
+    let mut request = call.request(fields.client()?);
+    request.accesses = accesses.to_vec();
+    match call.login.owns_queue(request, queue, usage).await {
+        Ok(is_owner) => Ok(is_owner),
+        Err(error @ LoginError::Undecided { .. }) => Err(error.into()),
+        // The authorization that follows refuses the request too, and lists it among the denials.
+        Err(_) => Ok(false),
+    }
+}
+
 fn vhost(fields: &RequestFields) -> CallResult<Vec<Access>> {
     Ok(match fields.text(&["vhost"])? {
         "" => return Err(CallError::malformed("vhost", "is missing")),
@@ -70,7 +113,7 @@ fn resource(fields: &RequestFields) -> CallResult<Vec<Access>> {
         ("exchange", "read" | "write") if name == "amq.topic" => &[],
         // Only MQTT clients have a client ID. They use this exchange only for a delayed will, whose topic RabbitMQ asks about next.
         ("exchange", "write") if name == "amq.default" && !client_id.is_empty() => &[],
-        ("queue", _) if is_own_queue(name, client_id) => &[],
+        ("queue", _) if is_own_mqtt_queue(name, client_id) => &[],
         ("exchange" | "queue", "read") => &[Action::Subscribe],
         ("exchange" | "queue", "write") => &[Action::Publish],
         ("exchange" | "queue", "configure") => &[Action::Publish, Action::Subscribe],
@@ -85,16 +128,13 @@ fn resource(fields: &RequestFields) -> CallResult<Vec<Access>> {
         .collect())
 }
 
-/// The queues of this MQTT client, and those with a random name that only their creator knows.
-fn is_own_queue(name: &str, client_id: &str) -> bool {
+fn is_own_mqtt_queue(name: &str, client_id: &str) -> bool {
     let after = |prefix| {
         name.strip_prefix(prefix)?
             .strip_prefix(client_id)
             .filter(|_| !client_id.is_empty())
     };
-    matches!(after("mqtt-subscription-"), Some("qos0" | "qos1"))
-        || after("mqtt-will-") == Some("")
-        || name.starts_with("amq.gen-")
+    matches!(after("mqtt-subscription-"), Some("qos0" | "qos1")) || after("mqtt-will-") == Some("")
 }
 
 fn topic(fields: &RequestFields) -> CallResult<Vec<Access>> {

@@ -12,6 +12,7 @@ mod key;
 mod least;
 mod memory;
 mod question;
+mod queue_owners;
 mod released;
 mod remembered;
 mod removals;
@@ -28,6 +29,7 @@ pub use self::least::{Basis, ClientPermissions};
 pub(crate) use self::memory::{AddedLogin, LoginMemory, NewLogin};
 pub(crate) use self::question::Question;
 pub use self::question::{Asker, LaterQuestions, PastLogin};
+pub(crate) use self::queue_owners::{QueueClaim, QueueOwner, ServerNamedQueue, expects_queues_without_owner};
 pub(crate) use self::rules::rules_at_login;
 #[cfg(test)]
 pub(crate) use self::table::LoginTable;

@@ -11,7 +11,7 @@ use crate::auth::encoding::{decode_frame, encode_frame};
 use crate::auth::{CacheTag, ClientNames, Credentials, LoginEntry, LoginEntryKey, Timestamp};
 
 /// After a client's last login or question.
-const KEPT_FOR: Duration = Duration::from_secs(30 * 24 * 3600);
+pub(super) const KEPT_FOR: Duration = Duration::from_secs(30 * 24 * 3600);
 /// An entry is written again at most this often, so that most logins and questions write nothing.
 const EXTENDED_AFTER: Duration = Duration::from_secs(24 * 3600);
 
@@ -218,7 +218,7 @@ fn number_of(operator: &str) -> u64 {
 
 /// Equal for all logins of one user or subject. The names at the login identify the client of a backend, but prove nothing about the
 /// holder of a token without a subject. Two such tokens are one client only if they give the same rights.
-fn identity_of(client: &Client) -> u64 {
+pub(super) fn identity_of(client: &Client) -> u64 {
     let proof = match &client.source {
         Source::User { user_id, .. } => encode_frame(&("user", user_id)),
         Source::Backend(rights) if rights.is_anonymous => {

@@ -13,6 +13,7 @@ mod mosquitto_reloads;
 mod mqtt;
 mod port;
 mod proxies;
+mod queue_owners;
 mod refusals;
 mod setup;
 mod tickets;

@@ -1,5 +1,8 @@
 //! Brokers and proxies that only `cluster-tests/run --all` installs.
 
+mod queues;
+mod rabbitmq;
+
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -16,6 +19,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio::process::Command;
 
+use self::rabbitmq::RabbitMq;
 use super::disconnects::{check_clients_stay, check_expiry};
 use super::disconnects::{check_disconnects, follow};
 use super::mqtt::{Subscriber, check_broker, check_client_id, publish, publish_with};
@@ -41,37 +45,10 @@ async fn rabbitmq_4_checks_mqtt_and_amqp_clients() -> Result<()> {
 /// The Erlang that the server needs is in the folder of `port_mapper`.
 async fn check_rabbitmq(server: &Path, port_mapper: PathBuf, has_mqtt_5: bool) -> Result<()> {
     let mut test = AdapterTest::start().await?;
-    let [amqp, mqtt, epmd, erlang, management] = [(); 5].map(|()| test.ports.take().unwrap());
-    let listeners = format!(
-        "listeners.tcp.1 = {amqp}\nmqtt.listeners.tcp.1 = {mqtt}\ndistribution.listener.interface = 127.0.0.1\n"
-    );
-    let api = format!(
-        "management.tcp.ip = 127.0.0.1\nmanagement.tcp.port = {}\n",
-        management.port()
-    );
-    test.write(
-        "rabbitmq.conf",
-        &(listeners + api.as_str() + test.lines("RabbitMQ", 0).as_str()),
-    )?;
-    test.write(
-        "plugins",
-        "[rabbitmq_auth_backend_http, rabbitmq_mqtt, rabbitmq_management].",
-    )?;
-    // Otherwise Erlang starts a daemon that outlives the test.
-    let (port, erlang, folder) = (epmd.port().to_string(), erlang.port(), test.folder.path().display());
-    let programs = port_mapper.parent().context("no folder")?.display();
-    let command = format!(
-        "PATH={programs}:/usr/bin:/bin ERL_EPMD_PORT={port} RABBITMQ_DIST_PORT={erlang} RABBITMQ_NODENAME=test@localhost \
-         RABBITMQ_LOGS=- RABBITMQ_LOG_BASE={folder} RABBITMQ_MNESIA_BASE={folder}/data \
-         RABBITMQ_CONFIG_FILE={folder}/rabbitmq.conf RABBITMQ_ENABLED_PLUGINS_FILE={folder}/plugins {}",
-        server.display()
-    );
-    let _epmd = test
-        .serve(port_mapper, &["-address", "127.0.0.1", "-port", &port], epmd)
-        .await?;
-    let _rabbitmq = test
-        .serve(find("env", "coreutils")?, &command.split(' ').collect::<Vec<_>>(), amqp)
-        .await?;
+    let broker = RabbitMq::start(&mut test, server, port_mapper, "").await?;
+    let RabbitMq {
+        amqp, mqtt, management, ..
+    } = broker;
     check_broker(mqtt).await?;
     check_client_id(&test, mqtt).await?;
 
@@ -113,12 +90,16 @@ async fn check_rabbitmq(server: &Path, port_mapper: PathBuf, has_mqtt_5: bool) -
         assert_eq!(observer.next_topic().await?, "devices/ada/gone");
     }
     drop(observer);
+    queues::check_server_named_queues(&test, &broker).await?;
     Shell::new(&test.cluster, 1)?
         .text("user create follower --attribute rabbitmq_tags=administrator --password-stdin <<< pw")
         .await?;
     let _follower = follow(&mut test, "rabbitmq", management, "follower:pw").await?;
     tokio::try_join!(check_disconnects(&test, mqtt, false), check_expiry(mqtt, false))?;
-    let control = command.strip_suffix("rabbitmq-server").context("another server")?;
+    let control = broker
+        .command
+        .strip_suffix("rabbitmq-server")
+        .context("another server")?;
     super::migrate::check_rabbitmq(&test, &format!("{control}rabbitmqctl"), mqtt).await?;
     test.stop_nodes().await?;
     assert!(!publish(mqtt, ADA, "other").await?);
@@ -225,6 +206,7 @@ async fn nats_checks_its_clients_while_any_node_runs() -> Result<()> {
     }
     a_wide_rule_delivers_with_qos_all_but_the_denied_topics(mqtt).await?;
     a_response_needs_a_rule(nats).await?;
+    a_denial_that_is_written_as_a_subject_holds(nats).await?;
     check_expiry(mqtt, true).await?;
     check_clients_stay(&test, mqtt).await?;
     logins_wait_while_the_node_is_overloaded(nats, &slow_users).await?;
@@ -247,6 +229,22 @@ async fn a_wide_rule_delivers_with_qos_all_but_the_denied_topics(mqtt: SocketAdd
             assert!(publish_with(mqtt, SUPERUSER, topic, "-q 1").await?);
         }
         assert_eq!(subscriber.next_topic().await?, "a/open");
+    }
+    Ok(())
+}
+
+async fn a_denial_that_is_written_as_a_subject_holds(nats: SocketAddr) -> Result<()> {
+    for action in ["publish", "subscribe"] {
+        for subject in ["req.reboot.now", "req.*.now", "req.reboot.>"] {
+            let token = hs256_token(&json!({"acl": [
+                {"permission": "deny", "action": action, "topic": subject},
+                {"permission": "allow", "action": "all", "topic": "req/#"},
+            ]}));
+            let commands = "SUB req.> 1\r\nPUB req.reboot.now 0\r\n\r\nPUB req.status 0\r\n\r\n";
+            let responses = ask_nats(nats, ("joe", &token), commands).await?;
+            assert!(responses.contains("MSG req.status"), "{action} {subject}: {responses}");
+            assert!(!responses.contains("MSG req.reboot"), "{action} {subject}: {responses}");
+        }
     }
     Ok(())
 }
