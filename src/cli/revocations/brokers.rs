@@ -1,27 +1,23 @@
-//! The management APIs of EMQX and RabbitMQ: lists connected clients, and disconnects them.
+//! The options that name a broker, and the choice of its requests for each revocation.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::Context as _;
 use clap::{Args, ValueEnum};
-use reqwest::{Method, RequestBuilder, StatusCode, Url};
-use serde_json::{Value, json};
+use reqwest::Url;
 use zeroize::Zeroizing;
 
-use crate::auth::Timestamp;
+use super::emqx;
+use super::http_api::{BrokerError, CloseOutcome, HttpApi};
+use super::listing::ClientPage;
+use super::rabbitmq::{self, ConnectionTable};
 use crate::cli::input::{read_pem, read_text};
 use crate::cli::options::duration;
-use crate::cli::output::note;
-use crate::text::{PemKind, deepest_cause};
-use crate::wire::pb::timestamp;
-use crate::wire::pb::v1::{ConnectedClient, Revocation};
+use crate::text::PemKind;
+use crate::wire::pb::v1::Revocation;
 
-/// The largest page of RabbitMQ.
-const PAGE_SIZE: usize = 500;
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// A login is decided before the broker notes the connection, and by another clock.
-const CLOCK_MARGIN_MS: u64 = 2000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Broker {
@@ -83,9 +79,12 @@ impl BrokerOptions {
         }
         Ok(Some(BrokerApi {
             broker,
-            base: base.context("--broker-url must be like http://HOST:PORT, without a user")?,
-            http: http.build()?,
-            credentials: (user.to_owned(), Zeroizing::new(password.to_owned())),
+            api: HttpApi {
+                base: base.context("--broker-url must be like http://HOST:PORT, without a user")?,
+                client: http.build()?,
+                user: user.to_owned(),
+                password: Zeroizing::new(password.to_owned()),
+            },
             listener: self.listener,
             check_interval: self.check_every,
         }))
@@ -104,9 +103,7 @@ pub(super) enum Selection {
 
 pub(super) struct BrokerApi {
     broker: Broker,
-    base: Url,
-    http: reqwest::Client,
-    credentials: (String, Zeroizing<String>),
+    api: HttpApi,
     listener: Option<String>,
     pub(super) check_interval: Duration,
 }
@@ -120,15 +117,26 @@ impl BrokerApi {
         }
     }
 
-    pub(super) fn selection(
-        &self,
-        Revocation {
+    /// The selections that together contain all clients of a revocation.
+    pub(super) fn selections(&self, revocation: Revocation) -> Vec<Selection> {
+        // A certificate, a token or SCRAM proves a name that the client need not send, and the broker knows only the sent one.
+        // A ban has no authenticator, and matches proven names too.
+        let can_be_proven_name =
+            !revocation.username.is_empty() && !revocation.authenticator.starts_with("password_based:");
+        let mut selections = vec![self.selection_by_name(revocation)];
+        if can_be_proven_name {
+            selections.push(Selection::Everybody);
+        }
+        selections
+    }
+
+    fn selection_by_name(&self, revocation: Revocation) -> Selection {
+        let Revocation {
             username,
             client_id,
             namespace,
             ..
-        }: Revocation,
-    ) -> Selection {
+        } = revocation;
         // A URL cannot have such a segment.
         let is_usable = |name: &str| !["", ".", ".."].contains(&name);
         match self.broker {
@@ -140,145 +148,38 @@ impl BrokerApi {
         }
     }
 
-    /// One page of clients, each with the name under which the broker disconnects it, and whether more follow.
-    pub(super) async fn clients(
-        &self,
-        selection: &Selection,
-        page: u64,
-    ) -> anyhow::Result<(Vec<(String, ConnectedClient)>, bool)> {
-        let (number, size) = (page.to_string(), PAGE_SIZE.to_string());
-        let request = match (self.broker, selection) {
-            (Broker::Emqx, Selection::ClientId(id)) => self.request(Method::GET, &["clients", id], &[]),
-            (Broker::Emqx, Selection::Username(name)) => self.request(
-                Method::GET,
-                &["clients"],
-                &[("page", &number), ("limit", &size), ("username", name)],
-            ),
-            (Broker::Emqx, _) => self.request(Method::GET, &["clients"], &[("page", &number), ("limit", &size)]),
-            (Broker::Rabbitmq, _) => self.request(
-                Method::GET,
-                &["connections"],
-                &[
-                    ("page", &number),
-                    ("page_size", &size),
-                    (
-                        "columns",
-                        "name,user,peer_host,connected_at,client_id,client_properties",
-                    ),
-                ],
-            ),
-        };
-        let response = self.send(request, matches!(selection, Selection::ClientId(_))).await?;
-        let items = match (response.get("data").or(response.get("items")), selection) {
-            (Some(Value::Array(items)), _) => items.as_slice(),
-            (_, Selection::ClientId(_)) => Some(&response)
-                .filter(|client| client.is_object())
-                .map_or(&[][..], std::slice::from_ref),
-            _ => bail!("`{}` does not answer like the API of {}", self.base, self.name()),
-        };
-        let has_more = items.len() == PAGE_SIZE
-            && response
-                .get("page_count")
-                .and_then(Value::as_u64)
-                .is_none_or(|pages| page < pages);
-        Ok((items.iter().map(|item| self.client(item)).collect(), has_more))
-    }
-
-    fn client(&self, item: &Value) -> (String, ConnectedClient) {
-        let text = |pointers: &[&str]| {
-            pointers
-                .iter()
-                .find_map(|pointer| item.pointer(pointer)?.as_str())
-                .unwrap_or_default()
-                .to_owned()
-        };
-        let as_date = || {
-            u64::try_from(
-                text(&["/connected_at"])
-                    .parse::<jiff::Timestamp>()
-                    .ok()?
-                    .as_millisecond(),
-            )
-            .ok()
-        };
-        let connected_at = item.get("connected_at").and_then(Value::as_u64).or_else(as_date);
-
-        let client = ConnectedClient {
-            listener: self
-                .listener
-                .as_deref()
-                .unwrap_or(self.name())
-                .replace("${listener}", &text(&["/listener"])),
-            namespace: text(&["/client_attrs/tns"]),
-            username: text(&["/username", "/user"]),
-            client_id: text(&["/clientid", "/client_id", "/client_properties/client_id"]),
-            peer_host: text(&["/ip_address", "/peer_host"]),
-            connected_at: connected_at.map(|millis| timestamp(Timestamp(millis.saturating_sub(CLOCK_MARGIN_MS)))),
-            ticket: text(&["/client_attrs/portcullis"]),
-            ..ConnectedClient::default()
-        };
-        (text(&["/clientid", "/name"]), client)
-    }
-
-    pub(super) async fn close(&self, handles: &[String]) -> anyhow::Result<()> {
+    /// A warning for each thing that the broker does not let the command do.
+    pub(super) async fn restrictions(&self) -> Result<Vec<String>, BrokerError> {
         match self.broker {
-            Broker::Emqx => {
-                for ids in handles.chunks(PAGE_SIZE) {
-                    let request = self
-                        .request(Method::POST, &["clients", "kickout", "bulk"], &[])
-                        .header("content-type", "application/json");
-                    self.send(request.body(json!(ids).to_string()), false).await?;
-                }
-            }
-            Broker::Rabbitmq => {
-                for name in handles {
-                    self.send(self.request(Method::DELETE, &["connections", name], &[]), true)
-                        .await?;
-                }
-            }
+            Broker::Emqx => Ok(Vec::new()),
+            Broker::Rabbitmq => rabbitmq::restrictions(&self.api).await,
         }
-        Ok(())
     }
 
-    pub(super) async fn close_user(&self, name: &str) -> anyhow::Result<()> {
-        self.send(
-            self.request(Method::DELETE, &["connections", "username", name], &[]),
-            false,
-        )
-        .await?;
-        note(&format!("Closed the connections of `{name}`"));
-        Ok(())
-    }
-
-    fn request(&self, method: Method, path: &[&str], query: &[(&str, &str)]) -> RequestBuilder {
-        let mut url = self.base.clone();
-        if let Ok(mut segments) = url.path_segments_mut() {
-            segments.extend(path);
-        }
-        if !query.is_empty() {
-            url.query_pairs_mut().extend_pairs(query);
-        }
-        // RabbitMQ tells the client this reason.
-        self.http
-            .request(method, url)
-            .basic_auth(&self.credentials.0, Some(&*self.credentials.1))
-            .header("x-reason", "access revoked")
-    }
-
-    /// `Null` for a response without JSON.
-    async fn send(&self, request: RequestBuilder, may_be_gone: bool) -> anyhow::Result<Value> {
-        let failed = |error: reqwest::Error| anyhow::anyhow!("`{}`: {}", self.base, deepest_cause(&error));
-        let response = request.send().await.map_err(failed)?;
-        let status = response.status();
-        if may_be_gone && status == StatusCode::NOT_FOUND {
-            return Ok(Value::Null);
-        }
-        let advice = if status.is_client_error() {
-            ": check --broker-url, and that the credentials are those of an administrator"
-        } else {
-            ""
+    /// One page of connected clients. The first page has the number 1.
+    pub(super) async fn clients(&self, selection: &Selection, number: u64) -> Result<ClientPage, BrokerError> {
+        let mut page = match (self.broker, selection) {
+            (Broker::Emqx, Selection::ClientId(id)) => emqx::client_with_id(&self.api, id).await?,
+            (Broker::Emqx, Selection::Username(name)) => emqx::clients(&self.api, Some(name), number).await?,
+            (Broker::Emqx, _) => emqx::clients(&self.api, None, number).await?,
+            (Broker::Rabbitmq, _) => rabbitmq::clients(&self.api, ConnectionTable::Metrics, number).await?,
         };
-        ensure!(status.is_success(), "`{}` answers {status}{advice}", self.base);
-        Ok(serde_json::from_slice(&response.bytes().await.map_err(failed)?).unwrap_or_default())
+        let listener = self.listener.as_deref().unwrap_or(self.name());
+        for listed in &mut page.clients {
+            listed.client.listener = listener.replace("${listener}", &listed.client.listener);
+        }
+        Ok(page)
+    }
+
+    pub(super) async fn close(&self, handles: &[String]) -> CloseOutcome {
+        match self.broker {
+            Broker::Emqx => emqx::close(&self.api, handles).await,
+            Broker::Rabbitmq => rabbitmq::close(&self.api, ConnectionTable::Metrics, handles).await,
+        }
+    }
+
+    /// Closes the connections of a [`Selection::WholeUser`].
+    pub(super) async fn close_user(&self, name: &str) -> Result<(), BrokerError> {
+        rabbitmq::close_user(&self.api, name).await
     }
 }

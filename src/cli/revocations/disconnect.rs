@@ -1,16 +1,20 @@
 //! Has the cluster check the clients that revocations can concern, and has the broker disconnect the revoked ones.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use anyhow::Context as _;
+use futures_util::future::join_all;
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use super::brokers::{BrokerApi, Selection};
+use super::http_api::{BrokerError, CONCURRENT_REQUESTS};
 use crate::cli::error::describe;
-use crate::cli::output::{count, note};
+use crate::cli::output::{count, note, warn};
+use crate::text::printable;
 use crate::wire::Client;
 use crate::wire::pb::v1::{CheckClientsRequest, Revocations};
 
@@ -18,6 +22,10 @@ use crate::wire::pb::v1::{CheckClientsRequest, Revocations};
 const MAX_WAITING: usize = 1000;
 const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+const RESTRICTIONS_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// An error that lasts is printed again after this time.
+const REPORT_INTERVAL: Duration = Duration::from_secs(60);
+const REPEAT_PRECISION: Duration = Duration::from_millis(100);
 
 /// A login can be on its way, and RabbitMQ lists a connection only after five seconds. So each check is repeated after these times.
 const REPEATS: [Duration; 3] = [Duration::from_secs(2), Duration::from_secs(6), Duration::from_secs(15)];
@@ -25,6 +33,10 @@ const REPEATS: [Duration; 3] = [Duration::from_secs(2), Duration::from_secs(6), 
 pub(super) struct Disconnector {
     broker: BrokerApi,
     waiting: RefCell<BTreeSet<Selection>>,
+    /// The names whose requests have failed, in the order of their retries.
+    failed: RefCell<VecDeque<Selection>>,
+    /// When each recent error was printed.
+    reported: RefCell<BTreeMap<String, Instant>>,
     /// When each selection is due again.
     repeats: RefCell<BTreeMap<Selection, Vec<Instant>>>,
     /// The node that has sent the newest message, and its revision.
@@ -37,6 +49,8 @@ impl Disconnector {
         Self {
             broker,
             waiting: RefCell::default(),
+            failed: RefCell::default(),
+            reported: RefCell::default(),
             repeats: RefCell::default(),
             node: RefCell::default(),
             has_work: Notify::new(),
@@ -48,7 +62,7 @@ impl Disconnector {
         let named = news
             .revocations
             .into_iter()
-            .map(|revocation| self.broker.selection(revocation));
+            .flat_map(|revocation| self.broker.selections(revocation));
         let (now, mut repeats) = (Instant::now(), self.repeats.borrow_mut());
         for selection in named.chain((is_first || news.check_everybody).then_some(Selection::Everybody)) {
             // Closing all connections of a user again would hit those with its new password.
@@ -70,7 +84,7 @@ impl Disconnector {
         if waiting.len() > MAX_WAITING {
             *waiting = [Selection::Everybody].into();
         }
-        self.has_work.notify_one();
+        self.has_work.notify_waiters();
     }
 
     fn repeat_due(&self) {
@@ -84,99 +98,158 @@ impl Disconnector {
         });
     }
 
-    /// Names do not wait for a check of all clients, which can take long.
+    /// New names wait neither for each other, nor for retries, nor for a check of all clients.
     pub(super) async fn run(&self) {
-        let named = async {
-            loop {
-                self.has_work.notified().await;
-                self.until_done(|selection| *selection != Selection::Everybody).await;
-            }
-        };
-        let all = async {
-            // It also finds expired users, and clients that a lagging node has admitted after their revocation.
-            let mut due = Instant::now() + self.broker.check_interval;
-            loop {
-                let _elapsed = timeout_at(
-                    due.min(Instant::now() + RETRY_INTERVAL / 5),
-                    std::future::pending::<()>(),
-                )
-                .await;
-                self.repeat_due();
-                if due <= Instant::now() {
-                    self.wait([Selection::Everybody]);
-                }
-                if self.until_done(|selection| *selection == Selection::Everybody).await {
-                    due = Instant::now() + self.broker.check_interval;
-                }
-            }
-        };
-        tokio::join!(named, all);
+        tokio::join!(
+            self.warn_of_restrictions(),
+            join_all((0..CONCURRENT_REQUESTS).map(|_| self.serve_names())),
+            self.retry_names(),
+            self.serve_full_checks(),
+            self.schedule_repeats(),
+        );
     }
 
-    /// Retries each waiting selection of this kind until the broker has done it. Returns whether there was one.
-    async fn until_done(&self, is_wanted: impl Fn(&Selection) -> bool) -> bool {
-        let (mut reported, mut had_work) = (None, false);
+    /// The broker can start later than this command. Until then, the check of all clients reports the errors.
+    async fn warn_of_restrictions(&self) {
         loop {
-            let Some(next) = self
+            match self.broker.restrictions().await {
+                Ok(warnings) => return warn(&warnings),
+                Err(_) => back_off(RESTRICTIONS_RETRY_INTERVAL).await,
+            }
+        }
+    }
+
+    async fn schedule_repeats(&self) {
+        let mut ticks = interval(REPEAT_PRECISION);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
+            self.repeat_due();
+        }
+    }
+
+    /// Waits for a selection of this kind, and takes it out of the waiting ones.
+    async fn take(&self, is_wanted: impl Fn(&Selection) -> bool) -> Selection {
+        loop {
+            let new_work = self.has_work.notified();
+            let next = self
                 .waiting
                 .borrow()
                 .iter()
                 .find(|selection| is_wanted(selection))
-                .cloned()
-            else {
-                return had_work;
-            };
-            self.waiting.borrow_mut().remove(&next);
-            had_work = true;
-            let Err(error) = self.disconnect(&next).await else {
-                continue;
-            };
-            self.wait([next]);
-            let error = Some(describe(&error));
-            if reported != error {
-                note(&format!(
-                    "warning: clients not disconnected yet, retrying: {}",
-                    error.as_deref().unwrap_or_default()
-                ));
+                .cloned();
+            if let Some(selection) = next {
+                self.waiting.borrow_mut().remove(&selection);
+                return selection;
             }
-            reported = error;
-            let _elapsed = timeout(RETRY_INTERVAL, std::future::pending::<()>()).await;
+            new_work.await;
+        }
+    }
+
+    async fn serve_names(&self) {
+        loop {
+            let selection = self.take(|selection| *selection != Selection::Everybody).await;
+            if let Err(error) = self.disconnect(&selection).await {
+                self.retry_later(selection, &error);
+            }
+        }
+    }
+
+    /// Retries one name at a time, so that a broker in trouble gets few requests.
+    async fn retry_names(&self) {
+        loop {
+            let next = self.failed.borrow_mut().pop_front();
+            if let Some(selection) = next {
+                match self.disconnect(&selection).await {
+                    Ok(()) => continue,
+                    Err(error) => self.retry_later(selection, &error),
+                }
+            }
+            back_off(RETRY_INTERVAL).await;
+        }
+    }
+
+    fn retry_later(&self, selection: Selection, error: &anyhow::Error) {
+        self.report(error);
+        let mut failed = self.failed.borrow_mut();
+        if error.downcast_ref().is_some_and(BrokerError::refuses_name) || failed.len() >= MAX_WAITING {
+            self.wait([Selection::Everybody]);
+        } else if !failed.contains(&selection) {
+            failed.push_back(selection);
+        }
+    }
+
+    /// The periodic check also finds expired users, and clients that a lagging node has admitted after their revocation.
+    async fn serve_full_checks(&self) {
+        loop {
+            let requested = self.take(|selection| *selection == Selection::Everybody);
+            let selection = timeout(self.broker.check_interval, requested)
+                .await
+                .unwrap_or(Selection::Everybody);
+            if let Err(error) = self.disconnect(&selection).await {
+                self.report(&error);
+                self.wait([selection]);
+                back_off(RETRY_INTERVAL).await;
+            }
+        }
+    }
+
+    fn report(&self, error: &anyhow::Error) {
+        let mut reported = self.reported.borrow_mut();
+        reported.retain(|_, at| at.elapsed() < REPORT_INTERVAL);
+        if let Entry::Vacant(entry) = reported.entry(describe(error)) {
+            note(&format!(
+                "warning: clients not disconnected yet, retrying: {}",
+                entry.key()
+            ));
+            entry.insert(Instant::now());
         }
     }
 
     async fn disconnect(&self, selection: &Selection) -> anyhow::Result<()> {
         if let Selection::WholeUser(name) = selection {
-            return self.broker.close_user(name).await;
+            self.broker.close_user(name).await?;
+            note(&format!("Closed the connections of `{}`", printable(name)));
+            return Ok(());
         }
         // Disconnecting moves the later clients to earlier pages, so it comes last.
         let mut revoked = Vec::new();
-        for page in 1.. {
-            let (found, has_more) = self.broker.clients(selection, page).await?;
-            let (handles, clients): (Vec<_>, Vec<_>) = found.into_iter().unzip();
+        let search = self.find_revoked(selection, &mut revoked).await;
+        let outcome = self.broker.close(&revoked).await;
+        if outcome.closed > 0 {
+            note(&format!("Disconnected {}", count(outcome.closed as u64, "client")));
+        }
+        match outcome.last_error {
+            Some(error) => Err(error.into()),
+            None => search,
+        }
+    }
+
+    /// Adds the handles of the revoked clients. After an error, `revoked` has those of the earlier pages.
+    async fn find_revoked(&self, selection: &Selection, revoked: &mut Vec<String>) -> anyhow::Result<()> {
+        for number in 1.. {
+            let page = self.broker.clients(selection, number).await?;
             let (node, min_revision) = self.node.borrow().clone().context("no node has answered yet")?;
             let request = CheckClientsRequest {
-                clients,
+                clients: page.clients.iter().map(|listed| listed.client.clone()).collect(),
                 min_revision,
                 adapter: self.broker.name().to_owned(),
             };
             let checked = timeout(CHECK_TIMEOUT, node.login().check_clients(request))
                 .await
                 .context("the node does not answer")??;
-            revoked.extend(
-                checked
-                    .into_inner()
-                    .revoked
-                    .into_iter()
-                    .filter_map(|position| handles.get(position as usize).cloned()),
-            );
-            if !has_more {
+            for position in checked.into_inner().revoked {
+                revoked.extend(page.clients.get(position as usize).map(|listed| listed.handle.clone()));
+            }
+            if !page.has_more {
                 break;
             }
         }
-        self.broker.close(&revoked).await?;
-        if !revoked.is_empty() {
-            note(&format!("Disconnected {}", count(revoked.len() as u64, "client")));
-        }
         Ok(())
     }
+}
+
+#[expect(clippy::disallowed_methods, reason = "backoff after a failed request")]
+async fn back_off(duration: Duration) {
+    tokio::time::sleep(duration).await;
 }

@@ -2,6 +2,10 @@
 
 mod brokers;
 mod disconnect;
+mod emqx;
 mod follow;
+mod http_api;
+mod listing;
+mod rabbitmq;
 
 pub(super) use self::follow::{RevocationsCommand, run};
