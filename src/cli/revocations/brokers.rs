@@ -148,7 +148,7 @@ impl BrokerApi {
         }
     }
 
-    /// A warning for each thing that the broker does not let the command do.
+    /// Returns a warning for each restriction of the broker.
     pub(super) async fn restrictions(&self) -> Result<Vec<String>, BrokerError> {
         match self.broker {
             Broker::Emqx => Ok(Vec::new()),

@@ -33,7 +33,7 @@ const REPEATS: [Duration; 3] = [Duration::from_secs(2), Duration::from_secs(6), 
 pub(super) struct Disconnector {
     broker: BrokerApi,
     waiting: RefCell<BTreeSet<Selection>>,
-    /// The names whose requests have failed, in the order of their retries.
+    /// The failed selections, in the order of their retries.
     failed: RefCell<VecDeque<Selection>>,
     /// When each recent error was printed.
     reported: RefCell<BTreeMap<String, Instant>>,

@@ -77,7 +77,7 @@ impl HttpApi {
         if !query.is_empty() {
             url.query_pairs_mut().extend_pairs(query);
         }
-        // RabbitMQ tells the client this reason.
+        // RabbitMQ sends this reason to the client.
         self.client
             .request(method, url)
             .basic_auth(&self.user, Some(&*self.password))

@@ -34,7 +34,7 @@ impl ConnectionTable {
     }
 }
 
-/// A warning for each thing that this RabbitMQ does not let the command do.
+/// Returns a warning for each restriction of this RabbitMQ.
 pub(super) async fn restrictions(api: &HttpApi) -> Result<Vec<String>, BrokerError> {
     let mut warnings = Vec::new();
     if lacks_administrator_tag(&api.get(&["whoami"], &[]).await?) {

@@ -1,14 +1,11 @@
 //! Revoked clients are disconnected: by the plugin of Mosquitto, and through the APIs of other brokers.
 
-use std::collections::BTreeMap;
+use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::process::Stdio;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use anyhow::{Context as _, Result};
-use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use cluster_tests::calls::{delete_authenticator, set_algorithm, transfer_leadership};
 use cluster_tests::mqtt::{Connect, MqttClient};
 use cluster_tests::servers::Mosquitto;
@@ -41,6 +38,7 @@ pub(super) async fn check_disconnects(test: &AdapterTest, broker: SocketAddr, kn
     let token = hs256_token(&json!({"sub": "thief"}));
     let mut cases = vec![
         ("u1", "pw", "user disable u1"),
+        ("idp|[1]^", "pw", "user disable idp|[1]^"),
         ("u2", "pw", "user delete u2"),
         ("u3", "pw", "user rotate u3 --generate --overlap 0s"),
         ("u4", "pw", "ban add --client-id u4"),
@@ -151,7 +149,8 @@ pub(super) async fn follow(test: &mut AdapterTest, broker: &str, api: SocketAddr
     test.write("credentials", credentials)?;
     let endpoints = format!("http://{},http://{}", test.ports.take()?, test.cluster.node(1)?.api);
     let line = format!(
-        "revocations follow --endpoint {endpoints} --disconnect {broker} --broker-url http://{api} --broker-credentials-file credentials"
+        "revocations follow --endpoint {endpoints} --disconnect {broker} --broker-url http://{api} \
+         --broker-credentials-file credentials --check-every 1h"
     );
     let mut command = isolated_command(node_binary!());
     let mut follower = command
@@ -159,6 +158,7 @@ pub(super) async fn follow(test: &mut AdapterTest, broker: &str, api: SocketAddr
         .env("PORTCULLIS_API_KEY", &test.key)
         .current_dir(&test.folder)
         .stdout(Stdio::piped())
+        .stderr(File::create(test.folder.path().join("follow.log"))?)
         .kill_on_drop(true)
         .spawn()?;
     let first = BufReader::new(follower.stdout.as_mut().context("no output")?)
@@ -172,72 +172,12 @@ pub(super) async fn follow(test: &mut AdapterTest, broker: &str, api: SocketAddr
     Ok(follower)
 }
 
-/// A mock, because EMQX does not run here. Its paths and fields are those of `emqx_mgmt_api_clients.erl`.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn emqx_is_asked_to_disconnect_revoked_clients_also_after_an_outage_of_its_api() -> Result<()> {
-    let mut test = AdapterTest::start().await?;
-    let client = |name: &str| json!({"clientid": format!("{name}/1"), "username": name, "ip_address": "10.0.0.1", "connected_at": "2020-01-01T01:00:00.000+01:00"});
-    let clients: BTreeMap<_, _> = ["ada", "root", "a b", "other"]
-        .map(|name| (format!("{name}/1"), client(name)))
-        .into();
-    let (clients, failures) = (Arc::new(Mutex::new(clients)), Arc::new(AtomicUsize::new(0)));
-    let state = (clients.clone(), failures.clone());
-    let api = move |method: Method, uri: Uri, headers: HeaderMap, body: String| {
-        assert_eq!(headers["authorization"], "Basic a2V5OnNlY3JldA==");
-        let (mut clients, url) = (
-            state.0.lock().unwrap(),
-            reqwest::Url::parse(&format!("http://emqx{uri}")).unwrap(),
-        );
-        let name = url
-            .query_pairs()
-            .find(|(name, _)| name == "username")
-            .map(|(_, value)| value.into_owned());
-        std::future::ready(match (method, uri.path()) {
-            _ if state
-                .1
-                .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1))
-                .is_ok() =>
-            {
-                (StatusCode::BAD_GATEWAY, String::new())
-            }
-            (Method::GET, "/api/v5/clients") => {
-                let found: Vec<_> = clients
-                    .values()
-                    .filter(|client| name.as_ref().is_none_or(|name| client["username"] == *name))
-                    .collect();
-                (
-                    StatusCode::OK,
-                    json!({"data": found, "meta": {"hasnext": false}}).to_string(),
-                )
-            }
-            (Method::GET, "/api/v5/clients/a%20b%2F1") => (StatusCode::OK, clients["a b/1"].to_string()),
-            (Method::POST, "/api/v5/clients/kickout/bulk") => {
-                for id in serde_json::from_str::<Vec<String>>(&body).unwrap() {
-                    clients.remove(&id);
-                }
-                (StatusCode::NO_CONTENT, String::new())
-            }
-            _ => (StatusCode::NOT_FOUND, String::new()),
-        })
-    };
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
-    let address = listener.local_addr()?;
-    tokio::spawn(axum::serve(listener, axum::Router::new().fallback(api)).into_future());
-    let shell = Shell::new(&test.cluster, 1)?;
-    let remain = async |expected: &[&str]| {
-        wait_for("the disconnects", async || {
-            Ok(clients.lock().unwrap().keys().eq(expected).then_some(()))
-        })
-        .await
-    };
-
-    shell.text("ban add --username other").await?;
-    let _follower = follow(&mut test, "emqx", address, "key:secret\r\n").await?;
-    remain(&["a b/1", "ada/1", "root/1"]).await?;
-    failures.store(3, Ordering::SeqCst);
-    shell
-        .script("user update ada --password-stdin <<< new\nban add --client-id 'a b/1'")
-        .await?;
-    remain(&["root/1"]).await?;
-    test.passed()
+/// Waits until the command that [`follow`] has started prints this text, and returns all its messages.
+pub(super) async fn follower_says(test: &AdapterTest, text: &str) -> Result<String> {
+    wait_for(text, async || {
+        let messages = fs::read_to_string(test.folder.path().join("follow.log"))?;
+        anyhow::ensure!(messages.contains(text), "the command has printed: {messages}");
+        Ok(Some(messages))
+    })
+    .await
 }

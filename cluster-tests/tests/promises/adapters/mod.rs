@@ -5,6 +5,7 @@ mod contracts;
 mod disconnects;
 mod dynamic_security;
 mod fleets;
+mod follow_emqx;
 mod migrate;
 mod more_programs;
 mod mosquitto;

@@ -2,6 +2,7 @@
 
 mod queues;
 mod rabbitmq;
+mod rabbitmq_4_restricted;
 
 use std::fs;
 use std::net::SocketAddr;
