@@ -410,7 +410,7 @@ mod tests {
             ("deny all req.admin/+; allow all req/#", json!(["req.admin.*"])),
             ("deny all a/b.c; allow all a/#", json!(["a.b//c", "a.b.c"])),
             ("deny all a.${clientid}; allow all a/#", json!(["a.c//1", "a.c.1"])),
-            ("deny all a.${client_attrs.site}; allow all a/+", json!(["a.*"])),
+            ("deny all a.${client_attrs.site}; allow all a/+/#", json!(["a.*"])),
             (r#"deny all "eq a.*.c"; allow all a/#"#, json!(["a.*.c"])),
             (r#"deny all "eq a.b.>"; allow all a/#"#, json!(["a.b.*", "a.b.*.>"])),
             ("deny all a.b; allow all a/b", json!([">"])),
