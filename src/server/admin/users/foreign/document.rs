@@ -62,6 +62,18 @@ impl<'a> Document<'a> {
         self.members.contains_key(key)
     }
 
+    /// A member whose key can have any letter case, or the default.
+    pub(super) fn get_ignoring_case<T: Deserialize<'a> + Default>(&self, key: &str) -> Result<T, AdminError> {
+        let mut spellings = self.members.keys().filter(|own| own.eq_ignore_ascii_case(key));
+        let Some(spelling) = spellings.next() else {
+            return Ok(T::default());
+        };
+        if spellings.next().is_some() {
+            return Err(self.invalid(&format!("has `{key}` in two spellings: remove one")));
+        }
+        self.get(spelling)
+    }
+
     /// A member, or the default if it is missing or null.
     pub(super) fn get<T: Deserialize<'a> + Default>(&self, key: &str) -> Result<T, AdminError> {
         let Some(&member) = self.members.get(key) else {

@@ -4,19 +4,20 @@ use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 
 use serde::Deserialize;
+use serde_json::Value;
+use serde_json::value::RawValue;
 
-use super::document::{Document, parse_user};
+use super::document::Document;
 use super::entry::{EntrySink, ForeignEntry, ForeignUser, note};
+use super::letter_case::parse_ignoring_case;
 use super::roles::{MAX_ACLS, MosquittoRole, RoleRules, is_placeholder, too_many};
 use crate::admin::error::AdminError;
 
-/// Mosquitto ignores the letter case of keys. The aliases keep the limits that people add by hand.
 #[derive(Deserialize)]
 struct MosquittoClient {
     username: String,
-    #[serde(default, alias = "Disabled")]
+    #[serde(default)]
     disabled: bool,
-    #[serde(alias = "clientId", alias = "clientID")]
     clientid: Option<String>,
     /// Since 2.1.
     encoded_password: Option<String>,
@@ -34,6 +35,9 @@ struct MosquittoGroup {
     roles: Vec<MosquittoLink>,
     #[serde(default)]
     clients: Vec<MosquittoLink>,
+    /// The group is malformed or repeated, so it could deny anything.
+    #[serde(skip)]
+    is_unreadable: bool,
 }
 
 /// A role of a client or group, or a member of a group.
@@ -91,6 +95,12 @@ impl<'a> RoleIndex<'a> {
     /// The client's own roles come first, then those of its groups.
     fn rules(&self, client: &MosquittoClient) -> Result<RoleRules, String> {
         let groups = self.groups_of.get(client.username.as_str()).into_iter().flatten();
+        if let Some((_, group)) = groups.clone().find(|(_, group)| group.is_unreadable) {
+            return Err(format!(
+                "is in the group `{}`, which is repeated or has a malformed field: correct that group",
+                group.groupname
+            ));
+        }
         let mut roles: Vec<&MosquittoRole> = Vec::new();
         for links in [&client.roles].into_iter().chain(groups.map(|(_, group)| &group.roles)) {
             if roles.len() + links.len() > MAX_ACLS {
@@ -109,20 +119,20 @@ impl<'a> RoleIndex<'a> {
 }
 
 pub(super) fn read(document: &Document<'_>, sink: &mut EntrySink<'_>) -> Result<(), AdminError> {
-    let clients = document.list("clients")?;
+    let clients: Vec<&RawValue> = document.get_ignoring_case("clients")?;
     if clients.is_empty() {
         return Err(document.invalid("has no `clients`"));
     }
-    let mut roles: Vec<MosquittoRole> = document.get("roles")?;
-    roles.iter_mut().for_each(MosquittoRole::sort);
-    let groups: Vec<MosquittoGroup> = document.get("groups")?;
-    let defaults: HashMap<String, bool> = document.get("defaultACLAccess")?;
-    let index = RoleIndex::new(&roles, &groups, defaults.get("publishClientReceive") == Some(&true));
+    let roles = read_roles(document)?;
+    let groups = read_groups(document)?;
+    let defaults: Value = document.get("defaultACLAccess")?;
+    let receives_by_default = defaults.get("publishClientReceive") == Some(&Value::Bool(true));
+    let index = RoleIndex::new(&roles, &groups, receives_by_default);
 
     let (mut names, mut stricter) = (HashSet::<String>::new(), 0);
     let mut undefined: usize = groups.iter().map(|group| index.count_undefined(&group.roles)).sum();
     for (number, item) in (1..).zip(clients) {
-        let (name, user) = match parse_user::<MosquittoClient>(item, &["username"]) {
+        let (name, user) = match parse_ignoring_case::<MosquittoClient>(item) {
             Ok(client) if !names.insert(client.username.clone()) => (
                 client.username,
                 Err("is repeated, and Mosquitto uses only the first".to_owned()),
@@ -130,7 +140,7 @@ pub(super) fn read(document: &Document<'_>, sink: &mut EntrySink<'_>) -> Result<
             Ok(client) => {
                 undefined += index.count_undefined(&client.roles);
                 let user = hash(&client).and_then(|hash| {
-                    let RoleRules { rules, is_stricter } = index.rules(&client)?;
+                    let RoleRules { rules, is_stricter, .. } = index.rules(&client)?;
                     stricter += usize::from(is_stricter);
                     Ok(ForeignUser {
                         disabled: client.disabled,
@@ -142,7 +152,12 @@ pub(super) fn read(document: &Document<'_>, sink: &mut EntrySink<'_>) -> Result<
                 });
                 (client.username, user)
             }
-            Err((name, why)) => (name, Err(why)),
+            Err(fields) => {
+                let name = text_of(&fields, "username");
+                // Mosquitto uses this client, so a later one with its name must not take its place.
+                names.insert(name.clone());
+                (name, Err("has a field that is missing or of another type".to_owned()))
+            }
         };
         sink(ForeignEntry::new(number, name, user))?;
     }
@@ -161,6 +176,54 @@ pub(super) fn read(document: &Document<'_>, sink: &mut EntrySink<'_>) -> Result<
         )
     })?;
     note_left_out(document, &roles, sink)
+}
+
+fn read_roles(document: &Document<'_>) -> Result<Vec<MosquittoRole>, AdminError> {
+    let mut roles = Vec::new();
+    for item in document.get_ignoring_case::<Vec<&RawValue>>("roles")? {
+        let mut role = match parse_ignoring_case(item) {
+            Ok(role) => role,
+            Err(fields) => MosquittoRole::unreadable(text_of(&fields, "rolename")),
+        };
+        role.drop_repeated_permissions();
+        role.sort();
+        roles.push(role);
+    }
+    Ok(roles)
+}
+
+fn read_groups(document: &Document<'_>) -> Result<Vec<MosquittoGroup>, AdminError> {
+    let mut groups = Vec::new();
+    let mut names = HashSet::new();
+    for item in document.get_ignoring_case::<Vec<&RawValue>>("groups")? {
+        let mut group = parse_ignoring_case(item).unwrap_or_else(|fields| unreadable_group(&fields));
+        if !names.insert(group.groupname.clone()) {
+            group.is_unreadable = true;
+        }
+        groups.push(group);
+    }
+    Ok(groups)
+}
+
+fn unreadable_group(fields: &Value) -> MosquittoGroup {
+    let members = fields.get("clients").and_then(Value::as_array);
+    let mut clients = Vec::new();
+    for member in members.into_iter().flatten() {
+        clients.push(MosquittoLink {
+            name: text_of(member, "username"),
+            priority: None,
+        });
+    }
+    MosquittoGroup {
+        groupname: text_of(fields, "groupname"),
+        roles: Vec::new(),
+        clients,
+        is_unreadable: true,
+    }
+}
+
+fn text_of(fields: &Value, key: &str) -> String {
+    fields.get(key).and_then(Value::as_str).unwrap_or_default().to_owned()
 }
 
 fn note_left_out(document: &Document<'_>, roles: &[MosquittoRole], sink: &mut EntrySink<'_>) -> Result<(), AdminError> {

@@ -4,6 +4,7 @@ mod document;
 mod dynamic_security;
 mod emqx_4;
 mod entry;
+mod letter_case;
 mod password_file;
 mod programs;
 mod rabbitmq;

@@ -124,6 +124,11 @@ fn json_format(start: &str) -> Option<ForeignFormat> {
 }
 
 impl ForeignFormat {
+    /// The format of a text by its first 64 KiB, if it is a file of users.
+    pub fn of(start: &str) -> Option<Self> {
+        recognise(start).ok().flatten()
+    }
+
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::PasswordFile => "password file of Mosquitto, VerneMQ or htpasswd",

@@ -40,8 +40,13 @@ pub(super) fn read(document: &Document<'_>, sink: &mut EntrySink<'_>) -> Result<
     if users.is_empty() {
         return Err(document.invalid("has no users: export the definitions of all virtual hosts"));
     }
-    let permissions: Vec<RabbitPermission> = document.get("permissions")?;
-    let permitted: HashSet<_> = permissions.iter().map(|permission| permission.user.as_str()).collect();
+    let permissions = document.list("permissions")?;
+    let mut permitted = HashSet::new();
+    for item in &permissions {
+        if let Ok(permission) = serde_json::from_str::<RabbitPermission>(item.get()) {
+            permitted.insert(permission.user);
+        }
+    }
     let (mut tagged, mut without_permission, mut guests) = (0, 0, 0);
     for (number, item) in (1..).zip(users) {
         let (name, user) = match parse_user::<RabbitUser>(item, &["name"]) {

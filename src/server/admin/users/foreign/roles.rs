@@ -3,6 +3,7 @@
 //! Mosquitto has one right to subscribe and another to receive. Here, a rule for subscriptions decides both.
 
 use std::cmp::Reverse;
+use std::collections::HashSet;
 
 use serde::Deserialize;
 
@@ -17,12 +18,16 @@ const RECEIVE: &str = "publishClientReceive";
 const LITERAL: &str = "subscribeLiteral";
 const PATTERN: &str = "subscribePattern";
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 pub(super) struct MosquittoRole {
     pub(super) rolename: String,
     allowwildcardsubs: Option<bool>,
     #[serde(default)]
     pub(super) acls: Vec<MosquittoAcl>,
+    #[serde(skip)]
+    is_unreadable: bool,
+    #[serde(skip)]
+    has_lost_acls: bool,
 }
 
 #[derive(Deserialize)]
@@ -36,6 +41,11 @@ pub(super) struct MosquittoAcl {
 }
 
 impl MosquittoAcl {
+    /// Two ACLs of a role have the same key if they have the same type and topic.
+    fn key(&self) -> String {
+        format!("{} {}", self.acltype.to_ascii_lowercase(), self.topic)
+    }
+
     /// Whether rules stand for ACLs of its type.
     pub(super) fn is_converted(&self) -> bool {
         let mut kinds = [SEND, RECEIVE, LITERAL, PATTERN].into_iter();
@@ -44,6 +54,24 @@ impl MosquittoAcl {
 }
 
 impl MosquittoRole {
+    /// A role that could deny anything.
+    pub(super) fn unreadable(rolename: String) -> Self {
+        Self {
+            rolename,
+            is_unreadable: true,
+            ..Self::default()
+        }
+    }
+
+    /// Versions of Mosquitto differ in which of two ACLs for one topic counts, so a denial wins.
+    pub(super) fn drop_repeated_permissions(&mut self) {
+        let denials = self.acls.iter().filter(|acl| !acl.allow);
+        let mut taken: HashSet<_> = denials.map(MosquittoAcl::key).collect();
+        let count = self.acls.len();
+        self.acls.retain(|acl| !acl.allow || taken.insert(acl.key()));
+        self.has_lost_acls = self.acls.len() < count;
+    }
+
     /// Brings the ACLs into the order in which Mosquitto checks them.
     pub(super) fn sort(&mut self) {
         self.acls.sort_by_key(|acl| Reverse(acl.priority as i64));
@@ -61,11 +89,19 @@ pub(super) struct RoleRules {
     pub(super) rules: Vec<AclRule>,
     /// They can allow less than the roles did.
     pub(super) is_stricter: bool,
+    /// The denied patterns so far that begin with a wildcard.
+    wildcard_denials: Vec<String>,
 }
 
 impl RoleRules {
     /// Converts roles in the order in which Mosquitto checks them.
     pub(super) fn new(roles: &[&MosquittoRole], receives_by_default: bool) -> Result<Self, String> {
+        if let Some(role) = roles.iter().find(|role| role.is_unreadable) {
+            return Err(format!(
+                "has the role `{}`, in which a field is missing, repeated or of another type: correct that role",
+                role.rolename
+            ));
+        }
         if roles.iter().any(|role| role.allowwildcardsubs == Some(false)) {
             let why = "has a role that forbids wildcards in subscriptions, which rules here cannot express: \
                        to import it without that limit, remove `allowwildcardsubs` from the file";
@@ -74,18 +110,21 @@ impl RoleRules {
         if roles.iter().map(|role| role.acls.len()).sum::<usize>() > MAX_ACLS {
             return Err(too_many());
         }
-        let mut converted = Self::default();
+        let mut converted = Self {
+            is_stricter: roles.iter().any(|role| role.has_lost_acls),
+            ..Self::default()
+        };
         for acl in roles.iter().flat_map(|role| role.acls_of(SEND)) {
             converted.add_filter(acl.allow, "publish", &acl.topic)?;
         }
         let receive = roles.iter().flat_map(|role| role.acls_of(RECEIVE));
         let receive: Vec<_> = receive.collect();
         for role in roles {
-            let literals = role.acls_of(LITERAL).map(|acl| (acl, true));
-            for (acl, is_literal) in literals.chain(role.acls_of(PATTERN).map(|acl| (acl, false))) {
-                if !acl.allow || converted.limit_to_received(&acl.topic, &receive, receives_by_default)? {
-                    converted.add_subscription(acl, is_literal)?;
-                }
+            for acl in role.acls_of(LITERAL) {
+                converted.add_literal(acl, &receive, receives_by_default)?;
+            }
+            for acl in role.acls_of(PATTERN) {
+                converted.add_pattern(acl, &receive, receives_by_default)?;
             }
         }
         // These must also hold for subscriptions that the chain allows.
@@ -96,14 +135,58 @@ impl RoleRules {
         Ok(converted)
     }
 
-    fn add_subscription(&mut self, acl: &MosquittoAcl, is_literal: bool) -> Result<(), String> {
-        if is_literal {
-            let exact = rule(acl.allow, SUBSCRIBE, format!("eq {}", acl.topic));
-            return self.add(acl.allow, exact.check().is_ok().then_some(exact));
+    /// A literal allows one subscription and none inside it. Its rule also allows all messages of that subscription, so a client
+    /// that received only some messages gets no rule.
+    fn add_literal(&mut self, acl: &MosquittoAcl, receive: &[&MosquittoAcl], by_default: bool) -> Result<(), String> {
+        if acl.allow {
+            if self.is_denied_by_wildcard(&acl.topic) || !self.limit_literal(&acl.topic, receive, by_default)? {
+                self.is_stricter = true;
+                return Ok(());
+            }
+        } else if !acl.topic.contains(['+', '#']) {
+            // Mosquitto still delivers this topic to a wider subscription.
+            self.is_stricter = true;
         }
-        // Mosquitto denies only the subscriptions inside the pattern, not all that overlap with it.
-        self.is_stricter |= !acl.allow;
-        self.add_filter(acl.allow, SUBSCRIBE, &acl.topic)
+        let exact = rule(acl.allow, SUBSCRIBE, format!("eq {}", acl.topic));
+        self.add(acl.allow, exact.check().is_ok().then_some(exact))
+    }
+
+    /// Adds the denials of receiving that concern a literal. Returns whether the client receives the rest.
+    fn limit_literal(&mut self, literal: &str, receive: &[&MosquittoAcl], by_default: bool) -> Result<bool, String> {
+        for acl in receive {
+            if !acl.allow && overlaps(literal, &with_wildcards(&acl.topic)) {
+                self.add_filter(false, SUBSCRIBE, &acl.topic)?;
+            }
+            let has_placeholder = acl.topic.split('/').any(is_placeholder);
+            if !has_placeholder && covers(&acl.topic, literal) {
+                return Ok(acl.allow);
+            }
+        }
+        Ok(by_default)
+    }
+
+    fn add_pattern(&mut self, acl: &MosquittoAcl, receive: &[&MosquittoAcl], by_default: bool) -> Result<(), String> {
+        if !acl.allow {
+            // Mosquitto denies only the subscriptions inside the pattern, not all that overlap with it.
+            self.is_stricter = true;
+            if acl.topic.starts_with(['+', '#']) {
+                self.wildcard_denials.push(with_wildcards(&acl.topic));
+            }
+            return self.add_filter(false, SUBSCRIBE, &acl.topic);
+        }
+        if !self.is_denied_by_wildcard(&acl.topic) && self.limit_to_received(&acl.topic, receive, by_default)? {
+            self.add_filter(true, SUBSCRIBE, &acl.topic)?;
+        }
+        Ok(())
+    }
+
+    /// In Mosquitto 2.0, a denied pattern such as `#` also holds for filters that begin with `$`. A rule here does not.
+    fn is_denied_by_wildcard(&self, filter: &str) -> bool {
+        let Some(rest) = filter.strip_prefix('$') else {
+            return false;
+        };
+        let plain = with_wildcards(&format!("_{rest}"));
+        self.wildcard_denials.iter().any(|denial| overlaps(denial, &plain))
     }
 
     /// Adds rules for the parts of a filter that the ACLs for receiving treat differently. Returns whether the client receives the rest.

@@ -9,6 +9,8 @@ use super::{ForeignEntry, ForeignFormat, ForeignUser, recognise, refuse_binary};
 use crate::auth::{Access, Action, ClientNames, ClientRules};
 use crate::hash::{Algorithm, Hasher, Settings, StoredHash};
 
+mod roles;
+
 const PASSWORD: &str = "côrrect horse";
 /// By `mosquitto_passwd` 2.0.11, the second with `-H sha512`, which is also VerneMQ's form.
 const MOSQUITTO: &str =
@@ -401,7 +403,7 @@ fn a_mosquitto_client_receives_only_what_it_could_subscribe_to_and_receive() {
             vec![acl(pattern, "#", true), acl(literal, "b", false)],
             true,
             "a/x a/y a/ann",
-            false,
+            true,
         ),
         (vec![acl(literal, "a/+", true)], true, "a/x a/y a/ann", false),
         (vec![acl(pattern, "a/${username}", true)], true, "", true),
