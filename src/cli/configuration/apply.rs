@@ -11,6 +11,7 @@ use tonic_types::StatusExt as _;
 
 use super::difference::{FileOutcome, describe};
 use super::files::Files;
+use super::shared_chains;
 use super::source::Mistakes;
 use crate::cli::confirmation::Confirmation;
 use crate::cli::error::Hint;
@@ -93,12 +94,22 @@ pub(in crate::cli) async fn apply(options: ApplyOptions, global: &GlobalOptions)
             .try_for_each(|change| print(&describe(change)))?;
     }
     warn(&response.warnings);
-    let open: Vec<_> = response
+    let mut open: Vec<_> = response
         .open_chains
         .iter()
         .map(|chain| format!("chain `{chain}` will allow every client, with any password"))
         .collect();
     let mut obstacles = obstacles(&response, &options);
+    if !options.confirmation.yes {
+        for chain in shared_chains::find(&client, &files, &response).await? {
+            // A script is not asked, and a warning would reach its author too late.
+            if chain.changes_rules && !options.confirmation.will_ask() {
+                obstacles.0.push(chain.warning());
+            } else {
+                open.push(chain.warning());
+            }
+        }
+    }
     for list in &files.lists {
         let planned = list.add(&client, true, options.overwrite).await?;
         obstacles.0.extend(planned.conflicts().filter(|_| !options.overwrite));

@@ -15,7 +15,7 @@ use crate::cli::output::note;
 use crate::wire::pb::v1 as pb;
 use crate::wire::pb::v1::cluster_settings::NoAuthenticator;
 
-const KEYS: [&str; 13] = [
+const KEYS: [&str; 14] = [
     "revision",
     "cluster_id",
     "settings",
@@ -29,6 +29,7 @@ const KEYS: [&str; 13] = [
     "namespaces",
     "name_rules",
     "bans",
+    "migrated",
 ];
 const SETTINGS: [&str; 7] = [
     "no_authenticator",
@@ -48,6 +49,8 @@ pub(super) struct Files {
     pub(super) state: pb::DeclaredState,
     pub(super) users: Vec<UserFile>,
     pub(super) lists: Vec<ListFile>,
+    /// The chains whose files `migrate` has written.
+    pub(super) migrated_chains: BTreeSet<String>,
     /// By the path in `state`.
     places: BTreeMap<String, Place>,
     /// The clusters from which the files were dumped.
@@ -131,6 +134,12 @@ impl Files {
                 "cluster_id" => {
                     let id = self.mistakes.take(&place, text(value));
                     self.cluster_ids.extend(id.map(str::to_owned));
+                }
+                "migrated" => {
+                    let is_migrated = value.as_bool().ok_or("must be true or false");
+                    if self.mistakes.take(&place, is_migrated) == Some(true) {
+                        self.migrated_chains.insert(name.to_owned());
+                    }
                 }
                 "settings" if self.claim("settings".into(), &place) => self.settings(&place, value),
                 "authenticators" if self.claim(format!("{path}.authenticators"), &place) => {

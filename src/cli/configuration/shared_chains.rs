@@ -1,0 +1,76 @@
+//! Finds the chains in which the files of `migrate` would meet the clients of another broker.
+
+use super::files::Files;
+use crate::cli::authenticators::list_all;
+use crate::wire::Client;
+use crate::wire::pb::v1 as pb;
+
+/// A migrated chain that has clients already.
+pub(super) struct SharedChain {
+    name: String,
+    /// The files replace the rules of the chain, which can allow these clients more or less.
+    pub(super) changes_rules: bool,
+}
+
+impl SharedChain {
+    pub(super) fn warning(&self) -> String {
+        let effect = if self.changes_rules {
+            "the migrated rules replace theirs"
+        } else {
+            "they will share users and rules with the migrated broker"
+        };
+        format!(
+            "chain `{}` has clients already, and {effect}. If they belong to another broker, run `migrate` again \
+             with --chain NAME. Otherwise add --yes, or remove the line `migrated: true` from the chain's file.",
+            self.name
+        )
+    }
+}
+
+pub(super) async fn find(
+    client: &Client,
+    files: &Files,
+    planned: &pb::ApplyResponse,
+) -> anyhow::Result<Vec<SharedChain>> {
+    let mut shared = Vec::new();
+    for (at, chain) in files.state.chains.iter().enumerate() {
+        if !files.migrated_chains.contains(&chain.name) || !has_clients(client, &chain.name).await? {
+            continue;
+        }
+        let path = format!("chains[{at}].rules");
+        shared.push(SharedChain {
+            name: chain.name.clone(),
+            changes_rules: planned.changes.iter().any(|change| change.path == path),
+        });
+    }
+    Ok(shared)
+}
+
+/// Only a built-in authenticator can be known to admit no client.
+async fn has_clients(client: &Client, chain: &str) -> anyhow::Result<bool> {
+    let authenticators = list_all(client, chain).await?.authenticators;
+    if authenticators.is_empty() {
+        return Ok(false);
+    }
+    for authenticator in authenticators {
+        if authenticator.backend != "built_in_database" {
+            return Ok(true);
+        }
+        let request = pb::ListUsersRequest {
+            chain: chain.to_owned(),
+            authenticator: authenticator.id,
+            page_size: 1,
+            ..Default::default()
+        };
+        if !client.users().list(request).await?.into_inner().users.is_empty() {
+            return Ok(true);
+        }
+    }
+    // The users of a namespace are not in that list, and they can belong to this chain.
+    let request = pb::ListNamespacesRequest {
+        page_size: 1,
+        page_token: String::new(),
+    };
+    let page = client.users().list_namespaces(request).await?.into_inner();
+    Ok(!page.namespaces.is_empty())
+}
