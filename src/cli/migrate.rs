@@ -12,6 +12,8 @@ use crate::auth::GLOBAL_CHAIN;
 use crate::migrate::{self, BROKER_FILE, EmqxFiles, LOSSES_FILE, Output, Report};
 use crate::text::{printable, shown_path};
 
+const MAX_CHAIN_NAME_BYTES: usize = 64;
+
 #[derive(Debug, Subcommand)]
 pub(super) enum MigrateCommand {
     /// Authenticators, users, rules and bans of EMQX 5 and 6
@@ -68,8 +70,22 @@ pub(super) struct Out {
     #[arg(long = "out", value_name = "DIR")]
     folder: PathBuf,
     /// The chain for this broker's clients; give each broker its own
-    #[arg(long, value_name = "NAME", default_value = GLOBAL_CHAIN)]
+    #[arg(long, value_name = "NAME", default_value = GLOBAL_CHAIN, value_parser = chain_name)]
     chain: String,
+}
+
+/// The name goes into commands and into the configuration of a broker, so it must need no quotes.
+fn chain_name(name: &str) -> Result<String, String> {
+    let is_plain = name
+        .chars()
+        .all(|sign| sign.is_ascii_alphanumeric() || "._:-".contains(sign));
+    let starts_well = name.starts_with(|sign: char| sign.is_ascii_alphanumeric());
+    if !is_plain || !starts_well || name.len() > MAX_CHAIN_NAME_BYTES {
+        return Err(format!(
+            "use up to {MAX_CHAIN_NAME_BYTES} letters, digits and `._:-`, and begin with a letter or digit"
+        ));
+    }
+    Ok(name.to_owned())
 }
 
 pub(super) fn run(command: MigrateCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
@@ -158,4 +174,40 @@ fn next_steps(report: &Report, folder: &Path) -> String {
         shown_path(folder),
         shown_path(&folder.join(BROKER_FILE))
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_move_without_a_working_client_says_so_first_and_suggests_no_apply() {
+        let mut report = Report {
+            files_read: vec!["old\u{1b}.conf".to_owned()],
+            must_remove: vec!["`acl_file`".to_owned()],
+            ..Report::default()
+        };
+        let text = describe(&report, Path::new("moved"));
+        assert!(
+            text.contains("Files read:\n- old") && !text.contains('\u{1b}'),
+            "{text}"
+        );
+        assert!(text.contains("- `acl_file`\n\nNext:"), "{text}");
+
+        report.no_client_works.push("No user can log in.".to_owned());
+        let text = describe(&report, Path::new("moved"));
+        assert!(
+            text.starts_with("No client could work after this move:\n- No user"),
+            "{text}"
+        );
+        assert!(!text.contains("apply"), "{text}");
+    }
+
+    #[test]
+    fn the_name_of_a_chain_needs_no_quotes() {
+        assert!(chain_name("plant-2:mqtt").is_ok());
+        for name in ["", "a b", "a/b", "a\"", "-a", "a\nb", &"a".repeat(65)] {
+            assert!(chain_name(name).is_err(), "{name}");
+        }
+    }
 }

@@ -1,6 +1,7 @@
 //! Converts the files of other programs to those of `apply`. The result never allows more than the original.
 
 mod emqx;
+mod file_kind;
 mod input;
 mod mosquitto;
 mod output;

@@ -25,6 +25,8 @@ const REMOVALS_FILE: &str = "remove-from-broker.txt";
 const BANS_FILE: &str = "bans.ndjson";
 const SHOWN_LOSSES: usize = 100;
 const MAX_NAME_BYTES: usize = 512;
+/// The limit of `apply` for a client ID, a plain password and the value of a ban.
+const MAX_FIELD_BYTES: usize = 1024;
 const MAX_OPEN_FILES: usize = 500;
 const IN_FILE_NAMES: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
@@ -204,11 +206,8 @@ impl Output {
     }
 
     pub(super) fn user(&mut self, file: &str, namespace: &str, mut user: ForeignUser) -> anyhow::Result<()> {
-        if !is_storable(&user.user_id) {
-            return self.loss(format!(
-                "The user `{}` is left out: a name has 1 to {MAX_NAME_BYTES} bytes, and no control characters.",
-                shortened(&user.user_id)
-            ));
+        if let Some(why) = unstorable_field(&user) {
+            return self.loss(format!("The user `{}` is left out: {why}.", shortened(&user.user_id)));
         }
         if let Some(fault) = check_rules(&user.acl).first() {
             self.loss(format!("The user `{}` is disabled: it {}.", user.user_id, fault.why))?;
@@ -295,6 +294,12 @@ impl Output {
         until: Option<jiff::Timestamp>,
         reason: &str,
     ) -> anyhow::Result<()> {
+        if value.is_empty() || value.len() > MAX_FIELD_BYTES || value.contains('\0') {
+            return self.loss(format!(
+                "The ban of `{}` is left out: a ban has 1 to {MAX_FIELD_BYTES} bytes, and no NUL.",
+                shortened(value)
+            ));
+        }
         let reason = reason.replace(char::is_control, " ");
         let mut ban = vec![
             (kind.field(), json!(value)),
@@ -337,6 +342,7 @@ impl Output {
             .sum::<u64>();
         let mut fields = vec![
             ("chain", json!(chain.name)),
+            ("migrated", json!(true)),
             ("authenticators", json!(chain.authenticators)),
             ("rules", lines(&chain.rules)),
             ("no_match", json!(if chain.allows_no_match { "allow" } else { "deny" })),
@@ -394,6 +400,31 @@ fn object(rule: &AclRule) -> Value {
         .chain(conditions)
         .filter_map(|(name, value)| Some((name, value?)))
         .collect()
+}
+
+/// Whether [`Output::user`] writes this user so that it can log in.
+pub(super) fn can_log_in(user: &ForeignUser) -> bool {
+    !user.disabled && unstorable_field(user).is_none() && check_rules(&user.acl).is_empty()
+}
+
+/// Finds a field for which `apply` would refuse the whole file.
+fn unstorable_field(user: &ForeignUser) -> Option<String> {
+    if !is_storable(&user.user_id) {
+        return Some(format!(
+            "a name has 1 to {MAX_NAME_BYTES} bytes, and no control characters"
+        ));
+    }
+    let id = &user.client_id;
+    let is_blank = !id.is_empty() && id.trim().is_empty();
+    if is_blank || id.len() > MAX_FIELD_BYTES || id.contains(char::is_control) {
+        return Some(format!(
+            "its client ID is blank, has control characters or has more than {MAX_FIELD_BYTES} bytes"
+        ));
+    }
+    if user.is_plain && user.password.len() > MAX_FIELD_BYTES {
+        return Some(format!("its password has more than {MAX_FIELD_BYTES} bytes"));
+    }
+    None
 }
 
 fn is_storable(name: &str) -> bool {

@@ -1,0 +1,8 @@
+//! RabbitMQ's `definitions.json`: users with their tags, and permissions that allow everything.
+
+mod convert;
+mod definitions;
+#[cfg(test)]
+mod tests;
+
+pub use self::convert::rabbitmq;
