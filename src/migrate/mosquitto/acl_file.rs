@@ -5,9 +5,11 @@ use std::path::Path;
 
 use anyhow::{anyhow, bail};
 
+use super::convert::ChainDraft;
 use crate::auth::AclRule;
+use crate::migrate::file_kind::FileKind;
 use crate::migrate::input::read_bytes;
-use crate::migrate::output::{Chain, NameKind, Output, shortened};
+use crate::migrate::output::{NameKind, Output, shortened};
 use crate::migrate::rules::{convert, rule};
 use crate::text::shown_path;
 
@@ -16,16 +18,26 @@ pub(super) enum Dialect {
     /// Lines before the first user are for clients without a name. A user's lines come before all patterns.
     Mosquitto,
     /// Those lines are for everybody. Every denial comes before every permission.
-    GoAuth,
+    GoAuth {
+        /// go-auth then skips the lines of users that are not in that file.
+        has_password_file: bool,
+    },
 }
 
 /// Writes the rules of its users, and gives its patterns to the chain.
 pub(super) fn convert_file(
     path: &Path,
     dialect: Dialect,
-    chain: &mut Chain,
+    draft: &mut ChainDraft,
     output: &mut Output,
 ) -> anyhow::Result<()> {
+    output.record_read(path);
+    convert_lines(path, dialect, draft, output).map_err(|error| FileKind::AclFile.explain(path, error))
+}
+
+fn convert_lines(path: &Path, dialect: Dialect, draft: &mut ChainDraft, output: &mut Output) -> anyhow::Result<()> {
+    let chain = &mut draft.chain;
+    let is_go_auth = dialect != Dialect::Mosquitto;
     let bytes = read_bytes(path)?;
     let content = str::from_utf8(&bytes).map_err(|_| {
         anyhow!(
@@ -63,7 +75,7 @@ pub(super) fn convert_file(
             ("topic" | "pattern", "write") => (true, "publish"),
             ("topic" | "pattern", "readwrite") => (true, "all"),
             ("topic" | "pattern", "deny") => (false, "all"),
-            ("topic" | "pattern", "subscribe") if dialect == Dialect::GoAuth => {
+            ("topic" | "pattern", "subscribe") if is_go_auth => {
                 output.loss(format!(
                     "{} is left out: here, a client that may subscribe also gets the messages.",
                     place()
@@ -75,13 +87,27 @@ pub(super) fn convert_file(
                 place()
             ),
         };
-        let is_for_all = word == "pattern" || user.is_none() && dialect == Dialect::GoAuth;
+        let is_for_all = word == "pattern" || user.is_none() && is_go_auth;
         let has_placeholders = is_for_all && !filter.contains("${");
-        let topic = if has_placeholders {
-            filter.replace("%u", "${username}").replace("%c", "${clientid}")
-        } else {
-            filter.to_owned()
-        };
+        let mut topic = filter.to_owned();
+        if has_placeholders {
+            topic = filter.replace("%u", "${username}").replace("%c", "${clientid}");
+        }
+        if has_placeholders && !is_go_auth && has_placeholder_inside_level(filter) {
+            if draft.is_version_2_1 {
+                topic = rule(allows, action, filter).with_long_placeholders().into_owned();
+                output.loss(format!(
+                    "{}: `%u` and `%c` inside a level stay text, as in Mosquitto 2.1.",
+                    place()
+                ))?;
+            } else {
+                output.loss(format!(
+                    "{}: `%u` and `%c` inside a level become placeholders, as in Mosquitto 2.0. Version 2.1 takes \
+                     them as text: if you run it, check this rule.",
+                    place()
+                ))?;
+            }
+        }
         let converted = convert(rule(allows, action, &topic), has_placeholders);
         if !converted.is_exact {
             output.loss(format!(
@@ -100,14 +126,33 @@ pub(super) fn convert_file(
         }
     }
     chain.rules.sort_by_key(AclRule::allows);
+    let skips_unknown_users = dialect
+        == Dialect::GoAuth {
+            has_password_file: true,
+        };
     for (name, mut rules) in users {
-        if dialect == Dialect::GoAuth {
+        if skips_unknown_users && !draft.clients.users.contains(name) {
+            rules.retain(|rule| !rule.allows());
+            output.loss(format!(
+                "{}: the permissions of `{}` are left out: go-auth gives them only to users of its password file.",
+                shown_path(path),
+                shortened(name)
+            ))?;
+        }
+        draft.clients.add_rules(name, &rules);
+        if is_go_auth {
             rules.extend(chain.rules.iter().filter(|rule| !rule.allows()).cloned());
         }
         rules.sort_by_key(AclRule::allows);
         output.name_rules(&chain.name_rules, ("", NameKind::Username, name), &rules)?;
     }
     Ok(())
+}
+
+fn has_placeholder_inside_level(filter: &str) -> bool {
+    filter
+        .split('/')
+        .any(|level| level.len() > 2 && (level.contains("%u") || level.contains("%c")))
 }
 
 fn first_word(text: &str) -> (&str, &str) {

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail, ensure};
 
 use crate::migrate::input::read_text;
+use crate::migrate::output::Output;
 use crate::text::{self, MAX_SETTINGS_BYTES, shown_path};
 use std::collections::HashMap;
 
@@ -16,11 +17,29 @@ pub(super) struct Setting {
     pub(super) value: String,
     /// `FILE:LINE`
     pub(super) place: String,
+    /// The file that has this line.
+    pub(super) source: PathBuf,
     /// Of `mosquitto.conf`.
     folder: PathBuf,
 }
 
 impl Setting {
+    /// Reads a boolean. Mosquitto looks only at the first word.
+    pub(super) fn is_on(&self) -> anyhow::Result<bool> {
+        match self.value.split(' ').next() {
+            Some("true" | "1") => Ok(true),
+            Some("false" | "0") => Ok(false),
+            _ => bail!("{}: `{}` must be `true` or `false`", self.place, self.name),
+        }
+    }
+
+    /// The name of a plugin's option without its prefix, which has two spellings.
+    pub(super) fn option_name(&self) -> Option<&str> {
+        self.name
+            .strip_prefix("plugin_opt_")
+            .or_else(|| self.name.strip_prefix("auth_opt_"))
+    }
+
     /// The file that it names. A copy of a server's files has it below the folder of `mosquitto.conf`, under the end of its path.
     pub(super) fn file(&self) -> anyhow::Result<PathBuf> {
         let (named, folder) = (Path::new(&self.value), std::path::absolute(self.folder.join("."))?);
@@ -54,7 +73,8 @@ impl Setting {
 pub(super) struct Settings(pub(super) Vec<Setting>);
 
 impl Settings {
-    pub(super) fn read(path: &Path) -> anyhow::Result<Self> {
+    pub(super) fn read(path: &Path, output: &mut Output) -> anyhow::Result<Self> {
+        output.record_read(path);
         let (folder, mut settings) = (path.with_file_name(""), Self::default());
         for setting in lines(path, &folder)? {
             if setting.name != "include_dir" {
@@ -76,6 +96,7 @@ impl Settings {
             files.retain(|file| file.extension().is_some_and(|extension| extension == "conf"));
             files.sort_by_cached_key(|file| (file.to_string_lossy().to_lowercase(), file.clone()));
             for file in files {
+                output.record_read(&file);
                 // Mosquitto follows `include_dir` only in the main file.
                 settings.0.extend(lines(&file, &folder)?);
             }
@@ -115,41 +136,9 @@ impl Settings {
         self.0.iter().rfind(|setting| setting.name == name)
     }
 
-    pub(super) fn value(&self, name: &str) -> Option<&str> {
-        self.get(name).map(|setting| setting.value.as_str())
-    }
-
-    /// An option of a plugin has two spellings.
+    /// Finds an option of a plugin. The last one counts.
     pub(super) fn option(&self, name: &str) -> Option<&Setting> {
-        self.get(&format!("plugin_opt_{name}"))
-            .or_else(|| self.get(&format!("auth_opt_{name}")))
-    }
-
-    /// The settings of each listener with its port, if `per_listener_settings` is on. Otherwise all, without a port.
-    pub(super) fn by_listener(self) -> Vec<(String, Self)> {
-        if self.value("per_listener_settings") != Some("true") {
-            return vec![(String::new(), self)];
-        }
-        let mut listeners = vec![(self.value("port").unwrap_or("1883").to_owned(), Self::default())];
-        for setting in self.0 {
-            if setting.name == "listener" {
-                let words: Vec<_> = setting.value.split_whitespace().collect();
-                listeners.push((words.join("-").replace('/', "-"), Self::default()));
-            }
-            listeners
-                .last_mut()
-                .into_iter()
-                .for_each(|(_, own)| own.0.push(setting.clone()));
-        }
-        let has_default = |first: &Self| {
-            ["port", "password_file", "acl_file", "plugin", "auth_plugin"]
-                .iter()
-                .any(|name| first.get(name).is_some())
-        };
-        if listeners.len() > 1 && listeners.first().is_some_and(|(_, first)| !has_default(first)) {
-            listeners.remove(0);
-        }
-        listeners
+        self.0.iter().rfind(|setting| setting.option_name() == Some(name))
     }
 }
 
@@ -175,6 +164,7 @@ fn lines(path: &Path, folder: &Path) -> anyhow::Result<Vec<Setting>> {
             name: name.to_owned(),
             value: value.trim().to_owned(),
             place,
+            source: path.to_owned(),
             folder: folder.to_owned(),
         });
     }

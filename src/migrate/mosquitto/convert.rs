@@ -1,58 +1,113 @@
-//! Makes a chain of the settings of each listener.
+//! Makes a chain of the checks of each listener.
 
 use std::path::Path;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::ensure;
 use serde_json::{Value, json};
 
 use super::acl_file::{self, Dialect};
+use super::broker_lines::{self, PluginOptions};
+use super::checks::{Check, CheckKind, ensure_convertible};
+use super::clients::Clients;
 use super::config::Settings;
-use super::{go_auth, users};
+use super::listeners::{Broker, Listener};
+use super::{go_auth, options, users};
 use crate::auth::{AclRule, GLOBAL_CHAIN};
+use crate::migrate::file_kind::FileKind;
 use crate::migrate::output::{BROKER_FILE, Chain, Output, in_file_name};
 use crate::text::shown_path;
 
 const SCHEMES: [&str; 3] = ["$6$", "$7$", "$argon2id$"];
-/// Mosquitto denies such clients every pattern, also those without a placeholder.
-const NO_WILDCARDS: &str = "!regex_match(username, '[+#]') && !regex_match(clientid, '[+#]')";
-/// Settings that limit clients, and stay with the broker or are lost.
-const NOT_CARRIED: [(&str, &str); 4] = [
-    ("allow_anonymous", "clients without a known user name are denied"),
-    (
-        "psk_file",
-        "the broker keeps checking these keys, and their clients get only the rules",
-    ),
-    (
-        "use_identity_as_username",
-        "the broker keeps checking certificates, and their clients get only the rules",
-    ),
-    (
-        "use_subject_as_username",
-        "the broker keeps checking certificates, and their clients get only the rules",
-    ),
-];
+
+/// A chain while its checks are converted.
+pub(super) struct ChainDraft {
+    pub(super) chain: Chain,
+    pub(super) users_file: String,
+    pub(super) clients: Clients,
+    /// The configuration has a line that only Mosquitto 2.1 understands.
+    pub(super) is_version_2_1: bool,
+    /// Mosquitto denied topics to a client with one of these characters in a name.
+    pub(super) refused_characters: &'static str,
+}
+
+impl ChainDraft {
+    fn new(name: String, is_version_2_1: bool) -> Self {
+        let suffix = if name == GLOBAL_CHAIN {
+            String::new()
+        } else {
+            format!("-{}", in_file_name(&name))
+        };
+        Self {
+            chain: Chain {
+                name,
+                name_rules: format!("name-rules{suffix}.ndjson"),
+                ..Chain::default()
+            },
+            users_file: format!("users{suffix}.ndjson"),
+            clients: Clients::default(),
+            is_version_2_1,
+            refused_characters: "",
+        }
+    }
+
+    pub(super) fn add_built_in(&mut self) {
+        let built_in =
+            json!({"mechanism": "password_based", "backend": "built_in_database", "users": [self.users_file]});
+        self.chain.authenticators.push(built_in);
+    }
+}
 
 pub fn mosquitto(path: &Path, output: &mut Output) -> anyhow::Result<()> {
-    let listeners = Settings::read(path)?.by_listener();
-    let (is_single, mut has_any) = (listeners.len() == 1, false);
+    convert(path, output).map_err(|error| FileKind::MosquittoSettings.explain(path, error))
+}
+
+fn convert(path: &Path, output: &mut Output) -> anyhow::Result<()> {
+    let settings = Settings::read(path, output)?;
+    options::review(&settings, output)?;
+    let broker = Broker::new(&settings)?;
+    let is_version_2_1 = options::need_version_2_1(&settings) || broker.checks.iter().any(Check::is_file_plugin);
+    ensure!(
+        broker
+            .listeners
+            .iter()
+            .any(|listener| !broker.checks_of(listener).is_empty()),
+        "no listener of `{}` uses a password file, an ACL file, dynamic security or go-auth, so there is nothing to migrate",
+        shown_path(path)
+    );
     output.line(
         BROKER_FILE,
         &"# For mosquitto.conf. The key: portcullis operator create mosquitto --role client",
     )?;
-    for (port, settings) in listeners {
-        let name = if is_single {
-            GLOBAL_CHAIN.to_owned()
-        } else {
-            format!("mosquitto:{port}")
-        };
-        has_any |= listener(&name, &settings, output)?;
+    broker_lines::list_removals(&broker, output)?;
+
+    let mut obstacles = Vec::new();
+    let mut has_working_chain = false;
+    for listener in &broker.listeners {
+        let name = chain_name(&broker, listener, output.main_chain());
+        if broker.checks_of(listener).is_empty() {
+            output.loss(format!(
+                "The listener of `{name}` checks nothing, and has no chain: leave it without the plugin."
+            ))?;
+            continue;
+        }
+        let mut draft = ChainDraft::new(name, is_version_2_1);
+        convert_checks(&broker, listener, &mut draft, output)?;
+        limit_names(&mut draft, output)?;
+        configure_plugin(&broker, listener, &draft.chain, output)?;
+        match draft.clients.obstacle(&draft.chain) {
+            Some(obstacle) => obstacles.push(obstacle),
+            None => has_working_chain = true,
+        }
+        output.chain(draft.chain)?;
     }
-    ensure!(
-        has_any,
-        "`{}` has no `password_file`, `acl_file`, dynamic security or go-auth, so there is nothing to migrate",
-        shown_path(path)
-    );
-    if !is_single {
+    for obstacle in obstacles {
+        if has_working_chain {
+            output.loss(obstacle)?;
+        } else {
+            output.no_client_works(obstacle)?;
+        }
+    }
+    if broker.listeners.len() > 1 && output.main_chain() == GLOBAL_CHAIN {
         output.chain(Chain {
             name: GLOBAL_CHAIN.into(),
             ..Chain::default()
@@ -61,126 +116,96 @@ pub fn mosquitto(path: &Path, output: &mut Output) -> anyhow::Result<()> {
     Ok(())
 }
 
-pub(super) fn built_in(users_file: &str) -> Value {
-    json!({"mechanism": "password_based", "backend": "built_in_database", "users": [users_file]})
+fn chain_name(broker: &Broker, listener: &Listener, main_chain: &str) -> String {
+    if broker.listeners.len() == 1 {
+        return main_chain.to_owned();
+    }
+    let prefix = if main_chain == GLOBAL_CHAIN {
+        "mosquitto"
+    } else {
+        main_chain
+    };
+    format!("{prefix}:{}", listener.name)
 }
 
-/// Returns whether it has anything to migrate.
-fn listener(name: &str, settings: &Settings, output: &mut Output) -> anyhow::Result<bool> {
-    let suffix = if name == GLOBAL_CHAIN {
-        String::new()
-    } else {
-        format!("-{}", in_file_name(name))
-    };
-    let users_file = format!("users{suffix}.ndjson");
-    let mut chain = Chain {
-        name: name.to_owned(),
-        name_rules: format!("name-rules{suffix}.ndjson"),
-        ..Chain::default()
-    };
-    let (passwords, acl) = (settings.get("password_file"), settings.get("acl_file"));
-    if let Some(second) = ["password_file", "acl_file"]
-        .iter()
-        .find_map(|name| settings.0.iter().filter(|setting| setting.name == *name).nth(1))
-    {
-        bail!(
-            "{}: `{}` is there twice, which Mosquitto refuses too",
-            second.place,
-            second.name
-        );
-    }
-    let plugins: Vec<_> = settings
-        .0
-        .iter()
-        .filter(|setting| ["plugin", "auth_plugin", "global_plugin"].contains(&setting.name.as_str()))
-        .collect();
-    let dynamic = plugins.iter().find(|plugin| plugin.value.contains("dynamic_security"));
-    let has_go_auth = settings.option("backends").is_some();
-    if let Some(other) = plugins
-        .iter()
-        .find(|plugin| !plugin.value.contains("dynamic_security") && (!has_go_auth || plugins.len() > 1))
-    {
-        bail!(
-            "{}: what this plugin denies is not known. If it checks no logins or topics, remove it from a copy of the file",
-            other.place
-        );
-    }
-    ensure!(
-        usize::from(passwords.is_some() || acl.is_some()) + usize::from(dynamic.is_some()) + usize::from(has_go_auth)
-            <= 1,
-        "the configuration combines plugins with each other or with `password_file` or `acl_file`, and each can deny what the other allows: migrate copies that have one of them"
-    );
-
-    let mut has_patterns = false;
-    if let Some(plugin) = dynamic {
-        let file = settings
-            .option("config_file")
-            .with_context(|| format!("{}: the plugin has no `plugin_opt_config_file`", plugin.place))?;
-        has_patterns = users::dynamic_security(&file.file()?, &users_file, &mut chain, output)?;
-    } else if has_go_auth {
-        go_auth::convert(settings, &users_file, &mut chain, output)?;
-    } else if passwords.is_none() && acl.is_none() {
-        output.loss(format!(
-            "The listener of `{name}` checks nothing, and has no chain: leave it without the plugin."
-        ))?;
-        return Ok(false);
-    } else {
-        passwords
-            .map(|file| users::password_file(&file.file()?, &SCHEMES, &users_file, output))
-            .transpose()?;
-        acl.map(|file| acl_file::convert_file(&file.file()?, Dialect::Mosquitto, &mut chain, output))
-            .transpose()?;
-        (chain.allows_no_match, has_patterns) = (acl.is_none(), chain.rules.iter().any(AclRule::allows));
-    }
-    if chain.authenticators.is_empty() {
-        chain.authenticators.push(built_in(&users_file));
-    }
-    if has_patterns {
-        for fields in chain.authenticators.iter_mut().filter_map(Value::as_object_mut) {
-            fields.insert("precondition".into(), NO_WILDCARDS.into());
+fn convert_checks(
+    broker: &Broker,
+    listener: &Listener,
+    draft: &mut ChainDraft,
+    output: &mut Output,
+) -> anyhow::Result<()> {
+    let checks = broker.checks_of(listener);
+    ensure_convertible(&checks)?;
+    draft.clients.has_others = listener.skips_login;
+    draft.chain.allows_no_match = checks.iter().all(|check| check.kind() == CheckKind::PasswordFile);
+    for check in checks {
+        match check.kind() {
+            CheckKind::PasswordFile => users::password_file(&check.file("password_file")?, &SCHEMES, draft, output)?,
+            CheckKind::AclFile => {
+                acl_file::convert_file(&check.file("acl_file")?, Dialect::Mosquitto, draft, output)?;
+                // Mosquitto denies such clients every pattern, also those without a placeholder.
+                if draft.chain.rules.iter().any(AclRule::allows) {
+                    draft.refused_characters = "+#";
+                }
+            }
+            CheckKind::DynamicSecurity => users::dynamic_security(&check.file("config_file")?, draft, output)?,
+            CheckKind::GoAuth => go_auth::convert(&check.options, draft, output)?,
+            CheckKind::Unrelated | CheckKind::Unknown => {}
         }
-        output.loss("Clients with `+` or `#` in their user name or client ID cannot log in; Mosquitto denied them the patterns.")?;
     }
-    if has_patterns || chain.rules.iter().any(|rule| rule.topic.contains("${")) {
+    if draft.chain.authenticators.is_empty() {
+        draft.add_built_in();
+    }
+    if draft.chain.allows_no_match {
+        output.loss(format!(
+            "Nothing limits the topics of `{}`, as before: its clients may use all.",
+            draft.chain.name
+        ))?;
+    }
+    Ok(())
+}
+
+fn limit_names(draft: &mut ChainDraft, output: &mut Output) -> anyhow::Result<()> {
+    let refused = draft.refused_characters;
+    if !refused.is_empty() {
+        let precondition = format!("!regex_match(username, '[{refused}]') && !regex_match(clientid, '[{refused}]')");
+        for fields in draft.chain.authenticators.iter_mut().filter_map(Value::as_object_mut) {
+            fields.insert("precondition".into(), precondition.as_str().into());
+        }
+        draft
+            .clients
+            .users
+            .retain(|name| !name.contains(|sign| refused.contains(sign)));
+        let signs: Vec<_> = refused.chars().map(|sign| format!("`{sign}`")).collect();
+        output.loss(format!(
+            "Clients with {} in their user name or client ID cannot log in; Mosquitto denied them some or all topics.",
+            signs.join(" or ")
+        ))?;
+    }
+    if !refused.is_empty() || draft.chain.rules.iter().any(|rule| rule.topic.contains("${")) {
         output.loss("A pattern allows nothing if its user name or client ID contains `/` or begins with `$`.")?;
     }
-    if chain.allows_no_match {
-        output.loss(format!(
-            "Nothing limits the topics of `{name}`, as before: its clients may use all."
-        ))?;
-    }
-    // The plugins compare `$share/GROUP/` as a part of the topic, and rules here ignore it.
-    let shares = plugins.is_empty() || chain.allows_no_match;
-    if !shares {
+    Ok(())
+}
+
+fn configure_plugin(broker: &Broker, listener: &Listener, chain: &Chain, output: &mut Output) -> anyhow::Result<()> {
+    // Only an ACL file accepts every subscription and then checks each message.
+    let has_acl_file = broker
+        .checks_of(listener)
+        .iter()
+        .any(|check| check.kind() == CheckKind::AclFile);
+    // The other plugins compare `$share/GROUP/` as a part of the topic, and rules here ignore it.
+    let shared_subscriptions = has_acl_file || chain.allows_no_match;
+    if !shared_subscriptions {
         output.loss("Shared subscriptions are refused. To allow them wherever the plain subscription is allowed, remove `plugin_opt_shared_subscriptions`.")?;
     }
-    // Only `acl_file` accepts every subscription and then checks each message.
-    let filters = acl.is_some();
-    if filters {
+    if has_acl_file {
         output.loss("A subscription is refused if the client may read none of its topics, and a shared one unless it may read all. Mosquitto accepted them and held back the messages.")?;
     }
-    for (setting, effect) in NOT_CARRIED
-        .iter()
-        .filter_map(|(name, effect)| Some((settings.get(name).filter(|setting| setting.value != "false")?, effect)))
-    {
-        output.loss(format!("{}: `{}`: {effect}.", setting.place, setting.name))?;
-    }
-
-    let replaced: Vec<_> = passwords
-        .into_iter()
-        .chain(acl)
-        .chain(plugins)
-        .map(|setting| format!("`{}` ({})", setting.name, setting.place))
-        .collect();
-    let listener = if name == GLOBAL_CHAIN {
-        String::new()
-    } else {
-        format!("\nplugin_opt_listener {name}")
+    let options = PluginOptions {
+        chain: &chain.name,
+        filter_subscriptions: has_acl_file,
+        shared_subscriptions,
     };
-    let lines = format!(
-        "\n# In place of {}, and the options of such a plugin:\nplugin /usr/local/lib/mosquitto/portcullis.so\nplugin_opt_url http://127.0.0.1:7603\nplugin_opt_api_key KEY\nplugin_opt_filter_subscriptions {filters}\nplugin_opt_shared_subscriptions {shares}{listener}",
-        crate::text::printable(&replaced.join(", "))
-    );
-    output.line(BROKER_FILE, &lines)?;
-    output.chain(chain).map(|()| true)
+    broker_lines::write(broker, listener, &options, output)
 }

@@ -1,28 +1,19 @@
 //! The options of mosquitto-go-auth. Its files, PostgreSQL and MySQL are carried over.
 
-use anyhow::{Context as _, bail};
+use anyhow::Context as _;
 use serde_json::{Value, json};
 
 use super::acl_file::{self, Dialect};
 use super::config::Settings;
-use super::{convert::built_in, users};
-use crate::migrate::output::{Chain, Output};
-
-const SCHEMES: [&str; 3] = ["PBKDF2$", "$2", "$argon2id$"];
+use super::convert::ChainDraft;
+use super::{go_auth_options, users};
+use crate::migrate::output::Output;
 
 /// One backend that allows was enough there. So what is left out can only allow less.
-pub(super) fn convert(
-    settings: &Settings,
-    users_file: &str,
-    chain: &mut Chain,
-    output: &mut Output,
-) -> anyhow::Result<()> {
+pub(super) fn convert(settings: &Settings, draft: &mut ChainDraft, output: &mut Output) -> anyhow::Result<()> {
     let value = |name: &str| settings.option(name).map(|setting| setting.value.as_str());
-    if value("check_prefix") == Some("true") {
-        bail!(
-            "go-auth's `check_prefix` chooses a backend by the user name: remove it from a copy of the file, and give each authenticator a precondition"
-        );
-    }
+    go_auth_options::review(settings, output)?;
+    refuse_special_characters(settings, draft, output)?;
     let backends: Vec<_> = value("backends")
         .unwrap_or_default()
         .split(',')
@@ -35,31 +26,36 @@ pub(super) fn convert(
         };
         match *backend {
             "files" => {
+                let passwords = settings.option("files_password_path").or(settings.option("password_path"));
                 if checks("user") {
-                    let path = settings
-                        .option("files_password_path")
-                        .or(settings.option("password_path"))
-                        .context("go-auth's backend `files` has no `auth_opt_files_password_path`")?;
-                    users::password_file(&path.file()?, &SCHEMES, users_file, output)?;
-                    chain.authenticators.push(built_in(users_file));
+                    let path = passwords.context("go-auth's backend `files` has no `auth_opt_files_password_path`")?;
+                    let scheme = match value("files_hasher").or(value("hasher")) {
+                        Some("bcrypt") => "$2",
+                        Some("argon2id") => "$argon2id$",
+                        _ => "PBKDF2$",
+                    };
+                    users::password_file(&path.file()?, &[scheme], draft, output)?;
+                    draft.add_built_in();
                 }
+                let dialect = Dialect::GoAuth { has_password_file: passwords.is_some() };
                 match settings
                     .option("files_acl_path")
                     .or(settings.option("acl_path"))
                     .filter(|_| checks("acl"))
                 {
-                    Some(path) => acl_file::convert_file(&path.file()?, Dialect::GoAuth, chain, output)?,
-                    None => chain.allows_no_match |= checks("acl") && backends.len() == 1,
+                    Some(path) => acl_file::convert_file(&path.file()?, dialect, draft, output)?,
+                    None => draft.chain.allows_no_match |= checks("acl") && backends.len() == 1,
                 }
             }
             "postgres" | "mysql" => {
-                chain
+                draft.clients.has_others |= checks("user");
+                draft.chain
                     .authenticators
                     .extend(checks("user").then(|| sql(prefix, &value)).transpose()?);
                 output.loss("The YAML file has the password of the database. Before it goes into Git, replace it with `file:NAME` or `env:NAME`.")?;
-                chain.allows_no_match |=
+                draft.chain.allows_no_match |=
                     checks("acl") && value(&format!("{prefix}_aclquery")).is_none_or(str::is_empty);
-                for option in ["aclquery", "superquery", "sslrootcert", "sslcert"]
+                for option in ["aclquery", "superquery", "sslrootcert", "sslcert", "sslkey"]
                     .iter()
                     .filter_map(|name| settings.option(&format!("{prefix}_{name}")))
                 {
@@ -70,14 +66,32 @@ pub(super) fn convert(
                 }
             }
             other => output.loss(format!(
-                "go-auth's backend `{other}` is left out, so its clients are denied: add an authenticator for it."
+                "go-auth's backend `{other}` is left out, with the logins, topics and superusers that it allowed: add an authenticator and rules for it."
             ))?,
         }
     }
-    if chain.allows_no_match && chain.rules.iter().any(|rule| !rule.allows()) || backends.len() > 1 {
+    if draft.chain.allows_no_match && draft.chain.rules.iter().any(|rule| !rule.allows()) || backends.len() > 1 {
         output.loss("The first backend that knows a user or a topic decides; in go-auth, any of them could allow.")?;
     }
     Ok(())
+}
+
+/// By default, Mosquitto denies every topic to a client with such a name, and does not ask go-auth.
+fn refuse_special_characters(settings: &Settings, draft: &mut ChainDraft, output: &mut Output) -> anyhow::Result<()> {
+    if let Some(setting) = settings.get("auth_plugin_deny_special_chars")
+        && !setting.is_on()?
+    {
+        return Ok(());
+    }
+    if draft.is_version_2_1 {
+        draft.refused_characters = "+#/";
+        return Ok(());
+    }
+    draft.refused_characters = "+#";
+    output.loss(
+        "Clients with `/` in their user name or client ID can use topics, as in Mosquitto 2.0. Version 2.1 \
+         denies them: if you run it, add `/` to the `precondition` of each authenticator.",
+    )
 }
 
 fn sql<'a>(prefix: &str, value: &impl Fn(&str) -> Option<&'a str>) -> anyhow::Result<Value> {

@@ -6,20 +6,32 @@ use std::path::Path;
 use anyhow::anyhow;
 use serde_json::Value;
 
+use super::convert::ChainDraft;
 use crate::admin::{ForeignEntry, ForeignFormat};
+use crate::auth::AclRule;
 use crate::hash::Algorithm;
+use crate::migrate::file_kind::FileKind;
 use crate::migrate::input::read_bytes;
 use crate::migrate::input::{MAX_DOCUMENT_BYTES, read_entries, read_text};
-use crate::migrate::output::{Chain, Output};
+use crate::migrate::output::Output;
 use crate::migrate::rules::{convert, rule};
 use crate::text::{self, shown_path};
 
 /// `schemes` are the beginnings of the hashes that the broker could check.
-pub(super) fn password_file(path: &Path, schemes: &[&str], file: &str, output: &mut Output) -> anyhow::Result<()> {
+pub(super) fn password_file(
+    path: &Path,
+    schemes: &[&str],
+    draft: &mut ChainDraft,
+    output: &mut Output,
+) -> anyhow::Result<()> {
     let (entries, mut names) = (
         read_entries(ForeignFormat::PasswordFile, path, &read_text(path, MAX_DOCUMENT_BYTES)?)?,
         HashSet::new(),
     );
+    output.record_read(path);
+    if !entries.iter().any(|entry| matches!(entry, ForeignEntry::User { .. })) {
+        FileKind::Users(ForeignFormat::PasswordFile).refuse_other(path)?;
+    }
     let bytes = read_bytes(path)?;
     let as_written: HashSet<_> = bytes
         .split(|byte| *byte == b'\n')
@@ -45,23 +57,33 @@ pub(super) fn password_file(path: &Path, schemes: &[&str], file: &str, output: &
                 output.loss(format!("{place} is disabled, because it is there twice."))?;
             }
         }
-        write(entry, path, file, output)?;
+        write(entry, path, draft, output)?;
     }
     Ok(())
 }
 
 /// Each user gets the ACLs of its roles as its own rules, and the chain gets the default access.
-pub(super) fn dynamic_security(
-    path: &Path,
-    file: &str,
-    chain: &mut Chain,
-    output: &mut Output,
-) -> anyhow::Result<bool> {
+pub(super) fn dynamic_security(path: &Path, draft: &mut ChainDraft, output: &mut Output) -> anyhow::Result<()> {
+    output.record_read(path);
+    output.loss(
+        "`$CONTROL/dynamic-security` ends: `mosquitto_ctrl dynsec` and programs that manage users through this topic \
+         get no response and no error. Use `portcullis user`, `portcullis rules` or the API instead.",
+    )?;
     let content = read_text(path, MAX_DOCUMENT_BYTES)?;
-    let entries = read_entries(ForeignFormat::DynamicSecurity, path, &content)?;
+    let entries = read_entries(ForeignFormat::DynamicSecurity, path, &content)
+        .map_err(|error| FileKind::Users(ForeignFormat::DynamicSecurity).explain(path, error))?;
     let document = text::parse_json(&content).map_err(|error| anyhow!("`{}` {error}", shown_path(path)))?;
     // Only version 2.1 writes this key. Before it, `%u` and `%c` were text.
-    let (knows_placeholders, mut has_placeholders) = (document.get("changeIndex").is_some(), false);
+    let knows_placeholders = document.get("changeIndex").is_some() || draft.is_version_2_1;
+    let mut defaults = default_rules(&document, output)?;
+    // A certificate can name a client that is no user here, and the rules of the chain would allow it more than before.
+    if draft.clients.has_others {
+        output.loss(
+            "`defaultACLAccess` holds only for the users that are carried over, not for other names in certificates.",
+        )?;
+    } else {
+        draft.chain.rules.append(&mut defaults);
+    }
     for mut entry in entries {
         match &mut entry {
             ForeignEntry::Note(text) if text.starts_with("`%u`") => continue,
@@ -71,7 +93,9 @@ pub(super) fn dynamic_security(
                 }
                 for own in std::mem::take(&mut user.acl) {
                     let has_one = own.with_long_placeholders() != own.topic;
-                    has_placeholders |= has_one && knows_placeholders;
+                    if has_one && knows_placeholders {
+                        draft.refused_characters = "+#";
+                    }
                     if has_one && !knows_placeholders {
                         output.loss(format!(
                             "`{own}`: Mosquitto 2.0 took `%u` and `%c` as text, so they do not become placeholders."
@@ -81,18 +105,28 @@ pub(super) fn dynamic_security(
                         user.acl.push(own);
                     }
                 }
+                user.acl.extend_from_slice(&defaults);
             }
             _ => {}
         }
-        write(entry, path, file, output)?;
+        write(entry, path, draft, output)?;
     }
+    output.loss(
+        "A `subscribePattern` that begins with a wildcard allows no topics that begin with `$`, such as `$SYS/#`.",
+    )
+}
+
+fn default_rules(document: &Value, output: &mut Output) -> anyhow::Result<Vec<AclRule>> {
     let allows = |right: &str| document.pointer(&format!("/defaultACLAccess/{right}")) == Some(&Value::Bool(true));
-    chain
-        .rules
-        .extend(allows("publishClientSend").then(|| rule(true, "publish", "#")));
-    chain
-        .rules
-        .extend((allows("subscribe") && allows("publishClientReceive")).then(|| rule(true, "subscribe", "#")));
+    let mut rules = Vec::new();
+    if allows("publishClientSend") {
+        rules.push(rule(true, "publish", "#"));
+    }
+    if allows("subscribe") && allows("publishClientReceive") {
+        rules.push(rule(true, "subscribe", "#"));
+    } else if allows("subscribe") {
+        output.loss("`defaultACLAccess` allows subscribing but not receiving, so only the subscriptions that a role allows are carried over.")?;
+    }
     if !allows("unsubscribe") {
         output.loss("`defaultACLAccess` forbids unsubscribing, which is always allowed here.")?;
     }
@@ -101,13 +135,16 @@ pub(super) fn dynamic_security(
             "`defaultACLAccess` no longer allows topics that begin with `$`, or subscriptions that get no messages.",
         )?;
     }
-    Ok(has_placeholders)
+    Ok(rules)
 }
 
-fn write(entry: ForeignEntry, path: &Path, file: &str, output: &mut Output) -> anyhow::Result<()> {
+fn write(entry: ForeignEntry, path: &Path, draft: &mut ChainDraft, output: &mut Output) -> anyhow::Result<()> {
     let (name, why) = match entry {
         ForeignEntry::User { user, .. } => match Algorithm::recommended().import(&user.password, "") {
-            Ok(_) => return output.user(file, "", user),
+            Ok(_) => {
+                draft.clients.add_user(&user);
+                return output.user(&draft.users_file, "", user);
+            }
             Err(fault) => (user.user_id, format!("has a hash that {}", fault.why)),
         },
         ForeignEntry::Refused { line, user_id, why } if user_id.is_empty() => {

@@ -1,0 +1,102 @@
+//! The lines that `mosquitto.conf` gains and loses.
+
+use super::checks::{Check, CheckKind};
+use super::listeners::{Broker, Listener};
+use crate::auth::GLOBAL_CHAIN;
+use crate::migrate::output::{BROKER_FILE, Output};
+use crate::text::printable;
+
+const PLUGIN: &str = "/usr/local/lib/mosquitto/portcullis.so";
+
+pub(super) struct PluginOptions<'a> {
+    pub(super) chain: &'a str,
+    pub(super) filter_subscriptions: bool,
+    pub(super) shared_subscriptions: bool,
+}
+
+/// Writes the lines that load our plugin for one listener, or for all if they have the same checks.
+pub(super) fn write(
+    broker: &Broker,
+    listener: &Listener,
+    options: &PluginOptions<'_>,
+    output: &mut Output,
+) -> anyhow::Result<()> {
+    let mut lines = vec![String::new()];
+    lines.extend(loading_lines(broker, listener));
+    lines.push("plugin_opt_url http://127.0.0.1:7603".to_owned());
+    lines.push("plugin_opt_api_key KEY".to_owned());
+    lines.push(format!(
+        "plugin_opt_filter_subscriptions {}",
+        options.filter_subscriptions
+    ));
+    lines.push(format!(
+        "plugin_opt_shared_subscriptions {}",
+        options.shared_subscriptions
+    ));
+    if options.chain != GLOBAL_CHAIN {
+        lines.push(format!("plugin_opt_listener {}", options.chain));
+    }
+    for line in lines {
+        output.line(BROKER_FILE, &printable(&line))?;
+    }
+    Ok(())
+}
+
+fn loading_lines(broker: &Broker, listener: &Listener) -> Vec<String> {
+    // A line `plugin` in the place of one of these would not reach the same listeners.
+    let has_own_scope = |check: &Check| {
+        check.kind() != CheckKind::Unrelated && ["plugin_load", "global_plugin"].contains(&check.line.name.as_str())
+    };
+    if !broker.checks.iter().any(has_own_scope) {
+        let mut replaced = Vec::new();
+        for check in broker.checks_of(listener) {
+            replaced.push(format!("`{}` ({})", check.line.name, check.line.place));
+        }
+        return vec![
+            format!(
+                "# In place of {}, and the options of such a plugin:",
+                replaced.join(", ")
+            ),
+            format!("plugin {PLUGIN}"),
+        ];
+    }
+    if broker.listeners.len() == 1 {
+        return vec![
+            "# At the end of the file, for all listeners:".to_owned(),
+            format!("global_plugin {PLUGIN}"),
+        ];
+    }
+    let name = &listener.name;
+    vec![
+        format!("# Below the line `listener` of {name} (replace a line `port` with one):"),
+        format!("plugin_load portcullis-{name} {PLUGIN}"),
+        format!("plugin_use portcullis-{name}"),
+    ]
+}
+
+/// Lists the lines of the old checks. If one stayed, it could decide before our plugin does.
+pub(super) fn list_removals(broker: &Broker, output: &mut Output) -> anyhow::Result<()> {
+    for check in &broker.checks {
+        let line = &check.line;
+        if check.kind() == CheckKind::Unrelated {
+            continue;
+        }
+        if line.name == "plugin_load" && check.uses.is_empty() {
+            output.loss(format!(
+                "{}: this plugin is left out, because no listener has a `plugin_use` for it.",
+                line.place
+            ))?;
+            continue;
+        }
+        let options = if check.options.0.is_empty() {
+            ""
+        } else {
+            ", with all options of this plugin"
+        };
+        output.must_remove(format!("{}: `{}`{options}", line.place, line.name))?;
+        for used in &check.uses {
+            output.must_remove(format!("{}: `plugin_use`", used.place))?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,123 @@
+//! The files and plugins with which Mosquitto checks logins and topics.
+
+use std::path::PathBuf;
+
+use anyhow::{Context as _, bail};
+
+use super::config::{Setting, Settings};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum CheckKind {
+    PasswordFile,
+    AclFile,
+    DynamicSecurity,
+    GoAuth,
+    /// A plugin of Mosquitto itself that checks no logins or topics.
+    Unrelated,
+    Unknown,
+}
+
+/// A line `password_file` or `acl_file`, or a plugin with its options.
+pub(super) struct Check {
+    pub(super) line: Setting,
+    pub(super) options: Settings,
+    /// The lines `plugin_use` that name it.
+    pub(super) uses: Vec<Setting>,
+}
+
+impl Check {
+    pub(super) fn new(line: &Setting) -> Self {
+        Self {
+            line: line.clone(),
+            options: Settings::default(),
+            uses: Vec::new(),
+        }
+    }
+
+    pub(super) fn is_plugin(&self) -> bool {
+        self.line.name.contains("plugin")
+    }
+
+    /// Whether it is one of the two plugins that replace `password_file` and `acl_file` in Mosquitto 2.1.
+    pub(super) fn is_file_plugin(&self) -> bool {
+        self.is_plugin() && matches!(self.kind(), CheckKind::PasswordFile | CheckKind::AclFile)
+    }
+
+    pub(super) fn is_loaded_as(&self, name: &str) -> bool {
+        self.line.name == "plugin_load" && self.line.value.split(' ').next() == Some(name)
+    }
+
+    /// A plugin is known by the name of its file, and go-auth by its options.
+    pub(super) fn kind(&self) -> CheckKind {
+        match self.line.name.as_str() {
+            "password_file" => return CheckKind::PasswordFile,
+            "acl_file" => return CheckKind::AclFile,
+            _ => {}
+        }
+        let file = self.line.value.rsplit(['/', '\\', ' ']).next().unwrap_or_default();
+        match file.split('.').next().unwrap_or_default() {
+            "mosquitto_password_file" => CheckKind::PasswordFile,
+            "mosquitto_acl_file" => CheckKind::AclFile,
+            "mosquitto_persist_sqlite" | "mosquitto_sparkplug_aware" => CheckKind::Unrelated,
+            stem if stem.contains("dynamic_security") => CheckKind::DynamicSecurity,
+            _ if self.options.option("backends").is_some() => CheckKind::GoAuth,
+            _ => CheckKind::Unknown,
+        }
+    }
+
+    /// The file with its users or rules, which a plugin names in `option`. Fails if the plugin has an unknown option.
+    pub(super) fn file(&self, option: &str) -> anyhow::Result<PathBuf> {
+        if !self.is_plugin() {
+            return self.line.file();
+        }
+        let mut found = None;
+        for setting in &self.options.0 {
+            match setting.option_name() {
+                // Dynamic security reads `password_init_file` only to create its file.
+                None | Some("password_init_file") => {}
+                Some(name) if name == option && found.is_none() => found = Some(setting),
+                Some(name) if name == option => bail!(
+                    "{}: `{}` is there twice: remove the line that the broker does not use",
+                    setting.place,
+                    setting.name
+                ),
+                Some(_) => bail!(
+                    "{}: `{}` is no known option of the plugin at {}. If it denies nothing, remove it from a copy of the file",
+                    setting.place,
+                    setting.name,
+                    self.line.place
+                ),
+            }
+        }
+        let setting = found.with_context(|| format!("{}: the plugin has no `plugin_opt_{option}`", self.line.place))?;
+        setting.file()
+    }
+}
+
+/// Fails unless one chain can stand for these checks of a listener.
+pub(super) fn ensure_convertible(checks: &[&Check]) -> anyhow::Result<()> {
+    if let Some(unknown) = checks.iter().find(|check| check.kind() == CheckKind::Unknown) {
+        bail!(
+            "{}: what this plugin denies is not known. If it checks no logins or topics, remove it and its options \
+             from a copy of the file",
+            unknown.line.place
+        );
+    }
+    for (at, later) in checks.iter().enumerate() {
+        for earlier in checks.iter().take(at) {
+            let kinds = [earlier.kind(), later.kind()];
+            if kinds.contains(&CheckKind::PasswordFile) && kinds.contains(&CheckKind::AclFile) {
+                continue;
+            }
+            bail!(
+                "{}: `{}` checks the same clients as `{}` at {}, and each can deny what the other allows: migrate \
+                 copies that have one of them",
+                later.line.place,
+                later.line.name,
+                earlier.line.name,
+                earlier.line.place
+            );
+        }
+    }
+    Ok(())
+}
