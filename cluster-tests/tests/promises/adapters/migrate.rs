@@ -6,6 +6,7 @@ use std::fs;
 use anyhow::Result;
 use cluster_tests::mqtt::Connect;
 use cluster_tests::servers::{Mosquitto, find};
+use serde_json::{Value, json};
 use tokio::process::Command;
 
 use super::dynamic_security::{allowed, start_dynamic_security};
@@ -32,7 +33,7 @@ async fn moved(test: &AdapterTest, lines: &str) -> Result<(Mosquitto, String)> {
     let listed = shell
         .text(&format!("migrate mosquitto {folder}/old.conf --out {folder}/moved"))
         .await?;
-    shell.text(&format!("apply -f {folder}/moved")).await?;
+    shell.text(&format!("apply -f {folder}/moved --yes")).await?;
     let written = fs::read_to_string(test.folder.path().join("moved/broker.conf"))?;
     let options: Vec<_> = written
         .lines()
@@ -225,6 +226,87 @@ async fn dynamic_security_allows_no_more_after_a_migration() -> Result<()> {
     test.passed()
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_literal_subscription_allows_no_other_after_a_migration() -> Result<()> {
+    let test = AdapterTest::start().await?;
+    // `mosquitto_ctrl` 2.0.11 cannot change the default access, so this test edits the file.
+    let (_, lines) = start_dynamic_security(&test, "").await?;
+    let path = test.folder.path().join("dynamic-security.json");
+    let mut file: Value = serde_json::from_slice(&fs::read(&path)?)?;
+    let root = file["clients"][0].clone();
+    let client = |name: &str, roles: Value| {
+        let mut client = root.clone();
+        client["username"] = name.into();
+        client["roles"] = roles;
+        client
+    };
+    let acl = |kind: &str, topic: &str, allow: bool| json!({"acltype": kind, "topic": topic, "allow": allow});
+    file["defaultACLAccess"]["publishClientReceive"] = false.into();
+    file["clients"] = json!([
+        root,
+        client("u1", json!([{"rolename": "monitor"}])),
+        client(
+            "u2",
+            json!([{"rolename": "monitor"}, {"rolename": "blocked", "priority": 1}])
+        ),
+    ]);
+    file["roles"] = json!([
+        file["roles"][0],
+        {"rolename": "blocked", "acls": [acl("subscribePattern", "#", false)]},
+        {"rolename": "monitor", "acls": [
+            acl("subscribeLiteral", "#", true),
+            acl("subscribeLiteral", "a/b", true),
+            acl("subscribePattern", "$SYS/#", true),
+            acl("publishClientReceive", "a/#", true),
+            acl("publishClientReceive", "$SYS/#", true),
+        ]},
+    ]);
+    fs::write(&path, file.to_string())?;
+    let old = Mosquitto::start(&lines).await?;
+    let (new, listed) = moved(&test, &lines).await?;
+    let logins = [Connect::new("u1", "pw"), Connect::new("u2", "pw")];
+    let filters = ["#", "a/#", "a/b", "a/c", "$SYS/unused"];
+    let topics = ["a/b", "a/c", "news"];
+    let before = allowed(old.address(), &logins, &topics, &filters).await?;
+    let after = allowed(new.address(), &logins, &topics, &filters).await?;
+    assert_eq!(&after - &before, BTreeSet::new(), "allowed only now");
+    assert!(after.contains("u1 pw u1 receives a/b"), "{after:?}");
+    assert!(listed.contains("`u1` can be refused subscriptions"), "{listed}");
+    test.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_second_migration_does_not_open_the_users_of_the_first() -> Result<()> {
+    let test = AdapterTest::start().await?;
+    let shell = Shell::new(&test.cluster, 1)?;
+    let folder = test.folder.path();
+    let definitions =
+        r#"{"users": [{"name": "narrow", "password": "pw"}], "permissions": [{"user": "narrow", "vhost": "/"}]}"#;
+    fs::write(folder.join("definitions.json"), definitions)?;
+    fs::write(folder.join("old.conf"), "password_file passwd")?;
+    fs::write(folder.join("passwd"), "")?;
+    let at = folder.display();
+    shell
+        .script(&format!(
+            "migrate rabbitmq {at}/definitions.json --chain first --out {at}/first\n\
+             apply -f {at}/first\n\
+             apply -f {at}/first\n\
+             migrate mosquitto {at}/old.conf --chain first --out {at}/same\n\
+             migrate mosquitto {at}/old.conf --out {at}/other\n\
+             apply -f {at}/other --yes"
+        ))
+        .await?;
+    assert!(fs::read_to_string(folder.join("first/broker.conf"))?.contains("--role client --chain first"));
+    shell
+        .refused(&format!("apply -f {at}/same"), "has clients already")
+        .await?;
+    let question = "--listener first --username narrow publish a/b";
+    assert!(shell.permission(question).await?.starts_with("DENY"));
+    shell.text(&format!("apply -f {at}/same --yes")).await?;
+    assert!(shell.permission(question).await?.starts_with("ALLOW"));
+    test.passed()
+}
+
 /// `control` is `rabbitmqctl` with its variables. The broker asks Portcullis, so its own users work only after the migration.
 pub(super) async fn check_rabbitmq(test: &AdapterTest, control: &str, mqtt: SocketAddr) -> Result<()> {
     let (shell, folder) = (Shell::new(&test.cluster, 1)?, test.folder.path().display());
@@ -254,7 +336,7 @@ pub(super) async fn check_rabbitmq(test: &AdapterTest, control: &str, mqtt: Sock
     ] {
         assert!(listed.contains(part), "{listed}");
     }
-    shell.text(&format!("apply -f {folder}/moved")).await?;
+    shell.text(&format!("apply -f {folder}/moved --yes")).await?;
     for (name, logs_in, subscribes) in [("full", true, true), ("part", true, false), ("none", false, false)] {
         assert_eq!(
             shell
