@@ -88,6 +88,8 @@ const CRATES: &[(&str, &str)] = &[
     ("nkeys", "adapters"),
     ("rcgen", "net"),
     ("reqwest", "backends cli"),
+    ("openssl", "backends"),
+    ("openssl_sys", "backends"),
     ("ldap3", "backends"),
     ("mysql_async", "backends"),
     ("tokio_postgres", "backends"),

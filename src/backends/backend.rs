@@ -21,6 +21,11 @@ pub(super) trait BackendSettings {
     /// Opens an authenticator. Must be called within a runtime, but may block.
     fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened;
 
+    /// Makes the slow checks of settings that an operator has just entered. Stored settings get them only in `open`.
+    fn verify(&self) -> Result<(), Violation> {
+        Ok(())
+    }
+
     /// What is allowed but unwise.
     fn warnings(&self) -> Vec<String> {
         Vec::new()

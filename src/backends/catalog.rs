@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::backend::{BackendSettings, BackendType};
 use super::certificate;
 use super::expression::Precondition;
+use super::parsed::ParsedSettings;
 use super::{builtin, cinfo, http, jwt, ldap, mongodb, mysql, postgresql, redis, scram};
 use crate::auth::{AuthenticatorRecord, UserSource};
 use crate::fields::{Violation, unknown};
@@ -66,7 +67,7 @@ pub fn kind(mechanism: &str, backend: &str) -> Option<&'static BackendInfo> {
 
 /// Checks settings, and returns them with all defaults.
 pub fn check(mechanism: &str, backend: &str, settings: &Value) -> Result<Value, Vec<Violation>> {
-    (find(mechanism, backend)?.check)(settings).map(|(_, json)| json)
+    ParsedSettings::new(mechanism, backend, settings).map(|parsed| parsed.json().clone())
 }
 
 /// The settings of a stored authenticator.

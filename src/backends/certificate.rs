@@ -1,23 +1,36 @@
 //! Admits clients by their TLS certificates. The broker has checked that the client has the private key.
 
+mod authorities;
+mod encoding;
+mod list;
+mod list_scope;
+mod names;
+mod path;
+mod policies;
+mod revocation;
 mod settings;
-
+#[cfg(test)]
+mod tests;
 mod trust;
+mod x509;
 
 use std::future::ready;
+use std::path::Path;
 use std::sync::Arc;
 
-use sha2::{Digest as _, Sha256};
-
+use self::names::NameSource;
+pub use self::names::{certificate_names_user, claimed_name, fill_certificate_names};
 pub(super) use self::settings::CertificateSettings;
-use self::settings::NameSource;
-use self::trust::{ClientCertificate, Trust};
+use self::trust::Trust;
+use self::x509::SentCertificates;
 use super::backend::{BackendSettings, Context, Opened, unavailable};
 use super::client_id::wrong_client_id;
 use crate::auth::{
     AuthenticatorKey, BoxFuture, ClientIdentity, Credentials, Health, LastLogin, NAMESPACE_ATTRIBUTE, PasswordRecord,
-    Provider, ProviderError, Reason, Rejection, Timestamp, UserRecord, UserSource, Verdict, namespace_error,
+    Provider, ProviderError, Reason, Rejection, Timestamp, TrustedAuthority, UserRecord, UserSource, Verdict,
+    namespace_error,
 };
+use crate::fields::Violation;
 use crate::hash::{Algorithm, pinned_certificate};
 
 impl BackendSettings for CertificateSettings {
@@ -35,6 +48,13 @@ impl BackendSettings for CertificateSettings {
         }))
     }
 
+    fn verify(&self) -> Result<(), Violation> {
+        if !self.names_files() {
+            self.trust(Path::new(""))?;
+        }
+        Ok(())
+    }
+
     fn is_remote(&self) -> bool {
         false
     }
@@ -44,19 +64,15 @@ impl BackendSettings for CertificateSettings {
     }
 
     fn since(&self) -> Option<(&'static str, u32)> {
-        Some(("mechanism", 2))
+        match self.needs_version_3() {
+            Some(setting) => Some((setting, 3)),
+            None => Some(("mechanism", 2)),
+        }
     }
 
     fn password_algorithm(&self) -> Option<Algorithm> {
         Some(Algorithm::Certificate)
     }
-}
-
-/// The common name that a certificate claims, for the report of a denial.
-pub fn claimed_name(certificate: &[u8]) -> Option<String> {
-    NameSource::CommonName
-        .names(&ClientCertificate::read(certificate).ok()?.content)
-        .pop()
 }
 
 /// An open authenticator.
@@ -81,11 +97,12 @@ impl Certificates {
                 "the broker has sent no certificate",
             )));
         }
-        let certificate = ClientCertificate::read(&credentials.cert_pem).map_err(|why| foreign(&why))?;
-        let (now, fingerprint) = (self.context.clock.now(), hex::encode(Sha256::digest(&certificate.der)));
+        let sent = SentCertificates::read(&credentials.cert_pem).map_err(|why| foreign(&why))?;
+        let now = self.context.clock.now();
+        let fingerprint = &sent.own.fingerprint;
         let (chain, id, users) = (&*self.key.chain, &*self.key.id, &*self.context.users);
 
-        let names = self.name_from.names(&certificate.content);
+        let names = self.name_from.names(&sent.own.x509);
         let proven = names
             .iter()
             .find(|name| **name == credentials.username)
@@ -94,11 +111,12 @@ impl Certificates {
         let user = name.and_then(|name| name.find(users, chain, id));
         let pin = user
             .as_deref()
-            .map_or(Pin::None, |user| Pin::of(user, &fingerprint, now));
-        if !matches!(pin, Pin::Matches { .. }) {
-            self.trust.check_issuer(&certificate, now).map_err(foreign)?;
+            .map_or(Pin::None, |user| Pin::of(user, fingerprint, now));
+        if matches!(pin, Pin::Matches { .. }) {
+            self.trust.check_pinned(&sent, now)?;
+        } else {
+            self.trust.check(&sent, now)?;
         }
-        self.trust.check_status(&certificate, now).map_err(Verdict::Deny)?;
 
         let (Some(proven), Some(name)) = (proven, name) else {
             return Err(deny(
@@ -142,7 +160,7 @@ impl Certificates {
                 )
             }
         };
-        identity.expire_at = identity.expire_at.into_iter().chain([certificate.end()]).min();
+        identity.expire_at = identity.expire_at.into_iter().chain([sent.own.end]).min();
         (identity.subject, identity.is_named_by_subject) = (Some(proven.clone()), true);
         Ok(Box::new(identity))
     }
@@ -206,9 +224,13 @@ impl Provider for Certificates {
 
     fn health(&self) -> Health {
         Health {
-            error: self.trust.warning(self.context.clock.now()).unwrap_or_default(),
+            error: self.trust.warnings(self.context.clock.now()).join("; "),
             ..Health::connected(self.opened)
         }
+    }
+
+    fn authorities(&self) -> Vec<TrustedAuthority> {
+        self.trust.authorities()
     }
 
     /// Only computing takes time here.

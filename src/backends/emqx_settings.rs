@@ -24,6 +24,7 @@ const OWN_SETTINGS: &[&str] = &[
     "cache",
     "client_attrs_field",
     "client_id_is_username",
+    "crl_grace_period",
     "crlfile",
     "expire_at_field",
     "health_check",

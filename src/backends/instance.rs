@@ -22,7 +22,8 @@ use super::secrets::NamedSecrets;
 use super::tenants::confine;
 use crate::auth::{
     AuthenticatorKey, AuthenticatorRecord, BackendUsage, BoxFuture, ClientIdentity, Credentials, Health, LookupName,
-    NameKind, Provider, ProviderError, ProviderStatus, Reason, StepLimit, Timestamp, UserPresence, Verdict,
+    NameKind, Provider, ProviderError, ProviderStatus, Reason, StepLimit, Timestamp, TrustedAuthority, UserPresence,
+    Verdict,
 };
 use crate::fields::Violation;
 
@@ -311,6 +312,12 @@ impl Provider for Instance {
             .map_or(UserPresence::Remote, |provider| provider.presence(name))
     }
 
+    fn authorities(&self) -> Vec<TrustedAuthority> {
+        self.provider()
+            .map(|provider| provider.authorities())
+            .unwrap_or_default()
+    }
+
     /// True until the authenticator is open, so that no method gets a client past it.
     fn supports(&self, auth_method: &str) -> bool {
         self.provider().is_none_or(|provider| provider.supports(auth_method))
@@ -320,11 +327,11 @@ impl Provider for Instance {
         let (status, error) = match self.opened.get() {
             Some(Ok(opened)) => {
                 let mut health = opened.failed.health(opened.provider.health());
-                if health.error.is_empty() {
-                    health
-                        .error
-                        .clone_from(&self.outdated.lock().unwrap_or_else(PoisonError::into_inner));
+                let outdated = self.outdated.lock().unwrap_or_else(PoisonError::into_inner);
+                if !health.error.is_empty() && !outdated.is_empty() {
+                    health.error.push_str("; ");
                 }
+                health.error.push_str(&outdated);
                 return health;
             }
             None => (ProviderStatus::Connecting, String::new()),

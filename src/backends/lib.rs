@@ -55,7 +55,7 @@ pub use self::acl::{rules as read_rules, rules_to_json};
 pub use self::backend::Context;
 pub use self::builtin::{Bootstrap, bootstrap_of};
 pub use self::catalog::{BackendInfo, check, check_precondition, kind, kinds, user_source};
-pub use self::certificate::claimed_name;
+pub use self::certificate::{certificate_names_user, claimed_name, fill_certificate_names};
 pub use self::credential_cache::CredentialCache;
 pub use self::egress::receivers;
 pub use self::guesses::{

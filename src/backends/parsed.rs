@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::backend::BackendSettings;
 use super::{catalog, egress, secrets, timeouts, unfilled};
 use crate::auth::AuthenticatorRecord;
 use crate::fields::Violation;
@@ -28,7 +29,14 @@ impl ParsedSettings {
     /// Checks the settings that an operator has sent, and fills in their defaults. Returns all violations.
     pub fn new(mechanism: &str, backend: &str, given: &Value) -> Result<Self, Vec<Violation>> {
         let (settings, json) = (catalog::find(mechanism, backend)?.check)(given)?;
-        Ok(Self {
+        settings
+            .verify()
+            .map_err(|violation| vec![violation.within("settings")])?;
+        Ok(Self::from_settings(mechanism, backend, &*settings, json))
+    }
+
+    fn from_settings(mechanism: &str, backend: &str, settings: &dyn BackendSettings, json: Value) -> Self {
+        Self {
             mechanism: mechanism.to_owned(),
             backend: backend.to_owned(),
             text: json.to_string(),
@@ -38,19 +46,23 @@ impl ParsedSettings {
             is_remote: settings.is_remote(),
             ties_client_ids: settings.ties_client_ids(),
             since: settings.since(),
-        })
+        }
     }
 
     /// The settings of a stored authenticator. Another version of the program can have stored settings that this one refuses. These
     /// still name their servers and secrets, but have no hash algorithm and are not remote.
     pub fn stored(record: &AuthenticatorRecord) -> Self {
         let json = serde_json::from_str(&record.settings).unwrap_or_default();
-        let parsed = Self::new(&record.mechanism, &record.backend, &json).unwrap_or_else(|_| Self {
-            mechanism: record.mechanism.clone(),
-            backend: record.backend.clone(),
-            json,
-            ..Self::default()
-        });
+        let checked = catalog::find(&record.mechanism, &record.backend).and_then(|kind| (kind.check)(&json));
+        let parsed = match checked {
+            Ok((settings, json)) => Self::from_settings(&record.mechanism, &record.backend, &*settings, json),
+            Err(_) => Self {
+                mechanism: record.mechanism.clone(),
+                backend: record.backend.clone(),
+                json,
+                ..Self::default()
+            },
+        };
         let text = record.settings.clone();
         Self { text, ..parsed }
     }

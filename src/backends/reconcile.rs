@@ -15,7 +15,7 @@ use super::secrets::{doubtful_passwords, unfilled_source};
 use super::{catalog, jwt};
 use crate::auth::{
     AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, AuthenticatorReport, Chain, Clock, Health, Link,
-    LiveChains, LoginMetrics, OnFailure, Provider, ProviderError, ProviderStatus,
+    LiveChains, LoginMetrics, OnFailure, Provider, ProviderError, ProviderStatus, TrustedAuthority,
 };
 use crate::tasks::run_blocking;
 
@@ -184,6 +184,17 @@ impl Reconciler {
             key: entry.record.key,
         };
         running.into_iter().map(report).collect()
+    }
+
+    /// The CAs that an authenticator trusts on this node. The list is empty until the authenticator is open.
+    pub fn authorities(&self, key: &AuthenticatorKey) -> Vec<TrustedAuthority> {
+        self.catch_up();
+        let instance = self
+            .running()
+            .iter()
+            .find(|entry| entry.record.key == *key)
+            .map(|entry| Arc::clone(&entry.instance));
+        instance.map(|instance| instance.authorities()).unwrap_or_default()
     }
 
     /// The metrics of all authenticators on this node.

@@ -1,20 +1,24 @@
 //! Settings of the certificate authenticator.
 
 use std::path::Path;
+use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use x509_cert::Certificate;
-use x509_cert::ext::pkix::SubjectAltName;
-use x509_cert::ext::pkix::name::GeneralName;
 
+use super::authorities::Authorities;
+use super::encoding::{LIST_LABEL, TRUSTED_LABEL, sections};
+use super::names::NameSource;
+use super::revocation::RevocationLists;
 use super::trust::Trust;
 use crate::auth::{Secret, UserKind, UserSource};
-use crate::fields::{Fields, Violation, marked};
+use crate::fields::{BoundedDuration, Fields, KEEPS_SECRETS, Violation, marked};
 use crate::namespaces::{check_separator, separator};
 use crate::secrets::SecretSource;
-use crate::ssl::certificate::common_name;
 use crate::text::{MAX_PEM_BYTES, PemKind, repair_pem};
+
+const YEAR_MILLIS: u64 = 365 * 86_400_000;
+const DEFAULT_GRACE_PERIOD: Duration = Duration::from_millis(YEAR_MILLIS);
 
 /// # Client certificate
 /// Checks the certificate that the client has shown to the broker.
@@ -22,6 +26,8 @@ use crate::text::{MAX_PEM_BYTES, PemKind, repair_pem};
 #[serde(default)]
 #[schemars(
     transform = marked("x-lines", &["cacertfile", "crlfile"]),
+    transform = marked("x-former-secret", &["cacertfile", "crlfile"]),
+    transform = marked(KEEPS_SECRETS, &["cacertfile", "crlfile"]),
     extend(
         "x-summary" = "From your CA, or pinned",
         "x-basic" = ["cacertfile", "name_from", "require_user"],
@@ -30,11 +36,17 @@ use crate::text::{MAX_PEM_BYTES, PemKind, repair_pem};
 )]
 pub(crate) struct CertificateSettings {
     /// # CA certificates
-    /// PEM, with the intermediate CAs. Empty: only pinned certificates are admitted.
+    /// PEM text or `file:NAME`, with the intermediate CAs. Empty: only pinned certificates are admitted.
+    #[schemars(with = "String")]
     cacertfile: SecretSource,
     /// # Revocation lists
-    /// PEM, signed by these CAs. A named file is read again when it changes.
+    /// PEM text or `file:NAME`, signed by these CAs. A file is read again when it changes.
+    #[schemars(with = "String")]
     crlfile: SecretSource,
+    /// # Grace period
+    /// How long a revocation list admits clients after its update was due. Default: `365d`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    crl_grace_period: Option<BoundedDuration<0, { 100 * YEAR_MILLIS }>>,
     /// # Name
     /// The part of the certificate that names the user.
     pub(super) name_from: NameSource,
@@ -51,6 +63,7 @@ impl Default for CertificateSettings {
         Self {
             cacertfile: SecretSource::default(),
             crlfile: SecretSource::default(),
+            crl_grace_period: None,
             name_from: NameSource::default(),
             require_user: true,
             namespace_separator: String::new(),
@@ -58,60 +71,11 @@ impl Default for CertificateSettings {
     }
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-#[schemars(extend("x-labels" = {"common_name": "Common name", "dns": "DNS name", "email": "Email address", "uri": "URI"}))]
-pub(super) enum NameSource {
-    #[default]
-    CommonName,
-    Dns,
-    Email,
-    Uri,
-}
-
-impl NameSource {
-    pub(super) const fn label(self) -> &'static str {
-        match self {
-            Self::CommonName => "common name",
-            Self::Dns => "DNS name",
-            Self::Email => "email address",
-            Self::Uri => "URI",
-        }
-    }
-
-    /// Leaves out names with control characters, with which one name could pass for another.
-    pub(super) fn names(self, certificate: &Certificate) -> Vec<String> {
-        let content = &certificate.tbs_certificate;
-        let alternatives = content
-            .get::<SubjectAltName>()
-            .ok()
-            .flatten()
-            .map(|(_, names)| names.0)
-            .unwrap_or_default();
-        let mut names: Vec<_> = alternatives
-            .iter()
-            .filter_map(|name| match (self, name) {
-                (Self::Dns, GeneralName::DnsName(text))
-                | (Self::Email, GeneralName::Rfc822Name(text))
-                | (Self::Uri, GeneralName::UniformResourceIdentifier(text)) => Some(text.to_string()),
-                _ => None,
-            })
-            .collect();
-        names.extend(
-            common_name(&content.subject)
-                .filter(|_| self == Self::CommonName)
-                .map(str::to_owned),
-        );
-        names.retain(|name| !name.is_empty() && !name.contains(char::is_control));
-        names
-    }
-}
-
 impl Fields for CertificateSettings {
     fn check(&mut self, violations: &mut Vec<Violation>) {
         violations.extend(check_separator(&self.namespace_separator));
         for (name, source, kind) in [
-            ("cacertfile", &mut self.cacertfile, PemKind::Certificates),
+            ("cacertfile", &mut self.cacertfile, PemKind::Authorities),
             ("crlfile", &mut self.crlfile, PemKind::RevocationLists),
         ] {
             // Forms change line breaks. That must not count as a change.
@@ -134,9 +98,6 @@ impl Fields for CertificateSettings {
                 "is required with revocation lists, and if no user is required",
             ));
         }
-        if violations.is_empty() && self.cacertfile.value().is_some() && self.crlfile.value().is_some() {
-            violations.extend(self.trust(Path::new("")).err());
-        }
     }
 }
 
@@ -150,20 +111,47 @@ impl CertificateSettings {
         }
     }
 
+    /// A setting that the nodes of 0.2.0 would refuse or misread.
+    pub(super) fn needs_version_3(&self) -> Option<&'static str> {
+        if self.name_from == NameSource::SerialNumber {
+            return Some("name_from");
+        }
+        if self.crl_grace_period.is_some() {
+            return Some("crl_grace_period");
+        }
+        let authorities = String::from_utf8_lossy(self.cacertfile.value()?.expose());
+        if authorities.contains(LIST_LABEL) || authorities.contains(TRUSTED_LABEL) {
+            return Some("cacertfile");
+        }
+        None
+    }
+
+    pub(super) fn names_files(&self) -> bool {
+        self.cacertfile.value().is_none() || self.crlfile.value().is_none()
+    }
+
     /// Reads the named files. Blocking.
     pub(super) fn trust(&self, secrets_dir: &Path) -> Result<Trust, Violation> {
-        let read = |name: &str, source: &SecretSource, kind| -> Result<Vec<Vec<u8>>, Violation> {
-            if source.is_empty() {
-                return Ok(Vec::new());
-            }
-            let saved = source
-                .read(secrets_dir, MAX_PEM_BYTES)
-                .map_err(|why| Violation::new(name, why))?;
-            super::trust::sections(saved.expose(), kind).map_err(|why| Violation::new(name, why))
-        };
-        Trust::new(
-            &read("cacertfile", &self.cacertfile, PemKind::Certificates)?,
-            &read("crlfile", &self.crlfile, PemKind::RevocationLists)?,
-        )
+        let mut certificates = read_sections(&self.cacertfile, PemKind::Authorities, secrets_dir)
+            .map_err(|why| Violation::new("cacertfile", why))?;
+        let mut lists = read_sections(&self.crlfile, PemKind::RevocationLists, secrets_dir)
+            .map_err(|why| Violation::new("crlfile", why))?;
+        let setting_with_lists = if lists.is_empty() { "cacertfile" } else { "crlfile" };
+        // OpenSSL reads lists from the file of the CAs too, so people append them there.
+        lists.extend(certificates.extract_if(.., |section| section.tag() == LIST_LABEL));
+
+        let authorities = Authorities::read(&certificates).map_err(|why| Violation::new("cacertfile", why))?;
+        let grace_period = self.crl_grace_period.map_or(DEFAULT_GRACE_PERIOD, |period| *period);
+        let lists = RevocationLists::read(&lists, &authorities, grace_period)
+            .map_err(|why| Violation::new(setting_with_lists, why))?;
+        Ok(Trust::new(authorities, lists))
     }
+}
+
+fn read_sections(source: &SecretSource, kind: PemKind, secrets_dir: &Path) -> Result<Vec<pem::Pem>, String> {
+    if source.is_empty() {
+        return Ok(Vec::new());
+    }
+    let saved = source.read(secrets_dir, MAX_PEM_BYTES)?;
+    sections(saved.expose(), kind)
 }

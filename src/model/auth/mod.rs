@@ -69,7 +69,7 @@ pub use self::secrets::{ClusterKey, KeyRing, SealingKey, Secret, SharedKeys, wit
 pub use self::settings::{ClusterSettings, NoAuthenticator};
 pub use self::shared_cache::{CachePage, CachePages, CacheTag, SharedCache};
 pub use self::standing::{GuessRefusal, Standing};
-pub use self::status::{AuthenticatorReport, BackendUsage, CacheUsage, Health, ProviderStatus};
+pub use self::status::{AuthenticatorReport, BackendUsage, CacheUsage, Health, ProviderStatus, TrustedAuthority};
 pub use self::testing::TestClock;
 pub use self::topic::{covers, overlaps};
 pub use self::trace::{LoginTrace, Phase, PhaseTimer, StepTimes};

@@ -15,7 +15,7 @@ use super::rule::{AclRule, ClientNames};
 use super::rule_set::groups_in;
 use super::secrets::Secret;
 use super::standing::Standing;
-use super::status::{BackendUsage, Health};
+use super::status::{BackendUsage, Health, TrustedAuthority};
 use super::trace::LoginTrace;
 use super::user_fields::UserRecord;
 use super::user_history::LastLogin;
@@ -99,6 +99,11 @@ pub trait Provider: Send + Sync {
     }
 
     fn health(&self) -> Health;
+
+    /// The CAs whose client certificates this authenticator admits.
+    fn authorities(&self) -> Vec<TrustedAuthority> {
+        Vec::new()
+    }
 
     /// Checks what is too intrusive for regular probes. Runs only when an operator tests the settings.
     fn test(&self) -> BoxFuture<'_, Result<(), ProviderError>> {

@@ -25,6 +25,16 @@ impl ProviderStatus {
     }
 }
 
+/// A CA whose client certificates an authenticator admits.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TrustedAuthority {
+    pub subject: String,
+    /// `None` if the certificate has no end.
+    pub expires_at: Option<Timestamp>,
+    /// The fingerprint of the CA's certificate, in hexadecimal digits.
+    pub sha256: String,
+}
+
 /// The state of an authenticator's backend on this node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "SentHealth", into = "SentHealth")]

@@ -21,6 +21,8 @@ const ENCODED_BEGIN: &str = "LS0tLS1CRUdJT";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PemKind {
     Certificates,
+    /// The CAs of clients, as OpenSSL reads them: also with trust settings, and with revocation lists.
+    Authorities,
     PrivateKey,
     /// Public keys or certificates.
     PublicKeys,
@@ -32,6 +34,7 @@ impl PemKind {
     const fn labels(self) -> &'static [&'static str] {
         match self {
             Self::Certificates => &["CERTIFICATE"],
+            Self::Authorities => &["CERTIFICATE", "TRUSTED CERTIFICATE", "X509 CRL"],
             Self::PrivateKey => &["PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY"],
             Self::PublicKeys => &["PUBLIC KEY", "RSA PUBLIC KEY", "CERTIFICATE"],
             Self::RevocationLists => &["X509 CRL"],
@@ -44,7 +47,7 @@ impl PemKind {
 
     const fn openssl_command(self) -> &'static str {
         match self {
-            Self::Certificates => "x509",
+            Self::Certificates | Self::Authorities => "x509",
             Self::PrivateKey => "pkey",
             Self::PublicKeys => "pkey -pubin",
             Self::RevocationLists => "crl",

@@ -1,7 +1,7 @@
 //! Hides the secrets among the settings of an authenticator, and restores them when the hidden settings are sent back.
 //!
 //! The schema marks what is hidden. `x-secret`: from everyone. `x-mask`: from viewers, the constants in the whole text (`constants`) or
-//! in the query of a URL (`query`).
+//! in the query of a URL (`query`). `x-former-secret` hides nothing, but the dumps of earlier releases have `******` for such a value.
 
 use serde_json::{Map, Value};
 
@@ -21,6 +21,7 @@ enum HiddenPart {
     Whole,
     Constants,
     Query,
+    Nothing,
 }
 
 impl HiddenPart {
@@ -31,6 +32,9 @@ impl HiddenPart {
             let is_name = is_marked(schema, "x-nameable") && value.as_str().is_some_and(backends::names_a_secret);
             return (!is_name).then_some(Self::Whole);
         }
+        if is_marked(schema, "x-former-secret") {
+            return Some(Self::Nothing);
+        }
         match schema.get("x-mask")?.as_str()? {
             "query" => Some(Self::Query),
             _ => Some(Self::Constants),
@@ -40,6 +44,7 @@ impl HiddenPart {
     fn apply(self, value: &Value) -> Value {
         match (self, value.as_str()) {
             _ if value.is_null() => Value::Null,
+            (Self::Nothing, _) => value.clone(),
             (Self::Constants, Some(text)) => mask_constants(text).into(),
             (Self::Query, Some(text)) => mask_query(text).into(),
             _ => HIDDEN.into(),
@@ -49,7 +54,7 @@ impl HiddenPart {
     /// Whether the value, as it was sent, is hidden by this mask.
     fn hides(self, value: &Value) -> bool {
         match self {
-            Self::Whole => value == HIDDEN,
+            Self::Whole | Self::Nothing => value == HIDDEN,
             Self::Constants | Self::Query => value.as_str().is_some_and(|text| text.contains(HIDDEN)),
         }
     }
@@ -104,6 +109,10 @@ pub(crate) fn check_settings(
         }
         let name = name_in_sentence(hidden.schema);
         let why = match hidden.other.filter(|stored| !stored.is_null()) {
+            Some(stored) if hidden.mask == HiddenPart::Nothing => {
+                *hidden.value = stored.clone();
+                return;
+            }
             Some(stored) if hidden.mask == HiddenPart::Whole || hidden.mask.apply(stored) == *hidden.value => {
                 *hidden.value = stored.clone();
                 restored.push((hidden.path.to_owned(), name));
