@@ -114,11 +114,33 @@ fn is_yes(answer: &str) -> bool {
 
 /// The DER of the first certificate in a file.
 pub(super) fn read_certificate(file: &Path) -> anyhow::Result<Vec<u8>> {
+    Ok(read_certificates(file)?.first)
+}
+
+/// The certificate of a client as a broker would pass it: alone as DER, or as PEM if intermediate CAs follow it.
+pub(super) fn read_certificate_chain(file: &Path) -> anyhow::Result<Vec<u8>> {
+    let certificates = read_certificates(file)?;
+    Ok(certificates.chain.map_or(certificates.first, String::into_bytes))
+}
+
+struct CertificateFile {
+    /// The first certificate, as DER.
+    first: Vec<u8>,
+    /// All certificates as PEM, if there are several.
+    chain: Option<String>,
+}
+
+fn read_certificates(file: &Path) -> anyhow::Result<CertificateFile> {
     let bytes = std::fs::File::open(file)
         .and_then(|opened| text::read_limited(opened, text::MAX_PEM_BYTES))
         .with_context(|| cannot_read(file))?;
     let pem = match text::repair_pem(&bytes, PemKind::Certificates) {
-        Err(text::PemError::Der(_)) => return Ok(bytes.to_vec()),
+        Err(text::PemError::Der(_)) => {
+            return Ok(CertificateFile {
+                first: bytes.to_vec(),
+                chain: None,
+            });
+        }
         pem => pem.map_err(|error| anyhow!("`{}` {error}", shown_path(file)))?,
     };
     let digits: String = pem
@@ -126,7 +148,13 @@ pub(super) fn read_certificate(file: &Path) -> anyhow::Result<Vec<u8>> {
         .skip(1)
         .take_while(|line| !line.starts_with("-----"))
         .collect();
-    base64::Engine::decode(&base64::engine::general_purpose::STANDARD, digits).with_context(|| cannot_read(file))
+    let first = base64::Engine::decode(&base64::engine::general_purpose::STANDARD, digits)
+        .with_context(|| cannot_read(file))?;
+    let has_several = pem.matches("-----BEGIN ").count() > 1;
+    Ok(CertificateFile {
+        first,
+        chain: has_several.then(|| pem.to_string()),
+    })
 }
 
 #[cfg(test)]

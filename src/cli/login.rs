@@ -84,7 +84,7 @@ pub(super) async fn run(mut options: LoginOptions, global: &GlobalOptions) -> an
     let certificate = options
         .certificate
         .as_deref()
-        .map(input::read_certificate)
+        .map(input::read_certificate_chain)
         .transpose()?;
     options.no_password |= certificate.is_some() && !options.password_stdin && !options.token_stdin;
     let password = if options.no_password {

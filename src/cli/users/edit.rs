@@ -307,10 +307,9 @@ impl UserChanges {
 /// Empty without a file.
 pub(super) fn fingerprint(certificate: Option<&Path>, name: &str) -> anyhow::Result<String> {
     let der = certificate.map(input::read_certificate).transpose()?;
-    // Whichever field the authenticator reads, the name is in these bytes.
     if der
         .as_ref()
-        .is_some_and(|der| !String::from_utf8_lossy(der).contains(name))
+        .is_some_and(|der| !crate::admin::certificate_names_user(der, name))
     {
         warn(&[format!(
             "the first certificate in the file does not name `{name}`, so it cannot log in as this user"

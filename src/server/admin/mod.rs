@@ -77,7 +77,8 @@ pub use self::view::ClusterView;
 pub use self::rules::{ChainRulesPatch, check_chain_rules, check_rules};
 pub use crate::auth::default_id;
 pub use crate::backends::{
-    BackendInfo, HIDDEN, LimitedAddress, NameLock, ParsedSettings, check_precondition, kind, kinds, receivers,
+    BackendInfo, HIDDEN, LimitedAddress, NameLock, ParsedSettings, certificate_names_user, check_precondition, kind,
+    kinds, receivers,
 };
 pub use crate::cluster::{ImportReport, ImportState, NodeStatus};
 pub use crate::fields::Violation;

@@ -3,7 +3,7 @@
 use super::service::LoginError;
 use crate::auth::{Access, Credentials};
 use crate::auth::{NAMESPACE_ATTRIBUTE, RequestedNamespace};
-use crate::backends::Violation;
+use crate::backends::{Violation, fill_certificate_names};
 use crate::cluster::ReadRequirement;
 use crate::permissions::{Asker, LaterQuestions, PastLogin};
 use std::sync::Arc;
@@ -53,6 +53,13 @@ pub struct LoginRequest {
 }
 
 impl LoginRequest {
+    /// Most brokers pass only the certificate. The names in it have the same limits as those that a broker sends.
+    pub(super) fn fill_certificate_names(&mut self) {
+        if self.credentials.cert_pem.len() <= MAX_CERTIFICATE_BYTES {
+            fill_certificate_names(&mut self.credentials);
+        }
+    }
+
     /// Takes the namespace of the API key, or else that of the request, or else the attribute in which EMQX has it.
     pub(super) fn choose_namespace(&mut self) -> Result<(), LoginError> {
         let Credentials {

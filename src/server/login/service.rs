@@ -124,6 +124,7 @@ impl LoginService {
     /// Checks the request and the freshness of this node. Returns the chain that decides.
     pub(super) async fn admit(&self, request: &mut LoginRequest) -> Result<(Arc<Chain>, Freshness), LoginError> {
         let mut violations = std::mem::take(&mut request.violations);
+        request.fill_certificate_names();
         violations.extend(check_limits(&request.credentials));
         violations.extend(check_accesses(&request.accesses));
         if !violations.is_empty() {
