@@ -291,6 +291,7 @@ impl Node {
         let has_adapters = !settings.adapters.listen.is_empty() || !settings.adapters.nats.servers.is_empty();
         let admin =
             admin.with_adapter_timeout(has_adapters.then(|| Duration::from_millis(settings.adapters.timeout_ms)));
+        let admin = admin.with_reconciler(&login.authenticators);
         let background = background::start(settings, &admin, &login, &audit, upgrader, nats);
         let mut node = Self {
             audit,

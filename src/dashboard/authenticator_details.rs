@@ -8,10 +8,10 @@ pub(super) use super::backend_status::AuthenticatorDetails;
 use super::live::LiveParts;
 use super::page::{DashboardPage, Section};
 use super::request::Session;
-use super::ui::{Button, link_unless, menu, with_code};
+use super::ui::{Button, link_unless, menu, table, with_code};
 use super::{format, urls};
 use crate::admin::{AdminError, ClusterView, op};
-use crate::auth::{AuthenticatorKey, UserOwner};
+use crate::auth::{AuthenticatorKey, TrustedAuthority, UserOwner};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Tab {
@@ -33,6 +33,19 @@ fn load(admin: &ClusterView, key: &AuthenticatorKey) -> Result<AuthenticatorDeta
         view: admin.authenticator(key)?,
         status: admin.authenticator_status(key)?,
     })
+}
+
+fn authority_table(authorities: &[TrustedAuthority]) -> Markup {
+    let rows = html! {
+        @for authority in authorities {
+            tr {
+                th scope="row" { (authority.subject) }
+                td { @if let Some(end) = authority.expires_at { (format::date_time(end)) } @else { "Never" } }
+                td { code title=(authority.sha256) { (format!("{:.16}…", authority.sha256)) } }
+            }
+        }
+    };
+    table("Trusted CAs", &["Trusted CA", "Expires", "SHA-256"], &rows)
 }
 
 impl Session {
@@ -123,7 +136,11 @@ impl AuthenticatorDetails {
             return self.user_page(session, &self.owner(), title, body);
         }
         let why_disabled = session.why_disabled(op::UpdateAuthenticator);
-        let body = html! { (self.tabs(tab)) (body) };
+        let body = html! {
+            (self.tabs(tab))
+            @if tab != Tab::Changes && !self.view.authorities.is_empty() { (authority_table(&self.view.authorities)) }
+            (body)
+        };
         let items = html! {
             form method="post" action=(url("/reset")) { (Button::new("Reset counters").disabled(why_disabled)) }
             (link_unless(&url("/purge"), "Clear cache…", why_disabled))

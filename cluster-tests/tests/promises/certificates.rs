@@ -41,6 +41,7 @@ ca -gencrl -out list.crl
 ca -revoke branch.crt
 ca -gencrl -out later.crl
 cat ca.crt other-ca.crt >both.crt
+cat below-branch.crt branch.crt >chain.crt
 openssl x509 -in ada.crt -outform der -out ada.der
 "#;
 
@@ -289,5 +290,77 @@ async fn commands_and_receipts_name_the_other_database_that_has_a_user() -> Resu
         several.contains("refuses them in `password_based:built_in_database`"),
         "{several}"
     );
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn conditions_see_the_names_in_a_certificate_that_comes_with_its_intermediate() -> Result<()> {
+    let cluster = Cluster::start(node_binary!(), 1).await?;
+    let shell = Shell::new(&cluster, 1)?;
+    let files = Certificates::create(&shell).await?;
+    let only_root = json!({
+        "precondition": "clientid == cert_common_name && cert_subject == 'CN=ada'",
+        "settings": {"cacertfile": files.read("ca.crt")?},
+    });
+    shell
+        .text(&format!("authenticator update certificate -f - <<< {only_root}"))
+        .await?;
+
+    let log_in = async |file: &str, client_id: &str| {
+        shell
+            .login(&format!("--certificate {} --client-id {client_id}", files.path(file)))
+            .await
+    };
+    assert_eq!(log_in("ada.crt", "ada").await?, "ALLOW");
+    assert_ne!(log_in("ada.crt", "bob").await?, "ALLOW");
+    assert_eq!(log_in("chain.crt", "ada").await?, "ALLOW");
+    assert_ne!(log_in("below-branch.crt", "ada").await?, "ALLOW");
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_cas_are_shown_and_dumped_and_doctor_announces_their_end() -> Result<()> {
+    let cluster = Cluster::start(node_binary!(), 1).await?;
+    let shell = Shell::new(&cluster, 1)?;
+    let files = Certificates::create(&shell).await?;
+    let shown = wait_for("the CAs of the open authenticator", async || {
+        let shown = shell.json("authenticator get certificate").await?;
+        Ok((shown["authorities"][0]["subject"] == "CN=fleet").then_some(shown))
+    })
+    .await?;
+    assert!(shown["authorities"][1]["expiresAt"].is_string(), "{shown}");
+    wait_for("the warning of doctor", async || {
+        let findings = String::from_utf8(shell.run("doctor").await?.stdout)?;
+        Ok(findings.contains("the CA `branch` expires at").then_some(()))
+    })
+    .await?;
+
+    // What `get` prints can be sent back, and so can the hidden values in the dumps of 0.2.0.
+    let hidden = json!({"settings": {"cacertfile": "******", "crlfile": "******", "require_user": false}});
+    for file in [shown, hidden] {
+        shell
+            .text(&format!("authenticator update certificate -f - <<< {file}"))
+            .await?;
+    }
+
+    shell.text(&format!("dump --out {}", files.path("dump"))).await?;
+    let second_cluster = Cluster::start(node_binary!(), 1).await?;
+    let second = Shell::new(&second_cluster, 1)?;
+    second
+        .text(&format!("apply -f {} --overwrite --yes", files.path("dump")))
+        .await?;
+    assert_eq!(
+        second
+            .login(&format!("--certificate {}", files.path("stranger.crt")))
+            .await?,
+        "ALLOW"
+    );
+    assert_ne!(
+        second
+            .login(&format!("--certificate {}", files.path("revoked.crt")))
+            .await?,
+        "ALLOW"
+    );
+    second_cluster.passed()?;
     cluster.passed()
 }

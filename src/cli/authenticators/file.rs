@@ -82,7 +82,9 @@ impl AuthenticatorFile {
                 "timeout"
             }
             // `authenticator get --output json` prints them, but they cannot be changed.
-            "revision" | "updated_at" | "updatedAt" | "updated_by" | "updatedBy" | "warnings" => return Ok(()),
+            "revision" | "updated_at" | "updatedAt" | "updated_by" | "updatedBy" | "warnings" | "authorities" => {
+                return Ok(());
+            }
             "settings" => {
                 let Value::Object(fields) = value else {
                     return Err("must be an object".to_owned());

@@ -10,6 +10,7 @@ use crate::cli::output::{Column, brief, details, fields, list, normalize, span, 
 use crate::wire::pb::v1::{
     Authenticator, AuthenticatorStatus, Backend, EveryNodeResponse, Latency, ListAuthenticatorsResponse,
     ListBackendsResponse, Metrics, NodeAuthenticatorStatus, NodeOutcome, NodeTest, TestAuthenticatorResponse,
+    TrustedAuthority,
 };
 
 const COLUMNS: &[Column<Authenticator>] = &[
@@ -29,6 +30,10 @@ const DETAIL_COLUMNS: &[Column<Authenticator>] = &[
     ("UPDATED", |authenticator| time(authenticator.updated_at.as_ref())),
     ("UPDATED BY", |authenticator| authenticator.updated_by.clone()),
 ];
+const AUTHORITY_COLUMNS: &[Column<TrustedAuthority>] = &[
+    ("TRUSTED CA", |authority| authority.subject.clone()),
+    ("EXPIRES", |authority| time(authority.expires_at.as_ref())),
+];
 
 pub(super) fn authenticator_list(response: &ListAuthenticatorsResponse) -> String {
     list(&brief(COLUMNS, &["TIMEOUT", "REVISION"]), &response.authenticators)
@@ -42,10 +47,11 @@ pub(super) fn settings_of(authenticator: &Authenticator) -> Value {
 
 /// A terminal shows the settings with the keys that `--set` takes.
 pub(super) fn authenticator_details(authenticator: &Authenticator) -> String {
-    let (head, settings) = (
-        details(&[COLUMNS, DETAIL_COLUMNS].concat(), authenticator),
-        settings_of(authenticator),
-    );
+    let mut head = details(&[COLUMNS, DETAIL_COLUMNS].concat(), authenticator);
+    if !authenticator.authorities.is_empty() {
+        head = format!("{head}\n\n{}", list(AUTHORITY_COLUMNS, &authenticator.authorities));
+    }
+    let settings = settings_of(authenticator);
     let schema = kind(&authenticator.mechanism, &authenticator.backend).map_or(&Value::Null, |kind| &kind.schema);
     match screen().stdout {
         Some(_) => format!("{head}\n\nSettings:\n{}", fields(flatten("", &settings, schema))),
@@ -76,6 +82,9 @@ fn flatten(path: &str, value: &Value, schema: &Value) -> Vec<(String, String)> {
             .zip(items)
             .flat_map(|(at, item): (usize, _)| inner(&at.to_string(), item))
             .collect(),
+        Value::String(text) if text.starts_with("-----BEGIN ") => {
+            vec![(path.to_owned(), "PEM text; `--output json` shows it".to_owned())]
+        }
         other => vec![(path.to_owned(), shown_value(other, schema))],
     }
 }

@@ -1,7 +1,7 @@
 //! The handle on all administrative operations, and how they read and write.
 
 use std::collections::{BTreeSet, HashSet};
-use std::sync::{Arc, Mutex, RwLock};
+use std::sync::{Arc, Mutex, RwLock, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
@@ -16,7 +16,7 @@ use crate::admin::users::export::MAX_EXPORTS;
 use crate::admin::users::import::ImportJobs;
 use crate::audit::{self, AuditLog};
 use crate::auth::{AuthenticatorRecord, BoxFuture, Clock, KeyRing as _, KeyScope, Secret, SharedKeys};
-use crate::backends::GuessLimiter;
+use crate::backends::{GuessLimiter, Reconciler};
 use crate::cluster::{Cluster, ReadRequirement, TypedRequest};
 use crate::hash::{Algorithm, Hasher};
 pub(crate) use crate::store::WriteOptions;
@@ -90,6 +90,8 @@ pub struct Admin {
     dashboard_url: Arc<str>,
     /// The longest time for a decision that a broker or proxy asks for. `None` without adapters.
     pub(crate) adapter_timeout: Option<Duration>,
+    /// The authenticators that run on this node.
+    pub(crate) reconciler: Weak<Reconciler>,
 }
 
 impl Admin {
@@ -120,7 +122,15 @@ impl Admin {
             first_admin: Arc::new(first_admin),
             dashboard_url: dashboard_url.into(),
             adapter_timeout: None,
+            reconciler: Weak::new(),
         }
+    }
+
+    /// Lets operators see what the running authenticators have loaded.
+    #[must_use]
+    pub fn with_reconciler(mut self, reconciler: &Arc<Reconciler>) -> Self {
+        self.reconciler = Arc::downgrade(reconciler);
+        self
     }
 
     /// Authenticators with a longer timeout get a warning.

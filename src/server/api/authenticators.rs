@@ -13,7 +13,7 @@ use crate::admin::{
     ChainName, CommonStatus, ListPage, NodeAuthenticatorStatus, NodeResult, NodeTest, Position, Violation,
     authenticator_key, chain_or_global, kinds, op,
 };
-use crate::auth::{ChainRules, MetricsSnapshot, OnFailure, ProviderStatus};
+use crate::auth::{ChainRules, MetricsSnapshot, OnFailure, ProviderStatus, TrustedAuthority};
 use crate::wire::pb::v1 as pb;
 use crate::wire::pb::v1::authenticator::OnFailure as PbOnFailure;
 use crate::wire::pb::v1::authenticator_status::Status as PbStatus;
@@ -212,7 +212,12 @@ fn list(views: Vec<AuthenticatorView>, next_page_token: String) -> pb::ListAuthe
 }
 
 pub(super) fn authenticator(view: AuthenticatorView) -> pb::Authenticator {
-    let AuthenticatorView { record, warnings, .. } = view;
+    let AuthenticatorView {
+        record,
+        warnings,
+        authorities,
+        ..
+    } = view;
     let on_failure = match record.on_failure {
         OnFailure::Next => PbOnFailure::Next,
         OnFailure::Deny => PbOnFailure::Deny,
@@ -233,6 +238,15 @@ pub(super) fn authenticator(view: AuthenticatorView) -> pb::Authenticator {
         updated_at: known_timestamp(record.updated_at),
         updated_by: record.updated_by,
         warnings,
+        authorities: authorities.into_iter().map(authority).collect(),
+    }
+}
+
+fn authority(authority: TrustedAuthority) -> pb::TrustedAuthority {
+    pb::TrustedAuthority {
+        subject: authority.subject,
+        expires_at: authority.expires_at.and_then(known_timestamp),
+        sha256: authority.sha256,
     }
 }
 

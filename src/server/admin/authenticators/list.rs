@@ -4,7 +4,7 @@ use crate::admin::authenticators::chains::chain_or_global;
 use crate::admin::authenticators::secrets::{hide, schema_of};
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, WriteOptions, already_applied};
-use crate::auth::{AuthenticatorFeed as _, AuthenticatorKey, AuthenticatorRecord, GLOBAL_CHAIN};
+use crate::auth::{AuthenticatorFeed as _, AuthenticatorKey, AuthenticatorRecord, GLOBAL_CHAIN, TrustedAuthority};
 use crate::backends::{self, ParsedSettings};
 use crate::store::{Outcome, Reply, Role};
 
@@ -20,6 +20,8 @@ pub struct AuthenticatorView {
     pub keeps_users: bool,
     /// Whether it connects to a server outside the cluster.
     pub is_external: bool,
+    /// The CAs that it trusts on this node. Lists and the replies to writes leave them out.
+    pub authorities: Vec<TrustedAuthority>,
 }
 
 impl AuthenticatorView {
@@ -44,7 +46,11 @@ impl Admin {
 
     /// One authenticator, as `role` may see it.
     pub(crate) fn authenticator(&self, role: Role, key: &AuthenticatorKey) -> Result<AuthenticatorView, AdminError> {
-        Ok(self.authenticator_view(self.authenticator_record(key)?, role))
+        let mut view = self.authenticator_view(self.authenticator_record(key)?, role);
+        if let Some(reconciler) = self.reconciler.upgrade() {
+            view.authorities = reconciler.authorities(key);
+        }
+        Ok(view)
     }
 
     /// The stored authenticator with its secrets.
@@ -92,6 +98,7 @@ impl Admin {
             title: backends::kind(&record.mechanism, &record.backend).map_or("Unknown backend", |kind| kind.title),
             keeps_users: parsed.password_algorithm().is_some(),
             is_external: parsed.is_remote(),
+            authorities: Vec::new(),
             record: AuthenticatorRecord { settings, ..record },
             warnings,
         }

@@ -81,7 +81,12 @@ impl<'a> BackendCheck<'a> {
                 let advice = format!("Logins with {name} are failing on {nodes}. Check its settings and its backend.");
                 Some(Finding::new(Severity::Failure, "backend", &about, found, advice))
             } else if !error.is_empty() {
-                let advice = format!("{name} works, but reports a problem. Check its backend.");
+                let source = if self.is_external {
+                    "its backend"
+                } else {
+                    "its settings and the files that they name"
+                };
+                let advice = format!("{name} works, but reports a problem. Check {source}.");
                 Some(Finding::new(Severity::Warning, "backend", &about, error, advice))
             } else {
                 None
@@ -154,6 +159,7 @@ mod tests {
             id: id.into(),
         };
         let view = AuthenticatorView {
+            authorities: Vec::new(),
             record: AuthenticatorRecord {
                 key,
                 enabled: true,
