@@ -343,7 +343,7 @@ async fn the_cas_are_shown_and_dumped_and_doctor_announces_their_end() -> Result
             .await?;
     }
 
-    shell.text(&format!("dump --out {}", files.path("dump"))).await?;
+    shell.text(&format!("dump {}", files.path("dump"))).await?;
     let second_cluster = Cluster::start(node_binary!(), 1).await?;
     let second = Shell::new(&second_cluster, 1)?;
     second
