@@ -32,6 +32,7 @@ mod credential_cache;
 mod dev;
 mod doctor;
 mod emqx_paths;
+mod emqx_recordings;
 mod export;
 mod export_round_trip;
 mod fleets;

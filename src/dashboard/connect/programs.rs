@@ -33,7 +33,9 @@ pub(super) static PROGRAMS: [Program; 11] = [
         name: "EMQX",
         adapter: Some(Adapter::Emqx),
         summary: "5 and 6, over HTTP",
-        steps: &["Add to `emqx.conf`, and restart EMQX."],
+        steps: &[
+            "Replace `authentication` and `authorization` in `emqx.conf` with these lines, and restart EMQX. A listener with its own `authentication` keeps using that. If one has `enable_authn = false`, add `require_ticket = \"true\"` to both bodies, which needs EMQX 5.7.",
+        ],
     },
     Program {
         name: "RabbitMQ",

@@ -1,17 +1,22 @@
 //! EMQX: its HTTP authenticator and its HTTP authorizer.
 
+use std::time::Duration;
+
 use axum::extract::Request;
 use serde_json::{Value, json};
 
 use super::call::{AdapterCall, CallError, CallResult, HttpResult};
+use super::emqx_placeholders::{EmqxRequest, remove_unfilled};
 use super::messages::{RequestFields, json_response};
 use crate::auth::{Action, Credentials, LoginOutcome};
 use crate::permissions::LaterQuestions;
 
 /// The client attribute in which EMQX keeps the ticket of a connection.
 const TICKET_ATTRIBUTE: &str = "portcullis";
-/// What versions of EMQX write for a client that does not have this attribute.
-const UNFILLED_TICKETS: [&str; 2] = ["undefined", "${client_attrs.portcullis}"];
+/// Some versions of EMQX write this text for a placeholder without a value.
+const NO_VALUE: &str = "undefined";
+/// EMQX starts a timer for the expiry, and its connection process crashes if that is more than about 290 years away.
+const FARTHEST_EXPIRY: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
 pub(super) async fn serve(mut call: AdapterCall<'_>, endpoint: &str, request: Request) -> HttpResult {
     let result = match endpoint {
@@ -25,7 +30,8 @@ pub(super) async fn serve(mut call: AdapterCall<'_>, endpoint: &str, request: Re
 }
 
 async fn authenticate(call: &mut AdapterCall<'_>, request: Request) -> CallResult<Value> {
-    let sent = RequestFields::read(call, request).await?;
+    let mut sent = RequestFields::read(call, request).await?;
+    remove_unfilled(call, &mut sent, EmqxRequest::Login)?;
     if requires_ticket(&sent)? {
         call.later = LaterQuestions::ByTicket;
     }
@@ -40,6 +46,9 @@ async fn authenticate(call: &mut AdapterCall<'_>, request: Request) -> CallResul
             .client_attrs
             .insert(TICKET_ATTRIBUTE.to_owned(), response.ticket);
     }
+    let expiry = identity
+        .expire_at
+        .filter(|end| *end <= call.login.clock.now().plus(FARTHEST_EXPIRY));
     let new_id = Some(&identity.client_id_override).filter(|id| !id.is_empty());
     let fields = [
         ("result", Some(json!("allow"))),
@@ -50,7 +59,7 @@ async fn authenticate(call: &mut AdapterCall<'_>, request: Request) -> CallResul
             "client_attrs",
             (!identity.client_attrs.is_empty()).then(|| json!(identity.client_attrs)),
         ),
-        ("expire_at", identity.expire_at.map(|end| json!(end.0.div_ceil(1000)))),
+        ("expire_at", expiry.map(|end| json!(end.0.div_ceil(1000)))),
         ("clientid_override", new_id.map(|id| json!(id))),
     ];
     Ok(fields
@@ -60,7 +69,8 @@ async fn authenticate(call: &mut AdapterCall<'_>, request: Request) -> CallResul
 }
 
 async fn authorize(call: &mut AdapterCall<'_>, request: Request) -> CallResult<Value> {
-    let fields = RequestFields::read(call, request).await?;
+    let mut fields = RequestFields::read(call, request).await?;
+    remove_unfilled(call, &mut fields, EmqxRequest::Topic)?;
     // `access` is the older form of `action`.
     let action = match (fields.text(&["action"])?, fields.parsed("access")?) {
         ("publish", _) | ("", Some(2)) => Action::Publish,
@@ -68,7 +78,7 @@ async fn authorize(call: &mut AdapterCall<'_>, request: Request) -> CallResult<V
         _ => return Err(CallError::malformed("action", "must be publish or subscribe")),
     };
     let ticket = fields.text(&["ticket"])?;
-    if !UNFILLED_TICKETS.contains(&ticket) {
+    if ticket != NO_VALUE {
         ticket.clone_into(&mut call.past_login.ticket);
     }
     call.past_login.requires_ticket = requires_ticket(&fields)?;
@@ -83,8 +93,7 @@ fn requires_ticket(fields: &RequestFields) -> CallResult<bool> {
 
 fn client(fields: &RequestFields) -> CallResult<Credentials> {
     let mut client = fields.client()?;
-    // EMQX writes this for a placeholder without a value.
-    if client.namespace.name == "undefined" {
+    if client.namespace.name == NO_VALUE {
         client.namespace.name.clear();
     }
     Ok(Credentials {

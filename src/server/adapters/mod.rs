@@ -2,6 +2,7 @@
 
 mod call;
 mod emqx;
+mod emqx_placeholders;
 mod envoy;
 mod exhook;
 mod forward_auth;

@@ -3,6 +3,7 @@
 use axum::response::Response;
 
 use super::call::AdapterCall;
+use super::emqx_placeholders::is_placeholder;
 use super::messages::{RequestFields, not_found};
 use crate::auth::Credentials;
 
@@ -32,6 +33,9 @@ impl AdapterCall<'_> {
             return Credentials::default();
         };
         fields.0.retain(|_, value| value.is_string());
+        if fields.0.get("namespace").is_some_and(is_placeholder) {
+            fields.0.remove("namespace");
+        }
         Credentials {
             listener: fields.text(&["listener", "mountpoint"]).unwrap_or_default().into(),
             ..fields.client().unwrap_or_default()
