@@ -21,6 +21,24 @@ pub(super) struct Rule {
     pub(super) has_all_topics: bool,
 }
 
+/// Converts a rule of a table. The operator cannot edit an archive, so an odd rule is listed and stops nothing.
+pub(super) fn convert_stored_rule(term: &Term, place: &str, losses: &mut Vec<String>) -> Vec<Rule> {
+    let why = match convert_rule(term, place, losses) {
+        Ok(rules) => return rules,
+        Err(why) => why,
+    };
+    if term.tuple().first().and_then(Term::atom) == Some("allow") {
+        losses.push(format!("{place} `{term}` is left out: {why}."));
+        return Vec::new();
+    }
+    losses.push(format!("{place} `{term}` denies every topic: {why}."));
+    vec![Rule {
+        who: None,
+        acl: rule(false, "all", "#"),
+        has_all_topics: true,
+    }]
+}
+
 /// `place` begins each line that is added to `losses`.
 pub(super) fn convert_rule(term: &Term, place: &str, losses: &mut Vec<String>) -> anyhow::Result<Vec<Rule>> {
     let all = Term::Atom("all".into());
@@ -35,6 +53,10 @@ pub(super) fn convert_rule(term: &Term, place: &str, losses: &mut Vec<String>) -
         .filter(|word| ["allow", "deny"].contains(word))
         .context("the permission must be `allow` or `deny`")?
         == "allow";
+    anyhow::ensure!(
+        action.atom() != Some("pubsub"),
+        "`pubsub` is from EMQX 4. In a copy, write `all` for it, `${{username}}` for `%u`, and `${{clientid}}` for `%c`"
+    );
     let Some(template) = template(allows, action)
         .context("the action must be `publish`, `subscribe` or `all`, perhaps with `qos` and `retain`")?
     else {
@@ -70,6 +92,12 @@ pub(super) fn convert_rule(term: &Term, place: &str, losses: &mut Vec<String>) -
             topic: text.context("a topic must be text or `{eq, Text}`")?,
             ..template.clone()
         };
+        if wanted.topic.split('/').any(|level| level == "%u" || level == "%c") {
+            losses.push(format!(
+                "{place} `{wanted}` has a placeholder of EMQX 4, which is plain text in EMQX 5 and in the result. \
+                 To fill it in, write `${{username}}` for `%u` and `${{clientid}}` for `%c`."
+            ));
+        }
         let acl = match wanted.topic.strip_prefix("eq ") {
             Some(_) if wanted.check().is_ok() => Some(wanted),
             exact => {
@@ -163,10 +191,12 @@ fn clients(condition: &Term, allows: bool) -> (Vec<Who>, bool) {
     match (key, value.text().filter(|name| !name.is_empty())) {
         ("user" | "username", Some(name)) => (vec![Some((NameKind::Username, name))], true),
         ("client" | "clientid", Some(name)) => (vec![Some((NameKind::ClientId, name))], true),
-        ("or", _) => parts().fold((Vec::new(), true), |(mut all, is_exact), (some, are_exact)| {
-            all.extend(some);
-            (all, is_exact && are_exact)
-        }),
+        ("or", _) if value.list().is_some() => {
+            parts().fold((Vec::new(), true), |(mut all, is_exact), (some, are_exact)| {
+                all.extend(some);
+                (all, is_exact && are_exact)
+            })
+        }
         ("and", _) => {
             let mut limits: Vec<_> = parts().filter(|part| *part != (vec![None], true)).collect();
             match limits.len() {

@@ -7,14 +7,18 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 
-use super::hocon::items;
+use super::listeners::EmqxListener;
+use super::settings::{is_on, list};
 use super::term::Term;
-use crate::admin::{ForeignUser, HIDDEN, ParsedSettings, check_precondition, default_id, kind};
-use crate::auth::{GLOBAL_CHAIN, namespace_error};
+use super::user_row::UserRow;
+use crate::admin::{AuthenticatorTexts, ForeignUser, HIDDEN, ParsedSettings, check_precondition, default_id, kind};
+use crate::auth::namespace_error;
 use crate::hash::Algorithm;
 use crate::migrate::output::{Output, chain_file, in_file_name};
 
 const BUILT_IN: &str = "built_in_database";
+/// The rows of users have this group unless they belong to a listener.
+const GLOBAL_GROUP: &str = "mqtt:global";
 
 /// How the rows of a group become hashes that name their algorithm.
 enum Hashes {
@@ -30,8 +34,21 @@ pub(super) struct Authenticators {
     /// Whether the settings are complete, so that rows without an authenticator were not in use.
     knows_all: bool,
     pub(super) namespaces: BTreeSet<String>,
-    /// Some listener does not authenticate its clients.
-    pub(super) has_open_listener: bool,
+    enabled: Vec<EnabledAuthenticator>,
+    /// The files that have got at least one user.
+    filled_files: BTreeSet<String>,
+    has_superusers: bool,
+}
+
+/// What the report and the lines for the broker need to know of an authenticator.
+struct EnabledAuthenticator {
+    chain: String,
+    mechanism: String,
+    precondition: String,
+    settings: String,
+    /// Only a built-in database has a file of users.
+    user_file: Option<String>,
+    bootstrap_file: String,
 }
 
 impl Authenticators {
@@ -39,78 +56,132 @@ impl Authenticators {
     pub(super) fn new(
         settings: &Value,
         exported: &Value,
+        listeners: &[EmqxListener],
         knows_all: bool,
         output: &mut Output,
     ) -> anyhow::Result<Self> {
+        let main_chain = output.main_chain().to_owned();
         let mut all = Self {
             knows_all,
-            chains: [(GLOBAL_CHAIN.to_owned(), Vec::new())].into(),
+            chains: [(main_chain.clone(), Vec::new())].into(),
             ..Self::default()
         };
-        let kinds = settings
-            .get("listeners")
-            .and_then(Value::as_object)
-            .into_iter()
-            .flatten();
-        let listeners = kinds.flat_map(|(kind, named)| {
-            named
-                .as_object()
-                .into_iter()
-                .flatten()
-                .map(move |(name, _)| (format!("{kind}:{name}"), format!("/listeners/{kind}/{name}")))
-        });
-        for (chain, parent) in [(GLOBAL_CHAIN.to_owned(), String::new())].into_iter().chain(listeners) {
-            let list =
-                |settings| items(Value::pointer(settings, &format!("{parent}/authentication")).unwrap_or(&Value::Null));
-            for given in list(settings) {
-                let mut given = given.clone();
-                let is_same = |other: &&Value| {
-                    ["mechanism", "backend"]
-                        .iter()
-                        .all(|key| other.get(key) == given.get(key))
-                };
-                if let Some(exported) = list(exported).into_iter().find(is_same) {
-                    restore_secrets(&mut given, exported);
-                }
-                all.add(
-                    &chain,
-                    given.as_object().cloned().context("an authenticator is no object")?,
-                    output,
-                )?;
-            }
-            if settings
-                .pointer(&format!("{parent}/enable_authn"))
-                .is_some_and(|enabled| enabled == false || enabled == "false")
-            {
-                all.has_open_listener = true;
-                output.loss(format!(
-                    "The listener `{chain}` does not authenticate, so its clients get only the rules of their names and of the chain. \
-                     For that, the new lines require tickets, which need EMQX 5.7 or later."
-                ))?;
+        for given in with_secrets(settings, exported, "/authentication") {
+            all.add(&main_chain, GLOBAL_GROUP, given, output)?;
+        }
+        for listener in listeners {
+            for given in with_secrets(settings, exported, &listener.authentication()) {
+                all.add(&listener.chain, &listener.id, given, output)?;
             }
         }
-        if all.chains.values().all(Vec::is_empty) {
-            output.loss("The settings have no authenticator. EMQX then allows every client; here all are denied.")?;
+        for chain in all.chains.keys() {
+            if !all.enabled.iter().any(|one| one.chain == *chain) {
+                output.loss(format!(
+                    "The chain `{chain}` has no enabled authenticator. Without one, EMQX allows every client; here all are denied."
+                ))?;
+            }
         }
         Ok(all)
     }
 
+    /// Whether an enabled authenticator depends on this property of clients.
+    pub(super) fn reads(&self, variable: &str) -> bool {
+        self.enabled.iter().any(|one| {
+            let texts = AuthenticatorTexts {
+                mechanism: &one.mechanism,
+                precondition: &one.precondition,
+                settings: &one.settings,
+            };
+            texts.reads(variable)
+        })
+    }
+
+    pub(super) fn has_users(&self) -> bool {
+        !self.filled_files.is_empty()
+    }
+
+    /// Whether a login can make a client a superuser, or give it rules.
+    pub(super) fn can_grant_rights(&self) -> bool {
+        self.has_superusers
+            || self
+                .enabled
+                .iter()
+                .any(|one| one.user_file.is_none() && one.mechanism != "cinfo")
+    }
+
+    fn lacks_users(&self, authenticator: &EnabledAuthenticator) -> bool {
+        authenticator
+            .user_file
+            .as_ref()
+            .is_some_and(|file| !self.filled_files.contains(file))
+    }
+
+    /// Says why no client can log in through EMQX. The answer is complete after the last row.
+    pub(super) fn why_no_login(&self) -> Option<&'static str> {
+        if self.enabled.is_empty() {
+            return Some(
+                "The input has no enabled authenticator, and anonymous clients are not carried over. Add an authenticator, or give --config the output of `emqx ctl conf show`.",
+            );
+        }
+        let usable: Vec<_> = self.enabled.iter().filter(|one| one.mechanism != "scram").collect();
+        if usable.is_empty() {
+            return Some(
+                "All enabled authenticators use SCRAM, which EMQX cannot pass on. Give the clients passwords or tokens first.",
+            );
+        }
+        if usable.iter().all(|one| self.lacks_users(one)) {
+            return Some(
+                "The input has no users for the built-in database. Give the archive of `emqx ctl data export`, or import the users before you switch.",
+            );
+        }
+        None
+    }
+
+    /// EMQX loads a bootstrap file into its table, so the file matters only if the table has brought no users.
+    pub(super) fn list_bootstrap_files(&self, output: &mut Output) -> anyhow::Result<()> {
+        for one in &self.enabled {
+            if !one.bootstrap_file.is_empty() && self.lacks_users(one) {
+                output.loss(format!(
+                    "The users of the bootstrap file `{}` are left out. After `apply`, add them with `portcullis user import --chain {} FILE`.",
+                    one.bootstrap_file, one.chain
+                ))?;
+            }
+        }
+        Ok(())
+    }
+
     /// What is not valid here stays in the file. Without it, a client that it denies would reach the next authenticator.
-    fn add(&mut self, chain: &str, mut settings: Map<String, Value>, output: &mut Output) -> anyhow::Result<()> {
-        let mut text = |name| {
-            settings
-                .shift_remove(name)
-                .and_then(|value| Some(value.as_str()?.to_owned()))
-                .unwrap_or_default()
+    fn add(&mut self, chain: &str, group: &str, given: Value, output: &mut Output) -> anyhow::Result<()> {
+        let is_enabled = is_on(&given, "enable").with_context(|| format!("an authenticator of `{chain}`"))?;
+        let bootstrap_file = given
+            .get("bootstrap_file")
+            .and_then(Value::as_str)
+            .unwrap_or_default()
+            .to_owned();
+        let is_plain = given
+            .pointer("/password_hash_algorithm/name")
+            .is_some_and(|name| name == "plain");
+        let Value::Object(mut settings) = given else {
+            bail!("an authenticator is no object");
+        };
+        settings.shift_remove("enable");
+        let mut text = |name| match settings.shift_remove(name) {
+            None | Some(Value::Null) => String::new(),
+            Some(Value::String(text)) => text,
+            // `precondition = false` without quotes must not become an empty precondition.
+            Some(other) => other.to_string(),
         };
         let (mechanism, backend, precondition, _) =
             (text("mechanism"), text("backend"), text("precondition"), text("id"));
-        let is_enabled = settings
-            .shift_remove("enable")
-            .is_none_or(|enabled| enabled != false && enabled != "false");
         let id = default_id(&mechanism, &backend);
         if backend == "kerberos" {
             return output.loss("The Kerberos authenticator is left out, so its clients are denied.");
+        }
+        if is_enabled && mechanism == "scram" {
+            output.loss("SCRAM clients can no longer log in through EMQX, which cannot pass SCRAM on. Their users are moved, and work with the API and with Mosquitto.")?;
+        }
+        if is_enabled && is_plain {
+            output.loss("With the algorithm `plain`, EMQX can accept a password in upper or lower case. Here the case must match.")?;
         }
         let mut users = Vec::new();
         if backend == BUILT_IN {
@@ -118,20 +189,14 @@ impl Authenticators {
             settings.retain(|name, _| !name.starts_with("bootstrap_"));
             let file = format!(
                 "users-{}{mechanism}.ndjson",
-                if chain == GLOBAL_CHAIN {
+                if group == GLOBAL_GROUP {
                     String::new()
                 } else {
                     in_file_name(chain) + "-"
                 }
             )
             .replace('/', "-");
-            let group = if mechanism == "scram" {
-                &id
-            } else if chain == GLOBAL_CHAIN {
-                "mqtt:global"
-            } else {
-                chain
-            };
+            let group = if mechanism == "scram" { &id } else { group };
             let hashes = hashes(&mechanism, &mut settings).with_context(|| format!("the authenticator `{id}`"))?;
             self.databases
                 .entry(group.to_owned())
@@ -189,6 +254,16 @@ impl Authenticators {
         if needs_attributes {
             output.loss(format!("`apply` refuses the authenticator `{id}` until you change {file}: it uses `client_attrs`, which EMQX does not pass on. Replace them, and remove the line `needs_review`."))?;
         }
+        if is_enabled {
+            self.enabled.push(EnabledAuthenticator {
+                chain: chain.to_owned(),
+                mechanism: mechanism.clone(),
+                precondition: precondition.clone(),
+                settings: text,
+                user_file: users.first().cloned(),
+                bootstrap_file,
+            });
+        }
         let fields = [
             (
                 "needs_review",
@@ -212,42 +287,26 @@ impl Authenticators {
 
     /// Ignores the rows of other tables.
     pub(super) fn write_row(&mut self, table: &str, columns: &[Term], output: &mut Output) -> anyhow::Result<()> {
-        const OTHER_COLUMNS: &str = "the row has other columns than those of EMQX 5 and 6";
         let secrets = match table.trim_end_matches("_ns") {
             "emqx_authn_mnesia" => 2,
             "emqx_authn_scram_mnesia" | "emqx_enhanced_authn_scram_mnesia" => 3,
             _ => return Ok(()),
         };
-        let (key, rest) = columns.split_first().context(OTHER_COLUMNS)?;
-        let (secrets, rest) = rest.split_at_checked(secrets).context(OTHER_COLUMNS)?;
-        let secrets: Vec<_> = secrets
-            .iter()
-            .map(Term::bytes)
-            .collect::<Option<_>>()
-            .context(OTHER_COLUMNS)?;
-        let is_superuser = rest
-            .first()
-            .and_then(|flag| flag.atom()?.parse().ok())
-            .context(OTHER_COLUMNS)?;
-        let (namespace, group, name) = match key.tuple() {
-            [group, name] => (String::new(), group, name),
-            [namespace, group, name] => (
-                namespace
-                    .text()
-                    .filter(|name| !name.is_empty())
-                    .context(OTHER_COLUMNS)?,
-                group,
-                name,
-            ),
-            _ => bail!(OTHER_COLUMNS),
+        let Some(row) = UserRow::read(columns, secrets) else {
+            let key = columns.first().unwrap_or(&Term::Other);
+            return output.loss(format!(
+                "The user `{key}` is left out: its row has other columns than those of EMQX 5 and 6."
+            ));
         };
-        let group = group
-            .atom()
-            .map(str::to_owned)
-            .or_else(|| group.text())
-            .context(OTHER_COLUMNS)?;
+        let UserRow {
+            namespace,
+            group,
+            name,
+            secrets,
+            flag,
+        } = row;
         let Some(databases) = self.databases.get(&group) else {
-            if !self.knows_all && (group == "mqtt:global" || group.starts_with("scram:")) {
+            if !self.knows_all && (group == GLOBAL_GROUP || group.starts_with("scram:")) {
                 bail!(
                     "the settings lack the authenticator of these users, so their hash algorithm is not known. Run `emqx ctl conf show >effective.conf`, and add --config effective.conf"
                 );
@@ -257,23 +316,32 @@ impl Authenticators {
             ));
         };
         let Some(user_id) = name.text() else {
-            return output.loss(format!("The user {name} is left out: its name is not UTF-8."));
+            return output.loss(format!("The user {name} is left out: its name is not UTF-8 text."));
         };
         if let Some(why) = namespace_error(&namespace).filter(|_| !namespace.is_empty()) {
-            bail!("the namespace `{namespace}` {why}");
+            // Without their namespace, its clients would fall back to the global users and rules.
+            bail!("the namespace `{namespace}` {why}. Move its users to another namespace in EMQX, and export again");
         }
+        // EMQX's API stores any value as the flag, but only the atom makes a superuser.
+        let is_superuser = flag.atom() == Some("true");
+        if !is_superuser && flag.atom() != Some("false") {
+            output.loss(format!(
+                "The user `{user_id}` is no superuser, as in EMQX: its `is_superuser` is {flag}, which is no boolean."
+            ))?;
+        }
+        self.has_superusers |= is_superuser;
         for (file, hashes) in databases {
             match hashes.convert(&secrets) {
-                Ok(password) => output.user(
-                    file,
-                    &namespace,
-                    ForeignUser {
+                Ok(password) => {
+                    let user = ForeignUser {
                         user_id: user_id.clone(),
                         password,
                         is_superuser,
                         ..ForeignUser::default()
-                    },
-                )?,
+                    };
+                    output.user(file, &namespace, user)?;
+                    self.filled_files.insert(file.clone());
+                }
                 Err(why) => output.loss(format!(
                     "The user `{user_id}` is left out: its hash does not fit the algorithm in the settings, and {why}."
                 ))?,
@@ -329,6 +397,22 @@ impl Hashes {
             _ => Err("has another length".into()),
         }
     }
+}
+
+/// The authenticators at a JSON pointer, with their hidden secrets taken from the export.
+fn with_secrets(settings: &Value, exported: &Value, pointer: &str) -> Vec<Value> {
+    let mut authenticators: Vec<Value> = list(settings, pointer).into_iter().cloned().collect();
+    for given in &mut authenticators {
+        let is_same = |other: &&Value| {
+            ["mechanism", "backend"]
+                .iter()
+                .all(|key| other.get(key) == given.get(key))
+        };
+        if let Some(exported) = list(exported, pointer).into_iter().find(is_same) {
+            restore_secrets(given, exported);
+        }
+    }
+    authenticators
 }
 
 fn restore_secrets(shown: &mut Value, exported: &Value) {

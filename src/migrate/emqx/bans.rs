@@ -2,7 +2,6 @@
 
 use std::net::IpAddr;
 
-use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
 
 use super::term::Term;
@@ -14,20 +13,21 @@ const MAX_PATTERNS: usize = 256;
 #[derive(Default)]
 pub(super) struct Bans {
     checks: Vec<Value>,
+    /// EMQX has bans that have not expired.
+    pub(super) has_rows: bool,
 }
 
 impl Bans {
     /// Ignores the rows of other tables.
     pub(super) fn write_row(&mut self, table: &str, columns: &[Term], output: &mut Output) -> anyhow::Result<()> {
-        const UNKNOWN: &str = "the ban has a form that EMQX 5 and 6 do not write";
         let ("emqx_banned" | "emqx_banned_rules") = table else {
             return Ok(());
         };
         let [who, _by, reason, _at, until] = columns else {
-            bail!(UNKNOWN)
+            return list_unknown(columns, output);
         };
         let [Term::Atom(kind), value] = who.tuple() else {
-            bail!(UNKNOWN)
+            return list_unknown(columns, output);
         };
         // A time beyond the year 9999 is for good.
         let until = until
@@ -36,6 +36,7 @@ impl Bans {
         if until.is_some_and(|end| end <= jiff::Timestamp::now()) {
             return Ok(());
         }
+        self.has_rows = true;
         let (kind, value) = match (kind.as_str(), value.tuple()) {
             ("username", _) => (NameKind::Username, value.text()),
             ("clientid", _) => (NameKind::ClientId, value.text()),
@@ -45,10 +46,10 @@ impl Bans {
                 address(first.tuple()).map(|address| format!("{address}/{bits}")),
             ),
             ("username_re" | "clientid_re", parts) => {
-                let (name, pattern) = (
-                    kind.trim_end_matches("_re"),
-                    parts.last().unwrap_or(value).text().context(UNKNOWN)?,
-                );
+                let name = kind.trim_end_matches("_re");
+                let Some(pattern) = parts.last().unwrap_or(value).text() else {
+                    return list_unknown(columns, output);
+                };
                 anyhow::ensure!(
                     self.checks.len() < MAX_PATTERNS,
                     "there are more than {MAX_PATTERNS} bans by regular expression"
@@ -56,11 +57,12 @@ impl Bans {
                 self.checks.push(json!({"is_match": format!("regex_match({name}, {})", Value::from(pattern.as_str())), "result": "deny"}));
                 return output.loss(format!("The ban of each {name} that matches `{pattern}` is a check of the authenticator `banned-patterns`, and does not expire."));
             }
-            _ => bail!(UNKNOWN),
+            _ => return list_unknown(columns, output),
         };
-        match value.context(UNKNOWN)? {
-            value if value.is_empty() => output.loss("A ban of the empty name is left out."),
-            value => output.ban(kind, &value, until, &reason.text().unwrap_or_default()),
+        match value {
+            None => list_unknown(columns, output),
+            Some(value) if value.is_empty() => output.loss("A ban of the empty name is left out."),
+            Some(value) => output.ban(kind, &value, until, &reason.text().unwrap_or_default()),
         }
     }
 
@@ -68,6 +70,13 @@ impl Bans {
     pub(super) fn authenticator(&self) -> Option<Value> {
         (!self.checks.is_empty()).then(|| json!({"id": "banned-patterns", "mechanism": "cinfo", "on_failure": "deny", "settings": {"checks": self.checks}}))
     }
+}
+
+fn list_unknown(columns: &[Term], output: &mut Output) -> anyhow::Result<()> {
+    let who = columns.first().unwrap_or(&Term::Other);
+    output.loss(format!(
+        "The ban `{who}` is left out, because its form is not known. Keep it in EMQX."
+    ))
 }
 
 fn address(parts: &[Term]) -> Option<IpAddr> {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, bail};
 
-use super::acl::{Rule, convert_rule};
+use super::acl::{Rule, convert_stored_rule};
 use super::term::Term;
 use crate::auth::AclRule;
 use crate::migrate::output::{Chain, NameKind, Output};
@@ -48,6 +48,17 @@ impl Row {
         };
         let who = match who.tuple() {
             _ if who.integer() == Some(0) => None,
+            [Term::Integer(1 | 2), name] if name.text().is_none() => {
+                // No client with such a name can log in here, and the empty name gets no rules.
+                return Ok(Some(Self {
+                    namespace,
+                    who: Some((NameKind::Username, String::new())),
+                    rules: Vec::new(),
+                    losses: vec![format!(
+                        "The rules of the name {name} are left out: it is not UTF-8 text."
+                    )],
+                }));
+            }
             [Term::Integer(kind @ (1 | 2)), name] => Some((
                 if *kind == 1 {
                     NameKind::Username
@@ -63,8 +74,8 @@ impl Row {
             |(kind, name)| format!("For the {} `{name}`, the rule", kind.field()),
         );
         let (mut rules, mut losses) = (Vec::new(), Vec::new());
-        for term in stored.list().context("the rules are no list")? {
-            rules.extend(convert_rule(term, &place, &mut losses)?);
+        for term in stored.list().unwrap_or(std::slice::from_ref(stored)) {
+            rules.extend(convert_stored_rule(term, &place, &mut losses));
         }
         if who.is_some() {
             // The entry has a name already, so a rule cannot depend on another.
@@ -120,6 +131,8 @@ pub(super) struct Permissions {
     /// First levels with `$` that some rule allows.
     system_levels: BTreeSet<String>,
     denies_everything: bool,
+    /// Some rule that was written allows a topic.
+    has_allowed: bool,
     /// Names that have conditions in the list, and no rules yet.
     waiting: BTreeSet<(NameKind, String)>,
 }
@@ -172,6 +185,7 @@ impl Permissions {
             allows_no_match,
             system_levels,
             denies_everything: false,
+            has_allowed: false,
             waiting,
         })
     }
@@ -235,6 +249,7 @@ impl Permissions {
         let mut acl = Vec::new();
         for one in rules {
             acl.push(one.acl.clone());
+            self.has_allowed |= one.acl.allows();
             if one.has_all_topics {
                 acl.extend(self.system_levels.iter().map(|level| AclRule {
                     topic: format!("{level}/#"),
@@ -248,7 +263,7 @@ impl Permissions {
     }
 
     /// Writes the names that have no row, and returns the rules of a chain. `namespaces` are those that have users.
-    pub(super) fn finish(mut self, namespaces: BTreeSet<String>, output: &mut Output) -> anyhow::Result<Chain> {
+    pub(super) fn finish(&mut self, namespaces: BTreeSet<String>, output: &mut Output) -> anyhow::Result<Chain> {
         for name in namespaces {
             self.tables.namespaces.entry(name).or_default();
         }
@@ -282,6 +297,11 @@ impl Permissions {
                 .extend(["#", "$SYS/#"].map(|topic| rule(true, "all", topic)));
         }
         Ok(chain)
+    }
+
+    /// The answer is complete after [`Self::finish`].
+    pub(super) fn allows_some_topic(&self) -> bool {
+        self.has_allowed || self.allows_no_match
     }
 
     /// In EMQX, a client of a namespace gets the global built-in rules only if its namespace has none for it. Here it never gets those of
