@@ -1,5 +1,7 @@
 //! Tests of the readers, and of the order of rules against a model of EMQX's.
 
+mod moves;
+
 use serde_json::{Value, json};
 
 use super::term::{Term, decode};
