@@ -23,7 +23,7 @@ count=4096
 configure() {
   : >index
   printf '%s\n' '[req]' distinguished_name=any "string_mask=${STRINGS:-utf8only}" '[ca]' default_ca=own '[own]' database=index \
-    new_certs_dir=. serial=serial crlnumber=number default_md=sha256 policy=any preserve=yes '[any]' commonName=optional \
+    new_certs_dir=. serial=serial crlnumber=number default_md=sha256 policy=any '[any]' commonName=optional \
     '[added]' "${1//;;/$'\n'}" >conf
 }
 key() { openssl genpkey -out "$1.key" -algorithm "$2" -pkeyopt "$3"; }
@@ -34,7 +34,7 @@ issue() {
   local signer=(-cert "$3")
   [ "$1" != "$3" ] || signer=(-selfsign)
   openssl req -new -utf8 -config conf -key "$1.key" -subj "$2" -out request
-  openssl ca -batch -notext -config conf -in request -out "$1" "${signer[@]}" -keyfile "$3.key" ${4:+-extensions added} \
+  openssl ca -batch -preserveDN -notext -config conf -in request -out "$1" "${signer[@]}" -keyfile "$3.key" ${4:+-extensions added} \
     -startdate 20300101000000Z -enddate 20400101000000Z "${@:5}"
 }
 list() {
