@@ -2,6 +2,7 @@
 
 use tonic::Request;
 
+use super::backend_status::{authenticator_status, node_test};
 use super::convert::{
     RpcResult, call_by_id, duration_from, json_to_struct, key_of, known_timestamp, named_authenticator, required,
     revision_from, struct_to_json, with_caller,
@@ -9,14 +10,12 @@ use super::convert::{
 use super::mask::UpdateMask;
 use crate::admin::ChainRulesPatch;
 use crate::admin::{
-    Admin, AdminError, AuthenticatorDraft, AuthenticatorPatch, AuthenticatorStatus, AuthenticatorView, BackendInfo,
-    ChainName, CommonStatus, ListPage, NodeAuthenticatorStatus, NodeResult, NodeTest, Position, Violation,
-    authenticator_key, chain_or_global, kinds, op,
+    Admin, AdminError, AuthenticatorDraft, AuthenticatorPatch, AuthenticatorView, BackendInfo, ChainName, ListPage,
+    NodeResult, Position, Violation, authenticator_key, chain_or_global, kinds, op,
 };
-use crate::auth::{ChainRules, MetricsSnapshot, OnFailure, ProviderStatus, TrustedAuthority};
+use crate::auth::{ChainRules, OnFailure, TrustedAuthority};
 use crate::wire::pb::v1 as pb;
 use crate::wire::pb::v1::authenticator::OnFailure as PbOnFailure;
-use crate::wire::pb::v1::authenticator_status::Status as PbStatus;
 use crate::wire::pb::v1::authenticators_server::Authenticators;
 use crate::wire::pb::v1::move_authenticator_request::Position as PbPosition;
 
@@ -314,96 +313,6 @@ fn backend(info: &BackendInfo) -> pb::Backend {
         backend: info.backend.to_owned(),
         title: info.title.to_owned(),
         settings_schema: Some(json_to_struct(schema)),
-    }
-}
-
-fn authenticator_status(status: AuthenticatorStatus, users: u64) -> pb::AuthenticatorStatus {
-    let common = match status.status {
-        CommonStatus::Unknown => PbStatus::Unspecified,
-        CommonStatus::Same(status) => provider_status(status),
-        CommonStatus::Inconsistent => PbStatus::Inconsistent,
-    };
-    pb::AuthenticatorStatus {
-        status: common.into(),
-        nodes: status.nodes.into_iter().map(node_status).collect(),
-        total: Some(metrics(&status.total)),
-        users: Some(users),
-    }
-}
-
-fn node_status(node: NodeAuthenticatorStatus) -> pb::NodeAuthenticatorStatus {
-    let health = node.health.as_ref();
-    let status = health.map_or(PbStatus::Unspecified, |health| provider_status(health.status));
-    let error = health
-        .filter(|_| node.answered)
-        .map_or(node.error, |health| health.error.clone());
-    pb::NodeAuthenticatorStatus {
-        node: node.node.to_string(),
-        status: status.into(),
-        error,
-        since: health.and_then(|health| known_timestamp(health.since)),
-        metrics: Some(metrics(&node.figures)),
-        age: node.age.map(Into::into),
-        answered: node.answered,
-        last_success: health.and_then(|health| health.last_success).and_then(known_timestamp),
-        probed_at: health.and_then(|health| health.probed_at).and_then(known_timestamp),
-        asking: node.usage.asking,
-        waiting: node.usage.waiting,
-        cache: node.usage.cache.map(|cache| pb::Cache {
-            entries: cache.entries,
-            hits: cache.hits,
-            misses: cache.misses,
-        }),
-    }
-}
-
-const fn provider_status(status: ProviderStatus) -> PbStatus {
-    match status {
-        ProviderStatus::Connected => PbStatus::Connected,
-        ProviderStatus::Connecting => PbStatus::Connecting,
-        ProviderStatus::Disconnected => PbStatus::Disconnected,
-        ProviderStatus::Disabled => PbStatus::Disabled,
-        ProviderStatus::Failing => PbStatus::Failing,
-    }
-}
-
-fn metrics(snapshot: &MetricsSnapshot) -> pb::Metrics {
-    let reasons = snapshot.reasons.iter();
-    pb::Metrics {
-        total: snapshot.total,
-        success: snapshot.success,
-        failed: snapshot.failed,
-        nomatch: snapshot.nomatch,
-        failures: snapshot.failures,
-        rate: snapshot.rate,
-        rate_last5m: snapshot.rate_last5m,
-        rate_max: snapshot.rate_max,
-        latency: Some(pb::Latency {
-            p50: Some(snapshot.p50.into()),
-            p99: Some(snapshot.p99.into()),
-            max: Some(snapshot.max.into()),
-        }),
-        reasons: reasons
-            .map(|(reason, count)| (reason.name().to_owned(), *count))
-            .collect(),
-    }
-}
-
-fn node_test(test: NodeTest) -> pb::NodeTest {
-    let node = test.node.to_string();
-    match test.result {
-        Ok((health, took)) => pb::NodeTest {
-            node,
-            answered: true,
-            status: provider_status(health.status).into(),
-            error: health.error,
-            took: Some(took.into()),
-        },
-        Err(error) => pb::NodeTest {
-            node,
-            error,
-            ..pb::NodeTest::default()
-        },
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod audit;
 mod authenticators;
+mod backend_status;
 mod bans;
 mod configuration;
 mod convert;
