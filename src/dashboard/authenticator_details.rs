@@ -8,10 +8,10 @@ pub(super) use super::backend_status::AuthenticatorDetails;
 use super::live::LiveParts;
 use super::page::{DashboardPage, Section};
 use super::request::Session;
-use super::ui::{Button, link_unless, menu, table, with_code};
-use super::{format, urls};
+use super::ui::{Button, Tone, banner, link_unless, menu, table, with_code};
+use super::{format, urls, words};
 use crate::admin::{AdminError, ClusterView, op};
-use crate::auth::{AuthenticatorKey, TrustedAuthority, UserOwner};
+use crate::auth::{AuthenticatorKey, ProviderStatus, TrustedAuthority, UserOwner};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Tab {
@@ -124,6 +124,13 @@ impl AuthenticatorDetails {
         self.key().clone().into()
     }
 
+    /// A problem that a node reports while logins still work, such as the near end of a CA.
+    fn node_warning(&self) -> Option<&str> {
+        let mut reports = self.status.nodes.iter().filter_map(|node| node.health.as_ref());
+        let report = reports.find(|health| health.status == ProviderStatus::Connected && !health.error.is_empty())?;
+        Some(&report.error)
+    }
+
     pub(super) fn has_certificates(&self) -> bool {
         self.view.record.mechanism == "certificate"
     }
@@ -138,7 +145,10 @@ impl AuthenticatorDetails {
         let why_disabled = session.why_disabled(op::UpdateAuthenticator);
         let body = html! {
             (self.tabs(tab))
-            @if tab != Tab::Changes && !self.view.authorities.is_empty() { (authority_table(&self.view.authorities)) }
+            @if tab != Tab::Changes && !self.view.authorities.is_empty() {
+                @if let Some(warning) = self.node_warning() { (banner(Tone::Warn, &with_code(&words::capitalized(warning)), None)) }
+                (authority_table(&self.view.authorities))
+            }
             (body)
         };
         let items = html! {
