@@ -2,6 +2,7 @@
 
 use super::files::Files;
 use crate::cli::authenticators::list_all;
+use crate::cli::dev::DEMO_USER;
 use crate::wire::Client;
 use crate::wire::pb::v1 as pb;
 
@@ -59,10 +60,12 @@ async fn has_clients(client: &Client, chain: &str) -> anyhow::Result<bool> {
         let request = pb::ListUsersRequest {
             chain: chain.to_owned(),
             authenticator: authenticator.id,
-            page_size: 1,
+            page_size: 2,
             ..Default::default()
         };
-        if !client.users().list(request).await?.into_inner().users.is_empty() {
+        let users = client.users().list(request).await?.into_inner().users;
+        // A rehearsal with `portcullis dev` must need no `--yes`.
+        if users.iter().any(|user| user.user_id != DEMO_USER) {
             return Ok(true);
         }
     }

@@ -8,3 +8,4 @@ mod setup;
 
 pub(super) use self::discovery::{RunningDev, running_devs};
 pub(super) use self::run::{DevOptions, run};
+pub(super) use self::setup::DEMO_USER;

@@ -16,7 +16,7 @@ use crate::wire::pb::v1::{
 };
 use crate::wire::{Client, Connection};
 
-pub(super) const DEMO_USER: &str = "demo";
+pub(in crate::cli) const DEMO_USER: &str = "demo";
 
 /// Limits each step of the start.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);

@@ -304,6 +304,14 @@ async fn a_second_migration_does_not_open_the_users_of_the_first() -> Result<()>
     assert!(shell.permission(question).await?.starts_with("DENY"));
     shell.text(&format!("apply -f {at}/same --yes")).await?;
     assert!(shell.permission(question).await?.starts_with("ALLOW"));
+
+    // The user of a trial cluster belongs to no broker.
+    shell
+        .script(&format!(
+            "user delete narrow --chain first\nuser create demo --chain first --generate\napply -f {at}/first"
+        ))
+        .await?;
+    assert!(shell.permission(question).await?.starts_with("DENY"));
     test.passed()
 }
 
