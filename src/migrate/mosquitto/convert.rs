@@ -146,6 +146,10 @@ fn convert_checks(
                 // Mosquitto denies such clients every pattern, also those without a placeholder.
                 if draft.chain.rules.iter().any(AclRule::allows) {
                     draft.refused_characters = "+#";
+                    if listener.skips_login {
+                        output.loss("Mosquitto gave no `pattern` to a client with `+` or `#` in its name or ID. A client that its certificate names \
+                             does not log in here, so it gets the patterns that do not use that name or ID: check them.")?;
+                    }
                 }
             }
             CheckKind::DynamicSecurity => users::dynamic_security(&check.file("config_file")?, draft, output)?,

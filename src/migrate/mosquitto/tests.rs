@@ -304,6 +304,13 @@ fn a_placeholder_inside_a_level_follows_the_version() {
 }
 
 #[test]
+fn patterns_for_clients_without_a_login_are_listed() {
+    let written = with_config("acl_file inside-acl\nuse_identity_as_username true");
+    assert_parts(&written, &["does not log in here"], &[]);
+    assert_parts(&with_config("acl_file inside-acl"), &[], &["does not log in here"]);
+}
+
+#[test]
 fn an_unknown_name_in_a_certificate_gets_no_default_access() {
     let written = with_config(&format!(
         "{DYNAMIC}listener 1\nlistener 2\nuse_identity_as_username true"
