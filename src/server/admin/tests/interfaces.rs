@@ -16,8 +16,8 @@ const WITHOUT_CALL: &[&str] = &[
     // They only validate a draft.
     "check_authenticator draft_warnings",
     // The node itself calls them.
-    "new with_adapter_timeout recover_admin found_cluster audit_other_nodes keep_recording_key_use keep_collecting_denials",
-    "keep_removing_expired_bans",
+    "new with_adapter_timeout with_reconciler recover_admin found_cluster audit_other_nodes keep_recording_key_use",
+    "keep_collecting_denials keep_removing_expired_bans",
 ];
 
 fn sources(folder: &str) -> Vec<(PathBuf, String)> {
