@@ -15,13 +15,3 @@ mod tidy; // checks the structure of the crates
 pub mod yaml; // reads and writes the files of `apply`
 
 pub use portcullis_cluster::wire;
-// For the modules above, and for `cluster-tests`.
-#[doc(hidden)]
-pub use {
-    portcullis_backends as backends,
-    portcullis_cluster::{self as cluster, net, raft},
-    portcullis_dashboard as dashboard, portcullis_gateway as gateway, portcullis_hash as hash,
-    portcullis_model::{auth, fields, tasks, text},
-    portcullis_server::{adapters, admin, api, audit, login, telemetry},
-    portcullis_store::{self as store, disk, journal},
-};

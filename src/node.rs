@@ -14,6 +14,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::select_all;
+use portcullis_backends::{Context, CredentialCache, GuessLimiter, Reconciler};
+use portcullis_client::pb::peer::v1::Caller;
+use portcullis_cluster::net::{Connections, PeerTls, Port};
+use portcullis_cluster::wire::Peers;
+use portcullis_cluster::{Cluster, JoinOutcome, JoinSecrets, NodeAddresses, RootKeys, raft};
+use portcullis_hash::Hasher;
+use portcullis_model::auth::{Clock, SystemClock};
+use portcullis_model::tasks;
+use portcullis_model::tasks::supervise;
+use portcullis_server::adapters::{Adapters, NatsCallout};
+use portcullis_server::admin::{Admin, FirstAdmin, ImportJobs, rehash_queue};
+use portcullis_server::api::PublicParts;
+use portcullis_server::audit::AuditLog;
+use portcullis_server::login::{LoginCaches, LoginLog, LoginService, SavedLogins};
+use portcullis_server::telemetry::Traces;
+use portcullis_server::{api, telemetry};
+use portcullis_store::Store;
+use portcullis_store::journal::Journal;
 use rustix::process::{DumpableBehavior, Resource, Rlimit, set_dumpable_behavior, setrlimit};
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
@@ -25,26 +43,7 @@ use tokio_util::sync::CancellationToken;
 use self::listeners::{Listeners, scheme};
 use self::local_node::LocalNode;
 use self::storage::Storage;
-use crate::adapters::{Adapters, NatsCallout};
-use crate::admin::{Admin, FirstAdmin, ImportJobs, rehash_queue};
-use crate::api::{self, PublicParts};
-use crate::audit::AuditLog;
-use crate::auth::{Clock, SystemClock};
-use crate::backends::{Context, CredentialCache, GuessLimiter, Reconciler};
-use crate::cluster::{Cluster, JoinOutcome, JoinSecrets, NodeAddresses, RootKeys};
 use crate::config::Settings;
-use crate::dashboard;
-use crate::gateway;
-use crate::hash::Hasher;
-use crate::journal::Journal;
-use crate::login::{LoginCaches, LoginLog, LoginService, SavedLogins};
-use crate::net::{Connections, PeerTls, Port};
-use crate::raft;
-use crate::store::Store;
-use crate::tasks::{self, supervise};
-use crate::telemetry::{self, Traces};
-use crate::wire::Peers;
-use crate::wire::pb::peer::v1::Caller;
 
 /// Limits the whole stop, because supervisors kill a process after ten seconds.
 const STOP_TIMEOUT: Duration = Duration::from_secs(8);
@@ -107,7 +106,7 @@ fn run_until_signal(settings: &Settings) -> Result<Option<u64>, NodeError> {
     let result = runtime.block_on(async {
         let signals = StopSignals::new([SignalKind::terminate(), SignalKind::interrupt()]);
         let mut signals = signals.map_err(start_error("cannot handle signals"))?;
-        let _survives_sighup = crate::net::ReloadTimer::start();
+        let _survives_sighup = portcullis_cluster::net::ReloadTimer::start();
         let mut node = Node::start(settings, storage).await?;
         let notifier = supervise("systemd", node.cluster.clone(), control::keep_notifying);
         node.background.spawn(notifier);
@@ -306,7 +305,8 @@ impl Node {
             background,
         };
         node.log_start(settings, &listeners);
-        let pages = dashboard::AppState::new(admin.clone(), clock, shutdown.clone(), settings.dashboard.clone());
+        let pages =
+            portcullis_dashboard::AppState::new(admin.clone(), clock, shutdown.clone(), settings.dashboard.clone());
         node.serve(
             settings,
             listeners,
@@ -324,7 +324,7 @@ impl Node {
         listeners: Listeners,
         parts: PublicParts,
         sources: telemetry::Sources,
-        pages: dashboard::AppState,
+        pages: portcullis_dashboard::AppState,
     ) -> Result<(), NodeError> {
         let connections = sources.connections.clone();
         let peer = {
@@ -333,7 +333,7 @@ impl Node {
             let listener = listeners.peer.into_std().and_then(TcpListener::from_std);
             let listener = listener.map_err(start_error("cannot listen for peers"))?;
             let (cluster, shutdown) = (self.cluster.clone(), self.shutdown.clone());
-            let server = crate::cluster::peer_server(listener, connections.clone(), cluster, shutdown);
+            let server = portcullis_cluster::peer_server(listener, connections.clone(), cluster, shutdown);
             server.map_err(start_error("cannot serve the peers"))?
         };
         if let Some(listener) = listeners.adapters {
@@ -350,12 +350,12 @@ impl Node {
             self.servers.spawn_on(serve, runtime);
         }
         if let Some(listener) = listeners.http {
-            let pages = settings.dashboard.enabled.then(|| dashboard::routes(pages));
+            let pages = settings.dashboard.enabled.then(|| portcullis_dashboard::routes(pages));
             let monitoring = telemetry::routes(sources);
             // JSON must be no way around the client certificates that the gRPC port demands.
             let skips_certificates =
                 !settings.api.tls.ca.as_os_str().is_empty() && settings.http.tls.ca.as_os_str().is_empty();
-            let json = gateway::routes(&settings.api, services).map_err(start_error("cannot serve JSON"))?;
+            let json = portcullis_gateway::routes(&settings.api, services).map_err(start_error("cannot serve JSON"))?;
             let json = (settings.api.json && !skips_certificates).then_some(json);
             let routes = monitoring
                 .clone()

@@ -229,7 +229,7 @@ impl Cluster {
         };
         if self.options.nodes > 1 {
             let file = self.folder.path().join("secret");
-            portcullis::admin::secret_in_file(&file)?;
+            portcullis_server::admin::secret_in_file(&file)?;
             set("cluster", "secret_file", Value::from(file.display().to_string()));
         }
         set("node", "data_dir", Value::from(node.data_dir().display().to_string()));

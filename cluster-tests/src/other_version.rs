@@ -4,11 +4,11 @@ use std::collections::HashMap;
 use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
-use portcullis::auth::{ClusterKey, Timestamp};
-use portcullis::net::PeerTls;
-use portcullis::store::{Command, Reply, Store, WriteOptions, WriteResponse};
 use portcullis::wire::pb::peer::v1::{Caller, leader_request, leader_response};
 use portcullis::wire::{PeerNode, Peers};
+use portcullis_cluster::net::PeerTls;
+use portcullis_model::auth::{ClusterKey, Timestamp};
+use portcullis_store::{Command, Reply, Store, WriteOptions, WriteResponse};
 
 use crate::cluster::Cluster;
 use crate::wait::TIMEOUT;
@@ -46,7 +46,7 @@ pub async fn propose_encoded(cluster: &Cluster, command: impl serde::Serialize) 
 async fn encrypted(cluster: &Cluster, id: u64, command: Command) -> Result<Command> {
     crate::calls::take_snapshot(&cluster.client(id).await?).await?;
     let (data, copy) = (cluster.node(id)?.data_dir(), tempfile::tempdir()?);
-    let snapshot = portcullis::raft::Handle::newest_snapshot(&data.join("snapshots"));
+    let snapshot = portcullis_cluster::raft::Handle::newest_snapshot(&data.join("snapshots"));
     let (store, _) = Store::open(copy.path(), 1, snapshot.as_deref(), &Default::default())?;
     let root = std::fs::read_to_string(data.join("root.key"))?;
     store.set_root_keys(vec![ClusterKey::new(hex::FromHex::from_hex(root.trim())?)])?;

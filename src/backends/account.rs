@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use portcullis_hash::{Algorithm, StoredHash, names_algorithm};
+use portcullis_model::auth::{ClientIdentity, GROUPS_ATTRIBUTE, ProviderError, Reason, Rejection, Secret, Timestamp};
 use serde_json::{Map, Value};
 
 use super::acl;
-use crate::auth::GROUPS_ATTRIBUTE;
-use crate::auth::{ClientIdentity, ProviderError, Reason, Rejection, Secret, Timestamp};
-use crate::hash::{Algorithm, StoredHash, names_algorithm};
 
 /// The fields of an account. Backends leave out all others, whatever their type.
 pub(super) const FIELDS: [&str; 8] = [
@@ -273,11 +272,11 @@ pub(super) fn bad_response(why: impl Into<String>) -> ProviderError {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_hash::Algorithm;
+    use portcullis_model::auth::{ProviderError, Reason, Timestamp};
     use serde_json::{Value, json};
 
     use super::{Account, is_true};
-    use crate::auth::{ProviderError, Reason, Timestamp};
-    use crate::hash::Algorithm;
 
     fn read(fields: &Value) -> Result<Account, ProviderError> {
         Account::read(fields.as_object().unwrap(), &Algorithm::parse(&json!("plain")).unwrap())

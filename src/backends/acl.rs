@@ -1,8 +1,7 @@
 //! Access rules that EMQX's authenticators return with a login: lists of topics by action, or a list of rules.
 
+use portcullis_model::auth::AclRule;
 use serde_json::{Map, Value, json};
-
-use crate::auth::AclRule;
 
 /// Filters for all topics. `#` does not match those that begin with `$`.
 const ALL_TOPICS: [&str; 2] = ["#", "$SYS/#"];

@@ -1,22 +1,19 @@
 //! Addresses of servers: `host` or `host:port`, as EMQX writes them.
 
-use std::fmt;
-use std::io;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::ops::Deref;
 use std::time::Duration;
+use std::{fmt, io};
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use portcullis_model::fields::Texts;
+use portcullis_model::text::shown_address;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-
-use crate::text::shown_address;
-
-use crate::fields::Texts;
 
 /// How long a connection is idle before it sends keep-alive packets. Firewalls and load balancers silently drop connections without any, and
 /// the next login on such a connection would time out.

@@ -3,15 +3,16 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use portcullis_hash::{Algorithm, Hasher};
+use portcullis_model::auth::{
+    AuthenticatorKey, Clock, KeyRing, Provider, ProviderError, Reason, Rehasher, UserDirectory, UserSource,
+};
+use portcullis_model::fields;
+use portcullis_model::fields::{Fields, Violation};
 use serde_json::Value;
 
 use super::credential_cache::CredentialCache;
 use super::egress::SecretHosts;
-use crate::auth::{
-    AuthenticatorKey, Clock, KeyRing, Provider, ProviderError, Reason, Rehasher, UserDirectory, UserSource,
-};
-use crate::fields::{self, Fields, Violation};
-use crate::hash::{Algorithm, Hasher};
 
 /// An open authenticator, or why it cannot be opened.
 pub(super) type Opened = Result<Arc<dyn Provider>, ProviderError>;

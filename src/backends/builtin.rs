@@ -4,20 +4,19 @@ mod settings;
 
 use std::sync::Arc;
 
-pub(super) use self::settings::BuiltinSettings;
+use portcullis_hash::{Algorithm, StoredHash, is_generated};
+use portcullis_model::auth::{
+    AuthenticatorKey, BoxFuture, ClientIdentity, Credentials, Health, LastLogin, LookupName, NameKind, PasswordRecord,
+    Provider, ProviderError, Reason, Rejection, Timestamp, UserIdType, UserKind, UserName, UserOwner, UserPresence,
+    UserRecord, UserSource, Verdict,
+};
 
+pub(super) use self::settings::BuiltinSettings;
 pub use self::settings::{Bootstrap, bootstrap_of};
 use super::backend::{BackendSettings, Context, Opened};
 use super::client_id::wrong_client_id;
 use super::namespaces;
 use super::passwords::{HashSettings, PasswordAttempt, PasswordChecker};
-use crate::auth::{
-    AuthenticatorKey, BoxFuture, ClientIdentity, Credentials, Health, LookupName, NameKind, Provider, ProviderError,
-    Reason, Rejection, Timestamp, UserIdType, UserOwner, UserRecord, Verdict,
-};
-use crate::auth::{LastLogin, PasswordRecord, UserKind, UserName, UserPresence, UserSource};
-use crate::hash::is_generated;
-use crate::hash::{Algorithm, StoredHash};
 
 impl BackendSettings for BuiltinSettings {
     fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened {

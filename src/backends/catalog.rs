@@ -2,15 +2,14 @@
 
 use std::sync::LazyLock;
 
+use portcullis_model::auth::{AuthenticatorRecord, UserSource};
+use portcullis_model::fields::{Violation, unknown};
 use serde_json::Value;
 
 use super::backend::{BackendSettings, BackendType};
-use super::certificate;
 use super::expression::Precondition;
 use super::parsed::ParsedSettings;
-use super::{builtin, cinfo, http, jwt, ldap, mongodb, mysql, postgresql, redis, scram};
-use crate::auth::{AuthenticatorRecord, UserSource};
-use crate::fields::{Violation, unknown};
+use super::{builtin, certificate, cinfo, http, jwt, ldap, mongodb, mysql, postgresql, redis, scram};
 
 static BACKENDS: [BackendType; 12] = [
     BackendType::new::<builtin::BuiltinSettings>("password_based", "built_in_database").with_password(),

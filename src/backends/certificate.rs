@@ -18,6 +18,14 @@ use std::future::ready;
 use std::path::Path;
 use std::sync::Arc;
 
+use portcullis_hash::{Algorithm, pinned_certificate};
+use portcullis_model::auth::{
+    AuthenticatorKey, BoxFuture, ClientIdentity, Credentials, Health, LastLogin, NAMESPACE_ATTRIBUTE, PasswordRecord,
+    Provider, ProviderError, Reason, Rejection, Timestamp, TrustedAuthority, UserRecord, UserSource, Verdict,
+    namespace_error,
+};
+use portcullis_model::fields::Violation;
+
 use self::names::NameSource;
 pub use self::names::{certificate_names_user, claimed_name, fill_certificate_names};
 pub(super) use self::settings::CertificateSettings;
@@ -25,13 +33,6 @@ use self::trust::Trust;
 use self::x509::SentCertificates;
 use super::backend::{BackendSettings, Context, Opened, unavailable};
 use super::client_id::wrong_client_id;
-use crate::auth::{
-    AuthenticatorKey, BoxFuture, ClientIdentity, Credentials, Health, LastLogin, NAMESPACE_ATTRIBUTE, PasswordRecord,
-    Provider, ProviderError, Reason, Rejection, Timestamp, TrustedAuthority, UserRecord, UserSource, Verdict,
-    namespace_error,
-};
-use crate::fields::Violation;
-use crate::hash::{Algorithm, pinned_certificate};
 
 impl BackendSettings for CertificateSettings {
     fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened {

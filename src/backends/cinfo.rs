@@ -6,15 +6,15 @@
 use std::future::ready;
 use std::sync::Arc;
 
+use portcullis_model::auth::{
+    AuthenticatorKey, BoxFuture, Credentials, Health, Provider, ProviderError, Reason, Rejection, Timestamp, Verdict,
+};
+use portcullis_model::fields::{Fields, Texts, Violation, nested_list, required};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::backend::{BackendSettings, Context, Opened};
 use super::expression::{Budget, Precondition};
-use crate::auth::{
-    AuthenticatorKey, BoxFuture, Credentials, Health, Provider, ProviderError, Reason, Rejection, Timestamp, Verdict,
-};
-use crate::fields::{Fields, Texts, Violation, nested_list, required};
 
 const MAX_CHECKS: usize = 256;
 const MAX_EXPRESSIONS: usize = 32;
@@ -165,11 +165,11 @@ impl Provider for ClientInfo {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_model::auth::{Credentials, ProviderError, Reason, Timestamp, Verdict};
+    use portcullis_model::fields::read;
     use serde_json::{Value, json};
 
     use super::{ClientInfo, ClientInfoSettings, MAX_CHECKS};
-    use crate::auth::{Credentials, ProviderError, Reason, Timestamp, Verdict};
-    use crate::fields::read;
 
     fn ask(checks: &Value, username: &str) -> Result<Verdict, ProviderError> {
         let settings: ClientInfoSettings = read(&json!({"checks": checks})).unwrap();

@@ -6,12 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hmac::{Hmac, KeyInit as _, Mac as _};
+use portcullis_hash::HashError;
+use portcullis_model::auth::{CacheTag, Clock, ClusterKey, KeyRing, SharedCache};
 use sha2::Sha256;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::{Instant, timeout_at};
-
-use crate::auth::{CacheTag, Clock, ClusterKey, KeyRing, SharedCache};
-use crate::hash::{self, HashError};
 
 /// How long a wrong password is remembered.
 const RECENT_TTL: Duration = Duration::from_secs(60);
@@ -52,7 +51,7 @@ pub struct CredentialCache {
 }
 
 impl CredentialCache {
-    pub fn new(settings: &hash::Settings, keys: Arc<dyn KeyRing>, clock: Arc<dyn Clock>) -> Self {
+    pub fn new(settings: &portcullis_hash::Settings, keys: Arc<dyn KeyRing>, clock: Arc<dyn Clock>) -> Self {
         Self {
             verified: SharedCache::new(settings.cache_entries, |()| 0),
             is_shared: settings.cache_shared && settings.cache_ttl_s > 0,
@@ -124,9 +123,9 @@ mod tests {
     use std::cell::Cell;
 
     use futures_util::future::{join, join_all};
+    use portcullis_model::auth::{SharedKeys, TestClock};
 
     use super::*;
-    use crate::auth::{SharedKeys, TestClock};
 
     const ANN: [&[u8]; 2] = [b"built-in", b"ann"];
 
@@ -152,7 +151,7 @@ mod tests {
     impl CountingCache {
         fn new(cache_ttl_s: u64) -> Self {
             let (settings, clock) = (
-                hash::Settings {
+                portcullis_hash::Settings {
                     cache_ttl_s,
                     ..Default::default()
                 },

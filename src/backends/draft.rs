@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use portcullis_model::auth::{AuthenticatorRecord, Chain, GLOBAL_CHAIN, Link};
+
 use super::reconcile::{Reconciler, link};
-use crate::auth::{AuthenticatorRecord, Chain, GLOBAL_CHAIN, Link};
 
 impl Reconciler {
     /// The chain that would decide for a listener if the draft were saved. The draft replaces the authenticator with its id, or is the last

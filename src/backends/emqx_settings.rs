@@ -1,9 +1,9 @@
 //! Translates settings that were written for EMQX, which lacks some of ours and counts timeouts in milliseconds.
 
+use portcullis_model::fields::Violation;
 use serde_json::{Map, Value};
 
 use super::catalog::BackendInfo;
-use crate::fields::Violation;
 
 /// These settings have the type `timeout_duration_ms` in EMQX. Its `refresh_interval` counts seconds, as ours does.
 const TIMEOUTS: [&str; 5] = [
@@ -135,7 +135,7 @@ impl BackendInfo {
 }
 
 fn is_cleared(value: Option<&Value>) -> bool {
-    value.is_some_and(crate::fields::is_empty)
+    value.is_some_and(portcullis_model::fields::is_empty)
 }
 
 fn value_at<'a>(settings: &'a mut Map<String, Value>, path: &str) -> Option<&'a mut Value> {

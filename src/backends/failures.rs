@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crate::auth::{
+use portcullis_model::auth::{
     AuthenticatorKey, Clock, FailureScope, Health, Instant, ProviderError, ProviderStatus, Reason, Timestamp, Verdict,
 };
 
@@ -138,8 +138,9 @@ impl Streak {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_model::auth::TestClock;
+
     use super::*;
-    use crate::auth::TestClock;
     use crate::testing::key;
 
     const UP: Health = Health::connected(Timestamp(0));

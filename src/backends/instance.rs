@@ -9,6 +9,12 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use portcullis_model::auth::{
+    AuthenticatorKey, AuthenticatorRecord, BackendUsage, BoxFuture, ClientIdentity, Credentials, Health, LookupName,
+    NameKind, Provider, ProviderError, ProviderStatus, Reason, StepLimit, Timestamp, TrustedAuthority, UserPresence,
+    Verdict,
+};
+use portcullis_model::fields::Violation;
 use tokio::sync::SetOnce;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
@@ -20,12 +26,6 @@ use super::expression::Precondition;
 use super::failures::FailedClients;
 use super::secrets::NamedSecrets;
 use super::tenants::confine;
-use crate::auth::{
-    AuthenticatorKey, AuthenticatorRecord, BackendUsage, BoxFuture, ClientIdentity, Credentials, Health, LookupName,
-    NameKind, Provider, ProviderError, ProviderStatus, Reason, StepLimit, Timestamp, TrustedAuthority, UserPresence,
-    Verdict,
-};
-use crate::fields::Violation;
 
 /// How long a login waits until the authenticator is open.
 const OPENING_TIMEOUT: Duration = Duration::from_secs(5);
@@ -360,8 +360,9 @@ impl Provider for Instance {
 mod tests {
     use std::future::pending;
 
+    use portcullis_model::auth::{Deadline, TestClock};
+
     use super::*;
-    use crate::auth::{Deadline, TestClock};
     use crate::testing::key;
 
     /// Allows every client, or never answers and then reports a reason. Stores how much time queues and hashes had.

@@ -13,9 +13,16 @@ mod token;
 
 use std::sync::Arc;
 
+use portcullis_model::auth::{
+    AuthenticatorKey, BoxFuture, Clock, Credentials, Health, Phase, Provider, ProviderError, Reason, Rejection,
+    Timestamp, Verdict,
+};
+
 pub(super) use self::cache::remove_unused_files;
 #[cfg(fuzzing)]
-pub use self::fuzzing::{check_token, check_token_parts};
+pub use self::fuzzing::check_token;
+#[cfg(fuzzing)]
+pub use self::fuzzing::check_token_parts;
 use self::keys::{KeySet, SignatureCheck};
 use self::remote::RemoteKeys;
 pub(super) use self::settings::JwtSettings;
@@ -23,10 +30,6 @@ use self::settings::{Fallback, TokenField};
 use self::token::{SignedToken, TokenError};
 use super::backend::{BackendSettings, Context, Opened, unavailable};
 use super::timeouts::WaitBudget;
-use crate::auth::{
-    AuthenticatorKey, BoxFuture, Clock, Credentials, Health, Phase, Provider, ProviderError, Reason, Rejection,
-    Timestamp, Verdict,
-};
 
 impl BackendSettings for JwtSettings {
     fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened {

@@ -48,8 +48,7 @@ mod timeouts;
 mod timing;
 mod unfilled;
 
-use portcullis_hash as hash;
-use portcullis_model::{auth, fields, tasks, text};
+pub use portcullis_model::fields::Violation;
 
 pub use self::acl::{rules as read_rules, rules_to_json};
 pub use self::backend::Context;
@@ -63,7 +62,9 @@ pub use self::guesses::{
     limited_network,
 };
 #[cfg(fuzzing)]
-pub use self::jwt::{check_token, check_token_parts};
+pub use self::jwt::check_token;
+#[cfg(fuzzing)]
+pub use self::jwt::check_token_parts;
 pub use self::mask::{HIDDEN, mask_constants, mask_query};
 pub use self::parsed::ParsedSettings;
 pub use self::reconcile::Reconciler;
@@ -73,4 +74,3 @@ pub use self::secrets::{named_secrets, names_a_secret};
 pub use self::settings::Settings;
 pub use self::timing::with_dummy_hash;
 pub use self::unfilled::unfilled_secrets;
-pub use crate::fields::Violation;

@@ -1,6 +1,6 @@
 //! The setting with which the name of a built-in user selects its namespace.
 
-use crate::fields::Violation;
+use portcullis_model::fields::Violation;
 
 /// Release 0.1.0 does not know it, so it is left out of the stored settings while it is empty.
 pub(super) const SEPARATOR: &str = "namespace_separator";

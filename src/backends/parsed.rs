@@ -1,12 +1,12 @@
 //! The settings of an authenticator, read once, with all that follows from them.
 
+use portcullis_hash::{Algorithm, StoredHash};
+use portcullis_model::auth::AuthenticatorRecord;
+use portcullis_model::fields::Violation;
 use serde_json::Value;
 
 use super::backend::BackendSettings;
 use super::{catalog, egress, secrets, timeouts, unfilled};
-use crate::auth::AuthenticatorRecord;
-use crate::fields::Violation;
-use crate::hash::{Algorithm, StoredHash};
 use crate::passwords::HashSettings;
 
 /// Reading settings compiles their queries and decodes their certificates, so callers pass this value on instead of the text.

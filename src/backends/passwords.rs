@@ -2,6 +2,11 @@
 
 use std::sync::Arc;
 
+use portcullis_hash::{Algorithm, HashError, Hasher, Lane, PasswordCheck, SaltedDigest, StoredHash};
+use portcullis_model::auth::{
+    AuthenticatorKey, Credentials, Deadline, LoginTrace, Phase, ProviderError, Reason, Rejection, Standing,
+};
+use portcullis_model::fields::{KEEPS_SECRETS, marked};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -9,11 +14,6 @@ use tokio::time::Instant;
 use super::backend::Context;
 use super::credential_cache::{CredentialCache, PendingCheck};
 use super::timing::DummyHashes;
-use crate::auth::{
-    AuthenticatorKey, Credentials, Deadline, LoginTrace, Phase, ProviderError, Reason, Rejection, Standing,
-};
-use crate::fields::{KEEPS_SECRETS, marked};
-use crate::hash::{self, Algorithm, HashError, Hasher, Lane, PasswordCheck, SaltedDigest, StoredHash};
 
 /// How the password hashes of another system are read.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
@@ -46,7 +46,7 @@ impl HashSettings {
         if self.allow_legacy_hashes || stored.is_made_by(&self.password_hash_algorithm) {
             return None;
         }
-        hash::weakness(encoded)
+        portcullis_hash::weakness(encoded)
     }
 
     /// What is allowed but unwise about the hashes of another system.

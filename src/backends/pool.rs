@@ -4,10 +4,10 @@ use std::future::Future;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use portcullis_model::auth::{ProviderError, Reason};
 use tokio::time::{Instant, timeout};
 
 use super::resilience::{LookupTimeout, RemoteSettings};
-use crate::auth::{ProviderError, Reason};
 
 /// How long a connection is used at most. A server that was replaced, in DNS or behind a balancer, can keep answering with old data.
 pub(super) const MAX_CONNECTION_AGE: Duration = Duration::from_secs(30);
@@ -171,8 +171,9 @@ mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
     use std::time::Duration;
 
+    use portcullis_model::auth::{ProviderError, Reason};
+
     use super::{ConnectionPool, Connector, LookupTimeout, MAX_CONNECTION_AGE, QueryError, RemoteSettings};
-    use crate::auth::{ProviderError, Reason};
 
     /// Numbers its connections. Those up to `lost` are lost.
     #[derive(Default)]

@@ -5,6 +5,11 @@ use std::hash::RandomState;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use portcullis_model::auth::{
+    AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, AuthenticatorReport, Chain, Clock, Health, Link,
+    LiveChains, LoginMetrics, OnFailure, Provider, ProviderError, ProviderStatus, TrustedAuthority,
+};
+use portcullis_model::tasks::run_blocking;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout, timeout_at};
@@ -13,11 +18,6 @@ use super::backend::{Context, unavailable};
 use super::instance::{Instance, OpenAuthenticator};
 use super::secrets::{doubtful_passwords, unfilled_source};
 use super::{catalog, jwt};
-use crate::auth::{
-    AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, AuthenticatorReport, Chain, Clock, Health, Link,
-    LiveChains, LoginMetrics, OnFailure, Provider, ProviderError, ProviderStatus, TrustedAuthority,
-};
-use crate::tasks::run_blocking;
 
 const HEALTH_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How often changes of named secrets are noticed.

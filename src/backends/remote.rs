@@ -3,17 +3,17 @@
 use std::fmt;
 use std::sync::Arc;
 
+use portcullis_hash::Algorithm;
+use portcullis_model::auth::{
+    AuthenticatorKey, BackendUsage, BoxFuture, Clock, Credentials, FailureScope, Health, LoginTrace, LookupName,
+    Provider, ProviderError, Reason, Rejection, Verdict,
+};
 use serde_json::{Map, Value};
 
 use super::account::{Account, assumption, has_bare_hash};
 use super::backend::{Context, Opened};
 use super::passwords::{HashSettings, PasswordAttempt, PasswordChecker};
 use super::resilience::{BackendClient, CachedResult, Lookup, LookupOutput, LookupTimeout, RemoteSettings};
-use crate::auth::{
-    AuthenticatorKey, BackendUsage, BoxFuture, Clock, Credentials, FailureScope, Health, LoginTrace, LookupName,
-    Provider, ProviderError, Reason, Rejection, Verdict,
-};
-use crate::hash::Algorithm;
 
 /// What a backend says about a client.
 pub(super) enum LookupResult {

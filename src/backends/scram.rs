@@ -16,6 +16,14 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use portcullis_hash::{Algorithm, Scram, ScramHash, ScramRecord, saslprep};
+use portcullis_model::auth;
+use portcullis_model::auth::{
+    AuthenticatorKey, BackendUsage, BoxFuture, Challenge, ClientIdentity, Credentials, Health, LastLogin, LookupName,
+    NameKind, PasswordRecord, Provider, ProviderError, ProviderStatus, Reason, Rejection, SharedKeys, Timestamp,
+    UserKind, UserName, UserPresence, Verdict,
+};
+use portcullis_model::fields::to_json;
 use sha2::{Digest as _, Sha256};
 
 use self::exchange::{ChallengedUser, CompletedExchanges, Exchange, ScramUser};
@@ -30,14 +38,6 @@ use super::client_id::wrong_client_id;
 use super::http::HttpRequests;
 use super::namespaces;
 use super::resilience::BackendClient;
-use crate::auth::{self, LastLogin, PasswordRecord, UserKind, UserName, UserPresence};
-use crate::auth::{
-    AuthenticatorKey, BackendUsage, BoxFuture, Challenge, ClientIdentity, Credentials, Health, LookupName, NameKind,
-    Provider, ProviderError, ProviderStatus, Reason, Rejection, SharedKeys, Timestamp, Verdict,
-};
-use crate::fields::to_json;
-use crate::hash::ScramRecord;
-use crate::hash::{Algorithm, Scram, ScramHash, saslprep};
 
 /// Random bytes of the server in a nonce.
 const NONCE_BYTES: usize = 18;

@@ -5,12 +5,12 @@
 use std::hash::{BuildHasher as _, Hash as _, Hasher as _, RandomState};
 use std::path::{Component, Path, PathBuf};
 
+use portcullis_model::auth::Secret;
+use portcullis_model::text;
+use portcullis_model::text::{Encoding, MAX_KEY_BYTES, MAX_PEM_BYTES};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-
-use crate::auth::Secret;
-use crate::text::{self, Encoding, MAX_KEY_BYTES, MAX_PEM_BYTES};
 
 /// Prefix of the variables that settings may name, so that they cannot read others.
 const VARIABLE_PREFIX: &str = "PORTCULLIS_SECRET_";

@@ -3,11 +3,11 @@
 //! Many backends find `ada` for `ADA`, `àda` or `ada `. Brokers and rules use the name as the client sent it, so one password would
 //! give the topics of all these names.
 
+use portcullis_model::auth::{Credentials, Reason, Rejection};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::template::Placeholder;
-use crate::auth::{Credentials, Reason, Rejection};
 
 /// The values of a client that rules put into topics.
 pub(super) const NAMES: [Placeholder; 2] = [Placeholder::Username, Placeholder::ClientId];

@@ -9,6 +9,9 @@ mod verifier;
 
 use std::path::Path;
 
+use portcullis_model::auth::Secret;
+use portcullis_model::fields::{Fields, KEEPS_SECRETS, Violation, ignored, is_empty, marked};
+use portcullis_model::text::{MAX_PEM_BYTES, PemError, PemKind, repair_pem, without_line_end};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -16,9 +19,6 @@ use serde_json::{Value, json};
 pub(super) use self::errors::in_words;
 pub(super) use self::material::{Material, TlsClient};
 use super::secrets::SecretSource;
-use crate::auth::Secret;
-use crate::fields::{Fields, KEEPS_SECRETS, Violation, ignored, is_empty, marked};
-use crate::text::{MAX_PEM_BYTES, PemError, PemKind, repair_pem, without_line_end};
 
 /// # TLS
 /// Certificates, and how the server is verified.

@@ -7,8 +7,7 @@ use std::borrow::Cow;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-
-use crate::auth::Credentials;
+use portcullis_model::auth::Credentials;
 
 /// Longest template, in bytes.
 const MAX_LENGTH: usize = 64 << 10;
@@ -239,10 +238,10 @@ fn name_before_brace(text: &str) -> Option<(&str, &str)> {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_model::auth::{Credentials, Secret};
     use proptest::prelude::{any, proptest};
 
     use super::{Placeholder, Template, TemplatePart};
-    use crate::auth::{Credentials, Secret};
 
     fn ada() -> Credentials {
         Credentials {

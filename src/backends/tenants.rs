@@ -1,6 +1,8 @@
 //! Keeps the logins of an API key that is limited to a namespace inside that namespace.
 
-use crate::auth::{Credentials, NAMESPACE_ATTRIBUTE, Provider, RABBITMQ_TAGS_ATTRIBUTE, Reason, Rejection, Verdict};
+use portcullis_model::auth::{
+    Credentials, NAMESPACE_ATTRIBUTE, Provider, RABBITMQ_TAGS_ATTRIBUTE, Reason, Rejection, Verdict,
+};
 
 const OUTSIDE: &str =
     "the answer does not name the namespace of the API key in `tns`, and the lookup has no `${namespace}`";

@@ -17,14 +17,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde_json::Value;
-
-use super::Context;
-use crate::auth::{
+use portcullis_hash::{Hasher, Settings};
+use portcullis_model::auth::{
     AuthenticatorKey, AuthenticatorRecord, Credentials, KeyRing, OnFailure, Provider, ProviderError, Rehasher, Secret,
     SharedKeys, TestClock, Timestamp, UserDirectory, UserKey, UserRecord, Verdict,
 };
-use crate::hash::{Hasher, Settings};
+use serde_json::Value;
+
+use super::Context;
 
 /// A cluster without users and keys.
 struct EmptyCluster;

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use portcullis_model::auth::{AuthenticatorRecord, Credentials};
 use serde::Deserialize as _;
 use serde_json::Value;
 use tokio::time::Instant;
 
 use super::resilience::{LookupTimeout, RemoteSettings};
-use crate::auth::{AuthenticatorRecord, Credentials};
 
 /// A backend gets at least this long. Otherwise a short deadline would get a client past a backend that works.
 const MIN_WAIT: Duration = Duration::from_millis(500);

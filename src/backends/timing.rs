@@ -16,15 +16,15 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use portcullis_hash::{Algorithm, StoredHash};
+use portcullis_model::auth::{
+    AuthenticatorKey, Clock, Credentials, Deadline, Decision, Instant, KeyRing, LoginOutcome, ProviderError, Reason,
+    StepVerdict, UserDirectory,
+};
 use tokio::task::spawn_blocking;
 
 use super::backend::Context;
 use super::passwords::{CachingHasher, PasswordAttempt};
-use crate::auth::{
-    AuthenticatorKey, Clock, Credentials, Deadline, Decision, Instant, KeyRing, LoginOutcome, ProviderError, Reason,
-    StepVerdict, UserDirectory,
-};
-use crate::hash::{Algorithm, StoredHash};
 
 /// Users in the sample of one authenticator.
 const SAMPLE_SIZE: usize = 256;
@@ -269,10 +269,10 @@ fn digest(value: impl Hash) -> u64 {
 mod tests {
     use std::path::Path;
 
+    use portcullis_model::auth::TestClock;
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::auth::TestClock;
     use crate::testing::context;
 
     const NAMES: u32 = 1000;

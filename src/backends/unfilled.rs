@@ -2,11 +2,11 @@
 //!
 //! This check is no part of reading settings, because a stored authenticator with such a secret must still open.
 
+use portcullis_model::fields::Violation;
+use portcullis_model::text::{has_double_braces, has_unfilled};
 use serde_json::Value;
 
 use super::catalog;
-use crate::fields::Violation;
-use crate::text::{has_double_braces, has_unfilled};
 
 const WHY: &str = "has a placeholder that was not filled in, so it is no secret: enter the secret itself, \
     or write `env:PORTCULLIS_SECRET_NAME` or `file:NAME` to read it on each node";

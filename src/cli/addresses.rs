@@ -4,15 +4,15 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, ensure};
 use clap::Subcommand;
+use portcullis_client::pb::v1::{
+    ClusterSettings, GetSettingsRequest, LimitedAddress, ListLimitedAddressesRequest, Networks, UnlockAddressRequest,
+    UpdateSettingsRequest,
+};
+use portcullis_model::auth::{network_name, parse_network};
 
 use super::options::GlobalOptions;
 use super::output::{Column, list, time, warn};
 use super::settings::exempt_networks;
-use crate::auth::{network_name, parse_network};
-use crate::wire::pb::v1::{
-    ClusterSettings, GetSettingsRequest, LimitedAddress, ListLimitedAddressesRequest, Networks, UnlockAddressRequest,
-    UpdateSettingsRequest,
-};
 
 const COLUMNS: &[Column<LimitedAddress>] = &[
     ("ADDRESS", |limited| limited.address.clone()),

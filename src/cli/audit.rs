@@ -5,6 +5,11 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use portcullis_client::pb::timestamp;
+use portcullis_client::pb::v1::{AuditEvent, AuditFilter, AuditVerification, VerifyAuditRequest};
+use portcullis_dashboard::change_words::describe_call;
+use portcullis_dashboard::words;
+use portcullis_model::auth::{Clock as _, GLOBAL_CHAIN, SystemClock, Timestamp};
 
 use super::history::changed_fields;
 use super::layout::screen;
@@ -13,11 +18,6 @@ use super::options::{GlobalOptions, duration};
 use super::output::{
     Column, OutputFormat, brief, exit_code, join, list, note, print, print_verbatim, printable, printable_json, time,
 };
-use crate::auth::{Clock as _, GLOBAL_CHAIN, SystemClock, Timestamp};
-use crate::dashboard::change_words::describe_call;
-use crate::dashboard::words;
-use crate::wire::pb::timestamp;
-use crate::wire::pb::v1::{AuditEvent, AuditFilter, AuditVerification, VerifyAuditRequest};
 
 /// The nodes may have to read all their files.
 const TIMEOUT: Duration = Duration::from_secs(80);
@@ -203,12 +203,12 @@ fn warn_silent((node, error): (&u64, &String)) {
 pub(super) fn moment(text: &str) -> Result<Timestamp, String> {
     let millis = match (
         text.parse::<jiff::Timestamp>()
-            .or_else(|_| crate::text::parse_time(text)),
+            .or_else(|_| portcullis_model::text::parse_time(text)),
         duration(text),
     ) {
         (Ok(time), _) => u64::try_from(time.as_millisecond()),
         (_, Ok(age)) => u64::try_from(SystemClock.since_epoch().saturating_sub(age).as_millis()),
-        (Err(error @ crate::text::TimeError::Ambiguous), _) => return Err(error.to_string()),
+        (Err(error @ portcullis_model::text::TimeError::Ambiguous), _) => return Err(error.to_string()),
         _ => return Err("must be an age such as 24h, or a time such as 2027-01-31T08:00:00Z".to_owned()),
     };
     Ok(Timestamp(millis.unwrap_or(0)))

@@ -3,14 +3,13 @@
 use std::process::ExitCode;
 
 use clap::Args;
+use portcullis_client::pb::v1::{Access, Action, AssumedClient, AuthorizeRequest, Permission, Reason};
+use portcullis_dashboard::words;
+use portcullis_model::text::printable;
 
 use super::login::{all_allowed, permission_table};
-use super::options::NamespaceOption;
-use super::options::{GlobalOptions, one_of};
+use super::options::{GlobalOptions, NamespaceOption, one_of};
 use super::output::exit_code;
-use crate::dashboard::words;
-use crate::text::printable;
-use crate::wire::pb::v1::{Access, Action, AssumedClient, AuthorizeRequest, Permission, Reason};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\

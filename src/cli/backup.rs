@@ -5,14 +5,14 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, anyhow, ensure};
 use clap::Args;
+use portcullis_client::Client;
+use portcullis_client::pb::v1::BackupRequest;
 
 use super::input::{can_ask, confirm};
 use super::local::ConfigFile;
 use super::output::{bytes, note, print};
 use super::output_file::OutputFile;
 use crate::node::restore::{PendingRestore, check_backup, check_root_key};
-use crate::wire::Client;
-use crate::wire::pb::v1::BackupRequest;
 
 #[derive(Args)]
 #[command(after_help = "\

@@ -4,6 +4,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use portcullis_client::Client;
+use portcullis_client::pb::timestamp;
+use portcullis_client::pb::v1::ban::Kind;
+use portcullis_client::pb::v1::{AddBansRequest, Ban, ListBansRequest, RemoveBansRequest};
+use portcullis_model::auth::{BanDoubt, Clock as _, SystemClock};
+use portcullis_server::admin::ban_subject;
 
 use super::confirmation::Confirmation;
 use super::layout::screen;
@@ -11,12 +17,6 @@ use super::namespaces::count_users;
 use super::options::{GlobalOptions, NamespaceOption, duration};
 use super::output::{Column, brief, count, list, note, time, warn, without};
 use super::receipt::Wait;
-use crate::admin::ban_subject;
-use crate::auth::{BanDoubt, Clock as _, SystemClock};
-use crate::wire::Client;
-use crate::wire::pb::timestamp;
-use crate::wire::pb::v1::ban::Kind;
-use crate::wire::pb::v1::{AddBansRequest, Ban, ListBansRequest, RemoveBansRequest};
 
 const COLUMNS: &[Column<Ban>] = &[
     ("KIND", |ban| {

@@ -12,7 +12,8 @@ use super::local::ConfigFile;
 use super::options::GlobalOptions;
 use super::output::print_verbatim;
 use super::serve::INVALID_CONFIGURATION;
-use crate::config::{self, Settings};
+use crate::config;
+use crate::config::Settings;
 
 #[derive(Subcommand)]
 pub(super) enum ConfigCommand {

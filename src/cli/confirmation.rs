@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 
 use anyhow::ensure;
 use clap::Args;
+use portcullis_client::Client;
+use portcullis_client::pb::v1::{GetSettingsRequest, cluster_settings};
+use portcullis_model::auth::{AuthenticatorKey, AuthenticatorRecord, GLOBAL_CHAIN, NoAuthenticator};
+use portcullis_server::admin::{EffectiveChain, chain_or_global, effective_chain};
 
 use super::authenticators::list_all;
 use super::input::{can_ask, confirm};
 use super::names::is_denied;
 use super::output::warn;
-use crate::admin::{EffectiveChain, chain_or_global, effective_chain};
-use crate::auth::{AuthenticatorKey, AuthenticatorRecord, GLOBAL_CHAIN, NoAuthenticator};
-use crate::wire::Client;
-use crate::wire::pb::v1::{GetSettingsRequest, cluster_settings};
 
 #[derive(Args, Clone, Copy, Debug)]
 pub(super) struct Confirmation {

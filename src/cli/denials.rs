@@ -5,18 +5,18 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use clap::Args;
+use portcullis_client::pb::v1::{Denial, ListDenialsRequest, Reason};
+use portcullis_client::pb::{millis, timestamp};
+use portcullis_dashboard::words;
+use portcullis_model::auth;
+use portcullis_model::auth::{Clock as _, SystemClock, Timestamp};
+use portcullis_model::fields::unknown;
 use tonic_types::StatusExt as _;
 
 use super::audit::moment;
 use super::login_result::{reason_at, reason_name, step_list};
-use super::options::GlobalOptions;
-use super::options::NamespaceOption;
+use super::options::{GlobalOptions, NamespaceOption};
 use super::output::{Column, brief, details, join, list, note, span, time};
-use crate::auth::{self, Clock as _, SystemClock, Timestamp};
-use crate::dashboard::words;
-use crate::fields::unknown;
-use crate::wire::pb::v1::{Denial, ListDenialsRequest, Reason};
-use crate::wire::pb::{millis, timestamp};
 
 const COLUMNS: &[Column<Denial>] = &[
     ("ID", |denial| denial.id.clone()),

@@ -4,6 +4,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use portcullis_client::pb::v1::finding::Severity;
+use portcullis_client::pb::v1::{DiagnoseRequest, Finding, GetNodeStatusRequest, ListOperatorsRequest, Node, Role};
+use portcullis_client::{Client, Connection};
+use portcullis_model::text::printable;
 use serde_json::json;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
@@ -14,10 +18,6 @@ use super::layout::{hanging, screen};
 use super::nodes::list_nodes;
 use super::options::GlobalOptions;
 use super::output::{Column, OutputFormat, count, exit_code, list, print, print_json};
-use crate::text::printable;
-use crate::wire::pb::v1::finding::Severity;
-use crate::wire::pb::v1::{DiagnoseRequest, Finding, GetNodeStatusRequest, ListOperatorsRequest, Node, Role};
-use crate::wire::{Client, Connection};
 
 /// Timeout of each node.
 const TIMEOUT: Duration = Duration::from_secs(3);

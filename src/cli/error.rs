@@ -1,17 +1,18 @@
 //! Formats errors for standard error, as text or as JSON.
 
 use std::collections::BTreeMap;
-use std::fmt::{self, Write as _};
+use std::fmt;
+use std::fmt::Write as _;
 
+use portcullis_client::ClientError;
+use portcullis_model::fields::is_empty;
+use portcullis_model::text::printable;
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
 use super::layout::screen;
 use super::output::{OutputFormat, note, note_verbatim, printable_json};
-use crate::fields::is_empty;
-use crate::text::printable;
-use crate::wire::ClientError;
 
 /// What to do about an error. Add it with `anyhow::Error::context`.
 #[derive(Debug)]

@@ -1,5 +1,7 @@
 //! Adds to an error what to do: the name that was probably meant, or how to reach the cluster.
 
+use portcullis_client::pb::v1::{Authenticator, ListUsersRequest};
+use portcullis_client::{Client, ClientError};
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
@@ -10,8 +12,6 @@ use super::names::{Named, suggestion};
 use super::operators::{list_accounts, list_operators};
 use super::options::{DatabaseOptions, GlobalOptions};
 use super::users::found_elsewhere;
-use crate::wire::pb::v1::{Authenticator, ListUsersRequest};
-use crate::wire::{Client, ClientError};
 
 /// `database` is where the command has looked for users.
 pub(super) async fn with_hint(

@@ -4,15 +4,15 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
+use portcullis_client::Client;
+use portcullis_client::pb::v1::{
+    ChainPart, Difference, ListSettingsVersionsRequest, ListVersionsRequest, ListVersionsResponse, ObjectVersion,
+    RestoreRequest, RestoreSettingsRequest,
+};
 
 use super::confirmation::{Confirmation, RiskyChange};
 use super::options::{GlobalOptions, IfRevision};
 use super::output::{Column, list, time, warn};
-use crate::wire::Client;
-use crate::wire::pb::v1::{
-    ChainPart, Difference, ListSettingsVersionsRequest, ListVersionsRequest, ListVersionsResponse, ObjectVersion,
-    RestoreRequest, RestoreSettingsRequest,
-};
 
 const VERSIONS: &[Column<ObjectVersion>] = &[
     ("REVISION", |version| version.revision.to_string()),

@@ -1,13 +1,15 @@
 //! Reads files and standard input, and asks for passwords and confirmations.
 
-use std::io::{self, BufRead as _, IsTerminal as _, Read as _, Write as _};
+use std::io;
+use std::io::{BufRead as _, IsTerminal as _, Read as _, Write as _};
 use std::path::Path;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
+use portcullis_model::text;
+use portcullis_model::text::{MAX_KEY_BYTES, MAX_SETTINGS_BYTES, PemKind, shown_path};
 use zeroize::Zeroizing;
 
 use super::output::{note, warn};
-use crate::text::{self, MAX_KEY_BYTES, MAX_SETTINGS_BYTES, PemKind, shown_path};
 
 /// Reads a file with certificates or a private key.
 pub(super) fn read_pem(file: &Path, kind: PemKind) -> anyhow::Result<String> {

@@ -9,7 +9,8 @@ use clap::Args;
 
 use super::input::read_key;
 use super::output::{exit_code, print};
-use crate::config::{self, LoadError, Settings};
+use crate::config;
+use crate::config::{LoadError, Settings};
 use crate::node::control::{ControlRequest, send_request};
 
 #[derive(Args, Debug)]

@@ -1,25 +1,23 @@
 //! `portcullis login`
 
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
+use portcullis_client::Client;
+use portcullis_client::pb::v1::permission::Source;
+use portcullis_client::pb::v1::{
+    Access, Action, AuthenticateRequest, AuthenticateResponse, Consistency, Decision, Permission, Reason,
+};
+use portcullis_hash::{ScramClient, ScramHash};
 use zeroize::Zeroizing;
 
 use super::input;
 use super::layout::screen;
 use super::login_result::{explanation, is_decided, reason_name, result};
-use super::options::GlobalOptions;
-use super::options::NamespaceOption;
-use super::output::join;
-use super::output::table;
-use crate::hash::{ScramClient, ScramHash};
-use crate::wire::Client;
-use crate::wire::pb::v1::permission::Source;
-use crate::wire::pb::v1::{
-    Access, Action, AuthenticateRequest, AuthenticateResponse, Consistency, Decision, Permission, Reason,
-};
-use std::path::PathBuf;
+use super::options::{GlobalOptions, NamespaceOption};
+use super::output::{join, table};
 
 /// Exit codes of `portcullis login`.
 const DENIED: u8 = 1;

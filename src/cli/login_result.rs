@@ -1,11 +1,13 @@
 //! Formats the result of a login in the words of the dashboard.
 
+use portcullis_client::pb::v1::{AuthenticateResponse, Decision, ExplainResponse, Reason, Step, Verdict};
+use portcullis_dashboard::words;
+use portcullis_model::auth;
+use portcullis_model::auth::StepVerdict;
+use portcullis_model::text::printable;
+
 use super::layout::screen;
 use super::output::{count, fields, join, list, pairs, span, table, time, yes_no};
-use crate::auth::{self, StepVerdict};
-use crate::dashboard::words;
-use crate::text::printable;
-use crate::wire::pb::v1::{AuthenticateResponse, Decision, ExplainResponse, Reason, Step, Verdict};
 
 /// Whether an authenticator or the cluster's settings have decided. A broker denies a client also if its backend is down.
 pub(super) fn is_decided(response: &AuthenticateResponse) -> bool {
@@ -207,8 +209,9 @@ fn why(step: &Step) -> String {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_client::pb::v1::Undecided;
+
     use super::*;
-    use crate::wire::pb::v1::Undecided;
 
     #[test]
     fn a_result_has_the_words_of_the_dashboard_and_a_line_for_scripts() {

@@ -1,18 +1,18 @@
 //! Finds authenticators and operators by their names, and the name that a misspelt one means.
 
 use anyhow::bail;
+use portcullis_backends::kinds;
+use portcullis_client::Client;
+use portcullis_client::pb::v1::{ListVersionsRequest, Operator};
+use portcullis_model::auth::default_id;
+use portcullis_model::fields::closest;
+use portcullis_model::text::printable;
 use tonic::{Code, Status};
 
 use super::authenticators::list_all;
 use super::operators::list_operators;
 use super::options::GlobalOptions;
 use super::output::time;
-use crate::admin::kinds;
-use crate::auth::default_id;
-use crate::fields::closest;
-use crate::text::printable;
-use crate::wire::Client;
-use crate::wire::pb::v1::{ListVersionsRequest, Operator};
 
 /// An object that has names beside its id.
 pub(super) struct Named {

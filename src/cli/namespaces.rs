@@ -3,12 +3,12 @@
 use std::process::ExitCode;
 
 use clap::Subcommand;
+use portcullis_client::Client;
+use portcullis_client::pb::v1::{DeleteNamespaceRequest, ListNamespacesRequest, ListNamespacesResponse};
 
 use super::confirmation::Confirmation;
 use super::options::GlobalOptions;
 use super::output::{count, table};
-use crate::wire::Client;
-use crate::wire::pb::v1::{DeleteNamespaceRequest, ListNamespacesRequest, ListNamespacesResponse};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum NamespaceCommand {

@@ -6,6 +6,12 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Subcommand;
+use portcullis_client::Client;
+use portcullis_client::pb::v1::{
+    CreateJoinTokenRequest, ExportRootKeyRequest, FinaliseRequest, InitClusterRequest, InitClusterResponse,
+    ListNodesRequest, ListNodesResponse, MembershipResponse, Node, NodeRole, PromoteNodeRequest, RemoveNodeRequest,
+    RotateIdentityRequest, RotateRootKeyRequest, TakeSnapshotRequest, TransferLeadershipRequest,
+};
 
 use super::confirmation::Confirmation;
 use super::input::{confirm, read_key};
@@ -13,12 +19,6 @@ use super::layout::screen;
 use super::options::{GlobalOptions, duration};
 use super::output::{Column, bytes, fields, list, note, span, without, yes_no};
 use super::setup_token;
-use crate::wire::Client;
-use crate::wire::pb::v1::{
-    CreateJoinTokenRequest, ExportRootKeyRequest, FinaliseRequest, InitClusterRequest, InitClusterResponse,
-    ListNodesRequest, ListNodesResponse, MembershipResponse, Node, NodeRole, PromoteNodeRequest, RemoveNodeRequest,
-    RotateIdentityRequest, RotateRootKeyRequest, TakeSnapshotRequest, TransferLeadershipRequest,
-};
 
 /// Timeout of requests that copy or write the whole state.
 const STATE_TIMEOUT: Duration = Duration::from_secs(600);

@@ -4,27 +4,24 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-
-use super::confirmation::Confirmation;
-use super::input;
-use super::layout::screen;
-use super::local::{self, ConfigFile};
-use super::names::{resolve_authenticator, resolve_operator};
-use super::options::NamespaceOption;
-use super::options::{GlobalOptions, IfRevision, NewPasswordOptions, duration, one_of};
-use super::output::join;
-use super::output::{Column, brief, details, list, note, time};
-use super::setup_token;
-use crate::admin::chain_or_global;
-use crate::auth::{Adapter, Clock as _, SystemClock};
-use crate::fields::parse_duration;
-use crate::text::{TimeError, parse_time};
-use crate::wire::Client;
-use crate::wire::pb::v1::{
+use portcullis_client::Client;
+use portcullis_client::pb::v1::{
     Account, CreateAccountRequest, CreateOperatorRequest, CreateOperatorResponse, CreateSetupTokenRequest,
     DeleteAccountRequest, DeleteOperatorRequest, KeyScope, ListAccountsRequest, ListAccountsResponse,
     ListOperatorsRequest, ListOperatorsResponse, Operator, Role, RotateOperatorRequest, UpdateAccountRequest,
 };
+use portcullis_model::auth::{Adapter, Clock as _, SystemClock};
+use portcullis_model::fields::parse_duration;
+use portcullis_model::text::{TimeError, parse_time};
+use portcullis_server::admin::chain_or_global;
+
+use super::confirmation::Confirmation;
+use super::layout::screen;
+use super::local::ConfigFile;
+use super::names::{resolve_authenticator, resolve_operator};
+use super::options::{GlobalOptions, IfRevision, NamespaceOption, NewPasswordOptions, duration, one_of};
+use super::output::{Column, brief, details, join, list, note, time};
+use super::{input, local, setup_token};
 
 const PAGE_SIZE: i32 = 1000;
 

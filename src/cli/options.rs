@@ -8,15 +8,16 @@ use anyhow::Context as _;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
+use portcullis_client::pb::v1::CheckClientsRequest;
+use portcullis_client::{Client, Connection};
+use portcullis_model::fields::parse_duration;
+use portcullis_model::text;
+use portcullis_model::text::PemKind;
 use serde::Serialize;
 
 use super::contexts::{ClusterContext, DEFAULT_ENDPOINT, Target};
 use super::input::{password, read_key, read_pem};
 use super::output::{OutputFormat, note, print, print_json};
-use crate::fields::parse_duration;
-use crate::text::{self, PemKind};
-use crate::wire::pb::v1::CheckClientsRequest;
-use crate::wire::{Client, Connection};
 
 /// The chain of all listeners that have none of their own.
 pub(super) const GLOBAL_CHAIN: &str = "global";

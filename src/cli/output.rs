@@ -1,18 +1,19 @@
 //! Prints responses as tables or JSON, and messages on standard error.
 
 use std::fmt::Write as _;
-use std::io::{self, Write as _};
+use std::io;
+use std::io::Write as _;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::ValueEnum;
 use comfy_table::{Table, presets};
+use portcullis_model::text;
 use serde::Serialize;
 use serde_json::Value;
 
 use super::layout::{fit_fields, fit_table, screen, wrap};
-use crate::text;
 
 /// How responses are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

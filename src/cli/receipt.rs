@@ -3,11 +3,11 @@
 use std::process::ExitCode;
 
 use clap::Args;
+use portcullis_client::pb::v1::{GetReceiptRequest, Receipt};
 use serde::Serialize;
 
 use super::options::GlobalOptions;
 use super::output::{count, time};
-use crate::wire::pb::v1::{GetReceiptRequest, Receipt};
 
 /// The exit code if a node is silent. The change is stored all the same.
 const UNCONFIRMED: u8 = 3;

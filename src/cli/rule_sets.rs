@@ -1,15 +1,15 @@
 //! `portcullis rules` for groups, user names, client IDs and namespaces.
 
 use clap::Args;
+use portcullis_client::Client;
+use portcullis_client::pb::v1::rule_set::Kind;
+use portcullis_client::pb::v1::{
+    AclRule, GetRuleSetRequest, ListRuleSetsRequest, ListRuleSetsResponse, RuleSet, SetRuleSetsRequest,
+};
 
 use super::options::{GlobalOptions, NamespaceOption};
 use super::output::{fields, table, time, warn};
 use super::rules::rule_table;
-use crate::wire::Client;
-use crate::wire::pb::v1::rule_set::Kind;
-use crate::wire::pb::v1::{
-    AclRule, GetRuleSetRequest, ListRuleSetsRequest, ListRuleSetsResponse, RuleSet, SetRuleSetsRequest,
-};
 
 pub(super) const KINDS: [Kind; 4] = [Kind::ClientId, Kind::Username, Kind::Group, Kind::Namespace];
 

@@ -6,16 +6,16 @@ use std::process::ExitCode;
 use anyhow::anyhow;
 use clap::{Args, Subcommand};
 use pbjson_types::FieldMask;
+use portcullis_client::pb::v1::{AclRule, ChainPart, ChainRules, Decision, GetRulesRequest, UpdateRulesRequest};
+use portcullis_model::auth;
 
 use super::confirmation::Confirmation;
 use super::history::{HistoryCommand, HistoryTarget};
 use super::input::read_text;
-use super::options::NamespaceOption;
-use super::options::{GLOBAL_CHAIN, GlobalOptions, IfRevision, one_of};
+use super::options::{GLOBAL_CHAIN, GlobalOptions, IfRevision, NamespaceOption, one_of};
 use super::output::{fields, note, table, time};
-use super::rule_sets::{self, RuleOwner};
-use crate::auth;
-use crate::wire::pb::v1::{AclRule, ChainPart, ChainRules, Decision, GetRulesRequest, UpdateRulesRequest};
+use super::rule_sets;
+use super::rule_sets::RuleOwner;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum RulesCommand {

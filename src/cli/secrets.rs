@@ -7,10 +7,10 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::Subcommand;
+use portcullis_server::admin::{api_key_in_file, secret_in_file};
 use zeroize::Zeroizing;
 
 use super::output::print;
-use crate::admin::{api_key_in_file, secret_in_file};
 
 #[derive(Subcommand)]
 pub(super) enum SecretsCommand {

@@ -4,11 +4,13 @@ use std::fmt::Display;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use portcullis_server::telemetry;
+
 use super::error::report;
 use super::local::ConfigFile;
 use super::output::{OutputFormat, note};
-use crate::node::{self, NodeError};
-use crate::telemetry;
+use crate::node;
+use crate::node::NodeError;
 
 /// `EX_CONFIG`: a restart does not help.
 pub(super) const INVALID_CONFIGURATION: u8 = 78;

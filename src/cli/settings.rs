@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use clap::{ArgAction, Args, Subcommand};
+use portcullis_client::pb::v1::cluster_settings::NoAuthenticator;
+use portcullis_client::pb::v1::{
+    ChainPart, ClusterSettings, GetSettingsRequest, GuessLimit, Networks, UpdateSettingsRequest,
+};
 
 use super::confirmation::{Confirmation, RiskyChange};
 use super::history::{HistoryCommand, HistoryTarget};
 use super::options::{GlobalOptions, IfRevision, duration, one_of};
 use super::output::{Column, details, span, time, warn, yes_no};
-use crate::wire::pb::v1::cluster_settings::NoAuthenticator;
-use crate::wire::pb::v1::{
-    ChainPart, ClusterSettings, GetSettingsRequest, GuessLimit, Networks, UpdateSettingsRequest,
-};
 
 const COLUMNS: &[Column<ClusterSettings>] = &[
     ("no_authenticator", |settings| {

@@ -5,18 +5,18 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{anyhow, ensure};
+use portcullis_client::Client;
+use portcullis_client::pb::v1::finding::Severity;
+use portcullis_client::pb::v1::{
+    Authenticator, AuthenticatorStatus, DiagnoseRequest, Finding, GetAuthenticatorStatusRequest, GetSettingsRequest,
+    ListNodesResponse,
+};
 use tokio::time::{Instant, interval, timeout};
 
 use super::authenticators::list_all;
 use super::nodes::{list_nodes, node_list};
 use super::options::GlobalOptions;
 use super::output::{OutputFormat, exit_code, join, note, print, table, warn};
-use crate::wire::Client;
-use crate::wire::pb::v1::finding::Severity;
-use crate::wire::pb::v1::{
-    Authenticator, AuthenticatorStatus, DiagnoseRequest, Finding, GetAuthenticatorStatusRequest, GetSettingsRequest,
-    ListNodesResponse,
-};
 
 /// The parts of the status that need a quorum.
 struct Details {
@@ -214,8 +214,9 @@ fn status_on(node: u64, status: &AuthenticatorStatus) -> String {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_client::pb::v1::Node;
+
     use super::*;
-    use crate::wire::pb::v1::Node;
 
     fn members(disk_low: bool) -> ListNodesResponse {
         let node = |id| Node {

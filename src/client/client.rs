@@ -3,6 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
+use portcullis_model::text;
+use portcullis_model::text::{PemKind, deepest_cause, repair_pem, shown_address};
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
@@ -18,8 +20,6 @@ use super::pb::v1::operators_client::OperatorsClient;
 use super::pb::v1::rule_sets_client::RuleSetsClient;
 use super::pb::v1::users_client::UsersClient;
 use super::retry::Retry;
-use crate::text::deepest_cause;
-use crate::text::{self, PemKind, repair_pem, shown_address};
 
 /// Shows the audit log that a call comes from the command line.
 pub const CLI_AGENT: &str = "portcullis-cli";

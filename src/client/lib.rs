@@ -6,7 +6,5 @@ mod client;
 mod import_losses;
 mod retry;
 
-use portcullis_model::{auth, text};
-
 pub use self::client::{CLI_AGENT, Client, ClientError, Connection};
 pub use self::retry::CLIENT_STREAMS;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::auth::{AclRule, Timestamp};
+use portcullis_model::auth::{AclRule, Timestamp};
 
 /// The public API.
 pub mod v1 {

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use portcullis_client::pb::peer::v1::{AuditStatus, ImportReport, node_response};
+use portcullis_client::pb::v1::Hashing;
+use portcullis_model::auth::{AuthenticatorReport, BoxFuture, LoginActivity};
 
 use super::handle::Cluster;
 use super::request::{NodeRequest, NodeResponse, TypedRequest};
-use crate::auth::{AuthenticatorReport, BoxFuture, LoginActivity};
 use crate::raft::Member;
-use crate::wire::pb::peer::v1::{AuditStatus, ImportReport, node_response};
-use crate::wire::pb::v1::Hashing;
 
 /// Provided by the authenticators and the password hashing of this node.
 pub trait NodeServices: Send + Sync {

@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use crate::auth::{Clock, Instant};
-use crate::wire::pb::peer::v1::Caller;
+use portcullis_client::pb::peer::v1::Caller;
+use portcullis_model::auth::{Clock, Instant};
 
 /// A refused call is logged at most this often.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
@@ -115,8 +115,9 @@ mod tests {
     use std::sync::Arc;
     use std::time::Duration;
 
+    use portcullis_model::auth::TestClock;
+
     use super::{Callee, Caller, LastRefusal, check_sender};
-    use crate::auth::TestClock;
 
     fn caller() -> Caller {
         Caller {

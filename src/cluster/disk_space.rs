@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use portcullis_client::pb::v1::NodeRole;
+use portcullis_store::Command;
+use portcullis_store::disk::DiskState;
+
 use super::error::ClusterError;
 use super::handle::Inner;
-use crate::disk::DiskState;
-use crate::store::Command;
-use crate::wire::pb::v1::NodeRole;
 
 const TRANSFER_TIMEOUT: Duration = Duration::from_millis(900);
 

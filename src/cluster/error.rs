@@ -2,9 +2,9 @@
 
 use std::io;
 
+use portcullis_model::auth::Reason;
 use serde::{Deserialize, Serialize};
 
-use crate::auth::Reason;
 use crate::raft::ProposeError;
 
 /// Why a write or a membership change failed. Nodes send it to each other: variants are only added at the end.

@@ -3,17 +3,19 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use portcullis_client::pb::peer::v1::leader_request::Request;
+use portcullis_client::pb::peer::v1::leader_response::Response;
+use portcullis_client::pb::peer::v1::{MembershipChange, ReadIndex};
+use portcullis_model::auth::BoxFuture;
+use portcullis_model::auth::encoding::EncodingError;
+use portcullis_store::{
+    Command, Envelope, FirstAttempt, NEWEST_VERSION, Outcome, WriteOptions, WriteResponse, command,
+};
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
-use crate::auth::BoxFuture;
-use crate::auth::encoding::EncodingError;
 use crate::raft::{decode, invalid_data};
-use crate::store::{Command, Envelope, FirstAttempt, NEWEST_VERSION, Outcome, WriteOptions, WriteResponse, command};
-use crate::wire::pb::peer::v1::leader_request::Request;
-use crate::wire::pb::peer::v1::leader_response::Response;
-use crate::wire::pb::peer::v1::{MembershipChange, ReadIndex};
 use crate::wire::{PeerError, PeerNode};
 
 /// After this time without a leader that has a quorum, a read or a write fails …

@@ -7,6 +7,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use portcullis_client::pb::v1::NodeRole;
+use portcullis_model::auth::{BoxFuture, Clock, Instant};
+use portcullis_model::tasks::supervise;
+use portcullis_store::Store;
 use tokio::sync::{SetOnce, mpsc, watch};
 
 use super::broadcast::NodeServices;
@@ -14,18 +18,15 @@ use super::caller::LastRefusal;
 use super::error::ClusterError;
 use super::join::INTRODUCED_FILE;
 use super::join_secrets::JoinSecrets;
-use super::reads::{self, ConfirmedAt, WaitingRead};
-use super::reports::{self, Reports};
+use super::reads::{ConfirmedAt, WaitingRead};
+use super::reports::Reports;
 use super::root_keys::RootKeys;
 use super::settings::Settings;
-use super::{initial_nodes, key_ring, key_rotation, membership, readiness};
-use crate::auth::{BoxFuture, Clock, Instant};
+use super::{initial_nodes, key_ring, key_rotation, membership, readiness, reads, reports};
 use crate::net::PeerTls;
-use crate::raft::{self, Member, SnapshotTaken, decode};
-use crate::store::Store;
-use crate::tasks::supervise;
+use crate::raft;
+use crate::raft::{Member, SnapshotTaken, decode};
 use crate::wire::Peers;
-use crate::wire::pb::v1::NodeRole;
 
 /// Enough for a large store.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(600);

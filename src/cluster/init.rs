@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use portcullis_model::auth::BoxFuture;
+use portcullis_store::{Command, NEWEST_VERSION, Reply, SettingsChange, WriteOptions, command};
 use tokio::time::{Instant, timeout};
 
 use super::error::ClusterError;
 use super::handle::Cluster;
-use crate::auth::BoxFuture;
-use crate::store::{Command, NEWEST_VERSION, Reply, SettingsChange, WriteOptions, command};
 
 /// In the data folder of the founder, unless `admin.first_key_file` is set.
 pub const FIRST_ADMIN_KEY_FILE: &str = "first-admin.key";

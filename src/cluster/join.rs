@@ -5,18 +5,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
+use portcullis_client::pb::peer::v1 as pb;
+use portcullis_client::pb::peer::v1::{JoinRequest, JoinResponse};
+use portcullis_model::auth::BoxFuture;
+use portcullis_store::disk::write_private;
+use portcullis_store::{NEWEST_VERSION, check_version};
 use tokio::time::{MissedTickBehavior, interval};
 use tonic::Status;
 
 use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
 use super::join_secrets::{JoinSecret, ProofSide, TokenAuthor};
-use crate::auth::BoxFuture;
-use crate::disk::write_private;
 use crate::net::NodeKey;
 use crate::raft::{Member, encode};
-use crate::store::{NEWEST_VERSION, check_version};
-use crate::wire::pb::peer::v1::{self as pb, JoinRequest, JoinResponse};
 
 /// The members that a new node has heard of when it joined. It accepts their keys until it has caught up with the log.
 pub(super) const INTRODUCED_FILE: &str = "members";

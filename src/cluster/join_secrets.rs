@@ -6,14 +6,15 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use hmac::{Hmac, KeyInit as _, Mac as _};
+use portcullis_model::auth::{Instant, Secret, Timestamp};
+use portcullis_model::text;
+use portcullis_model::text::{MAX_KEY_BYTES, shown_path};
+use portcullis_store::{Role, SecretHash, Store};
 use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq as _;
 
 use super::settings::Settings;
-use crate::auth::{Instant, Secret, Timestamp};
 use crate::net::NodeKey;
-use crate::store::{Role, SecretHash, Store};
-use crate::text::{self, MAX_KEY_BYTES, shown_path};
 
 const TOKEN_PREFIX: &str = "pcj_";
 const MAX_TOKENS: usize = 16;
@@ -221,8 +222,9 @@ pub(super) fn parse_token(secret: Secret) -> Option<JoinSecret> {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_model::auth::{Clock as _, TestClock};
+
     use super::*;
-    use crate::auth::{Clock as _, TestClock};
 
     const TTL: Duration = Duration::from_secs(600);
     const NEW: NodeKey = NodeKey([1; 32]);

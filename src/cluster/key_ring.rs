@@ -3,6 +3,8 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use portcullis_model::auth::{BoxFuture, ClusterKey};
+use portcullis_store::{ClusterKeys, OpenKeys, Reply, WrappedKeys, WriteOptions, command};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, MissedTickBehavior};
 
@@ -10,8 +12,6 @@ use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
 use super::key_rotation::is_over;
 use super::request::{PrepareRootKey, ReadRootKey};
-use crate::auth::{BoxFuture, ClusterKey};
-use crate::store::{ClusterKeys, OpenKeys, Reply, WrappedKeys, WriteOptions, command};
 
 const DATA_KEY_LIFETIME: Duration = Duration::from_secs(90 * 24 * 3600);
 /// Old keys stay for writes that a lagging node has encrypted, and for restored users.

@@ -3,13 +3,13 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use portcullis_model::auth::{KeyRing as _, Timestamp};
+use portcullis_store::{WriteOptions, command};
 use tokio::time::MissedTickBehavior;
 
 use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
 use super::key_ring::random_key;
-use crate::auth::{KeyRing as _, Timestamp};
-use crate::store::{WriteOptions, command};
 
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
 /// Also the pause between two batches of records that are encrypted again.

@@ -33,16 +33,13 @@ mod settings;
 mod tests;
 pub mod wire;
 
-use portcullis_model::{auth, tasks, text};
-use portcullis_store::{self as store, disk, journal};
-
-pub use self::init::FIRST_ADMIN_KEY_FILE;
-pub use crate::wire::pb::peer::v1::{CacheCursor, ImportRepetition, ImportReport, ImportState, NodeReport};
-pub use crate::wire::pb::v1::{Hashing, NodeRole};
+pub use portcullis_client::pb::peer::v1::{CacheCursor, ImportRepetition, ImportReport, ImportState, NodeReport};
+pub use portcullis_client::pb::v1::{Hashing, NodeRole};
 
 pub use self::broadcast::NodeServices;
 pub use self::error::{ClusterError, ReadError};
 pub use self::handle::{Cluster, NodeAddresses};
+pub use self::init::FIRST_ADMIN_KEY_FILE;
 pub use self::join::JoinOutcome;
 pub use self::join_secrets::{JoinSecrets, TokenAuthor};
 pub use self::no_services::NoServices;

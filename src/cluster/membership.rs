@@ -3,19 +3,20 @@
 use std::sync::Weak;
 use std::time::Duration;
 
+use portcullis_client::pb::peer::v1 as pb;
+use portcullis_client::pb::peer::v1::leader_request::Request;
+use portcullis_client::pb::peer::v1::leader_response::Response;
+use portcullis_client::pb::peer::v1::membership_change::Change;
+use portcullis_client::pb::peer::v1::{MembershipChange, RemoveNode, node_request, node_response};
+use portcullis_client::pb::v1::NodeRole;
+use portcullis_model::auth::BoxFuture;
+use portcullis_store::{Reply, WriteOptions, command};
 use tokio::time::MissedTickBehavior;
 
 use super::error::ClusterError;
 use super::forward::unknown_response;
 use super::handle::{Cluster, Inner};
-use crate::auth::BoxFuture;
 use crate::raft::{Member, Membership, VoterChange};
-use crate::store::{Reply, WriteOptions, command};
-use crate::wire::pb::peer::v1::leader_request::Request;
-use crate::wire::pb::peer::v1::leader_response::Response;
-use crate::wire::pb::peer::v1::membership_change::Change;
-use crate::wire::pb::peer::v1::{self as pb, MembershipChange, RemoveNode, node_request, node_response};
-use crate::wire::pb::v1::NodeRole;
 
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a removal waits for the removed node.

@@ -1,17 +1,18 @@
 //! The services of a node in tests, also those of other crates.
 
+use portcullis_model::auth::{AuthenticatorReport, BoxFuture};
+
 use super::{Hashing, ImportReport, NodeRequest, NodeResponse, NodeServices};
-use crate::auth::{AuthenticatorReport, BoxFuture};
 
 /// Has no authenticators, and refuses all requests.
 pub struct NoServices;
 
 impl NodeServices for NoServices {
-    fn activity(&self) -> crate::auth::LoginActivity {
+    fn activity(&self) -> portcullis_model::auth::LoginActivity {
         Default::default()
     }
 
-    fn audit(&self) -> crate::wire::pb::peer::v1::AuditStatus {
+    fn audit(&self) -> portcullis_client::pb::peer::v1::AuditStatus {
         Default::default()
     }
 

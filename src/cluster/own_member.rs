@@ -3,6 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use portcullis_client::pb::peer::v1::MembershipChange;
+use portcullis_client::pb::peer::v1::leader_request::Request;
+use portcullis_client::pb::peer::v1::membership_change::Change;
+use portcullis_model::auth::BoxFuture;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
@@ -10,12 +14,8 @@ use super::error::ClusterError;
 use super::handle::Cluster;
 use super::join::INTRODUCED_FILE;
 use super::membership::STABLE_TIME;
-use crate::auth::BoxFuture;
 use crate::net::ReloadTimer;
 use crate::raft::Member;
-use crate::wire::pb::peer::v1::MembershipChange;
-use crate::wire::pb::peer::v1::leader_request::Request;
-use crate::wire::pb::peer::v1::membership_change::Change;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const UPDATE_TIMEOUT: Duration = Duration::from_secs(10);

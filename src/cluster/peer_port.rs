@@ -3,6 +3,7 @@
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
+use portcullis_client::pb::peer::v1::peer_server::PeerServer;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -12,7 +13,6 @@ use super::handle::Cluster;
 use crate::net::{
     ConnectionTrust, Connections, NodeKey, Port, PortLimits, PortRoutes, PortTls, Serving, TlsError, limit_request_body,
 };
-use crate::wire::pb::peer::v1::peer_server::PeerServer;
 
 /// The largest message between nodes: a batch of log entries or a chunk of a snapshot.
 const PEER_MESSAGE_BYTES: usize = 8 << 20;

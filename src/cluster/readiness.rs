@@ -4,12 +4,12 @@ use std::sync::Weak;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use portcullis_model::auth::{BoxFuture, KeyRing as _};
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 
 use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
-use crate::auth::{BoxFuture, KeyRing as _};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 

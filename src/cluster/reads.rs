@@ -4,16 +4,16 @@ use std::sync::Weak;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use portcullis_client::pb::peer::v1::ReadIndex;
+use portcullis_client::pb::peer::v1::leader_request::Request;
+use portcullis_client::pb::peer::v1::leader_response::Response;
+use portcullis_model::auth::{BoxFuture, Instant, Reason};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::MissedTickBehavior;
 
 use super::error::{ClusterError, ReadError};
 use super::forward::unknown_response;
 use super::handle::{Cluster, Inner};
-use crate::auth::{BoxFuture, Instant, Reason};
-use crate::wire::pb::peer::v1::ReadIndex;
-use crate::wire::pb::peer::v1::leader_request::Request;
-use crate::wire::pb::peer::v1::leader_response::Response;
 
 /// Further callers wait until the queue has room.
 pub(super) const MAX_WAITING: usize = 4096;
@@ -253,8 +253,9 @@ pub(super) async fn keep_confirming(inner: Weak<Inner>) {
 mod tests {
     use std::time::Duration;
 
+    use portcullis_model::auth::Reason;
+
     use super::{ConfirmedAt, check_staleness};
-    use crate::auth::Reason;
 
     #[test]
     fn a_node_answers_from_memory_only_within_the_staleness_limit() {

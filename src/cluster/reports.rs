@@ -5,17 +5,17 @@ use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use portcullis_client::pb::peer::v1::{FailedTask, NodeReport, ReportRequest};
+use portcullis_model::auth::{AuthenticatorReport, BoxFuture, Instant, LoginActivity, Timestamp};
+use portcullis_model::tasks;
+use portcullis_store::NEWEST_VERSION;
+use portcullis_store::disk::DiskState;
 use rustix::process::{Resource, getrlimit};
 use tokio::time::MissedTickBehavior;
 
 use super::handle::{Cluster, Inner};
 use super::init::FIRST_ADMIN_KEY_FILE;
-use crate::auth::{AuthenticatorReport, BoxFuture, Instant, LoginActivity, Timestamp};
-use crate::disk::DiskState;
 use crate::raft::{Member, Membership, decode, encode};
-use crate::store::NEWEST_VERSION;
-use crate::tasks;
-use crate::wire::pb::peer::v1::{FailedTask, NodeReport, ReportRequest};
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// A node that does not take a report in time gets the next one.
@@ -306,8 +306,9 @@ fn clock_offset_ms(reported: u64, now: Timestamp, age: Duration) -> i64 {
 mod tests {
     use std::time::Duration;
 
+    use portcullis_model::auth::{Clock as _, TestClock};
+
     use super::{NodeReport, Reports, Timestamp, clock_offset_ms};
-    use crate::auth::{Clock as _, TestClock};
 
     #[test]
     fn a_node_that_was_silent_counts_as_unstable_for_a_while() {

@@ -4,16 +4,16 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-
-use crate::auth::{
+use portcullis_client::pb::peer::v1::node_request::Request;
+use portcullis_client::pb::peer::v1::{AuditCheckpoints, AuditQuery, Authenticator, CacheCursor, ImportRepetition};
+use portcullis_model::auth::{
     AuthenticatorKey, AuthenticatorRecord, CachePages, ClusterKey, GuessCursor, GuessPage, Health, LoginCursor,
     LoginEntry, LoginPage, LoginTest, LoginTestResult,
 };
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
 use crate::raft::{decode, encode};
-use crate::wire::pb::peer::v1::node_request::Request;
-use crate::wire::pb::peer::v1::{AuditCheckpoints, AuditQuery, Authenticator, CacheCursor, ImportRepetition};
 
 /// Ties a request to the type of its response, for the caller and for the node that executes it.
 pub trait TypedRequest: Into<NodeRequest> {
@@ -179,10 +179,10 @@ impl NodeRequest {
 mod tests {
     use std::fmt::Debug;
 
+    use portcullis_model::auth::{Reason, Timestamp};
     use serde_json::json;
 
     use super::*;
-    use crate::auth::{Reason, Timestamp};
 
     /// The responses as release 0.1.0 declares them.
     #[derive(Serialize)]

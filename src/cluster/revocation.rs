@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use portcullis_model::auth::BoxFuture;
+use portcullis_store::{Reply, WriteOptions, command};
 
 use super::error::ClusterError;
 use super::handle::Cluster;
 use super::join_secrets::JoinSecret;
-use crate::auth::BoxFuture;
-use crate::store::{Reply, WriteOptions, command};
 
 const REVOKE_TIMEOUT: Duration = Duration::from_secs(3);
 

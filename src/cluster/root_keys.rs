@@ -6,16 +6,15 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use portcullis_model::auth::ClusterKey;
+use portcullis_model::text::ascii_key;
+use portcullis_store::Store;
+use portcullis_store::disk::write_private;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::task::spawn_blocking;
 use zeroize::Zeroizing;
-
-use crate::auth::ClusterKey;
-use crate::disk::write_private;
-use crate::store::Store;
-use crate::text::ascii_key;
 
 const AUTO: &str = "auto";
 const READ_TIMEOUT: Duration = Duration::from_secs(10);

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use portcullis_client::pb::peer::v1 as pb;
+use portcullis_client::pb::peer::v1::peer_server::Peer;
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Response, Status, Streaming};
@@ -13,8 +15,6 @@ use super::handle::{Cluster, Inner};
 use super::request::NodeRequest;
 use crate::net::NodeKey;
 use crate::raft::{Member, decode, encode};
-use crate::wire::pb::peer::v1 as pb;
-use crate::wire::pb::peer::v1::peer_server::Peer;
 
 /// No forwarded request can run for longer.
 const MAX_FORWARD_TIMEOUT: Duration = Duration::from_secs(900);

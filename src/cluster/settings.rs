@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use portcullis_model::auth::NoAuthenticator;
 use serde::{Deserialize, Serialize};
-
-use crate::auth::NoAuthenticator;
 
 /// The section `cluster` of the configuration.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -7,6 +7,11 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
+use portcullis_client::pb::peer::v1::{Caller, ReportRequest};
+use portcullis_model::auth::{AuthenticatorKey, Reason, SystemClock};
+use portcullis_store::disk::Disk;
+use portcullis_store::journal::Journal;
+use portcullis_store::{Command, Outcome, Reply, Role, SettingsChange, Store, WriteOptions, command};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -14,13 +19,8 @@ use tokio::time::Instant;
 use super::{
     Cluster, ClusterError, NoServices, NodeAddresses, NodeRequest, NodeStatus, ReadRequirement, Settings, TokenAuthor,
 };
-use crate::auth::{AuthenticatorKey, Reason, SystemClock};
-use crate::disk::Disk;
-use crate::journal::Journal;
 use crate::raft;
-use crate::store::{Command, Outcome, Reply, Role, SettingsChange, Store, WriteOptions, command};
 use crate::wire::Peers;
-use crate::wire::pb::peer::v1::{Caller, ReportRequest};
 
 /// How long a test waits for what must happen. Much longer than it takes on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -121,12 +121,9 @@ async fn nodes(count: u64) -> Vec<TestNode> {
 }
 
 fn first() -> Command {
-    Command::from(command::CreateOperator(Box::new(crate::store::OperatorRecord::new(
-        "root",
-        "root",
-        Role::Admin,
-        [7; 32],
-    ))))
+    Command::from(command::CreateOperator(Box::new(
+        portcullis_store::OperatorRecord::new("root", "root", Role::Admin, [7; 32]),
+    )))
 }
 
 /// The key that [`first`] creates.
@@ -139,7 +136,7 @@ fn root() -> TokenAuthor {
 
 fn token_by(cluster: &Cluster, author: TokenAuthor) -> super::join_secrets::JoinSecret {
     let (token, _) = cluster.create_join_token(author, 10 * PATIENCE).unwrap();
-    super::join_secrets::parse_token(crate::auth::Secret::new(token)).unwrap()
+    super::join_secrets::parse_token(portcullis_model::auth::Secret::new(token)).unwrap()
 }
 
 fn change() -> Command {
@@ -385,12 +382,12 @@ async fn a_write_is_refused_if_its_author_was_deleted_earlier_in_the_log() {
             .unwrap()
             .reply
     };
-    let key = crate::store::OperatorRecord::new("ann", "ann", Role::Admin, [1; 32]);
+    let key = portcullis_store::OperatorRecord::new("ann", "ann", Role::Admin, [1; 32]);
     write("root", command::CreateOperator(key.into()).into()).await;
     assert!(matches!(write("ann", change()).await, Reply::Settings(_)));
     write("root", command::DeleteOperator { id: "ann".into() }.into()).await;
     assert_eq!(
         write("ann", change()).await,
-        Reply::Refused(crate::store::Refusal::Revoked("ann".into()))
+        Reply::Refused(portcullis_store::Refusal::Revoked("ann".into()))
     );
 }

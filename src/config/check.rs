@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use portcullis_cluster::net::TlsSettings;
+use portcullis_model::text::shown_address;
 use toml::{Table, Value};
 
 use super::settings::Settings;
-use crate::net::TlsSettings;
-use crate::text::shown_address;
 
 /// A key and what is wrong with its value.
 pub(super) type Problem = (String, String);

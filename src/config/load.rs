@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use portcullis_model::fields::unknown;
+use portcullis_model::text::{MAX_SETTINGS_BYTES, Syntax, other_syntax, read_text_file, without_value};
 use serde_path_to_error::Segment;
 use toml::de::{DeTable, DeValue};
 use toml::{Table, Value};
 
 use super::check::{Problem, find, invalid_values};
 use super::settings::Settings;
-use crate::fields::unknown;
-use crate::text::{MAX_SETTINGS_BYTES, Syntax, other_syntax, read_text_file, without_value};
 
 /// Lists all mistakes, each with its line or variable.
 #[derive(Debug, thiserror::Error)]

@@ -5,17 +5,17 @@ use axum::response::{IntoResponse, Response};
 use cookie::time::Duration;
 use cookie::{Cookie, SameSite};
 use maud::{Markup, html};
+use portcullis_model::auth::Secret;
 
 use super::cluster_health::HealthWords as _;
 use super::confirmation::password_errors;
-use super::flash::{self, Flash};
+use super::flash::Flash;
 use super::form::FormData;
-use super::format;
 use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
 use super::request::{OFF, SHORTCUTS_COOKIE, Session, THEME_COOKIE, Theme, role_name};
 use super::ui::{Button, Field, FormErrors, checkbox, hidden, password, radio_buttons, table};
-use crate::auth::Secret;
+use super::{flash, format};
 
 const YEAR: Duration = Duration::days(365);
 

@@ -4,6 +4,10 @@ use std::time::Duration;
 
 use axum::response::Response;
 use maud::{Markup, html};
+use portcullis_backends::LimitedAddress;
+use portcullis_model::auth::network_name;
+use portcullis_server::admin::{AdminError, WholeCluster, op, read_exempt_networks};
+use portcullis_store::SettingsChange;
 
 use super::flash::Flash;
 use super::form::FormData;
@@ -12,8 +16,6 @@ use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{Button, Tone, banner, empty_state, hidden, link, pill, table};
 use super::{format, urls};
-use crate::admin::{AdminError, LimitedAddress, SettingsChange, WholeCluster, op, read_exempt_networks};
-use crate::auth::network_name;
 
 const URL: &str = "/addresses";
 

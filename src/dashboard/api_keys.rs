@@ -5,6 +5,12 @@ use std::time::Duration;
 
 use axum::response::Response;
 use maud::{Markup, html};
+use portcullis_model::auth::{Adapter, Timestamp};
+use portcullis_model::fields::parse_duration;
+use portcullis_server::admin::{
+    AdminError, Call, KEY_WARNING, KeyLimits, NewOperator, WholeCluster, certificate_fingerprint, key_scope, op,
+};
+use portcullis_store::{OperatorRecord, Role};
 
 use super::form::FormData;
 use super::operators::{ROLES, operators_page, parse_role, unknown_role};
@@ -12,14 +18,8 @@ use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
 use super::request::{Session, role_name};
 use super::ui::{Button, Field, FormErrors, Tone, banner, copyable, link, link_unless, pill, select, table, text};
-use super::urls::{self, KeyId};
-use super::{format, time_zone, words};
-use crate::admin::{
-    AdminError, Call, KEY_WARNING, KeyLimits, NewOperator, OperatorRecord, Role, WholeCluster, certificate_fingerprint,
-    key_scope, op,
-};
-use crate::auth::{Adapter, Timestamp};
-use crate::fields::parse_duration;
+use super::urls::KeyId;
+use super::{format, time_zone, urls, words};
 
 /// API field names with their controls.
 const CONTROLS: [(&str, &str); 6] = [

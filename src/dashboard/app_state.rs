@@ -2,14 +2,14 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use portcullis_model::auth::Clock;
+use portcullis_server::admin::{Admin, ClusterView};
 use tokio_util::sync::CancellationToken;
 
 use super::assets::Assets;
 use super::history::History;
 use super::live::Hub;
 use super::settings::Settings;
-use crate::admin::{Admin, ClusterView};
-use crate::auth::Clock;
 
 /// Shared state of all pages.
 pub struct AppState {

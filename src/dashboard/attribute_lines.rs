@@ -29,7 +29,7 @@ pub(super) fn read(text: &str) -> Result<BTreeMap<String, String>, String> {
     }
     let mut attributes = BTreeMap::new();
     for (number, line) in (1..)
-        .zip(crate::text::lines(text))
+        .zip(portcullis_model::text::lines(text))
         .filter(|(_, line)| !line.trim().is_empty())
     {
         let (name, value) = read_line(line.trim()).ok_or_else(|| format!("line {number} is not `name: value`"))?;

@@ -2,6 +2,8 @@
 
 use axum::response::Response;
 use maud::html;
+use portcullis_model::auth::NoAuthenticator;
+use portcullis_server::admin::{EffectiveChain, op};
 
 use super::authenticator_details::AuthenticatorDetails;
 use super::flash::Flash;
@@ -13,8 +15,6 @@ use super::request::Session;
 use super::ui::{Button, Field, FormErrors, Tone, banner, link, text};
 use super::urls;
 use super::urls::KeyInUrl;
-use crate::admin::{EffectiveChain, op};
-use crate::auth::NoAuthenticator;
 
 /// `GET /authenticators/{id}/delete`.
 pub(super) async fn confirm(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {

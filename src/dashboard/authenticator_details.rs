@@ -1,6 +1,8 @@
 //! Common parts of the pages of one authenticator.
 
 use maud::{Markup, html};
+use portcullis_model::auth::{AuthenticatorKey, ProviderStatus, TrustedAuthority, UserOwner};
+use portcullis_server::admin::{AdminError, ClusterView, op};
 
 use super::app_state::AppState;
 use super::authenticator_switches::switch;
@@ -10,8 +12,6 @@ use super::page::{DashboardPage, Section};
 use super::request::Session;
 use super::ui::{Button, Tone, banner, link_unless, menu, table, with_code};
 use super::{format, urls, words};
-use crate::admin::{AdminError, ClusterView, op};
-use crate::auth::{AuthenticatorKey, ProviderStatus, TrustedAuthority, UserOwner};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Tab {

@@ -7,6 +7,10 @@ use axum::extract::{FromRequestParts, Path, Query};
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
+use portcullis_backends::BackendInfo;
+use portcullis_model::auth::{AuthenticatorKey, OnFailure};
+use portcullis_server::admin::{AdminError, AuthenticatorDraft, EffectiveChain, NodeTest, Policy, op};
+use portcullis_store::VersionedObject;
 use serde_json::Value;
 
 use super::app_state::AppState;
@@ -15,19 +19,15 @@ use super::authenticator_form::{AuthenticatorForm, draft_patch, read_draft, stor
 use super::authenticator_types::{chain_lead, is_in_use};
 use super::backend_status::{node_line, on_node};
 use super::changes::difference_table;
-use super::drafts::{self, Draft};
+use super::drafts::Draft;
 use super::flash::Flash;
 use super::form::FormData;
 use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{Button, FormErrors, Tone, backend_icon, banner, hidden, link, node_names, with_code};
-use super::urls::{self, ChainQuery};
-use super::{format, try_login, words};
-use crate::admin::{
-    self, AdminError, AuthenticatorDraft, BackendInfo, EffectiveChain, NodeTest, Policy, VersionedObject, op,
-};
-use crate::auth::{AuthenticatorKey, OnFailure};
+use super::urls::ChainQuery;
+use super::{drafts, format, try_login, urls, words};
 
 /// The form of `/authenticators/new/{mechanism}/{backend}` or `/authenticators/{id}/settings`.
 pub(super) struct Editor {
@@ -141,10 +141,10 @@ impl Editor {
                 .map_or("", String::as_str)
         };
         let kind = match &stored {
-            Some(stored) => admin::kind(&stored.view.record.mechanism, &stored.view.record.backend),
+            Some(stored) => portcullis_backends::kind(&stored.view.record.mechanism, &stored.view.record.backend),
             None => session
                 .require(op::CreateAuthenticator)
-                .map(|()| admin::kind(segment("mechanism"), segment("backend")))?,
+                .map(|()| portcullis_backends::kind(segment("mechanism"), segment("backend")))?,
         };
         Ok(Self {
             kind: kind.ok_or_else(PageError::no_such_page)?,

@@ -1,18 +1,18 @@
 //! The form of an authenticator: the settings of its backend, and those that all authenticators have.
 
 use maud::{Markup, html};
+use portcullis_backends::BackendInfo;
+use portcullis_model::auth::{AuthenticatorRecord, OnFailure};
+use portcullis_model::text::with_line_feeds;
+use portcullis_server::admin::{AuthenticatorDraft, AuthenticatorPatch, DEFAULT_TIMEOUT};
 use serde_json::Value;
 
 use super::drafts::{Draft, initial_settings};
 use super::form::{
     FormData, FormValues, control_names, form_fields, read_settings, render_fields, require_draft_secrets, take_field,
 };
-use super::format;
-use super::help;
 use super::ui::{Field, FormErrors, checkbox, folded, select, text, textarea};
-use crate::admin::{AuthenticatorDraft, AuthenticatorPatch, BackendInfo, DEFAULT_TIMEOUT};
-use crate::auth::{AuthenticatorRecord, OnFailure};
-use crate::text::with_line_feeds;
+use super::{format, help};
 
 pub(super) struct AuthenticatorForm<'a> {
     pub(super) kind: &'a BackendInfo,
@@ -154,7 +154,7 @@ pub(super) fn read_draft(
     }
     let settings = read_settings(&fields, input, &initial_settings(before, stored), &mut errors);
     let timeout = input.text("timeout").trim();
-    let timeout = match (timeout, crate::fields::parse_duration(timeout)) {
+    let timeout = match (timeout, portcullis_model::fields::parse_duration(timeout)) {
         ("", _) => None,
         (_, Ok(time)) => Some(time),
         (_, Err(why)) => {
@@ -191,7 +191,7 @@ mod tests {
 
     #[test]
     fn every_backend_names_its_basic_fields_and_asks_for_nothing_else() {
-        for kind in crate::admin::kinds() {
+        for kind in portcullis_backends::kinds() {
             let (mut rest, schema) = (form_fields(&kind.schema), &kind.schema);
             for path in schema["x-basic"].as_array().unwrap() {
                 assert!(
@@ -201,7 +201,7 @@ mod tests {
                 );
             }
             let initial = schema.get("x-initial").cloned().unwrap_or(serde_json::json!({}));
-            for violation in crate::backends::check(kind.mechanism, kind.backend, &initial)
+            for violation in portcullis_backends::check(kind.mechanism, kind.backend, &initial)
                 .err()
                 .unwrap_or_default()
             {

@@ -3,12 +3,14 @@
 use axum::extract::Query;
 use axum::response::Response;
 use maud::{Markup, html};
+use portcullis_model::auth::{AuthenticatorKey, MetricsSnapshot};
+use portcullis_server::admin::{NodeResult, NodeTest, op};
 
 use super::app_state::AppState;
 use super::authenticator_details::{AuthenticatorDetails, Tab};
 use super::authenticator_form::stored_draft;
 use super::backend_status::on_node;
-use super::chart::{self, ChartQuery};
+use super::chart::ChartQuery;
 use super::flash::Flash;
 use super::history::counts;
 use super::live::LiveParts;
@@ -16,9 +18,7 @@ use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{Tone, banner, node_name, node_names, pill, table, with_code};
 use super::urls::KeyInUrl;
-use super::{format, urls, words};
-use crate::admin::{NodeResult, NodeTest, op};
-use crate::auth::{AuthenticatorKey, MetricsSnapshot};
+use super::{chart, format, urls, words};
 
 /// `GET /authenticators/{id}`.
 pub(super) async fn page(

@@ -2,6 +2,8 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
+use portcullis_model::auth::{AuthenticatorKey, NoAuthenticator, OnFailure};
+use portcullis_server::admin::{AuthenticatorPatch, EffectiveChain, op};
 
 use super::backend_status::AuthenticatorDetails;
 use super::flash::Flash;
@@ -12,8 +14,6 @@ use super::request::Session;
 use super::ui::{Button, Tone, banner, hidden, link};
 use super::urls::KeyInUrl;
 use super::{urls, words};
-use crate::admin::{AuthenticatorPatch, EffectiveChain, op};
-use crate::auth::{AuthenticatorKey, NoAuthenticator, OnFailure};
 
 pub(super) fn switch(authenticator: &AuthenticatorDetails, why_disabled: Option<&str>) -> Markup {
     let is_on = authenticator.view.record.enabled;

@@ -3,6 +3,9 @@
 use axum::extract::Query;
 use axum::response::Response;
 use maud::{Markup, html};
+use portcullis_backends::BackendInfo;
+use portcullis_model::auth::GLOBAL_CHAIN;
+use portcullis_server::admin::{ClusterView, op};
 use serde_json::Value;
 
 use super::flash::redirect;
@@ -11,10 +14,8 @@ use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{Button, Field, FormErrors, backend_icon, icon, link, text};
-use super::urls::{self, ChainQuery};
-use super::words;
-use crate::admin::{self, BackendInfo, ClusterView, op};
-use crate::auth::GLOBAL_CHAIN;
+use super::urls::ChainQuery;
+use super::{urls, words};
 
 pub(super) const NEW_CHAIN: &str = "/chains/new";
 
@@ -47,7 +48,7 @@ pub(super) async fn page(session: Session, Query(query): Query<ChainQuery>) -> R
         div { @for (mechanism, title, description) in words::MECHANISMS {
             section.types {
                 div { h2 { (title) } p.small.muted { (description) } }
-                div { @for kind in admin::kinds().iter().filter(|kind| kind.mechanism == *mechanism) {
+                div { @for kind in portcullis_backends::kinds().iter().filter(|kind| kind.mechanism == *mechanism) {
                     a href=(urls::new_of_type(chain, mechanism, kind.backend)) {
                         (backend_icon(mechanism, kind.backend))
                         span {

@@ -5,6 +5,8 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use axum::extract::Query;
 use axum::response::Response;
 use maud::{Markup, html};
+use portcullis_model::auth::{NoAuthenticator, OnFailure};
+use portcullis_server::admin::{ClusterView, EffectiveChain, op};
 
 use super::app_state::AppState;
 use super::authenticator_switches::switch;
@@ -12,15 +14,13 @@ use super::authenticator_types::NEW_CHAIN;
 use super::backend_status::{AuthenticatorDetails, BackendState};
 use super::chain_order::order_form;
 use super::chain_shares::{Share, StepCounts, WHOLE, shares};
-use super::format;
 use super::history::whole_chain;
 use super::live::LiveParts;
 use super::page::{DashboardPage, Section};
 use super::request::Session;
 use super::ui::{empty_state, icon, icon_link, link, link_unless, menu, picker, primary_link};
-use super::urls::{self, ChainQuery};
-use crate::admin::{ClusterView, EffectiveChain, op};
-use crate::auth::{NoAuthenticator, OnFailure};
+use super::urls::ChainQuery;
+use super::{format, urls};
 
 const SHARE_MS: u64 = 5 * 60_000;
 

@@ -4,11 +4,11 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
 use maud::{Markup, html};
+use portcullis_model::auth::{AuthenticatorKey, Health, OnFailure, ProviderStatus, Timestamp};
+use portcullis_server::admin::{AuthenticatorStatus, AuthenticatorView, ClusterView, NodeAuthenticatorStatus};
 
 use super::ui::{Button, Tone, backend_icon, link, node_count, node_name, node_names, pill, with_code};
 use super::{format, urls, words};
-use crate::admin::{self, AuthenticatorStatus, AuthenticatorView, ClusterView, NodeAuthenticatorStatus};
-use crate::auth::{AuthenticatorKey, Health, OnFailure, ProviderStatus, Timestamp};
 
 /// An authenticator with its status on all nodes.
 pub(super) struct AuthenticatorDetails {
@@ -175,7 +175,7 @@ impl AuthenticatorDetails {
         let users = view
             .keeps_users
             .then(|| format::count_of(admin.count_users(self.key()), "user"));
-        let source = users.or_else(|| admin::receivers(&record.settings).into_iter().next());
+        let source = users.or_else(|| portcullis_backends::receivers(&record.settings).into_iter().next());
         source.map_or_else(|| kind.to_owned(), |source| format!("{kind} · {source}"))
     }
 

@@ -3,6 +3,9 @@
 use axum::extract::Query;
 use axum::response::Response;
 use maud::{Markup, html};
+use portcullis_model::auth::{Ban, BanDoubt, BanSubject, DeniedLogin, namespace_error};
+use portcullis_model::fields::{Violation, parse_duration};
+use portcullis_server::admin::{AdminError, BanFilter, BanKind, WholeCluster, ban_kind, ban_subject, op};
 
 use super::flash::Flash;
 use super::form::FormData;
@@ -14,9 +17,6 @@ use super::ui::{
     table, text,
 };
 use super::{format, urls};
-use crate::admin::{AdminError, BanFilter, BanKind, Violation, WholeCluster, ban_kind, ban_subject, op};
-use crate::auth::{Ban, BanDoubt, BanSubject, DeniedLogin, namespace_error};
-use crate::fields::parse_duration;
 
 const PAGE_SIZE: i32 = 50;
 /// Value in forms, and label.

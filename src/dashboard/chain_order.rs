@@ -3,6 +3,7 @@
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
+use portcullis_server::admin::{AdminError, ChainName, op};
 
 use super::authenticators::list_page;
 use super::flash::Flash;
@@ -11,7 +12,6 @@ use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{Button, Tone, banner, hidden};
 use super::{urls, words};
-use crate::admin::{AdminError, ChainName, op};
 
 /// Ids contain no spaces.
 const SEPARATOR: &str = " ";

@@ -1,6 +1,6 @@
 //! The share of a chain's logins that ends at each step. Every login counts once, so the shares add up to 100 %.
 
-use crate::auth::LoginCounts;
+use portcullis_model::auth::LoginCounts;
 
 /// Allowed, denied and errors, in tenths of a percent.
 pub(super) type Share = [u64; 3];

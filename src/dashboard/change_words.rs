@@ -1,9 +1,11 @@
 //! The words for changes and audit events.
 
+use portcullis_model::auth::GLOBAL_CHAIN;
+use portcullis_server::admin::ClusterView;
+use portcullis_server::audit::{AuditEvent, Difference};
+use portcullis_store::VersionedObject;
+
 use super::{format, words};
-use crate::admin::{ClusterView, VersionedObject};
-use crate::audit::{AuditEvent, Difference};
-use crate::auth::GLOBAL_CHAIN;
 
 /// Calls that have changed nothing: the methods of the API and of the dashboard, and their words. `*` is any one segment.
 const CALLS: &[(&str, &str)] = &[
@@ -289,7 +291,7 @@ mod tests {
 
     #[test]
     fn every_method_of_the_api_has_words() {
-        let pool = DescriptorPool::decode(crate::wire::pb::DESCRIPTORS).unwrap();
+        let pool = DescriptorPool::decode(portcullis_client::pb::DESCRIPTORS).unwrap();
         for service in pool
             .services()
             .filter(|service| service.package_name() == "portcullis.v1")

@@ -3,6 +3,12 @@
 use axum::extract::{Path, Query};
 use axum::response::Response;
 use maud::{Markup, html};
+use portcullis_client::pb::v1::ChainPart;
+use portcullis_model::auth::{AuthenticatorKey, Timestamp, default_id};
+use portcullis_server::admin::{Call, ClusterView, Policy, WholeCluster, op};
+use portcullis_server::audit;
+use portcullis_server::audit::{AuditEvent, AuditFilter, Difference};
+use portcullis_store::VersionedObject;
 use serde::Deserialize;
 
 use super::authenticator_details::Tab;
@@ -15,9 +21,6 @@ use super::time_range::TimeRange;
 use super::ui::{Button, Field, FormErrors, Tone, banner, empty_state, link, node_name, pill, select, table, text};
 use super::urls::KeyInUrl;
 use super::{format, urls, words};
-use crate::admin::{self, Call, ChainPart, ClusterView, Policy, VersionedObject, WholeCluster, op};
-use crate::audit::{self, AuditEvent, AuditFilter, Difference};
-use crate::auth::{AuthenticatorKey, Timestamp, default_id};
 
 const PAGE_SIZE: u32 = 50;
 
@@ -67,7 +70,7 @@ impl ChangeQuery {
             .chain(keys.iter().map(|key| &*key.name));
         let stored = admin.authenticators("").into_iter().map(|view| view.record.key.id);
         let mut ids = stored.chain(
-            admin::kinds()
+            portcullis_backends::kinds()
                 .iter()
                 .map(|kind| default_id(kind.mechanism, kind.backend)),
         );

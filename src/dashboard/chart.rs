@@ -1,6 +1,8 @@
 //! Logins by result: the present rates, and 60 stacked columns or a table.
 
 use maud::{Markup, html};
+use portcullis_model::auth::{AuthenticatorKey, Timestamp};
+use portcullis_store::VersionedObject;
 use serde::Deserialize;
 
 use super::app_state::AppState;
@@ -8,8 +10,6 @@ use super::history::{BUCKET_MS, LoginRates};
 use super::text_direction::is_direction_control;
 use super::ui::table;
 use super::{format, time_zone, urls, words};
-use crate::admin::VersionedObject;
-use crate::auth::{AuthenticatorKey, Timestamp};
 
 const COLUMNS: u64 = 60;
 const HEIGHT: f64 = 208.0;

@@ -6,10 +6,16 @@ use std::time::Duration;
 use axum::extract::Path;
 use axum::response::Response;
 use maud::{Markup, html};
+use portcullis_client::pb::v1::finding::Severity;
+use portcullis_cluster::NodeStatus;
+use portcullis_model::auth::GLOBAL_CHAIN;
+use portcullis_server::admin::{
+    AdminError, AuthenticatorStatus, AuthenticatorView, CLOCK_WARNING, ClusterHealth, NodeAuthenticatorStatus,
+    NodeList, WholeCluster, check_backends, check_node, op,
+};
 
 use super::app_state::AppState;
 use super::cluster_health::HealthWords as _;
-
 use super::flash::Flash;
 use super::form::FormData;
 use super::live::LiveParts;
@@ -19,13 +25,7 @@ use super::request::Session;
 use super::ui::{
     Button, FormErrors, Tone, banner, hidden, link, link_unless, menu, node_name, pill, provider_pill, table, with_code,
 };
-use super::urls;
-use super::{format, words};
-use crate::admin::{
-    AdminError, AuthenticatorStatus, AuthenticatorView, CLOCK_WARNING, ClusterHealth, NodeAuthenticatorStatus,
-    NodeList, NodeStatus, Severity, WholeCluster, check_backends, check_node, op,
-};
-use crate::auth::GLOBAL_CHAIN;
+use super::{format, urls, words};
 
 type AuthenticatorRow = (AuthenticatorView, AuthenticatorStatus);
 

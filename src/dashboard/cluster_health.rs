@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use maud::{Markup, html};
+use portcullis_server::admin::ClusterHealth;
 
 use super::app_state::AppState;
-use super::format;
 use super::ui::{Tone, banner, link, node_name, pill};
-use super::urls;
-use crate::admin::ClusterHealth;
+use super::{format, urls};
 
 /// Older data causes a banner.
 const MAX_STALENESS: Duration = Duration::from_secs(5);
@@ -124,9 +123,9 @@ pub(super) fn backends_down(app: &AppState) -> Markup {
 
 #[cfg(test)]
 mod tests {
-    use super::HealthWords as _;
-    use super::{ClusterHealth, Duration, banners, deleted_banner};
-    use crate::admin::Quorum;
+    use portcullis_server::admin::Quorum;
+
+    use super::{ClusterHealth, Duration, HealthWords as _, banners, deleted_banner};
 
     fn healthy() -> ClusterHealth {
         ClusterHealth {

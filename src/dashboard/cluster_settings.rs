@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use axum::response::Response;
 use maud::html;
+use portcullis_model::auth::{ClusterSettings, GuessLimit, GuessLimitChange, NoAuthenticator};
+use portcullis_server::admin::{AdminError, WholeCluster, op, read_exempt_networks};
+use portcullis_store::SettingsChange;
 
 use super::flash::Flash;
 use super::form::FormData;
@@ -12,8 +15,6 @@ use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{Button, Field, FormErrors, Tone, banner, checkbox, hidden, radio_buttons, text};
-use crate::admin::{AdminError, SettingsChange, WholeCluster, op, read_exempt_networks};
-use crate::auth::{ClusterSettings, GuessLimit, GuessLimitChange, NoAuthenticator};
 
 fn form_data(settings: &ClusterSettings) -> FormData {
     let [staleness, idle, lifetime] =
@@ -57,7 +58,7 @@ fn read_change(input: &FormData) -> Result<SettingsChange, FormErrors> {
         }
     }
     let mut duration = |name: &str| -> Option<Duration> {
-        let parsed = crate::fields::parse_duration(input.text(name).trim());
+        let parsed = portcullis_model::fields::parse_duration(input.text(name).trim());
         parsed.map_err(|why| errors.add(name, why)).ok()
     };
     let change = SettingsChange {

@@ -1,11 +1,11 @@
 //! Password confirmation for irreversible actions, unless it was entered recently.
 
 use maud::{Markup, html};
+use portcullis_model::auth::Secret;
+use portcullis_server::admin::SignInError;
 
 use super::request::Session;
 use super::ui::{Field, FormErrors, password};
-use crate::admin::SignInError;
-use crate::auth::Secret;
 
 impl Session {
     /// The password field, if a confirmation is needed.

@@ -3,17 +3,15 @@
 use axum::extract::Path;
 use axum::response::Response;
 use maud::{Markup, html};
+use portcullis_model::auth::{DeniedLogin, LoginTestResult, Reason, UserOwner};
+use portcullis_server::admin::{AuthenticatorView, ClusterDenial, DenialFilter, NodeLoginTest, op};
 
-use super::bans;
 use super::denials::client_name;
 use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{icon_link, node_name, node_names};
-use super::{format, login_result, urls, words};
-use crate::admin::op;
-use crate::admin::{AuthenticatorView, ClusterDenial, DenialFilter, NodeLoginTest};
-use crate::auth::{DeniedLogin, LoginTestResult, Reason, UserOwner};
+use super::{bans, format, login_result, urls, words};
 
 /// `GET /denials/{id}`.
 pub(super) async fn page(session: Session, Path(id): Path<String>) -> Result<Response, PageError> {

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use axum::extract::Query;
 use axum::response::Response;
 use maud::{Markup, html};
+use portcullis_model::auth::{DeniedLogin, GLOBAL_CHAIN, Reason, Timestamp};
+use portcullis_server::admin::{ClusterDenial, DenialFilter, op};
 use serde::Deserialize;
 
 use super::app_state::AppState;
@@ -13,11 +15,7 @@ use super::page_error::PageError;
 use super::request::Session;
 use super::time_range::TimeRange;
 use super::ui::{Button, Field, FormErrors, empty_state, hidden, link, node_names, select, table, text};
-use super::{addresses, bans};
-use super::{format, urls, words};
-use crate::admin::op;
-use crate::admin::{ClusterDenial, DenialFilter};
-use crate::auth::{DeniedLogin, GLOBAL_CHAIN, Reason, Timestamp};
+use super::{addresses, bans, format, urls, words};
 
 const PAGE_SIZE: i32 = 50;
 /// These only explain why a step was skipped, or why a topic was denied.

@@ -9,17 +9,16 @@ use axum::response::Response;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use maud::{Markup, html};
+use portcullis_model::auth::{AuthenticatorRecord, SharedKeys, Timestamp};
+use portcullis_server::admin::{AdminError, AuthenticatorDraft};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use zeroize::Zeroizing;
 
-use super::flash;
 use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{Button, hidden, link};
-use super::urls;
-use crate::admin::{AdminError, AuthenticatorDraft};
-use crate::auth::{AuthenticatorRecord, SharedKeys, Timestamp};
+use super::{flash, urls};
 
 const LIFETIME: Duration = Duration::from_secs(30 * 60);
 /// As JSON.
@@ -150,10 +149,10 @@ pub(super) fn initial_settings(draft: Option<&Draft>, stored: Option<&Authentica
 mod tests {
     use std::sync::Arc;
 
+    use portcullis_model::auth::{ClusterKey, SealingKey};
     use serde_json::json;
 
     use super::{AuthenticatorDraft, Draft, SharedKeys, Timestamp, back_to_form, open, seal, url_with_draft};
-    use crate::auth::{ClusterKey, SealingKey};
 
     const MINUTE: u64 = 60_000;
 

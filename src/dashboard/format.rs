@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use maud::{Markup, html};
+use portcullis_model::auth::Timestamp;
 
 use super::time_zone;
-use crate::auth::Timestamp;
 
 /// Older metrics show their age.
 const OUTDATED: Duration = Duration::from_secs(3);
@@ -182,7 +182,7 @@ mod tests {
     #[test]
     fn durations_can_be_parsed_again() {
         for text in ["5m", "90s", "12h", "250ms"] {
-            assert_eq!(duration(crate::fields::parse_duration(text).unwrap()), text);
+            assert_eq!(duration(portcullis_model::fields::parse_duration(text).unwrap()), text);
         }
         assert_eq!(duration(Duration::from_secs(300)), "5m");
     }

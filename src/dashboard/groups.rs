@@ -3,6 +3,8 @@
 use axum::extract::Query;
 use axum::response::Response;
 use maud::html;
+use portcullis_model::auth::RuleSetKind;
+use portcullis_server::admin::{AdminError, ChainName, User, chain_or_global, op};
 use serde::Deserialize;
 
 use super::flash::Flash;
@@ -13,8 +15,6 @@ use super::permissions::{read_rules, rule_lines, rules_field};
 use super::request::Session;
 use super::ui::{Button, Field, FormErrors, empty_state, hidden, link, primary_link, table, text};
 use super::{format, urls};
-use crate::admin::{AdminError, ChainName, User, chain_or_global, op};
-use crate::auth::RuleSetKind;
 
 const PAGE_SIZE: i32 = 50;
 /// Value in the URL, and the title of the list.

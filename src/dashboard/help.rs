@@ -3,6 +3,7 @@
 use axum::extract::Path;
 use axum::response::Response;
 use maud::{Markup, html};
+use portcullis_backends::BackendInfo;
 use serde_json::Value;
 
 use super::authenticator_types::summary;
@@ -12,7 +13,6 @@ use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{backend_icon, icon, with_code};
 use super::words;
-use crate::admin::{self, BackendInfo};
 
 static PLACEHOLDERS: &[(&str, &str)] = &[
     ("${username}", "Username, such as `sensor-17`"),
@@ -107,7 +107,7 @@ pub(super) async fn page(session: Session) -> Response {
         }
         section.types {
             div { h2 { "Authenticator settings" } p.small.muted { "Each with an example." } }
-            div { @for kind in admin::kinds() {
+            div { @for kind in portcullis_backends::kinds() {
                 a href=(url(kind)) {
                     (backend_icon(kind.mechanism, kind.backend))
                     span { strong { (kind.title) } " " span.small.muted { (summary(kind)) } }
@@ -159,7 +159,7 @@ fn description(kind: &BackendInfo) -> &str {
 /// `GET /help/{kind}`.
 pub(super) async fn kind(session: Session, Path(name): Path<String>) -> Result<Response, PageError> {
     let (mechanism, backend) = name.split_once(':').ok_or_else(PageError::no_such_page)?;
-    let kind = admin::kind(mechanism, backend).ok_or_else(PageError::no_such_page)?;
+    let kind = portcullis_backends::kind(mechanism, backend).ok_or_else(PageError::no_such_page)?;
     let example = kind
         .schema
         .pointer("/examples/0")
@@ -237,13 +237,14 @@ fn setting_help(field: &FormField, shown_with_path: bool) -> Markup {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_model::auth::AclRule;
+
     use super::{PRECONDITIONS, RULES, facts, form_fields, words};
-    use crate::auth::AclRule;
 
     #[test]
     fn the_examples_are_valid() {
         for (text, _) in PRECONDITIONS {
-            assert_eq!(crate::backends::check_precondition(text), Ok(()));
+            assert_eq!(portcullis_backends::check_precondition(text), Ok(()));
         }
         for (text, _) in RULES {
             assert!(text.parse::<AclRule>().is_ok(), "{text}");
@@ -252,7 +253,7 @@ mod tests {
 
     #[test]
     fn defaults_have_units_and_bounds() {
-        let fields = form_fields(&crate::admin::kind("password_based", "mysql").unwrap().schema);
+        let fields = form_fields(&portcullis_backends::kind("password_based", "mysql").unwrap().schema);
         let of = |name: &str| facts(fields.iter().find(|field| field.name == name).unwrap());
         assert_eq!(of("query_timeout"), "Duration · 10ms to 1m · default `5s`");
         assert_eq!(of("pool_size"), "Whole number · 1 to 1,024 · default `8`");

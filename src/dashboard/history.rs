@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use portcullis_cluster::NodeStatus;
+use portcullis_model::auth::{AuthenticatorKey, LoginCounts, MetricsSnapshot, Reason, Timestamp};
 use tokio::time::MissedTickBehavior;
 
 use super::app_state::AppState;
-use crate::admin::NodeStatus;
-use crate::auth::{AuthenticatorKey, LoginCounts, MetricsSnapshot, Reason, Timestamp};
 
 pub(super) const BUCKET_MS: u64 = 15_000;
 const KEPT: Duration = Duration::from_secs(24 * 3600);

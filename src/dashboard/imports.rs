@@ -11,6 +11,13 @@ use axum::extract::{Multipart, Path, Query};
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
+use portcullis_client::pb::v1::ImportPreview;
+use portcullis_cluster::ImportState;
+use portcullis_cluster::net::BodyDeadline;
+use portcullis_model::auth::UserOwner;
+use portcullis_server::admin::{
+    AdminError, ImportFormat, ImportOptions, NodeImport, PasswordType, RowEstimate, Upload, as_spreadsheet_text, op,
+};
 use serde::Deserialize;
 use tokio::io::{AsyncSeekExt as _, AsyncWriteExt as _};
 
@@ -26,12 +33,6 @@ use super::ui::{Button, FormErrors, Tone, banner, folded, link, node_name, table
 use super::urls;
 use super::urls::DatabaseInUrl;
 use super::words::capitalized;
-use crate::admin::{
-    AdminError, ImportFormat, ImportOptions, ImportPreview, ImportState, NodeImport, PasswordType, RowEstimate, Upload,
-    as_spreadsheet_text, op,
-};
-use crate::auth::UserOwner;
-use crate::net::BodyDeadline;
 
 /// Rejected rows on the page. The download has more.
 const MAX_SHOWN_ROWS: usize = 100;

@@ -69,12 +69,6 @@ mod user_status;
 mod users;
 pub mod words;
 
-use portcullis_cluster::net;
-use portcullis_model::{auth, fields, tasks, text};
-use portcullis_server::{admin, audit};
-#[cfg(test)]
-use {portcullis_backends as backends, portcullis_cluster::wire};
-
 pub use self::app_state::AppState;
 pub use self::routes::routes;
 pub use self::settings::Settings;

@@ -1,11 +1,11 @@
 //! The result of a tested login: the verdict, and what each step answered on each node.
 
 use maud::{Markup, html};
+use portcullis_model::auth::{ClientIdentity, LoginStep, LoginTestResult, OnFailure, StepVerdict};
+use portcullis_server::admin::{AuthenticatorView, NodeLoginTest};
 
 use super::ui::{Tone, backend_icon, banner, icon, link, node_name, node_names, pill, with_code};
 use super::{format, urls, words};
-use crate::admin::{AuthenticatorView, NodeLoginTest};
-use crate::auth::{ClientIdentity, LoginStep, LoginTestResult, OnFailure, StepVerdict};
 
 /// The nodes are tabs, made of radio buttons so that they need no script. `chain` has the stored steps.
 pub(super) fn render(tests: &[NodeLoginTest], chain: &[AuthenticatorView]) -> Markup {
@@ -146,8 +146,9 @@ fn render_identity(identity: &ClientIdentity) -> Markup {
 mod tests {
     use std::time::Duration;
 
+    use portcullis_model::auth::Reason;
+
     use super::{LoginStep, LoginTestResult, NodeLoginTest, StepVerdict, render};
-    use crate::auth::Reason;
 
     fn test(node: u64, reason: Reason) -> NodeLoginTest {
         let step = LoginStep {

@@ -3,6 +3,7 @@
 use axum::extract::{Path, Query};
 use axum::response::Response;
 use maud::html;
+use portcullis_server::admin::{ListPage, WholeCluster, op, user_database};
 
 use super::form::FormData;
 use super::page::{DashboardPage, Section};
@@ -10,7 +11,6 @@ use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{Button, Field, FormErrors, Tone, banner, empty_state, hidden, link, link_unless, table, text};
 use super::{format, urls};
-use crate::admin::{ListPage, WholeCluster, op, user_database};
 
 const PAGE_SIZE: i32 = 50;
 

@@ -3,6 +3,9 @@
 use axum::extract::Path;
 use axum::response::Response;
 use maud::{Markup, html};
+use portcullis_model::auth::Secret;
+use portcullis_server::admin::{AccountPatch, AdminError, Policy, WholeCluster, op};
+use portcullis_store::Role;
 
 use super::flash::Flash;
 use super::form::FormData;
@@ -10,11 +13,9 @@ use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
 use super::request::{Session, role_name};
 use super::ui::{Button, Field, FormErrors, Tone, banner, hidden, link, link_unless, password, select, table, text};
-use super::urls::{self, KeyId};
+use super::urls::KeyId;
 use super::words::capitalized;
-use super::{api_keys, format};
-use crate::admin::{AccountPatch, AdminError, Policy, Role, WholeCluster, op};
-use crate::auth::Secret;
+use super::{api_keys, format, urls};
 
 pub(super) const ROLES: &[(&str, &str)] = &[
     ("client", "Client: checks logins"),

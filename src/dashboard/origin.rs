@@ -6,9 +6,9 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use portcullis_cluster::net::IsTls;
 
 use super::page_error::PageError;
-use crate::net::IsTls;
 
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 

@@ -5,19 +5,20 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use axum::extract::Query;
 use axum::response::Response;
 use maud::{Markup, html};
+use portcullis_cluster::NodeStatus;
+use portcullis_model::auth::{GLOBAL_CHAIN, ProviderStatus};
+use portcullis_server::admin::{ClusterHealth, op};
 
 use super::app_state::AppState;
 use super::backend_status::{AuthenticatorDetails, BackendState};
-use super::chart::{self, ChartQuery};
+use super::chart::ChartQuery;
 use super::cluster_health::HealthWords as _;
 use super::history::whole_chain;
 use super::live::LiveParts;
 use super::page::{DashboardPage, Section};
 use super::request::Session;
 use super::ui::{Tone, icon_link, link_unless, node_name, pill, section_head};
-use super::{addresses, change_words, connect, denials, format, urls};
-use crate::admin::{ClusterHealth, NodeStatus, op};
-use crate::auth::{GLOBAL_CHAIN, ProviderStatus};
+use super::{addresses, change_words, chart, connect, denials, format, urls};
 
 const MAX_BACKENDS: usize = 5;
 const MAX_DENIALS: i32 = 8;

@@ -4,16 +4,15 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use maud::{DOCTYPE, Markup, html};
+use portcullis_server::admin::{Operation, Policy, op};
 
-use super::cluster_health;
 use super::cluster_health::HealthWords as _;
-use super::flash::{self, Flash};
+use super::flash::Flash;
 use super::request::{OFF, RequestContext, Session, role_name};
 use super::text_direction::isolate_controls;
-use super::time_zone;
 use super::ui::{Button, Tone, banner, hidden, icon, link, node_name};
 use super::words::capitalized;
-use crate::admin::{Operation, Policy, op};
+use super::{cluster_health, flash, time_zone};
 
 /// An entry of the navigation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,13 +6,14 @@ use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use portcullis_cluster::net::client_address;
+use portcullis_server::audit;
+use portcullis_server::audit::{AuditClass, AuditEvent};
 
 use super::app_state::AppState;
 use super::origin::is_write;
 use super::page_error::PageError;
 use super::request::{SESSION_COOKIE, cookie};
-use crate::audit::{self, AuditClass, AuditEvent};
-use crate::net::client_address;
 
 pub(super) async fn record(State(app): State<Arc<AppState>>, request: Request, next: Next) -> Response {
     let (admin, path) = (&app.admin, request.uri().path());

@@ -8,13 +8,13 @@ use axum::http::header::CONTENT_TYPE;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use maud::html;
+use portcullis_server::admin::AdminError;
 
 use super::app_state::AppState;
 use super::page::page_without_navigation;
 use super::request::RequestContext;
 use super::ui::with_code;
 use super::words::capitalized;
-use crate::admin::AdminError;
 
 /// An error of a page. [`render_errors`] turns it into a page with the browser's theme.
 #[derive(Clone, Debug)]
@@ -169,7 +169,7 @@ mod tests {
     fn an_unknown_outcome_is_not_reported_as_a_failure() {
         let error = |unknown| {
             PageError::from(AdminError::Unavailable {
-                reason: crate::admin::UnavailableReason::NoQuorum,
+                reason: portcullis_server::admin::UnavailableReason::NoQuorum,
                 why: "no quorum".into(),
                 retry_after: std::time::Duration::from_secs(1),
                 unknown,

@@ -3,6 +3,7 @@
 use axum::extract::Query;
 use axum::response::{Html, IntoResponse, Response};
 use maud::{Markup, html};
+use portcullis_server::admin::{Operation, Policy, UserListRequest, op};
 use serde::Deserialize;
 
 use super::page::NAVIGATION;
@@ -10,7 +11,6 @@ use super::page_error::PageError;
 use super::request::Session;
 use super::text_direction::isolate_controls;
 use super::{urls, words};
-use crate::admin::{Operation, Policy, UserListRequest, op};
 
 const MAX_USERS: i32 = 5;
 const MAX_RESULTS: usize = 12;

@@ -3,6 +3,8 @@
 use axum::extract::Query;
 use axum::response::Response;
 use maud::{Markup, html};
+use portcullis_model::auth::AclRule;
+use portcullis_server::admin::{AdminError, ChainName, ChainRulesPatch, op};
 
 use super::authenticators::chain_picker;
 use super::flash::Flash;
@@ -11,10 +13,8 @@ use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{Button, Field, FormErrors, hidden, link, radio_buttons, text, textarea};
-use super::urls::{self, ChainQuery};
-use crate::admin::ChainRulesPatch;
-use crate::admin::{AdminError, ChainName, op};
-use crate::auth::AclRule;
+use super::urls;
+use super::urls::ChainQuery;
 
 pub(super) fn rule_lines(rules: &[AclRule]) -> String {
     rules.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")

@@ -1,11 +1,13 @@
 //! Tells the operator which nodes refuse a client that was just cut off.
 
+use portcullis_client::pb::millis;
+use portcullis_model::auth::{UserKind, UserOwner};
+use portcullis_server::admin::op;
+
 use super::flash::Flash;
 use super::format;
 use super::request::Session;
 use super::ui::{node_count, node_name};
-use crate::admin::{millis, op};
-use crate::auth::{UserKind, UserOwner};
 
 impl Session {
     /// A message with the receipt of a change. `effect` continues "3 of 3 nodes". A cluster that is not finalised gives none.

@@ -9,17 +9,18 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use cookie::Cookie;
+use portcullis_model::auth::Timestamp;
+use portcullis_server::admin::{
+    AccessError, AdminError, Call, ClusterHealth, ClusterView, Operation, OperatorSession, Policy,
+};
+use portcullis_store::Role;
 
 use super::app_state::AppState;
 use super::cluster_health::HealthWords as _;
-use super::flash::{self, Flash, redirect};
+use super::flash::{Flash, redirect};
 use super::origin::{is_plain_http, is_write};
 use super::page_error::PageError;
-use super::urls;
-use crate::admin::{
-    AccessError, AdminError, Call, ClusterHealth, ClusterView, Operation, OperatorSession, Policy, Role,
-};
-use crate::auth::Timestamp;
+use super::{flash, urls};
 
 /// The prefix binds the cookie to this host and to secure connections.
 pub(super) const SESSION_COOKIE: &str = "__Host-session";

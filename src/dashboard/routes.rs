@@ -8,22 +8,22 @@ use axum::middleware::{from_fn, from_fn_with_state};
 use axum::response::Response;
 use axum::routing::{get, post};
 use axum::{Extension, Router};
+use portcullis_model::tasks::supervise;
 use tower_http::CompressionLevel;
 use tower_http::compression::CompressionLayer;
 
 use super::app_state::AppState;
-use super::authenticator_types as types;
 use super::flash::redirect;
-use super::page_error::{self, PageError};
+use super::page_error::PageError;
 use super::request::ForNamespaces;
 use super::{
-    account, api_keys, assets, authenticator_deletion, authenticator_details, authenticator_editor as editor,
-    authenticator_overview, authenticator_switches as switches, authenticators, chain_order, changes, cluster,
-    cluster_settings, connect, denial, denials, help, history, imports, live, operators, origin, overview, page_audit,
-    palette, permissions, read_your_writes, sign_in, time_zone, try_login, user, user_export, users,
+    account, addresses, api_keys, assets, authenticator_deletion, authenticator_details,
+    authenticator_editor as editor, authenticator_overview, authenticator_switches as switches,
+    authenticator_types as types, authenticators, bans, chain_order, changes, cluster, cluster_settings, connect,
+    denial, denials, groups, help, history, imports, live, namespaces, operators, origin, overview, page_audit,
+    page_error, palette, permissions, read_your_writes, sign_in, time_zone, try_login, user, user_export,
+    user_rotation, user_status, users,
 };
-use super::{addresses, bans, groups, namespaces, user_rotation, user_status};
-use crate::tasks::supervise;
 
 type Routes = Router<Arc<AppState>>;
 

@@ -10,16 +10,17 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use maud::html;
+use portcullis_model::auth::Secret;
+use portcullis_server::admin::{BrowserInfo, SecretToken, SignInError};
 use serde::Deserialize;
 
 use super::app_state::AppState;
-use super::flash::{self, Flash, redirect};
+use super::flash;
+use super::flash::{Flash, redirect};
 use super::form::FormData;
 use super::page::page_without_navigation;
 use super::request::{RequestContext, SESSION_COOKIE, Session, cookie};
 use super::ui::{Button, Field, FormErrors, Tone, banner, hidden, node_name, password, text, with_code};
-use crate::admin::{BrowserInfo, SecretToken, SignInError};
-use crate::auth::Secret;
 
 const HOME: &str = "/";
 /// Tells the limits on guesses that this browser has signed in before. It gives no access.

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use maud::{Markup, html};
+use portcullis_model::auth::Timestamp;
+use portcullis_model::fields::parse_duration;
+use portcullis_model::text::TimeError;
 use serde::Deserialize;
 
 use super::ui::{Field, FormErrors, text};
 use super::{format, time_zone};
-use crate::auth::Timestamp;
-use crate::fields::parse_duration;
-use crate::text::TimeError;
 
 const HOUR_MS: u64 = 3_600_000;
 

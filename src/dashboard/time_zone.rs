@@ -6,10 +6,10 @@ use axum::extract::Request;
 use axum::middleware::Next;
 use axum::response::Response;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
+use portcullis_model::auth::Timestamp;
+use portcullis_model::text::{TimeError, parse_time};
 
 use super::request::cookie;
-use crate::auth::Timestamp;
-use crate::text::{TimeError, parse_time};
 
 /// The page's script sets it to a name such as `Europe/Berlin`.
 const COOKIE: &str = "zone";

@@ -4,9 +4,13 @@ use axum::extract::Query;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
+use portcullis_model::auth::{
+    Access, Action, AuthenticatorKey, GLOBAL_CHAIN, LoginTest, LoginTestResult, PermissionSource, Reason, default_id,
+};
+use portcullis_server::admin::{AdminError, AuthenticatorView, NodeLoginTest, WholeCluster, op};
 use serde_json::Value;
 
-use super::drafts::{self, Draft, back_to_form};
+use super::drafts::{Draft, back_to_form};
 use super::form::{FormData, read_named_lines};
 use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
@@ -14,11 +18,7 @@ use super::request::Session;
 use super::ui::{
     Button, Field, FormErrors, Tone, banner, folded, hidden, node_name, password, pill, select, text, textarea,
 };
-use super::{login_result, urls, words};
-use crate::admin::{AdminError, AuthenticatorView, NodeLoginTest, WholeCluster, op};
-use crate::auth::{
-    Access, Action, AuthenticatorKey, GLOBAL_CHAIN, LoginTest, LoginTestResult, PermissionSource, Reason, default_id,
-};
+use super::{drafts, login_result, urls, words};
 
 const METHODS: &[(&str, &str)] = &[
     ("", "Password or token"),

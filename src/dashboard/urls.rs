@@ -7,10 +7,10 @@ use axum::extract::{FromRequestParts, Path, Query};
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use portcullis_model::auth::{AuthenticatorKey, GLOBAL_CHAIN, UserOwner};
 use serde::Deserialize;
 
 use super::app_state::AppState;
-use crate::auth::{AuthenticatorKey, GLOBAL_CHAIN, UserOwner};
 
 /// Characters that are not percent-encoded.
 const UNRESERVED: &AsciiSet = &NON_ALPHANUMERIC

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use axum::response::Response;
 use maud::{Markup, html};
+use portcullis_model::auth::{Secret, Timestamp, UserOwner};
+use portcullis_server::admin::{AdminError, NewPassword, User, UserDraft, UserPatch, op};
 
 use super::authenticator_details::AuthenticatorDetails;
 use super::flash::Flash;
@@ -12,15 +14,13 @@ use super::groups::warn_of_groups_without_rules;
 use super::page_error::PageError;
 use super::permissions::{read_rules, rule_lines, rules_field};
 use super::request::Session;
-use super::ui::{Button, Field, FormErrors, checkbox, hidden, icon_link, link, password, text, textarea};
-use super::ui::{folded, link_unless};
-use super::urls::OwnerInUrl;
-use super::urls::{self, UserName};
+use super::ui::{
+    Button, Field, FormErrors, checkbox, folded, hidden, icon_link, link, link_unless, password, text, textarea,
+};
+use super::urls::{OwnerInUrl, UserName};
 use super::user_rotation::{generate_field, password_page, pin_field};
 use super::users::hash_name;
-use super::{attribute_lines, format, time_zone, user_status};
-use crate::admin::{AdminError, NewPassword, User, UserDraft, UserPatch, op};
-use crate::auth::{Secret, Timestamp, UserOwner};
+use super::{attribute_lines, format, time_zone, urls, user_status};
 
 /// API field names with their controls, in the forms for new and existing users.
 const CONTROLS: &[(&str, &str)] = &[

@@ -5,6 +5,8 @@ use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use futures_util::TryStreamExt as _;
 use maud::html;
+use portcullis_model::auth::UserOwner;
+use portcullis_server::admin::{ImportFormat, op};
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::authenticator_details::Tab;
@@ -14,8 +16,6 @@ use super::request::Session;
 use super::ui::{Button, Field, FormErrors, link, radio_buttons};
 use super::urls::DatabaseInUrl;
 use super::{format, urls};
-use crate::admin::{ImportFormat, op};
-use crate::auth::UserOwner;
 
 /// `GET /authenticators/{id}/export`.
 pub(super) async fn form(session: Session, DatabaseInUrl(owner): DatabaseInUrl) -> Result<Response, PageError> {

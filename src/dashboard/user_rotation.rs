@@ -2,6 +2,9 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
+use portcullis_model::auth::UserKind;
+use portcullis_model::fields::parse_duration;
+use portcullis_server::admin::{User, UserRotation, op};
 
 use super::authenticator_details::AuthenticatorDetails;
 use super::form::FormData;
@@ -10,11 +13,9 @@ use super::request::Session;
 use super::ui::{
     Button, Field, FormErrors, Tone, banner, checkbox, copyable, link, password, radio_buttons, select, text,
 };
-use super::urls::{self, OwnerInUrl, UserName};
+use super::urls;
+use super::urls::{OwnerInUrl, UserName};
 use super::user::read_password;
-use crate::admin::{User, UserRotation, op};
-use crate::auth::UserKind;
-use crate::fields::parse_duration;
 
 const OVERLAPS: [(&str, &str); 5] = [
     ("7d", "For 7 days"),

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use axum::response::Response;
 use maud::{Markup, html};
+use portcullis_model::auth::Ban;
+use portcullis_server::admin::{User, UserStatus, WholeCluster, op};
 
 use super::addresses::unlock_receipt;
-use super::format;
 use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{Button, Tone, banner, link, pill};
-use super::urls::{self, OwnerInUrl, UserName};
-use crate::admin::{User, UserStatus, WholeCluster, op};
-use crate::auth::Ban;
+use super::urls::{OwnerInUrl, UserName};
+use super::{format, urls};
 
 pub(super) fn status_pill(user: &User) -> Markup {
     match user.status {

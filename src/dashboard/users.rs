@@ -1,8 +1,12 @@
 //! Lists and searches the users of an authenticator.
 
+use std::time::Duration;
+
 use axum::extract::Query;
 use axum::response::Response;
 use maud::{Markup, html};
+use portcullis_model::auth::{GLOBAL_CHAIN, Reason, UserOwner};
+use portcullis_server::admin::{User, UserList, UserListRequest, UserPatch, op};
 use serde::Deserialize;
 
 use super::authenticator_details::Tab;
@@ -18,9 +22,6 @@ use super::ui::{
 use super::urls::OwnerInUrl;
 use super::user_status::status_pill;
 use super::{format, urls, user, words};
-use crate::admin::{User, UserList, UserListRequest, UserPatch, op};
-use crate::auth::{GLOBAL_CHAIN, Reason, UserOwner};
-use std::time::Duration;
 
 const PAGE_SIZE: i32 = 50;
 const UNUSED_AFTER: Duration = Duration::from_secs(90 * 24 * 3600);

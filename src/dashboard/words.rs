@@ -1,9 +1,7 @@
 //! The words that pages and the command line show instead of ids, reason codes, paths of settings and error chains.
 
+use portcullis_model::auth::{FailureCause, Reason, StepVerdict, default_id};
 use serde_json::Value;
-
-use crate::admin;
-use crate::auth::{FailureCause, Reason, StepVerdict, default_id};
 
 pub const USER_EXPIRED: &str = "User expired";
 pub const WEAK_HASH: &str = "Weak hash";
@@ -27,7 +25,7 @@ pub(super) fn mechanism(name: &str) -> &str {
 /// The operator's name for an authenticator, otherwise its product: `PostgreSQL`.
 pub fn authenticator(id: &str) -> &str {
     let id = id.split_once('/').map_or(id, |(id, _namespace)| id);
-    let mut kinds = admin::kinds().iter();
+    let mut kinds = portcullis_backends::kinds().iter();
     kinds
         .find(|kind| id.ends_with(kind.backend) && default_id(kind.mechanism, kind.backend) == id)
         .map_or(id, |kind| kind.title)
@@ -117,7 +115,7 @@ fn setting_schema(path: &str) -> Option<&'static Value> {
         None => schema.get("properties")?.get(name),
     };
     let find = |schema: &'static Value| path.split('.').try_fold(schema, child);
-    admin::kinds().iter().find_map(|kind| find(&kind.schema))
+    portcullis_backends::kinds().iter().find_map(|kind| find(&kind.schema))
 }
 
 fn backend_setting(path: &str) -> Option<&'static str> {
@@ -169,7 +167,7 @@ pub(super) fn with_labels(message: &str) -> String {
     let named: Vec<_> = codes.clone().filter_map(setting_schema).collect();
     let value = |code: &str| {
         // A plain word such as `deny` can also mean something else.
-        let all = admin::kinds()
+        let all = portcullis_backends::kinds()
             .iter()
             .map(|kind| &kind.schema)
             .filter(|_| code.contains(['_', '-']));

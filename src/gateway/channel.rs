@@ -9,12 +9,12 @@ use axum::http::{Extensions, HeaderMap, HeaderValue, Request, Response, StatusCo
 use axum::response::IntoResponse as _;
 use futures_util::future::BoxFuture;
 use http_body_util::BodyExt as _;
+use portcullis_cluster::net::limit_request_body;
+use portcullis_model::text;
+use portcullis_model::text::byte_size;
+use portcullis_server::api::{GuardedServices, Interface, permission_denied, status};
 use serde_json::Value;
 use tonic::{Code, Status};
-
-use crate::api::{GuardedServices, Interface, permission_denied, status};
-use crate::net::limit_request_body;
-use crate::text::{self, byte_size};
 
 /// A level of JSON takes three of the 100 levels that protobuf decodes.
 const MAX_DEPTH: usize = 30;

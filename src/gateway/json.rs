@@ -12,6 +12,9 @@ use axum::routing::{any, get};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use http_body_util::BodyExt as _;
+use portcullis_client::pb::DESCRIPTORS;
+use portcullis_model::text;
+use portcullis_server::api::{PUBLIC_REQUEST_BYTES, bearer, double_to_json, status};
 use prost::Message as _;
 use prost_reflect::{
     DescriptorError, DescriptorPool, DynamicMessage, MessageDescriptor, MethodDescriptor, ServiceDescriptor,
@@ -23,9 +26,6 @@ use tonic_types::StatusExt as _;
 
 use super::channel::{Gateway, connect_code, invalid, json_response, parse_body, read_body, refuse_browsers};
 use super::openapi;
-use crate::api::{PUBLIC_REQUEST_BYTES, bearer, double_to_json, status};
-use crate::text;
-use crate::wire::pb::DESCRIPTORS;
 
 /// A flag for compression, and the length of the message.
 const FRAME_HEAD_BYTES: usize = 5;

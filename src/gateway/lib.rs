@@ -6,9 +6,7 @@ mod json;
 mod openapi;
 
 use axum::Router;
-use portcullis_cluster::{net, wire};
-use portcullis_model::{auth, text};
-use portcullis_server::{admin, api};
+use portcullis_server::api;
 use prost_reflect::DescriptorError;
 
 use self::channel::Gateway;

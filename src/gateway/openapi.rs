@@ -1,9 +1,8 @@
 //! Describes the JSON API in OpenAPI 3.0, from the protos and their comments.
 
+use portcullis_server::admin::Policy;
 use prost_reflect::{FieldDescriptor, FileDescriptor, Kind, MessageDescriptor, MethodDescriptor, ServiceDescriptor};
 use serde_json::{Map, Value, json};
-
-use crate::admin::Policy;
 
 type Schemas = Map<String, Value>;
 

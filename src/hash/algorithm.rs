@@ -3,22 +3,22 @@
 use std::borrow::Cow;
 
 use ::argon2::Block;
+use portcullis_model::fields;
+use portcullis_model::fields::Violation;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Map, Value, json};
 
 use super::argon2::{Argon2Function, Argon2Settings, Argon2id};
-use super::aspnet;
-use super::bcrypt::{self, Bcrypt};
+use super::bcrypt::Bcrypt;
 use super::digest::{Digest, MAX_PLAIN, SaltPosition, SaltedDigest};
 use super::encoding::{MAX_PASSWORD, MAX_SALT, random_salt};
 use super::error::HashError;
 use super::formats::{is_hash, names_algorithm};
 use super::pbkdf2::Pbkdf2;
-use super::pin;
 use super::scram::Scram;
 use super::stored::{HashFunction, StoredHash};
-use crate::fields::{self, Violation};
+use super::{aspnet, bcrypt, pin};
 
 /// An algorithm with its parameters.
 #[derive(Clone, Debug, PartialEq, Eq)]

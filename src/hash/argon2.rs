@@ -3,12 +3,12 @@
 use std::ops::RangeInclusive;
 
 use ::argon2::{Algorithm as Variant, Argon2, Block, Params, Version};
+use portcullis_model::fields::{Fields, Violation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::encoding::{Parsed, from_base64, parameter, split, to_base64};
 use super::error::HashError;
-use crate::fields::{Fields, Violation};
 
 const MEMORY_KIB: RangeInclusive<u32> = 8..=1 << 20;
 const ITERATIONS: RangeInclusive<u32> = 1..=100;

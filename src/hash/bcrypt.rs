@@ -3,13 +3,13 @@
 use base64::Engine;
 use base64::alphabet::BCRYPT;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use portcullis_model::fields::Fields;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use super::encoding::{Parsed, number};
 use super::error::HashError;
-use crate::fields::Fields;
 
 /// The size of the key of the cipher.
 pub(super) const MAX_PASSWORD: usize = 72;

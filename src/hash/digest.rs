@@ -2,6 +2,7 @@
 
 use hmac::{EagerHash, Hmac, KeyInit, Mac};
 use md5::Md5;
+use portcullis_model::fields::Fields;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sha1::Sha1;
@@ -10,7 +11,6 @@ use zeroize::Zeroizing;
 
 use super::encoding::{MAX_PASSWORD, MAX_SALT, Parsed, from_base64, from_hex, split, to_base64};
 use super::error::HashError;
-use crate::fields::Fields;
 
 /// Bytes of a stored plain password, which can contain its salt.
 pub(super) const MAX_PLAIN: usize = MAX_PASSWORD + MAX_SALT;

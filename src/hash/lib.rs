@@ -31,8 +31,6 @@ mod strength;
 mod werkzeug;
 mod yescrypt;
 
-use portcullis_model::fields;
-
 pub use self::algorithm::Algorithm;
 pub use self::digest::{Digest, SaltedDigest};
 pub use self::error::HashError;

@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 
 use ::pbkdf2::pbkdf2_hmac;
+use portcullis_model::fields::{Fields, Violation, required};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sha1::Sha1;
@@ -10,7 +11,6 @@ use sha2::{Sha224, Sha256, Sha384, Sha512};
 
 use super::encoding::{Parsed, from_base64, number, parameter, split, to_base64};
 use super::error::HashError;
-use crate::fields::{Fields, Violation, required};
 
 const ITERATIONS: RangeInclusive<u32> = 1..=10_000_000;
 const DK_LENGTH: RangeInclusive<u32> = 1..=1024;

@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use portcullis_model::fields::Violation;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256, Sha512};
@@ -15,7 +16,6 @@ use super::encoding::{MAX_SALT, SALT_BYTES, random_salt, split};
 use super::error::HashError;
 use super::pbkdf2::{MacFun, Pbkdf2};
 use super::saslprep::prepare_scram_password;
-use crate::fields::Violation;
 
 /// RFC 7677 requires 4096 or more. Other programs have stored fewer.
 const ITERATIONS: RangeInclusive<u32> = 4096..=10_000_000;

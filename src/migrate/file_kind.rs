@@ -5,9 +5,8 @@ use std::io::Read as _;
 use std::path::Path;
 
 use anyhow::bail;
-
-use crate::admin::ForeignFormat;
-use crate::text::{Syntax, other_syntax, shown_path};
+use portcullis_model::text::{Syntax, other_syntax, shown_path};
+use portcullis_server::admin::ForeignFormat;
 
 const SAMPLE_BYTES: u64 = 64 << 10;
 

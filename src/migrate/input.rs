@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use anyhow::{Context as _, anyhow};
-
-use crate::admin::{ForeignEntry, ForeignFormat};
-use crate::text::{self, shown_path};
+use portcullis_model::text;
+use portcullis_model::text::shown_path;
+use portcullis_server::admin::{ForeignEntry, ForeignFormat};
 
 /// Files of users and rules that are read at once. Their programs hold them in memory too.
 pub(super) const MAX_DOCUMENT_BYTES: usize = 256 << 20;

@@ -3,20 +3,21 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::io::{self, BufWriter, Write as _};
+use std::io;
+use std::io::{BufWriter, Write as _};
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use portcullis_hash::weakness;
+use portcullis_model::auth::{AclRule, GLOBAL_CHAIN};
+use portcullis_model::text::{printable, shown_path};
+use portcullis_server::admin::{ForeignUser, check_chain_rules, check_rules};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 use tempfile::TempDir;
 
-use crate::admin::{ForeignUser, check_chain_rules, check_rules};
-use crate::auth::{AclRule, GLOBAL_CHAIN};
-use crate::hash::weakness;
-use crate::text::{printable, shown_path};
 use crate::yaml;
 
 pub const BROKER_FILE: &str = "broker.conf";

@@ -1,6 +1,6 @@
 //! Writes the topic filter of another program as a rule that never allows more.
 
-use crate::auth::AclRule;
+use portcullis_model::auth::AclRule;
 
 pub(super) fn rule(allows: bool, action: &str, topic: &str) -> AclRule {
     AclRule {

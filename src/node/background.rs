@@ -1,20 +1,20 @@
 //! The background tasks of a node. Consensus, the cluster, the ports and each backend start their own.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use portcullis_backends::Reconciler;
+use portcullis_cluster::Cluster;
+use portcullis_model::tasks::supervise;
+use portcullis_server::adapters::NatsCallout;
+use portcullis_server::admin::{Admin, Bootstrapper, RehashWorker};
+use portcullis_server::audit::AuditLog;
+use portcullis_server::login::LoginService;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
 use super::{control, format};
-use crate::adapters::NatsCallout;
-use crate::admin::{Admin, Bootstrapper, RehashWorker};
-use crate::audit::AuditLog;
-use crate::backends::Reconciler;
-use crate::cluster::Cluster;
 use crate::config::Settings;
-use crate::login::LoginService;
-use crate::tasks::supervise;
-use std::time::Duration;
 
 /// The tasks end with the returned set.
 pub(super) fn start(

@@ -2,23 +2,22 @@
 //!
 //! The socket needs no API key and no TLS. A caller that can open it can also read the data folder.
 
-use std::fs::{self, File, Permissions};
-use std::io;
+use std::fs::{File, Permissions};
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{fs, io};
 
 use futures_util::{StreamExt as _, stream};
+use portcullis_cluster::Cluster;
+use portcullis_server::admin::Admin;
 use sd_notify::NotifyState;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::time::timeout;
-
-use crate::admin::Admin;
-use crate::cluster::Cluster;
 
 const MAX_CONNECTIONS: usize = 8;
 const MAX_MESSAGE_BYTES: u64 = 4096;

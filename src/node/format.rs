@@ -5,11 +5,10 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use portcullis_store::disk::write_private;
+use portcullis_store::journal::{Journal, JournalError};
+use portcullis_store::{NEWEST_VERSION, SNAPSHOT_FORMAT, Store, format_0, snapshot_format};
 use tokio::task::spawn_blocking;
-
-use crate::disk::write_private;
-use crate::journal::{Journal, JournalError};
-use crate::store::{NEWEST_VERSION, SNAPSHOT_FORMAT, Store, format_0, snapshot_format};
 
 pub(super) const FORMAT_FILE: &str = "FORMAT";
 /// The newest format that this release reads and writes. A folder has the format of its cluster's version.

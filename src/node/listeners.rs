@@ -2,11 +2,12 @@
 
 use std::net::SocketAddr;
 
+use portcullis_cluster::net;
+use portcullis_cluster::net::TlsSettings;
 use tokio::net::TcpListener;
 
 use super::{NodeError, start_error};
 use crate::config::Settings;
-use crate::net::{self, TlsSettings};
 
 /// The open ports, and the addresses at which others reach them.
 pub(super) struct Listeners {

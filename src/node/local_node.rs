@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::admin::{ImportJobs, RehashQueue};
-use crate::audit::AuditLog;
-use crate::auth::{AuthenticatorKey, AuthenticatorReport, BoxFuture, Clock, LoginActivity};
-use crate::backends::Reconciler;
-use crate::cluster::{Hashing, ImportReport, NodeRequest, NodeResponse, NodeServices, TypedRequest as _};
-use crate::hash::Hasher;
-use crate::login::{LoginCaches, LoginLog, test_login};
-use crate::store::Store;
-use crate::wire::pb::peer::v1::AuditStatus;
+use portcullis_backends::Reconciler;
+use portcullis_client::pb::peer::v1::AuditStatus;
+use portcullis_cluster::{Hashing, ImportReport, NodeRequest, NodeResponse, NodeServices, TypedRequest as _};
+use portcullis_hash::Hasher;
+use portcullis_model::auth::{AuthenticatorKey, AuthenticatorReport, BoxFuture, Clock, LoginActivity};
+use portcullis_server::admin::{ImportJobs, RehashQueue};
+use portcullis_server::audit::AuditLog;
+use portcullis_server::login::{LoginCaches, LoginLog, test_login};
+use portcullis_store::Store;
 
 /// Timeout of a backend that is tested.
 const TEST_TIMEOUT: Duration = Duration::from_secs(18);

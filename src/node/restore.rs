@@ -6,10 +6,16 @@
 mod format_0;
 mod source;
 
-use std::fs::{self, File};
+use std::fs;
+use std::fs::File;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use portcullis_cluster::raft::Member;
+use portcullis_cluster::{RootKeys, SecretsSettings, raft};
+use portcullis_model::auth::{Clock as _, ClusterKey, SystemClock};
+use portcullis_store::disk::write_private;
+use portcullis_store::{Envelope, SNAPSHOT_FORMAT, Store, WriteOptions, command};
 use tempfile::TempDir;
 use zeroize::Zeroizing;
 
@@ -18,12 +24,7 @@ use super::format;
 use super::storage::{
     ID_FILE, RESTORED, RESTORING, Storage, create_private_folder, finish_restore, node_id, remove_unfinished_restores,
 };
-use crate::auth::{Clock as _, ClusterKey, SystemClock};
-use crate::cluster::{RootKeys, SecretsSettings};
 use crate::config::Settings;
-use crate::disk::write_private;
-use crate::raft::{self, Member};
-use crate::store::{Envelope, SNAPSHOT_FORMAT, Store, WriteOptions, command};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 

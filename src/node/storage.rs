@@ -4,15 +4,16 @@ use std::fs;
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
-use super::format::{self, FORMAT_FILE, FolderFormat};
-use super::{NodeError, start_error};
-use crate::auth::{Clock as _, SystemClock};
+use portcullis_cluster::net::PeerTls;
+use portcullis_cluster::raft;
+use portcullis_model::auth::{Clock as _, SystemClock};
+use portcullis_store::disk::{Disk, read_or_create, write_private};
+use portcullis_store::journal::{Journal, JournalError};
+use portcullis_store::{JournalFacts, Store, StoreError};
+
+use super::format::{FORMAT_FILE, FolderFormat};
+use super::{NodeError, format, start_error};
 use crate::config::Settings;
-use crate::disk::{Disk, read_or_create, write_private};
-use crate::journal::{Journal, JournalError};
-use crate::net::PeerTls;
-use crate::raft;
-use crate::store::{JournalFacts, Store, StoreError};
 
 pub(super) const ID_FILE: &str = "identity/node-id";
 /// The prefix of the folder in which a restore builds its files.

@@ -10,11 +10,3 @@ pub mod audit;
 pub mod login;
 pub mod permissions;
 pub mod telemetry;
-
-use portcullis_backends as backends;
-use portcullis_cluster::{self as cluster, net, wire};
-use portcullis_hash as hash;
-use portcullis_model::{auth, fields, tasks, text};
-use portcullis_store::{self as store, disk};
-#[cfg(test)]
-use {portcullis_cluster::raft, portcullis_store::journal};

@@ -1,7 +1,8 @@
 //! Reads what was last applied from a configuration.
 
+use portcullis_model::auth::{RuleSet, RuleSetKey};
+
 use super::{Store, Version, VersionedObject, key};
-use crate::auth::{RuleSet, RuleSetKey};
 use crate::command::{DeclaredObject, MatchRecord};
 
 impl Store {

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{PoisonError, RwLock};
 
 use ipnet::IpNet;
+use portcullis_model::auth::{Ban, BanSubject, Timestamp, parse_address};
 
 use super::handle::Store;
 use super::{key, value};
-use crate::auth::{Ban, BanSubject, Timestamp, parse_address};
 
 const FOR_GOOD: Timestamp = Timestamp(u64::MAX);
 

@@ -1,13 +1,13 @@
 //! Encrypts secrets with data keys, and the data keys with a root key.
 
 use aws_lc_rs::aead::{AES_256_GCM_SIV, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
-use aws_lc_rs::hmac::{self, HMAC_SHA256};
+use aws_lc_rs::hmac;
+use aws_lc_rs::hmac::HMAC_SHA256;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use portcullis_model::auth::{ClusterKey, SEALED_PREFIX, SharedKeys, Timestamp};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
-
-use crate::auth::{ClusterKey, SEALED_PREFIX, SharedKeys, Timestamp};
 
 const RING_PLACE: &[u8] = b"key ring";
 
@@ -104,7 +104,7 @@ impl OpenKeys {
             .map(str::to_owned)
     }
 
-    /// Like [`Self::decrypt`], for the result of [`PasswordRecord::packed`](crate::auth::PasswordRecord::packed).
+    /// Like [`Self::decrypt`], for the result of [`PasswordRecord::packed`](portcullis_model::auth::PasswordRecord::packed).
     pub(super) fn decrypt_packed(&self, place: &[u8], packed: &[u8]) -> Option<String> {
         let (sealed, cipher) = self.ciphers.iter().find_map(|(prefix, cipher)| {
             let id = prefix.as_bytes().get(SEALED_PREFIX.len()..)?;

@@ -18,6 +18,8 @@ mod rules;
 mod sessions;
 mod users;
 
+use portcullis_model::auth::namespace_error;
+pub use portcullis_model::auth::{NewUser, UserChange};
 use serde::{Deserialize, Serialize};
 
 pub use self::authenticators::{AuthenticatorChange, Position};
@@ -36,8 +38,6 @@ use super::operators::Role;
 use super::reply::{Refusal, Reply};
 use super::secrets::SecretField;
 use super::transaction::{ApplyError, Transaction};
-use crate::auth::namespace_error;
-pub use crate::auth::{NewUser, UserChange};
 
 /// In bytes.
 const MAX_NAME: usize = 1024;

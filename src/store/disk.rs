@@ -1,15 +1,14 @@
 //! Free space on the disk of the data folder, and a reserve file that is given up when the disk is full.
 
-use std::fs::{self, File};
-use std::io;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::{fs, io};
 
+use portcullis_model::text::{MAX_PEM_BYTES, read_text_file};
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use zeroize::Zeroizing;
-
-use crate::text::{MAX_PEM_BYTES, read_text_file};
 
 /// The reserve file takes this part of `min_free`. It is deleted when less than its own size is free.
 const RESERVE_PART: u64 = 4;

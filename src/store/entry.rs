@@ -1,12 +1,12 @@
 //! Log entries: a command with its author and time.
 
 use bytes::Bytes;
+use portcullis_model::auth::encoding::EncodingError;
+use portcullis_model::auth::{Timestamp, encoding};
 use serde::{Deserialize, Serialize};
 
 use super::command::Command;
 use super::operators::Role;
-use crate::auth::Timestamp;
-use crate::auth::encoding::{self, EncodingError};
 
 /// Who writes, and under which conditions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,15 +4,18 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use arc_swap::{ArcSwap, Guard};
+use portcullis_model::auth::{
+    AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, ChainRules, ClusterKey, ClusterSettings, KeyRing,
+    PasswordRecord, SharedKeys, UserDirectory, UserOwner, UserRecord,
+};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use super::data_dir::{self, DataDir};
+use super::data_dir::DataDir;
 use super::entry::{CommittedEntry, Payload};
 use super::error::StoreError;
 use super::history::{ChangeRecord, Version, VersionContent, VersionedObject};
-use super::key;
 use super::operators::{AccountRecord, OperatorRecord, SecretHash, SessionRecord, SetupTokenRecord};
 use super::pending_snapshot::PendingSnapshot;
 use super::reply::Outcome;
@@ -20,10 +23,7 @@ use super::snapshot_file::{SnapshotHeader, SnapshotReader};
 use super::user_list::{UserPage, UserQuery, list_users};
 use super::view::{AppliedState, View};
 use super::writer::Writer;
-use crate::auth::{
-    AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, ChainRules, ClusterKey, ClusterSettings, KeyRing,
-    PasswordRecord, SharedKeys, UserDirectory, UserOwner, UserRecord,
-};
+use super::{data_dir, key};
 use crate::disk::Disk;
 
 /// Limits of the store.

@@ -1,14 +1,14 @@
 //! Records of who changed what, and the versions of settings.
 
+use portcullis_model::auth::{
+    AuthenticatorKey, AuthenticatorRecord, ChainRules, ClusterSettings, Since, Timestamp, UserOwner, is_unset,
+};
 use serde::{Deserialize, Serialize};
 
 use super::entry::Origin;
 use super::key;
 use super::operators::Role;
 use super::reply::shortened;
-use crate::auth::{
-    AuthenticatorKey, AuthenticatorRecord, ChainRules, ClusterSettings, Since, Timestamp, UserOwner, is_unset,
-};
 
 /// One change. It contains no secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,6 +1,6 @@
 //! Keys of the database: a byte for the table, then names with a NUL between them, so that a scan returns records in the order of names.
 
-use crate::auth::{AuthenticatorKey, BanSubject, RuleSetKey, RuleSetKind, UserKey, UserOwner};
+use portcullis_model::auth::{AuthenticatorKey, BanSubject, RuleSetKey, RuleSetKind, UserKey, UserOwner};
 
 /// How far the log has been applied. The only record that differs between nodes.
 pub(super) const META: u8 = 0;

@@ -41,7 +41,7 @@ mod write_behind;
 mod write_response;
 mod writer;
 
-use portcullis_model::{auth, text};
+pub use portcullis_model::auth::{NewUser, UserChange};
 
 pub use self::bans::BannedNames;
 pub use self::cipher::{ClusterKeys, OpenKeys, WrappedKeys};
@@ -69,4 +69,3 @@ pub use self::version::{NEWEST_VERSION, check_version};
 pub use self::version_1_changes::Version1Change;
 pub use self::view::AppliedState;
 pub use self::write_response::{FirstAttempt, WriteResponse};
-pub use crate::auth::{NewUser, UserChange};

@@ -1,8 +1,7 @@
 //! Merges a row of an import with the stored user.
 
+use portcullis_model::auth::{NewUser, UserRecord};
 use serde::{Deserialize, Serialize};
-
-use crate::auth::{NewUser, UserRecord};
 
 /// From this cluster version on, apply merges the rows of an import.
 pub const MERGE_VERSION: u32 = 3;

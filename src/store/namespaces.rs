@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use portcullis_model::auth::{AuthenticatorKey, UserOwner};
+
 use super::handle::Store;
 use super::key;
-use crate::auth::{AuthenticatorKey, UserOwner};
 
 impl Store {
     /// Each namespace with the number of its users.

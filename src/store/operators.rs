@@ -1,9 +1,7 @@
 //! Who administers the cluster: API keys, accounts with passwords, and the accounts' sessions.
 
+use portcullis_model::auth::{ClusterSettings, KeyScope, PasswordRecord, Since, Timestamp, is_unset};
 use serde::{Deserialize, Serialize};
-
-use crate::auth::{ClusterSettings, KeyScope, PasswordRecord, Timestamp};
-use crate::auth::{Since, is_unset};
 
 /// What an operator may do. Each role includes those before it, except that a viewer may not log clients in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

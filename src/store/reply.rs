@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use portcullis_model::auth::{AuthenticatorRecord, ChainRules, ClusterSettings, UserKey, UserRecord};
 use serde::{Deserialize, Serialize};
 
 use super::command::ImportCounts;
 use super::operators::{AccountRecord, OperatorRecord};
-use crate::auth::{AuthenticatorRecord, ChainRules, ClusterSettings, UserKey, UserRecord};
 
 /// The result of a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use crate::auth::{AclRule, NewUser, UserRecord};
+use portcullis_model::auth::{AclRule, NewUser, UserRecord};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LiftedRestrictions {

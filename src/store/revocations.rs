@@ -1,12 +1,12 @@
 //! The log of changes after which connected clients must be disconnected. Apply writes it, so it is the same on every node.
 
+use portcullis_model::auth::{BanSubject, Moment, Timestamp, UserKey, UserOwner};
 use serde::{Deserialize, Serialize};
 
 use super::error::StoreError;
 use super::handle::Store;
 use super::transaction::Transaction;
 use super::{key, value};
-use crate::auth::{BanSubject, Moment, Timestamp, UserKey, UserOwner};
 
 const MAX_REVOCATIONS: u64 = 100_000;
 /// A change of more users is recorded for their whole authenticator or namespace.

@@ -1,8 +1,9 @@
 //! Reads the rules of groups, names and namespaces.
 
+use portcullis_model::auth::{RuleSet, RuleSetKey, RuleSetKind};
+
 use super::handle::Store;
 use super::{key, value};
-use crate::auth::{RuleSet, RuleSetKey, RuleSetKind};
 
 impl Store {
     /// Whether the cluster has any set, so that most authorizations need no further search.

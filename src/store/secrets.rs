@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use portcullis_model::auth::{AuthenticatorRecord, UserRecord};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use zeroize::Zeroizing;
@@ -16,7 +17,6 @@ use super::history::{Version, VersionContent};
 use super::operators::AccountRecord;
 use super::reply::Reply;
 use super::{key, value};
-use crate::auth::{AuthenticatorRecord, UserRecord};
 
 /// Limits of the records that one command encrypts again.
 const MAX_RECORDS: usize = 250;

@@ -6,13 +6,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tempfile::TempDir;
-
-use super::*;
-use crate::auth::{
+use portcullis_model::auth::{
     AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, NoAuthenticator, OnFailure, PasswordRecord, Timestamp,
     UserDirectory, UserKey, UserRecord,
 };
+use tempfile::TempDir;
+
+use super::*;
 use crate::disk::Disk;
 
 mod accounts;

@@ -3,17 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use portcullis_model::auth::Timestamp;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::entry::{Envelope, WriteOptions};
 use super::error::StoreError;
-use super::key;
 use super::operators::OperatorRecord;
 use super::reply::Refusal;
-use super::value;
 use super::view::View;
-use crate::auth::Timestamp;
+use super::{key, value};
 
 /// The new value of a record; `None` deletes it.
 type NewValue = Option<Vec<u8>>;

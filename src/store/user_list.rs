@@ -2,10 +2,11 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use portcullis_model::auth::{Reason, Timestamp, UserKey, UserOwner, UserRecord};
+
 use super::error::StoreError;
 use super::view::View;
 use super::{key, value};
-use crate::auth::{Reason, Timestamp, UserKey, UserOwner, UserRecord};
 
 /// Users read for one page at most. If a filter matches few of them, the page is short and `more` is set.
 const MAX_READ: usize = 20_000;

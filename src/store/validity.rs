@@ -2,13 +2,13 @@
 //!
 //! A user has its moment in its own record. Authenticators and deleted namespaces have theirs in tables of their own.
 
+use portcullis_model::auth::{AuthenticatorKey, Moment, Timestamp, UserRecord};
 use serde::{Deserialize, Serialize};
 
 use super::error::StoreError;
 use super::handle::Store;
 use super::key;
 use super::transaction::{ApplyError, Transaction};
-use crate::auth::{AuthenticatorKey, Moment, Timestamp, UserRecord};
 
 /// The first cluster version with these records, and so with tickets.
 pub const TICKETS_VERSION: u32 = 3;

@@ -1,10 +1,11 @@
-//! Values of the database, in the formats of [`crate::auth::encoding`].
+//! Values of the database, in the formats of [`portcullis_model::auth::encoding`].
 
+use portcullis_model::auth::encoding;
+use portcullis_model::auth::encoding::EncodingError;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::error::StoreError;
-use crate::auth::encoding::{self, EncodingError};
 
 /// Before a value with texts for people: this byte, then the value's CRC-32.
 const UNHASHED: u8 = 0x82;

@@ -5,10 +5,11 @@
 
 use std::ops::RangeInclusive;
 
+use portcullis_model::auth::{AuthenticatorKey, Moment, UserKey};
+
 use super::handle::Store;
 use super::history::{ChangeRecord, ChangeSummary};
 use super::{key, value};
-use crate::auth::{AuthenticatorKey, Moment, UserKey};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Version1Change {

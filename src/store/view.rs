@@ -5,6 +5,9 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use portcullis_model::auth::{
+    AuthenticatorRecord, ChainRules, ClusterKey, ClusterSettings, Moment, PasswordRecord, SharedKeys, UserRecord,
+};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use sled::IVec;
@@ -20,8 +23,6 @@ use super::user_index::UserIndex;
 use super::user_list::PrefixCount;
 use super::validity::AuthenticatorState;
 use super::{key, value};
-use crate::auth::{AuthenticatorRecord, ChainRules, ClusterKey, ClusterSettings, PasswordRecord, SharedKeys};
-use crate::auth::{Moment, UserRecord};
 
 /// No backend accepts it as a hash or as settings.
 const UNDECRYPTABLE: &str = "$undecryptable$";

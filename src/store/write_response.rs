@@ -1,10 +1,11 @@
 //! What the leader returns to the node that has proposed a write.
 
+use portcullis_model::auth::encoding;
+use portcullis_model::auth::encoding::EncodingError;
 use serde::{Deserialize, Serialize};
 
 use super::command::Command;
 use super::reply::Outcome;
-use crate::auth::encoding::{self, EncodingError};
 
 /// What the leader knows of an earlier request with the same id.
 #[derive(Debug, Serialize, Deserialize)]

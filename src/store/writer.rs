@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 
 use sled::IVec;
 
-use super::data_dir::{self, DataDir};
+use super::data_dir::DataDir;
 use super::database::{Database, Writes};
 use super::entry::{CommittedEntry, Payload};
 use super::error::StoreError;
@@ -18,7 +18,7 @@ use super::transaction::Changes;
 use super::version::{NEWEST_VERSION, check_version};
 use super::view::{AppliedState, View};
 use super::write_behind::WriteBehind;
-use super::{apply, key, value};
+use super::{apply, data_dir, key, value};
 use crate::disk::Disk;
 
 pub(super) struct Writer {

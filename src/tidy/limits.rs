@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use crate::text::byte_size;
+use portcullis_model::text::byte_size;
 
 /// The code of a module, such as `admin` or `auth/topic`.
 fn code_of(module: &Path) -> String {

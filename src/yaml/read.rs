@@ -3,12 +3,12 @@
 use std::collections::HashMap;
 use std::str::Chars;
 
+use portcullis_model::text::with_line_feeds;
 use serde_json::{Map, Value};
 use yaml_rust2::parser::{Event, Parser};
 use yaml_rust2::scanner::TScalarStyle;
 
 use super::tabs::without_tabs_after_keys;
-use crate::text::with_line_feeds;
 
 const NEEDS_QUOTES: &str = "aliases and tags are not supported: put a value that begins with `*`, `&` or `!` in quotes";
 const MAX_DEPTH: usize = 24;

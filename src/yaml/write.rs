@@ -69,7 +69,7 @@ fn scalar(text: &str) -> String {
     let mut quoted = String::new();
     for letter in Value::from(text).to_string().chars() {
         if letter.is_control()
-            || crate::text::is_direction_control(letter)
+            || portcullis_model::text::is_direction_control(letter)
             || "\u{2028}\u{2029}\u{feff}\u{fffe}\u{ffff}".contains(letter)
         {
             // Writing to a string cannot fail.

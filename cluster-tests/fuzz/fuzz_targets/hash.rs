@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use portcullis::hash::{Algorithm, StoredHash, algorithm_name, weakness};
+use portcullis_hash::{Algorithm, StoredHash, algorithm_name, weakness};
 
 fuzz_target!(|text: &str| {
     let (hash, salt) = text.split_once('\n').unwrap_or((text, ""));

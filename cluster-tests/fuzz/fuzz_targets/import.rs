@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use portcullis::admin::{ImportFormat, PasswordType, count_rows};
+use portcullis_server::admin::{ImportFormat, PasswordType, count_rows};
 
 fuzz_target!(|file: &[u8]| {
     for format in [ImportFormat::Csv, ImportFormat::Json, ImportFormat::Ndjson] {

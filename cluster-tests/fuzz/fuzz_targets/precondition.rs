@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use portcullis::backends::check_precondition;
+use portcullis_backends::check_precondition;
 
 fuzz_target!(|text: &str| {
     let _ = check_precondition(text);

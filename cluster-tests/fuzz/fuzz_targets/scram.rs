@@ -2,11 +2,14 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use portcullis::backends::rewrite_scram_message;
+use portcullis_backends::rewrite_scram_message;
 
 fuzz_target!(|message: &[u8]| {
     let [first, last] = rewrite_scram_message(message);
-    assert!(first.is_none() || last.is_none(), "taken for a first message and for a final one");
+    assert!(
+        first.is_none() || last.is_none(),
+        "taken for a first message and for a final one"
+    );
     if let Some(understood) = first.or(last) {
         assert_eq!(understood, message);
     }

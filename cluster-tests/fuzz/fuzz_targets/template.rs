@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use portcullis::backends::check;
+use portcullis_backends::check;
 use serde_json::json;
 
 fuzz_target!(|text: &str| {

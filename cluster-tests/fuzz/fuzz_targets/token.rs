@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use portcullis::backends::{check_token, check_token_parts};
+use portcullis_backends::{check_token, check_token_parts};
 
 /// Longest accepted token.
 const MAX_BYTES: usize = 16 * 1024;

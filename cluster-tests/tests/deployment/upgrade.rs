@@ -8,8 +8,8 @@ use cluster_tests::calls::{all_log_in, create_user, is_allowed, new_user};
 use cluster_tests::load::Load;
 use cluster_tests::other_version::propose_encoded;
 use cluster_tests::{Cluster, Options, TIMEOUT, node_binary, wait_for};
-use portcullis::store::{Command, NEWEST_VERSION};
 use portcullis::wire::pb::v1::FinaliseRequest;
+use portcullis_store::{Command, NEWEST_VERSION};
 
 use crate::ROOT;
 use crate::connected_clients::ConnectedClients;

@@ -9,9 +9,9 @@ use cluster_tests::calls::{
 use cluster_tests::token_fixtures::{hs256_authenticator, hs256_token};
 use cluster_tests::{Cluster, node_binary, wait_for};
 use futures_util::TryStreamExt as _;
-use portcullis::auth::{Clock as _, SystemClock};
 use portcullis::wire::Client;
 use portcullis::wire::pb::v1;
+use portcullis_model::auth::{Clock as _, SystemClock};
 use serde_json::json;
 
 use super::cli::{ask, succeed};

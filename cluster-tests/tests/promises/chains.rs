@@ -11,11 +11,11 @@ use cluster_tests::calls::{
 };
 use cluster_tests::other_version::propose;
 use cluster_tests::{Cluster, node_binary, wait_for};
-use portcullis::auth::{AuthenticatorKey, AuthenticatorRecord, OnFailure};
-use portcullis::store::{Command, command};
 use portcullis::wire::pb::v1;
 use portcullis::wire::pb::v1::authenticator_status::Status as AuthenticatorState;
 use portcullis::wire::pb::v1::{Decision, Reason, Verdict};
+use portcullis_model::auth::{AuthenticatorKey, AuthenticatorRecord, OnFailure};
+use portcullis_store::{Command, command};
 use serde_json::json;
 
 const ALLOWED: (Verdict, Reason) = (Verdict::Allowed, Reason::Unspecified);
@@ -236,7 +236,7 @@ fn unusable(id: &str, mechanism: &str, settings: &str) -> [Command; 2] {
         updated_by: String::new(),
     };
     let create = command::CreateAuthenticator(record.into()).into();
-    let position = portcullis::store::Position::Front;
+    let position = portcullis_store::Position::Front;
     [create, command::MoveAuthenticator { key, position }.into()]
 }
 

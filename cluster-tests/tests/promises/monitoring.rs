@@ -5,7 +5,7 @@ use std::process::Stdio;
 use anyhow::{Context as _, Result, ensure};
 use cluster_tests::calls::{create_user, login};
 use cluster_tests::{Cluster, Options, node_binary, wait_for};
-use portcullis::telemetry::METRICS;
+use portcullis_server::telemetry::METRICS;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::process::Command;

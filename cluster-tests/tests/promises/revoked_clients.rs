@@ -10,9 +10,9 @@ use cluster_tests::calls::{
 use cluster_tests::proxy::Fault;
 use cluster_tests::token_fixtures::{hs256_authenticator, hs256_token};
 use cluster_tests::{Cluster, TIMEOUT, node_binary, wait_for};
-use portcullis::auth::{Clock as _, SystemClock};
 use portcullis::wire::Client;
 use portcullis::wire::pb::{millis, v1};
+use portcullis_model::auth::{Clock as _, SystemClock};
 use serde_json::json;
 
 use super::shell::Shell;

@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use anyhow::{Context as _, Result};
-use portcullis::auth::encoding;
-use portcullis::net::NodeKey;
-use portcullis::raft::{Member, encode};
-use portcullis::store::{Command, CommittedEntry, Envelope, Outcome, Payload, Role, Store, WriteOptions};
+use portcullis_cluster::net::NodeKey;
+use portcullis_cluster::raft::{Member, encode};
+use portcullis_model::auth::encoding;
+use portcullis_store::{Command, CommittedEntry, Envelope, Outcome, Payload, Role, Store, WriteOptions};
 use serde_json::{Value, json};
 
 use crate::sample::has_all_lines;
@@ -306,7 +306,7 @@ fn encodings(version: u32) -> Result<Vec<String>> {
         let encoded = envelope.encode(version)?;
         assert_eq!(Envelope::decode(&encoded)?, envelope);
         let outcome = store.apply(&[entry(index, envelope)])?.remove(0);
-        let is_refused = matches!(outcome.reply, portcullis::store::Reply::Refused(_));
+        let is_refused = matches!(outcome.reply, portcullis_store::Reply::Refused(_));
         assert_eq!(is_refused, index > accepted.len() as u64, "{kind}: {outcome:?}");
         lines.push(format!("{index} {kind} command {}", hex::encode(encoded)));
         let encoded = encoding::encode(version, &outcome)?;

@@ -5,9 +5,9 @@ use std::fs;
 use anyhow::{Result, ensure};
 use cluster_tests::browser::WebClient;
 use cluster_tests::wait_for;
-use portcullis::journal::Journal;
-use portcullis::raft;
-use portcullis::store::Store;
+use portcullis_cluster::raft;
+use portcullis_store::Store;
+use portcullis_store::journal::Journal;
 use serde::Deserialize;
 use serde_json::Value;
 

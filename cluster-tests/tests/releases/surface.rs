@@ -20,7 +20,7 @@ fn nothing_of_a_release_is_removed_or_changed() -> Result<()> {
         &toml::Table::try_from(portcullis::config::Settings::default())?,
         &mut lines,
     );
-    for kind in portcullis::admin::kinds() {
+    for kind in portcullis_backends::kinds() {
         let name = format!("backend {}:{} ", kind.mechanism, kind.backend);
         add_settings(&name, &kind.schema, &mut lines);
     }

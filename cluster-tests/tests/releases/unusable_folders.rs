@@ -52,7 +52,7 @@ async fn a_state_whose_journal_is_lost_is_kept_and_restored_with_the_changes_aft
 
     fs::remove_dir_all(folder.join("journal"))?;
     node.is_refused_unchanged(&["no journal", way_out]).await?;
-    portcullis::journal::Journal::open(&folder.join("journal"), 1, &Default::default())?.close();
+    portcullis_store::journal::Journal::open(&folder.join("journal"), 1, &Default::default())?.close();
     node.is_refused(&["belongs to another journal", way_out]).await?;
     fs::write(folder.join("journal/journal.redb"), [0x5a; 100_000])?;
     node.is_refused(&["journal is damaged", way_out]).await?;

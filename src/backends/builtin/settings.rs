@@ -1,12 +1,12 @@
 //! Settings of the built-in database, and the file that fills it once.
 
+use portcullis_hash::Algorithm;
+use portcullis_model::auth::{AuthenticatorRecord, UserIdType};
+use portcullis_model::fields;
+use portcullis_model::fields::{Fields, Violation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::auth::AuthenticatorRecord;
-use crate::auth::UserIdType;
-use crate::fields::{self, Fields, Violation};
-use crate::hash::Algorithm;
 use crate::namespaces::check_separator;
 
 /// # Built-in database

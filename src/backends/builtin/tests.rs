@@ -7,15 +7,15 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use serde_json::{Value, json};
-
-use super::{Bootstrap, Builtin, bootstrap_of};
-use crate::auth::{
+use portcullis_hash::{Algorithm, Hasher, Settings};
+use portcullis_model::auth::{
     AuthenticatorKey, AuthenticatorRecord, Credentials, OnFailure, PasswordRecord, Provider, ProviderError, Reason,
     Rehasher, Secret, TestClock, Timestamp, UserDirectory, UserKey, UserRecord, Verdict,
 };
+use serde_json::{Value, json};
+
+use super::{Bootstrap, Builtin, bootstrap_of};
 use crate::builtin::CheckedHash;
-use crate::hash::{Algorithm, Hasher, Settings};
 use crate::testing::context;
 use crate::{Context, check};
 
@@ -99,7 +99,7 @@ fn open(settings: &Value, id: &str, users: Vec<(&'static str, UserRecord)>) -> F
         chain: "global".to_owned(),
         id: id.to_owned(),
     };
-    let settings = crate::fields::read(settings).unwrap();
+    let settings = portcullis_model::fields::read(settings).unwrap();
     Fixture {
         clock,
         provider: Builtin::new(&key, settings, &context),
@@ -385,7 +385,7 @@ async fn too_much_work_is_neither_a_denial_nor_a_failure_of_a_backend() {
         }),
         ..small.provider.context.clone()
     };
-    let settings = crate::fields::read(&now_by(&beyond)).unwrap();
+    let settings = portcullis_model::fields::read(&now_by(&beyond)).unwrap();
     small.provider = Builtin::new(&small.provider.key, settings, &context);
     let failed = small.login("nobody", "pw").await.unwrap_err();
     assert_eq!(failed.reason, Reason::BackendUnavailable);

@@ -3,11 +3,11 @@
 //! `x509_cert` decodes only single extensions here. For a whole object it is too strict: it refuses lists of version 1, dates
 //! before 1970 and long serial numbers.
 
+use portcullis_model::text::{PemError, PemKind, repair_pem};
+use x509_cert::der;
 use x509_cert::der::asn1::AnyRef;
 use x509_cert::der::oid::ObjectIdentifier;
-use x509_cert::der::{self, Decode, ErrorKind, Reader as _, SliceReader, Tagged as _};
-
-use crate::text::{PemError, PemKind, repair_pem};
+use x509_cert::der::{Decode, ErrorKind, Reader as _, SliceReader, Tagged as _};
 
 pub(super) const LIST_LABEL: &str = "X509 CRL";
 /// OpenSSL's label for a certificate that is followed by the uses for which it is trusted.

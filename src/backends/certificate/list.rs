@@ -5,10 +5,12 @@ use std::collections::HashSet;
 use openssl::bn::BigNum;
 use openssl::error::ErrorStack;
 use openssl::x509::{X509Crl, X509Name};
+use portcullis_model::auth::Timestamp;
+use x509_cert::der;
 use x509_cert::der::asn1::{AnyRef, UintRef};
 use x509_cert::der::oid::ObjectIdentifier;
 use x509_cert::der::oid::db::rfc5280;
-use x509_cert::der::{self, Tag, Tagged as _};
+use x509_cert::der::{Tag, Tagged as _};
 use x509_cert::ext::pkix::{CrlReason, KeyUsages};
 
 use super::authorities::Authorities;
@@ -16,7 +18,6 @@ use super::encoding::{Extensions, signed_fields, values};
 use super::list_scope::ListScope;
 use super::names::{is_same_name, short_name};
 use super::x509::{Certificate, timestamp};
-use crate::auth::Timestamp;
 
 const KNOWN_EXTENSIONS: &[ObjectIdentifier] = &[
     rfc5280::ID_CE_AUTHORITY_KEY_IDENTIFIER,

@@ -4,13 +4,13 @@ use std::cmp::Ordering;
 
 use openssl::nid::Nid;
 use openssl::x509::{GeneralNameRef, X509Name, X509NameRef, X509Ref};
+use portcullis_model::auth::Credentials;
+use portcullis_model::text::PemKind;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use x509_cert::der::Encode as _;
 
 use super::encoding::{CertificateFields, sections};
-use crate::auth::Credentials;
-use crate::text::PemKind;
 
 const SHOWN_NAME_CHARS: usize = 100;
 

@@ -6,6 +6,7 @@ use openssl::x509::store::X509StoreBuilder;
 use openssl::x509::verify::{X509VerifyFlags, X509VerifyParam};
 use openssl::x509::{X509PurposeId, X509StoreContext, X509VerifyResult};
 use openssl_sys as codes;
+use portcullis_model::auth::Timestamp;
 use x509_cert::der::oid::ObjectIdentifier;
 use x509_cert::der::oid::db::rfc5280;
 use x509_cert::ext::pkix::KeyUsages;
@@ -14,7 +15,6 @@ use super::authorities::Candidate;
 use super::names::short_name;
 use super::policies::check_policies;
 use super::x509::{Certificate, shown_time};
-use crate::auth::Timestamp;
 
 /// The most CAs between the certificate of a client and the trusted CA.
 const MAX_PATH_DEPTH: i32 = 8;

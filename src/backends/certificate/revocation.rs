@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use portcullis_model::auth::{Reason, Rejection, Timestamp};
 use x509_cert::ext::pkix::crl::dp::ReasonFlags;
 
 use super::authorities::Authorities;
@@ -11,7 +12,6 @@ use super::list::RevocationList;
 use super::list_scope::all_reasons;
 use super::names::short_name;
 use super::x509::{Certificate, shown_time};
-use crate::auth::{Reason, Rejection, Timestamp};
 
 /// A certificate of a path that is revoked, or that no list speaks for.
 pub(super) struct StatusFault<'a> {

@@ -3,6 +3,9 @@
 use std::path::Path;
 use std::time::Duration;
 
+use portcullis_model::auth::{Secret, UserKind, UserSource};
+use portcullis_model::fields::{BoundedDuration, Fields, KEEPS_SECRETS, Violation, marked};
+use portcullis_model::text::{MAX_PEM_BYTES, PemKind, repair_pem};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -11,11 +14,8 @@ use super::encoding::{LIST_LABEL, TRUSTED_LABEL, sections};
 use super::names::NameSource;
 use super::revocation::RevocationLists;
 use super::trust::Trust;
-use crate::auth::{Secret, UserKind, UserSource};
-use crate::fields::{BoundedDuration, Fields, KEEPS_SECRETS, Violation, marked};
 use crate::namespaces::{check_separator, separator};
 use crate::secrets::SecretSource;
-use crate::text::{MAX_PEM_BYTES, PemKind, repair_pem};
 
 const YEAR_MILLIS: u64 = 365 * 86_400_000;
 const DEFAULT_GRACE_PERIOD: Duration = Duration::from_millis(YEAR_MILLIS);

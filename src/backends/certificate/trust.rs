@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use portcullis_model::auth::{Reason, Rejection, Timestamp, TrustedAuthority, Verdict};
+
 use super::authorities::{Authorities, Candidate};
 use super::names::distinguished_name;
 use super::path::check_path;
 use super::revocation::RevocationLists;
 use super::x509::{Certificate, SentCertificates, shown_time};
-use crate::auth::{Reason, Rejection, Timestamp, TrustedAuthority, Verdict};
 
 /// The most paths that one login tries among CAs of the same name.
 const MAX_PATHS: usize = 8;

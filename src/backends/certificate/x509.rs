@@ -2,14 +2,14 @@
 
 use openssl::asn1::{Asn1Time, Asn1TimeRef};
 use openssl::x509::X509;
+use portcullis_model::auth::{Reason, Rejection, Timestamp};
+use portcullis_model::text::PemKind;
 use sha2::{Digest as _, Sha256};
 use x509_cert::der::oid::db::rfc5280;
 use x509_cert::ext::pkix::{BasicConstraints, KeyUsage, KeyUsages};
 
 use super::encoding::{CertificateFields, Extensions, sections};
 use super::names::{is_same_name, short_name};
-use crate::auth::{Reason, Rejection, Timestamp};
-use crate::text::PemKind;
 
 /// The most certificates that a client may send after its own.
 pub(super) const MAX_SENT_INTERMEDIATES: usize = 8;

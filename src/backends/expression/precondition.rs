@@ -13,12 +13,13 @@ use cel::common::value::{CowVal, Val};
 use cel::context::VariableResolver;
 use cel::parser::{ParseErrors, Parser};
 use cel::{Context, Env, ExecutionError, FunctionContext, Value};
+use portcullis_model::auth::Credentials;
 use regex::Regex;
 
 use super::call::{Arguments, Budget, charge, cost, describe, run_function};
-use super::functions::{self, FunctionBody};
+use super::functions;
+use super::functions::FunctionBody;
 use super::pattern::{Pattern, constant};
-use crate::auth::Credentials;
 
 const MAX_BYTES: usize = 4096;
 /// A chain of operators becomes a tree as deep as the chain is long. The parser recurses into it.

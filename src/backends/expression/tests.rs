@@ -2,11 +2,11 @@
 
 mod limits;
 
+use portcullis_model::auth::{Credentials, Secret};
 use proptest::prelude::{any, prop, prop_oneof, proptest};
 use proptest::strategy::{Just, Strategy};
 
 use super::Precondition;
-use crate::auth::{Credentials, Secret};
 
 fn ada() -> Credentials {
     Credentials {

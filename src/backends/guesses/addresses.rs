@@ -8,9 +8,9 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use ipnet::IpNet;
+use portcullis_model::auth::{GuessEvent, Timestamp};
 
 use super::tables::Times;
-use crate::auth::{GuessEvent, Timestamp};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// Six guesses a minute.

@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use portcullis_model::auth::{GuessLimit, GuessRefusal, Reason, UserPresence};
 use tokio::time::timeout_at;
 
 use super::attempt::{Attempt, AttemptResult, LinkName};
@@ -14,7 +15,6 @@ use super::limiter::GuessLimiter;
 use super::tags::{is_token, parse_address};
 use super::ticket::Ticket;
 use super::visit::known_tag;
-use crate::auth::{GuessLimit, GuessRefusal, Reason, UserPresence};
 
 /// Clients with a new ID have used up the budget of their network.
 struct NetworkUsedUp;

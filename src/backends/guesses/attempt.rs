@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use crate::auth::{LookupName, UserPresence};
+use portcullis_model::auth::{LookupName, UserPresence};
 
 /// A password or proof that a client has sent.
 pub struct Attempt<'a> {

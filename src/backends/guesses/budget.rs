@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use portcullis_model::auth::{GuessLimit, Timestamp};
+
 use super::budget_key::Holder;
-use crate::auth::{GuessLimit, Timestamp};
 
 pub(super) const WINDOW: Duration = Duration::from_secs(24 * 3600);
 /// After this many guesses, strangers and SCRAM clients wait for each further one.

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use portcullis_model::auth::{GuessEvent, GuessLimit, Timestamp};
+
 use super::budget::{Allowance, Guess, WINDOW, as_retry, is_retry};
 use super::budget_key::{BudgetKey, Holder, Target};
-use crate::auth::{GuessEvent, GuessLimit, Timestamp};
 
 /// Of one shard: 24 MiB in all.
 pub(super) const MAX_BYTES: usize = 384 << 10;

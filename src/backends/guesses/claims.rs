@@ -1,11 +1,12 @@
 //! Chooses the budgets that an attempt draws on.
 
+use portcullis_model::auth::{Timestamp, UserPresence};
+
 use super::attempt::LinkAnswer;
 use super::budget::{WITHOUT_WAIT, as_retry};
 use super::budget_key::{BudgetKey, Holder, Target};
 use super::limiter::GuessLimiter;
 use super::visit::{Visit, known_tag};
-use crate::auth::{Timestamp, UserPresence};
 
 /// After this many SCRAM clients of a network have failed, its further ones count as retries. One more would make all strangers wait.
 const FIRST_PROOFS_OF_NETWORK: usize = WITHOUT_WAIT - 1;

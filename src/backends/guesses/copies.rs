@@ -2,9 +2,10 @@
 
 use std::collections::VecDeque;
 
+use portcullis_model::auth::{GuessCursor, GuessEvent, GuessPage};
+
 use super::limiter::GuessLimiter;
 use super::tables::{SHARDS, lock};
-use crate::auth::{GuessCursor, GuessEvent, GuessPage};
 
 /// A node that is further behind copies the whole state again.
 pub(super) const MAX_EVENTS: usize = 1 << 16;

@@ -3,8 +3,9 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
+use portcullis_model::auth::{GuessEvent, Timestamp};
+
 use super::tables::{Shards, Times, lock};
-use crate::auth::{GuessEvent, Timestamp};
 
 const KNOWN_FOR: Duration = Duration::from_secs(30 * 24 * 3600);
 /// A login renews its entry at most this often, so that most logins write nothing.

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
+use portcullis_model::auth::{Clock, GuessEvent, GuessLimit, KeyRing, LookupName, Timestamp, UserPresence};
 use tokio::sync::Notify;
 
 use super::addresses::{Addresses, LimitedAddress, limited_network};
@@ -15,7 +16,6 @@ use super::copies::EventLog;
 use super::known::KnownClients;
 use super::tables::{Shards, lock};
 use super::tags::Tags;
-use crate::auth::{Clock, GuessEvent, GuessLimit, KeyRing, LookupName, Timestamp, UserPresence};
 
 /// For the metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::auth::Timestamp;
+use portcullis_model::auth::Timestamp;
 
 /// Tables are split, so that threads rarely wait for each other and making room takes little time.
 pub(super) const SHARDS: usize = 64;

@@ -4,13 +4,11 @@ use std::borrow::Cow;
 use std::hash::Hasher as _;
 use std::net::IpAddr;
 
+pub(super) use portcullis_model::auth::parse_address;
+use portcullis_model::auth::{LookupName, NameKind, SharedKeys, UserPresence};
 use siphasher::sip::SipHasher24;
 use stringprep::tables::{case_fold_for_nfkc, commonly_mapped_to_nothing};
 use unicode_normalization::UnicodeNormalization as _;
-
-use crate::auth::{LookupName, NameKind, SharedKeys, UserPresence};
-
-pub(super) use crate::auth::parse_address;
 
 /// Shorter text is not exempt as a token, because a password could look like it.
 const MIN_TOKEN_BYTES: usize = 64;

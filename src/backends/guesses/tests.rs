@@ -7,6 +7,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::{FutureExt as _, poll};
+use portcullis_model::auth::{
+    ClusterKey, GuessCursor, GuessLimit, KeyRing, LookupName, NameKind, Reason, SharedKeys, TestClock, Timestamp,
+    UserPresence,
+};
 
 use super::budget_key::BudgetKey;
 use super::budgets::{Admission, Budgets, MAX_BYTES};
@@ -14,10 +18,6 @@ use super::copies::MAX_EVENTS;
 use super::tables::Times;
 use super::tags::parse_address;
 use super::{Attempt, AttemptResult, GuessLimiter, LinkAnswer, LinkName, NameLock, Ticket};
-use crate::auth::{
-    ClusterKey, GuessCursor, GuessLimit, KeyRing, LookupName, NameKind, Reason, SharedKeys, TestClock, Timestamp,
-    UserPresence,
-};
 
 const SECOND: Duration = Duration::from_secs(1);
 const DAY: Duration = Duration::from_secs(24 * 3600);

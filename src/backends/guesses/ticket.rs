@@ -3,12 +3,13 @@
 use std::net::IpAddr;
 use std::sync::atomic::Ordering;
 
+use portcullis_model::auth::{GuessEvent, GuessLimit, GuessRefusal, Timestamp};
+
 use super::attempt::{AttemptResult, LinkAnswer};
 use super::claims::{Claim, ClaimState, repeat_tag};
 use super::known::needs_renewal;
 use super::limiter::GuessLimiter;
 use super::visit::{Mark, Visit};
-use crate::auth::{GuessEvent, GuessLimit, GuessRefusal, Timestamp};
 
 /// An attempt in progress. If it is dropped without a result, it is [`AttemptResult::Inconclusive`].
 pub struct Ticket<'a> {

@@ -2,10 +2,11 @@
 
 use std::net::IpAddr;
 
+use portcullis_model::auth::{Timestamp, UserPresence};
+
 use super::attempt::{Attempt, LinkAnswer, LinkName};
 use super::known::needs_renewal;
 use super::limiter::GuessLimiter;
-use crate::auth::{Timestamp, UserPresence};
 
 /// One way to recognise a client.
 #[derive(Clone, Copy)]

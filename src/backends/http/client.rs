@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::select_ok;
+use portcullis_model::auth::{ProviderError, Reason};
+use portcullis_model::text::deepest_cause;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::header::{CONTENT_TYPE, HOST, HeaderMap, HeaderValue};
 use reqwest::redirect::Policy;
@@ -19,10 +21,8 @@ use tokio_rustls::TlsConnector;
 
 use super::proxy::ProxySettings;
 use crate::address::Address;
-use crate::auth::{ProviderError, Reason};
 use crate::egress;
 use crate::ssl::Ssl;
-use crate::text::deepest_cause;
 
 pub(crate) const JSON: &str = "application/json";
 /// A cancelled request does not close an HTTP/2 connection. So a ping tests a connection that has requests and is silent for this long.

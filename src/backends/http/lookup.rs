@@ -3,6 +3,9 @@
 use std::path::Path;
 use std::time::Instant;
 
+use portcullis_model::auth::{
+    AuthenticatorKey, Credentials, LoginTrace, ProviderError, Reason, Rejection, RequestedNamespace, Secret, Verdict,
+};
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue, WWW_AUTHENTICATE};
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use serde_json::{Map, Value};
@@ -13,10 +16,9 @@ use super::settings::{BodyFormat, FORM, HttpBackendSettings, HttpMethod, resolve
 use super::template::{EncodingError, UrlTemplate, render_form, render_header, render_json};
 use super::tokens::TokenSource;
 use crate::account::{bad_response, identity};
-use crate::auth::RequestedNamespace;
-use crate::auth::{AuthenticatorKey, Credentials, LoginTrace, ProviderError, Reason, Rejection, Secret, Verdict};
 use crate::backend::{BackendSettings, Context, Opened, unavailable};
-use crate::json::{self, JsonError};
+use crate::json;
+use crate::json::JsonError;
 use crate::remote::{LookupResult, RemoteProvider};
 use crate::resilience::Lookup;
 use crate::template::Placeholder;

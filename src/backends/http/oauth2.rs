@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use percent_encoding::percent_encode;
+use portcullis_model::auth::Secret;
+use portcullis_model::fields::{BoundedDuration, Fields, Violation, nested};
 use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
 use reqwest::{Method, StatusCode};
 use schemars::JsonSchema;
@@ -15,8 +17,6 @@ use super::client::{HttpClient, JSON, describe, parse_url, read_body};
 use super::proxy::{ProxySettings, basic_authorization};
 use super::settings::FORM;
 use super::template::ENCODED;
-use crate::auth::Secret;
-use crate::fields::{BoundedDuration, Fields, Violation, nested};
 use crate::json;
 use crate::secrets::SecretSource;
 use crate::ssl::Ssl;

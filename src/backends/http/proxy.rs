@@ -4,6 +4,7 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use portcullis_model::fields::{Violation, check_dependent, section};
 use reqwest::header::HeaderValue;
 use reqwest::{Proxy, Url};
 use schemars::JsonSchema;
@@ -11,7 +12,6 @@ use serde::{Deserialize, Serialize};
 
 use super::client::address_of;
 use crate::address::Address;
-use crate::fields::{Violation, check_dependent, section};
 use crate::secrets::SecretSource;
 use crate::ssl::Ssl;
 

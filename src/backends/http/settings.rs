@@ -4,6 +4,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use percent_encoding::percent_encode;
+use portcullis_model::auth::Secret;
+use portcullis_model::fields::{
+    BoundedDuration, Fields, KEEPS_SECRETS, Violation, ignored, marked, nested, required, section,
+};
 use reqwest::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
@@ -13,9 +17,7 @@ use super::client::JSON;
 use super::oauth2::OAuth2Settings;
 use super::proxy::ProxySettings;
 use super::template::{ENCODED, UrlTemplate};
-use crate::auth::Secret;
 use crate::expected;
-use crate::fields::{BoundedDuration, Fields, KEEPS_SECRETS, Violation, ignored, marked, nested, required, section};
 use crate::placeholders::{constant_warning, foreign_warning};
 use crate::resilience::{LookupTimeout, RemoteSettings};
 use crate::secrets::SecretSource;

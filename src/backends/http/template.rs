@@ -1,12 +1,12 @@
 //! Puts values of clients into URLs, headers and bodies. They cannot change the structure of a request.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
+use portcullis_model::auth::Credentials;
 use reqwest::Url;
 use reqwest::header::{HeaderName, HeaderValue};
 use serde_json::{Map, Value};
 
 use super::client::parse_url;
-use crate::auth::Credentials;
 use crate::template::Template;
 
 /// All except unreserved characters (RFC 3986).
@@ -136,11 +136,11 @@ fn render_text(template: &Template, credentials: &Credentials) -> Result<String,
 
 #[cfg(test)]
 mod tests {
+    use portcullis_model::auth::{Credentials, Secret};
     use reqwest::header::HeaderName;
     use serde_json::json;
 
     use super::{UrlTemplate, render_form, render_header, render_json};
-    use crate::auth::{Credentials, Secret};
     use crate::template::Template;
 
     fn template(text: &str) -> Template {

@@ -3,12 +3,12 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use portcullis_model::auth::ProviderError;
 use reqwest::header::HeaderValue;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
 
 use super::oauth2::TokenEndpoint;
-use crate::auth::ProviderError;
 use crate::backend::unavailable;
 
 /// When a token without `expires_in` is renewed.

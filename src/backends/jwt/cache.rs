@@ -1,16 +1,16 @@
 //! Files with the last valid key set of each authenticator, for a start while the issuer is down. They contain only public keys.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, BufReader, ErrorKind, Read as _, Write as _};
+use std::fs::{File, OpenOptions};
+use std::io::{BufReader, ErrorKind, Read as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
+use portcullis_model::auth::{AuthenticatorKey, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
-
-use crate::auth::{AuthenticatorKey, Timestamp};
 
 const MAX_FILE_SIZE: u64 = 1024 * 1024;
 /// Other backends can use the same folder.

@@ -3,14 +3,14 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
+use portcullis_model::auth::{ClientIdentity, Credentials, Reason, Rejection, Timestamp};
+use portcullis_model::fields::{BoundedDuration, KEEPS_SECRETS, Texts, Violation, marked};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Number, Value};
 
 use crate::account::{client_attrs, is_true};
 use crate::acl;
-use crate::auth::{ClientIdentity, Credentials, Reason, Rejection, Timestamp};
-use crate::fields::{BoundedDuration, KEEPS_SECRETS, Texts, Violation, marked};
 use crate::placeholders::foreign_warning;
 use crate::template::{Placeholder, Template};
 

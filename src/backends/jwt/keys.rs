@@ -10,13 +10,13 @@ use aws_lc_rs::signature::{
 };
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use portcullis_model::text::{PemKind, repair_pem};
 use rustls::RootCertStore;
 use rustls::pki_types::{CertificateDer, TrustAnchor};
 use serde_json::Value;
 
 use super::token::SignedToken;
 use crate::json;
-use crate::text::{PemKind, repair_pem};
 
 /// Maximum number of keys to try for one token.
 pub(super) const MAX_TRIED_KEYS: usize = 16;

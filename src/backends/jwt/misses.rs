@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
-use crate::auth::Instant;
+use portcullis_model::auth::Instant;
 
 /// The period of the limits below, and the time until a key id is looked for again.
 const WINDOW: Duration = Duration::from_secs(30);
@@ -74,8 +74,9 @@ impl Misses {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_model::auth::{Clock as _, TestClock};
+
     use super::{MAX_REMEMBERED, Misses};
-    use crate::auth::{Clock as _, TestClock};
 
     #[test]
     fn a_flood_of_key_ids_is_bounded_and_does_not_displace_one_that_is_in_use() {

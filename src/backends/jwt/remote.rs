@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use portcullis_model::auth::{AuthenticatorKey, Clock, FailureScope, Health, Instant, ProviderError, ProviderStatus};
+use portcullis_model::tasks::supervise;
 use reqwest::header::{ACCEPT, ETAG, HeaderValue, IF_NONE_MATCH};
 use reqwest::redirect::{Action, Attempt, Policy};
 use reqwest::{Method, RequestBuilder, StatusCode, Url};
@@ -19,11 +21,9 @@ use super::misses::{Miss, Misses};
 use super::settings::KeySetSettings;
 use super::token::SignedToken;
 use crate::Context;
-use crate::auth::{AuthenticatorKey, Clock, FailureScope, Health, Instant, ProviderError, ProviderStatus};
 use crate::backend::unavailable;
-use crate::http::client::{self, BodyError, HttpClient};
-use crate::http::resolve_headers;
-use crate::tasks::supervise;
+use crate::http::client::{BodyError, HttpClient};
+use crate::http::{client, resolve_headers};
 use crate::timeouts::WaitBudget;
 
 /// Longest time that a login waits for a fetch.

@@ -5,22 +5,23 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use portcullis_model::auth::Secret;
+use portcullis_model::fields::{
+    BoundedDuration, Fields, KEEPS_SECRETS, Texts, Violation, check_dependent, ignored, marked, nested,
+};
+use portcullis_model::text;
+use portcullis_model::text::{MAX_KEY_BYTES, MAX_PEM_BYTES, PemKind};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::claims::ClaimSettings;
 use super::keys::{KeySet, MAX_TRIED_KEYS, VerificationKey};
-use crate::auth::Secret;
 use crate::expected;
-use crate::fields::{
-    BoundedDuration, Fields, KEEPS_SECRETS, Texts, Violation, check_dependent, ignored, marked, nested,
-};
 use crate::http::client::parse_url;
 use crate::http::{HeaderSources, ProxySettings, check_headers, headers_schema};
 use crate::secrets::SecretSource;
 use crate::ssl::Ssl;
-use crate::text::{self, MAX_KEY_BYTES, MAX_PEM_BYTES, PemKind};
 
 /// Length of an HS256 signature. Shorter secrets can be guessed from any token.
 const MIN_STRONG_SECRET: usize = 32;

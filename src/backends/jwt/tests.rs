@@ -15,17 +15,18 @@ mod tls;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use aws_lc_rs::hmac::{self, HMAC_SHA256};
+use aws_lc_rs::hmac;
+use aws_lc_rs::hmac::HMAC_SHA256;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use portcullis_model::auth::{
+    AuthenticatorKey, ClientIdentity, Credentials, Provider, ProviderError, Reason, Secret, TestClock, Verdict,
+};
+use portcullis_model::fields;
 use serde_json::{Value, json};
 
 use super::JwtSettings;
-use crate::auth::{
-    AuthenticatorKey, ClientIdentity, Credentials, Provider, ProviderError, Reason, Secret, TestClock, Verdict,
-};
 use crate::backend::BackendSettings as _;
-use crate::fields;
 use crate::testing::context;
 
 /// 2023-11-14T22:13:20Z.

@@ -5,7 +5,8 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::Value;
 
 use super::claims::Claims;
-use crate::json::{self, JsonError};
+use crate::json;
+use crate::json::JsonError;
 
 /// Maximum length of a token in bytes.
 const MAX_LENGTH: usize = 16 * 1024;

@@ -4,15 +4,15 @@
 
 use bytes::BytesMut;
 use ldap3::LdapResult;
+use portcullis_model::auth::{ProviderError, Reason};
+use portcullis_model::text::deepest_cause;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use super::entry::LdapEntry;
 use super::query::LdapQuery;
 use crate::address::Address;
-use crate::auth::{ProviderError, Reason};
 use crate::pool::QueryError;
 use crate::ssl::{TlsClient, in_words};
-use crate::text::deepest_cause;
 
 /// Maximum length of a response, in bytes.
 const MAX_MESSAGE: usize = 256 << 10;

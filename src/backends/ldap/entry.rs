@@ -2,12 +2,12 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use portcullis_model::auth::{AclRule, ClientIdentity, ProviderError, Reason, Rejection, Timestamp};
+use portcullis_model::fields::parse_duration;
 use serde_json::{Value, json};
 
 use super::settings::LdapSettings;
 use crate::account::{Account, StoredPassword, bad_response, is_true};
-use crate::auth::{AclRule, ClientIdentity, ProviderError, Reason, Rejection, Timestamp};
-use crate::fields::parse_duration;
 use crate::{acl, json};
 
 /// Attribute that disables a user, as in EMQX.
@@ -168,8 +168,9 @@ fn expiry(lifetime: &str, now: Timestamp) -> Result<Timestamp, ProviderError> {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_model::auth::{ClientIdentity, ProviderError, Reason, Timestamp};
+
     use super::LdapEntry;
-    use crate::auth::{ClientIdentity, ProviderError, Reason, Timestamp};
     use crate::ldap::settings::LdapSettings;
 
     fn entry(attributes: &[(&str, &[&str])]) -> LdapEntry {

@@ -2,9 +2,9 @@
 
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
+use portcullis_model::auth::Timestamp;
 
 use super::entry::LdapEntry;
-use crate::auth::Timestamp;
 
 /// Set by the password policy of OpenLDAP, ApacheDS and OpenDJ.
 const LOCKED_TIME: &str = "pwdAccountLockedTime";

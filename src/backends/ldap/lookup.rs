@@ -4,16 +4,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ldap3::LdapResult;
+use portcullis_model::auth::{AuthenticatorKey, Clock, Credentials, ProviderError, Reason, Rejection, Secret, Verdict};
 use zeroize::Zeroizing;
 
 use super::connection::{INVALID_CREDENTIALS, LdapConnection, LdapServer, SUCCESS, SearchResult, describe, refused};
 use super::entry::{IS_ENABLED, LdapEntry};
-use super::locks::{self, LOCKOUT_DURATION, POLICY};
+use super::locks;
+use super::locks::{LOCKOUT_DURATION, POLICY};
 use super::query::{LdapQuery, name_parts};
 use super::settings::{LdapMethodType, LdapSettings};
 use crate::account::bad_response;
 use crate::address::Address;
-use crate::auth::{AuthenticatorKey, Clock, Credentials, ProviderError, Reason, Rejection, Secret, Verdict};
 use crate::backend::{BackendSettings, Context, Opened, unavailable};
 use crate::passwords::HashSettings;
 use crate::placeholders::{constant_warning, foreign_warning};

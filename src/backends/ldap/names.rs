@@ -2,11 +2,11 @@
 
 use std::sync::LazyLock;
 
+use portcullis_model::auth::Credentials;
 use regex::Regex;
 
 use super::entry::LdapEntry;
 use super::query::{name_parts, unescape};
-use crate::auth::Credentials;
 use crate::spelling::{NAMES, StoredName};
 use crate::template::{Placeholder, Template, TemplatePart};
 

@@ -2,12 +2,13 @@
 
 use std::sync::atomic::Ordering;
 
+use portcullis_model::auth::ProviderError;
+
 use super::connection::{NO_SUCH_OBJECT, SUCCESS};
 use super::entry::LdapEntry;
 use super::lookup::LdapLookup;
 use super::query::LdapQuery;
 use crate::account::bad_response;
-use crate::auth::ProviderError;
 
 impl LdapLookup {
     /// Runs the search for an unknown user, and checks that the constant part of the base exists.

@@ -6,9 +6,9 @@ use std::sync::LazyLock;
 use bytes::BytesMut;
 use ldap3::asn1::{ASNTag as _, write};
 use ldap3::{dn_escape, ldap_escape};
+use portcullis_model::auth::Credentials;
 use regex::Regex;
 
-use crate::auth::Credentials;
 use crate::template::{Placeholder, Template};
 
 /// Maximum length of a template, in bytes.
@@ -205,8 +205,9 @@ fn encode_filter(text: &str) -> Option<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_model::auth::Credentials;
+
     use super::{MAX_CONDITIONS, QueryTemplate, encode_filter, parse_base, parse_filter};
-    use crate::auth::Credentials;
 
     fn ada(username: &str) -> Credentials {
         Credentials {

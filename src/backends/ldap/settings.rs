@@ -1,5 +1,8 @@
 //! Settings of LDAP.
 
+use portcullis_model::fields::{
+    Fields, KEEPS_SECRETS, Violation, check_dependent, ignored, marked, nested, required, section,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -7,7 +10,6 @@ use super::names::NameAttribute;
 use super::query::{QueryTemplate, normalize_filter, parse_base, parse_filter};
 use crate::address::ServerAddress;
 use crate::expected;
-use crate::fields::{Fields, KEEPS_SECRETS, Violation, check_dependent, ignored, marked, nested, required, section};
 use crate::resilience::{LookupTimeout, RemoteSettings};
 use crate::secrets::SecretSource;
 use crate::spelling::NameMatching;

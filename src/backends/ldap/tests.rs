@@ -6,14 +6,14 @@ use std::sync::{Arc, Mutex};
 
 use ldap3::asn1::parse_tag;
 use ldap3::{LdapConnAsync, Scope, SearchOptions};
+use portcullis_model::auth::{Credentials, ProviderError, Reason, Secret, TestClock, Verdict};
+use portcullis_model::fields::{read, to_json};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
 use super::lookup::LdapLookup;
 use super::settings::LdapSettings;
-use crate::auth::{Credentials, ProviderError, Reason, Secret, TestClock, Verdict};
-use crate::fields::{read, to_json};
 use crate::remote::LookupResult;
 use crate::resilience::{Lookup as _, LookupOutput as _};
 use crate::template::Placeholder;

@@ -1,13 +1,13 @@
 //! Reads users from documents.
 
 use mongodb::bson::{Bson, Document};
+use portcullis_model::auth::{ProviderError, Reason};
+use portcullis_model::fields::{KEEPS_SECRETS, Violation, marked, section};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::account::{binary, unix_time};
-use crate::auth::{ProviderError, Reason};
-use crate::fields::{KEEPS_SECRETS, Violation, marked, section};
 use crate::json;
 
 /// How deep values may be nested.
@@ -228,7 +228,9 @@ fn bad_response(why: String) -> ProviderError {
 
 #[cfg(test)]
 mod tests {
-    use mongodb::bson::{Binary, Bson, DateTime, bson, doc, oid::ObjectId, spec::BinarySubtype};
+    use mongodb::bson::oid::ObjectId;
+    use mongodb::bson::spec::BinarySubtype;
+    use mongodb::bson::{Binary, Bson, DateTime, bson, doc};
     use serde_json::{Value, json};
 
     use super::DocumentFields;

@@ -4,10 +4,10 @@
 //! only comparison operators.
 
 use mongodb::bson::{Bson, Document};
+use portcullis_model::auth::Credentials;
+use portcullis_model::fields::Violation;
 use serde_json::{Map, Number, Value};
 
-use crate::auth::Credentials;
-use crate::fields::Violation;
 use crate::json;
 use crate::spelling::NAMES;
 use crate::template::{Placeholder, Template, TemplatePart, distinct};
@@ -173,10 +173,10 @@ fn number_to_bson(number: &Number) -> Bson {
 #[cfg(test)]
 mod tests {
     use mongodb::bson::doc;
+    use portcullis_model::auth::{Credentials, Secret};
     use serde_json::{Value, json};
 
     use super::{check, inputs, render};
-    use crate::auth::{Credentials, Secret};
 
     fn violations(filter: &Value) -> Vec<String> {
         let mut violations = Vec::new();

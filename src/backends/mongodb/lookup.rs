@@ -1,7 +1,8 @@
 //! Looks users up in a MongoDB collection.
 
 use std::fs::File;
-use std::io::{self, Write as _};
+use std::io;
+use std::io::Write as _;
 use std::os::fd::AsRawFd as _;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use mongodb::bson::{Document, doc};
 use mongodb::error::{CommandError, Error, ErrorKind};
 use mongodb::options::{ClientOptions, ReadPreference, SelectionCriteria, ServerAddress, Tls, TlsOptions};
 use mongodb::{Client, Collection};
+use portcullis_model::auth::{AuthenticatorKey, Credentials, ProviderError, Reason, Secret};
 use rustix::fs::{MemfdFlags, memfd_create};
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout};
@@ -19,7 +21,6 @@ use super::document::texts;
 use super::filter;
 use super::settings::{MongoSettings, MongoType, ReadMode};
 use crate::account::bad_response;
-use crate::auth::{AuthenticatorKey, Credentials, ProviderError, Reason, Secret};
 use crate::backend::{BackendSettings, Context, Opened, unavailable};
 use crate::egress;
 use crate::placeholders::{constant_warning, foreign_warning};

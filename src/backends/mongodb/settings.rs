@@ -1,5 +1,8 @@
 //! Settings of MongoDB.
 
+use portcullis_model::fields::{
+    BoundedDuration, Fields, KEEPS_SECRETS, Violation, check_dependent, ignored, marked, nested, required, section,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -8,9 +11,6 @@ use super::document::DocumentFields;
 use super::filter;
 use crate::address::{ServerAddress, ServerAddresses};
 use crate::expected;
-use crate::fields::{
-    BoundedDuration, Fields, KEEPS_SECRETS, Violation, check_dependent, ignored, marked, nested, required, section,
-};
 use crate::passwords::HashSettings;
 use crate::resilience::{LookupTimeout, RemoteSettings};
 use crate::secrets::SecretSource;
@@ -184,10 +184,10 @@ impl Fields for MongoSettings {
 mod tests {
     use std::time::Duration;
 
+    use portcullis_model::fields::{read, to_json};
     use serde_json::{Value, json};
 
     use super::MongoSettings;
-    use crate::fields::{read, to_json};
 
     fn faulty(settings: &Value) -> Vec<String> {
         let violations = read::<MongoSettings>(settings).err().unwrap_or_default();

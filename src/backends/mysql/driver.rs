@@ -7,21 +7,22 @@ use futures_util::FutureExt as _;
 use jiff::civil::{DateTime, date};
 use mysql_async::prelude::{Protocol, Queryable as _};
 use mysql_async::{Column, Conn, Error, Opts, OptsBuilder, QueryResult, Row, ServerError, Statement};
+use portcullis_model::auth::{AuthenticatorKey, ProviderError};
+use portcullis_model::text::deepest_cause;
 use serde_json::{Map, Value};
 
 use super::settings::MySqlSettings;
 use super::tls;
 use super::value::{is_readable, to_json};
 use crate::address::{Address, TCP_KEEPALIVE, first_reachable};
-use crate::auth::{AuthenticatorKey, ProviderError};
 use crate::backend::{BackendSettings, Context, Opened, unavailable};
 use crate::pool::QueryError;
+use crate::sql;
 use crate::sql::{
-    self, PreparedStatement, Purpose, SqlColumn, SqlDriver, SqlRows, SqlSettings, bad_response, read_row,
-    server_message, time_literal,
+    PreparedStatement, Purpose, SqlColumn, SqlDriver, SqlRows, SqlSettings, bad_response, read_row, server_message,
+    time_literal,
 };
 use crate::ssl::TlsClient;
-use crate::text::deepest_cause;
 
 /// Maximum packet size in bytes.
 const MAX_PACKET: usize = 4 << 20;

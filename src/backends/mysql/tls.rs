@@ -6,13 +6,13 @@
 use std::io;
 
 use mysql_async::{Conn, Error, Opts, OptsBuilder};
+use portcullis_model::text::deepest_cause;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, copy, split};
 use tokio::net::{TcpStream, UnixListener, UnixStream};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::address::Address;
 use crate::ssl::{TlsClient, in_words};
-use crate::text::deepest_cause;
 
 /// Longest packet during the login, in bytes.
 const MAX_LOGIN_PACKET: usize = 64 << 10;

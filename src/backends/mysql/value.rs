@@ -71,8 +71,9 @@ fn local_time(text: &str) -> Option<Value> {
 #[cfg(test)]
 mod tests {
     use mysql_async::Value as RawValue;
+    use mysql_async::consts::ColumnType;
     use mysql_async::consts::ColumnType::{
-        self, MYSQL_TYPE_BIT, MYSQL_TYPE_BLOB, MYSQL_TYPE_DATETIME, MYSQL_TYPE_DOUBLE, MYSQL_TYPE_LONGLONG,
+        MYSQL_TYPE_BIT, MYSQL_TYPE_BLOB, MYSQL_TYPE_DATETIME, MYSQL_TYPE_DOUBLE, MYSQL_TYPE_LONGLONG,
         MYSQL_TYPE_NEWDECIMAL, MYSQL_TYPE_TIME, MYSQL_TYPE_TIMESTAMP, MYSQL_TYPE_TINY, MYSQL_TYPE_VAR_STRING,
     };
     use serde_json::{Value, json};

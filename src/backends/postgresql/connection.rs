@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::join;
+use portcullis_model::text::deepest_cause;
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
@@ -23,7 +24,6 @@ use crate::Context;
 use crate::address::Address;
 use crate::sql::{SqlColumn, SqlSettings};
 use crate::ssl::in_words;
-use crate::text::deepest_cause;
 
 /// How long a dropped connection may take to send its last message.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);

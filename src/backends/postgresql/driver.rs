@@ -7,6 +7,8 @@ use std::pin::pin;
 use bytes::BytesMut;
 use futures_util::StreamExt as _;
 use jiff::civil::DateTime;
+use portcullis_model::auth::{AuthenticatorKey, ProviderError, Reason};
+use portcullis_model::text::deepest_cause;
 use serde_json::{Map, Value};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{Format, IsNull, ToSql, Type};
@@ -15,14 +17,13 @@ use tokio_postgres::{Error, Row, RowStream, Statement};
 use super::connection::{PostgreSqlConnection, PostgreSqlServer, columns_of};
 use super::settings::PostgreSqlSettings;
 use super::value::to_json;
-use crate::auth::{AuthenticatorKey, ProviderError, Reason};
 use crate::backend::{BackendSettings, Context, Opened, unavailable};
 use crate::pool::QueryError;
+use crate::sql;
 use crate::sql::{
-    self, PreparedStatement, Purpose, SqlDriver, SqlRows, SqlSettings, bad_response, is_name_column, read_row,
+    PreparedStatement, Purpose, SqlDriver, SqlRows, SqlSettings, bad_response, is_name_column, read_row,
     server_message, time_literal,
 };
-use crate::text::deepest_cause;
 
 /// Errors caused by client values that do not fit the parameter's type: too long, out of range, invalid date or
 /// characters. No user has such a value. All other errors are caused by the query.

@@ -1,11 +1,11 @@
 //! Settings of PostgreSQL.
 
+use portcullis_model::fields::{Fields, Violation, required};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::address::ServerAddress;
 use crate::expected;
-use crate::fields::{Fields, Violation, required};
 use crate::sql::{Dialect, SqlSettings};
 
 /// # PostgreSQL

@@ -7,14 +7,14 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use portcullis_model::auth::{
+    AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, AuthenticatorReport, Chain, Credentials, LoginOutcome,
+    NoAuthenticator, OnFailure, ProviderStatus, Reason, Secret, TestClock, Timestamp,
+};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
 
 use super::Reconciler;
-use crate::auth::{
-    AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, AuthenticatorReport, Chain, Credentials, LoginOutcome,
-    NoAuthenticator, OnFailure, ProviderStatus, Reason, Secret, TestClock, Timestamp,
-};
 use crate::testing::context;
 
 /// Stored authenticators, and the number of their changes.

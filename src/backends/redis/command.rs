@@ -1,9 +1,9 @@
 //! The configured Redis command.
 
+use portcullis_model::auth::Credentials;
 use redis::Cmd;
 
 use crate::account::FIELDS;
-use crate::auth::Credentials;
 use crate::template::{Placeholder, Template, distinct};
 
 /// Supported commands.
@@ -162,10 +162,10 @@ fn read_quoted<'a>(text: &'a [u8], quote: u8, argument: &mut Vec<u8>) -> Result<
 
 #[cfg(test)]
 mod tests {
+    use portcullis_model::auth::Credentials;
     use proptest::prelude::{any, proptest};
 
     use super::{RedisCommand, split};
-    use crate::auth::Credentials;
 
     fn error_of(text: &str) -> String {
         RedisCommand::parse(text).unwrap_err()

@@ -5,6 +5,7 @@
 
 use std::io;
 
+use portcullis_model::auth::{ProviderError, Reason, Secret};
 use redis::{Cmd, Value as Reply};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -15,7 +16,6 @@ use super::reply::message;
 use super::settings::{RedisSettings, RedisType};
 use crate::Context;
 use crate::address::Address;
-use crate::auth::{ProviderError, Reason, Secret};
 use crate::pool::{Connector, QueryError};
 use crate::ssl::{TlsClient, in_words};
 

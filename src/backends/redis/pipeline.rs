@@ -5,13 +5,13 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use portcullis_model::auth::{ProviderError, Reason};
 use redis::{Cmd, Value as Reply};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::connection::{RedisConnector, last};
-use crate::auth::{ProviderError, Reason};
 use crate::backend::unavailable;
 use crate::pool::ConnectionPool;
 

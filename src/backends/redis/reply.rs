@@ -1,12 +1,12 @@
 //! Reads users and errors from Redis replies.
 
+use portcullis_hash::{Algorithm, Digest, is_hash, names_algorithm};
+use portcullis_model::auth::{ProviderError, Reason};
 use redis::{ServerError, Value as Reply};
 use serde_json::{Map, Value};
 
 use super::command::{RedisCommand, RedisVerb, user_field};
 use crate::account::binary;
-use crate::auth::{ProviderError, Reason};
-use crate::hash::{Algorithm, Digest, is_hash, names_algorithm};
 use crate::json;
 
 impl RedisCommand {
@@ -110,12 +110,12 @@ pub(super) fn message(error: &ServerError) -> String {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_hash::Algorithm;
+    use portcullis_model::auth::{ProviderError, Reason};
     use redis::{Value as Reply, parse_redis_value};
     use serde_json::{Map, Value, json};
 
     use super::super::command::RedisCommand;
-    use crate::auth::{ProviderError, Reason};
-    use crate::hash::Algorithm;
 
     impl RedisCommand {
         fn read_plain(&self, reply: Reply) -> Result<Option<Map<String, Value>>, ProviderError> {

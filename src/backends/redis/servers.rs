@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use crc16::{State, XMODEM};
 use futures_util::future::{select_ok, try_join_all};
+use portcullis_model::auth::{AuthenticatorKey, Credentials, ProviderError, Reason};
 use redis::{Cmd, ServerError, Value as Reply, from_redis_value, from_redis_value_ref};
 use tokio::time::timeout;
 
@@ -17,7 +18,6 @@ use super::reply::provider_error;
 use super::settings::{RedisSettings, RedisType};
 use super::shard::RedisShard;
 use crate::address::Address;
-use crate::auth::{AuthenticatorKey, Credentials, ProviderError, Reason};
 use crate::backend::{BackendSettings, Context, Opened, unavailable};
 use crate::placeholders::{constant_warning, foreign_warning};
 use crate::pool::ConnectionPool;
@@ -385,14 +385,14 @@ mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
     use std::time::Instant;
 
+    use portcullis_model::auth::{Credentials, Reason, TestClock};
+    use portcullis_model::fields::read;
     use redis::{Value as Reply, parse_redis_value};
     use serde_json::json;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpListener;
 
     use super::{Address, Lookup as _, MIN_REFRESH_INTERVAL, RedisServers, cluster_slots, redirection, slot_of};
-    use crate::auth::{Credentials, Reason, TestClock};
-    use crate::fields::read;
     use crate::testing::context;
 
     #[tokio::test]

@@ -1,12 +1,12 @@
 //! Settings of Redis.
 
+use portcullis_model::fields::{Fields, KEEPS_SECRETS, Violation, check_dependent, marked, nested, required, section};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::command::RedisCommand;
 use crate::address::{ServerAddress, ServerAddresses};
 use crate::expected;
-use crate::fields::{Fields, KEEPS_SECRETS, Violation, check_dependent, marked, nested, required, section};
 use crate::passwords::HashSettings;
 use crate::resilience::{LookupTimeout, RemoteSettings};
 use crate::secrets::SecretSource;
@@ -121,10 +121,10 @@ impl Fields for RedisSettings {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_model::fields::{read, to_json};
     use serde_json::{Value, json};
 
     use super::RedisSettings;
-    use crate::fields::{read, to_json};
 
     fn faulty(settings: &Value) -> Vec<String> {
         let violations = read::<RedisSettings>(settings).err().unwrap_or_default();

@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use portcullis_model::auth::ProviderError;
 use redis::{Cmd, Value as Reply};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -13,7 +14,6 @@ use super::connection::{RedisConnector, last};
 use super::pipeline::Pipeline;
 use super::settings::{RedisSettings, RedisType};
 use crate::address::Address;
-use crate::auth::ProviderError;
 use crate::backend::unavailable;
 use crate::pool::ConnectionPool;
 

@@ -10,9 +10,8 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use portcullis_model::auth::{Clock, Health, Instant, ProviderError, ProviderStatus, Reason};
 use tokio::sync::Notify;
-
-use crate::auth::{Clock, Health, Instant, ProviderError, ProviderStatus, Reason};
 
 /// Probes in a row that do not reach the backend, after which the breaker opens.
 const PROBES_TO_OPEN: u32 = 2;
@@ -238,8 +237,9 @@ mod tests {
     use std::sync::Arc;
     use std::time::Duration;
 
+    use portcullis_model::auth::{ProviderError, ProviderStatus, Reason, TestClock, Timestamp};
+
     use super::{Breaker, CLIENTS_TO_OPEN, PROBES_TO_OPEN, TRIAL_INTERVAL};
-    use crate::auth::{ProviderError, ProviderStatus, Reason, TestClock, Timestamp};
 
     const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -9,12 +9,12 @@ use aws_lc_rs::hmac::{Context, HMAC_SHA256, Key};
 use aws_lc_rs::rand::SystemRandom;
 use moka::Expiry;
 use moka::future::Cache;
+use portcullis_model::auth::{CacheUsage, Credentials, ProviderError};
+use portcullis_model::fields::{BoundedDuration, Fields};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::auth::{CacheUsage, Credentials, ProviderError};
 use crate::backend::unavailable;
-use crate::fields::{BoundedDuration, Fields};
 use crate::template::Placeholder;
 
 /// How long results are cached, and how many.

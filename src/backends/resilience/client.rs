@@ -7,6 +7,11 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use portcullis_model::auth::{
+    AuthenticatorKey, BackendUsage, Credentials, Deadline, Health, LookupName, NAMESPACE_ATTRIBUTE, NameKind, Phase,
+    ProviderError, ProviderStatus, Reason,
+};
+use portcullis_model::tasks::supervise;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
@@ -16,12 +21,7 @@ use super::cache::{CachedResult, LookupCache, LookupOutput, with_jitter};
 use super::limiter::Limiter;
 use super::settings::{LookupTimeout, OnMissingValue, RemoteSettings};
 use crate::Context;
-use crate::auth::{
-    AuthenticatorKey, BackendUsage, Credentials, Deadline, Health, LookupName, NAMESPACE_ATTRIBUTE, NameKind, Phase,
-    ProviderError, ProviderStatus, Reason,
-};
 use crate::backend::unavailable;
-use crate::tasks::supervise;
 use crate::template::Placeholder;
 use crate::timeouts::WaitBudget;
 
@@ -349,10 +349,10 @@ mod tests {
     use std::time::Duration;
 
     use futures_util::future::join_all;
+    use portcullis_model::auth::{Credentials, Deadline, ProviderError, Reason, StepLimit, TestClock};
     use tokio::time::Instant;
 
     use super::{BackendClient, Lookup, LookupOutput, LookupTimeout, RemoteSettings};
-    use crate::auth::{Credentials, Deadline, ProviderError, Reason, StepLimit, TestClock};
     use crate::template::Placeholder;
     use crate::testing::{context, key};
 

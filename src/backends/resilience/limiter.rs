@@ -3,9 +3,8 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use portcullis_model::auth::{ProviderError, Reason};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-
-use crate::auth::{ProviderError, Reason};
 
 /// Each client gets a part of the places, so that one client cannot lock out others.
 pub(super) struct Limiter {
@@ -97,9 +96,9 @@ fn share(places: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt as _;
+    use portcullis_model::auth::Reason;
 
     use super::Limiter;
-    use crate::auth::Reason;
 
     #[tokio::test]
     async fn lookups_beyond_the_queue_fail_at_once() {

@@ -1,10 +1,10 @@
 //! Settings that all backends beyond this node share.
 
+use portcullis_model::fields::{BoundedDuration, KEEPS_SECRETS, ignored, marked, nested, section};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::cache::CacheSettings;
-use crate::fields::{BoundedDuration, KEEPS_SECRETS, ignored, marked, nested, section};
 
 /// Timeout of one lookup. EMQX calls it `query_timeout` or `request_timeout`, so it is a field of each backend.
 pub(crate) type LookupTimeout = BoundedDuration<10, 60_000, 5_000>;

@@ -6,11 +6,11 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, Nonce, RandomizedNonceKey};
+use portcullis_hash::{ScramHash, ScramRecord};
+use portcullis_model::auth::{ClientIdentity, Instant, ProviderError, Reason, SealingKey, SharedKeys, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::messages::ScramError;
-use crate::auth::{ClientIdentity, Instant, ProviderError, Reason, SealingKey, SharedKeys, Timestamp};
-use crate::hash::{ScramHash, ScramRecord};
 
 /// Lifetime of an exchange.
 const LIFETIME: Duration = Duration::from_secs(30);
@@ -191,10 +191,10 @@ impl CompletedExchanges {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_model::auth::{Clock as _, ClusterKey, TestClock};
     use proptest::prelude::{any, proptest};
 
     use super::*;
-    use crate::auth::{Clock as _, ClusterKey, TestClock};
 
     fn keys(ids: &[u32]) -> SharedKeys {
         let key = |id: &u32| SealingKey {

@@ -1,11 +1,11 @@
 //! Fetches the SCRAM keys of users from an HTTP server.
 
+use portcullis_hash::{Scram, ScramRecord};
+use portcullis_model::auth::{Credentials, ProviderError, Reason};
 use serde_json::{Map, Value};
 
 use super::exchange::ScramUser;
 use crate::account::identity;
-use crate::auth::{Credentials, ProviderError, Reason};
-use crate::hash::{Scram, ScramRecord};
 use crate::http::{EncodingError, HttpRequests, look_up_test_client, read_fields};
 use crate::remote::note_found;
 use crate::resilience::{Lookup, LookupOutput};

@@ -2,9 +2,8 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-
-use crate::auth::{ProviderError, Reason, Rejection, Verdict};
-use crate::hash::saslprep;
+use portcullis_hash::saslprep;
+use portcullis_model::auth::{ProviderError, Reason, Rejection, Verdict};
 
 /// Maximum lengths in bytes. Usual messages are ten times shorter.
 const MAX_MESSAGE: usize = 4096;

@@ -1,11 +1,11 @@
 //! Settings of SCRAM.
 
+use portcullis_hash::Scram;
+use portcullis_model::fields::{Fields, KEEPS_SECRETS, Violation, marked};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::expected;
-use crate::fields::{Fields, KEEPS_SECRETS, Violation, marked};
-use crate::hash::Scram;
 use crate::http::HttpBackendSettings;
 use crate::namespaces::check_separator;
 

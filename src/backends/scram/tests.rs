@@ -9,15 +9,15 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::json;
-
-use self::cluster::{cluster, keys};
-use crate::auth::{
+use portcullis_hash::{Scram, ScramHash, scram_client_proof};
+use portcullis_model::auth::{
     Challenge, ClientIdentity, Credentials, Provider, ProviderError, ProviderStatus, Reason, Rejection, Timestamp,
     Verdict,
 };
+use serde_json::json;
+
+use self::cluster::{cluster, keys};
 use crate::check;
-use crate::hash::{Scram, ScramHash, scram_client_proof};
 
 type Answer = Result<Verdict, ProviderError>;
 

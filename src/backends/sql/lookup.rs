@@ -3,11 +3,11 @@
 use std::future::Future;
 
 use jiff::civil::DateTime;
+use portcullis_model::auth::{AuthenticatorKey, Credentials, ProviderError};
 
 use super::row::{SqlColumn, SqlRows, bad_response, check_columns, check_password_column, local_time};
 use super::settings::SqlSettings;
 use crate::account::unix_time;
-use crate::auth::{AuthenticatorKey, Credentials, ProviderError};
 use crate::backend::{Context, Opened};
 use crate::pool::{ConnectionPool, Connector, QueryError};
 use crate::remote::{LookupResult, RemoteProvider};

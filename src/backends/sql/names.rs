@@ -3,10 +3,10 @@
 //! Each comparison such as `login = ${username}` in the outer `WHERE` adds a column, which has the value of `login` if the comparison is
 //! true. The query finds the same rows as before.
 
+use portcullis_model::auth::Credentials;
 use serde_json::{Map, Value};
 
 use super::tokens::{Dialect, SqlToken, SqlTokenKind};
-use crate::auth::Credentials;
 use crate::spelling::{NAMES, StoredName};
 use crate::template::Placeholder;
 

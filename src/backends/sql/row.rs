@@ -1,11 +1,11 @@
 //! Converts rows, numbers and errors of SQL databases.
 
 use jiff::civil::DateTime;
+use portcullis_model::auth::{ProviderError, Reason};
 use serde_json::{Map, Value};
 
 use super::names::is_name_column;
 use crate::account::{FIELDS, PASSWORD_FIELDS};
-use crate::auth::{ProviderError, Reason};
 use crate::pool::QueryError;
 
 /// Further rows are read and discarded up to this number, so that the connection can be used again.

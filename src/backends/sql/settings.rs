@@ -1,12 +1,12 @@
 //! Settings of databases that are queried with SQL.
 
+use portcullis_model::fields::{KEEPS_SECRETS, Violation, marked, nested, required, section};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::names::NameColumns;
 use super::statement::Statement;
 use super::tokens::Dialect;
-use crate::fields::{KEEPS_SECRETS, Violation, marked, nested, required, section};
 use crate::passwords::HashSettings;
 use crate::placeholders::{constant_warning, foreign_warning};
 use crate::resilience::{LookupTimeout, RemoteSettings};

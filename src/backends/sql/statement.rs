@@ -1,7 +1,8 @@
 //! Converts query templates to statements with parameters.
 
+use portcullis_model::auth::Credentials;
+
 use super::tokens::{Dialect, SqlTokenKind};
-use crate::auth::Credentials;
 use crate::template::{Placeholder, Template, TemplatePart};
 
 /// A statement with its placeholders.
@@ -95,10 +96,10 @@ fn quote_error(placeholder: &Placeholder) -> String {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_model::auth::{Credentials, Secret};
     use proptest::prelude::{any, proptest};
 
     use super::{Dialect, Statement};
-    use crate::auth::{Credentials, Secret};
 
     fn text(template: &str, dialect: Dialect) -> Result<String, String> {
         Statement::parse(template, dialect).map(|statement| statement.text().to_owned())

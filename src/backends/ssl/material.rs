@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use portcullis_model::text::pem_error;
 use reqwest::{Certificate, ClientBuilder, Identity};
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::pem::PemObject as _;
@@ -17,7 +18,6 @@ use tokio_rustls::client::TlsStream;
 
 use super::verifier::{BackendVerifier, public_key};
 use super::{Verify, certificate};
-use crate::text::pem_error;
 
 /// Certificates and key, as this node has read them. All texts are PEM.
 #[derive(Clone)]

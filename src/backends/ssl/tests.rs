@@ -6,6 +6,7 @@ mod openssl;
 
 use std::time::Duration;
 
+use portcullis_model::fields;
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::pem::PemObject as _;
@@ -13,9 +14,8 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use serde_json::json;
 
 use self::openssl::OpenSslFiles;
-use super::Verify::{self, VerifyCa, VerifyNone, VerifyPeer};
-use super::{Material, Ssl, in_words};
-use crate::fields;
+use super::Verify::{VerifyCa, VerifyNone, VerifyPeer};
+use super::{Material, Ssl, Verify, in_words};
 
 const DAY: u64 = 86_400;
 

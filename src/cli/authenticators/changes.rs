@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use clap::Args;
+use portcullis_client::Client;
+use portcullis_client::pb::v1::authenticator_status::Status;
+use portcullis_client::pb::v1::{
+    Authenticator, CreateAuthenticatorRequest, NodeTest, TestAuthenticatorRequest, TestAuthenticatorResponse,
+};
 
 use super::file::{AuthenticatorFile, require_match};
 use super::tables::{show, test_results};
 use crate::cli::confirmation::{Confirmation, RiskyChange};
 use crate::cli::options::{GLOBAL_CHAIN, GlobalOptions, IfRevision};
 use crate::cli::output::{exit_code, warn};
-use crate::wire::Client;
-use crate::wire::pb::v1::authenticator_status::Status;
-use crate::wire::pb::v1::{
-    Authenticator, CreateAuthenticatorRequest, NodeTest, TestAuthenticatorRequest, TestAuthenticatorResponse,
-};
 
 /// Nodes wait up to 20 s for a backend that is tested.
 pub(super) const TEST_TIMEOUT: Duration = Duration::from_secs(30);

@@ -5,11 +5,19 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
+use portcullis_client::Client;
+use portcullis_client::pb::v1::move_authenticator_request::Position;
+use portcullis_client::pb::v1::{
+    Authenticator, ChainPart, DeleteAuthenticatorRequest, EveryNodeResponse, GetAuthenticatorRequest,
+    GetAuthenticatorStatusRequest, ListAuthenticatorsRequest, ListAuthenticatorsResponse, MoveAuthenticatorRequest,
+    PurgeCacheRequest, ReorderAuthenticatorsRequest, ResetMetricsRequest, SetEnabledRequest,
+};
 
 use super::changes::{AuthenticatorId, ChangeTarget, create, test};
 use super::tables::{authenticator_list, node_outcomes, show, status_list};
 use super::types::{show_backends, show_example, show_schema};
-use super::update::{self, UpdateOptions};
+use super::update;
+use super::update::UpdateOptions;
 use crate::cli::confirmation::{Confirmation, RiskyChange};
 use crate::cli::hints::near_miss;
 use crate::cli::history::{HistoryCommand, HistoryTarget};
@@ -17,13 +25,6 @@ use crate::cli::input::can_ask;
 use crate::cli::names::{resolve_authenticator, resolve_with_versions};
 use crate::cli::options::{GLOBAL_CHAIN, GlobalOptions};
 use crate::cli::output::{count, exit_code, note, warn};
-use crate::wire::Client;
-use crate::wire::pb::v1::move_authenticator_request::Position;
-use crate::wire::pb::v1::{
-    Authenticator, ChainPart, DeleteAuthenticatorRequest, EveryNodeResponse, GetAuthenticatorRequest,
-    GetAuthenticatorStatusRequest, ListAuthenticatorsRequest, ListAuthenticatorsResponse, MoveAuthenticatorRequest,
-    PurgeCacheRequest, ReorderAuthenticatorsRequest, ResetMetricsRequest, SetEnabledRequest,
-};
 
 const FILE_HELP: &str = "\
 The file has the fields of the API, or is an authenticator of EMQX.

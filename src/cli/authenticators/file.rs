@@ -3,13 +3,13 @@
 use std::path::Path;
 
 use anyhow::{Context as _, bail, ensure};
+use portcullis_client::pb::v1::Authenticator;
+use portcullis_client::pb::v1::authenticator::OnFailure;
+use portcullis_model::text::{JsonError, Syntax, parse_json};
 use serde_json::{Map, Value};
 
 use crate::cli::input::read_text;
 use crate::cli::options::duration;
-use crate::text::{JsonError, Syntax, parse_json};
-use crate::wire::pb::v1::Authenticator;
-use crate::wire::pb::v1::authenticator::OnFailure;
 
 #[derive(Debug, Default)]
 pub(super) struct AuthenticatorFile {

@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     fn schema(backend: &str) -> &'static Value {
-        &crate::admin::kind("password_based", backend).unwrap().schema
+        &portcullis_backends::kind("password_based", backend).unwrap().schema
     }
 
     fn changed(backend: &str, mut settings: Value, set: &str, unset: &str) -> anyhow::Result<Value> {

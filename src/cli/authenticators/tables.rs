@@ -1,17 +1,17 @@
 //! Formats authenticators, their status and their backends as tables.
 
-use serde_json::Value;
-
-use super::patch::child;
-use crate::admin::kind;
-use crate::cli::layout::screen;
-use crate::cli::options::GlobalOptions;
-use crate::cli::output::{Column, brief, details, fields, list, normalize, span, time, warn, yes_no};
-use crate::wire::pb::v1::{
+use portcullis_backends::kind;
+use portcullis_client::pb::v1::{
     Authenticator, AuthenticatorStatus, Backend, EveryNodeResponse, Latency, ListAuthenticatorsResponse,
     ListBackendsResponse, Metrics, NodeAuthenticatorStatus, NodeOutcome, NodeTest, TestAuthenticatorResponse,
     TrustedAuthority,
 };
+use serde_json::Value;
+
+use super::patch::child;
+use crate::cli::layout::screen;
+use crate::cli::options::GlobalOptions;
+use crate::cli::output::{Column, brief, details, fields, list, normalize, span, time, warn, yes_no};
 
 const COLUMNS: &[Column<Authenticator>] = &[
     ("CHAIN", |authenticator| authenticator.chain.clone()),

@@ -1,16 +1,16 @@
 //! The types of authenticators: their list, their settings, and an example file for each.
 
 use anyhow::{Context as _, bail};
+use portcullis_backends::{BackendInfo, kinds};
+use portcullis_client::pb::v1::{Backend, ListBackendsRequest, ListBackendsResponse};
+use portcullis_model::auth::default_id;
 use serde_json::{Value, json};
 
 use super::tables::{backend_list, backend_name, shown_value};
-use crate::admin::{BackendInfo, kinds};
-use crate::auth::default_id;
 use crate::cli::layout::{hanging, screen};
 use crate::cli::names::{Named, find, suggestion};
 use crate::cli::options::GlobalOptions;
 use crate::cli::output::{OutputFormat, join, normalize, note, print, print_json};
-use crate::wire::pb::v1::{Backend, ListBackendsRequest, ListBackendsResponse};
 
 /// Asks the node, which can be of another release. Without a key or a node, this program answers.
 async fn backends(global: &GlobalOptions) -> anyhow::Result<ListBackendsResponse> {
@@ -186,7 +186,7 @@ mod tests {
     fn the_example_of_each_type_is_valid() {
         for kind in kinds() {
             let example = example(kind);
-            let checked = crate::backends::check(kind.mechanism, kind.backend, &example["settings"]);
+            let checked = portcullis_backends::check(kind.mechanism, kind.backend, &example["settings"]);
             assert!(checked.is_ok(), "{example}: {checked:?}");
         }
     }

@@ -5,21 +5,22 @@ use std::path::PathBuf;
 use anyhow::ensure;
 use clap::Args;
 use pbjson_types::FieldMask;
+use portcullis_backends::kind;
+use portcullis_client::Client;
+use portcullis_client::pb::v1::{Authenticator, UpdateAuthenticatorRequest};
 use serde_json::Value;
 use tonic::{Code, Status};
 
 use super::changes::{ChangeTarget, TEST_TIMEOUT, request_test, test_errors};
 use super::command::get;
 use super::file::{AuthenticatorFile, require_match};
-use super::patch::{self, Assignment};
+use super::patch;
+use super::patch::Assignment;
 use super::tables::{authenticator_details, settings_of};
-use crate::admin::kind;
 use crate::cli::confirmation::{Confirmation, RiskyChange};
 use crate::cli::input::can_ask;
 use crate::cli::options::GlobalOptions;
 use crate::cli::output::{note, warn};
-use crate::wire::Client;
-use crate::wire::pb::v1::{Authenticator, UpdateAuthenticatorRequest};
 
 #[derive(Args)]
 #[command(

@@ -5,6 +5,11 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::Args;
+use portcullis_client::Client;
+use portcullis_client::pb::v1 as pb;
+use portcullis_client::pb::v1::authenticator_status::Status as BackendStatus;
+use portcullis_client::pb::v1::planned_change::Action;
+use portcullis_model::text::shown_path;
 use serde::Serialize;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
@@ -17,11 +22,6 @@ use crate::cli::confirmation::Confirmation;
 use crate::cli::error::Hint;
 use crate::cli::options::GlobalOptions;
 use crate::cli::output::{OutputFormat, count, note, print, time, warn};
-use crate::text::shown_path;
-use crate::wire::Client;
-use crate::wire::pb::v1 as pb;
-use crate::wire::pb::v1::authenticator_status::Status as BackendStatus;
-use crate::wire::pb::v1::planned_change::Action;
 
 const HAS_DIFFERENCE: u8 = 2;
 

@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
+use portcullis_client::pb::v1::planned_change::Action;
+use portcullis_client::pb::v1::{Difference, PlannedChange};
+use portcullis_model::text::{printable, shown_path};
 use serde::Serialize;
 
 use crate::cli::output::count;
-use crate::text::{printable, shown_path};
-use crate::wire::pb::v1::planned_change::Action;
-use crate::wire::pb::v1::{Difference, PlannedChange};
 
 /// What a file of users, rules or bans brings.
 #[derive(Serialize)]

@@ -6,20 +6,22 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
+use portcullis_backends::HIDDEN;
+use portcullis_client::pb::v1 as pb;
+use portcullis_client::pb::v1::authenticator::OnFailure;
+use portcullis_model::auth::{AclRule, default_id};
+use portcullis_model::text;
+use portcullis_model::text::{MAX_SETTINGS_BYTES, shown_path};
+use portcullis_server::admin::DEFAULT_TIMEOUT;
 use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::source::yaml_files;
-use crate::admin::{DEFAULT_TIMEOUT, HIDDEN, default_id};
-use crate::auth::AclRule;
 use crate::cli::options::GlobalOptions;
 use crate::cli::output::{normalize, note};
 use crate::cli::output_file::OutputFile;
 use crate::cli::settings::exempt_networks;
 use crate::migrate::chain_file;
-use crate::text::{self, MAX_SETTINGS_BYTES, shown_path};
-use crate::wire::pb::v1 as pb;
-use crate::wire::pb::v1::authenticator::OnFailure;
 use crate::yaml;
 
 const HEAD: &str = "# Written by `portcullis dump`, which replaces this file. `portcullis apply` reads it.\n";

@@ -3,17 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use portcullis_client::pb::v1 as pb;
+use portcullis_client::pb::v1::cluster_settings::NoAuthenticator;
+use portcullis_model::auth::{AclRule, GLOBAL_CHAIN};
 use serde_json::Value;
 
 use super::lists::{ListFile, ListKind};
-use super::source::{self, Mistakes, Place};
+use super::source;
+use super::source::{Mistakes, Place};
 use super::users::UserFile;
-use crate::auth::{AclRule, GLOBAL_CHAIN};
 use crate::cli::authenticators::from_object;
 use crate::cli::options::duration;
 use crate::cli::output::note;
-use crate::wire::pb::v1 as pb;
-use crate::wire::pb::v1::cluster_settings::NoAuthenticator;
 
 const KEYS: [&str; 14] = [
     "revision",

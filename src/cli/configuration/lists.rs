@@ -7,17 +7,18 @@ use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::PathBuf;
 
 use anyhow::{Context as _, ensure};
+use portcullis_client::Client;
+use portcullis_client::pb::v1::{ban, rule_set};
+use portcullis_client::pb::{timestamp, v1 as pb};
+use portcullis_model::auth::{AclRule, Clock as _, SystemClock, namespace_error};
+use portcullis_model::text;
+use portcullis_model::text::{TextReader, shown_path};
+use portcullis_server::admin::{ban_subject, check_rules};
 use serde::Deserialize;
 
 use super::difference::FileOutcome;
 use super::source::Mistakes;
-use crate::admin::{ban_subject, check_rules};
-use crate::auth::{AclRule, Clock as _, SystemClock, namespace_error};
 use crate::cli::output::warn;
-use crate::text::{self, TextReader, shown_path};
-use crate::wire::Client;
-use crate::wire::pb::v1::{ban, rule_set};
-use crate::wire::pb::{timestamp, v1 as pb};
 
 const MAX_LINE_BYTES: u64 = 64 << 10;
 /// Lines of the file in one request, and their bytes.
@@ -144,7 +145,7 @@ impl ListFile {
             .map(|text| text::parse_time(&text))
             .transpose()
             .map_err(|error| format!("`until` {error}"))?;
-        let until = until.map(|time| crate::auth::Timestamp(time.as_millisecond().try_into().unwrap_or(0)));
+        let until = until.map(|time| portcullis_model::auth::Timestamp(time.as_millisecond().try_into().unwrap_or(0)));
         let ban = pb::Ban {
             kind: kind.into(),
             value,

@@ -1,10 +1,11 @@
 //! Finds the chains in which the files of `migrate` would meet the clients of another broker.
 
+use portcullis_client::Client;
+use portcullis_client::pb::v1 as pb;
+
 use super::files::Files;
 use crate::cli::authenticators::list_all;
 use crate::cli::dev::DEMO_USER;
-use crate::wire::Client;
-use crate::wire::pb::v1 as pb;
 
 /// A migrated chain that has clients already.
 pub(super) struct SharedChain {

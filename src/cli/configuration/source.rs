@@ -4,11 +4,13 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
+use portcullis_model::fields::closest;
+use portcullis_model::text;
+use portcullis_model::text::{MAX_SETTINGS_BYTES, shown_path};
 use serde_json::Value;
 
-use crate::fields::closest;
-use crate::text::{self, MAX_SETTINGS_BYTES, shown_path};
-use crate::yaml::{self, Document};
+use crate::yaml;
+use crate::yaml::Document;
 
 const MAX_FILES: usize = 1000;
 const LISTED_MISTAKES: usize = 20;

@@ -4,19 +4,21 @@ use std::fs::File;
 use std::path::PathBuf;
 
 use anyhow::Context as _;
+use portcullis_backends::ParsedSettings;
+use portcullis_client::pb::v1 as pb;
+use portcullis_client::pb::v1::import_users_header::{Format, OnConflict};
+use portcullis_hash::Algorithm;
+use portcullis_model::auth::default_id;
+use portcullis_model::text::shown_path;
+use portcullis_server::admin::{AdminError, check_user_file};
 use serde_json::Value;
 
 use super::difference::FileOutcome;
 use super::files::text;
 use super::source::{Mistakes, Place};
-use crate::admin::{AdminError, ParsedSettings, check_user_file, default_id};
 use crate::cli::options::GlobalOptions;
 use crate::cli::output::normalize;
 use crate::cli::users::import_file;
-use crate::hash::Algorithm;
-use crate::text::shown_path;
-use crate::wire::pb::v1 as pb;
-use crate::wire::pb::v1::import_users_header::{Format, OnConflict};
 
 pub(super) struct UserFile {
     path: PathBuf,

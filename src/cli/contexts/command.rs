@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use anyhow::{Context as _, ensure};
 use clap::Subcommand;
 use http::Uri;
+use portcullis_model::text;
 use serde::Serialize;
 use serde_json::json;
 
@@ -14,7 +15,6 @@ use crate::cli::dev::running_devs;
 use crate::cli::input::{can_ask, read_secret};
 use crate::cli::options::GlobalOptions;
 use crate::cli::output::{Column, join, list, note};
-use crate::text;
 
 const MAX_NAME_BYTES: usize = 64;
 

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, ensure};
 use etcetera::BaseStrategy as _;
+use portcullis_model::text;
 use serde::{Deserialize, Serialize};
 
 use crate::cli::output_file::OutputFile;
-use crate::text;
 
 const FILE: &str = "contexts.toml";
 /// Each context can hold a bundle of CA certificates.

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use anyhow::{anyhow, bail};
+use portcullis_model::fields::closest;
 
 use super::file::{ClusterContext, Contexts};
 use crate::cli::dev::{RunningDev, running_devs};
-use crate::fields::closest;
 
 pub(in crate::cli) const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:7600";
 /// Names the running `dev`, unless a saved context has this name.

@@ -2,7 +2,8 @@
 //!
 //! `dev` locks a file in its folder. The lock ends with the process, so the files of a stopped `dev` never mislead.
 
-use std::fs::{self, File, TryLockError};
+use std::fs;
+use std::fs::{File, TryLockError};
 use std::os::unix::fs::{MetadataExt as _, symlink};
 use std::path::{Path, PathBuf};
 

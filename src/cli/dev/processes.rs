@@ -1,6 +1,7 @@
 //! Starts, watches and stops the processes of the nodes.
 
-use std::fs::{self, File};
+use std::fs;
+use std::fs::File;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;

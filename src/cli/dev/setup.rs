@@ -3,6 +3,11 @@
 use std::time::Duration;
 
 use anyhow::bail;
+use portcullis_client::pb::v1::{
+    AuthenticateRequest, Authenticator, CreateAuthenticatorRequest, CreateSetupTokenRequest, CreateSetupTokenResponse,
+    CreateUserRequest, FinaliseRequest, GetNodeStatusRequest, GetUserRequest, NewPassword, Node, User,
+};
+use portcullis_client::{Client, Connection};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tonic::{Code, Status};
 
@@ -10,11 +15,6 @@ use super::files::{DevNode, DevState, Layout};
 use crate::cli::error::describe;
 use crate::cli::login_result::reason_name;
 use crate::cli::output::{note, table};
-use crate::wire::pb::v1::{
-    AuthenticateRequest, Authenticator, CreateAuthenticatorRequest, CreateSetupTokenRequest, CreateSetupTokenResponse,
-    CreateUserRequest, FinaliseRequest, GetNodeStatusRequest, GetUserRequest, NewPassword, Node, User,
-};
-use crate::wire::{Client, Connection};
 
 pub(in crate::cli) const DEMO_USER: &str = "demo";
 

@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::{Args, ValueEnum};
+use portcullis_client::pb::v1::Revocation;
+use portcullis_model::text::PemKind;
 use reqwest::Url;
 use zeroize::Zeroizing;
 
-use super::emqx;
 use super::http_api::{BrokerError, CloseOutcome, HttpApi};
 use super::listing::ClientPage;
-use super::rabbitmq::{self, ConnectionTable};
+use super::rabbitmq::ConnectionTable;
+use super::{emqx, rabbitmq};
 use crate::cli::input::{read_pem, read_text};
 use crate::cli::options::duration;
-use crate::text::PemKind;
-use crate::wire::pb::v1::Revocation;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -7,6 +7,9 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use futures_util::future::join_all;
+use portcullis_client::Client;
+use portcullis_client::pb::v1::{CheckClientsRequest, Revocations};
+use portcullis_model::text::printable;
 use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
@@ -14,9 +17,6 @@ use super::brokers::{BrokerApi, Selection};
 use super::http_api::{BrokerError, CONCURRENT_REQUESTS};
 use crate::cli::error::describe;
 use crate::cli::output::{count, note, warn};
-use crate::text::printable;
-use crate::wire::Client;
-use crate::wire::pb::v1::{CheckClientsRequest, Revocations};
 
 /// With more names waiting, all clients are checked instead. So an outage of the broker's API costs bounded memory.
 const MAX_WAITING: usize = 1000;

@@ -1,11 +1,11 @@
 //! Lists and disconnects the clients of EMQX.
 
+use portcullis_client::pb::v1::ConnectedClient;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use super::http_api::{BrokerError, CloseOutcome, CloseRequest, HttpApi};
 use super::listing::{ClientPage, ListedClient, PAGE_SIZE, earliest_login, text_at};
-use crate::wire::pb::v1::ConnectedClient;
 
 /// One page of all clients, or of those with a user name.
 pub(super) async fn clients(api: &HttpApi, username: Option<&str>, page: u64) -> Result<ClientPage, BrokerError> {

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use futures_util::future::try_join_all;
+use portcullis_client::pb::v1::{Revocations, WatchRevocationsRequest};
+use portcullis_client::{Client, Connection};
 use serde_json::json;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{MissedTickBehavior, interval, timeout};
@@ -15,8 +17,6 @@ use super::disconnect::Disconnector;
 use crate::cli::error::describe;
 use crate::cli::options::GlobalOptions;
 use crate::cli::output::{note, print_verbatim, printable_json};
-use crate::wire::pb::v1::{Revocations, WatchRevocationsRequest};
-use crate::wire::{Client, Connection};
 
 /// A node sends a message every second.
 const SILENCE: Duration = Duration::from_secs(5);
@@ -142,8 +142,10 @@ async fn follow_node(
         if matches!(
             code,
             Some(Code::Unauthenticated | Code::PermissionDenied | Code::FailedPrecondition | Code::Unimplemented)
-        ) || matches!(error.downcast_ref(), Some(crate::wire::ClientError::Invalid { .. }))
-        {
+        ) || matches!(
+            error.downcast_ref(),
+            Some(portcullis_client::ClientError::Invalid { .. })
+        ) {
             return Err(error);
         }
         if !std::mem::replace(&mut is_reported, true) {

@@ -2,11 +2,10 @@
 
 use futures_util::{StreamExt as _, stream};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use portcullis_model::text::deepest_cause;
 use reqwest::{Method, RequestBuilder, StatusCode, Url};
 use serde_json::Value;
 use zeroize::Zeroizing;
-
-use crate::text::deepest_cause;
 
 /// Requests of one kind that run at the same time.
 pub(super) const CONCURRENT_REQUESTS: usize = 8;

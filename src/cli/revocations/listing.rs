@@ -1,10 +1,9 @@
 //! The connected clients that a broker lists.
 
+use portcullis_client::pb::timestamp;
+use portcullis_client::pb::v1::ConnectedClient;
+use portcullis_model::auth::Timestamp;
 use serde_json::Value;
-
-use crate::auth::Timestamp;
-use crate::wire::pb::timestamp;
-use crate::wire::pb::v1::ConnectedClient;
 
 /// The largest page of RabbitMQ.
 pub(super) const PAGE_SIZE: usize = 500;

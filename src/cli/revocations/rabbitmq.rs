@@ -2,12 +2,12 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use portcullis_client::pb::v1::ConnectedClient;
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 
 use super::http_api::{BrokerError, CloseOutcome, CloseRequest, HttpApi};
 use super::listing::{ClientPage, ListedClient, PAGE_SIZE, earliest_login, text_at};
-use crate::wire::pb::v1::ConnectedClient;
 
 const COLUMNS: &str = "name,user,peer_host,connected_at,client_id,client_properties";
 const NO_ADMINISTRATOR: &str = "RabbitMQ does not let this account close the connections of other users, so revoked clients \

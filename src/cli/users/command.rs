@@ -1,24 +1,23 @@
 //! The commands of `portcullis user`, and those that only read.
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::{ArgAction, Args, Subcommand};
 use pbjson_types::FieldMask;
+use portcullis_client::pb::v1::{GetUserRequest, ListUsersRequest, RestoreUserRequest, UpdateUserRequest, User};
 
-use super::delete::{self, DeleteOptions};
-use super::edit::{self, NewUserOptions, UserChanges};
-use super::export::{self, ExportOptions, TemplateOptions};
-use super::import::{self, ImportArgs};
-use super::lock;
-use super::rotate::{self, RotateOptions};
+use super::delete::DeleteOptions;
+use super::edit::{NewUserOptions, UserChanges};
+use super::export::{ExportOptions, TemplateOptions};
+use super::import::ImportArgs;
+use super::rotate::RotateOptions;
 use super::shown::{user_details, user_list};
+use super::{delete, edit, export, import, lock, rotate};
 use crate::cli::hints::with_hint;
 use crate::cli::names::resolve_authenticator;
-use crate::cli::options::{DatabaseOptions, GlobalOptions, IfRevision};
-use crate::cli::options::{NamespaceOption, duration, require_new_node};
+use crate::cli::options::{DatabaseOptions, GlobalOptions, IfRevision, NamespaceOption, duration, require_new_node};
 use crate::cli::receipt::Wait;
-use crate::wire::pb::v1::{GetUserRequest, ListUsersRequest, RestoreUserRequest, UpdateUserRequest, User};
-use std::time::Duration;
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum UserCommand {

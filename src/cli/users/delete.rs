@@ -1,19 +1,19 @@
 //! `portcullis user delete`
 
-use std::io::{self, Read};
+use std::io;
+use std::io::Read;
+use std::process::ExitCode;
 
 use anyhow::ensure;
 use clap::Args;
+use portcullis_client::pb::v1::{BatchDeleteUsersRequest, BatchDeleteUsersResponse, DeleteUserRequest, User};
+use portcullis_model::text::lines;
 
 use super::namesakes::{refusal, warn_if_user_is_optional};
 use crate::cli::input::{confirm, read_input};
 use crate::cli::options::{DatabaseOptions, GlobalOptions, IfRevision};
 use crate::cli::output::note;
 use crate::cli::receipt::Wait;
-use crate::text::lines;
-use crate::wire::pb::v1::User;
-use crate::wire::pb::v1::{BatchDeleteUsersRequest, BatchDeleteUsersResponse, DeleteUserRequest};
-use std::process::ExitCode;
 
 /// The maximum of a request.
 const BATCH_SIZE: usize = 1000;

@@ -1,24 +1,24 @@
 //! `portcullis user create` and `update`
 
+use std::path::{Path, PathBuf};
+
 use anyhow::{Context as _, anyhow, ensure};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgAction, Args};
 use pbjson_types::{FieldMask, Timestamp};
+use portcullis_client::pb::v1::{
+    AclRule, CreateUserRequest, GetAuthenticatorRequest, NewPassword, UpdateUserRequest, User,
+};
+use sha2::{Digest as _, Sha256};
 
 use super::list_edits::ListEdits;
 use super::list_hints::warn_of_groups_without_rules;
 use super::namesakes;
 use crate::cli::input;
 use crate::cli::names::resolve_authenticator;
-use crate::cli::options::require_new_node;
-use crate::cli::options::{DatabaseOptions, GlobalOptions, IfRevision, NewPasswordOptions};
+use crate::cli::options::{DatabaseOptions, GlobalOptions, IfRevision, NewPasswordOptions, require_new_node};
 use crate::cli::output::warn;
 use crate::cli::rules::rule;
-use crate::wire::pb::v1::GetAuthenticatorRequest;
-use crate::wire::pb::v1::{AclRule, CreateUserRequest, NewPassword, UpdateUserRequest, User};
-use sha2::{Digest as _, Sha256};
-use std::path::Path;
-use std::path::PathBuf;
 
 pub(super) const SCRAM_DATABASE: &str = "scram:built_in_database";
 
@@ -309,7 +309,7 @@ pub(super) fn fingerprint(certificate: Option<&Path>, name: &str) -> anyhow::Res
     let der = certificate.map(input::read_certificate).transpose()?;
     if der
         .as_ref()
-        .is_some_and(|der| !crate::admin::certificate_names_user(der, name))
+        .is_some_and(|der| !portcullis_backends::certificate_names_user(der, name))
     {
         warn(&[format!(
             "the first certificate in the file does not name `{name}`, so it cannot log in as this user"
@@ -337,8 +337,8 @@ fn scram_keys(text: &str) -> anyhow::Result<NewPassword> {
     })
 }
 
-fn time(text: &str) -> Result<Timestamp, crate::text::TimeError> {
-    let time: jiff::Timestamp = text.parse().or_else(|_| crate::text::parse_time(text))?;
+fn time(text: &str) -> Result<Timestamp, portcullis_model::text::TimeError> {
+    let time: jiff::Timestamp = text.parse().or_else(|_| portcullis_model::text::parse_time(text))?;
     Ok(Timestamp {
         seconds: time.as_second(),
         nanos: time.subsec_nanosecond(),

@@ -6,13 +6,13 @@ use std::time::Duration;
 use anyhow::bail;
 use clap::Args;
 use indicatif::ProgressBar;
+use portcullis_client::pb::v1::import_users_header::{Format, PasswordType};
+use portcullis_client::pb::v1::{ExportUsersRequest, ExportUsersResponse, GetImportTemplateRequest, UserFileFormat};
 
 use super::import::{format_of, format_parser, password_type_parser};
 use crate::cli::options::{DatabaseOptions, GlobalOptions};
 use crate::cli::output::note;
 use crate::cli::output_file::OutputFile;
-use crate::wire::pb::v1::import_users_header::{Format, PasswordType};
-use crate::wire::pb::v1::{ExportUsersRequest, ExportUsersResponse, GetImportTemplateRequest, UserFileFormat};
 
 /// Millions of users over a slow connection take hours.
 const TIMEOUT: Duration = Duration::from_secs(6 * 3600);

@@ -1,14 +1,15 @@
 //! Adds and removes single groups, attributes and rules of a user, without undoing the changes of other operators.
 
 use clap::{ArgGroup, Args};
+use portcullis_client::Client;
+use portcullis_client::pb::v1::{AclRule, GetUserRequest, UpdateUserRequest, User};
 use tonic::Code;
 
 use super::edit::attribute;
-use super::list_hints::{self, rule_text};
+use super::list_hints;
+use super::list_hints::rule_text;
 use crate::cli::output::warn;
 use crate::cli::rules::rule;
-use crate::wire::Client;
-use crate::wire::pb::v1::{AclRule, GetUserRequest, UpdateUserRequest, User};
 
 /// An attempt fails only if another change of the user has succeeded, so this many commands can run at once.
 const MAX_EDIT_ATTEMPTS: usize = 100;

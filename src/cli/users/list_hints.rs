@@ -1,12 +1,12 @@
 //! Warns about new groups and rules of a user that have less effect than the operator expects.
 
+use portcullis_client::Client;
+use portcullis_client::pb::v1::{AclRule, GetRuleSetRequest, ListRuleSetsRequest, User};
+use portcullis_model::auth;
+use portcullis_model::fields::closest;
 use tonic::Code;
 
-use crate::auth;
 use crate::cli::output::warn;
-use crate::fields::closest;
-use crate::wire::Client;
-use crate::wire::pb::v1::{AclRule, GetRuleSetRequest, ListRuleSetsRequest, User};
 
 /// A misspelt name is compared with this many groups.
 const COMPARED_GROUPS: i32 = 200;

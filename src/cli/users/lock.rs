@@ -1,9 +1,9 @@
 //! Shows and lifts the lock that wrong passwords have put on a name.
 
-use crate::cli::options::GlobalOptions;
-use crate::cli::options::NamespaceOption;
+use portcullis_client::pb::v1::{UnlockUserRequest, User, UserLock};
+
+use crate::cli::options::{GlobalOptions, NamespaceOption};
 use crate::cli::output::{Column, count, join, note, time, warn};
-use crate::wire::pb::v1::{UnlockUserRequest, User, UserLock};
 
 pub(super) const COLUMNS: &[Column<User>] = &[
     ("GUESSES", |user| {

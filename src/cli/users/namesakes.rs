@@ -1,11 +1,11 @@
 //! Users of the same name in other databases of a chain, such as the second user of `user create --scram`.
 
+use portcullis_client::Client;
+use portcullis_client::pb::v1::{GetAuthenticatorRequest, GetUserRequest, ListAuthenticatorsRequest, User};
 use tonic::Response;
 
 use crate::cli::options::DatabaseOptions;
 use crate::cli::output::warn;
-use crate::wire::Client;
-use crate::wire::pb::v1::{GetAuthenticatorRequest, GetUserRequest, ListAuthenticatorsRequest, User};
 
 /// For a key that may not list the authenticators.
 const USUAL_DATABASES: [&str; 3] = [

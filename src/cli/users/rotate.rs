@@ -4,7 +4,11 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use anyhow::ensure;
 use clap::Args;
+use portcullis_client::pb::v1::rotate_user_request::Keep;
+use portcullis_client::pb::v1::{GetUserRequest, NewPassword, RotateUserRequest};
+use portcullis_model::fields::parse_duration;
 
 use super::edit::{SCRAM_DATABASE, fingerprint, new_password};
 use super::shown::user_details;
@@ -12,10 +16,6 @@ use crate::cli::names::resolve_authenticator;
 use crate::cli::options::{DatabaseOptions, GlobalOptions, IfRevision, one_of};
 use crate::cli::output::warn;
 use crate::cli::receipt::Wait;
-use crate::fields::parse_duration;
-use crate::wire::pb::v1::rotate_user_request::Keep;
-use crate::wire::pb::v1::{GetUserRequest, NewPassword, RotateUserRequest};
-use anyhow::ensure;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\

@@ -1,11 +1,12 @@
 //! Formats users. Fields that a user does not have are left out.
 
+use portcullis_client::pb::v1::ban::Kind;
+use portcullis_client::pb::v1::user::Status;
+use portcullis_client::pb::v1::{ListUsersResponse, User};
+
 use super::lock;
 use crate::cli::output::{Column, brief, details, list, pairs, time, yes_no};
 use crate::cli::rules::rule_table;
-use crate::wire::pb::v1::ban::Kind;
-use crate::wire::pb::v1::user::Status;
-use crate::wire::pb::v1::{ListUsersResponse, User};
 
 const COLUMNS: &[Column<User>] = &[
     ("USER", |user| user.user_id.clone()),

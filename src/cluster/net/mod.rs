@@ -8,6 +8,8 @@ mod reload;
 mod tls;
 mod verifier;
 
+pub use portcullis_model::text::{deepest_cause, pem_error};
+
 pub use self::connections::{CertificateStatus, ConnectionLimits, ConnectionTrust, Connections};
 pub use self::http::{
     BodyDeadline, ClientCertificate, ConnectionEnd, HttpSettings, IsTls, Port, PortLimits, PortRoutes, PortTls,
@@ -17,4 +19,3 @@ pub use self::listen::listen;
 pub use self::peer_tls::{NodeCertificate, NodeKey, PeerTls};
 pub use self::reload::ReloadTimer;
 pub use self::tls::{TlsError, TlsSettings, repaired_client, trusting_client};
-pub use crate::text::{deepest_cause, pem_error};

@@ -6,6 +6,8 @@ use std::{fs, io};
 
 use arc_swap::ArcSwap;
 use hyper_util::rt::TokioIo;
+use portcullis_model::text::pem_error;
+use portcullis_store::disk::{read_or_create, write_private};
 use rustls::client::Resumption;
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::pem::PemObject as _;
@@ -22,8 +24,6 @@ use zeroize::Zeroizing;
 
 use super::tls::{HTTP_2, TlsSettings};
 use super::verifier::KeyVerifier;
-use crate::disk::{read_or_create, write_private};
-use crate::text::pem_error;
 
 /// The certificate and key in use. Those of `peer.tls` are copied, because a node needs its old key to announce a new one.
 const CURRENT: &str = "current.pem";

@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use portcullis_model::tasks::run_blocking;
+use portcullis_model::text::{MAX_PEM_BYTES, read_file};
 use rustls::pki_types::UnixTime;
 use rustls::{CertificateError, RootCertStore, ServerConfig};
 use sha2::{Digest as _, Sha256};
@@ -13,8 +15,6 @@ use tokio::time::timeout;
 use super::connections::Connections;
 use super::tls::{TlsError, TlsSettings};
 use super::verifier::KeyVerifier;
-use crate::tasks::run_blocking;
-use crate::text::{MAX_PEM_BYTES, read_file};
 
 const INTERVAL: Duration = Duration::from_secs(10);
 

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use portcullis_model::text::{PemKind, deepest_cause, pem_error, read_pem_file, shown_path};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
@@ -13,9 +14,6 @@ use serde::{Deserialize, Serialize};
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
 
 use super::verifier::KeyVerifier;
-use crate::text::deepest_cause;
-use crate::text::pem_error;
-use crate::text::{PemKind, read_pem_file, shown_path};
 
 /// Timeout of TLS handshakes.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);

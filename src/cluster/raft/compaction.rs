@@ -1,20 +1,20 @@
 //! Limits the size of the log, and keeps a snapshot that replaces the purged entries.
 
 use std::collections::VecDeque;
-use std::fs::{self, File};
-use std::io;
+use std::fs::File;
 use std::path::PathBuf;
 use std::time::Duration;
+use std::{fs, io};
 
 use openraft::async_runtime::WatchReceiver;
+use portcullis_store::journal::Journal;
+use portcullis_store::{Store, StoreError};
 use tokio::task::spawn_blocking;
 use tokio::time::MissedTickBehavior;
 
 use super::settings::Settings;
 use super::snapshots::Snapshots;
 use super::types::{Raft, revision};
-use crate::journal::Journal;
-use crate::store::{Store, StoreError};
 
 const INTERVAL: Duration = Duration::from_millis(250);
 /// The log is measured and purged in segments of at most this size, or of one larger entry.

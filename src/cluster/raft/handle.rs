@@ -9,12 +9,18 @@ use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::RaftError;
 use openraft::{EntryPayload, ReadPolicy};
-use tokio::runtime::{self, Runtime};
+use portcullis_client::pb::v1::NodeRole;
+use portcullis_model::auth::BoxFuture;
+use portcullis_model::tasks::supervise;
+use portcullis_store::disk::Disk;
+use portcullis_store::journal::Journal;
+use portcullis_store::{Outcome, Store};
+use tokio::runtime;
+use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 
 use super::commit_notices::CommitNotices;
-use super::compaction;
 use super::error::ProposeError;
 use super::log_store::LogStore;
 use super::lost_entries::LostEntries;
@@ -27,13 +33,8 @@ use super::snapshots::{Snapshots, newest_intact};
 use super::state_machine::StateMachine;
 use super::status::{Status, has_lost_quorum};
 use super::types::{Metrics, Proposal, Raft, RaftEntry, TypeConfig, decode, revision};
-use super::watchdog::{self, Watchdog};
-use crate::auth::BoxFuture;
-use crate::disk::Disk;
-use crate::journal::Journal;
-use crate::store::{Outcome, Store};
-use crate::tasks::supervise;
-use crate::wire::pb::v1::NodeRole;
+use super::watchdog::Watchdog;
+use super::{compaction, watchdog};
 use crate::wire::{Peers, Transport};
 
 /// Consensus has its own threads, so that password hashing and requests cannot delay heartbeats.
@@ -169,7 +170,7 @@ impl Handle {
         newest_intact(folder, |_| ()).map(|(path, _)| path)
     }
 
-    /// Commits an encoded [`Envelope`](crate::store::Envelope) and applies it on this node, which must be the leader.
+    /// Commits an encoded [`Envelope`](portcullis_store::Envelope) and applies it on this node, which must be the leader.
     pub async fn propose(&self, envelope: Bytes, timeout: Duration) -> Result<Outcome, ProposeError> {
         Ok(self.commit(envelope, timeout).await?.1)
     }

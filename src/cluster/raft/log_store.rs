@@ -9,9 +9,9 @@ use bytes::Bytes;
 use futures_util::{Stream, stream};
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};
+use portcullis_store::journal::{Journal, JournalContents};
 
 use super::types::{LogId, RaftEntry, TypeConfig, Vote, decode, decode_optional, encode, revision};
-use crate::journal::{Journal, JournalContents};
 
 /// How many bytes of log are read at a time.
 const READ_BYTES: usize = 1 << 20;

@@ -1,7 +1,8 @@
 //! Sends openraft's messages to other nodes.
 
 use std::fs::File;
-use std::io::{self, Read as _};
+use std::io;
+use std::io::Read as _;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 

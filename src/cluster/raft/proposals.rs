@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
+use portcullis_store::Outcome;
 use tokio::sync::{mpsc, oneshot};
 
 use super::error::ProposeError;
 use super::types::{Proposal, Raft, revision};
-use crate::store::Outcome;
 
 /// Further callers wait until the queue has room.
 const MAX_WAITING: usize = 1024;
@@ -65,7 +65,7 @@ async fn keep_proposing(raft: Raft, mut queue: mpsc::Receiver<(Proposal, Caller)
 /// Empties the change of a user that has joined a group. Its caller gets an acknowledgement all the same.
 #[cfg(feature = "planted-faults")]
 async fn lose_one(waiting: &mut Vec<(Proposal, Caller)>, queue: &mut mpsc::Receiver<(Proposal, Caller)>) {
-    use crate::store::{Command, UserChange};
+    use portcullis_store::{Command, UserChange};
 
     // At the pace of the short run, few groups would form by themselves.
     if std::env::var("PLANTED_FAULT").is_ok_and(|fault| fault == "lose-one-of-a-group")

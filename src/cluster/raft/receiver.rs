@@ -1,13 +1,17 @@
 //! Handles the messages of other nodes.
 
-use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::fs::File;
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
 use bytes::Bytes;
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
+use portcullis_store::Store;
+use portcullis_store::disk::DiskState;
+use portcullis_store::journal::JournalContents;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
@@ -15,11 +19,9 @@ use tokio::sync::mpsc;
 use super::handle::{Handle, RaftNode};
 use super::network::{InstallSnapshotRequest, message_type};
 use super::settings::Settings;
-use super::snapshots::{self, Snapshot};
+use super::snapshots;
+use super::snapshots::Snapshot;
 use super::types::{SnapshotMeta, TypeConfig, decode, encode, revision};
-use crate::disk::DiskState;
-use crate::journal::JournalContents;
-use crate::store::Store;
 
 /// Until when a node that has just started must not vote. It does not know which leader it followed before, so its vote could replace
 /// a leader that works. `None` for a new node.

@@ -5,13 +5,13 @@ use std::io;
 use std::path::PathBuf;
 
 use openraft::{EntryPayload, Membership};
+use portcullis_store::journal::Journal;
+use portcullis_store::{Envelope, Store};
 
 use super::snapshots::Snapshots;
 use super::state_machine::store_entry;
 use super::status::Member;
 use super::types::{LogId, Proposal, RaftEntry, Vote, decode, decode_optional, encode, revision};
-use crate::journal::Journal;
-use crate::store::{Envelope, Store};
 
 const READ_BYTES: usize = 1 << 20;
 

@@ -13,6 +13,9 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::AppendEntriesRequest;
+use portcullis_model::tasks::VitalTask;
+use portcullis_store::disk::{Disk, DiskState};
+use portcullis_store::journal::Journal;
 use serde::{Deserialize, Serialize};
 use tokio::time::MissedTickBehavior;
 
@@ -21,9 +24,6 @@ use super::lost_entries::{LostEntries, contradicts, last_committed, replaces_com
 use super::membership::has_majority;
 use super::network::message_type;
 use super::types::{LogId, Metrics, Raft, TypeConfig, decode, decode_optional, encode, revision};
-use crate::disk::{Disk, DiskState};
-use crate::journal::Journal;
-use crate::tasks::VitalTask;
 use crate::wire::{PeerNode, Transport};
 
 /// How often marks are exchanged after the start …

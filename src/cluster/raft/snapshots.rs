@@ -1,14 +1,15 @@
 //! The folder of snapshot files: the newest two, and at most one that is being received.
 
 use std::fmt::Display;
-use std::fs::{self, File};
-use std::io;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+use std::{fs, io};
+
+use portcullis_store::{AppliedState, LoadedSnapshot, SnapshotHeader, Store, StoreError};
 
 use super::types::{SnapshotMeta, TypeConfig, decode_optional};
-use crate::store::{AppliedState, LoadedSnapshot, SnapshotHeader, Store, StoreError};
 
 const KEPT_SNAPSHOTS: usize = 2;
 const EXTENSION: &str = "snap";

@@ -7,11 +7,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use futures_util::{FutureExt as _, Stream, StreamExt as _};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
+use portcullis_store::journal::Journal;
+use portcullis_store::{AppliedState, Payload, PendingSnapshot, Store};
 
-use super::snapshots::{self, Snapshot, Snapshots};
+use super::snapshots;
+use super::snapshots::{Snapshot, Snapshots};
 use super::types::{LogId, RaftEntry, SnapshotMeta, StoredMembership, TypeConfig, decode_optional, encode, revision};
-use crate::journal::Journal;
-use crate::store::{self, AppliedState, Payload, PendingSnapshot, Store};
 
 /// Committed entries are applied in runs, each as one batch of the store. These are the limits of a run.
 const MAX_ENTRIES: usize = 1024;
@@ -84,7 +85,7 @@ impl StateMachine {
 
     /// Passes over the commands that the journal had at the start.
     #[cfg(feature = "planted-faults")]
-    fn skip_replay(&self, entries: &mut [store::CommittedEntry]) {
+    fn skip_replay(&self, entries: &mut [portcullis_store::CommittedEntry]) {
         static END: std::sync::OnceLock<u64> = std::sync::OnceLock::new();
         let last = || self.journal.contents().ok()?.last.map(|(index, _)| index);
         let end = *END.get_or_init(|| last().unwrap_or(0));
@@ -164,7 +165,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 if let EntryPayload::Normal(proposal) = &entry.payload {
                     bytes += proposal.len();
                 }
-                entries.push(store::CommittedEntry {
+                entries.push(portcullis_store::CommittedEntry {
                     has_caller: responder.is_some(),
                     ..store_entry(entry)?
                 });
@@ -248,13 +249,15 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotTask {
 }
 
 /// A command that cannot be decoded stops the node: it is from a newer version, and without it this node would differ from others.
-pub(super) fn store_entry(entry: RaftEntry) -> io::Result<store::CommittedEntry> {
+pub(super) fn store_entry(entry: RaftEntry) -> io::Result<portcullis_store::CommittedEntry> {
     let payload = match entry.payload {
         EntryPayload::Blank => Payload::Blank,
         EntryPayload::Normal(proposal) => {
             let envelope = proposal.envelope()?;
-            if let store::Command::SetClusterVersion(store::command::SetClusterVersion(version)) = envelope.command {
-                store::check_version(version, store::NEWEST_VERSION).map_err(io::Error::other)?;
+            if let portcullis_store::Command::SetClusterVersion(portcullis_store::command::SetClusterVersion(version)) =
+                envelope.command
+            {
+                portcullis_store::check_version(version, portcullis_store::NEWEST_VERSION).map_err(io::Error::other)?;
             }
             Payload::Command(envelope)
         }
@@ -262,7 +265,7 @@ pub(super) fn store_entry(entry: RaftEntry) -> io::Result<store::CommittedEntry>
             Payload::Membership(encode(&StoredMembership::new(Some(entry.log_id), membership))?)
         }
     };
-    Ok(store::CommittedEntry {
+    Ok(portcullis_store::CommittedEntry {
         index: revision(Some(&entry.log_id)),
         position: encode(&entry.log_id)?,
         payload,
@@ -278,16 +281,21 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send
 
 #[cfg(test)]
 mod tests {
+    use portcullis_store::journal;
     use tempfile::TempDir;
 
     use super::*;
-    use crate::journal;
 
     #[tokio::test]
     async fn an_installed_snapshot_is_not_replaced_by_an_older_one() {
         let dir = TempDir::new().unwrap();
         let journal = Journal::open(&dir.path().join("journal"), 1, &journal::Settings::default()).unwrap();
-        let opened = Store::open(&dir.path().join("store"), 1, None, &store::Settings::default());
+        let opened = Store::open(
+            &dir.path().join("store"),
+            1,
+            None,
+            &portcullis_store::Settings::default(),
+        );
         let snapshots = Snapshots::open(dir.path().join("snapshots")).unwrap();
         let mut machine = StateMachine::open(opened.unwrap().0, journal, snapshots).await.unwrap();
         let at = |index| Snapshot {

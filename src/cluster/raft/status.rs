@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use openraft::{Instant, ServerState};
+use portcullis_client::pb::peer::v1 as pb;
+use portcullis_client::pb::v1::NodeRole;
 use serde::{Deserialize, Serialize};
 
 use super::types::{Metrics, revision};
 use crate::net::NodeKey;
 use crate::wire::PeerNode;
-use crate::wire::pb::peer::v1 as pb;
-use crate::wire::pb::v1::NodeRole;
 
 /// A member of the cluster, as all nodes know it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

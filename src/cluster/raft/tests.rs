@@ -9,12 +9,12 @@ mod test_cluster;
 use std::time::Instant;
 
 use bytes::Bytes;
+use portcullis_client::pb::v1::NodeRole;
 use tokio::runtime::{Builder, Runtime};
 
 use self::test_cluster::{TIMEOUT, TestCluster, envelope, wait_until};
 use super::network::message_type;
 use super::{ProposeError, VoterChange};
-use crate::wire::pb::v1::NodeRole;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_single_node_keeps_committed_entries_after_a_restart() {

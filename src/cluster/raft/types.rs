@@ -4,13 +4,14 @@ use std::{fmt, io};
 
 use bytes::Bytes;
 use openraft::alias;
+use portcullis_model::auth::encoding;
+use portcullis_model::auth::encoding::EncodingError;
+use portcullis_store::{Envelope, Outcome};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::state_machine::StateMachine;
 use super::status::Member;
-use crate::auth::encoding::{self, EncodingError};
-use crate::store::{Envelope, Outcome};
 
 openraft::declare_raft_types!(
     pub(super) TypeConfig: D = Proposal, R = Outcome, NodeId = u64, Node = Member,

@@ -8,14 +8,15 @@ use std::{io, thread};
 
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
+use portcullis_model::tasks::{VitalTask, run_blocking, supervise};
+use portcullis_store::disk::Disk;
+use portcullis_store::journal;
+use portcullis_store::journal::Journal;
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::watch;
 
 use super::status::{Status, best_successor};
 use super::types::Raft;
-use crate::disk::Disk;
-use crate::journal::{self, Journal};
-use crate::tasks::{VitalTask, run_blocking, supervise};
 
 /// A leader that hangs for longer hands over the leadership, because its heartbeats would prevent the election of a working one.
 const HAND_OVER_AFTER: Duration = Duration::from_secs(5);

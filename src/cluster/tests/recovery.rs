@@ -1,10 +1,11 @@
 //! Changes that were interrupted, wrong addresses, revoked authors and wrong clocks.
 
+use portcullis_client::pb::peer::v1::membership_change::Change;
+use portcullis_model::auth::{KeyRing as _, PasswordRecord};
+use portcullis_store::{AccountChange, Envelope, NewAccount, OperatorRecord, WrappedKeys};
+
 use super::*;
-use crate::auth::{KeyRing as _, PasswordRecord};
 use crate::key_ring::random_key;
-use crate::store::{AccountChange, Envelope, NewAccount, OperatorRecord, WrappedKeys};
-use crate::wire::pb::peer::v1::membership_change::Change;
 
 async fn new_node(id: u64) -> TestNode {
     let listener = crate::net::listen("127.0.0.1:0").await.unwrap();

@@ -10,7 +10,6 @@ use bytes::Bytes;
 use futures_util::StreamExt as _;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
-
 use tonic::{Code, Request, Response, Status};
 
 use super::channel::{Channels, PeerClient, Traffic};
@@ -361,10 +360,10 @@ mod tests {
     use std::collections::HashMap;
     use std::time::Duration;
 
+    use portcullis_client::pb::peer::v1::{Caller, ReportRequest};
     use tonic::Status;
 
     use super::{PeerError, PeerNode, Peers, error_of};
-    use crate::wire::pb::peer::v1::{Caller, ReportRequest};
 
     fn node(address: &str) -> PeerNode {
         PeerNode {

@@ -4,8 +4,7 @@ use std::fmt;
 use std::net::IpAddr;
 
 use axum::http::Uri;
-
-use crate::admin::NodeStatus;
+use portcullis_cluster::NodeStatus;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct AdapterAddress {

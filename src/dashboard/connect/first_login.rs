@@ -1,8 +1,8 @@
 //! Shows the first login of a broker or proxy when it arrives.
 
 use maud::{Markup, html};
+use portcullis_server::admin::denial_id;
 
-use crate::admin::denial_id;
 use crate::app_state::AppState;
 use crate::live::LiveParts;
 use crate::ui::{Tone, node_name, pill};

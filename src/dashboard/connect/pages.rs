@@ -5,13 +5,13 @@ use axum::http::HeaderMap;
 use axum::http::header::HOST;
 use axum::response::Response;
 use maud::{Markup, html};
+use portcullis_model::auth::{AclRule, Adapter, GLOBAL_CHAIN, KeyScope};
+use portcullis_server::admin::{AdminError, ChainName, ChainRulesPatch, ClusterView, NewOperator, WholeCluster, op};
+use portcullis_store::Role;
 
 use super::address::{AdapterAddress, AdapterPorts};
 use super::first_login;
 use super::programs::{KEY_PLACEHOLDER, PROGRAMS, Program};
-use crate::admin::ChainRulesPatch;
-use crate::admin::{AdminError, ChainName, ClusterView, NewOperator, Role, WholeCluster, op};
-use crate::auth::{AclRule, Adapter, GLOBAL_CHAIN, KeyScope};
 use crate::form::FormData;
 use crate::page::{DashboardPage, Section};
 use crate::page_error::PageError;

@@ -1,7 +1,8 @@
 //! The programs that have an adapter. Their lines come from the manual, from which the tests also start the real programs.
 
+use portcullis_model::auth::Adapter;
+
 use super::address::AdapterAddress;
-use crate::auth::Adapter;
 
 const MANUAL: &str = include_str!("../../../docs/brokers.md");
 /// Stands for the API key in the manual.

@@ -287,7 +287,7 @@ mod tests {
 
     #[test]
     fn every_kind_of_authenticator_has_fields() {
-        for kind in crate::admin::kinds() {
+        for kind in portcullis_backends::kinds() {
             assert!(
                 !form_fields(&kind.schema).is_empty(),
                 "{}:{}",

@@ -1,8 +1,7 @@
 //! Fields with names and values, such as a body, headers or claims: JSON, or lines with `name: value`.
 
+use portcullis_model::text::{JsonError, Syntax, has_repeated_name, lines, parse_json};
 use serde_json::{Map, Value};
-
-use crate::text::{JsonError, Syntax, has_repeated_name, lines, parse_json};
 
 const USE_JSON: &str = r#"Write all of it as JSON, such as `{"name": "value"}`"#;
 

@@ -1,13 +1,13 @@
 //! Reads settings from a submitted form. Empty fields and unchanged defaults are left out, so that later defaults apply.
 
+use portcullis_backends::HIDDEN;
+use portcullis_model::text::with_line_feeds;
 use serde_json::{Map, Number, Value};
 
 use super::data::FormData;
 use super::fields::{FieldKind, FormField};
 use super::objects::{read_json, read_object, valid_lines};
 use super::render::shown_text;
-use crate::admin::HIDDEN;
-use crate::text::with_line_feeds;
 use crate::ui::FormErrors;
 
 /// Returns the settings. Unchanged fields, and secrets that were left empty, come from `before`, the settings that the form has shown.
@@ -336,7 +336,7 @@ mod tests {
 
     #[test]
     fn an_empty_form_has_no_errors() {
-        for kind in crate::admin::kinds() {
+        for kind in portcullis_backends::kinds() {
             let fields = form_fields(&kind.schema);
             let mut errors = FormErrors::default();
             let read = read_settings(&fields, &FormData::default(), &Map::new(), &mut errors);

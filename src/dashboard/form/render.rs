@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use maud::{Markup, html};
+use portcullis_backends::HIDDEN;
 use serde_json::{Map, Value};
 
 use super::fields::{Alternative, FieldKind, FormField};
 use super::objects::{as_json, as_lines};
-use crate::admin::HIDDEN;
 use crate::format;
 use crate::ui::{Field, FormErrors, checkbox, folded, hidden, id_of, password, select, text, textarea, with_code};
 
@@ -296,7 +296,7 @@ mod tests {
 
     #[test]
     fn secrets_of_all_kinds_are_hidden_and_not_kept_by_the_browser() {
-        for kind in crate::admin::kinds() {
+        for kind in portcullis_backends::kinds() {
             let mut count = 0;
             let settings = full_of_secrets(&kind.schema, &mut count);
             assert_eq!(
@@ -345,7 +345,7 @@ mod tests {
 
     #[test]
     fn a_new_form_has_no_secret_and_no_raw_value() {
-        for kind in crate::admin::kinds() {
+        for kind in portcullis_backends::kinds() {
             let page = page(&kind.schema, &json!({}), &FormErrors::default());
             for text in [
                 "Leave empty to keep it",
@@ -381,7 +381,7 @@ mod tests {
 
     #[test]
     fn all_kinds_of_authenticators_can_be_rendered() {
-        for kind in crate::admin::kinds() {
+        for kind in portcullis_backends::kinds() {
             let values = FormValues {
                 settings: &Map::new(),
                 stored: &Map::new(),

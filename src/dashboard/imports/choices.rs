@@ -1,10 +1,12 @@
 //! The choices of an import: their form fields, and the options that they mean.
 
 use maud::{Markup, html};
+use portcullis_client::pb::v1::ImportPreview;
+use portcullis_model::auth::UserOwner;
+use portcullis_server::admin::{ImportOptions, PasswordType};
+use portcullis_store::OnConflict;
 use serde_json::{Value, json};
 
-use crate::admin::{ImportOptions, ImportPreview, OnConflict, PasswordType};
-use crate::auth::UserOwner;
 use crate::form::FormData;
 use crate::ui::{Field, FormErrors, checkbox, folded, radio_buttons, select, text};
 

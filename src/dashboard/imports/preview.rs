@@ -1,9 +1,10 @@
 //! The first rows of a file as the import has read them, and what existing users lose.
 
 use maud::{Markup, html};
+use portcullis_client::pb::v1::ImportPreview;
+use portcullis_cluster::ImportReport;
 
 use super::choices::describe;
-use crate::admin::{ImportPreview, ImportReport};
 use crate::format::count;
 use crate::ui::{Tone, banner, table, with_code};
 

@@ -1,9 +1,9 @@
 //! Errors of a form, shown in a summary and at the fields.
 
 use maud::{Markup, html};
+use portcullis_server::admin::AdminError;
 
 use super::text::with_code;
-use crate::admin::AdminError;
 use crate::words;
 
 #[derive(Clone, Debug, Default)]
@@ -166,8 +166,9 @@ pub(crate) fn id_of(field: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_server::admin::UnavailableReason;
+
     use super::{AdminError, FormErrors};
-    use crate::admin::UnavailableReason;
 
     #[test]
     fn an_error_is_shown_in_the_summary_and_at_its_field() {

@@ -1,8 +1,7 @@
 //! Banners and statuses. Text and icon show the severity too, not only the colour.
 
 use maud::{Markup, html};
-
-use crate::auth::ProviderStatus;
+use portcullis_model::auth::ProviderStatus;
 
 /// Severity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,20 +1,20 @@
 //! `/authentication`: the authenticators of the global chain.
 
 use pbjson_types::FieldMask;
+use portcullis_backends::BackendInfo;
+use portcullis_client::pb::v1 as pb;
+use portcullis_client::pb::v1::authenticator_status::Status;
+use portcullis_client::pb::v1::authenticators_client::AuthenticatorsClient;
+use portcullis_client::pb::v1::move_authenticator_request::Position;
+use portcullis_model::auth::GLOBAL_CHAIN;
+use portcullis_server::api::{json_to_struct, struct_to_json};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use tonic::Code;
 
 use super::paging::PAGE_SIZE;
 use super::request::{Caller, EmqxError, Reply, bad_request, no_content, ok};
-use crate::admin::{self, BackendInfo};
-use crate::api::{json_to_struct, struct_to_json};
-use crate::auth::GLOBAL_CHAIN;
 use crate::channel::Channel;
-use crate::wire::pb::v1 as pb;
-use crate::wire::pb::v1::authenticator_status::Status;
-use crate::wire::pb::v1::authenticators_client::AuthenticatorsClient;
-use crate::wire::pb::v1::move_authenticator_request::Position;
 
 /// A PUT is tried this often if another write comes between its read and its write.
 const MAX_ATTEMPTS: usize = 10;
@@ -54,7 +54,7 @@ pub(super) async fn get(caller: Caller) -> Reply {
 pub(super) async fn create(mut caller: Caller) -> Reply {
     let mut settings: Map<String, Value> = caller.json().await?;
     let text = |name| settings.get(name).and_then(Value::as_str).unwrap_or_default();
-    if let Some(kind) = admin::kind(text("mechanism"), text("backend")) {
+    if let Some(kind) = portcullis_backends::kind(text("mechanism"), text("backend")) {
         read_timeouts(kind, &mut settings)?;
     }
     let authenticator = Some(pb::Authenticator {
@@ -98,7 +98,7 @@ async fn update_request(
         ..Default::default()
     };
     let stored = client(caller).get(request).await?.into_inner();
-    if let Some(kind) = admin::kind(&stored.mechanism, &stored.backend) {
+    if let Some(kind) = portcullis_backends::kind(&stored.mechanism, &stored.backend) {
         read_timeouts(kind, &mut settings)?;
         kind.keep_own_settings(&mut settings, &struct_to_json(stored.settings.unwrap_or_default()));
     }

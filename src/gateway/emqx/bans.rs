@@ -2,6 +2,9 @@
 
 use axum::http::StatusCode;
 use pbjson_types::Timestamp;
+use portcullis_client::pb::v1 as pb;
+use portcullis_client::pb::v1::ban::Kind;
+use portcullis_client::pb::v1::bans_client::BansClient;
 use regex::RegexBuilder;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -10,9 +13,6 @@ use tonic::Code;
 use super::paging::{PAGE_SIZE, Page};
 use super::request::{Caller, EmqxError, Reply, bad_request, no_content, ok};
 use crate::channel::Channel;
-use crate::wire::pb::v1 as pb;
-use crate::wire::pb::v1::ban::Kind;
-use crate::wire::pb::v1::bans_client::BansClient;
 
 const KINDS: [(&str, Kind); 4] = [
     ("username", Kind::Username),

@@ -3,14 +3,14 @@
 use axum::body::{Body, Bytes};
 use axum::extract::{DefaultBodyLimit, FromRequest as _, Multipart, Request};
 use axum::http::header::CONTENT_TYPE;
+use portcullis_client::pb::v1 as pb;
+use portcullis_client::pb::v1::import_users_header::{Format, OnConflict, PasswordType};
+use portcullis_client::pb::v1::import_users_request::Part;
+use portcullis_client::pb::v1::users_client::UsersClient;
 use serde_json::json;
 
 use super::request::{Caller, EmqxError, Reply, bad_request, ok};
 use crate::channel::read_body;
-use crate::wire::pb::v1 as pb;
-use crate::wire::pb::v1::import_users_header::{Format, OnConflict, PasswordType};
-use crate::wire::pb::v1::import_users_request::Part;
-use crate::wire::pb::v1::users_client::UsersClient;
 
 /// The file is held in memory. `portcullis user import` takes larger ones.
 const MAX_FILE_BYTES: usize = 32 << 20;

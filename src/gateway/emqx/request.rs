@@ -1,22 +1,23 @@
 //! The caller and the input of a request, and errors in EMQX's form.
 
+use std::collections::HashMap;
+
 use axum::RequestPartsExt as _;
 use axum::body::Body;
 use axum::extract::{FromRequest, Query, RawPathParams, Request};
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
+use portcullis_client::pb::v1::ListNamespacesRequest;
+use portcullis_client::pb::v1::users_client::UsersClient;
+use portcullis_cluster::net::client_address;
+use portcullis_model::text;
+use portcullis_server::api::bearer;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use std::collections::HashMap;
 use tonic::{Code, Status};
 
-use crate::api::bearer;
 use crate::channel::{Channel, Gateway, connect_code, json_response, parse_body, read_body, refuse_browsers};
-use crate::net::client_address;
-use crate::text;
-use crate::wire::pb::v1::ListNamespacesRequest;
-use crate::wire::pb::v1::users_client::UsersClient;
 
 pub(super) type Reply = Result<Response, EmqxError>;
 

@@ -5,12 +5,12 @@ use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{delete, get, post, put};
+use portcullis_server::api::PUBLIC_REQUEST_BYTES;
 use serde::Deserialize;
 use serde_json::json;
 
 use super::request::{EmqxError, Reply, channel_for, not_found, ok, read_json};
 use super::{authenticators, bans, import, rules, users};
-use crate::api::PUBLIC_REQUEST_BYTES;
 use crate::channel::{Gateway, json_response, refuse_browsers};
 
 pub(crate) fn routes(gateway: Gateway) -> Router {

@@ -1,17 +1,17 @@
 //! `/authorization/sources/built_in_database`: the rules of names, and those of the global chain or a namespace.
 
 use pbjson_types::FieldMask;
+use portcullis_client::pb::v1 as pb;
+use portcullis_client::pb::v1::authenticators_client::AuthenticatorsClient;
+use portcullis_client::pb::v1::rule_set::Kind;
+use portcullis_client::pb::v1::rule_sets_client::RuleSetsClient;
+use portcullis_model::auth::AclRule;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::paging::{PAGE_SIZE, Page};
 use super::request::{Caller, EmqxError, Reply, bad_request, no_content, not_found, ok};
-use crate::auth::AclRule;
 use crate::channel::Channel;
-use crate::wire::pb::v1 as pb;
-use crate::wire::pb::v1::authenticators_client::AuthenticatorsClient;
-use crate::wire::pb::v1::rule_set::Kind;
-use crate::wire::pb::v1::rule_sets_client::RuleSetsClient;
 
 const SOURCE: &str = "built_in_database";
 

@@ -2,14 +2,14 @@
 
 use axum::http::StatusCode;
 use pbjson_types::FieldMask;
+use portcullis_client::pb::v1 as pb;
+use portcullis_client::pb::v1::users_client::UsersClient;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::paging::{PAGE_SIZE, Page};
 use super::request::{Caller, Reply, bad_request, no_content, ok};
 use crate::channel::{Channel, json_response};
-use crate::wire::pb::v1 as pb;
-use crate::wire::pb::v1::users_client::UsersClient;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -80,7 +80,7 @@ fn every_violation_is_named_at_once() {
 
 #[test]
 fn the_schema_has_a_label_and_bounds_for_every_parameter() {
-    let schema = crate::fields::schema::<Algorithm>();
+    let schema = portcullis_model::fields::schema::<Algorithm>();
     let alternatives = schema["oneOf"].as_array().unwrap();
     assert_eq!(alternatives.len(), 8);
     for alternative in alternatives {

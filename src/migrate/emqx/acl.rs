@@ -1,9 +1,9 @@
 //! Converts one of EMQX's rules, from `acl.conf` or from a table.
 
 use anyhow::{Context as _, bail};
+use portcullis_model::auth::AclRule;
 
 use super::term::Term;
-use crate::auth::AclRule;
 use crate::migrate::output::NameKind;
 use crate::migrate::rules::{convert, rule};
 

@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{bail, ensure};
+use portcullis_model::text::shown_path;
 use serde_json::Value;
 
 use super::settings::{MAX_SETTINGS_BYTES, list};
 use crate::migrate::input::read_text;
 use crate::migrate::output::Output;
-use crate::text::shown_path;
 
 const ETC_FOLDER: &str = "${EMQX_ETC_DIR}";
 const DEFAULT_PATH: &str = "${EMQX_ETC_DIR}/acl.conf";

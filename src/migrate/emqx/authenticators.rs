@@ -5,15 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context as _, bail};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use portcullis_backends::{HIDDEN, ParsedSettings, check_precondition, kind};
+use portcullis_hash::Algorithm;
+use portcullis_model::auth::{default_id, namespace_error};
+use portcullis_server::admin::{AuthenticatorTexts, ForeignUser};
 use serde_json::{Map, Value, json};
 
 use super::listeners::EmqxListener;
 use super::settings::{is_on, list};
 use super::term::Term;
 use super::user_row::UserRow;
-use crate::admin::{AuthenticatorTexts, ForeignUser, HIDDEN, ParsedSettings, check_precondition, default_id, kind};
-use crate::auth::namespace_error;
-use crate::hash::Algorithm;
 use crate::migrate::output::{Output, chain_file, in_file_name};
 
 const BUILT_IN: &str = "built_in_database";

@@ -1,12 +1,12 @@
 //! Writes the lines for `emqx.conf`, with only the placeholders that the version of EMQX can fill.
 
 use anyhow::{bail, ensure};
+use portcullis_model::auth::GLOBAL_CHAIN;
 use serde_json::Value;
 
 use super::authenticators::Authenticators;
 use super::listeners::EmqxListener;
 use super::version::EmqxVersion;
-use crate::auth::GLOBAL_CHAIN;
 use crate::migrate::output::{BROKER_FILE, Output};
 
 /// The variables of a login that not every version has.

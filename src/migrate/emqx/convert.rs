@@ -5,23 +5,23 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
+use portcullis_model::text::shown_path;
 use serde_json::{Value, json};
 
 use super::acl_location::AclLocation;
 use super::authenticators::Authenticators;
 use super::bans::Bans;
 use super::broker_lines::{BrokerLines, choose_version};
-use super::export::{self, Progress, Survey};
+use super::export::{Progress, Survey};
 use super::listeners::EmqxListener;
 use super::permissions::{Permissions, Row};
 use super::remains::Remains;
 use super::settings::{Layer, MAX_SETTINGS_BYTES, is_acl_conf, list, read_settings};
 use super::sources::RuleSources;
 use super::version::EmqxVersion;
-use super::{archive, hocon};
+use super::{archive, export, hocon};
 use crate::migrate::input::read_text;
 use crate::migrate::output::{Chain, Output};
-use crate::text::shown_path;
 
 pub struct EmqxFiles {
     /// An export, or else settings or `acl.conf`.

@@ -1,16 +1,18 @@
 //! Reads an export twice: first its settings and what concerns all clients, then its rows.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io;
+use std::io::Read;
 use std::path::Path;
 
 use anyhow::{Context as _, anyhow, ensure};
+use portcullis_model::text;
+use portcullis_model::text::shown_path;
 use serde_json::{Value, json};
 
 use super::permissions::{Row, TableSummary};
 use super::settings::MAX_SETTINGS_BYTES;
 use super::{archive, hocon, mnesia};
-use crate::text::{self, shown_path};
 
 const TABLES: [&str; 10] = [
     "emqx_acl",

@@ -1,10 +1,10 @@
 //! The MQTT listeners of EMQX.
 
 use anyhow::{Context as _, ensure};
+use portcullis_model::auth::GLOBAL_CHAIN;
 use serde_json::Value;
 
 use super::settings::{entries, is_on};
-use crate::auth::GLOBAL_CHAIN;
 
 pub(super) struct EmqxListener {
     /// EMQX's name for the listener, such as `tcp:internal`.

@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, bail};
+use portcullis_model::auth::AclRule;
 
 use super::acl::{Rule, convert_stored_rule};
 use super::term::Term;
-use crate::auth::AclRule;
 use crate::migrate::output::{Chain, NameKind, Output};
 use crate::migrate::rules::rule;
 

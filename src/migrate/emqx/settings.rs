@@ -3,12 +3,13 @@
 use std::path::Path;
 
 use anyhow::{Context as _, bail, ensure};
+use portcullis_model::text;
+use portcullis_model::text::{Syntax, shown_path};
 use serde_json::Value;
 
 use super::hocon;
 use crate::migrate::input::read_text;
 use crate::migrate::output::Output;
-use crate::text::{self, Syntax, shown_path};
 
 pub(super) const MAX_SETTINGS_BYTES: usize = 16 << 20;
 const SHOW_SETTINGS: &str = "Run `emqx ctl conf show >effective.conf` in the running broker, and give that file";

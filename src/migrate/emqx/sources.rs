@@ -1,6 +1,7 @@
 //! Joins the sources of `authorization.sources` into one list of rules.
 
 use anyhow::{Context as _, ensure};
+use portcullis_model::text;
 use serde_json::{Value, json};
 
 use super::acl::{Rule, convert_rule};
@@ -8,7 +9,6 @@ use super::acl_location::{AclLocation, AclText};
 use super::settings::{entries, is_on};
 use super::{erlang_source, hocon};
 use crate::migrate::output::Output;
-use crate::text;
 
 /// Each name is compared with all rules of the file.
 const MAX_FILE_RULES: usize = 50_000;

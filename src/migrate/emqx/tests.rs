@@ -2,11 +2,11 @@
 
 mod moves;
 
+use portcullis_model::auth::{Access, AclRule, Action, ClientNames, ClientRules};
 use serde_json::{Value, json};
 
 use super::term::{Term, decode};
 use super::{EmqxFiles, archive, emqx, erlang_source, hocon, mnesia};
-use crate::auth::{Access, AclRule, Action, ClientNames, ClientRules};
 use crate::migrate::Output;
 
 #[test]

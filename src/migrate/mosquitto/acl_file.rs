@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{anyhow, bail};
+use portcullis_model::auth::AclRule;
+use portcullis_model::text::shown_path;
 
 use super::convert::ChainDraft;
-use crate::auth::AclRule;
 use crate::migrate::file_kind::FileKind;
 use crate::migrate::input::read_bytes;
 use crate::migrate::output::{NameKind, Output, shortened};
 use crate::migrate::rules::{convert, rule};
-use crate::text::shown_path;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Dialect {

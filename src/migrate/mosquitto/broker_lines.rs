@@ -1,10 +1,11 @@
 //! The lines that `mosquitto.conf` gains and loses.
 
+use portcullis_model::auth::GLOBAL_CHAIN;
+use portcullis_model::text::printable;
+
 use super::checks::{Check, CheckKind};
 use super::listeners::{Broker, Listener};
-use crate::auth::GLOBAL_CHAIN;
 use crate::migrate::output::{BROKER_FILE, Output};
-use crate::text::printable;
 
 const PLUGIN: &str = "/usr/local/lib/mosquitto/portcullis.so";
 

@@ -2,8 +2,9 @@
 
 use std::collections::HashSet;
 
-use crate::admin::ForeignUser;
-use crate::auth::AclRule;
+use portcullis_model::auth::AclRule;
+use portcullis_server::admin::ForeignUser;
+
 use crate::migrate::output::{Chain, can_log_in};
 
 #[derive(Default)]

@@ -1,13 +1,14 @@
 //! Reads `mosquitto.conf` with its `include_dir`.
 
+use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
+use portcullis_model::text;
+use portcullis_model::text::{MAX_SETTINGS_BYTES, shown_path};
 
 use crate::migrate::input::read_text;
 use crate::migrate::output::Output;
-use crate::text::{self, MAX_SETTINGS_BYTES, shown_path};
-use std::collections::HashMap;
 
 const MAX_FILES: usize = 1000;
 

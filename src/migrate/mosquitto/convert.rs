@@ -3,19 +3,19 @@
 use std::path::Path;
 
 use anyhow::ensure;
+use portcullis_model::auth::{AclRule, GLOBAL_CHAIN};
+use portcullis_model::text::shown_path;
 use serde_json::{Value, json};
 
-use super::acl_file::{self, Dialect};
-use super::broker_lines::{self, PluginOptions};
+use super::acl_file::Dialect;
+use super::broker_lines::PluginOptions;
 use super::checks::{Check, CheckKind, ensure_convertible};
 use super::clients::Clients;
 use super::config::Settings;
 use super::listeners::{Broker, Listener};
-use super::{go_auth, options, users};
-use crate::auth::{AclRule, GLOBAL_CHAIN};
+use super::{acl_file, broker_lines, go_auth, options, users};
 use crate::migrate::file_kind::FileKind;
 use crate::migrate::output::{BROKER_FILE, Chain, Output, in_file_name};
-use crate::text::shown_path;
 
 const SCHEMES: [&str; 3] = ["$6$", "$7$", "$argon2id$"];
 

@@ -3,10 +3,10 @@
 use anyhow::Context as _;
 use serde_json::{Value, json};
 
-use super::acl_file::{self, Dialect};
+use super::acl_file::Dialect;
 use super::config::Settings;
 use super::convert::ChainDraft;
-use super::{go_auth_options, users};
+use super::{acl_file, go_auth_options, users};
 use crate::migrate::output::Output;
 
 /// One backend that allows was enough there. So what is left out can only allow less.

@@ -3,16 +3,18 @@
 use std::path::Path;
 
 use anyhow::anyhow;
+use portcullis_model::auth::{GLOBAL_CHAIN, RABBITMQ_TAGS_ATTRIBUTE};
+use portcullis_model::text;
+use portcullis_model::text::shown_path;
+use portcullis_server::admin::{ForeignEntry, ForeignFormat, ForeignUser};
 use serde_json::json;
 
-use super::definitions::{self, Account};
-use crate::admin::{ForeignEntry, ForeignFormat, ForeignUser};
-use crate::auth::{GLOBAL_CHAIN, RABBITMQ_TAGS_ATTRIBUTE};
+use super::definitions;
+use super::definitions::Account;
 use crate::migrate::file_kind::FileKind;
 use crate::migrate::input::{MAX_DOCUMENT_BYTES, read_entries, read_text};
 use crate::migrate::output::{BROKER_FILE, Chain, Output, can_log_in, shortened};
 use crate::migrate::rules::{convert, rule};
-use crate::text::{self, shown_path};
 
 const USERS: &str = "users.ndjson";
 const DEFINITIONS: FileKind = FileKind::Users(ForeignFormat::RabbitMq);

@@ -2,14 +2,15 @@
 
 use std::path::Path;
 
+use portcullis_cluster::SecretsSettings;
+use portcullis_model::auth::{Clock as _, ClusterKey, SystemClock};
+use portcullis_store::format_0::{PlainState, SNAPSHOT_VERSION};
+use portcullis_store::journal::Journal;
+use portcullis_store::{ClusterKeys, Store};
+
 use super::{Result, create_private_folder, load_root_key, store_root_key};
-use crate::auth::{Clock as _, ClusterKey, SystemClock};
-use crate::cluster::SecretsSettings;
 use crate::config::Settings;
-use crate::journal::Journal;
 use crate::node::format;
-use crate::store::format_0::{PlainState, SNAPSHOT_VERSION};
-use crate::store::{ClusterKeys, Store};
 
 const READ_BYTES: usize = 1 << 20;
 

@@ -3,16 +3,17 @@
 use std::fs;
 use std::path::Path;
 
+use portcullis_cluster::raft;
+use portcullis_store::disk::write_private;
+use portcullis_store::journal::{Journal, JournalError};
+use portcullis_store::{JournalFacts, Store};
 use zeroize::Zeroizing;
 
 use super::Result;
 use crate::config::Settings;
-use crate::disk::write_private;
-use crate::journal::{Journal, JournalError};
-use crate::node::format::{self, FolderFormat};
+use crate::node::format;
+use crate::node::format::FolderFormat;
 use crate::node::storage::ID_FILE;
-use crate::raft;
-use crate::store::{JournalFacts, Store};
 
 /// The journal of a data folder. While it is open, its node cannot start.
 #[derive(Clone)]

@@ -6,11 +6,10 @@ use std::time::Duration;
 use axum::body::Bytes;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
-
+use portcullis_model::auth::{Access, ClientIdentity, Credentials, LoginOutcome, Reason};
+use portcullis_model::fields::Violation;
 use tonic::Status;
 
-use crate::auth::{Access, ClientIdentity, Credentials, LoginOutcome, Reason};
-use crate::fields::Violation;
 use crate::login::{Authorization, BrokerChecks, CallSpan, LoginError, LoginRequest, LoginResponse, LoginService};
 use crate::permissions::{Asker, LaterQuestions, PastLogin};
 

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use axum::extract::Request;
+use portcullis_model::auth::{Action, Credentials, LoginOutcome};
 use serde_json::{Value, json};
 
 use super::call::{AdapterCall, CallError, CallResult, HttpResult};
 use super::emqx_placeholders::{EmqxRequest, remove_unfilled};
 use super::messages::{RequestFields, json_response};
-use crate::auth::{Action, Credentials, LoginOutcome};
 use crate::permissions::LaterQuestions;
 
 /// The client attribute in which EMQX keeps the ticket of a connection.

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use axum::extract::Request;
 use axum::response::Response;
+use portcullis_model::auth::Credentials;
 use tonic::{Code, Status};
 
 use super::call::{AdapterCall, Limit};
 use super::forward_auth::{CHALLENGE, USER_HEADER, log_in};
 use super::messages::unary;
-use crate::auth::Credentials;
 
 /// A value of `HeaderValueOption.append_action`.
 const OVERWRITE_OR_ADD: i32 = 2;

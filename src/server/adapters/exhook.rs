@@ -2,11 +2,11 @@
 
 use axum::extract::Request;
 use axum::response::Response;
+use portcullis_model::auth::{Access, Action, Credentials};
 use tonic::Status;
 
 use super::call::{AdapterCall, CallError, CallResult};
 use super::messages::{password, unary};
-use crate::auth::{Access, Action, Credentials};
 
 const HOOKS: [&str; 2] = ["client.authenticate", "client.authorize"];
 /// Values of `ValuedResponse.type`.

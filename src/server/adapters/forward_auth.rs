@@ -4,10 +4,10 @@ use axum::response::IntoResponse as _;
 use http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderMap, StatusCode};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use portcullis_model::auth::Credentials;
 
 use super::call::{AdapterCall, CallError, CallResult, HttpResult, Limit};
 use super::messages::{authorization, header};
-use crate::auth::Credentials;
 
 pub(super) const USER_HEADER: &str = "remote-user";
 pub(super) const CHALLENGE: &str = r#"Basic realm="Portcullis", charset="UTF-8""#;

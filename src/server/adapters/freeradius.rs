@@ -3,11 +3,11 @@
 use axum::extract::Request;
 use axum::response::IntoResponse as _;
 use http::StatusCode;
+use portcullis_model::auth::Credentials;
 use serde_json::{Value, json};
 
 use super::call::{AdapterCall, CallResult, HttpResult, Limit};
 use super::messages::{RequestFields, json_response, password};
-use crate::auth::Credentials;
 
 /// Both endpoints check the password. `authorize` also tells FreeRADIUS to accept the request without a further check.
 pub(super) async fn serve(call: &AdapterCall<'_>, endpoint: &str, request: Request) -> HttpResult {

@@ -5,11 +5,11 @@ use std::time::Duration;
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use http::StatusCode;
+use portcullis_model::auth::{Access, Action, Credentials};
 use serde_json::json;
 
 use super::call::{AdapterCall, CallError, CallResult, HttpResult, Limit, denial_text};
 use super::messages::{RequestFields, json_response, password, unary};
-use crate::auth::{Access, Action, Credentials};
 
 /// The plugin sets no deadline for gRPC, and it blocks the broker's only thread.
 const GRPC_TIMEOUT: Duration = Duration::from_secs(1);

@@ -9,14 +9,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, StatusCode};
+use portcullis_model::auth::{Access, Action, Credentials, RequestedNamespace, Secret};
 use serde_json::{Map, Value};
 use tonic::server::Grpc;
 use tonic::{Code, Status};
 use tonic_prost::ProstCodec;
 
 use super::call::{AdapterCall, CallError, CallResult};
-use crate::auth::RequestedNamespace;
-use crate::auth::{Access, Action, Credentials, Secret};
 
 /// Enough for the longest topic or certificate in any encoding.
 const MAX_BODY_BYTES: usize = 1 << 20;

@@ -1,22 +1,20 @@
 //! Mosquitto: the requests of our plugin in `deploy/mosquitto`.
 
+use std::collections::BTreeSet;
 use std::ffi::CString;
 use std::time::Duration;
 
 use axum::extract::Request;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use portcullis_model::auth::{Action, BanSubject, Credentials, LoginOutcome, Reason, Secret};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::call::{AdapterCall, CallError, CallResult, HttpResult, Limit, allow_if};
 use super::messages::{RequestFields, json_response, not_found, read_body};
-use crate::auth::{Action, Credentials, LoginOutcome, Secret};
-use crate::auth::{BanSubject, Reason};
-use crate::login::BrokerChecks;
-use crate::login::{LoginRequest, LoginResponse, RevocationFeed};
+use crate::login::{BrokerChecks, LoginRequest, LoginResponse, RevocationFeed};
 use crate::permissions::PastLogin;
-use std::collections::BTreeSet;
 
 /// The plugin reads responses of at most 32 KiB. With more names, it checks all its clients.
 const MAX_NAME_BYTES: usize = 16 << 10;

@@ -11,6 +11,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use futures_util::StreamExt as _;
 use nkeys::{KeyPair, KeyPairType};
+use portcullis_cluster::net::repaired_client;
+use portcullis_model::auth::{
+    Access, Action, BoxFuture, ClientNames, ClientRules, Credentials, LoginOutcome, Reason, covers, overlaps,
+};
+use portcullis_model::text::{read_key_file, shown_path};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 use zeroize::Zeroizing;
@@ -19,13 +24,8 @@ use self::denials::denied_filters;
 use super::call::{AdapterCall, CallError, CallResult, Limit, denial_text};
 use super::messages::password;
 use super::settings::Settings;
-use crate::auth::{
-    Access, Action, BoxFuture, ClientNames, ClientRules, Credentials, LoginOutcome, Reason, covers, overlaps,
-};
 use crate::login::{BrokerChecks, LoginResponse, LoginService};
-use crate::net::repaired_client;
 use crate::permissions::{LaterQuestions, PastLogin};
-use crate::text::{read_key_file, shown_path};
 
 const LISTENER: &str = "nats";
 const SUBJECT: &str = "$SYS.REQ.USER.AUTH";

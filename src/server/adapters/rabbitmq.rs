@@ -4,10 +4,10 @@
 
 use axum::extract::Request;
 use axum::response::IntoResponse as _;
+use portcullis_model::auth::{Access, Action, RABBITMQ_TAGS_ATTRIBUTE};
 
 use super::call::{AdapterCall, CallError, CallResult, HttpResult};
 use super::messages::RequestFields;
-use crate::auth::{Access, Action, RABBITMQ_TAGS_ATTRIBUTE};
 use crate::login::{LoginError, QueueUse};
 use crate::permissions::ServerNamedQueue;
 

@@ -1,11 +1,11 @@
 //! Records the requests that an adapter cannot read, in the log and among the denials.
 
 use axum::response::Response;
+use portcullis_model::auth::Credentials;
 
 use super::call::AdapterCall;
 use super::emqx_placeholders::is_placeholder;
 use super::messages::{RequestFields, not_found};
-use crate::auth::Credentials;
 
 /// A path can contain an API key, so no text repeats it.
 pub(super) const UNKNOWN_PATH: &str = "no adapter has the path of the request";

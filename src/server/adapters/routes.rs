@@ -7,6 +7,8 @@ use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use futures_util::FutureExt as _;
 use http::StatusCode;
+use portcullis_cluster::net::{ClientCertificate, Port, PortLimits, PortRoutes, PortTls, client_address};
+use portcullis_model::auth::{Adapter, Credentials};
 use tokio::net::TcpListener;
 use tonic::{Code, Status};
 
@@ -16,9 +18,7 @@ use super::refusals::UNKNOWN_PATH;
 use super::settings::Settings;
 use super::{emqx, envoy, exhook, forward_auth, freeradius, go_auth, mosquitto, rabbitmq, vernemq};
 use crate::admin::{AccessError, Admin, Caller, Policy, op};
-use crate::auth::{Adapter, Credentials};
 use crate::login::{BrokerChecks, LoginRequest, LoginService};
-use crate::net::{ClientCertificate, Port, PortLimits, PortRoutes, PortTls, client_address};
 use crate::permissions::{LaterQuestions, PastLogin};
 
 const PORT_NAME: &str = "adapters";

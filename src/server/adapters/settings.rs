@@ -2,9 +2,8 @@
 
 use std::path::PathBuf;
 
+use portcullis_cluster::net::TlsSettings;
 use serde::{Deserialize, Serialize};
-
-use crate::net::TlsSettings;
 
 /// The port for brokers and proxies.
 #[derive(Clone, Debug, Serialize, Deserialize)]

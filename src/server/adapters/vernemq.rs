@@ -1,11 +1,11 @@
 //! VerneMQ: its webhooks for logins, messages and subscriptions.
 
 use axum::extract::Request;
+use portcullis_model::auth::{Action, Credentials};
 use serde_json::{Value, json};
 
 use super::call::{AdapterCall, CallError, CallResult, HttpResult};
 use super::messages::{RequestFields, header, json_response};
-use crate::auth::{Action, Credentials};
 
 /// The code in SUBACK for a refused subscription.
 const FAILURE_IN_MQTT_3: u8 = 0x80;

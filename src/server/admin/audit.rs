@@ -3,14 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use portcullis_client::pb::peer::v1::AuditQuery;
+use portcullis_client::pb::v1::{AuditEvents, AuditVerification};
+use portcullis_cluster::request;
+use portcullis_model::auth::{AuthenticatorKey, UserOwner};
+
 use super::access::{Call, op};
 use super::error::{AdminError, UnavailableReason};
 use super::handle::{Admin, NodeResult};
-use crate::audit::{self, AuditClass, AuditEvent, AuditFilter, parse_event};
-use crate::auth::{AuthenticatorKey, UserOwner};
-use crate::cluster::request;
-use crate::wire::pb::peer::v1::AuditQuery;
-use crate::wire::pb::v1::{AuditEvents, AuditVerification};
+use crate::audit;
+use crate::audit::{AuditClass, AuditEvent, AuditFilter, parse_event};
 
 const READ_TIMEOUT: Duration = Duration::from_secs(8);
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(60);

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
+pub use portcullis_client::pb::v1::ban::Kind as BanKind;
+use portcullis_model::auth::{Ban, BanDoubt, BanSubject, Timestamp, parse_network};
+use portcullis_model::fields::Violation;
+use portcullis_store::{Reply, command};
 use tokio::task::spawn_blocking;
 
 use super::access::{Call, op};
 use super::error::AdminError;
 use super::handle::{Admin, WriteOptions, already_applied};
 use super::paging::{ListPage, name_before, page_size, token_after};
-use crate::auth::{Ban, BanDoubt, BanSubject, Timestamp, parse_network};
-use crate::fields::Violation;
-use crate::store::{Reply, command};
-pub use crate::wire::pb::v1::ban::Kind as BanKind;
 
 /// In one request.
 const MAX_CHANGED: usize = 1000;

@@ -1,12 +1,12 @@
 //! The difference between two values of a field. Of long values it has only the parts that have changed.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::iter::successors;
+
+use portcullis_model::auth::AclRule;
 
 use super::history::FieldValues;
 use crate::audit::Difference;
-use crate::auth::AclRule;
-use std::collections::BTreeSet;
 
 /// Values up to this size are shown whole. Longer ones would fill the audit files, and 50 versions would not fit a response.
 const MAX_SHOWN_BYTES: usize = 16 << 10;

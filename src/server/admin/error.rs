@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use portcullis_cluster::{ClusterError, ReadError};
+use portcullis_hash::HashError;
+use portcullis_model::auth::Reason;
+use portcullis_model::fields::Violation;
+use portcullis_store::{RecordLimit, Refusal, StoreError};
+
 use super::authenticators::secrets::USE_FILES;
-use crate::auth::Reason;
-use crate::cluster::{ClusterError, ReadError};
-use crate::fields::Violation;
-use crate::hash::HashError;
-use crate::store::{RecordLimit, Refusal, StoreError};
 
 /// Suggested to clients after errors that pass.
 const RETRY_AFTER: Duration = Duration::from_secs(1);

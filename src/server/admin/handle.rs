@@ -5,6 +5,12 @@ use std::sync::{Arc, Mutex, RwLock, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
+use portcullis_backends::{GuessLimiter, Reconciler};
+use portcullis_cluster::{Cluster, ReadRequirement, TypedRequest};
+use portcullis_hash::{Algorithm, Hasher};
+use portcullis_model::auth::{AuthenticatorRecord, BoxFuture, Clock, KeyRing as _, KeyScope, Secret, SharedKeys};
+pub(crate) use portcullis_store::WriteOptions;
+use portcullis_store::{Command, Outcome, Reply, Role, SecretHash, Store};
 use tokio::sync::Semaphore;
 
 use super::audit::audit_object;
@@ -14,13 +20,8 @@ use crate::admin::nodes::first_admin::FirstAdmin;
 use crate::admin::operators::rate_limit::RateLimit;
 use crate::admin::users::export::MAX_EXPORTS;
 use crate::admin::users::import::ImportJobs;
-use crate::audit::{self, AuditLog};
-use crate::auth::{AuthenticatorRecord, BoxFuture, Clock, KeyRing as _, KeyScope, Secret, SharedKeys};
-use crate::backends::{GuessLimiter, Reconciler};
-use crate::cluster::{Cluster, ReadRequirement, TypedRequest};
-use crate::hash::{Algorithm, Hasher};
-pub(crate) use crate::store::WriteOptions;
-use crate::store::{Command, Outcome, Reply, Role, SecretHash, Store};
+use crate::audit;
+use crate::audit::AuditLog;
 
 /// Of a read that waits for a quorum, and of a write that waits until this node has applied it.
 const READ_TIMEOUT: Duration = Duration::from_secs(6);
@@ -289,8 +290,9 @@ pub(crate) fn already_applied(options: &WriteOptions, revision: u64) -> AdminErr
 
 #[cfg(test)]
 mod tests {
+    use portcullis_store::Refusal;
+
     use super::{AdminError, Outcome, Reply, accepted};
-    use crate::store::Refusal;
 
     #[test]
     fn only_a_refusal_is_an_error() {

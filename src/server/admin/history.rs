@@ -2,25 +2,25 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use portcullis_backends::ParsedSettings;
+use portcullis_client::pb::timestamp;
+use portcullis_client::pb::v1::{ChainPart, ObjectVersion, RestoreResponse};
+use portcullis_model::auth::{AuthenticatorRecord, ChainRules, ClusterSettings, GuessLimitChange, Timestamp};
+use portcullis_model::fields::is_empty;
+use portcullis_store::{
+    AuthenticatorChange, ChangeRecord, Command, Role, SettingsChange, Version, VersionContent, VersionedObject, command,
+};
 use serde_json::{Value, json};
 
 use super::access::{Call, op};
 use super::authenticators::secrets::{hide, schema_of};
 use super::configuration::object_name;
-use super::differences::RULE_SEPARATOR;
-use super::differences::field_differences;
+use super::differences::{RULE_SEPARATOR, field_differences};
 use super::error::AdminError;
 use super::handle::{Admin, WriteOptions};
 use super::reads::chain_part;
-use crate::audit::{self, AuditEvent, AuditFilter, Difference};
-use crate::auth::{AuthenticatorRecord, ChainRules, ClusterSettings, GuessLimitChange, Timestamp};
-use crate::backends::ParsedSettings;
-use crate::fields::is_empty;
-use crate::store::{
-    AuthenticatorChange, ChangeRecord, Command, Role, SettingsChange, Version, VersionContent, VersionedObject, command,
-};
-use crate::wire::pb::timestamp;
-use crate::wire::pb::v1::{ChainPart, ObjectVersion, RestoreResponse};
+use crate::audit;
+use crate::audit::{AuditEvent, AuditFilter, Difference};
 
 /// Of one change. An audit event must fit into a response.
 const MAX_DIFFERENCES: usize = 100;

@@ -57,15 +57,17 @@ pub use self::operators::sign_in::SignInError;
 pub use self::operators::tokens::SecretToken;
 pub use self::paging::ListPage;
 pub use self::rule_sets::NewRuleSet;
+pub use self::rules::{ChainRulesPatch, check_chain_rules, check_rules};
 pub use self::settings::Settings;
 pub use self::users::bootstrap::Bootstrapper;
 pub use self::users::create::UserDraft;
 pub use self::users::file::as_spreadsheet_text;
 pub use self::users::foreign::{ForeignEntry, ForeignFormat, ForeignUser};
-pub use self::users::import::check_user_file;
 #[cfg(fuzzing)]
 pub use self::users::import::count_rows;
-pub use self::users::import::{ImportFormat, ImportJobs, ImportOptions, NodeImport, PasswordType, RowEstimate, Upload};
+pub use self::users::import::{
+    ImportFormat, ImportJobs, ImportOptions, NodeImport, PasswordType, RowEstimate, Upload, check_user_file,
+};
 pub use self::users::list::{User, UserList, UserListRequest};
 pub use self::users::locks::Unlocked;
 pub use self::users::names::user_database;
@@ -75,16 +77,3 @@ pub use self::users::rotate::UserRotation;
 pub use self::users::status::UserStatus;
 pub use self::users::update::UserPatch;
 pub use self::view::ClusterView;
-
-pub use self::rules::{ChainRulesPatch, check_chain_rules, check_rules};
-pub use crate::auth::default_id;
-pub use crate::backends::{
-    BackendInfo, HIDDEN, LimitedAddress, NameLock, ParsedSettings, certificate_names_user, check_precondition, kind,
-    kinds, receivers,
-};
-pub use crate::cluster::{ImportReport, ImportState, NodeStatus};
-pub use crate::fields::Violation;
-pub use crate::store::{AccountRecord, OnConflict, OperatorRecord, Position, Role, SettingsChange, VersionedObject};
-pub use crate::wire::pb::millis;
-pub use crate::wire::pb::v1::finding::Severity;
-pub use crate::wire::pb::v1::{ChainPart, ImportPreview};

@@ -1,12 +1,12 @@
 //! Lists and deletes namespaces, and tells their operators where users are kept.
 
+use portcullis_backends::user_source;
+use portcullis_model::auth::{AuthenticatorFeed as _, UserKind, UserOwner};
+use portcullis_store::{Reply, command};
+
 use super::access::{Call, Target as _, op};
 use super::error::AdminError;
 use super::handle::{Admin, already_applied};
-use crate::auth::{UserKind, UserOwner};
-use crate::backends::user_source;
-use crate::store::{Reply, command};
-use portcullis_model::auth::AuthenticatorFeed as _;
 
 impl Admin {
     /// Those that the caller may see, with the number of their users, as this node has them.

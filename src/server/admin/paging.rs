@@ -2,9 +2,9 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use portcullis_model::fields::Violation;
 
 use crate::admin::error::AdminError;
-use crate::fields::Violation;
 
 const DEFAULT_SIZE: usize = 100;
 const MAX_SIZE: usize = 1000;

@@ -2,6 +2,11 @@
 
 use std::sync::Arc;
 
+use portcullis_client::pb::v1::{ChainPart, Finding, ImportTemplate, ObjectVersion};
+use portcullis_cluster::NodeStatus;
+use portcullis_model::auth::{AuthenticatorKey, ChainRules, Timestamp};
+use portcullis_store::{AccountRecord, OperatorRecord, VersionedObject};
+
 use super::access::{Call, Operation, op};
 use super::authenticators::list::{AuthenticatorView, authenticator_key};
 use super::authenticators::status::AuthenticatorStatus;
@@ -13,10 +18,6 @@ use super::nodes::settings::SettingsView;
 use super::paging::ListPage;
 use super::users::import::{ImportFormat, PasswordType};
 use crate::audit::{AuditEvent, AuditFilter};
-use crate::auth::{AuthenticatorKey, ChainRules, Timestamp};
-use crate::cluster::NodeStatus;
-use crate::store::{AccountRecord, OperatorRecord, VersionedObject};
-use crate::wire::pb::v1::{ChainPart, Finding, ImportTemplate, ObjectVersion};
 
 impl Admin {
     /// The authenticators of a chain in their order, or those of all chains.

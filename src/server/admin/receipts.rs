@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use portcullis_client::pb::timestamp;
+use portcullis_client::pb::v1::{Receipt, SilentNode};
+use portcullis_cluster::request;
+use portcullis_model::auth::ClusterSettings;
+use portcullis_store::{VersionContent, VersionedObject};
+
 use super::access::{Call, op};
 use super::error::AdminError;
 use super::handle::Admin;
-use crate::auth::ClusterSettings;
-use crate::cluster::request;
-use crate::store::{VersionContent, VersionedObject};
-use crate::wire::pb::timestamp;
-use crate::wire::pb::v1::{Receipt, SilentNode};
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// A change has the time at which it was proposed. Nodes can be fresh without it until it is committed.

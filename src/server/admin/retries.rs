@@ -2,11 +2,12 @@
 //!
 //! The store refuses another kind of change, object or set of fields by itself. It does not keep the values: only the log has them.
 
+use portcullis_hash::StoredHash;
+use portcullis_model::auth::{BoxFuture, Secret};
+use portcullis_store::{Command, FirstAttempt, NewUser, Outcome, Refusal, Reply, command};
+
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
-use crate::auth::{BoxFuture, Secret};
-use crate::hash::StoredHash;
-use crate::store::{Command, FirstAttempt, NewUser, Outcome, Refusal, Reply, command};
 
 impl Admin {
     /// Fails unless `command` asks for the same as the first request with its id, whose `outcome` it has got.

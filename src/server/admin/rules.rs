@@ -2,15 +2,18 @@
 
 use std::sync::Arc;
 
+use portcullis_backends::user_source;
+use portcullis_model::auth::{
+    AclRule, AuthenticatorFeed as _, ChainRules, KeyScope, UserOwner, client_id_prefix_error,
+};
+use portcullis_model::fields::Violation;
+use portcullis_model::text::byte_size;
+use portcullis_store::{Reply, TICKETS_VERSION, command};
+
 use crate::admin::access::{Call, op};
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::handle::{Admin, already_applied};
-use crate::auth::{AclRule, AuthenticatorFeed as _, ChainRules, KeyScope, UserOwner, client_id_prefix_error};
-use crate::backends::user_source;
-use crate::fields::Violation;
 use crate::permissions::{Separator, Tenant};
-use crate::store::{Reply, TICKETS_VERSION, command};
-use crate::text::byte_size;
 
 /// Every node keeps the rules of all users in memory.
 const MAX_BYTES: usize = 12 << 10;

@@ -4,24 +4,22 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use portcullis_client::pb::peer::v1::Caller;
+use portcullis_cluster::wire::Peers;
+use portcullis_cluster::{Cluster, NoServices, NodeAddresses, raft};
+use portcullis_hash::Hasher;
+use portcullis_model::auth::{Clock, LoginTest, Secret, TestClock};
+use portcullis_store::disk::Disk;
+use portcullis_store::journal::Journal;
+use portcullis_store::{Role, Store, WriteOptions};
 use serde_json::json;
 use tempfile::TempDir;
 
 use crate::admin::handle::MAX_LOGIN_TESTS;
 use crate::admin::{
-    AccountPatch, Admin, AdminError, AuthenticatorDraft, Bootstrapper, BrowserInfo, Call, Operation, Role, SecretToken,
+    AccountPatch, Admin, AdminError, AuthenticatorDraft, Bootstrapper, BrowserInfo, Call, Operation, SecretToken,
     SignInError, UnavailableReason, WholeCluster,
 };
-use crate::auth::{Clock, LoginTest, Secret, TestClock};
-use crate::cluster::NoServices;
-use crate::cluster::{Cluster, NodeAddresses};
-use crate::disk::Disk;
-use crate::hash::{self, Hasher};
-use crate::journal::Journal;
-use crate::raft;
-use crate::store::{Store, WriteOptions};
-use crate::wire::Peers;
-use crate::wire::pb::peer::v1::Caller;
 
 mod access;
 mod accounts;
@@ -55,7 +53,7 @@ impl TestNode {
         };
         let peers = Peers::new(
             caller,
-            Arc::new(crate::net::PeerTls::open(dir.path(), &Default::default()).unwrap()),
+            Arc::new(portcullis_cluster::net::PeerTls::open(dir.path(), &Default::default()).unwrap()),
             HashMap::new(),
         );
         let (settings, snapshots) = (raft::Settings::default(), dir.path().join("snapshots"));
@@ -71,7 +69,7 @@ impl TestNode {
             http: "http".into(),
         };
         let services = Arc::new(NoServices);
-        let roots = crate::cluster::RootKeys::open(&Default::default(), dir.path(), store.clone()).unwrap();
+        let roots = portcullis_cluster::RootKeys::open(&Default::default(), dir.path(), store.clone()).unwrap();
         let audit = crate::audit::AuditLog::new(
             &Default::default(),
             dir.path().join("audit"),
@@ -88,11 +86,11 @@ impl TestNode {
             Arc::clone(&time),
             services,
         );
-        let guesses = Arc::new(crate::backends::GuessLimiter::new(
+        let guesses = Arc::new(portcullis_backends::GuessLimiter::new(
             Arc::new(store.clone()),
             time.clone(),
         ));
-        let hasher = Hasher::new(&hash::Settings::default());
+        let hasher = Hasher::new(&portcullis_hash::Settings::default());
         let first_admin = super::FirstAdmin::prepare(dir.path(), "".as_ref(), true).unwrap();
         Self {
             hasher: hasher.clone(),

@@ -3,8 +3,16 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use super::access::ChainName;
-use super::access::{Operation as _, Policy, WholeCluster, op};
+use portcullis_backends::user_source;
+use portcullis_client::pb::v1::{Finding, ImportTemplate, ObjectVersion};
+use portcullis_cluster::NodeStatus;
+use portcullis_model::auth::{
+    AuthenticatorKey, ChainRules, ClientIdentity, ClientRules, Credentials, Timestamp, UserDirectory as _, UserKey,
+    UserOwner,
+};
+use portcullis_store::{AccountRecord, OperatorRecord, Role, SessionRecord, VersionedObject};
+
+use super::access::{ChainName, Operation as _, Policy, WholeCluster, op};
 use super::authenticators::chains::EffectiveChain;
 use super::authenticators::list::AuthenticatorView;
 use super::authenticators::status::AuthenticatorStatus;
@@ -18,15 +26,7 @@ use super::paging::ListPage;
 use super::users::import::{ImportFormat, ImportOptions, NodeImport, PasswordType};
 use super::users::list::{User, UserList, UserListRequest};
 use crate::audit::{AuditEvent, Difference};
-use crate::auth::UserDirectory as _;
-use crate::auth::{
-    AuthenticatorKey, ChainRules, ClientIdentity, ClientRules, Credentials, Timestamp, UserKey, UserOwner,
-};
-use crate::backends::user_source;
-use crate::cluster::NodeStatus;
 use crate::permissions::{AllowedLogin, StoreView, rules_at_login};
-use crate::store::{AccountRecord, OperatorRecord, Role, SessionRecord, VersionedObject};
-use crate::wire::pb::v1::{Finding, ImportTemplate, ObjectVersion};
 
 /// The cluster as one caller may see it. It leaves out what the caller's role hides. Needs no quorum.
 pub struct ClusterView {

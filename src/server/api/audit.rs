@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
+use portcullis_client::pb::v1 as pb;
+use portcullis_client::pb::v1::audit_server::Audit;
 use tokio::time::MissedTickBehavior;
 use tonic::Request;
 
@@ -11,8 +13,6 @@ use super::convert::{RpcResult, timestamp, with_caller};
 use super::guard::while_key_works;
 use super::user_files::ResponseStream;
 use crate::admin::{Admin, WholeCluster, op};
-use crate::wire::pb::v1 as pb;
-use crate::wire::pb::v1::audit_server::Audit;
 
 /// How often a watch asks the nodes.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
@@ -31,7 +31,7 @@ impl Audit for Admin {
         let ((caller, mut filter), mut cursor) = (with_caller(request)?, BTreeMap::new());
         let call = self.call(op::ReadAudit, caller.clone(), WholeCluster)?;
         // A node that answers only later has no cursor, and must not send all its old events. Its clock can differ a little.
-        filter.since = Some(timestamp(crate::auth::Timestamp(
+        filter.since = Some(timestamp(portcullis_model::auth::Timestamp(
             self.clock.now().0.saturating_sub(60_000),
         )));
         let mut first = self.audit_events_after(&call, &filter, &mut cursor).await;

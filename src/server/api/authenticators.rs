@@ -1,5 +1,13 @@
 //! The `Authenticators` service.
 
+use portcullis_backends::{BackendInfo, kinds};
+use portcullis_client::pb::v1 as pb;
+use portcullis_client::pb::v1::authenticator::OnFailure as PbOnFailure;
+use portcullis_client::pb::v1::authenticators_server::Authenticators;
+use portcullis_client::pb::v1::move_authenticator_request::Position as PbPosition;
+use portcullis_model::auth::{ChainRules, OnFailure, TrustedAuthority};
+use portcullis_model::fields::Violation;
+use portcullis_store::Position;
 use tonic::Request;
 
 use super::backend_status::{authenticator_status, node_test};
@@ -8,16 +16,10 @@ use super::convert::{
     revision_from, struct_to_json, with_caller,
 };
 use super::mask::UpdateMask;
-use crate::admin::ChainRulesPatch;
 use crate::admin::{
-    Admin, AdminError, AuthenticatorDraft, AuthenticatorPatch, AuthenticatorView, BackendInfo, ChainName, ListPage,
-    NodeResult, Position, Violation, authenticator_key, chain_or_global, kinds, op,
+    Admin, AdminError, AuthenticatorDraft, AuthenticatorPatch, AuthenticatorView, ChainName, ChainRulesPatch, ListPage,
+    NodeResult, authenticator_key, chain_or_global, op,
 };
-use crate::auth::{ChainRules, OnFailure, TrustedAuthority};
-use crate::wire::pb::v1 as pb;
-use crate::wire::pb::v1::authenticator::OnFailure as PbOnFailure;
-use crate::wire::pb::v1::authenticators_server::Authenticators;
-use crate::wire::pb::v1::move_authenticator_request::Position as PbPosition;
 
 const UPDATABLE: [&str; 5] = ["settings", "precondition", "on_failure", "timeout", "enabled"];
 

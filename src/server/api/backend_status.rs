@@ -1,10 +1,11 @@
 //! Converts the status of an authenticator on the nodes to messages.
 
+use portcullis_client::pb::v1 as pb;
+use portcullis_client::pb::v1::authenticator_status::Status as PbStatus;
+use portcullis_model::auth::{MetricsSnapshot, ProviderStatus};
+
 use super::convert::known_timestamp;
 use crate::admin::{AuthenticatorStatus, CommonStatus, NodeAuthenticatorStatus, NodeTest};
-use crate::auth::{MetricsSnapshot, ProviderStatus};
-use crate::wire::pb::v1 as pb;
-use crate::wire::pb::v1::authenticator_status::Status as PbStatus;
 
 pub(super) fn authenticator_status(status: AuthenticatorStatus, users: u64) -> pb::AuthenticatorStatus {
     let common = match status.status {

@@ -1,12 +1,13 @@
 //! The `Bans` service.
 
+use portcullis_client::pb::v1 as pb;
+use portcullis_client::pb::v1::bans_server::Bans;
+use portcullis_model::auth::Ban;
+use portcullis_model::fields::Violation;
 use tonic::Request;
 
 use super::convert::{RpcResult, timestamp, timestamp_from, with_caller};
-use crate::admin::{Admin, AdminError, BanFilter, Violation, WholeCluster, ban_kind, ban_subject, op};
-use crate::auth::Ban;
-use crate::wire::pb::v1 as pb;
-use crate::wire::pb::v1::bans_server::Bans;
+use crate::admin::{Admin, AdminError, BanFilter, WholeCluster, ban_kind, ban_subject, op};
 
 #[tonic::async_trait]
 impl Bans for Admin {

@@ -1,15 +1,15 @@
 //! The `Configuration` service.
 
+use portcullis_client::pb::v1 as pb;
+use portcullis_client::pb::v1::configuration_server::Configuration;
+use portcullis_model::fields::Violation;
 use tonic::Request;
 
 use super::convert::{RpcResult, required, with_caller};
 use super::{authenticators, nodes};
-use crate::admin::ChainRulesPatch;
 use crate::admin::{
-    Admin, AdminError, DeclaredChain, DeclaredState, DumpedChain, Violation, WholeCluster, chain_or_global, op,
+    Admin, AdminError, ChainRulesPatch, DeclaredChain, DeclaredState, DumpedChain, WholeCluster, chain_or_global, op,
 };
-use crate::wire::pb::v1 as pb;
-use crate::wire::pb::v1::configuration_server::Configuration;
 
 #[tonic::async_trait]
 impl Configuration for Admin {

@@ -3,17 +3,19 @@
 use std::time::Duration;
 
 use pbjson_types::value::Kind;
+pub(super) use portcullis_client::pb::timestamp;
+use portcullis_client::pb::v1 as pb;
+use portcullis_model::auth::{AuthenticatorKey, Timestamp, UserOwner};
+use portcullis_model::fields::Violation;
+use portcullis_store::Role;
 use serde_json::{Map, Number, Value};
 use tonic::{Request, Response, Status};
 
 use super::error::unauthenticated;
 use crate::admin::{
-    Admin, AdminError, Call, Caller, Operation, Role, Violation, audit_authenticator, audit_object, authenticator_key,
-    chain_or_global, user_database,
+    Admin, AdminError, Call, Caller, Operation, audit_authenticator, audit_object, authenticator_key, chain_or_global,
+    user_database,
 };
-use crate::auth::{AuthenticatorKey, Timestamp, UserOwner};
-pub(super) use crate::wire::pb::timestamp;
-use crate::wire::pb::v1 as pb;
 
 /// The end of the year 9999, the latest time that a protobuf timestamp can hold.
 const MAX_SECONDS: i64 = 253_402_300_799;

@@ -1,13 +1,14 @@
 //! The `Denials` service.
 
+use portcullis_backends::LimitedAddress;
+use portcullis_client::pb::v1 as pb;
+use portcullis_client::pb::v1::denials_server::Denials;
+use portcullis_model::auth::{Reason, network_name};
 use tonic::Request;
 
 use super::convert::{RpcResult, timestamp, timestamp_from, with_caller};
 use super::login_messages::{reason, step};
-use crate::admin::{Admin, AdminError, ChainName, ClusterDenial, DenialFilter, LimitedAddress, WholeCluster, op};
-use crate::auth::{Reason, network_name};
-use crate::wire::pb::v1 as pb;
-use crate::wire::pb::v1::denials_server::Denials;
+use crate::admin::{Admin, AdminError, ChainName, ClusterDenial, DenialFilter, WholeCluster, op};
 
 #[tonic::async_trait]
 impl Denials for Admin {

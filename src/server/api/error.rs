@@ -3,11 +3,12 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use portcullis_model::auth::Reason;
+use portcullis_model::fields::Violation;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
-use crate::admin::{AdminError, UnavailableReason, Violation};
-use crate::auth::Reason;
+use crate::admin::{AdminError, UnavailableReason};
 use crate::login::LoginError;
 
 /// The domain of the reasons in `google.rpc.ErrorInfo`.

@@ -5,17 +5,19 @@ use std::fmt::Display;
 use futures_util::{Stream, StreamExt as _};
 use http::header::{AUTHORIZATION, USER_AGENT};
 use http::{HeaderMap, Request, Response};
+use portcullis_client::{CLI_AGENT, CLIENT_STREAMS};
+use portcullis_cluster::Cluster;
+use portcullis_cluster::net::{RequestBody, client_address, limit_request_body};
+use portcullis_store::Role;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
 use super::convert::role;
 use super::error::{permission_denied, status, unauthenticated};
 use super::server::Services;
-use crate::admin::{self, Caller, Role};
-use crate::audit::{self, AuditClass, AuditEvent};
-use crate::cluster::Cluster;
-use crate::net::{RequestBody, client_address, limit_request_body};
-use crate::wire::{CLI_AGENT, CLIENT_STREAMS};
+use crate::admin::Caller;
+use crate::audit::{AuditClass, AuditEvent};
+use crate::{admin, audit};
 
 /// The largest request of a method that needs no API key.
 pub const PUBLIC_REQUEST_BYTES: usize = 16 << 10;
@@ -180,13 +182,13 @@ mod tests {
     use std::collections::BTreeSet;
 
     use http_body_util::BodyExt as _;
+    use portcullis_client::pb::DESCRIPTORS;
+    use portcullis_store::Role::{Admin, Client, Editor, Viewer};
     use prost_reflect::DescriptorPool;
     use tonic_types::StatusExt;
 
     use super::*;
     use crate::admin::OPERATIONS;
-    use crate::admin::Role::{Admin, Client, Editor, Viewer};
-    use crate::wire::pb::DESCRIPTORS;
 
     fn call(is_ready: bool, path: &str, authorization: Option<&str>) -> Result<Option<Caller>, Code> {
         let find_caller = |key: &str| {

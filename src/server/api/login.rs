@@ -5,6 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt as _};
+use portcullis_client::pb::v1;
+use portcullis_client::pb::v1::login_server::Login;
+use portcullis_cluster::net::ConnectionEnd;
+use portcullis_model::auth::without_token;
 use tonic::{Request, Status, Streaming};
 
 use super::convert::{RpcResult, with_caller};
@@ -17,11 +21,7 @@ use super::pipeline::pipeline;
 use super::revocations;
 use super::settings::Settings;
 use crate::admin::{Admin, AdminError, Caller, Policy, op};
-use crate::auth::without_token;
 use crate::login::{BrokerChecks, CallSpan, LoginService};
-use crate::net::ConnectionEnd;
-use crate::wire::pb::v1;
-use crate::wire::pb::v1::login_server::Login;
 
 pub(super) struct LoginApi {
     login: Arc<LoginService>,

@@ -1,20 +1,22 @@
 //! Converts the requests and responses of the `Login` service.
 
-use super::convert::timestamp;
-use crate::admin::{Caller, Violation};
-use crate::auth::{
-    Access, Action, Credentials, LoginOutcome, LoginStep, LoginTrace, Permission, Reason, Secret, StepVerdict,
-};
-use crate::auth::{RequestedNamespace, groups_in};
-use crate::cluster::ReadRequirement;
-use crate::login::{Authorization, CallSpan, LoginError, LoginRequest, LoginResponse};
-use crate::net::grpc_timeout;
-use crate::permissions::{Asker, Basis, Client, LaterQuestions, PastLogin, Source};
-use crate::wire::pb::v1;
-
 use std::time::Duration;
+
+use portcullis_client::pb::v1;
+use portcullis_cluster::ReadRequirement;
+use portcullis_cluster::net::grpc_timeout;
+use portcullis_model::auth::{
+    Access, Action, Credentials, LoginOutcome, LoginStep, LoginTrace, Permission, Reason, RequestedNamespace, Secret,
+    StepVerdict, groups_in,
+};
+use portcullis_model::fields::Violation;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
+
+use super::convert::timestamp;
+use crate::admin::Caller;
+use crate::login::{Authorization, CallSpan, LoginError, LoginRequest, LoginResponse};
+use crate::permissions::{Asker, Basis, Client, LaterQuestions, PastLogin, Source};
 
 /// Converts a request. Values that the domain cannot represent become violations.
 pub(super) fn login_request(request: v1::AuthenticateRequest, timeout: Duration, call: CallSpan) -> LoginRequest {
@@ -286,11 +288,11 @@ pub(super) fn permission(permission: Permission) -> v1::Permission {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_cluster::Freshness;
+    use portcullis_model::auth::{ClientIdentity, Decision, Timestamp};
     use tonic::Code;
 
     use super::*;
-    use crate::auth::{ClientIdentity, Decision, Timestamp};
-    use crate::cluster::Freshness;
 
     fn decode(request: v1::AuthenticateRequest) -> LoginRequest {
         login_request(request, Duration::ZERO, CallSpan::default())

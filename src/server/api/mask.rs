@@ -1,7 +1,6 @@
 //! Field masks of updates (`google.protobuf.FieldMask`).
 
-use crate::admin::Violation;
-use crate::fields::closest;
+use portcullis_model::fields::{Violation, closest};
 
 /// Selects the fields that an update changes: those that the mask names, or all that are set if the mask is empty.
 pub(super) struct UpdateMask<'a> {

@@ -3,20 +3,20 @@
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _};
+use portcullis_client::pb::v1 as pb;
+use portcullis_client::pb::v1::cluster_settings::NoAuthenticator as PbNoAuthenticator;
+use portcullis_client::pb::v1::nodes_server::Nodes;
+use portcullis_cluster::{NodeReport, NodeStatus};
+use portcullis_model::auth::{GuessLimitChange, NoAuthenticator};
+use portcullis_model::fields::Violation;
+use portcullis_store::SettingsChange;
 use tonic::Request;
 
 use super::convert::{RpcResult, duration_from, known_timestamp, required, revision_from, with_caller};
 use super::guard::while_key_works;
 use super::mask::UpdateMask;
 use super::user_files::ResponseStream;
-use crate::admin::{
-    Admin, AdminError, SettingsChange, SettingsView, Violation, WholeCluster, op, read_exempt_networks,
-};
-use crate::auth::{GuessLimitChange, NoAuthenticator};
-use crate::cluster::{NodeReport, NodeStatus};
-use crate::wire::pb::v1 as pb;
-use crate::wire::pb::v1::cluster_settings::NoAuthenticator as PbNoAuthenticator;
-use crate::wire::pb::v1::nodes_server::Nodes;
+use crate::admin::{Admin, AdminError, SettingsView, WholeCluster, op, read_exempt_networks};
 
 const UPDATABLE: [&str; 10] = [
     "no_authenticator",

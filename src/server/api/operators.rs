@@ -1,5 +1,10 @@
 //! The `Operators` service: API keys, and accounts of the dashboard.
 
+use portcullis_client::pb::v1 as pb;
+use portcullis_client::pb::v1::operators_server::Operators;
+use portcullis_model::auth::{Adapter, Secret, Timestamp};
+use portcullis_model::fields::Violation;
+use portcullis_store::{AccountRecord, OperatorRecord};
 use tonic::Request;
 
 use super::convert::{
@@ -8,12 +13,9 @@ use super::convert::{
 };
 use super::mask::UpdateMask;
 use crate::admin::{
-    AccountPatch, AccountRecord, Admin, AdminError, Call, ListPage, NewOperator, Operation, OperatorRecord, Violation,
-    WholeCluster, certificate_fingerprint, key_scope, op,
+    AccountPatch, Admin, AdminError, Call, ListPage, NewOperator, Operation, WholeCluster, certificate_fingerprint,
+    key_scope, op,
 };
-use crate::auth::{Adapter, Secret, Timestamp};
-use crate::wire::pb::v1 as pb;
-use crate::wire::pb::v1::operators_server::Operators;
 
 const UPDATABLE: [&str; 2] = ["role", "password"];
 
@@ -208,8 +210,9 @@ fn account<O: Operation>(admin: &Admin, call: &Call<O>, record: &AccountRecord) 
 
 #[cfg(test)]
 mod tests {
+    use portcullis_store::Role;
+
     use super::*;
-    use crate::admin::Role;
 
     fn patch(role: i32, password: Option<&str>, paths: &[&str]) -> Result<(Option<Role>, bool), usize> {
         let paths: Vec<_> = paths.iter().map(|path| (*path).to_owned()).collect();

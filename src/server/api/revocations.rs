@@ -3,21 +3,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::stream::{self, Stream};
+use futures_util::stream;
+use futures_util::stream::Stream;
+use portcullis_client::pb::v1::revocation::Cause;
+use portcullis_client::pb::{millis, v1};
+use portcullis_cluster::ReadRequirement;
+use portcullis_model::auth::{Adapter, BanSubject, Credentials, RequestedNamespace};
+use portcullis_store::RevocationCause;
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
 use super::convert::timestamp;
 use super::login_messages::from_caller;
 use crate::admin::Caller;
-use crate::auth::Adapter;
-use crate::auth::{BanSubject, Credentials, RequestedNamespace};
-use crate::cluster::ReadRequirement;
 use crate::login::{ClientRevocation, LoginRequest, LoginService, RevocationFeed};
 use crate::permissions::{Asker, PastLogin};
-use crate::store::RevocationCause;
-use crate::wire::pb::v1::revocation::Cause;
-use crate::wire::pb::{millis, v1};
 
 /// A reader that hears nothing for longer knows that this node hangs.
 const HEARTBEAT: Duration = Duration::from_secs(1);

@@ -1,13 +1,13 @@
 //! The `RuleSets` service.
 
+use portcullis_client::pb::v1 as pb;
+use portcullis_client::pb::v1::rule_set::Kind;
+use portcullis_client::pb::v1::rule_sets_server::RuleSets;
+use portcullis_model::auth::{RuleSet, RuleSetKind};
 use tonic::Request;
 
 use super::convert::{RpcResult, known_timestamp, revision_from, with_caller};
 use crate::admin::{Admin, AdminError, ChainName, NewRuleSet, chain_or_global, op};
-use crate::auth::{RuleSet, RuleSetKind};
-use crate::wire::pb::v1 as pb;
-use crate::wire::pb::v1::rule_set::Kind;
-use crate::wire::pb::v1::rule_sets_server::RuleSets;
 
 const KINDS: [(Kind, RuleSetKind); 5] = [
     (Kind::ClientId, RuleSetKind::ClientId),

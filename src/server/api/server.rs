@@ -6,6 +6,27 @@ use std::sync::Arc;
 use axum::Router;
 use futures_util::FutureExt as _;
 use http::{Request, Response};
+use portcullis_client::pb::DESCRIPTORS;
+use portcullis_client::pb::v1::audit_server::AuditServer;
+use portcullis_client::pb::v1::authenticators_server::AuthenticatorsServer;
+use portcullis_client::pb::v1::bans_server::BansServer;
+use portcullis_client::pb::v1::configuration_server::ConfigurationServer;
+use portcullis_client::pb::v1::denials_server::DenialsServer;
+use portcullis_client::pb::v1::login_server::LoginServer;
+use portcullis_client::pb::v1::nodes_server::NodesServer;
+use portcullis_client::pb::v1::operators_server::OperatorsServer;
+use portcullis_client::pb::v1::rule_sets_server::RuleSetsServer;
+use portcullis_client::pb::v1::users_server::UsersServer;
+use portcullis_client::pb::v1::{
+    audit_server, authenticators_server, bans_server, configuration_server, denials_server, login_server, nodes_server,
+    operators_server, rule_sets_server, users_server,
+};
+use portcullis_cluster::Cluster;
+use portcullis_cluster::net::{
+    ConnectionLimits, Connections, Port, PortLimits, PortRoutes, PortTls, RequestBody, Serving, TlsError,
+};
+use portcullis_model::auth::BoxFuture;
+use portcullis_model::tasks::supervise;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -18,24 +39,7 @@ use super::Settings;
 use super::guard::{Guard, PUBLIC_REQUEST_BYTES};
 use super::login::LoginApi;
 use crate::admin::Admin;
-use crate::auth::BoxFuture;
-use crate::cluster::Cluster;
 use crate::login::LoginService;
-use crate::net::{
-    ConnectionLimits, Connections, Port, PortLimits, PortRoutes, PortTls, RequestBody, Serving, TlsError,
-};
-use crate::tasks::supervise;
-use crate::wire::pb::DESCRIPTORS;
-use crate::wire::pb::v1::audit_server::{self, AuditServer};
-use crate::wire::pb::v1::authenticators_server::{self, AuthenticatorsServer};
-use crate::wire::pb::v1::bans_server::{self, BansServer};
-use crate::wire::pb::v1::configuration_server::{self, ConfigurationServer};
-use crate::wire::pb::v1::denials_server::{self, DenialsServer};
-use crate::wire::pb::v1::login_server::{self, LoginServer};
-use crate::wire::pb::v1::nodes_server::{self, NodesServer};
-use crate::wire::pb::v1::operators_server::{self, OperatorsServer};
-use crate::wire::pb::v1::rule_sets_server::{self, RuleSetsServer};
-use crate::wire::pb::v1::users_server::{self, UsersServer};
 
 const PUBLIC_SERVICES: &[&str] = &[
     login_server::SERVICE_NAME,

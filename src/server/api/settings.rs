@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use portcullis_cluster::net::TlsSettings;
 use serde::{Deserialize, Serialize};
 
 use crate::login::LoggedNames;
-use crate::net::TlsSettings;
 
 /// The port for clients and operators.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -1,10 +1,14 @@
 //! Files of users over gRPC: import, export and templates.
 
-use std::io::{self, Read};
+use std::io;
+use std::io::Read;
 use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
+use portcullis_client::pb::v1 as pb;
+use portcullis_client::pb::v1::import_users_header as header;
+use portcullis_client::pb::v1::import_users_request::Part;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
@@ -14,9 +18,6 @@ use tonic::{Status, Streaming};
 use super::convert::named_database;
 use super::guard::while_key_works;
 use crate::admin::{Admin, AdminError, Caller, ImportFormat, ImportOptions, PasswordType, op, user_database};
-use crate::wire::pb::v1 as pb;
-use crate::wire::pb::v1::import_users_header as header;
-use crate::wire::pb::v1::import_users_request::Part;
 
 /// Chunks of an uploaded file that are received ahead of the import.
 const CHUNKS_AHEAD: usize = 4;

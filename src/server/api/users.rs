@@ -1,21 +1,24 @@
 //! The `Users` service: users of the built-in databases.
 
+use portcullis_backends::NameLock;
+use portcullis_client::pb::v1 as pb;
+use portcullis_client::pb::v1::rotate_user_request::Keep;
+use portcullis_client::pb::v1::users_server::Users;
+use portcullis_model::auth::{Secret, UserOwner};
+use portcullis_model::fields::Violation;
 use tonic::{Request, Status, Streaming};
 
-use super::convert::duration_from;
 use super::convert::{
-    RpcResult, known_timestamp, named_database, required, revision_from, timestamp, timestamp_from, with_caller,
+    RpcResult, duration_from, known_timestamp, named_database, required, revision_from, timestamp, timestamp_from,
+    with_caller,
 };
 use super::mask::UpdateMask;
-use super::user_files::{self, ResponseStream};
+use super::user_files;
+use super::user_files::ResponseStream;
 use crate::admin::{
-    Admin, AdminError, NameLock, NewPassword, User, UserDraft, UserListRequest, UserPatch, Violation, WholeCluster, op,
+    Admin, AdminError, ListPage, NewPassword, User, UserDraft, UserListRequest, UserPatch, UserRotation, WholeCluster,
+    op,
 };
-use crate::admin::{ListPage, UserRotation};
-use crate::auth::{Secret, UserOwner};
-use crate::wire::pb::v1 as pb;
-use crate::wire::pb::v1::rotate_user_request::Keep;
-use crate::wire::pb::v1::users_server::Users;
 
 const UPDATABLE: [&str; 9] = [
     "is_superuser",

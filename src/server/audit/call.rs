@@ -3,10 +3,11 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
+use portcullis_model::auth::Instant;
+use portcullis_store::Origin;
+
 use super::log::AuditLog;
 use super::{AuditEvent, CANCELLED, OK};
-use crate::auth::Instant;
-use crate::store::Origin;
 
 /// How the calls of a method are recorded. Denied calls always are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,13 +1,15 @@
 //! The audit files. Each line is an event as JSON, with the MAC of the line before and its own MAC. All functions block.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::fs::File;
+use std::io::Write as _;
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
+use std::{fs, io};
+
+use portcullis_model::auth::ClusterKey;
 
 use super::{AuditEvent, AuditFilter};
-use crate::auth::ClusterKey;
 
 const MAX_FILES: usize = 8;
 const FILE_BYTES: u64 = if cfg!(test) { 4096 } else { 32 << 20 };
@@ -177,7 +179,7 @@ impl AuditFiles {
             let Some(event) = parse_event(line).filter(|event| event.sequence <= end) else {
                 return true;
             };
-            if Some(event.sequence) <= after || Some(event.at()) < filter.since.map(crate::wire::pb::millis) {
+            if Some(event.sequence) <= after || Some(event.at()) < filter.since.map(portcullis_client::pb::millis) {
                 return false;
             }
             if filter.matches(&event) {

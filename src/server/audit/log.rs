@@ -1,19 +1,20 @@
 //! Collects events in memory and writes them in batches, so that no call waits for the disk.
 
 use std::collections::BTreeMap;
-use std::io::{self, Write as _};
+use std::io;
+use std::io::Write as _;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::Duration;
 
+use portcullis_client::pb::peer::v1::{AuditQuery, AuditStatus};
+use portcullis_client::pb::timestamp;
+use portcullis_model::auth::{Clock, ClusterKey, Instant};
+use portcullis_model::tasks::run_blocking;
 use serde::{Deserialize, Serialize};
 
 use super::files::AuditFiles;
 use super::{AuditEvent, FAILED, OK};
-use crate::auth::{Clock, ClusterKey, Instant};
-use crate::tasks::run_blocking;
-use crate::wire::pb::peer::v1::{AuditQuery, AuditStatus};
-use crate::wire::pb::timestamp;
 
 const MAX_WAITING: usize = 10_000;
 const FLUSH_INTERVAL: Duration = Duration::from_millis(200);
@@ -269,10 +270,10 @@ impl AuditLog {
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt as _;
+    use portcullis_model::auth::TestClock;
 
     use super::*;
     use crate::audit::{AuditClass, CANCELLED, DENIED, parse_event};
-    use crate::auth::TestClock;
 
     fn log_in(folder: PathBuf) -> Arc<AuditLog> {
         AuditLog::new(

@@ -4,11 +4,12 @@ mod call;
 mod files;
 mod log;
 
+pub use portcullis_client::pb::v1::{AuditEvent, AuditFilter, Difference};
+pub use portcullis_client::pb::{millis, timestamp};
+
 pub use self::call::{AuditClass, annotate, origin};
 pub use self::files::parse_event;
 pub use self::log::{AuditLog, Settings};
-pub use crate::wire::pb::v1::{AuditEvent, AuditFilter, Difference};
-pub use crate::wire::pb::{millis, timestamp};
 
 /// Outcomes of events.
 pub const OK: &str = "ok";

@@ -2,10 +2,11 @@
 
 use std::sync::atomic::Ordering;
 
+use portcullis_cluster::{Freshness, ReadRequirement};
+use portcullis_model::auth::{Chain, Permission, Reason};
+
 use super::request::LoginRequest;
 use super::service::{LoginError, LoginService};
-use crate::auth::{Chain, Permission, Reason};
-use crate::cluster::{Freshness, ReadRequirement};
 use crate::permissions::{Asker, Basis, ClientPermissions};
 
 /// What a broker checks by itself, so that an authorization can allow more.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::auth::{Ban, Decision, LoginOutcome, LoginStep, Reason, StepVerdict};
+use portcullis_model::auth::{Ban, Decision, LoginOutcome, LoginStep, Reason, StepVerdict};
 
 pub(super) fn denial(ban: &Ban, steps: Vec<LoginStep>) -> Decision {
     let reason = Some(&ban.reason)

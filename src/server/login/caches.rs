@@ -6,17 +6,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
+use portcullis_backends::{CredentialCache, GuessLimiter};
+use portcullis_cluster::{CacheCursor, Cluster, request};
+use portcullis_model::auth::{AuthenticatorKey, BoxFuture, CachePages, Clock, GuessCursor};
+use portcullis_model::tasks::run_blocking;
+use portcullis_store::Store;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::last_logins::LastLogins;
 use super::login_copies::LoginSources;
 use super::saved::SavedLogins;
-use crate::auth::{AuthenticatorKey, BoxFuture, CachePages, Clock, GuessCursor};
-use crate::backends::{CredentialCache, GuessLimiter};
-use crate::cluster::{CacheCursor, Cluster, request};
 use crate::permissions::LoginMemory;
-use crate::store::Store;
-use crate::tasks::run_blocking;
 
 /// How often a node asks the others for new entries, and how long it waits for a page.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);

@@ -3,18 +3,18 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use portcullis_backends::{GuessLimiter, LinkAnswer, with_dummy_hash};
+use portcullis_model::auth::{
+    Ban, Chain, Clock, ClusterSettings, Credentials, Deadline, Decision, LoginOutcome, LookupName, NameKind, Reason,
+};
+use portcullis_store::{BannedNames, Store};
 use tokio::time::{Instant, sleep_until};
 
 use super::bans;
 use super::guesses::{attempt_result, link_answer};
-use crate::auth::{
-    Ban, Chain, Clock, ClusterSettings, Credentials, Deadline, Decision, LoginOutcome, LookupName, NameKind, Reason,
-};
-use crate::backends::{GuessLimiter, LinkAnswer, with_dummy_hash};
 use crate::permissions::{
     AllowedLogin, Client, Separator, StoreView, Tenant, ban_of, is_in_deleted_namespace, sent_names,
 };
-use crate::store::{BannedNames, Store};
 
 /// A chain with all that it needs to decide.
 pub(super) struct LimitedChain<'a> {

@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
+use portcullis_backends::Reconciler;
+use portcullis_model::auth::{Chain, Clock, ClusterSettings, Credentials, Decision, LoginOutcome};
+use portcullis_store::Store;
 use tokio::time::Instant;
 
 use super::caches::LoginCaches;
 use super::chain::{ChainAnswer, LimitedChain};
 use super::request::LoginRequest;
 use super::service::LoginError;
-use crate::auth::{Chain, Clock, ClusterSettings, Credentials, Decision, LoginOutcome};
-use crate::backends::Reconciler;
 use crate::permissions::{AddedLogin, AllowedLogin, ClientPermissions, NewLogin, Question, StoreView};
-use crate::store::Store;
 
 /// The parts of a node that a decision reads.
 #[derive(Clone, Copy)]

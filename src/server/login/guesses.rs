@@ -1,10 +1,10 @@
 //! Tells the limits on guesses about a login, and reads from its steps which passwords were compared.
 
+use portcullis_backends::{Attempt, AttemptResult, LinkAnswer, LinkName, Ticket};
+use portcullis_model::auth::{Chain, Credentials, Decision, LoginOutcome, Reason, Secret, StepVerdict, UserKind};
 use tokio::time::Instant;
 
 use super::chain::LimitedChain;
-use crate::auth::{Chain, Credentials, Decision, LoginOutcome, Reason, Secret, StepVerdict, UserKind};
-use crate::backends::{Attempt, AttemptResult, LinkAnswer, LinkName, Ticket};
 
 impl<'a> LimitedChain<'a> {
     /// Reserves the guesses of a login.

@@ -5,13 +5,13 @@ use std::hash::BuildHasher as _;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use portcullis_model::auth::{BoxFuture, UserMatch, UserOwner};
+use portcullis_model::tasks::run_blocking;
+use portcullis_store::WriteOptions;
+use portcullis_store::command::{RecordLogins, RecordedLogin};
 use tokio::sync::Notify;
 
 use super::service::LoginService;
-use crate::auth::{BoxFuture, UserMatch, UserOwner};
-use crate::store::WriteOptions;
-use crate::store::command::{RecordLogins, RecordedLogin};
-use crate::tasks::run_blocking;
 
 /// So many are written before the interval has passed.
 const ENOUGH: usize = 50_000;
@@ -134,8 +134,9 @@ fn command(batch: &Batch) -> RecordLogins {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_model::auth::{LastLogin, encoding};
+
     use super::*;
-    use crate::auth::{LastLogin, encoding};
 
     fn log_in(logins: &LastLogins, namespace: &str, user_id: &str, day: u32) {
         let user = UserMatch {

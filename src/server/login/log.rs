@@ -6,13 +6,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use aws_lc_rs::hmac::{HMAC_SHA256, Key, sign};
+use portcullis_model::auth::{
+    Access, AuthenticatorKey, Chain, Clock, Credentials, Decision, DeniedLogin, FirstLogin, Instant, LoginActivity,
+    LoginOutcome, LoginStep, Permission, Reason, StepVerdict, Timestamp, namespace_error, without_token,
+};
 use serde::{Deserialize, Serialize};
 
-use crate::auth::{
-    Access, AuthenticatorKey, Clock, Credentials, Decision, DeniedLogin, FirstLogin, Instant, LoginActivity,
-    LoginOutcome, LoginStep, Permission, Reason, StepVerdict, Timestamp, without_token,
-};
-use crate::auth::{Chain, namespace_error};
 use crate::permissions::Basis;
 
 /// Longer topics are cut off in the log.
@@ -188,7 +187,7 @@ impl LoginLog {
     fn denied_login(&self, chain: &Chain, client: &Credentials, decision: &Decision, reason: Reason) -> DeniedLogin {
         let short = |text: &str| shortened(text, MAX_REPORTED_CHARS);
         let in_certificate = (client.username.is_empty() && !client.cert_pem.is_empty())
-            .then(|| crate::backends::claimed_name(&client.cert_pem))
+            .then(|| portcullis_backends::claimed_name(&client.cert_pem))
             .flatten();
         let sent_name = in_certificate.as_ref().unwrap_or(&client.username);
         let (username, client_id) = (short(&self.name(sent_name)), short(&self.name(&client.client_id)));
@@ -340,8 +339,9 @@ impl LoginLog {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_model::auth::TestClock;
+
     use super::*;
-    use crate::auth::TestClock;
 
     fn decision(outcome: LoginOutcome, steps: usize) -> Decision {
         let step = |number: usize| LoginStep {

@@ -6,12 +6,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use portcullis_cluster::{Cluster, request};
+use portcullis_model::auth::{BoxFuture, LoginCursor, LoginEntry, LoginPage};
+use portcullis_store::{Store, TICKETS_VERSION};
 use tokio::time::{Instant, timeout};
 
 use super::caches::{INTERVAL, LoginCaches, ROUND_TIMEOUT};
-use crate::auth::{BoxFuture, LoginCursor, LoginEntry, LoginPage};
-use crate::cluster::{Cluster, request};
-use crate::store::{Store, TICKETS_VERSION};
 
 /// How long a question or a login waits for the other nodes.
 const QUESTION_TIMEOUT: Duration = Duration::from_millis(100);

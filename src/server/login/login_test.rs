@@ -3,13 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use portcullis_backends::{GuessLimiter, Reconciler};
+use portcullis_hash::{ScramClient, ScramHash};
+use portcullis_model::auth::{
+    Clock, Credentials, Decision, LoginOutcome, LoginTest, LoginTestResult, LoginTrace, Reason,
+};
+use portcullis_store::Store;
 use tokio::time::Instant;
 
 use super::chain::LimitedChain;
-use crate::auth::{Clock, Credentials, Decision, LoginOutcome, LoginTest, LoginTestResult, LoginTrace, Reason};
-use crate::backends::{GuessLimiter, Reconciler};
-use crate::hash::{ScramClient, ScramHash};
-use crate::store::Store;
 
 /// Asks the chain as a client would. `limit` applies to each message of an exchange.
 pub async fn test_login(

@@ -1,9 +1,10 @@
 //! Lists requests among the denials that no chain has decided.
 
+use portcullis_model::auth::{Chain, Reason};
+
 use super::bans::refusal;
 use super::request::LoginRequest;
 use super::service::{LoginError, LoginService};
-use crate::auth::{Chain, Reason};
 
 /// A denial shows this name in place of an authenticator.
 const STEP: &str = "Request";

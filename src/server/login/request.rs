@@ -1,13 +1,14 @@
 //! A login or an authorization as an interface passes it on, and its limits.
 
-use super::service::LoginError;
-use crate::auth::{Access, Credentials};
-use crate::auth::{NAMESPACE_ATTRIBUTE, RequestedNamespace};
-use crate::backends::{Violation, fill_certificate_names};
-use crate::cluster::ReadRequirement;
-use crate::permissions::{Asker, LaterQuestions, PastLogin};
 use std::sync::Arc;
 use std::time::Duration;
+
+use portcullis_backends::{Violation, fill_certificate_names};
+use portcullis_cluster::ReadRequirement;
+use portcullis_model::auth::{Access, Credentials, NAMESPACE_ATTRIBUTE, RequestedNamespace};
+
+use super::service::LoginError;
+use crate::permissions::{Asker, LaterQuestions, PastLogin};
 
 pub(super) const MAX_NAME_BYTES: usize = 1024;
 /// User names and passwords can be tokens.

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use portcullis_cluster::{Freshness, ReadRequirement};
+use portcullis_model::auth::{BanSubject, Timestamp, UserIdType, UserKey, UserOwner};
+use portcullis_store::{Revocation, RevocationCause, Revoked};
+
 use super::service::{LoginError, LoginService};
-use crate::auth::{BanSubject, Timestamp, UserIdType, UserKey, UserOwner};
-use crate::cluster::{Freshness, ReadRequirement};
-use crate::store::{Revocation, RevocationCause, Revoked};
 
 const PAGE: usize = 500;
 const READ_TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,9 +1,10 @@
 //! Decides whether a client that is connected must be disconnected.
 
+use portcullis_model::fields::Violation;
+
 use super::authorize::BrokerChecks;
 use super::request::LoginRequest;
 use super::service::{LoginError, LoginService};
-use crate::fields::Violation;
 
 /// In one request.
 pub const MAX_CHECKED_CLIENTS: usize = 1000;

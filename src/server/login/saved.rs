@@ -3,22 +3,23 @@
 //! The file is a series of parts, each with its length and sealed with the key of the tickets. New entries are appended. When that has
 //! doubled the file, and once after each start, it is written anew. It is only a cache: without it, clients count as forgotten.
 
-use std::fs::{self, File};
-use std::io::{self, BufReader, ErrorKind, Read as _, Write as _};
+use std::fs::File;
+use std::io::{BufReader, ErrorKind, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+use std::{fs, io};
 
+use portcullis_model::auth::encoding::{decode_frame, encode_frame};
+use portcullis_model::auth::{BoxFuture, GuessCursor, GuessEvent, LoginEntry};
+use portcullis_model::tasks::run_blocking;
+use portcullis_store::Store;
+use portcullis_store::disk::{Disk, DiskState};
 use serde::{Deserialize, Serialize};
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::caches::LoginCaches;
-use crate::auth::encoding::{decode_frame, encode_frame};
-use crate::auth::{BoxFuture, GuessCursor, GuessEvent, LoginEntry};
-use crate::disk::{Disk, DiskState};
 use crate::permissions::{LoginKey, Purpose};
-use crate::store::Store;
-use crate::tasks::run_blocking;
 
 /// The name has the format, so a release never overwrites one that it does not know.
 const FILE_NAME: &str = "logins-1";

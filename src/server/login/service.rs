@@ -3,6 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use portcullis_backends::{Reconciler, Violation};
+use portcullis_cluster::{Cluster, Freshness, ReadRequirement};
+use portcullis_hash::Hasher;
+use portcullis_model::auth;
+use portcullis_model::auth::{
+    Chain, ClientIdentity, ClientRules, Clock, Credentials, Decision, LoginMetrics, LoginOutcome, LoginResult,
+    LoginStep, LoginTrace, Permission, Reason,
+};
+use portcullis_store::Store;
 use tokio::time::Instant;
 
 use super::caches::LoginCaches;
@@ -10,15 +19,7 @@ use super::chain::retry_after;
 use super::decider::{Decider, LoginEnd, LoginStart};
 use super::log::LoginLog;
 use super::request::{CallSpan, LoginRequest, check_accesses, check_limits};
-use crate::auth::{
-    self, Chain, ClientIdentity, ClientRules, Clock, Credentials, Decision, LoginMetrics, LoginOutcome, LoginResult,
-    LoginStep, LoginTrace, Permission, Reason,
-};
-use crate::backends::{Reconciler, Violation};
-use crate::cluster::{Cluster, Freshness, ReadRequirement};
-use crate::hash::Hasher;
 use crate::permissions::{AllowedLogin, Asker, rules_at_login};
-use crate::store::Store;
 use crate::telemetry::{AuthorizationCounts, LoginSpan, Traces};
 
 /// The longest time for one login, whatever its caller asks for.
@@ -306,8 +307,9 @@ fn span<'a>(
 
 #[cfg(test)]
 mod tests {
+    use portcullis_model::auth::{Secret, StepVerdict, TestClock};
+
     use super::*;
-    use crate::auth::{Secret, StepVerdict, TestClock};
     use crate::login::request::{MAX_ATTRIBUTES, MAX_NAME_BYTES, MAX_TOKEN_BYTES};
 
     #[test]

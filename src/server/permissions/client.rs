@@ -4,13 +4,12 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
-
-use crate::auth::{
+use portcullis_model::auth::{
     AclRule, Chain, ClientIdentity, Credentials, Moment, Timestamp, UserIdType, UserKind, UserName, UserRecord,
     UserSource,
 };
-use crate::store::Store;
+use portcullis_store::Store;
+use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Client {

@@ -1,7 +1,7 @@
 //! Keeps the client IDs of tenants apart. A broker finds a session by its client ID alone, so a client with another's ID takes it over.
 
-use crate::auth::{UserDirectory as _, UserName, namespace_error};
-use crate::store::Store;
+use portcullis_model::auth::{UserDirectory as _, UserName, namespace_error};
+use portcullis_store::Store;
 
 /// The clients of one namespace in one chain.
 #[derive(Clone, Copy)]

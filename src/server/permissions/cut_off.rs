@@ -1,8 +1,9 @@
 //! Decides whether a client is cut off, and why. Such a client may use no topic, and its broker should disconnect it.
 
+use portcullis_model::auth::{Ban, Credentials, Reason, UserIdType, UserName, UserRecord};
+use portcullis_store::BannedNames;
+
 use super::client::{BackendRights, Client, Source, StoreView};
-use crate::auth::{Ban, Credentials, Reason, UserIdType, UserName, UserRecord};
-use crate::store::BannedNames;
 
 /// `user` is the result of [`Client::user`].
 pub(super) fn cut_off(client: &Client, user: Option<&UserRecord>, view: StoreView<'_>) -> Option<Reason> {

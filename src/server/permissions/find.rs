@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
+use portcullis_model::auth::Reason;
+
 use super::client::{Client, LoginTime, Source};
 use super::cut_off::cut_off;
-use super::forgotten;
 use super::least::{Basis, Candidate, ClientPermissions};
 use super::memory::LoginMemory;
 use super::question::{Asker, Question};
-use super::released;
-use super::remembered::{self, LoginPlace, RememberedClient};
+use super::remembered::{LoginPlace, RememberedClient};
 use super::ticket::Tickets;
-use crate::auth::Reason;
+use super::{forgotten, released, remembered};
 
 /// A caller's time of a connection can be this much too early, and still mean the remembered login.
 const CLOCK_MARGIN: Duration = Duration::from_secs(3);

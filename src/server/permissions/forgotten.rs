@@ -1,12 +1,13 @@
 //! Who a client can be if the node has only its names: it has not logged in here, or its login is forgotten.
 
+use portcullis_model::auth::{Link, Reason, UserKind, UserName, namespace_error};
+use portcullis_store::Store;
+
 use super::client::{BackendRights, Client, LoginTime, Source};
 use super::least::Candidate;
 use super::memory::LoginMemory;
 use super::question::Question;
 use super::removals::RemovedName;
-use crate::auth::{Link, Reason, UserKind, UserName, namespace_error};
-use crate::store::Store;
 
 /// Every built-in user that can have these names, and a client without rules of its own if a token or a backend can have admitted it.
 pub(super) fn possible_clients(memory: &LoginMemory, question: Question<'_>) -> Vec<Candidate> {

@@ -1,8 +1,7 @@
 //! The key that seals tickets and the file of remembered logins.
 
 use aws_lc_rs::aead::{AES_256_GCM_SIV, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
-
-use crate::auth::ClusterKey;
+use portcullis_model::auth::ClusterKey;
 
 /// What is sealed. Bytes that were sealed for one purpose do not open for another.
 #[derive(Clone, Copy)]

@@ -1,10 +1,11 @@
 //! Gives a client the least of the rights of all clients that it can be.
 
+use portcullis_model::auth::{Access, ClientNames, ClientRules, Permission, Reason};
+
 use super::client::{Client, LoginTime, Source};
 use super::cut_off::cut_off;
 use super::question::Question;
 use super::rules::rules_of;
-use crate::auth::{Access, ClientNames, ClientRules, Permission, Reason};
 
 /// How the node knows who a client is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,17 +3,18 @@
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwapOption;
+use portcullis_model::auth::{Chain, ClientIdentity, ClientNames, Credentials, LoginEntry, NAMESPACE_ATTRIBUTE};
+use portcullis_store::{Store, TICKETS_VERSION};
 
 use super::client::{AllowedLogin, Client, StoreView};
 use super::key::LoginKey;
 use super::question::{Asker, LaterQuestions};
-use super::released::{self, Grants};
-use super::remembered::{self, LoginPlace};
+use super::released::Grants;
+use super::remembered::LoginPlace;
 use super::removals::Removals;
 use super::table::LoginTable;
 use super::ticket::Tickets;
-use crate::auth::{Chain, ClientIdentity, ClientNames, Credentials, LoginEntry, NAMESPACE_ATTRIBUTE};
-use crate::store::{Store, TICKETS_VERSION};
+use super::{released, remembered};
 
 #[derive(Default)]
 pub(crate) struct LoginMemory {

@@ -2,9 +2,10 @@
 
 use std::fmt;
 
+use portcullis_model::auth::{Chain, Timestamp};
+
 use super::client::{LoginTime, StoreView};
 use super::ticket;
-use crate::auth::{Chain, Timestamp};
 
 /// Who asks. It decides how far the node believes a name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -6,14 +6,14 @@
 
 use std::time::Duration;
 
+use portcullis_model::auth::encoding::{decode_frame, encode_frame};
+use portcullis_model::auth::{Credentials, LoginEntry, LoginEntryKey, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::client::{Client, StoreView};
 use super::released::is_guess_in_force;
 use super::remembered::{KEPT_FOR, identity_of};
 use super::table::{LoginTable, digest};
-use crate::auth::encoding::{decode_frame, encode_frame};
-use crate::auth::{Credentials, LoginEntry, LoginEntryKey, Timestamp};
 
 /// Each bucket holds 16 queues of a user.
 const BUCKETS: u64 = 4096;

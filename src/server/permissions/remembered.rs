@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use portcullis_model::auth::encoding::{decode_frame, encode_frame};
+use portcullis_model::auth::{CacheTag, ClientNames, Credentials, LoginEntry, LoginEntryKey, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::client::{Client, LoginTime, Source, StoreView};
 use super::cut_off::cut_off;
 use super::table::{LoginTable, digest};
-use crate::auth::encoding::{decode_frame, encode_frame};
-use crate::auth::{CacheTag, ClientNames, Credentials, LoginEntry, LoginEntryKey, Timestamp};
 
 /// After a client's last login or question.
 pub(super) const KEPT_FOR: Duration = Duration::from_secs(30 * 24 * 3600);

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
+use portcullis_model::auth::{AuthenticatorKey, Chain, Moment, Timestamp, UserIdType, UserKey, UserName, UserOwner};
+use portcullis_store::{Revocation, RevocationCause, Revoked, Store, Version1Change};
+
 use super::client::{Client, LoginTime, Source, StoreView};
 use super::question::Question;
-use crate::auth::{AuthenticatorKey, Chain, Moment, Timestamp, UserIdType, UserKey, UserName, UserOwner};
-use crate::store::{Revocation, RevocationCause, Revoked, Store, Version1Change};
 
 /// How long the name of a deleted user is denied, unless it was disabled first. The user can have moved to another authenticator.
 const DENIED_FOR: Duration = Duration::from_secs(24 * 3600);

@@ -1,7 +1,10 @@
 //! Collects the rules of a client: its own, then those of its names, its groups, its namespace and its chain.
 
+use portcullis_model::auth::{
+    ClientRules, NAMESPACE_ATTRIBUTE, Reason, RuleSetKey, RuleSetKind, UserRecord, groups_in,
+};
+
 use super::client::{AllowedLogin, Client, Source, StoreView};
-use crate::auth::{ClientRules, NAMESPACE_ATTRIBUTE, Reason, RuleSetKey, RuleSetKind, UserRecord, groups_in};
 
 /// `user` is the result of [`Client::user`]. The result does not say whether the client is cut off.
 pub(super) fn rules_of(client: &Client, user: Option<UserRecord>, view: StoreView<'_>) -> ClientRules {

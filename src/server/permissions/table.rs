@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use portcullis_model::auth::{CacheTag, LoginEntry, LoginEntryKey, LoginPage, Timestamp};
 use sha2::{Digest as _, Sha256};
-
-use crate::auth::{CacheTag, LoginEntry, LoginEntryKey, LoginPage, Timestamp};
 
 /// The memory of all entries together. Beyond it, the entries that were written or extended first are forgotten.
 const MAX_TABLE_BYTES: usize = 512 << 20;

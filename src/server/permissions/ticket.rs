@@ -2,14 +2,14 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use portcullis_model::auth::encoding::{decode_frame, encode_frame};
+use portcullis_model::auth::{CacheTag, ClientNames, Reason, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::client::{Client, LoginTime};
 use super::key::{LoginKey, Purpose};
 use super::remembered;
 use super::table::{LoginTable, digest};
-use crate::auth::encoding::{decode_frame, encode_frame};
-use crate::auth::{CacheTag, ClientNames, Reason, Timestamp};
 
 /// Names the format. No id of an authenticator has a slash, so the two cannot be confused in a session of Mosquitto.
 const PREFIX: &str = "t1/";

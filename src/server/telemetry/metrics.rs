@@ -11,16 +11,16 @@ use axum::http::StatusCode;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::IntoResponse;
 use axum::routing::get;
+use portcullis_backends::{GuessLimiter, Reconciler};
+use portcullis_cluster::net::Connections;
+use portcullis_cluster::{Cluster, NodeReport};
+use portcullis_model::auth::{AuthenticatorReport, Clock, LoginMetrics, ProviderStatus, Reason};
+use portcullis_model::tasks;
+use portcullis_store::Store;
 use rustix::time::{ClockId, clock_gettime};
 
 use super::exposition::{Exposition, Labels};
 use super::logging::dropped_lines;
-use crate::auth::{AuthenticatorReport, Clock, LoginMetrics, ProviderStatus, Reason};
-use crate::backends::{GuessLimiter, Reconciler};
-use crate::cluster::{Cluster, NodeReport};
-use crate::net::Connections;
-use crate::store::Store;
-use crate::tasks;
 
 /// Name with labels, type and help text of each metric.
 pub const DESCRIPTIONS: &str = "\

@@ -17,13 +17,13 @@ use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{
     BatchConfigBuilder, BatchSpanProcessor, Sampler, SdkTracer, SdkTracerProvider, SpanData, SpanExporter,
 };
+use portcullis_cluster::net::{deepest_cause, trusting_client};
+use portcullis_model::auth::{LoginStep, Reason, StepVerdict};
+use portcullis_model::text::read_text_file;
 use tonic::metadata::{Ascii, MetadataKey, MetadataMap, MetadataValue};
 use tonic::transport::{Channel, Endpoint};
 
 use super::settings::{SettingsError, TraceSettings};
-use crate::auth::{LoginStep, Reason, StepVerdict};
-use crate::net::{deepest_cause, trusting_client};
-use crate::text::read_text_file;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(30);

@@ -5,14 +5,13 @@ use serde::{Deserialize, Serialize};
 use super::{ApplyResult, Definition, Secrets, operators, sessions};
 use crate::error::StoreError;
 use crate::history::{ChangeSummary, named, role_detail};
-use crate::key;
 use crate::operators::{
     AccountChange, AccountRecord, NewAccount, NewSession, OperatorRecord, Role, SecretHash, SetupTokenRecord,
     account_name_error,
 };
 use crate::reply::{Refusal, Reply};
 use crate::transaction::{ApplyError, Transaction};
-use crate::validity;
+use crate::{key, validity};
 
 /// Commands about sessions and admins read all accounts.
 const MAX_ACCOUNTS: usize = 1000;

@@ -4,17 +4,17 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
+use portcullis_model::auth::{AuthenticatorKey, AuthenticatorRecord, OnFailure, UserOwner};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, check_name};
-use crate::auth::{AuthenticatorKey, AuthenticatorRecord, OnFailure, UserOwner};
 use crate::error::StoreError;
 use crate::history::{ChangeSummary, VersionedObject};
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply, shortened};
-use crate::revocations::{self, RevocationCause, Revoked};
+use crate::revocations::{RevocationCause, Revoked};
 use crate::transaction::{ApplyError, Transaction};
-use crate::{key, secrets, validity};
+use crate::{key, revocations, secrets, validity};
 
 /// Ids that a refusal lists. It only counts the rest.
 const MAX_LISTED: usize = 10;
@@ -27,7 +27,7 @@ pub struct AuthenticatorChange {
     /// Empty: no precondition.
     pub precondition: Option<String>,
     pub on_failure: Option<OnFailure>,
-    #[serde(default, with = "crate::auth::encoding::duration")]
+    #[serde(default, with = "portcullis_model::auth::encoding::duration")]
     pub timeout: Option<Duration>,
     pub enabled: Option<bool>,
 }

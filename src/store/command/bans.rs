@@ -1,15 +1,15 @@
 //! Adds and removes bans.
 
+use portcullis_model::auth::{Ban, BanSubject, Timestamp, UserOwner};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, check_name, check_namespace, check_note};
-use crate::auth::{Ban, BanSubject, Timestamp, UserOwner};
 use crate::history::ChangeSummary;
-use crate::key;
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply};
-use crate::revocations::{self, RevocationCause, Revoked};
+use crate::revocations::{RevocationCause, Revoked};
 use crate::transaction::Transaction;
+use crate::{key, revocations};
 
 /// Adds bans with their expiry and reason, or replaces them. A ban that lasts longer stays.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,18 +3,18 @@
 use std::time::Duration;
 
 use ipnet::IpNet;
+use portcullis_model::auth::{ClusterKey, ClusterSettings, GuessLimitChange, NoAuthenticator, SealingKey, SharedKeys};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets};
-use crate::auth::{ClusterKey, ClusterSettings, GuessLimitChange, NoAuthenticator, SealingKey, SharedKeys};
 use crate::cipher::WrappedKeys;
 use crate::error::StoreError;
 use crate::history::{ChangeSummary, VersionedObject};
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply};
 use crate::transaction::Transaction;
-use crate::validity::{self, TICKETS_VERSION};
-use crate::{key, value};
+use crate::validity::TICKETS_VERSION;
+use crate::{key, validity, value};
 
 /// The newest key encrypts. The older ones decrypt exchanges that began before a rotation.
 const SEALING_KEYS: usize = 3;
@@ -24,22 +24,22 @@ const SEALING_KEYS: usize = 3;
 pub struct SettingsChange {
     pub no_authenticator: Option<NoAuthenticator>,
     pub detailed_reasons: Option<bool>,
-    #[serde(default, with = "crate::auth::encoding::duration")]
+    #[serde(default, with = "portcullis_model::auth::encoding::duration")]
     pub max_staleness: Option<Duration>,
-    #[serde(default, with = "crate::auth::encoding::duration")]
+    #[serde(default, with = "portcullis_model::auth::encoding::duration")]
     pub session_idle: Option<Duration>,
-    #[serde(default, with = "crate::auth::encoding::duration")]
+    #[serde(default, with = "portcullis_model::auth::encoding::duration")]
     pub session_lifetime: Option<Duration>,
     #[serde(
         default,
-        skip_serializing_if = "crate::auth::is_unset",
-        with = "crate::auth::Since::<2>"
+        skip_serializing_if = "portcullis_model::auth::is_unset",
+        with = "portcullis_model::auth::Since::<2>"
     )]
     pub guess_limit: GuessLimitChange,
     #[serde(
         default,
-        skip_serializing_if = "crate::auth::is_unset",
-        with = "crate::auth::Since::<3>"
+        skip_serializing_if = "portcullis_model::auth::is_unset",
+        with = "portcullis_model::auth::Since::<3>"
     )]
     pub exempt_networks: Option<Vec<IpNet>>,
 }

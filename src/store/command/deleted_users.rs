@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
+use portcullis_model::auth::{Moment, Timestamp, UserKey, UserRecord};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, users};
-use crate::auth::{Moment, Timestamp, UserKey, UserRecord};
 use crate::error::StoreError;
 use crate::history::ChangeSummary;
+use crate::key::DELETED_USERS;
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply};
 use crate::transaction::Transaction;
-use crate::value;
-use crate::{key, key::DELETED_USERS};
+use crate::{key, value};
 
 const KEPT_FOR: Duration = Duration::from_secs(30 * 60);
 /// Beyond this the oldest is dropped: first among those of one operator, then among all.

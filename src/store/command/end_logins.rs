@@ -1,15 +1,15 @@
 //! Ends the logins of connected clients whose users and credentials stay as they are.
 
+use portcullis_model::auth::{AuthenticatorKey, UserOwner};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets};
-use crate::auth::{AuthenticatorKey, UserOwner};
 use crate::history::ChangeSummary;
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply};
-use crate::revocations::{self, RevocationCause, Revoked};
+use crate::revocations::{RevocationCause, Revoked};
 use crate::transaction::Transaction;
-use crate::{key, validity};
+use crate::{key, revocations, validity};
 
 /// Cuts off the clients that an authenticator has admitted by a token, a backend or a certificate without a user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,13 +3,11 @@
 use std::borrow::Cow;
 use std::ops::AddAssign;
 
+use portcullis_model::auth::{NewUser, Since, UserOwner, UserRecord, is_unset};
 use serde::{Deserialize, Serialize};
 
-use super::check_namespace;
 use super::users::{check_authenticator, digest, record};
-use super::{ApplyResult, Definition, Secrets, check_name};
-use crate::auth::{NewUser, UserOwner, UserRecord};
-use crate::auth::{Since, is_unset};
+use super::{ApplyResult, Definition, Secrets, check_name, check_namespace};
 use crate::error::StoreError;
 use crate::history::ChangeSummary;
 use crate::merge::{MERGE_VERSION, StatedFields};
@@ -17,10 +15,10 @@ use crate::operators::Role;
 use crate::reply::{Refusal, Reply};
 use crate::requests::{RememberedRequest, import_of};
 use crate::restrictions::LiftedRestrictions;
-use crate::revocations::{self, RevocationCause, Revoked};
+use crate::revocations::{RevocationCause, Revoked};
 use crate::secrets::SecretField;
 use crate::transaction::{ApplyError, Transaction};
-use crate::{key, validity};
+use crate::{key, revocations, validity};
 
 /// Bootstrap files that are remembered for an authenticator.
 const MAX_SOURCES: usize = 16;

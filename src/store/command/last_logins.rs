@@ -1,15 +1,14 @@
 //! Records the last logins of users, without a new revision and without a record of the change.
 
+use portcullis_model::auth::{LastLogin, OldPassword, UserOwner, UserRecord};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets};
-use crate::auth::{LastLogin, OldPassword, UserOwner, UserRecord};
 use crate::history::ChangeSummary;
-use crate::key;
 use crate::operators::Role;
 use crate::reply::Reply;
 use crate::transaction::Transaction;
-use crate::value;
+use crate::{key, value};
 
 /// A user ID, the revision of that user at the login, and the login.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,9 +1,9 @@
 //! Records that `apply` has found objects equal to its files, so that their last change is no conflict later.
 
+use portcullis_model::auth::RuleSetKey;
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets};
-use crate::auth::RuleSetKey;
 use crate::history::{ChangeSummary, VersionedObject};
 use crate::transaction::Transaction;
 use crate::{Reply, Role, key};

@@ -1,16 +1,15 @@
 //! Deletes a namespace with all that belongs to it, so that nothing comes back with a later one of the same name.
 
+use portcullis_model::auth::{AuthenticatorRecord, UserOwner};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, check_name, check_namespace, deleted_users, rule_sets, sessions, users};
-use crate::auth::{AuthenticatorRecord, UserOwner};
 use crate::history::ChangeSummary;
-use crate::operators::Role;
-use crate::operators::{AccountRecord, OperatorRecord};
+use crate::operators::{AccountRecord, OperatorRecord, Role};
 use crate::reply::{Refusal, Reply};
-use crate::revocations::{self, RevocationCause, Revoked};
+use crate::revocations::{RevocationCause, Revoked};
 use crate::transaction::Transaction;
-use crate::{key, validity};
+use crate::{key, revocations, validity};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteNamespace(pub String);

@@ -1,17 +1,16 @@
 //! Creates, rotates and deletes API keys. The last admin stays, because only an admin can create another.
 
+use portcullis_model::auth::{KeyScope, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::rules::check_chain;
 use super::{ApplyResult, Definition, Secrets, check_name};
-use crate::auth::{KeyScope, Timestamp};
 use crate::error::StoreError;
 use crate::history::{ChangeSummary, role_detail};
-use crate::key;
 use crate::operators::{AccountRecord, OperatorRecord, Role, SecretHash};
 use crate::reply::{Refusal, Reply};
 use crate::transaction::Transaction;
-use crate::validity;
+use crate::{key, validity};
 
 /// Creates an API key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

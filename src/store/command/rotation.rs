@@ -1,18 +1,17 @@
 //! Gives users a new password, and keeps an old one valid for a while.
 
+use portcullis_model::auth::{Moment, OldPassword, PasswordRecord, Timestamp, UserKey, UserRecord};
 use serde::{Deserialize, Serialize};
-
-use crate::history::ChangeSummary;
 
 use super::users::{stored, to_key};
 use super::{ApplyResult, Definition, Secrets};
-use crate::auth::{Moment, OldPassword, PasswordRecord, Timestamp, UserKey, UserRecord};
 use crate::error::StoreError;
+use crate::history::ChangeSummary;
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply};
-use crate::revocations::{self, RevocationCause, Revoked};
+use crate::revocations::{RevocationCause, Revoked};
 use crate::transaction::Transaction;
-use crate::validity;
+use crate::{revocations, validity};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rotation {

@@ -1,16 +1,15 @@
 //! Changes the rules of groups, names and namespaces.
 
+use portcullis_model::auth::{AclRule, RuleSet, RuleSetKind, UserOwner};
 use serde::{Deserialize, Serialize};
 
 use super::rules::check_chain;
 use super::{ApplyResult, Definition, Secrets, check_namespace, check_note};
-use crate::auth::{AclRule, RuleSet, RuleSetKind, UserOwner};
 use crate::history::ChangeSummary;
-use crate::key;
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply};
 use crate::transaction::{ApplyError, Transaction};
-use crate::validity;
+use crate::{key, validity};
 
 /// Replaces the rules of all sets or of none. A set without rules is deleted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

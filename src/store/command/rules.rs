@@ -1,9 +1,9 @@
 //! Changes the permission rules of a chain.
 
+use portcullis_model::auth::{AclRule, ChainRules, GLOBAL_CHAIN, Since, is_unset};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets};
-use crate::auth::{AclRule, ChainRules, GLOBAL_CHAIN, Since, is_unset};
 use crate::error::StoreError;
 use crate::history::{ChangeSummary, VersionedObject};
 use crate::key;

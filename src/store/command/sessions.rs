@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use portcullis_model::auth::ClusterSettings;
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, check_note};
-use crate::auth::ClusterSettings;
 use crate::error::StoreError;
 use crate::history::ChangeSummary;
 use crate::key;

@@ -2,18 +2,19 @@
 
 use std::collections::BTreeSet;
 
+use portcullis_model::auth::{
+    Moment, NewUser, OldPassword, PasswordRecord, UserChange, UserKey, UserOwner, UserRecord,
+};
 use serde::{Deserialize, Serialize};
 
-use super::check_namespace;
-use super::{ApplyResult, Definition, Secrets, check_name, deleted_users};
-use crate::auth::{Moment, NewUser, OldPassword, PasswordRecord, UserChange, UserKey, UserOwner, UserRecord};
+use super::{ApplyResult, Definition, Secrets, check_name, check_namespace, deleted_users};
 use crate::error::StoreError;
 use crate::history::{ChangeSummary, named};
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply, shortened};
-use crate::revocations::{self, MAX_NAMED_USERS, RevocationCause, Revoked};
+use crate::revocations::{MAX_NAMED_USERS, RevocationCause, Revoked};
 use crate::transaction::{ApplyError, Transaction};
-use crate::{key, validity, value};
+use crate::{key, revocations, validity, value};
 
 /// A stronger hash of the same password.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use portcullis_model::auth::{ClusterKey, Timestamp};
 
 use super::{log, snapshot};
-use crate::auth::{ClusterKey, Timestamp};
 use crate::cipher::{ClusterKeys, OpenKeys, WrappedKeys};
 use crate::error::StoreError;
 use crate::handle::{Settings, Store};

@@ -3,19 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use portcullis_model::auth::{
+    AuthenticatorKey, AuthenticatorRecord, NoAuthenticator, OnFailure, PasswordRecord, Timestamp, UserKey, UserOwner,
+};
 use serde::{Deserialize, Serialize};
 
 use super::records::OldUser;
-use crate::auth::{
-    AuthenticatorKey, AuthenticatorRecord, NoAuthenticator, OnFailure, PasswordRecord, Timestamp, UserKey, UserOwner,
-};
 use crate::command::{
-    self, AuthenticatorChange, Command, NewUser, OnConflict, PasswordUpgrade, Position, SettingsChange, UserChange,
+    AuthenticatorChange, Command, NewUser, OnConflict, PasswordUpgrade, Position, SettingsChange, UserChange,
 };
 use crate::entry::{CommittedEntry, Envelope, Payload, WriteOptions};
 use crate::error::StoreError;
 use crate::operators::{AccountChange, NewAccount, NewSession, OperatorRecord, Role, SecretHash, SetupTokenRecord};
-use crate::value;
+use crate::{command, value};
 
 /// The layout of openraft 0.10.0-alpha.37.
 #[derive(Serialize, Deserialize)]

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use portcullis_model::auth::{ClusterSettings, NoAuthenticator, PasswordRecord, Timestamp};
 use serde::Deserialize;
 
-use crate::auth::{ClusterSettings, NoAuthenticator, PasswordRecord, Timestamp};
 use crate::command::NewUser;
 use crate::error::StoreError;
 use crate::operators::{OperatorRecord, Role, SecretHash};

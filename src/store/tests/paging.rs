@@ -203,7 +203,7 @@ fn a_list_contains_all_users_that_exist_while_it_is_read() {
 
 #[test]
 fn superusers_disabled_and_expired_users_are_found_after_very_many_others() {
-    use crate::auth::{Reason, Timestamp};
+    use portcullis_model::auth::{Reason, Timestamp};
 
     let (dir, store) = filled();
     import_all(&store, &(0..21_000).map(|n| format!("m-{n:05}")).collect::<Vec<_>>());

@@ -6,9 +6,9 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use portcullis::auth::{NewUser, PasswordRecord, Timestamp};
-use portcullis::hash::Algorithm;
-use portcullis::store::Settings;
+use portcullis_hash::Algorithm;
+use portcullis_model::auth::{NewUser, PasswordRecord, Timestamp};
+use portcullis_store::Settings;
 use serde_json::json;
 
 /// Rows in one sled batch.

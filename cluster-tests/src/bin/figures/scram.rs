@@ -9,10 +9,10 @@ use base64::engine::general_purpose::STANDARD;
 use cluster_tests::calls::{authenticate, create_authenticator};
 use cluster_tests::{Cluster, Options, wait_for};
 use hmac::{Hmac, KeyInit, Mac};
-use portcullis::hash::ScramHash;
 use portcullis::wire::Client;
 use portcullis::wire::pb::v1;
 use portcullis::wire::pb::v1::authenticator_status::Status;
+use portcullis_hash::ScramHash;
 use serde_json::json;
 use sha2::{Digest as _, Sha256, Sha512};
 

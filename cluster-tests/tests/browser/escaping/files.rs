@@ -6,8 +6,8 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 use cluster_tests::browser::BrowserTest;
 use cluster_tests::wait_for_page;
-use portcullis::text::printable;
 use portcullis::wire::pb::v1::Role;
+use portcullis_model::text::printable;
 use serde_json::json;
 
 use super::{NAMES, sign_in_without_content_policy, texts, wait_for_exact_text, wait_for_text_in};

@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::process::Stdio;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use cluster_tests::calls::{delete_authenticator, set_algorithm, transfer_leadership};
@@ -11,6 +11,7 @@ use cluster_tests::mqtt::{Connect, MqttClient};
 use cluster_tests::servers::Mosquitto;
 use cluster_tests::token_fixtures::hs256_token;
 use cluster_tests::{Options, isolated_command, node_binary, wait_for};
+use portcullis_model::auth::{Clock as _, SystemClock, Timestamp};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Child;
@@ -18,8 +19,6 @@ use tokio::process::Child;
 use super::fleets::plugin_lines;
 use super::setup::AdapterTest;
 use crate::shell::Shell;
-use portcullis::auth::{Clock as _, SystemClock, Timestamp};
-use std::time::Duration;
 
 /// Cuts off a client in each way, while another one stays connected. Prints how long each took after its command.
 pub(super) async fn check_disconnects(test: &AdapterTest, broker: SocketAddr, knows_subjects: bool) -> Result<()> {

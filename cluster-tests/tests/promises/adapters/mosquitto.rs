@@ -9,8 +9,8 @@ use cluster_tests::calls::{create_scram_with_user, create_user, ensure_account, 
 use cluster_tests::servers::{Mosquitto, ServerProcess};
 use cluster_tests::token_fixtures::hs256_token;
 use cluster_tests::wait_for;
-use portcullis::auth::{Clock as _, SystemClock};
 use portcullis::wire::pb::v1::{Role, UpdateRulesRequest};
+use portcullis_model::auth::{Clock as _, SystemClock};
 use serde_json::json;
 use tokio::process::Command;
 

@@ -9,11 +9,11 @@ use cluster_tests::other_version::{peer_node, peers_as};
 use cluster_tests::power_cut::SimulatedDisk;
 use cluster_tests::{Cluster, Options, TIMEOUT, calls, proxy, wait_at_most, wait_for};
 use fastrand::Rng;
-use portcullis::journal::{Journal, JournalContents};
-use portcullis::raft::{decode, encode};
 use portcullis::wire::Transport as _;
 use portcullis::wire::pb::v1;
 use portcullis::wire::pb::v1::ListUsersRequest;
+use portcullis_cluster::raft::{decode, encode};
+use portcullis_store::journal::{Journal, JournalContents};
 
 use super::clients::Clients;
 use super::operation::Violation;

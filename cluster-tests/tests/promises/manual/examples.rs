@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use anyhow::{Context as _, Result, ensure};
 use cluster_tests::manual::Page;
 use cluster_tests::{Options, node_binary};
-use portcullis::auth::Reason;
-use portcullis::backends::{check_precondition, kinds};
+use portcullis_backends::{check_precondition, kinds};
+use portcullis_model::auth::Reason;
 use serde_json::Value;
 
 use crate::cli::ask;

@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::{Context as _, Result, ensure};
 use clap::{Arg, Command};
 use cluster_tests::manual::in_repository;
-use portcullis::telemetry::METRICS;
+use portcullis_server::telemetry::METRICS;
 
 /// People write the part of a page before this line.
 const MARK: &str = "<!-- The rest of this page is generated. src/README.md says how to renew it. -->\n";

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use portcullis::auth::default_id;
-use portcullis::backends::kinds;
+use portcullis_backends::kinds;
+use portcullis_model::auth::default_id;
 use serde_json::{Value, json};
 
 use super::references::{code_list, head, row};

@@ -1,9 +1,9 @@
 //! Users that are tied to a client ID.
 
+use portcullis_model::auth::{Credentials, Provider as _, Reason, UserRecord, Verdict};
 use serde_json::json;
 
 use super::{credentials, open, user};
-use crate::auth::{Credentials, Provider as _, Reason, UserRecord, Verdict};
 
 #[tokio::test]
 async fn a_tied_user_needs_its_password_and_then_exactly_its_client_id() {

@@ -2,11 +2,13 @@
 
 use std::path::Path;
 
+use portcullis_model::auth::{Reason, Timestamp, Verdict};
+use portcullis_model::fields;
+
 use super::pki::Pki;
-use crate::auth::{Reason, Timestamp, Verdict};
 use crate::certificate::CertificateSettings;
 use crate::certificate::x509::SentCertificates;
-use crate::{ParsedSettings, fields, testing};
+use crate::{ParsedSettings, testing};
 
 #[test]
 fn a_list_admits_only_the_certificates_in_its_scope() {

@@ -1,7 +1,8 @@
 //! Which name a certificate gives to its client.
 
+use portcullis_model::auth::Credentials;
+
 use super::pki::Pki;
-use crate::auth::Credentials;
 use crate::{ParsedSettings, fill_certificate_names};
 
 #[test]

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use portcullis_model::auth::{Credentials, Provider, TestClock, Verdict};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::auth::{Credentials, Provider, TestClock, Verdict};
 use crate::{catalog, testing};
 
 /// The clock of the tests starts on 1 January 2031. Certificates are valid from 2030 to 2040, and lists until February 2031.

@@ -1,7 +1,8 @@
 //! Tests the limits for size, depth and work.
 
+use portcullis_model::auth::Credentials;
+
 use super::{ada, assert_refused, compile};
-use crate::auth::Credentials;
 use crate::expression::call::{Budget, MAX_WORK};
 
 #[test]

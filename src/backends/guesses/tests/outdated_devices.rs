@@ -1,7 +1,8 @@
 //! Devices that retry an old password, and the healthy ones beside them.
 
+use portcullis_model::auth::Clock as _;
+
 use super::*;
-use crate::auth::Clock as _;
 
 const SITE: &str = "10.0.0.7";
 

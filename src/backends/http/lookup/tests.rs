@@ -11,13 +11,15 @@ mod tokens;
 use std::sync::Arc;
 use std::time::Duration;
 
+use portcullis_model::auth::{
+    Credentials, Health, Provider, ProviderError, ProviderStatus, Secret, TestClock, Verdict,
+};
+use portcullis_model::fields::{read, to_json};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::time::Instant;
 
-use crate::auth::{Credentials, Health, Provider, ProviderError, ProviderStatus, Secret, TestClock, Verdict};
 use crate::backend::BackendSettings as _;
-use crate::fields::{read, to_json};
 use crate::http::HttpBackendSettings;
 use crate::testing::auth_server::{AuthServer, Reply, Request};
 use crate::testing::{context, key, says};

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use portcullis_model::auth::Timestamp;
+
 use super::*;
-use crate::auth::Timestamp;
 
 const MISMATCH: &str = "deny TOKEN_CLAIM_MISMATCH";
 

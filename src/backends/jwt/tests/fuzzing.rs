@@ -2,12 +2,12 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use portcullis_model::auth::{Credentials, Timestamp};
+use portcullis_model::fields;
 use serde_json::json;
 
 use super::settings::JwtSettings;
 use super::token::SignedToken;
-use crate::auth::{Credentials, Timestamp};
-use crate::fields;
 
 /// Whether the claims are accepted. `None` if the token is malformed.
 pub fn check_token(text: &[u8]) -> Option<bool> {

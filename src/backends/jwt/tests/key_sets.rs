@@ -6,6 +6,7 @@ mod rotation;
 use std::os::unix::fs::PermissionsExt as _;
 use std::time::Duration;
 
+use portcullis_model::auth::{Health, ProviderStatus};
 use tempfile::TempDir;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
@@ -13,7 +14,6 @@ use tokio::time::{Instant, timeout};
 use super::jwks_server::{JwksResponse, JwksServer};
 use super::other_libraries::{LibraryTokens, library_tokens};
 use super::*;
-use crate::auth::{Health, ProviderStatus};
 use crate::testing::auth_server::{AuthServer, Reply};
 use crate::testing::in_words;
 

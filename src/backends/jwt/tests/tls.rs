@@ -1,10 +1,11 @@
 //! Issuers behind TLS: whom a node takes its keys from, and as whom it asks for them.
 
+use portcullis_model::auth::ProviderStatus;
+
 use super::jwks_server::{JwksResponse, JwksServer};
 use super::key_sets::health_when;
 use super::other_libraries::library_tokens;
 use super::*;
-use crate::auth::ProviderStatus;
 use crate::testing::authority::{Authority, CertifiedKey};
 
 fn set() -> JwksResponse {

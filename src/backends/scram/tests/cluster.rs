@@ -3,16 +3,16 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
 
-use serde_json::{Value, json};
-
-use crate::Context;
-use crate::auth::{
+use portcullis_hash::{Algorithm, Hasher, Settings};
+use portcullis_model::auth::{
     AuthenticatorKey, Clock, ClusterKey, KeyRing, PasswordRecord, Provider, Rehasher, SealingKey, Secret, SharedKeys,
     TestClock, Timestamp, UserDirectory, UserKey, UserRecord,
 };
+use portcullis_model::fields::read;
+use serde_json::{Value, json};
+
+use crate::Context;
 use crate::backend::BackendSettings as _;
-use crate::fields::read;
-use crate::hash::{Algorithm, Hasher, Settings};
 use crate::scram::ScramDatabaseSettings;
 
 /// Users of the authenticator `scram` in `global`, and the keys of the cluster.
@@ -44,7 +44,7 @@ impl Clock for InMemoryCluster {
         self.clock.now()
     }
 
-    fn instant(&self) -> crate::auth::Instant {
+    fn instant(&self) -> portcullis_model::auth::Instant {
         self.clock.instant()
     }
 }

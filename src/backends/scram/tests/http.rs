@@ -1,11 +1,11 @@
 //! Keys that a server knows.
 
+use portcullis_model::fields::read;
 use serde_json::Value;
 
 use super::cluster::InMemoryCluster;
 use super::*;
 use crate::backend::BackendSettings as _;
-use crate::fields::read;
 use crate::scram::ScramHttpSettings;
 use crate::testing;
 use crate::testing::auth_server::{AuthServer, Reply, Request};

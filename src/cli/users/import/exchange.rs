@@ -3,17 +3,16 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use portcullis_client::pb::v1::import_users_header::OnConflict;
+use portcullis_client::pb::v1::import_users_request::Part;
+use portcullis_client::pb::v1::{ImportUsersHeader, ImportUsersProgress, ImportUsersRequest};
+use portcullis_client::{Client, ClientError};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
-
-use crate::wire::pb::v1::import_users_header::OnConflict;
-use crate::wire::pb::v1::import_users_request::Part;
-use crate::wire::pb::v1::{ImportUsersHeader, ImportUsersProgress, ImportUsersRequest};
-use crate::wire::{Client, ClientError};
 
 const CHUNK_BYTES: usize = 64 * 1024;
 /// Chunks read ahead of the network.

@@ -7,10 +7,9 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use anyhow::{Context as _, bail, ensure};
+use portcullis_server::admin::RowEstimate;
 use tokio::fs::File;
 use tokio::io::{AsyncReadExt as _, AsyncSeekExt as _};
-
-use crate::admin::RowEstimate;
 
 const BUFFER_BYTES: usize = 1 << 20;
 

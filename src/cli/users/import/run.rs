@@ -1,7 +1,8 @@
 //! The options of an import, and its attempts.
 
 use std::ffi::OsStr;
-use std::io::{self, IsTerminal as _};
+use std::io;
+use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -11,6 +12,9 @@ use clap::builder::{PossibleValue, TypedValueParser};
 use clap::parser::ValueSource;
 use clap::{Arg, Args, Command};
 use indicatif::{HumanDuration, ProgressBar, ProgressStyle};
+use portcullis_client::Client;
+use portcullis_client::pb::v1::import_users_header::{Format, OnConflict, PasswordType};
+use portcullis_client::pb::v1::{ImportUsersHeader, ImportUsersProgress};
 use serde_json::json;
 use tokio::time::Instant;
 use tonic::{Code, Status};
@@ -23,10 +27,6 @@ use crate::cli::confirmation::Confirmation;
 use crate::cli::error::describe;
 use crate::cli::options::{DatabaseOptions, GlobalOptions, described, duration, one_of};
 use crate::cli::output::{OutputFormat, note, warn};
-use crate::wire::Client;
-use crate::wire::pb::v1::ImportUsersHeader;
-use crate::wire::pb::v1::ImportUsersProgress;
-use crate::wire::pb::v1::import_users_header::{Format, OnConflict, PasswordType};
 
 /// Hashing a million plain passwords takes hours.
 const TIMEOUT: Duration = Duration::from_secs(6 * 3600);

@@ -5,12 +5,12 @@ use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 
 use anyhow::Context as _;
+use portcullis_client::pb::v1::{BadRow, ImportUsersHeader, ImportUsersProgress, PreviewRow};
+use portcullis_model::text::printable;
+use portcullis_server::admin::as_spreadsheet_text;
 
-use crate::admin::as_spreadsheet_text;
 use crate::cli::options::GlobalOptions;
 use crate::cli::output::{Column, OutputFormat, fields, list, note, warn, yes_no};
-use crate::text::printable;
-use crate::wire::pb::v1::{BadRow, ImportUsersHeader, ImportUsersProgress, PreviewRow};
 
 /// Bad rows that are printed. The file of `--rejects` has all of them.
 const PRINTED_BAD_ROWS: usize = 1000;

@@ -11,6 +11,7 @@ use axum::Router;
 use axum::http::StatusCode;
 use axum::middleware::from_fn_with_state;
 use futures_util::future::BoxFuture;
+use portcullis_model::tasks::supervise;
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use tokio::net::{TcpListener, TcpStream};
@@ -27,7 +28,6 @@ use crate::net::connections::{Activity, ConnectionLimits, Connections};
 use crate::net::peer_tls::PeerTls;
 use crate::net::reload::keep_reloading;
 use crate::net::tls::{TlsError, TlsSettings};
-use crate::tasks::supervise;
 
 /// Pause after the system refused to accept a connection.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);

@@ -2,14 +2,14 @@
 
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
+use portcullis_store::journal::Journal;
+use portcullis_store::{Store, journal};
 use tempfile::TempDir;
 
-use crate::journal::{self, Journal};
 use crate::raft::log_store::LogStore;
 use crate::raft::snapshots::Snapshots;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::TypeConfig;
-use crate::store::{self, Store};
 
 struct Builder;
 
@@ -18,7 +18,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for Builder {
         let dir = TempDir::new().unwrap();
         let journal = Journal::open(&dir.path().join("journal"), 1, &journal::Settings::default()).unwrap();
         let incarnation = journal.identity().incarnation;
-        let settings = store::Settings::default();
+        let settings = portcullis_store::Settings::default();
         let (store, _) = Store::open(&dir.path().join("store"), incarnation, None, &settings).unwrap();
         let snapshots = Snapshots::open(dir.path().join("snapshots")).unwrap();
         let log = LogStore::new(journal.clone());

@@ -10,16 +10,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use portcullis_client::pb::v1::NodeRole;
+use portcullis_store::disk::Disk;
+use portcullis_store::journal::Journal;
+use portcullis_store::{Envelope, Store, WriteOptions, journal};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 
-use crate::disk::Disk;
-use crate::journal::{self, Journal};
 use crate::raft::network::InstallSnapshotRequest;
 use crate::raft::types::{Vote, encode};
 use crate::raft::{Handle, Member, ProposeError, Settings, snapshots};
-use crate::store::{self, Envelope, Store, WriteOptions};
-use crate::wire::pb::v1::NodeRole;
 use crate::wire::{PeerError, PeerNode, Transport};
 
 /// How long a test waits for what must happen.
@@ -30,7 +30,7 @@ pub(super) fn envelope(id: u64) -> Bytes {
     let envelope = Envelope {
         at: Default::default(),
         options: WriteOptions::system(),
-        command: store::command::RetireNode { id, incarnation: 1 }.into(),
+        command: portcullis_store::command::RetireNode { id, incarnation: 1 }.into(),
         required_role: None,
     };
     encode(&envelope).unwrap()
@@ -118,7 +118,7 @@ impl TestCluster {
         let incarnation = journal.identity().incarnation;
         let snapshots = dir.join("snapshots");
         let newest = Handle::newest_snapshot(&snapshots);
-        let settings = store::Settings::default();
+        let settings = portcullis_store::Settings::default();
         let (store, _) = Store::open(&dir.join("store"), incarnation, newest.as_deref(), &settings).unwrap();
         let disk = Disk::open(&dir, self.min_free);
         let transport = TestTransport {

@@ -1,6 +1,6 @@
 //! Reads a denial both as a topic and as a subject of NATS, so that it holds in whichever notation it was meant.
 
-use crate::auth::{AclRule, ClientNames, ClientRules};
+use portcullis_model::auth::{AclRule, ClientNames, ClientRules};
 
 /// The topic filters that this rule denies. A dot in the value of a placeholder can be a part of a level, or separate two levels.
 pub(super) fn denied_filters(rule: &AclRule, rules: &ClientRules, names: ClientNames<'_>) -> Vec<String> {

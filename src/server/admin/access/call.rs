@@ -1,13 +1,13 @@
 //! The call that an operation takes as proof that its caller was checked.
 
+use portcullis_model::auth::{KeyScope, namespace_error};
+use portcullis_store::{Role, SecretHash};
+
 use super::policy::{AccessError, Operation, Policy};
 use super::target::Target;
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, Caller, WriteOptions};
 use crate::audit;
-use crate::auth::KeyScope;
-use crate::auth::namespace_error;
-use crate::store::{Role, SecretHash};
 
 /// A call of the operation `O` that the table allows. Only [`Admin::call`] creates one for an operator.
 ///

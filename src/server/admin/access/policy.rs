@@ -1,10 +1,11 @@
 //! The rules of one operation, as far as they do not depend on the request.
 
+use portcullis_model::auth::{Adapter, KeyScope};
+use portcullis_store::Role;
+
 use super::target::{Reach, Target};
 use crate::admin::handle::Caller;
 use crate::audit::AuditClass;
-use crate::auth::{Adapter, KeyScope};
-use crate::store::Role;
 
 /// A line of the table in `table.rs`.
 pub trait Operation {

@@ -1,11 +1,12 @@
 //! The table of all operations: who may call each one, what it touches, and how it is recorded.
 
+use portcullis_model::auth::{AuthenticatorKey, UserOwner};
+use portcullis_store::Role::{Admin, Editor, Viewer};
+
 use super::policy::Roles::{AtLeast, Logins, Public, UnlimitedAdmin};
 use super::policy::{Operation, Policy};
 use super::target::{ChainName, Listener, Target, WholeCluster};
 use crate::audit::AuditClass::{Change, Read, Sensitive, Unrecorded};
-use crate::auth::{AuthenticatorKey, UserOwner};
-use crate::store::Role::{Admin, Editor, Viewer};
 
 /// A line is `Operation [its gRPC methods] on Target: roles, audit class;`.
 macro_rules! operations {

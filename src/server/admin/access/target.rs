@@ -1,6 +1,6 @@
 //! What operations touch, and whether that is within the scope of an API key.
 
-use crate::auth::{AuthenticatorKey, KeyScope, UserOwner};
+use portcullis_model::auth::{AuthenticatorKey, KeyScope, UserOwner};
 
 /// What an operation touches, as far as that is known without the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,7 +1,10 @@
 //! Chains: which authenticators decide for a listener, and which chains let every client in or deny every client.
 
+use portcullis_model::auth::{
+    AuthenticatorFeed as _, AuthenticatorKey, AuthenticatorRecord, GLOBAL_CHAIN, NoAuthenticator,
+};
+
 use crate::admin::handle::{Admin, WriteOptions};
-use crate::auth::{AuthenticatorFeed as _, AuthenticatorKey, AuthenticatorRecord, GLOBAL_CHAIN, NoAuthenticator};
 
 /// Which authenticators decide about the clients of a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

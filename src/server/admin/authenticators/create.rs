@@ -1,8 +1,13 @@
 //! Creates authenticators.
 
-use std::fmt::{self, Display};
+use std::fmt;
+use std::fmt::Display;
 use std::time::Duration;
 
+use portcullis_backends::ParsedSettings;
+use portcullis_model::auth::{AuthenticatorKey, AuthenticatorRecord, OnFailure, default_id};
+use portcullis_model::fields::Violation;
+use portcullis_store::{Role, command};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -14,11 +19,8 @@ use crate::admin::authenticators::list::AuthenticatorView;
 use crate::admin::authenticators::secrets::check_settings;
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, WriteOptions};
-use crate::audit::{self, AuditClass};
-use crate::auth::{AuthenticatorKey, AuthenticatorRecord, OnFailure, default_id};
-use crate::backends::{self, ParsedSettings};
-use crate::fields::Violation;
-use crate::store::{Role, command};
+use crate::audit;
+use crate::audit::AuditClass;
 
 /// How long an authenticator may take for a login by default.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -68,7 +70,7 @@ impl AuthenticatorDraft {
 
     /// The settings with all defaults; unchanged if they are invalid.
     pub fn settings_with_defaults(&self) -> Map<String, Value> {
-        match backends::check(&self.mechanism, &self.backend, &Value::Object(self.settings.clone())) {
+        match portcullis_backends::check(&self.mechanism, &self.backend, &Value::Object(self.settings.clone())) {
             Ok(Value::Object(settings)) => settings,
             _ => self.settings.clone(),
         }
@@ -239,7 +241,7 @@ pub(crate) fn check_draft(
     };
     check_name("chain", &key.chain, &mut violations);
     check_name("id", &key.id, &mut violations);
-    violations.extend(backends::check_precondition(&precondition).err());
+    violations.extend(portcullis_backends::check_precondition(&precondition).err());
     let timeout = draft.timeout.unwrap_or(DEFAULT_TIMEOUT);
     check_timeout(timeout, &mut violations);
     let (kind, settings) = ((&*mechanism, &*backend), Value::Object(draft.settings));

@@ -1,12 +1,15 @@
 //! Lists authenticators, with their secrets hidden.
 
+use portcullis_backends::ParsedSettings;
+use portcullis_model::auth::{
+    AuthenticatorFeed as _, AuthenticatorKey, AuthenticatorRecord, GLOBAL_CHAIN, TrustedAuthority,
+};
+use portcullis_store::{Outcome, Reply, Role};
+
 use crate::admin::authenticators::chains::chain_or_global;
 use crate::admin::authenticators::secrets::{hide, schema_of};
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, WriteOptions, already_applied};
-use crate::auth::{AuthenticatorFeed as _, AuthenticatorKey, AuthenticatorRecord, GLOBAL_CHAIN, TrustedAuthority};
-use crate::backends::{self, ParsedSettings};
-use crate::store::{Outcome, Reply, Role};
 
 /// An authenticator with its secrets hidden.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,7 +98,8 @@ impl Admin {
         let schema = schema_of(&record.mechanism, &record.backend);
         let settings = hide(&record.settings, schema, role);
         AuthenticatorView {
-            title: backends::kind(&record.mechanism, &record.backend).map_or("Unknown backend", |kind| kind.title),
+            title: portcullis_backends::kind(&record.mechanism, &record.backend)
+                .map_or("Unknown backend", |kind| kind.title),
             keeps_users: parsed.password_algorithm().is_some(),
             is_external: parsed.is_remote(),
             authorities: Vec::new(),

@@ -3,12 +3,11 @@
 //! The schema marks what is hidden. `x-secret`: from everyone. `x-mask`: from viewers, the constants in the whole text (`constants`) or
 //! in the query of a URL (`query`). `x-former-secret` hides nothing, but the dumps of earlier releases have `******` for such a value.
 
+use portcullis_backends::{HIDDEN, ParsedSettings, mask_constants, mask_query};
+use portcullis_model::fields::{KEEPS_SECRETS, Violation};
+use portcullis_model::text::byte_size;
+use portcullis_store::Role;
 use serde_json::{Map, Value};
-
-use crate::backends::{self, HIDDEN, ParsedSettings, mask_constants, mask_query};
-use crate::fields::{KEEPS_SECRETS, Violation};
-use crate::store::Role;
-use crate::text::byte_size;
 
 /// Of the settings as JSON. They are stored encrypted, which adds a third, and the dashboard sends them twice in one form.
 const MAX_SETTINGS_BYTES: usize = 256 << 10;
@@ -29,7 +28,8 @@ impl HiddenPart {
     fn of_value(schema: &Value, value: &Value) -> Option<Self> {
         if is_marked(schema, "x-secret") {
             // `file:NAME` and `env:NAME` refer to a secret and contain none.
-            let is_name = is_marked(schema, "x-nameable") && value.as_str().is_some_and(backends::names_a_secret);
+            let is_name =
+                is_marked(schema, "x-nameable") && value.as_str().is_some_and(portcullis_backends::names_a_secret);
             return (!is_name).then_some(Self::Whole);
         }
         if is_marked(schema, "x-former-secret") {
@@ -62,7 +62,7 @@ impl HiddenPart {
 
 /// The schema of a backend's settings; `None` if there is no such backend.
 pub(crate) fn schema_of(mechanism: &str, backend: &str) -> Option<&'static Value> {
-    backends::kind(mechanism, backend).map(|kind| &kind.schema)
+    portcullis_backends::kind(mechanism, backend).map(|kind| &kind.schema)
 }
 
 /// The settings as an operator of this role may see them. Fields that the schema does not name are left out: they could be secrets of a
@@ -101,7 +101,7 @@ pub(crate) fn check_settings(
         .unwrap_or_default();
     let schema = schema_of(mechanism, backend).unwrap_or(&Value::Null);
     // Stored secrets are still hidden here, so an old placeholder does not block a change of other settings.
-    violations.extend(backends::unfilled_secrets(mechanism, backend, &settings));
+    violations.extend(portcullis_backends::unfilled_secrets(mechanism, backend, &settings));
     let mut restored = Vec::new();
     visit_hidden(schema, "settings", &mut settings, Some(&originals), &mut |hidden| {
         if !hidden.mask.hides(hidden.value) {

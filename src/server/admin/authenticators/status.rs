@@ -2,16 +2,18 @@
 
 use std::time::Duration;
 
+use portcullis_cluster::{NodeStatus, request};
+use portcullis_model::auth::{
+    AuthenticatorKey, BackendUsage, Health, MetricsSnapshot, ProviderStatus, Reason, Timestamp,
+};
+use portcullis_store::{Role, TICKETS_VERSION, command};
+
 use crate::admin::access::{Call, op};
 use crate::admin::audit::audit_authenticator;
 use crate::admin::authenticators::create::AuthenticatorDraft;
 use crate::admin::authenticators::list::AuthenticatorView;
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, NodeResult};
-use crate::auth::{AuthenticatorKey, BackendUsage, Health, MetricsSnapshot, ProviderStatus, Reason, Timestamp};
-use crate::cluster::{NodeStatus, request};
-use crate::store::Role;
-use crate::store::{TICKETS_VERSION, command};
 
 const RESET_TIMEOUT: Duration = Duration::from_secs(1);
 /// A backend can be slow.

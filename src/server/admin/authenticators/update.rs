@@ -2,6 +2,11 @@
 
 use std::time::Duration;
 
+use portcullis_backends::ParsedSettings;
+use portcullis_client::pb::v1::DeleteAuthenticatorResponse;
+use portcullis_model::auth::{AuthenticatorRecord, OnFailure};
+use portcullis_model::fields::Violation;
+use portcullis_store::{AuthenticatorChange, Command, Position, Reply, Role, command};
 use serde_json::{Map, Value};
 
 use crate::admin::access::{Call, op};
@@ -12,11 +17,6 @@ use crate::admin::authenticators::list::{AuthenticatorView, authenticator_key};
 use crate::admin::authenticators::secrets::check_settings;
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::handle::{Admin, WriteOptions, already_applied};
-use crate::auth::{AuthenticatorRecord, OnFailure};
-use crate::backends::{self, ParsedSettings};
-use crate::fields::Violation;
-use crate::store::{AuthenticatorChange, Command, Position, Reply, Role, command};
-use crate::wire::pb::v1::DeleteAuthenticatorResponse;
 
 /// The fields of an authenticator to change. No `Debug`, because the settings may hold secrets.
 #[derive(Clone, Default)]
@@ -235,7 +235,7 @@ fn check_patch(
         (parsed, has_stored_secrets) = (Some(settings), has_stored);
     }
     if let Some(precondition) = &change.precondition {
-        violations.extend(backends::check_precondition(precondition).err());
+        violations.extend(portcullis_backends::check_precondition(precondition).err());
     }
     if let Some(timeout) = change.timeout {
         check_timeout(timeout, &mut violations);
@@ -250,10 +250,10 @@ fn check_patch(
 
 #[cfg(test)]
 mod tests {
+    use portcullis_model::auth::AuthenticatorKey;
     use serde_json::json;
 
     use super::*;
-    use crate::auth::AuthenticatorKey;
 
     fn fields_at_fault(patch: AuthenticatorPatch) -> Vec<String> {
         let before = AuthenticatorRecord {

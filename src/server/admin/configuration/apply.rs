@@ -2,22 +2,20 @@
 
 use std::collections::BTreeSet;
 
+use portcullis_client::pb::v1::planned_change::Action;
+use portcullis_client::pb::v1::{ApplyRequest, ApplyResponse, DeclaredRules, PlannedChange};
+use portcullis_model::auth::{AuthenticatorFeed as _, ClusterSettings, GLOBAL_CHAIN, NoAuthenticator};
+use portcullis_model::fields::{Violation, closest};
+use portcullis_store::command::{DeclaredObject, MatchedObject};
+use portcullis_store::{Role, SettingsChange, VersionContent, VersionedObject, command};
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
 use super::plan::{Plan, Step, object_name};
-use crate::admin::ChainRulesPatch;
 use crate::admin::differences::field_differences;
 use crate::admin::nodes::settings;
-use crate::admin::{Admin, AdminError, AuthenticatorDraft, Call, EffectiveChain, Violation, effective_chain, op};
+use crate::admin::{Admin, AdminError, AuthenticatorDraft, Call, ChainRulesPatch, EffectiveChain, effective_chain, op};
 use crate::audit;
-use crate::auth::{ClusterSettings, GLOBAL_CHAIN, NoAuthenticator};
-use crate::store::command::{DeclaredObject, MatchedObject};
-use crate::store::{Role, SettingsChange, VersionContent, VersionedObject, command};
-use crate::wire::pb::v1::planned_change::Action;
-use crate::wire::pb::v1::{ApplyRequest, ApplyResponse, DeclaredRules, PlannedChange};
-use portcullis_model::auth::AuthenticatorFeed as _;
-use portcullis_model::fields::closest;
 
 /// Each has its settings checked, and that can take milliseconds.
 const MAX_AUTHENTICATORS: usize = 500;

@@ -1,15 +1,16 @@
 //! Plans the authenticators of a chain and their order.
 
+use portcullis_client::pb::v1::planned_change::Action;
+use portcullis_model::auth::{AuthenticatorFeed as _, AuthenticatorRecord};
+use portcullis_model::fields::Violation;
+use portcullis_store::command::{AuthenticatorChange, DeclaredObject};
+use portcullis_store::{Role, VersionContent, VersionedObject, command};
+
 use super::dump::without_defaults;
 use super::plan::{Plan, object_name};
 use crate::admin::authenticators::create::{CheckedDraft, check_draft};
 use crate::admin::differences::{difference, field_differences};
-use crate::admin::{AdminError, AuthenticatorDraft, Violation};
-use crate::auth::AuthenticatorRecord;
-use crate::store::command::{self, AuthenticatorChange, DeclaredObject};
-use crate::store::{Role, VersionContent, VersionedObject};
-use crate::wire::pb::v1::planned_change::Action;
-use portcullis_model::auth::AuthenticatorFeed as _;
+use crate::admin::{AdminError, AuthenticatorDraft};
 
 impl Plan<'_> {
     /// Creates and changes authenticators. Returns their ids.

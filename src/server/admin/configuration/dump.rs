@@ -2,13 +2,11 @@
 
 use std::sync::Arc;
 
+use portcullis_model::auth::{AuthenticatorFeed as _, AuthenticatorRecord, ChainRules, RuleSet, RuleSetKey};
+use portcullis_store::Role;
 use serde_json::Value;
 
 use crate::admin::{Admin, AdminError, AuthenticatorView, Call, SettingsView, op};
-use crate::auth::{AuthenticatorRecord, ChainRules, RuleSet, RuleSetKey};
-use crate::backends;
-use crate::store::Role;
-use portcullis_model::auth::AuthenticatorFeed as _;
 
 pub struct DumpedChain {
     pub name: String,
@@ -80,7 +78,7 @@ impl Admin {
 
 /// Leaves out each setting whose absence gives the same settings.
 pub(super) fn without_defaults(record: &AuthenticatorRecord) -> AuthenticatorRecord {
-    let check = |settings: &Value| backends::check(&record.mechanism, &record.backend, settings).ok();
+    let check = |settings: &Value| portcullis_backends::check(&record.mechanism, &record.backend, settings).ok();
     let mut settings: Value = serde_json::from_str(&record.settings).unwrap_or_default();
     let complete = check(&settings);
     let mut objects = Vec::from_iter(complete.as_ref().map(|_| String::new()));

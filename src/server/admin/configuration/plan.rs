@@ -1,12 +1,14 @@
 //! The changes that lead to a declared state, and their conflicts with changes of others.
 
-use crate::admin::{Admin, AdminError, Call, Violation, op};
-use crate::auth::{AuthenticatorRecord, GLOBAL_CHAIN, Timestamp};
-use crate::store::command::{DeclaredObject, MatchRecord, MatchedObject, RecordMatches};
-use crate::store::{Command, VersionedObject};
-use crate::wire::pb::timestamp;
-use crate::wire::pb::v1::planned_change::Action;
-use crate::wire::pb::v1::{ApplyRequest, Conflict, Difference, PlannedChange};
+use portcullis_client::pb::timestamp;
+use portcullis_client::pb::v1::planned_change::Action;
+use portcullis_client::pb::v1::{ApplyRequest, Conflict, Difference, PlannedChange};
+use portcullis_model::auth::{AuthenticatorRecord, GLOBAL_CHAIN, Timestamp};
+use portcullis_model::fields::Violation;
+use portcullis_store::command::{DeclaredObject, MatchRecord, MatchedObject, RecordMatches};
+use portcullis_store::{Command, VersionedObject};
+
+use crate::admin::{Admin, AdminError, Call, op};
 
 /// A command with the revision that its object must have.
 pub(super) type Step = (Option<u64>, Command);

@@ -1,13 +1,14 @@
 //! Shows and unlocks the addresses that have sent too many wrong passwords.
 
+use portcullis_backends::{LimitedAddress, limited_network};
+use portcullis_client::pb::v1::finding::Severity;
+use portcullis_client::pb::v1::{Finding, UnlockAddressResponse};
+use portcullis_model::auth::{network_name, parse_network};
+
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
 use crate::audit;
-use crate::auth::{network_name, parse_network};
-use crate::backends::{LimitedAddress, limited_network};
-use crate::wire::pb::v1::finding::Severity;
-use crate::wire::pb::v1::{Finding, UnlockAddressResponse};
 
 /// `doctor` names at most this many addresses.
 const MAX_NAMED: usize = 3;

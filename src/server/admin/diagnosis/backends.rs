@@ -1,11 +1,12 @@
 //! Health checks of backends: which node cannot use which, and whether the backend or the node's network is the likely cause.
 
+use portcullis_client::pb::v1::Finding;
+use portcullis_client::pb::v1::finding::Severity;
+use portcullis_model::auth::ProviderStatus;
+
 use crate::admin::authenticators::list::AuthenticatorView;
 use crate::admin::authenticators::status::{AuthenticatorStatus, NodeAuthenticatorStatus};
 use crate::admin::diagnosis::nodes::node_list;
-use crate::auth::ProviderStatus;
-use crate::wire::pb::v1::Finding;
-use crate::wire::pb::v1::finding::Severity;
 
 /// Checks each authenticator on each node. The advice of a problem is a full sentence, the same for all nodes with the same cause.
 pub fn check_backends(rows: &[(AuthenticatorView, AuthenticatorStatus)]) -> Vec<Finding> {
@@ -134,8 +135,9 @@ impl<'a> BackendCheck<'a> {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_model::auth::{AuthenticatorKey, AuthenticatorRecord, Health, Timestamp};
+
     use super::*;
-    use crate::auth::{AuthenticatorKey, AuthenticatorRecord, Health, Timestamp};
 
     /// An authenticator on nodes from 1 on: `c`onnected, `o`pening, `f`ailing, with failing `l`ogins, with a `w`arning, or `s`ilent.
     fn row(id: &str, is_external: bool, on: &str) -> (AuthenticatorView, AuthenticatorStatus) {

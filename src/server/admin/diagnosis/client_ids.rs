@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use portcullis_backends::{ParsedSettings, user_source};
+use portcullis_client::pb::v1::Finding;
+use portcullis_client::pb::v1::finding::Severity;
+use portcullis_model::auth::{AclRule, AuthenticatorFeed as _, AuthenticatorRecord, UserDirectory as _, UserRecord};
+use portcullis_store::Role;
+
 use crate::admin::handle::Admin;
-use crate::auth::{AclRule, AuthenticatorFeed as _, AuthenticatorRecord, UserDirectory as _, UserRecord};
-use crate::backends::{ParsedSettings, user_source};
-use crate::store::Role;
-use crate::wire::pb::v1::Finding;
-use crate::wire::pb::v1::finding::Severity;
 
 /// Users of each database that are looked at.
 const SAMPLED_USERS: usize = 32;

@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use portcullis_backends::kinds;
+use portcullis_model::auth::{Denial, DeniedLogin, LoginStep, Reason, Timestamp, default_id};
+use portcullis_model::fields::Violation;
 use sha2::{Digest as _, Sha256};
 use tokio::time::MissedTickBehavior;
 
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
 use crate::admin::paging::{ListPage, name_before, page_size, token_after};
-use crate::auth::{Denial, DeniedLogin, LoginStep, Reason, Timestamp, default_id};
-use crate::backends::kinds;
-use crate::fields::Violation;
 
 const KEPT: Duration = Duration::from_secs(24 * 3600);
 const MAX_DENIALS: usize = 1000;
@@ -245,8 +245,9 @@ impl Admin {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_model::auth::AuthenticatorKey;
+
     use super::*;
-    use crate::auth::AuthenticatorKey;
 
     fn denial(username: &str, authenticator: &str, at: u64, count: u64) -> Denial {
         let login = DeniedLogin {

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use portcullis_client::pb::v1::Finding;
+use portcullis_client::pb::v1::finding::Severity;
+use portcullis_cluster::NodeReport;
+use portcullis_model::auth::NoAuthenticator;
+
 use crate::admin::diagnosis::backends::check_backends;
 use crate::admin::diagnosis::nodes::{CLUSTER, check_cluster, check_members, check_node};
 use crate::admin::handle::Admin;
-use crate::auth::NoAuthenticator;
-use crate::cluster::NodeReport;
-use crate::wire::pb::v1::Finding;
-use crate::wire::pb::v1::finding::Severity;
 
 /// Operators are warned this long before an API key expires.
 pub const KEY_WARNING: Duration = Duration::from_secs(30 * 24 * 3600);

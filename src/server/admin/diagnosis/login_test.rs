@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use portcullis_cluster::request;
+use portcullis_model::auth::{LoginTest, LoginTestResult, without_token};
+use portcullis_model::fields::Violation;
+
 use crate::admin::access::{Call, op};
 use crate::admin::authenticators::create::AuthenticatorDraft;
 use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::handle::{Admin, MAX_LOGIN_TESTS, NodeResult};
-use crate::auth::{LoginTest, LoginTestResult, without_token};
-use crate::cluster::request;
-use crate::fields::Violation;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 const MAX_NAME_BYTES: usize = 1024;

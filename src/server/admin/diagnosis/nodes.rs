@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use portcullis_client::pb::v1::Finding;
+use portcullis_client::pb::v1::finding::Severity;
+use portcullis_cluster::{NodeReport, NodeRole, NodeStatus};
+
 use crate::admin::diagnosis::tasks::check_tasks;
 use crate::admin::nodes::health::Quorum;
-use crate::cluster::{NodeReport, NodeRole, NodeStatus};
-use crate::wire::pb::v1::Finding;
-use crate::wire::pb::v1::finding::Severity;
 
 /// What cluster-wide findings are about.
 pub(crate) const CLUSTER: &str = "the cluster";

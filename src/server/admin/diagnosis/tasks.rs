@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::cluster::NodeReport;
-use crate::wire::pb::v1::Finding;
-use crate::wire::pb::v1::finding::Severity;
+use portcullis_client::pb::v1::Finding;
+use portcullis_client::pb::v1::finding::Severity;
+use portcullis_cluster::NodeReport;
 
 /// A task that has run for this time since its last failure is healthy again.
 const REPORTED_FOR: Duration = Duration::from_secs(3600);
@@ -26,8 +26,9 @@ pub(super) fn check_tasks(report: &NodeReport, about: &str) -> Vec<Finding> {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_client::pb::peer::v1::FailedTask;
+
     use super::*;
-    use crate::wire::pb::peer::v1::FailedTask;
 
     #[test]
     fn a_failure_is_reported_for_an_hour() {

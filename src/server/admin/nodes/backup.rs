@@ -2,12 +2,12 @@
 
 use bytes::BytesMut;
 use futures_util::{Stream, StreamExt as _, stream};
+use portcullis_client::pb::v1::BackupResponse;
 use tokio::io::AsyncReadExt as _;
 
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
-use crate::wire::pb::v1::BackupResponse;
 
 const CHUNK_BYTES: usize = 64 << 10;
 

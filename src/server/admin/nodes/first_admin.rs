@@ -4,6 +4,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use portcullis_client::pb::v1::{AuditEvent, InitClusterResponse};
+use portcullis_cluster::FIRST_ADMIN_KEY_FILE;
+use portcullis_model::auth::KeyScope;
+use portcullis_model::text::{read_key_file, shown_path};
+use portcullis_store::disk::read_or_create;
+use portcullis_store::{Command, Role, command};
 use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;
 
@@ -12,13 +18,8 @@ use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
 use crate::admin::operators::api_keys::NewKey;
 use crate::admin::operators::tokens::random_bytes;
-use crate::audit::{self, AuditClass};
-use crate::auth::KeyScope;
-use crate::cluster::FIRST_ADMIN_KEY_FILE;
-use crate::disk::read_or_create;
-use crate::store::{Command, Role, command};
-use crate::text::{read_key_file, shown_path};
-use crate::wire::pb::v1::{AuditEvent, InitClusterResponse};
+use crate::audit;
+use crate::audit::AuditClass;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use portcullis_cluster::NodeStatus;
+
 use crate::admin::handle::Admin;
-use crate::cluster::NodeStatus;
 
 /// How long a proof of freshness also proves that there is a quorum. Nodes count as silent after the same time.
 const PROOF_VALID: Duration = Duration::from_secs(3);

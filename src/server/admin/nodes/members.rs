@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
+use portcullis_client::pb::v1::{JoinToken, MembershipResponse};
+use portcullis_cluster::{NodeStatus, TokenAuthor, request};
+use portcullis_store::{NEWEST_VERSION, command};
+
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
-
-use crate::cluster::{NodeStatus, TokenAuthor, request};
-
-use crate::store::{NEWEST_VERSION, command};
-use crate::wire::pb::v1::{JoinToken, MembershipResponse};
 
 /// All members with their latest reports.
 #[derive(Clone, Debug, PartialEq)]
@@ -212,8 +211,9 @@ fn check_node_id(id: u64) -> Result<(), AdminError> {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_cluster::NodeReport;
+
     use super::{NodeStatus, log_end};
-    use crate::cluster::NodeReport;
 
     #[test]
     fn lag_is_measured_against_the_leader_unless_it_is_silent() {

@@ -1,11 +1,12 @@
 //! Rotates and exports the root key.
 
+use portcullis_backends::{HIDDEN, named_secrets};
+use portcullis_client::pb::v1::{RootKey, RotateRootKeyResponse};
+use portcullis_store::{Role, TICKETS_VERSION, WriteOptions, command};
+
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
-use crate::backends::{HIDDEN, named_secrets};
-use crate::store::{Role, TICKETS_VERSION, WriteOptions, command};
-use crate::wire::pb::v1::{RootKey, RotateRootKeyResponse};
 
 impl Admin {
     /// After a compromise, the response also lists the secrets that the operator must change.

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ipnet::IpNet;
+use portcullis_model::auth::{ClusterSettings, GuessLimit, GuessLimitChange, parse_network};
+use portcullis_model::fields::Violation;
+use portcullis_store::{Reply, SettingsChange, command};
 
 use crate::admin::access::{Call, op};
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::handle::{Admin, already_applied};
-use crate::auth::{ClusterSettings, GuessLimit, GuessLimitChange, parse_network};
-use crate::fields::Violation;
-use crate::store::{Reply, SettingsChange, command};
 
 const STALENESS: RangeInclusive<Duration> = Duration::from_millis(100)..=days(7);
 const SESSION_IDLE: RangeInclusive<Duration> = Duration::from_secs(60)..=days(1);

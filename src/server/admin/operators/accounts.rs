@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use portcullis_hash::Algorithm;
+use portcullis_model::auth::{PasswordRecord, Secret, UserPresence};
+use portcullis_model::fields::Violation;
+use portcullis_store::{AccountChange, AccountRecord, NewAccount, Outcome, Reply, Role, account_name_error, command};
+
 use crate::admin::access::{Call, op};
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::handle::{Admin, WriteOptions, already_applied};
 use crate::admin::operators::sign_in::account_name;
-use crate::auth::UserPresence;
-use crate::auth::{PasswordRecord, Secret};
-use crate::fields::Violation;
-use crate::hash::Algorithm;
-use crate::store::{AccountChange, AccountRecord, NewAccount, Outcome, Reply, Role, account_name_error, command};
 
 /// Hashes the passwords of accounts. Sign-in with an unknown name costs the same, so a change must also apply to stored hashes.
 pub(crate) const ALGORITHM: Algorithm = Algorithm::recommended();

@@ -4,6 +4,9 @@ use std::net::IpAddr;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use portcullis_model::auth::{KeyScope, Timestamp, namespace_error};
+use portcullis_model::fields::Violation;
+use portcullis_store::{Command, OperatorRecord, Reply, Role, SecretHash, command};
 use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq as _;
 
@@ -11,10 +14,6 @@ use crate::admin::access::{Call, Operation, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, Caller, WriteOptions};
 use crate::admin::operators::tokens::{SecretToken, random_bytes};
-use crate::auth::namespace_error;
-use crate::auth::{KeyScope, Timestamp};
-use crate::fields::Violation;
-use crate::store::{Command, OperatorRecord, Reply, Role, SecretHash, command};
 
 const PREFIX: &str = "pck_";
 const DAY_MS: u64 = 24 * 3600 * 1000;

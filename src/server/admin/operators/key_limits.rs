@@ -1,8 +1,8 @@
 //! Reads the limits of a new API key from their texts.
 
-use crate::auth::{Adapter, GLOBAL_CHAIN, KeyScope, Timestamp, parse_network};
-use crate::fields::Violation;
-pub use crate::wire::pb::v1::KeyScope as KeyLimits;
+pub use portcullis_client::pb::v1::KeyScope as KeyLimits;
+use portcullis_model::auth::{Adapter, GLOBAL_CHAIN, KeyScope, Timestamp, parse_network};
+use portcullis_model::fields::Violation;
 
 pub fn key_scope(sent: KeyLimits, expires_at: Option<Timestamp>) -> Result<KeyScope, Violation> {
     let adapter = Adapter::named(&sent.adapter);

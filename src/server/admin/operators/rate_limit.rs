@@ -4,7 +4,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use crate::auth::Instant;
+use portcullis_model::auth::Instant;
 
 const WINDOW: Duration = Duration::from_secs(60);
 
@@ -38,8 +38,9 @@ impl RateLimit {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_model::auth::{Clock as _, TestClock};
+
     use super::*;
-    use crate::auth::{Clock as _, TestClock};
 
     const SECOND: Duration = Duration::from_secs(1);
 

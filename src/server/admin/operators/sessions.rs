@@ -3,11 +3,12 @@
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use portcullis_model::auth::Timestamp;
+use portcullis_store::{AccountRecord, NewSession, SecretHash, SessionRecord, command};
+
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, Caller, WriteOptions};
 use crate::admin::operators::tokens::token_hash;
-use crate::auth::Timestamp;
-use crate::store::{AccountRecord, NewSession, SecretHash, SessionRecord, command};
 
 /// A session that is used is renewed after this time, …
 const MAX_RENEWAL_INTERVAL: Duration = Duration::from_secs(5 * 60);

@@ -1,5 +1,9 @@
 //! Creates the first account. This needs the setup token that `cluster init` printed.
 
+use portcullis_backends::AttemptResult;
+use portcullis_model::auth::{Secret, Timestamp};
+use portcullis_model::fields::Violation;
+use portcullis_store::{NewAccount, Role, SecretHash, SetupTokenRecord, command};
 use subtle::ConstantTimeEq as _;
 
 use crate::admin::access::{Call, op};
@@ -8,10 +12,6 @@ use crate::admin::handle::{Admin, WriteOptions};
 use crate::admin::operators::accounts::{check_name, check_password};
 use crate::admin::operators::sessions::BrowserInfo;
 use crate::admin::operators::tokens::{SecretToken, new_token, token_hash};
-use crate::auth::{Secret, Timestamp};
-use crate::backends::AttemptResult;
-use crate::fields::Violation;
-use crate::store::{NewAccount, Role, SecretHash, SetupTokenRecord, command};
 
 /// So that secret scanners can recognise setup tokens.
 const PREFIX: &str = "pcs_";

@@ -5,16 +5,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use portcullis_backends::{Attempt, AttemptResult, LinkName, Ticket};
+use portcullis_hash::StoredHash;
+use portcullis_model::auth::{LookupName, NameKind, Secret};
+use portcullis_store::{AccountChange, AccountRecord, SessionRecord, command};
+
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, WriteOptions};
 use crate::admin::operators::accounts::{ALGORITHM, check_password};
 use crate::admin::operators::sessions::{BrowserInfo, session_ended};
 use crate::admin::operators::tokens::{SecretToken, new_token};
-use crate::audit::{self, AuditEvent};
-use crate::auth::{LookupName, NameKind, Secret};
-use crate::backends::{Attempt, AttemptResult, LinkName, Ticket};
-use crate::hash::StoredHash;
-use crate::store::{AccountChange, AccountRecord, SessionRecord, command};
+use crate::audit;
+use crate::audit::AuditEvent;
 
 /// How long a password waits for other checks of the same account.
 const TURN_TIMEOUT: Duration = Duration::from_secs(10);

@@ -4,11 +4,11 @@ use std::fmt;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use portcullis_store::SecretHash;
 use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
 use crate::admin::error::AdminError;
-use crate::store::SecretHash;
 
 const BYTES: usize = 32;
 

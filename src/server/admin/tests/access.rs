@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 use std::pin::Pin;
 
+use portcullis_client::pb::v1::ChainPart;
+use portcullis_model::auth::{Adapter, AuthenticatorKey, KeyScope, Timestamp, UserOwner};
+
 use super::*;
 use crate::admin::{
-    AuthenticatorPatch, Caller, ChainName, ChainPart, ClusterView, ImportFormat, ImportOptions, Listener, NewPassword,
-    OPERATIONS, PasswordType, Policy, UserDraft, UserListRequest, UserPatch, op,
+    AuthenticatorPatch, Caller, ChainName, ClusterView, ImportFormat, ImportOptions, Listener, NewPassword, OPERATIONS,
+    PasswordType, Policy, UserDraft, UserListRequest, UserPatch, op,
 };
-use crate::auth::{Adapter, AuthenticatorKey, KeyScope, Timestamp, UserOwner};
 
 fn key(chain: &str, id: &str) -> AuthenticatorKey {
     let (chain, id) = (chain.into(), id.into());
@@ -260,7 +262,7 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
         "--- y-- y-- yyy yyy" Read ListNamespaces => done(admin.list_namespaces(call));
         "--- --- --- yyy --y" Change DeleteNamespace => admin.delete_namespace(call, "acme").await;
         "--- yyy yyy yyy yyy" Read GetReceipt => admin.receipt(call, 0).await;
-        "--- y1- y1- yyy yyy" Read ListRuleSets => admin.get_rule_set(call, "", crate::auth::RuleSetKind::Group, "a");
+        "--- y1- y1- yyy yyy" Read ListRuleSets => admin.get_rule_set(call, "", portcullis_model::auth::RuleSetKind::Group, "a");
         "--- --- y1- yyy -yy" Change SetRuleSets => admin.set_rule_sets(call, "", Vec::new(), false).await;
         "--- y-- y-- yyy yyy" Read DumpConfiguration => admin.dump(call).await;
         "--- --- y-- yyy -yy" Change ApplyConfiguration => admin.apply_configuration(call, Default::default(), &Default::default()).await;

@@ -22,7 +22,7 @@ async fn the_data_key_is_replaced_after_90_days_and_late_rewrites_undo_no_change
     };
     node.admin.update_account(&call(), "ann", patch).await.unwrap();
     node.admin
-        .write(&options(), crate::store::command::RewriteRecords(late))
+        .write(&options(), portcullis_store::command::RewriteRecords(late))
         .await
         .unwrap();
     node.sign_in("ann", OTHER_PASSWORD).await.unwrap();

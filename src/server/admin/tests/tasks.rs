@@ -2,9 +2,10 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use portcullis_client::pb::v1::finding::Severity;
+use portcullis_model::tasks::supervise;
+
 use super::*;
-use crate::tasks::supervise;
-use crate::wire::pb::v1::finding::Severity;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn doctor_names_a_task_that_panicked_but_not_its_message() {

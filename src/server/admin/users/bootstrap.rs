@@ -1,11 +1,14 @@
 //! Fills built-in databases from the bootstrap files that their settings name: once in the whole cluster.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, ErrorKind};
+use std::fs::File;
+use std::io::ErrorKind;
 use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
+use std::{fs, io};
 
+use portcullis_backends::{Bootstrap, bootstrap_of};
+use portcullis_model::auth::{AuthenticatorFeed as _, AuthenticatorKey};
 use rustix::fs::{Mode, OFlags};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
@@ -14,8 +17,6 @@ use tokio::time::timeout;
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
 use crate::admin::users::import::{ImportFormat, ImportOptions, PasswordType};
-use crate::auth::{AuthenticatorFeed as _, AuthenticatorKey};
-use crate::backends::{Bootstrap, bootstrap_of};
 
 /// How long a follower waits until another node imports some users. Then it imports the file itself.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(10);

@@ -2,18 +2,20 @@
 
 use std::collections::BTreeMap;
 
+use portcullis_hash::Algorithm;
+use portcullis_model::auth::{
+    AclRule, NAMESPACE_ATTRIBUTE, RABBITMQ_TAGS_ATTRIBUTE, Timestamp, UserKey, UserOwner, group_error,
+};
+use portcullis_model::fields::Violation;
+use portcullis_store::{NewUser, command};
+
 use crate::admin::access::{Call, ChainName, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
-use crate::admin::rules::check_rules;
-use crate::admin::rules::check_rules_inside;
+use crate::admin::rules::{check_rules, check_rules_inside};
 use crate::admin::users::list::User;
 use crate::admin::users::names::stored_name;
 use crate::admin::users::passwords::{CheckedPassword, NewPassword};
-use crate::auth::{AclRule, NAMESPACE_ATTRIBUTE, RABBITMQ_TAGS_ATTRIBUTE, Timestamp, UserKey, UserOwner, group_error};
-use crate::fields::Violation;
-use crate::hash::Algorithm;
-use crate::store::{NewUser, command};
 
 const MAX_FURTHER_DATABASES: usize = 7;
 /// As long as that of a login.
@@ -235,12 +237,12 @@ pub(crate) fn check_attributes(attributes: &BTreeMap<String, String>) -> Vec<Vio
 
 #[cfg(test)]
 mod tests {
+    use portcullis_hash::Scram;
+    use portcullis_model::auth::Secret;
     use serde_json::json;
 
     use super::*;
     use crate::admin::users::names::user_database;
-    use crate::auth::Secret;
-    use crate::hash::Scram;
 
     const BUILT_IN: &str = "password_based:built_in_database";
     const SCRAM: &str = "scram:built_in_database";

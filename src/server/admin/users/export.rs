@@ -3,6 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use portcullis_client::pb::v1::ExportUsersResponse;
+use portcullis_model::auth::{UserName, UserOwner};
+use portcullis_store::{Store, UserQuery};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::SendTimeoutError;
@@ -14,9 +17,6 @@ use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::handle::Admin;
 use crate::admin::users::file::UserFile;
 use crate::admin::users::import::{ImportFormat, PasswordType};
-use crate::auth::{UserName, UserOwner};
-use crate::store::{Store, UserQuery};
-use crate::wire::pb::v1::ExportUsersResponse;
 
 /// Exports that may run at once on a node.
 pub(crate) const MAX_EXPORTS: usize = 2;

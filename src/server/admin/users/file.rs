@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 use std::io;
 
 use csv::{QuoteStyle, Terminator, WriterBuilder};
+use portcullis_backends::rules_to_json;
+use portcullis_client::pb::v1::ImportTemplate;
+use portcullis_hash::Algorithm;
+use portcullis_model::auth::{NewUser, PasswordRecord, Timestamp, UserName, UserOwner, UserRecord};
 use serde::Serialize;
 use serde_json::Value;
 
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
 use crate::admin::users::import::{ImportFormat, PasswordType};
-use crate::auth::{NewUser, PasswordRecord, Timestamp, UserName, UserOwner, UserRecord};
-use crate::backends::rules_to_json;
-use crate::hash::Algorithm;
-use crate::wire::pb::v1::ImportTemplate;
 
 /// Each release adds its columns at the end.
 pub(crate) const EXPORT_HEADER: &str = "user_id,password_hash,salt,is_superuser,disabled,expires_at,attributes,acl,client_id,\

@@ -1,7 +1,13 @@
 //! Lists and shows built-in users.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use portcullis_backends::NameLock;
+use portcullis_model::auth::{
+    AclRule, AuthenticatorKey, Ban, Reason, Secret, Timestamp, UserDirectory as _, UserKey, UserOwner, UserRecord,
+};
+use portcullis_store::{Outcome, Reply, Role, UserQuery};
 use tokio::task::spawn_blocking;
 
 use crate::admin::access::{Call, op};
@@ -9,13 +15,6 @@ use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, WriteOptions, already_applied};
 use crate::admin::paging::{name_before, page_size, token_after};
 use crate::admin::users::status::{StatusReader, UserStatus};
-use crate::auth::{
-    AclRule, AuthenticatorKey, Ban, Reason, Secret, Timestamp, UserDirectory as _, UserKey, UserOwner, UserRecord,
-};
-use crate::backends::NameLock;
-use crate::hash;
-use crate::store::{Outcome, Reply, Role, UserQuery};
-use std::time::Duration;
 
 /// Algorithms that `password_hash_algorithm` offers, but that are fast to guess.
 const FAST_HASHES: [&str; 5] = ["plain", "md5", "sha", "sha256", "sha512"];
@@ -54,7 +53,7 @@ pub struct User {
 impl User {
     /// [`StatusReader`] adds the status, the ban and the lock.
     pub(super) fn new(key: UserKey, record: &UserRecord, now: Timestamp) -> Self {
-        let algorithm = hash::algorithm_name(record.password.expose());
+        let algorithm = portcullis_hash::algorithm_name(record.password.expose());
         Self {
             key,
             is_superuser: record.is_superuser,
@@ -64,7 +63,8 @@ impl User {
             acl: record.acl.clone(),
             client_id: record.client_id.clone(),
             hash: algorithm.to_owned(),
-            has_weak_hash: FAST_HASHES.contains(&algorithm) || hash::weakness(record.password.expose()).is_some(),
+            has_weak_hash: FAST_HASHES.contains(&algorithm)
+                || portcullis_hash::weakness(record.password.expose()).is_some(),
             revision: record.revision,
             updated_at: record.updated_at,
             status: UserStatus::Unspecified,
@@ -74,7 +74,7 @@ impl User {
             old_password_until: record.old_password_at(now).map(|_| record.old_password.until),
             uses_old_password: record.uses_old_password(now),
             last_login: record.last_login.time(),
-            certificate_sha256: hash::pinned_certificate(record.password.expose()).map(str::to_owned),
+            certificate_sha256: portcullis_hash::pinned_certificate(record.password.expose()).map(str::to_owned),
             generated: None,
         }
     }

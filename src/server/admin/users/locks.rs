@@ -4,17 +4,17 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use portcullis_backends::{NameLock, user_source};
+use portcullis_cluster::request;
+use portcullis_model::auth::{
+    AuthenticatorFeed as _, AuthenticatorRecord, LookupName, NameKind, UserKey, UserOwner, UserPresence,
+};
 
 use crate::admin::access::{Call, op};
 use crate::admin::audit::audit_object;
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
 use crate::admin::users::names::stored_user_id_error;
-use crate::auth::{
-    AuthenticatorFeed as _, AuthenticatorRecord, LookupName, NameKind, UserKey, UserOwner, UserPresence,
-};
-use crate::backends::{NameLock, user_source};
-use crate::cluster::request;
 
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(2);
 const OUTSIDE_NAMESPACE: &str =

@@ -2,11 +2,12 @@
 
 use std::borrow::Cow;
 
+use portcullis_hash::saslprep;
+use portcullis_model::auth::{UserDirectory as _, UserKey, UserOwner, default_id};
+
 use crate::admin::authenticators::chains::chain_or_global;
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
-use crate::auth::{UserDirectory as _, UserKey, UserOwner, default_id};
-use crate::hash::saslprep;
 
 const MAX_BYTES: usize = 512;
 /// Earlier versions accepted longer names and control characters. Such users can still be read, changed and deleted.

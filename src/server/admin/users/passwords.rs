@@ -1,17 +1,16 @@
 //! New passwords: plain text, a hash, or SCRAM keys. All become a record that can be replicated.
 
+use portcullis_hash::{
+    Algorithm, ScramRecord, generate_password, hash_generated, marked_password, prepare_scram_password,
+};
+use portcullis_model::auth::{PasswordRecord, Secret, UserOwner, namespace_error};
+use portcullis_model::fields::Violation;
+use portcullis_store::Command;
 use serde_json::Value;
 
 use super::list::User;
 use crate::admin::error::AdminError;
-use crate::admin::handle::Admin;
-use crate::admin::handle::WriteOptions;
-use crate::auth::{PasswordRecord, Secret, UserOwner, namespace_error};
-use crate::backends;
-use crate::fields::Violation;
-use crate::hash::{Algorithm, ScramRecord, marked_password, prepare_scram_password};
-use crate::hash::{generate_password, hash_generated};
-use crate::store::Command;
+use crate::admin::handle::{Admin, WriteOptions};
 
 /// A plain password, a hash, or the keys of a SCRAM user. Exactly one must be given.
 #[derive(Clone, Debug, Default)]
@@ -217,7 +216,7 @@ impl Admin {
         {
             return Ok(algorithm.clone());
         }
-        let algorithm = backends::ParsedSettings::stored(&record)
+        let algorithm = portcullis_backends::ParsedSettings::stored(&record)
             .password_algorithm()
             .cloned()
             .ok_or_else(|| AdminError::invalid(field, format!("`{}` has no built-in database", key.stored_id())))?;
@@ -270,8 +269,9 @@ outcome => Ok(User { generated, ..self.user_from_outcome(options, outcome?)? }),
 
 #[cfg(test)]
 mod tests {
+    use portcullis_hash::Scram;
+
     use super::*;
-    use crate::hash::Scram;
 
     fn plain(password: &str) -> NewPassword {
         NewPassword {

@@ -2,11 +2,12 @@
 
 use std::fmt;
 
+use portcullis_backends::user_source;
+use portcullis_model::auth::{AuthenticatorFeed as _, UserDirectory as _, UserKey, UserOwner, namespace_error};
+use portcullis_store::{Store, WriteOptions};
+
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
-use crate::auth::{AuthenticatorFeed as _, UserDirectory as _, UserKey, UserOwner, namespace_error};
-use crate::backends::user_source;
-use crate::store::{Store, WriteOptions};
 
 /// Reads the names that an operator gives for the users of an authenticator with a separator.
 #[derive(Clone)]

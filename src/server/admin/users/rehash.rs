@@ -8,14 +8,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::mpsc::{self, error::TrySendError};
+use portcullis_hash::{HashError, Lane, StoredHash};
+use portcullis_model::auth::{PasswordRecord, Rehasher, Secret, UserDirectory as _, UserKey};
+use portcullis_store::{PasswordUpgrade, WriteOptions, command};
+use tokio::sync::mpsc;
+use tokio::sync::mpsc::error::TrySendError;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use crate::admin::handle::Admin;
-use crate::auth::{PasswordRecord, Rehasher, Secret, UserDirectory as _, UserKey};
-use crate::backends;
-use crate::hash::{HashError, Lane, StoredHash};
-use crate::store::{PasswordUpgrade, WriteOptions, command};
 
 /// Waiting requests. Few, because each holds a plain password.
 const MAX_WAITING: usize = 256;
@@ -135,7 +135,11 @@ async fn rehash(admin: &Admin, request: &Request, ticks: &mut Interval) -> Resul
         user_id,
     } = &request.user;
     let record = admin.store.authenticator(&request.user.owner().authenticator());
-    let algorithm = record.and_then(|record| backends::ParsedSettings::stored(&record).password_algorithm().cloned());
+    let algorithm = record.and_then(|record| {
+        portcullis_backends::ParsedSettings::stored(&record)
+            .password_algorithm()
+            .cloned()
+    });
     let (Some(user), Some(algorithm)) = (admin.store.user(chain, authenticator, user_id), algorithm) else {
         return Ok(false);
     };

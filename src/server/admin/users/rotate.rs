@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use portcullis_hash::{Algorithm, ScramRecord};
+use portcullis_model::auth::{PasswordRecord, UserDirectory as _, UserKey};
+use portcullis_store::command::{RotatePasswords, Rotation};
+
 use super::list::User;
 use super::passwords::{CheckedPassword, NewPassword};
 use crate::admin::access::{Call, ChainName, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
-use crate::auth::{PasswordRecord, UserDirectory as _, UserKey};
-use crate::hash::{Algorithm, ScramRecord};
-use crate::store::command::{RotatePasswords, Rotation};
 
 const MAX_OVERLAP: Duration = Duration::from_secs(366 * 24 * 3600);
 

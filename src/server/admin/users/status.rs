@@ -2,15 +2,15 @@
 
 use std::cell::OnceCell;
 
-use crate::admin::handle::Admin;
-use crate::admin::users::list::User;
-use crate::auth::{
+use portcullis_backends::{NameLock, ParsedSettings, user_source};
+pub use portcullis_client::pb::v1::user::Status as UserStatus;
+use portcullis_model::auth::{
     AuthenticatorRecord, Ban, Reason, Timestamp, UserIdType, UserKey, UserOwner, UserRecord, UserSource,
 };
-use crate::backends::{NameLock, ParsedSettings, user_source};
-use crate::hash;
-use crate::store::BannedNames;
-pub use crate::wire::pb::v1::user::Status as UserStatus;
+use portcullis_store::BannedNames;
+
+use crate::admin::handle::Admin;
+use crate::admin::users::list::User;
 
 /// Describes the users of one authenticator. Most users need none of its settings, so these are read on first use.
 pub(super) struct StatusReader<'a> {
@@ -83,7 +83,7 @@ impl<'a> StatusReader<'a> {
             return UserStatus::AuthenticatorOff;
         }
         let hash = record.password.expose();
-        if hash::weakness(hash).is_some() && self.settings().refuses_hash(hash) {
+        if portcullis_hash::weakness(hash).is_some() && self.settings().refuses_hash(hash) {
             return UserStatus::HashTooWeak;
         }
         if user.lock.is_locked() {

@@ -2,22 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use portcullis_client::pb::v1::BatchDeleteUsersResponse;
+use portcullis_model::auth::{AclRule, OldPassword, Timestamp, UserKey, UserOwner};
+use portcullis_model::fields::Violation;
+use portcullis_store::{ChangeRecord, Command, Reply, UserChange, WriteOptions, command};
+
 use super::create::{check_groups, check_in_namespace};
 use crate::admin::access::{Call, op};
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::handle::{Admin, already_applied};
-use crate::admin::rules::check_rules;
-use crate::admin::rules::check_rules_inside;
+use crate::admin::rules::{check_rules, check_rules_inside};
 use crate::admin::users::create::{check_attributes, check_client_id};
 use crate::admin::users::list::User;
 use crate::admin::users::names::stored_user_id_error;
 use crate::admin::users::passwords::NewPassword;
 use crate::admin::users::prefixes::options_of_part;
-use crate::auth::{AclRule, OldPassword, Timestamp, UserKey, UserOwner};
-use crate::fields::Violation;
-use crate::store::{ChangeRecord, WriteOptions};
-use crate::store::{Command, Reply, UserChange, command};
-use crate::wire::pb::v1::BatchDeleteUsersResponse;
 
 /// Users that can be deleted in one request.
 const MAX_DELETED: usize = 1000;

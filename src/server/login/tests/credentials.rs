@@ -6,15 +6,14 @@ use std::time::Duration;
 use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use portcullis_backends::ParsedSettings;
+use portcullis_hash::{Hasher, hash_generated};
+use portcullis_model::auth::{AuthenticatorKey, AuthenticatorRecord, PasswordRecord};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
 };
 use serde_json::{Value, json};
 use tokio::sync::OnceCell;
-
-use crate::auth::{AuthenticatorKey, AuthenticatorRecord, PasswordRecord};
-use crate::backends::{self, ParsedSettings};
-use crate::hash::{Hasher, hash_generated};
 
 /// The password of every user.
 pub(super) const PASSWORD: &str = "correct horse";
@@ -55,7 +54,9 @@ impl Mechanism {
             mechanism: mechanism.to_owned(),
             backend: backend.to_owned(),
             enabled: true,
-            settings: backends::check(mechanism, backend, &settings).unwrap().to_string(),
+            settings: portcullis_backends::check(mechanism, backend, &settings)
+                .unwrap()
+                .to_string(),
             timeout: Duration::from_secs(60),
             ..AuthenticatorRecord::default()
         }

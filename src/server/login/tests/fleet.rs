@@ -5,19 +5,18 @@ use std::sync::{Arc, Mutex};
 
 use axum::Router;
 use axum::routing::post;
+use portcullis_hash::{ScramClient, ScramHash, hash_generated};
+use portcullis_model::auth::{
+    AuthenticatorKey, Credentials, LoginOutcome, LoginTrace, NewUser, PasswordRecord, Reason, RequestedNamespace,
+    Secret, UserOwner,
+};
+use portcullis_store::{NEWEST_VERSION, OnConflict, command};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use super::credentials::{Mechanism, PASSWORD};
 use super::node::TestNode;
-use crate::auth::{
-    AuthenticatorKey, Credentials, LoginOutcome, LoginTrace, NewUser, PasswordRecord, Reason, RequestedNamespace,
-    Secret, UserOwner,
-};
-use crate::backends;
-use crate::hash::{ScramClient, ScramHash, hash_generated};
 use crate::login::LoginRequest;
-use crate::store::{NEWEST_VERSION, OnConflict, command};
 
 /// An authenticator of the chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -167,7 +166,7 @@ impl Fleet {
                 "request_timeout": "30s",
             });
         }
-        record.settings = backends::check(&record.mechanism, &record.backend, &settings)
+        record.settings = portcullis_backends::check(&record.mechanism, &record.backend, &settings)
             .unwrap()
             .to_string();
         self.node.write(command::CreateAuthenticator(Box::new(record)));

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use portcullis_model::auth::{NewUser, Reason, Timestamp};
+
 use super::credentials::certificate;
 use super::fleet::Database::{ByClientId, ByName, Certificates, DenyingBackend, IgnoringBackend, Scram};
 use super::fleet::{Account, Device, Fleet};
-use crate::auth::{NewUser, Reason, Timestamp};
 
 /// Sends ten different passwords from as many networks, and returns the reasons.
 async fn attack(fleet: &Fleet, account: &Account) -> Vec<Reason> {
@@ -129,7 +130,7 @@ async fn a_locked_backend_that_is_asked_for_a_later_user_reveals_nothing_and_adm
     let admin = IgnoringBackend.account("", "admin");
     let pump = ByClientId.account("", "pump");
     fleet.create(&admin).await;
-    let other_password = crate::auth::PasswordRecord::new(crate::hash::hash_generated(b"another"));
+    let other_password = portcullis_model::auth::PasswordRecord::new(portcullis_hash::hash_generated(b"another"));
     fleet.store(&pump, |user| user.password = other_password).await;
     attack(&fleet, &admin).await;
     let lucky = Device {

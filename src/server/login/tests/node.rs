@@ -3,26 +3,26 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use portcullis_backends::{Context, CredentialCache, GuessLimiter, Reconciler};
+use portcullis_hash::{Hasher, ScramClient, ScramHash};
+use portcullis_model::auth::{
+    Access, Action, AuthenticatorKey, ClientNames, Clock as _, ClusterKey, Credentials, LoginOutcome, Permission,
+    Reason, RequestedNamespace, Secret, TestClock,
+};
+use portcullis_store::disk::Disk;
+use portcullis_store::{
+    ClusterKeys, Command, CommittedEntry, Envelope, Payload, Reply, Store, TICKETS_VERSION, WrappedKeys, WriteOptions,
+    command,
+};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::time::Instant;
 
 use super::credentials::{PASSWORD, certificate, token};
 use crate::admin::rehash_queue;
-use crate::auth::{
-    Access, Action, AuthenticatorKey, ClientNames, Clock as _, ClusterKey, Credentials, LoginOutcome, Permission,
-    Reason, RequestedNamespace, Secret, TestClock,
-};
-use crate::backends::{Context, CredentialCache, GuessLimiter, Reconciler};
-use crate::disk::Disk;
-use crate::hash::{self, Hasher, ScramClient, ScramHash};
 use crate::login::decider::{Decider, LoginEnd, LoginStart};
 use crate::login::{LoginCaches, LoginRequest, SavedLogins};
 use crate::permissions::{Asker, ClientPermissions, LaterQuestions, PastLogin};
-use crate::store::{
-    ClusterKeys, Command, CommittedEntry, Envelope, Payload, Reply, Store, TICKETS_VERSION, WrappedKeys, WriteOptions,
-    command,
-};
 
 /// The time at which each test begins, in seconds.
 pub(super) const BEGIN: u64 = 1_800_000_000;
@@ -103,7 +103,7 @@ impl TestNode {
         let shared = Arc::new(store.clone());
         let context = Context {
             users: shared.clone(),
-            hasher: Hasher::new(&hash::Settings::default()),
+            hasher: Hasher::new(&portcullis_hash::Settings::default()),
             credential_cache: credential_cache(&store, &clock),
             clock: clock.clone(),
             keys: shared.clone(),
@@ -305,7 +305,7 @@ pub(super) fn publish(permissions: &ClientPermissions, names: &Names, topic: &st
 }
 
 fn credential_cache(store: &Store, clock: &Arc<TestClock>) -> Arc<CredentialCache> {
-    let settings = hash::Settings::default();
+    let settings = portcullis_hash::Settings::default();
     Arc::new(CredentialCache::new(&settings, Arc::new(store.clone()), clock.clone()))
 }
 

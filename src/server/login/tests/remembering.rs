@@ -4,11 +4,12 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use portcullis_model::auth::{AuthenticatorKey, NewUser, Reason, Timestamp, UserOwner};
+use portcullis_store::{TICKETS_VERSION, command};
+
 use super::credentials::Mechanism;
 use super::node::{Names, Proof, TestNode, publish};
-use crate::auth::{AuthenticatorKey, NewUser, Reason, Timestamp, UserOwner};
 use crate::permissions::{Asker, PastLogin};
-use crate::store::{TICKETS_VERSION, command};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 

@@ -3,13 +3,13 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use portcullis_model::auth::{AclRule, AuthenticatorKey, BanSubject, NewUser, Reason, Timestamp, UserChange, UserKey};
+use portcullis_store::{AuthenticatorChange, command};
 use serde_json::json;
 
 use super::credentials::Mechanism;
 use super::node::{BEGIN, Connection, Names, Proof, TestNode, publish};
-use crate::auth::{AclRule, AuthenticatorKey, BanSubject, NewUser, Reason, Timestamp, UserChange, UserKey};
 use crate::permissions::{Asker, PastLogin};
-use crate::store::{AuthenticatorChange, command};
 
 const VERSIONS: [u32; 3] = [1, 2, 3];
 const CHAIN: [(&str, Mechanism); 4] = [

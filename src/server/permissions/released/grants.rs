@@ -6,11 +6,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use sha2::{Digest as _, Sha256};
-
-use crate::auth::{
+use portcullis_model::auth::{
     AclRule, AuthenticatorKey, CacheTag, ClientNames, Grant, SharedCache, Timestamp, UserName, UserOwner,
 };
+use sha2::{Digest as _, Sha256};
 
 const MAX_GRANTS: usize = 100_000;
 /// Of two entries for one client, all nodes keep the one that expires later. So these times also set an order: a login wins over a
@@ -252,8 +251,9 @@ fn tag(listener: &str, names: ClientNames<'_>, namespace: &str) -> CacheTag {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_model::auth::{Access, Action, ClientRules};
+
     use super::*;
-    use crate::auth::{Access, Action, ClientRules};
 
     const HOUR: u64 = 3_600_000;
     const NAMES: ClientNames<'static> = ClientNames {

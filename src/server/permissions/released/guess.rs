@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use portcullis_model::auth::{NAMESPACE_ATTRIBUTE, Reason, UserName};
+use portcullis_store::TICKETS_VERSION;
+
 use super::grants::{GrantOrigin, GrantedClient, GrantedRights};
-use crate::auth::{NAMESPACE_ATTRIBUTE, Reason, UserName};
 use crate::permissions::client::{BackendRights, Client, Source, StoreView};
 use crate::permissions::forgotten::{existing_user, located_user};
 use crate::permissions::least::Candidate;
 use crate::permissions::memory::LoginMemory;
 use crate::permissions::question::Question;
-use crate::store::TICKETS_VERSION;
 
 /// How long the guess stays in force after `cluster finalise`.
 const GUESS_AFTER_UPGRADE: Duration = Duration::from_secs(7 * 24 * 3600);

@@ -1,10 +1,11 @@
 //! Writes the grant of a login, if the guess from its names would be wrong.
 
-use super::grants::{GrantOrigin, GrantedClient, GrantedRights};
-use crate::auth::{
+use portcullis_model::auth::{
     AclRule, AuthenticatorKey, ClientNames, Credentials, GROUPS_ATTRIBUTE, Link, NAMESPACE_ATTRIBUTE,
     RequestedNamespace, UserName,
 };
+
+use super::grants::{GrantOrigin, GrantedClient, GrantedRights};
 use crate::permissions::client::StoreView;
 use crate::permissions::memory::{LoginMemory, NewLogin};
 

@@ -1,7 +1,8 @@
 //! Tests of sealing and opening tickets.
 
+use portcullis_model::auth::{ClusterKey, UserName, UserSource};
+
 use super::*;
-use crate::auth::{ClusterKey, UserName, UserSource};
 use crate::permissions::client::{BackendRights, Source};
 
 const NAMES: ClientNames<'static> = ClientNames {

@@ -6,10 +6,10 @@ use std::time::{Duration, UNIX_EPOCH};
 use opentelemetry::trace::{SpanId, Status, TraceId};
 use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{SpanData, SpanExporter};
+use portcullis_model::auth::{LoginStep, Reason, StepVerdict};
 
 use super::super::settings::TraceSettings;
 use super::{LoginSpan, Traces, parse_headers, read_headers};
-use crate::auth::{LoginStep, Reason, StepVerdict};
 
 const CALLER: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 const UNSAMPLED_CALLER: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00";

@@ -2,9 +2,9 @@
 
 use futures_util::future::join_all;
 use futures_util::poll;
+use portcullis_model::auth::BoxFuture;
 
 use super::*;
-use crate::auth::BoxFuture;
 
 #[tokio::test]
 async fn a_login_fails_if_the_server_closes_the_connection_or_does_not_respond() {

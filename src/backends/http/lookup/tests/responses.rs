@@ -1,7 +1,8 @@
 //! Responses.
 
+use portcullis_model::auth::{LoginTrace, Timestamp};
+
 use super::*;
-use crate::auth::{LoginTrace, Timestamp};
 
 const JSON: &str = "HTTP/1.1 200 OK\r\nContent-Type: application/json";
 const FORM: &str = "HTTP/1.1 200 OK\r\nContent-Type: application/x-www-form-urlencoded; charset=utf-8";

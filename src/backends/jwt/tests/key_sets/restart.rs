@@ -2,8 +2,9 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use portcullis_model::auth::{Clock, Timestamp};
+
 use super::*;
-use crate::auth::{Clock, Timestamp};
 
 /// Panics once after the flag is set.
 struct BreakingClock(Arc<TestClock>, AtomicBool);
@@ -14,7 +15,7 @@ impl Clock for BreakingClock {
         self.0.now()
     }
 
-    fn instant(&self) -> crate::auth::Instant {
+    fn instant(&self) -> portcullis_model::auth::Instant {
         self.0.instant()
     }
 }

@@ -1,7 +1,8 @@
 //! States that were changed, that are of elsewhere, or that something has overtaken.
 
+use portcullis_model::auth::{ClusterKey, SharedKeys};
+
 use super::*;
-use crate::auth::{ClusterKey, SharedKeys};
 use crate::scram::tests::cluster::InMemoryCluster;
 
 const FOREIGN: &str = "the exchange is from another cluster, or was modified";

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use portcullis_model::auth::{AuthenticatorKey, AuthenticatorRecord, OnFailure};
 use serde_json::{Map, Value, json};
 
-use super::{HIDDEN, KEEPS_SECRETS, ParsedSettings, Role, Violation, backends, changed_receiver, check_settings};
-use super::{hide, is_marked, schema_of};
-use crate::auth::{AuthenticatorKey, AuthenticatorRecord, OnFailure};
+use super::{
+    HIDDEN, KEEPS_SECRETS, ParsedSettings, Role, Violation, backends, changed_receiver, check_settings, hide,
+    is_marked, schema_of,
+};
 
 const SECRET: &str = "hunter2";
 

@@ -3,6 +3,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use portcullis_model::auth::{AuthenticatorRecord, OnFailure, PasswordRecord, Timestamp, UserOwner};
+use portcullis_store::{
+    Command, CommittedEntry, Envelope, NewUser, OnConflict, Payload, Settings, Store, WriteOptions, command,
+};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -11,10 +15,6 @@ use super::{
     AdminError, Export, ExportResult, ExportUsersResponse, MAX_CHUNK_BYTES, PAGE_USERS, READ_TIMEOUT, spawn_blocking,
 };
 use crate::admin::users::import::ImportFormat;
-use crate::auth::{AuthenticatorRecord, OnFailure, PasswordRecord, Timestamp, UserOwner};
-use crate::store::{
-    Command, CommittedEntry, Envelope, NewUser, OnConflict, Payload, Settings, Store, WriteOptions, command,
-};
 
 const HASH: &str = "$sha256$prefix$c2FsdA$00";
 

@@ -1,13 +1,14 @@
 //! The JSON documents of other programs. They are read as a whole, because rules can come before or after the users.
 
 use std::collections::HashMap;
-use std::io::{self, BufRead};
+use std::io;
+use std::io::BufRead;
 
+use portcullis_model::text::{MAX_SETTINGS_BYTES, lines, parse_json, read_limited};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use crate::admin::error::AdminError;
-use crate::text::{MAX_SETTINGS_BYTES, lines, parse_json, read_limited};
 
 /// About a million users.
 pub(super) const MAX_DOCUMENT_BYTES: usize = 256 << 20;

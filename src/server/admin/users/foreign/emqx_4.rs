@@ -5,14 +5,14 @@ use std::collections::{HashMap, HashSet};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use portcullis_hash::{Algorithm, Digest, SaltedDigest};
+use portcullis_model::auth::AclRule;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::document::{Document, parse_user};
 use super::entry::{EntrySink, ForeignEntry, ForeignUser, filter_rule, note, unwritable_denial};
 use crate::admin::error::AdminError;
-use crate::auth::AclRule;
-use crate::hash::{Algorithm, Digest, SaltedDigest};
 
 /// The two latter are from 4.0 and 4.1.
 const USER_LISTS: [&str; 3] = ["auth_mnesia", "auth_username", "auth_clientid"];

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use portcullis_model::auth::AclRule;
+
 use crate::admin::error::AdminError;
-use crate::auth::AclRule;
 
 /// Takes the entries of a file in their order. An error ends the import.
 pub(crate) type EntrySink<'a> = dyn FnMut(ForeignEntry) -> Result<(), AdminError> + 'a;

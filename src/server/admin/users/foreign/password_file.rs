@@ -1,12 +1,14 @@
 //! Files with lines `NAME:HASH`: those of `mosquitto_passwd`, `vmq-passwd` and `htpasswd`.
 
-use std::io::{self, BufRead};
+use std::io;
+use std::io::BufRead;
+
+use portcullis_hash::{is_hash, names_algorithm};
+use portcullis_model::text::byte_size;
 
 use super::document::read_error;
 use super::entry::{EntrySink, ForeignEntry, ForeignUser, note};
 use crate::admin::error::AdminError;
-use crate::hash::{is_hash, names_algorithm};
-use crate::text::byte_size;
 
 const MAX_LINE_BYTES: usize = 64 << 10;
 

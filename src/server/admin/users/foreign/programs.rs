@@ -2,11 +2,12 @@
 
 use std::io::BufRead;
 
+use portcullis_model::text::{Syntax, lines, other_syntax};
+
 use super::document::{MAX_DOCUMENT_BYTES, read_document};
 use super::entry::EntrySink;
 use super::{dynamic_security, emqx_4, password_file, rabbitmq};
 use crate::admin::error::AdminError;
-use crate::text::{Syntax, lines, other_syntax};
 
 const EMQX_5_WAY_OUT: &str = "give the whole archive to `portcullis migrate emqx`";
 /// Offset, first bytes, and the name of a file that is no text.

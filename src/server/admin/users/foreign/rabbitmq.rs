@@ -2,13 +2,13 @@
 
 use std::collections::HashSet;
 
+use portcullis_hash::{Algorithm, Digest, SaltedDigest};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::document::{Document, parse_user};
 use super::entry::{EntrySink, ForeignEntry, ForeignUser, note};
 use crate::admin::error::AdminError;
-use crate::hash::{Algorithm, Digest, SaltedDigest};
 
 const MODULES: [(&str, Digest); 3] = [
     ("rabbit_password_hashing_sha256", Digest::Sha256),

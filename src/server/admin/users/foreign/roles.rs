@@ -5,10 +5,10 @@
 use std::cmp::Reverse;
 use std::collections::HashSet;
 
+use portcullis_model::auth::{AclRule, covers, overlaps};
 use serde::Deserialize;
 
 use super::entry::{filter_rule, rule, unwritable_denial};
-use crate::auth::{AclRule, covers, overlaps};
 
 /// ACLs of one client in all its roles, and the rules made of them. Fewer fit into a stored user.
 pub(super) const MAX_ACLS: usize = 1000;

@@ -1,13 +1,14 @@
 //! Files of other programs, and what becomes of their users.
 
-use std::io::{self, BufReader};
+use std::io;
+use std::io::BufReader;
 
+use portcullis_hash::{Algorithm, Hasher, Settings, StoredHash};
+use portcullis_model::auth::{Access, Action, ClientNames, ClientRules};
 use serde_json::{Value, json};
 
 use super::document::read_document;
 use super::{ForeignEntry, ForeignFormat, ForeignUser, recognise, refuse_binary};
-use crate::auth::{Access, Action, ClientNames, ClientRules};
-use crate::hash::{Algorithm, Hasher, Settings, StoredHash};
 
 mod roles;
 

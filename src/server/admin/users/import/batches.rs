@@ -2,8 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, Read as _, Seek as _};
+use std::io;
+use std::io::{Read as _, Seek as _};
 
+use portcullis_client::pb::v1::{BadRow, ImportLosses, ImportPreview, PreviewRow};
+use portcullis_hash::Algorithm;
+use portcullis_model::auth::UserKey;
+use portcullis_model::fields::Violation;
+use portcullis_store::{ImportCounts, NewUser, StatedFields};
 use serde_json::Value;
 use tokio::sync::mpsc;
 
@@ -14,11 +20,6 @@ use super::rows::{ImportedUser, RowChecker};
 use super::sink::{FileRow, RowSink, Warnings, bad_row, shortened};
 use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::users::file::time;
-use crate::auth::UserKey;
-use crate::fields::Violation;
-use crate::hash::{self, Algorithm};
-use crate::store::{ImportCounts, NewUser, StatedFields};
-use crate::wire::pb::v1::{BadRow, ImportLosses, ImportPreview, PreviewRow};
 
 /// Rows of a batch, …
 const MAX_ROWS: usize = 1000;
@@ -262,7 +263,7 @@ impl<'a> BatchReader<'a> {
             user_id: shortened(&user.user_id),
             hash: match user.plain_password {
                 Some(_) => String::new(),
-                None => hash::algorithm_name(record.password.expose()).to_owned(),
+                None => portcullis_hash::algorithm_name(record.password.expose()).to_owned(),
             },
             ..PreviewRow::default()
         };
@@ -290,10 +291,10 @@ impl<'a> BatchReader<'a> {
             // Saves two searches among all formats for each row.
             Some((name, _)) if self.digest_name.as_deref() == Some(name) => name,
             _ => {
-                if let Some(weak) = hash::weakness(record) {
+                if let Some(weak) = portcullis_hash::weakness(record) {
                     *batch.weak_hashes.entry(weak).or_default() += 1;
                 }
-                hash::algorithm_name(record)
+                portcullis_hash::algorithm_name(record)
             }
         };
         match batch.hashes.get_mut(name) {
@@ -369,12 +370,13 @@ pub fn check_user_file(
 
 #[cfg(test)]
 pub(super) mod tests {
-    use std::io::{self, Read};
+    use std::io;
+    use std::io::Read;
 
+    use portcullis_hash::Scram;
     use serde_json::{Value, json};
 
     use super::{Algorithm, Algorithms, Batch, ImportOptions, mpsc, read_batches};
-    use crate::hash::Scram;
 
     /// A file that arrives in pieces of seven bytes, and ends with an error if it is broken.
     pub(in crate::admin::users::import) struct SlowFile {

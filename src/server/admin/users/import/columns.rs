@@ -1,11 +1,11 @@
 //! The columns of a table and the fields of a JSON object: their names and synonyms, and what happens to unknown ones.
 
+use portcullis_model::fields::closest;
+use portcullis_model::text::printable;
+use portcullis_store::UserField;
 use serde_json::Value;
 
 use super::sink::FileRow;
-use crate::fields::closest;
-use crate::store::UserField;
-use crate::text::printable;
 
 /// Faults or unknown columns of a header that are named. A line that is no header can have thousands.
 const MAX_NAMED: usize = 8;

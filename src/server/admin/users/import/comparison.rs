@@ -3,15 +3,16 @@
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, RandomState};
 
+use portcullis_client::pb::v1::ImportLosses;
+use portcullis_hash::pinned_certificate;
+use portcullis_model::auth::{RuleSetKind, Timestamp, UserDirectory as _, UserRecord};
+use portcullis_store::{LiftedRestrictions, NewUser, OnConflict, Store};
+
 use super::batches::{Batch, with_fields};
 use super::columns::shown;
 use super::options::ImportOptions;
 use super::rows::ImportedUser;
 use super::sink::shortened;
-use crate::auth::{RuleSetKind, Timestamp, UserDirectory as _, UserRecord};
-use crate::hash::pinned_certificate;
-use crate::store::{LiftedRestrictions, NewUser, OnConflict, Store};
-use crate::wire::pb::v1::ImportLosses;
 
 /// An import warns about this many groups without rules.
 const MAX_NAMED_GROUPS: usize = 5;

@@ -2,6 +2,9 @@
 
 use std::io::BufRead;
 
+use portcullis_model::fields::Violation;
+use portcullis_model::text::{byte_size, lines};
+
 use super::lines::LineReader;
 use super::sink::{RowSink, bad_file, bad_row};
 use super::table::{
@@ -10,8 +13,6 @@ use super::table::{
 };
 use crate::admin::error::AdminError;
 use crate::admin::users::file::is_comment;
-use crate::fields::Violation;
-use crate::text::{byte_size, lines};
 
 /// Where the header of a file is.
 #[derive(Clone, Copy)]

@@ -6,6 +6,9 @@ use std::fs::File;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use portcullis_client::pb::v1::ImportUsersProgress;
+use portcullis_cluster::{ImportRepetition, ImportReport, ImportState, TypedRequest, request};
+use portcullis_model::auth::{BoxFuture, UserOwner};
 use tokio::sync::{Semaphore, oneshot};
 
 use super::kept::WaitingImports;
@@ -15,9 +18,6 @@ use super::upload::{JobFile, UploadTask};
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
-use crate::auth::{BoxFuture, UserOwner};
-use crate::cluster::{ImportRepetition, ImportReport, ImportState, TypedRequest, request};
-use crate::wire::pb::v1::ImportUsersProgress;
 
 /// Imports that may run at once on a node.
 const MAX_RUNNING: usize = 2;
@@ -314,8 +314,9 @@ impl Admin {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_client::pb::v1::BadRow;
+
     use super::{AdminError, ImportJobs, ImportReport, ImportState, ImportUsersProgress, MAX_BAD_ROW_BYTES, MAX_JOBS};
-    use crate::wire::pb::v1::BadRow;
 
     fn jobs(ids: std::ops::Range<usize>) -> ImportJobs {
         let jobs = ImportJobs::default();

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::fmt;
 use std::io::BufRead;
 
+use portcullis_model::fields::Violation;
 use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer as _};
 use serde_json::Value;
@@ -13,7 +14,6 @@ use super::lines::{LineReader, check_row_size, read_error};
 use super::sink::{FileRow, RowSink, bad_file, bad_row};
 use crate::admin::error::AdminError;
 use crate::admin::users::file::is_comment;
-use crate::fields::Violation;
 
 /// What surrounds the objects of a file that is not read line by line.
 #[derive(Clone, Copy, PartialEq, Eq)]

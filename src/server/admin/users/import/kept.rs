@@ -7,10 +7,9 @@ use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 use std::time::Duration;
 
+use portcullis_cluster::ImportRepetition;
 use tokio::sync::{mpsc, oneshot};
 use zeroize::Zeroizing;
-
-use crate::cluster::ImportRepetition;
 
 /// The files of a node together.
 pub(super) const MAX_KEPT_BYTES: u64 = 64 << 20;

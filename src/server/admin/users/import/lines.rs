@@ -1,10 +1,12 @@
 //! Reads a file within the limits of an import, line by line.
 
-use std::io::{self, BufRead, ErrorKind, Read};
+use std::io;
+use std::io::{BufRead, ErrorKind, Read};
+
+use portcullis_model::text::DecodeError;
 
 use super::sink::bad_file;
 use crate::admin::error::AdminError;
-use crate::text::DecodeError;
 
 pub(super) const MAX_FILE_BYTES: usize = 2 << 30;
 const MAX_ROW_BYTES: usize = 128 << 10;

@@ -2,14 +2,15 @@
 
 use std::io::Read;
 
+use portcullis_client::pb::v1::{ImportUsersHeader, import_users_header as header};
+use portcullis_hash::Algorithm;
+use portcullis_model::auth::UserOwner;
+use portcullis_store::OnConflict;
+
 use crate::admin::error::AdminError;
 use crate::admin::users::names::user_database;
 use crate::admin::users::passwords::choose_algorithm;
 use crate::admin::users::prefixes::PrefixReader;
-use crate::auth::UserOwner;
-use crate::hash::Algorithm;
-use crate::store::OnConflict;
-use crate::wire::pb::v1::{ImportUsersHeader, import_users_header as header};
 
 /// The uploaded file. It is read on a blocking thread. An error means that the upload is incomplete.
 pub(super) type ImportFile = Box<dyn Read + Send>;

@@ -2,6 +2,10 @@
 
 use std::io::{BufRead, Cursor, Read as _};
 
+use portcullis_backends::rules_to_json;
+use portcullis_model::fields::Violation;
+use portcullis_model::text::{Encoding, TextReader};
+use portcullis_store::{StatedFields, UserField};
 use serde::de::IgnoredAny;
 
 use super::delimited::{CsvHeader, find_header, missing_header, read_csv};
@@ -12,11 +16,8 @@ use super::sink::{FileRow, RowSink, bad_file, bad_row};
 use super::workbook::{is_workbook, read_workbook};
 use crate::admin::error::AdminError;
 use crate::admin::users::file::is_comment;
-use crate::admin::users::foreign::{self, ForeignEntry, ForeignFormat, ForeignUser};
-use crate::backends::rules_to_json;
-use crate::fields::Violation;
-use crate::store::{StatedFields, UserField};
-use crate::text::{Encoding, TextReader};
+use crate::admin::users::foreign;
+use crate::admin::users::foreign::{ForeignEntry, ForeignFormat, ForeignUser};
 
 /// Bytes that show whether a file is text.
 const SIGNATURE_BYTES: u64 = 512;

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use portcullis_client::pb::v1::{ImportLosses, ImportUsersProgress};
+use portcullis_store::{Outcome, Reply};
 use tokio::sync::mpsc;
 
 use super::batches::Batch;
 use crate::admin::error::AdminError;
-use crate::store::{Outcome, Reply};
-use crate::wire::pb::v1::{ImportLosses, ImportUsersProgress};
 
 /// Bad rows in one message.
 const MAX_BAD_ROWS: usize = 1000;
@@ -111,8 +111,9 @@ impl Report {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_client::pb::v1::BadRow;
+
     use super::{AdminError, Batch, Report, mpsc};
-    use crate::wire::pb::v1::BadRow;
 
     fn batch(bad_rows: u64) -> Batch {
         Batch {

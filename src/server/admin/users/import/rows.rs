@@ -4,28 +4,24 @@ use std::collections::HashMap;
 use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher as _;
 
+use portcullis_client::pb::v1::BadRow;
+use portcullis_hash::{Algorithm, names_algorithm};
+use portcullis_model::auth::{AclRule, LastLogin, OldPassword, PasswordRecord, Secret, namespace_error};
+use portcullis_model::fields::Violation;
+use portcullis_store::{NewUser, StatedFields};
 use serde_json::Value;
 
 use super::options::{Algorithms, ImportOptions, PasswordType};
 use super::sink::{FileRow, Warnings, bad_row};
 use super::suspects::{HashLikeness, check_text, hash_likeness, is_placeholder};
-use super::values::groups;
-use super::values::{attributes, enabled, flag, is_missing, number, rules, text, time};
+use super::values::{attributes, enabled, flag, groups, is_missing, number, rules, text, time};
 use crate::admin::error::AdminError;
 use crate::admin::handle::FINALISED;
 use crate::admin::rules::{check_rules, rule_bytes};
-use crate::admin::users::create::{check_attributes, check_client_id};
-use crate::admin::users::create::{check_groups, check_in_namespace};
+use crate::admin::users::create::{check_attributes, check_client_id, check_groups, check_in_namespace};
 use crate::admin::users::names::stored_name;
 use crate::admin::users::passwords::{CheckedPassword, NewPassword};
 use crate::admin::users::prefixes::PrefixReader;
-use crate::auth::{AclRule, LastLogin, OldPassword, namespace_error};
-use crate::auth::{PasswordRecord, Secret};
-use crate::fields::Violation;
-use crate::hash::Algorithm;
-use crate::hash::names_algorithm;
-use crate::store::{NewUser, StatedFields};
-use crate::wire::pb::v1::BadRow;
 
 /// Bytes of a stored user with its name. The store takes a little more.
 const MAX_USER_BYTES: usize = 15 << 10;

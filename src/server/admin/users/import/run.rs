@@ -5,6 +5,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use portcullis_client::pb::v1::ImportUsersProgress;
+use portcullis_hash::{HashError, Lane};
+use portcullis_model::auth::{PasswordRecord, Secret, UserDirectory as _, UserRecord};
+use portcullis_store::{
+    Command, ImportCounts, MERGE_VERSION, NewUser, OnConflict, Outcome, StatedFields, WriteResponse, command,
+};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, MissedTickBehavior, interval};
@@ -19,12 +25,6 @@ use crate::admin::access::{Call, op};
 use crate::admin::audit::audit_object;
 use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::handle::{Admin, WriteOptions, accepted};
-use crate::auth::{PasswordRecord, Secret, UserDirectory as _, UserRecord};
-use crate::hash::{HashError, Lane};
-use crate::store::{
-    self, Command, ImportCounts, MERGE_VERSION, NewUser, OnConflict, Outcome, StatedFields, WriteResponse, command,
-};
-use crate::wire::pb::v1::ImportUsersProgress;
 
 /// Batches that the file is read ahead.
 const BATCHES_AHEAD: usize = 2;
@@ -359,7 +359,7 @@ impl ImportTask {
         };
         // A batch that was cut short because the upload broke off is another one than the whole batch.
         let options = WriteOptions {
-            request_id: store::import_request_id(&self.id, &format!("{first_row}+{row_count}")),
+            request_id: portcullis_store::import_request_id(&self.id, &format!("{first_row}+{row_count}")),
             ..self.author.clone()
         };
         // Rows that this node has merged would become outdated while they wait.

@@ -1,12 +1,12 @@
 //! What the reader of each format passes on: rows and warnings.
 
+use portcullis_client::pb::v1::BadRow;
+use portcullis_model::fields::Violation;
+use portcullis_model::text::printable;
+use portcullis_store::StatedFields;
 use serde_json::Value;
 
 use crate::admin::error::AdminError;
-use crate::fields::Violation;
-use crate::store::StatedFields;
-use crate::text::printable;
-use crate::wire::pb::v1::BadRow;
 
 /// Characters of a name or a reason in a [`BadRow`].
 const MAX_SHOWN: usize = 256;

@@ -1,7 +1,8 @@
 //! Recognises values that are probably not what the author of a file meant.
 
+use portcullis_hash::{StoredHash, is_hash, marked_password, names_algorithm};
+
 use super::sink::Warnings;
-use crate::hash::{StoredHash, is_hash, marked_password, names_algorithm};
 
 /// What spreadsheets write for a formula that failed, in English and German.
 const FORMULA_ERRORS: [&str; 16] = [
@@ -31,7 +32,7 @@ pub(super) fn is_placeholder(text: &str) -> bool {
     // Django marks a user without a password in this way.
     let random = text.strip_prefix('!').filter(|rest| rest.len() == 40);
     is_mask
-        || crate::text::is_unfilled(text)
+        || portcullis_model::text::is_unfilled(text)
         || WORDS.iter().any(|known| known.eq_ignore_ascii_case(word))
         || random.is_some_and(|rest| rest.bytes().all(|byte| byte.is_ascii_alphanumeric()))
 }

@@ -1,5 +1,7 @@
 //! Turns the cells of a CSV file or a workbook into rows of users: finds the header, and passes over what is no user.
 
+use portcullis_client::pb::v1::BadRow;
+use portcullis_model::fields::Violation;
 use serde_json::Value;
 
 use super::columns::{Column, Layout, simplified};
@@ -7,8 +9,6 @@ use super::sink::{FileRow, RowSink, Warnings, bad_file, bad_row};
 use super::suspects::{is_formula_error, is_null, is_total, may_be_comment};
 use crate::admin::error::AdminError;
 use crate::admin::users::file::{ESCAPED_NAME, EXPORT_HEADER, is_comment, is_formula};
-use crate::fields::Violation;
-use crate::wire::pb::v1::BadRow;
 
 /// Rows at the beginning of a table in which the header is looked for.
 pub(super) const HEADER_ROWS: usize = 50;

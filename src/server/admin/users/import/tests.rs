@@ -3,6 +3,9 @@
 mod tables;
 mod workbooks;
 
+use portcullis_client::pb::v1::BadRow;
+use portcullis_model::auth::{PasswordRecord, Timestamp, UserRecord};
+use portcullis_store::{ImportCounts, OnConflict};
 use proptest::prelude::{Strategy, any, prop_oneof, proptest};
 use serde_json::{Value, json};
 
@@ -10,9 +13,6 @@ use super::batches::tests::{SlowFile, batches_of};
 use super::options::{ImportFormat, ImportOptions, PasswordType};
 use super::rows::ImportedUser;
 use super::run::predict;
-use crate::auth::{PasswordRecord, Timestamp, UserRecord};
-use crate::store::{ImportCounts, OnConflict};
-use crate::wire::pb::v1::BadRow;
 
 const CSV: ImportFormat = ImportFormat::Csv;
 const JSON: ImportFormat = ImportFormat::Json;

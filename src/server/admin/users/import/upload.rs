@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::Cursor;
 
+use portcullis_cluster::ImportReport;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout_at};
@@ -13,7 +14,6 @@ use super::options::{ImportFile, ImportOptions};
 use super::run::{ImportMessages, ImportPermit};
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, WriteOptions};
-use crate::cluster::ImportReport;
 
 /// The file of an import in the dashboard.
 pub(super) enum JobFile {

@@ -1,8 +1,10 @@
 //! Reads the users of an xlsx workbook, and names the workbooks that cannot be read.
 
-use std::io::{self, Cursor, ErrorKind, Read};
+use std::io;
+use std::io::{Cursor, ErrorKind, Read};
 
 use calamine::{DataRef, Reader as _, SheetType, SheetVisible, Style, Xlsx};
+use portcullis_model::text::{byte_size, read_limited};
 use zip::ZipArchive;
 
 use super::columns::shown;
@@ -12,7 +14,6 @@ use super::table::{
     Cell, CellKind, HEADER_ROWS, Table, check_title, incomplete_header, layout_of, no_header, unseparated_header,
 };
 use crate::admin::error::AdminError;
-use crate::text::{byte_size, read_limited};
 
 /// A workbook is held in memory, because its index is at its end.
 const MAX_BYTES: usize = 32 << 20;

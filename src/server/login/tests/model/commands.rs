@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
+use portcullis_model::auth::{
+    AclRule, AuthenticatorKey, BanSubject, NewUser, Timestamp, UserChange, UserKey, UserOwner,
+};
+use portcullis_store::command::Rotation;
+use portcullis_store::{AuthenticatorChange, Command, OnConflict, command};
 use serde_json::json;
 
 use super::steps::{Authenticator, Change, Credential, Rights, Rule, UserPlace};
-use crate::auth::{AclRule, AuthenticatorKey, BanSubject, NewUser, Timestamp, UserChange, UserKey, UserOwner};
 use crate::login::tests::node::{Proof, TestNode};
-use crate::store::command::{self, Rotation};
-use crate::store::{AuthenticatorChange, Command, OnConflict};
 
 impl Authenticator {
     fn key(self) -> AuthenticatorKey {

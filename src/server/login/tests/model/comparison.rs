@@ -4,13 +4,14 @@
 
 use std::time::Duration;
 
+use portcullis_model::auth::Clock as _;
+use portcullis_store::NEWEST_VERSION;
+
 use super::commands::{make_change, proof};
 use super::reference::{Stored, TrueClient, Who};
 use super::steps::{Credential, Step, TOPICS};
-use crate::auth::Clock as _;
 use crate::login::tests::node::{Names, TestNode, publish};
 use crate::permissions::{Asker, LoginTable, PastLogin};
-use crate::store::NEWEST_VERSION;
 
 const MAX_CONNECTIONS: usize = 14;
 /// About five entries.

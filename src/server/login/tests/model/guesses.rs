@@ -5,9 +5,10 @@
 
 use std::time::Duration;
 
+use portcullis_model::auth::{Clock as _, Timestamp};
+
 use super::number_from;
 use super::steps::Dice;
-use crate::auth::{Clock as _, Timestamp};
 use crate::login::tests::credentials::PASSWORD;
 use crate::login::tests::fleet::{Account, Database, Device, Fleet};
 

@@ -5,8 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use portcullis_model::auth::RuleSetKind;
+
 use super::steps::{Authenticator, Change, Credential, Name, Rights, Rule, RuleOwner, UserPlace};
-use crate::auth::RuleSetKind;
 use crate::login::tests::credentials::Mechanism;
 use crate::login::tests::node::Names;
 

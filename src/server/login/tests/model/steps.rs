@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use portcullis_model::auth::RuleSetKind;
 use proptest::prelude::Rng as _;
 use proptest::test_runner::{RngAlgorithm, TestRng};
 
-use crate::auth::RuleSetKind;
 use crate::login::tests::credentials::Mechanism;
 use crate::login::tests::node::Names;
 

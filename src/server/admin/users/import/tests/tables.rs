@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use portcullis_model::auth::{PasswordRecord, Timestamp, UserRecord};
+
 use super::{CSV, HASH, JSON, NDJSON, PLAIN, Rows, error_of, read};
 use crate::admin::users::file::{EXPORT_HEADER, UserFile};
 use crate::admin::users::import::PasswordType;
-use crate::auth::{PasswordRecord, Timestamp, UserRecord};
 
 const BCRYPT: &str = "$2b$10$MmVcgbW6bd3BFhhgvUzBmefCUdGsM5M4b5gaFCZaDAibDn031W.BK";
 const CLEAN: &str = "user_id,password,is_superuser\nann,one,true\njürgen,grün,false\n";
@@ -375,7 +376,7 @@ fn an_export_has_no_formulas_and_imports_without_loss() {
     for name in names {
         file.write(
             &mut text,
-            crate::auth::UserName {
+            portcullis_model::auth::UserName {
                 namespace: "",
                 user_id: name,
             },

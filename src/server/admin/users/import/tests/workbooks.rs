@@ -2,11 +2,11 @@
 
 use std::io::{Cursor, Write as _};
 
+use portcullis_model::auth::Timestamp;
 use zip::ZipWriter;
 use zip::write::SimpleFileOptions;
 
 use super::{CSV, error_of, read};
-use crate::auth::Timestamp;
 
 const RELATIONS: &str = "http://schemas.openxmlformats.org/officeDocument/2006/relationships";
 /// Style 1 is a date, and style 2 a number with five digits.
