@@ -180,7 +180,8 @@ impl Node {
         let _is_sealed = root_keys.load().await.is_err();
         let audit = audit_log(settings, &journal, store.clone(), clock.clone());
         let peers = peers(settings, &journal, tls);
-        let (log, state) = (journal.clone(), store.clone());
+        let log = journal.clone();
+        let state = store.clone();
         let saved_logins = SavedLogins::new(&settings.node.data_dir, disk.clone());
         let raft = raft::Handle::start(&settings.raft, log, state, snapshots, disk, peers.clone())
             .await
@@ -332,7 +333,8 @@ impl Node {
             let _on_raft = self.raft.runtime().enter();
             let listener = listeners.peer.into_std().and_then(TcpListener::from_std);
             let listener = listener.map_err(start_error("cannot listen for peers"))?;
-            let (cluster, shutdown) = (self.cluster.clone(), self.shutdown.clone());
+            let cluster = self.cluster.clone();
+            let shutdown = self.shutdown.clone();
             let server = portcullis_cluster::peer_server(listener, connections.clone(), cluster, shutdown);
             server.map_err(start_error("cannot serve the peers"))?
         };
@@ -371,8 +373,11 @@ impl Node {
     }
 
     fn log_start(&self, settings: &Settings, listeners: &Listeners) {
-        let (node, api, peer) = (self.cluster.node_id(), &listeners.api_address, &listeners.peer_address);
-        let (version, revision) = (env!("CARGO_PKG_VERSION"), self.store.applied().index);
+        let node = self.cluster.node_id();
+        let api = &listeners.api_address;
+        let peer = &listeners.peer_address;
+        let version = env!("CARGO_PKG_VERSION");
+        let revision = self.store.applied().index;
         tracing::info!(node, api, peer, revision, version, "node runs");
         if self.cluster.cluster_id().is_none() && !self.cluster.joins_by_itself() {
             let scheme = scheme(&settings.api.tls);
@@ -424,7 +429,9 @@ impl Node {
         let exported = traces.map(|traces| spawn_blocking(move || traces.stop(TRACES_TIMEOUT)));
         self.background.shutdown().await;
         self.raft.shutdown().await;
-        let (store, journal, audit) = (self.store.clone(), self.journal.clone(), self.audit.clone());
+        let store = self.store.clone();
+        let journal = self.journal.clone();
+        let audit = self.audit.clone();
         let caches = self.login.caches.clone();
         let closed = spawn_blocking(move || {
             audit.flush(Duration::ZERO);

@@ -210,7 +210,8 @@ fn check(path: &str, text: &str) -> Vec<String> {
 /// The innermost folder or file of the first two that [`MODULES`] lists. Otherwise the crate.
 fn module_of(path: &str) -> &str {
     let mut parts = path.split(['/', '.']);
-    let (first, second) = (parts.next().unwrap(), parts.next().unwrap());
+    let first = parts.next().unwrap();
+    let second = parts.next().unwrap();
     let is_nested = NESTED.iter().any(|(owner, _)| *owner == first) && words(NESTED, first).contains(&second);
     if is_nested { second } else { first }
 }

@@ -325,10 +325,8 @@ mod tests {
             ),
             (&suffix, bcrypt, "", "the stored hash is bcrypt"),
         ] {
-            let (algorithm, fields) = (
-                Algorithm::parse(algorithm).unwrap(),
-                json!({"password_hash": hash, "salt": salt}),
-            );
+            let algorithm = Algorithm::parse(algorithm).unwrap();
+            let fields = json!({"password_hash": hash, "salt": salt});
             let account = Account::read(fields.as_object().unwrap(), &algorithm).unwrap();
             assert_eq!(account.passwords[0].explanation(&algorithm), expected);
         }

@@ -49,7 +49,8 @@ pub(super) async fn first_reachable<T, F: Future<Output = io::Result<T>>>(
     addresses: Vec<SocketAddr>,
     connect: impl Fn(SocketAddr) -> F,
 ) -> io::Result<T> {
-    let (mut addresses, mut attempts) = (addresses.into_iter(), FuturesUnordered::new());
+    let mut addresses = addresses.into_iter();
+    let mut attempts = FuturesUnordered::new();
     let mut error = io::Error::from(io::ErrorKind::AddrNotAvailable);
     loop {
         if let Some(address) = addresses.next() {

@@ -125,11 +125,14 @@ impl Builtin {
     /// The time of a denial does not show whether the user exists (see [`super::timing`]), and a client learns why a user may not log in only if the
     /// password is right.
     async fn decide(&self, credentials: &Credentials) -> Result<Verdict, ProviderError> {
-        let (name, sent_name) = (self.locate(credentials), self.source.id_type.pick(credentials.names()));
+        let name = self.locate(credentials);
+        let sent_name = self.source.id_type.pick(credentials.names());
         let Some(password) = credentials.password.as_ref().filter(|_| !sent_name.is_empty()) else {
             return Ok(Verdict::ignore(Reason::MissingCredential));
         };
-        let (password, trace, now) = (password.expose(), &credentials.trace, self.context.clock.now());
+        let password = password.expose();
+        let trace = &credentials.trace;
+        let now = self.context.clock.now();
         let attempt = PasswordAttempt::new(sent_name.as_bytes(), credentials);
         if !name.namespace.is_empty() {
             trace.note(|| format!("looked up in the namespace `{}`", name.namespace));

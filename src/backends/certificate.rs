@@ -101,7 +101,9 @@ impl Certificates {
         let sent = SentCertificates::read(&credentials.cert_pem).map_err(|why| foreign(&why))?;
         let now = self.context.clock.now();
         let fingerprint = &sent.own.fingerprint;
-        let (chain, id, users) = (&*self.key.chain, &*self.key.id, &*self.context.users);
+        let chain = &*self.key.chain;
+        let id = &*self.key.id;
+        let users = &*self.context.users;
 
         let names = self.name_from.names(&sent.own.x509);
         let proven = names

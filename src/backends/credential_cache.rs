@@ -150,13 +150,11 @@ mod tests {
 
     impl CountingCache {
         fn new(cache_ttl_s: u64) -> Self {
-            let (settings, clock) = (
-                portcullis_hash::Settings {
-                    cache_ttl_s,
-                    ..Default::default()
-                },
-                Arc::new(TestClock::default()),
-            );
+            let settings = portcullis_hash::Settings {
+                cache_ttl_s,
+                ..Default::default()
+            };
+            let clock = Arc::new(TestClock::default());
             Self {
                 cache: Arc::new(CredentialCache::new(&settings, Arc::new(FixedKeys), clock.clone())),
                 clock,
@@ -198,7 +196,8 @@ mod tests {
 
     #[tokio::test]
     async fn concurrent_logins_share_a_hash_only_if_stored_hash_and_password_are_equal() {
-        let (cache, texts) = (CountingCache::new(1000), ["", "a", "aa", "aaa"]);
+        let cache = CountingCache::new(1000);
+        let texts = ["", "a", "aa", "aaa"];
         join_all((0..10_000).map(|at| cache.check(texts[at % 4], texts[at / 4 % 4]))).await;
         assert_eq!(cache.hashes.get(), 16);
     }
@@ -217,7 +216,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_retry_waits_for_the_hash_of_a_login_that_has_timed_out() {
-        let (cache, running) = (CountingCache::new(1000), Cell::new(None::<PendingCheck>));
+        let cache = CountingCache::new(1000);
+        let running = Cell::new(None::<PendingCheck>);
         let slow = |pending: Option<PendingCheck>| {
             running.set(pending);
             std::future::ready(Err(HashError::TimedOut))

@@ -114,9 +114,8 @@ pub(super) fn check_secret_hosts(hosts: &SecretHosts, settings: &str) -> Result<
         .iter()
         .filter_map(|(_, name)| hosts.get_key_value(name))
     {
-        let (servers, is_allowed) = (receivers(settings), |server: &String| {
-            allowed.iter().any(|one| one.eq_ignore_ascii_case(server))
-        });
+        let servers = receivers(settings);
+        let is_allowed = |server: &String| allowed.iter().any(|one| one.eq_ignore_ascii_case(server));
         if servers.is_empty() != allowed.is_empty() || !servers.iter().all(is_allowed) {
             return Err(format!(
                 "`backends.secret_hosts` does not allow `{name}` for {servers:?}"

@@ -93,7 +93,8 @@ impl FailedClients {
 
     /// The health that the provider reports, or `Failing` with the last error.
     pub(super) fn health(&self, backend: Health) -> Health {
-        let (streak, now) = (self.streak(), self.clock.instant());
+        let streak = self.streak();
+        let now = self.clock.instant();
         let failing = streak.as_ref().filter(|streak| {
             streak.is_long() && streak.is_current(&backend, now) && explains_status(&streak.last_error, &backend)
         });

@@ -168,7 +168,10 @@ impl Instance {
             return Self::with(Some(Err(sealed())), NamedSecrets::None, since);
         }
         let instance = Self::with(None, NamedSecrets::None, since);
-        let (opening, record, context, key) = (Arc::clone(&instance), record.clone(), context.clone(), key.clone());
+        let opening = Arc::clone(&instance);
+        let record = record.clone();
+        let context = context.clone();
+        let key = key.clone();
         spawn_blocking(move || {
             let opened = catch_panic(|| {
                 // Read before they are used, so that a later change is noticed.

@@ -120,7 +120,8 @@ impl<'t> Visitor<'t> for StrictValue<'_> {
     }
 
     fn visit_seq<A: SeqAccess<'t>>(self, mut items: A) -> Result<Value, A::Error> {
-        let (nested, mut list) = (self.nested::<A::Error>()?, Vec::new());
+        let nested = self.nested::<A::Error>()?;
+        let mut list = Vec::new();
         while let Some(item) = items.next_element_seed(nested)? {
             list.push(item);
         }
@@ -128,7 +129,8 @@ impl<'t> Visitor<'t> for StrictValue<'_> {
     }
 
     fn visit_map<A: MapAccess<'t>>(self, mut members: A) -> Result<Value, A::Error> {
-        let (nested, mut object) = (self.nested::<A::Error>()?, Map::new());
+        let nested = self.nested::<A::Error>()?;
+        let mut object = Map::new();
         while let Some(name) = members.next_key::<String>()? {
             if object.insert(name, members.next_value_seed(nested)?).is_some() {
                 return Err(self.refuse(JsonError::DuplicateName));

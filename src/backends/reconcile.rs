@@ -231,7 +231,8 @@ impl Reconciler {
         }
         let mut health = self.unsaved_health(record, limit).await;
         if health.status != ProviderStatus::Connected {
-            let (settings, secrets_dir) = (record.settings.clone(), self.context.secrets_dir.clone());
+            let settings = record.settings.clone();
+            let secrets_dir = self.context.secrets_dir.clone();
             let doubts = spawn_blocking(move || doubtful_passwords(&settings, &secrets_dir)).await;
             health.error = [vec![health.error], doubts.unwrap_or_default()].concat().join("; ");
         }
@@ -262,7 +263,8 @@ impl Reconciler {
         record: &AuthenticatorRecord,
         limit: Duration,
     ) -> Result<Arc<Instance>, ProviderError> {
-        let (record, context) = (record.clone(), self.context.clone());
+        let record = record.clone();
+        let context = self.context.clone();
         let opened = spawn_blocking(move || OpenAuthenticator::open(&record, &context)).await;
         let opened = opened.map_err(|error| unavailable(error.to_string()))??;
         let instance = Instance::opened(opened, self.clock().now());

@@ -54,7 +54,8 @@ impl ScramDatabaseSettings {
 
 impl BackendSettings for ScramDatabaseSettings {
     fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened {
-        let (settings, users) = (to_json(&*self).to_string(), UserSource::BuiltIn(self.source()));
+        let settings = to_json(&*self).to_string();
+        let users = UserSource::BuiltIn(self.source());
         Ok(ScramAuthenticator::new(key, self.user, &settings, users, context))
     }
 
@@ -79,7 +80,8 @@ impl BackendSettings for ScramHttpSettings {
     fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened {
         let settings = to_json(&*self).to_string();
         let Self { user, http } = *self;
-        let (remote, timeout) = (http.remote.clone(), http.request_timeout);
+        let remote = http.remote.clone();
+        let timeout = http.request_timeout;
         let lookup = KeyLookup {
             requests: HttpRequests::new(http, context)?,
             algorithm: user.scram,
@@ -168,7 +170,8 @@ impl ScramAuthenticator {
             return Ok(Verdict::ignore(Reason::MissingCredential));
         }
         let client_first = ClientFirst::parse(&credentials.auth_data)?;
-        let (shared_keys, username) = (self.shared_keys()?, client_first.username);
+        let shared_keys = self.shared_keys()?;
+        let username = client_first.username;
         let user = match &self.users {
             UserSource::BuiltIn(_) => {
                 let user = self.built_in_user(credentials, &username);
@@ -258,7 +261,8 @@ impl ScramAuthenticator {
             &exchange.server_first,
             &client_final.without_proof,
         ];
-        let (signed, mut user) = (signed.map(String::as_str).join(","), user);
+        let signed = signed.map(String::as_str).join(",");
+        let mut user = user;
         let prove = |keys: &ScramRecord| keys.prove(signed.as_bytes(), &client_final.proof);
         let mut signature = prove(&keys);
         if signature.is_none()
@@ -363,7 +367,8 @@ impl ScramAuthenticator {
 
     /// Returns a user of the cluster with its revision.
     fn built_in_user(&self, credentials: &Credentials, username: &str) -> Option<(ScramUser, u64)> {
-        let (name, now) = (self.locate(credentials, username), self.context.clock.now());
+        let name = self.locate(credentials, username);
+        let now = self.context.clock.now();
         let user = name.find(&*self.context.users, &self.key.chain, &self.key.id)?;
         let with_keys = |record: &PasswordRecord, is_old| ScramUser {
             record: record.expose().to_owned(),

@@ -266,7 +266,8 @@ mod tests {
 
     #[test]
     fn a_change_of_any_named_secret_is_noticed() {
-        let (dir, key) = (tempfile::tempdir().unwrap(), RandomState::new());
+        let dir = tempfile::tempdir().unwrap();
+        let key = RandomState::new();
         let read = |settings: &Value| NamedSecrets::read(settings, dir.path(), &key);
         let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).unwrap();
         assert_eq!(

@@ -74,7 +74,8 @@ fn name_of(placeholder: &Placeholder, credentials: &Credentials) -> String {
 /// Whether a collation or a matching rule could take the texts for equal. Any character beyond ASCII may be ignored, or equal others.
 fn is_similar(given: &str, stored: &str) -> bool {
     let significant = |text: &str| text.replace([' ', '-'], "").to_ascii_lowercase();
-    let (given, stored) = (significant(given), significant(stored));
+    let given = significant(given);
+    let stored = significant(stored);
     if !given.bytes().all(|byte| byte.is_ascii_graphic()) {
         return true;
     }

@@ -163,7 +163,8 @@ impl Ssl {
         let unverified = self.trusts_anyone().then(|| {
             format!("`{path}.verify` is `verify_none`: anyone in the network can act as the server and let clients in")
         });
-        let (one, other) = ("tlsv1.2", "tlsv1.3");
+        let one = "tlsv1.2";
+        let other = "tlsv1.3";
         let is_offered = [json!([one, other]), json!([other, one])].contains(&self.versions);
         let versions = !is_offered && !is_empty(&self.versions);
         let versions = versions.then(|| format!("`{path}.versions` has no effect: TLS 1.2 and 1.3 are offered"));

@@ -124,8 +124,10 @@ impl Template {
         if text.len() > MAX_LENGTH {
             return Err(format!("must not have more than {MAX_LENGTH} bytes"));
         }
-        let (mut parts, mut unknown) = (Vec::new(), Vec::new());
-        let (mut literal, mut rest) = (String::new(), text);
+        let mut parts = Vec::new();
+        let mut unknown = Vec::new();
+        let mut literal = String::new();
+        let mut rest = text;
         while let Some((before, after)) = rest.split_once("${") {
             literal.push_str(before);
             let Some((name, after)) = name_before_brace(after) else {

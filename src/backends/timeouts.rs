@@ -56,9 +56,11 @@ impl WaitBudget {
 /// Warns about timeouts in the settings that are longer than that of the authenticator. Defaults are left out, because the operator
 /// has not chosen them.
 pub(super) fn warnings(settings: &Value, record: &AuthenticatorRecord) -> Vec<String> {
-    let (lookup, connect) = (*LookupTimeout::default(), *RemoteSettings::default().connect_timeout);
+    let lookup = *LookupTimeout::default();
+    let connect = *RemoteSettings::default().connect_timeout;
     let warning = |(name, default): (&str, Duration)| {
-        let (given, limit) = (*LookupTimeout::deserialize(settings.get(name)?).ok()?, record.timeout);
+        let given = *LookupTimeout::deserialize(settings.get(name)?).ok()?;
+        let limit = record.timeout;
         (given > limit && given != default).then(|| {
             format!(
                 "`{name}` is {given:?}, but logins end after the authenticator's `timeout` of {limit:?}: \

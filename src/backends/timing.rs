@@ -178,7 +178,9 @@ impl DummyHashes {
         if self.owner.is_some() {
             return;
         }
-        let (dummy, seen, mut sample) = (stored.dummy(), self.clock.instant(), self.sample());
+        let dummy = stored.dummy();
+        let seen = self.clock.instant();
+        let mut sample = self.sample();
         sample.insert(digest(user), SampledUser { dummy, seen });
         if sample.len() > 2 * SAMPLE_SIZE {
             let mut users: Vec<_> = sample.drain().collect();
@@ -216,7 +218,8 @@ impl DummyHashes {
     /// The score and the dummy of the user whom a name imitates. With the highest score (rendezvous hashing), a name keeps its user
     /// while others come and go.
     fn model(&self, seed: u64) -> Option<(u64, StoredHash)> {
-        let (now, sample) = (self.clock.instant(), self.sample());
+        let now = self.clock.instant();
+        let sample = self.sample();
         let users = sample.iter().filter(|(_, user)| now.since(user.seen) < FORGOTTEN_AFTER);
         let scores = users.map(|(id, user)| (digest((seed, id)), user));
         let (score, user) = scores.max_by_key(|(score, _)| *score)?;
@@ -287,7 +290,8 @@ mod tests {
 
     /// An authenticator that has seen so many users of each kind.
     fn seen(current: &Value, users: &[(u32, Value)], clock: &Arc<TestClock>) -> Arc<DummyHashes> {
-        let (algorithm, context) = (Algorithm::parse(current).unwrap(), context(clock, Path::new("")));
+        let algorithm = Algorithm::parse(current).unwrap();
+        let context = context(clock, Path::new(""));
         let dummies = DummyHashes::new(&algorithm, None, CachingHasher::new(&context), &context);
         for (count, json) in users {
             (0..*count).for_each(|number| dummies.note(format!("{json}{number}").as_bytes(), &kind(json)));

@@ -134,10 +134,8 @@ pub(super) async fn run(command: AuditCommand, global: &GlobalOptions) -> anyhow
             if let Some(object) = &mut options.object {
                 resolve_authenticator(global, "", object).await?;
             }
-            let (mut messages, mut silent) = (
-                audit.watch(AuditFilter::from(options)).await?.into_inner(),
-                BTreeMap::new(),
-            );
+            let mut messages = audit.watch(AuditFilter::from(options)).await?.into_inner();
+            let mut silent = BTreeMap::new();
             note("Waiting for events. Press Ctrl-C to stop.");
             while let Some(message) = messages.message().await? {
                 message

@@ -46,13 +46,11 @@ pub(super) async fn backup(client: &Client, path: &Path) -> anyhow::Result<()> {
         "a backup is binary: name a file, or redirect the output"
     );
     let mut stream = client.nodes().backup(BackupRequest {}).await?.into_inner();
-    let (header, mut received) = (
-        stream
-            .message()
-            .await?
-            .context("the node has sent no backup: try again")?,
-        0,
-    );
+    let header = stream
+        .message()
+        .await?
+        .context("the node has sent no backup: try again")?;
+    let mut received = 0;
     while let Some(chunk) = stream.message().await?
         && file.write(&chunk.data)?
     {

@@ -150,12 +150,10 @@ pub(super) async fn run(command: BanCommand, global: &GlobalOptions) -> anyhow::
             }
             let until = until.filter(|_| added.bans.iter().any(|ban| ban.until == until));
             let values: Vec<_> = added.bans.iter().map(described).collect();
-            let (values, end) = (
-                values.join(", "),
-                until
-                    .map(|end| format!(" until {}", time(Some(&end))))
-                    .unwrap_or_default(),
-            );
+            let values = values.join(", ");
+            let end = until
+                .map(|end| format!(" until {}", time(Some(&end))))
+                .unwrap_or_default();
             let text = format!("Banned {values}{end} (revision {})", added.revision);
             return wait
                 .show(global, &added, text, added.revision, &format!("refuse {values}"))

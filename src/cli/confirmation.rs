@@ -105,7 +105,8 @@ fn record(chain: &str, id: &str, enabled: bool) -> AuthenticatorRecord {
 }
 
 fn newly_open(before: &[AuthenticatorRecord], when_empty: NoAuthenticator, change: RiskyChange<'_>) -> Vec<String> {
-    let (mut after, mut when_empty_after) = (before.to_vec(), when_empty);
+    let mut after = before.to_vec();
+    let mut when_empty_after = when_empty;
     match change {
         RiskyChange::Disable { chain, id } | RiskyChange::Delete { chain, id } => {
             let disabled = record(chain, id, false);
@@ -132,7 +133,8 @@ mod tests {
     fn each_way_to_open_a_chain_is_found() {
         let disable = |chain, id| RiskyChange::Disable { chain, id };
         let delete = |chain, id| RiskyChange::Delete { chain, id };
-        let (global, own) = (record("global", "a", true), record("own", "b", true));
+        let global = record("global", "a", true);
+        let own = record("own", "b", true);
         for (before, when_empty, change, expected) in [
             (vec![global.clone()], Allow, disable("", "a"), "global"),
             (vec![global.clone()], Allow, delete("global", "a"), "global"),

@@ -42,7 +42,8 @@ pub(super) async fn run(global: &GlobalOptions) -> anyhow::Result<ExitCode> {
         findings.push(Finding::new(Severity::Failure, "nodes", "the cluster", found, advice));
     }
     let with = |severity| findings.iter().filter(|finding| finding.severity() == severity).count();
-    let (failures, warnings) = (with(Severity::Failure), with(Severity::Warning));
+    let failures = with(Severity::Failure);
+    let warnings = with(Severity::Warning);
     match global.output {
         OutputFormat::Json => {
             let findings = findings.iter().map(|finding| {
@@ -133,7 +134,8 @@ async fn check_endpoints<'a>(
     target: &'a Target,
     findings: &mut Vec<Finding>,
 ) -> Option<(Client, &'a str)> {
-    let (mut accepted, mut rejected) = (None, None);
+    let mut accepted = None;
+    let mut rejected = None;
     for endpoint in &target.context.endpoints {
         let found = match probe(global, endpoint).await {
             Ok((client, node)) => {

@@ -73,7 +73,8 @@ fn describe_status(status: &Status) -> String {
     let mut text = printable(message).into_owned();
     // Writing to a string cannot fail.
     for violation in violations {
-        let (field, why) = (printable(&violation.field), printable(&violation.description));
+        let field = printable(&violation.field);
+        let why = printable(&violation.description);
         let _ = write!(text, "\n  `{field}`: {why}");
     }
     // On a terminal the reason would only repeat the message.

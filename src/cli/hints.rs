@@ -103,7 +103,8 @@ fn similar_authenticator(name: &str, all: &[Authenticator]) -> String {
 
 /// Users whose names begin alike. A database can have millions, so this reads a few pages only.
 async fn similar_users(client: &Client, name: &str, database: &DatabaseOptions) -> Option<Vec<Named>> {
-    let (mut users, length) = (Vec::new(), name.chars().count());
+    let mut users = Vec::new();
+    let length = name.chars().count();
     for prefix_length in [length.saturating_sub(2), length / 2, 0] {
         let request = ListUsersRequest {
             chain: database.chain.clone(),

@@ -98,7 +98,8 @@ impl<T: HistoryTarget> HistoryCommand<T> {
                 condition: IfRevision { if_revision },
                 confirmation,
             } => {
-                let (object, request_id) = (target.chain_part(), global.request_id());
+                let object = target.chain_part();
+                let request_id = global.request_id();
                 if confirmation.will_ask() && revision > 0 {
                     confirm_restore(&client, &object, revision, confirmation).await?;
                 }

@@ -50,7 +50,8 @@ pub(super) fn wrap(text: &str, width: usize) -> String {
 fn wrap_line(line: &str, width: usize) -> Vec<String> {
     let text = line.trim_start_matches(' ');
     let indent = " ".repeat(line.len() - text.len());
-    let (mut lines, mut current) = (Vec::new(), indent.clone());
+    let mut lines = Vec::new();
+    let mut current = indent.clone();
     for word in words(text) {
         let is_full = current.width() + word.trim_end().width() > width;
         if is_full && !current.trim().is_empty() && !word.trim().is_empty() {
@@ -66,7 +67,9 @@ fn wrap_line(line: &str, width: usize) -> Vec<String> {
 /// Splits after each space. Text in backticks is one word, and so is a command up to the end of its line.
 fn words(text: &str) -> Vec<String> {
     let has_pairs = text.matches('`').count().is_multiple_of(2);
-    let (mut words, mut is_quoted, mut is_command) = (Vec::<String>::new(), false, false);
+    let mut words = Vec::<String>::new();
+    let mut is_quoted = false;
+    let mut is_command = false;
     for piece in text.split_inclusive(' ') {
         let begins_command =
             piece == "portcullis " || words.is_empty() && (piece == "export " || piece.ends_with("/portcullis "));
@@ -147,7 +150,8 @@ pub(super) fn fit_table(headings: &[String], rows: &[Vec<String>], width: usize)
     }
     below.sort_unstable();
     let format_row = |row: &[String]| {
-        let (mut lines, mut line) = (Vec::new(), String::new());
+        let mut lines = Vec::new();
+        let mut line = String::new();
         for (place, (column, column_width)) in (1..).zip(&shown) {
             let cell = row.get(*column).filter(|cell| !cell.is_empty());
             let cell = cell.map_or("-", String::as_str);

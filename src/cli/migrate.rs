@@ -93,7 +93,8 @@ pub(super) fn run(command: MigrateCommand, global: &GlobalOptions) -> anyhow::Re
     let (MigrateCommand::Emqx { out, .. }
     | MigrateCommand::Mosquitto { out, .. }
     | MigrateCommand::Rabbitmq { out, .. }) = &command;
-    let (mut output, folder) = (Output::create(&out.folder)?, out.folder.clone());
+    let mut output = Output::create(&out.folder)?;
+    let folder = out.folder.clone();
     output.set_main_chain(&out.chain);
     match command {
         MigrateCommand::Emqx {

@@ -220,7 +220,8 @@ async fn rotate_root_key(global: &GlobalOptions, compromised: bool) -> anyhow::R
             .await?
             .get_ref(),
         |response| {
-            let (id, previous) = (&response.id, &response.previous_id);
+            let id = &response.id;
+            let previous = &response.previous_id;
             let root = match id == previous {
                 true => format!("The root key is still {id}, because `secrets.root_key` has not changed."),
                 false => format!("The root key is now {id}. Older snapshots need the key {previous}."),

@@ -257,7 +257,8 @@ pub(super) async fn run(command: OperatorCommand, global: &GlobalOptions) -> any
             }
         }
         OperatorCommand::Delete { id: name, condition } => {
-            let (client, mut id) = (global.connect().await?, name.clone());
+            let client = global.connect().await?;
+            let mut id = name.clone();
             resolve_operator(&client, &mut id).await?;
             let request = DeleteOperatorRequest {
                 id,

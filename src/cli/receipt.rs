@@ -75,7 +75,8 @@ impl Wait {
 }
 
 fn describe(receipt: &Receipt, effect: &str) -> String {
-    let (confirmed, silent) = (receipt.confirmed_nodes.len(), &receipt.silent_nodes);
+    let confirmed = receipt.confirmed_nodes.len();
+    let silent = &receipt.silent_nodes;
     let effect = if confirmed == 1 {
         effect.replacen(' ', "s ", 1)
     } else {

@@ -30,8 +30,7 @@ use super::rules::{self, RulesCommand};
 use super::secrets::{self, SecretsCommand};
 use super::settings::{self, SettingsCommand};
 use super::users::{self, UserCommand};
-use super::{addresses, bans, configuration, migrate, namespaces, revocations};
-use super::{doctor, help, layout, serve, status};
+use super::{addresses, bans, configuration, doctor, help, layout, migrate, namespaces, revocations, serve, status};
 
 const INVALID_ARGUMENTS: u8 = 2;
 
@@ -322,7 +321,8 @@ mod tests {
                 check(child, problems);
             }
         }
-        let (mut root, mut problems) = (command(), Vec::new());
+        let mut root = command();
+        let mut problems = Vec::new();
         root.build();
         check(&mut root, &mut problems);
         assert!(problems.is_empty(), "{problems:#?}");

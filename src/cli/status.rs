@@ -134,7 +134,8 @@ async fn wait_until_ready(
     global: &GlobalOptions,
     limit: Duration,
 ) -> anyhow::Result<(Client, ListNodesResponse, Details)> {
-    let (started, mut ticks) = (Instant::now(), interval(Duration::from_millis(200)));
+    let started = Instant::now();
+    let mut ticks = interval(Duration::from_millis(200));
     let check = async || {
         let client = global.connect().await?;
         ready_members(&client, started).await?;

@@ -92,9 +92,11 @@ impl Inner {
             Request::Write(_) | Request::ReadIndex(_) => SEARCH_TIMEOUT,
         };
         let start = Instant::now();
-        let (deadline, search_end) = (start + timeout, start + timeout.min(search_timeout));
+        let deadline = start + timeout;
+        let search_end = start + timeout.min(search_timeout);
         let mut changes = self.raft.watch();
-        let (mut hint, mut is_unknown) = (None, false);
+        let mut hint = None;
+        let mut is_unknown = false;
         loop {
             changes.mark_unchanged();
             let attempt = self.attempt(request.clone(), hint, deadline, search_end);

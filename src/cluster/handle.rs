@@ -99,7 +99,8 @@ impl Cluster {
         clock: Arc<dyn Clock>,
         services: Arc<dyn NodeServices>,
     ) -> Self {
-        let (identity, store) = (raft.journal().identity(), raft.store().clone());
+        let identity = raft.journal().identity();
+        let store = raft.store().clone();
         let (waiting_reads, queue) = mpsc::channel(reads::MAX_WAITING);
         let introduced = std::fs::read(peers.tls().folder().join(INTRODUCED_FILE)).and_then(|bytes| decode(&bytes));
         let inner = Arc::new(Inner {
@@ -235,7 +236,8 @@ impl Inner {
 
     /// Stores the id of the cluster and uses it in all calls from now on. Can be repeated; fails if the node belongs to another cluster.
     pub(super) async fn set_cluster_id(&self, cluster_id: &str) -> Result<(), String> {
-        let (journal, id) = (self.raft.journal().clone(), cluster_id.to_owned());
+        let journal = self.raft.journal().clone();
+        let id = cluster_id.to_owned();
         let joined = tokio::task::spawn_blocking(move || journal.adopt(&id));
         let joined = joined.await.map_err(|panic| panic.to_string())?;
         joined.map_err(|error| error.to_string())?;

@@ -52,7 +52,8 @@ impl Cluster {
 
     /// If a member runs an older release or stays silent, the cluster starts at version 1, and `doctor` says when to finalise it.
     async fn start_at_newest_version(&self) -> Result<(), ClusterError> {
-        let (end, mut retries) = (Instant::now() + VERSIONS_TIMEOUT, tokio::time::interval(VERSIONS_RETRY));
+        let end = Instant::now() + VERSIONS_TIMEOUT;
+        let mut retries = tokio::time::interval(VERSIONS_RETRY);
         while self.inner.store.cluster_version() < NEWEST_VERSION {
             retries.tick().await;
             match self

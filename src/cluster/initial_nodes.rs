@@ -44,7 +44,8 @@ impl Inner {
         let (Some(own), Some(secret)) = (self.cluster_id.get(), &self.secrets.shared) else {
             return Vec::new();
         };
-        let (members, now) = (self.raft.status().membership.members, self.clock.instant());
+        let members = self.raft.status().membership.members;
+        let now = self.clock.instant();
         let mut probes = Vec::new();
         for address in self.settings.initial_nodes.values() {
             let mut there = members.iter().filter(|(_, member)| member.peer_address == *address);

@@ -70,7 +70,9 @@ impl Cluster {
     /// Tries to become a member until that succeeds.
     pub fn join(&self) -> BoxFuture<'_, JoinOutcome> {
         Box::pin(async move {
-            let (inner, mut ticks, mut logged) = (&self.inner, interval(RETRY_INTERVAL), String::new());
+            let inner = &self.inner;
+            let mut ticks = interval(RETRY_INTERVAL);
+            let mut logged = String::new();
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             while self.joins_by_itself() && !inner.raft.journal().has_log() && inner.introduced.load().is_empty() {
                 ticks.tick().await;
@@ -135,8 +137,10 @@ impl Cluster {
 
     /// Answers a node that is not a member. `key` is that of its connection.
     pub(super) async fn answer_join(&self, key: NodeKey, request: JoinRequest) -> Result<JoinResponse, Status> {
-        let (inner, id) = (&self.inner, request.member.as_ref().map_or(0, |member| member.id));
-        let (keys, now) = ([key, inner.peers.tls().key()], inner.clock.instant());
+        let inner = &self.inner;
+        let id = request.member.as_ref().map_or(0, |member| member.id);
+        let keys = [key, inner.peers.tls().key()];
+        let now = inner.clock.instant();
         let secret = inner
             .secrets
             .verify(&request.token_id, &request.proof, keys, id, now)
@@ -176,7 +180,8 @@ impl Cluster {
     }
 
     async fn admit(&self, id: u64, member: Member, secret: &JoinSecret) -> Result<JoinOutcome, ClusterError> {
-        let (inner, members) = (&self.inner, self.membership().members);
+        let inner = &self.inner;
+        let members = self.membership().members;
         if members.is_empty() {
             return Err(ClusterError::refused("it belongs to no cluster yet"));
         }
@@ -253,7 +258,8 @@ impl Inner {
     pub(super) async fn form(&self, others: Vec<pb::Member>) -> Result<(), ClusterError> {
         let mut members = BTreeMap::from([(self.node_id, self.own_member())]);
         for other in others {
-            let (id, other) = (other.id, Member::from(other));
+            let id = other.id;
+            let other = Member::from(other);
             if members.values().any(|member| member.keys == other.keys) || members.insert(id, other).is_some() {
                 return Err(ClusterError::Refused(format!(
                     "node {id} has the id or the key of another initial node"

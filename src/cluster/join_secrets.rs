@@ -240,7 +240,8 @@ mod tests {
 
     #[test]
     fn a_token_admits_one_node_on_a_direct_connection_until_it_expires() {
-        let (secrets, clock) = (JoinSecrets::default(), TestClock::default());
+        let secrets = JoinSecrets::default();
+        let clock = TestClock::default();
         let token = parse_token(Secret::new(secrets.issue(author(), TTL, clock.instant()).unwrap())).unwrap();
         let admits = |proven, caller, id| {
             let proof = token.proof(ProofSide::Client, proven);
@@ -262,7 +263,8 @@ mod tests {
 
     #[test]
     fn a_node_keeps_a_limited_number_of_tokens() {
-        let (secrets, clock) = (JoinSecrets::default(), TestClock::default());
+        let secrets = JoinSecrets::default();
+        let clock = TestClock::default();
         assert_eq!(
             (0..100)
                 .flat_map(|_| secrets.issue(author(), TTL, clock.instant()))

@@ -183,7 +183,8 @@ impl Cluster {
             (None, None) if self.is_leader() => return self.create_key_ring().await,
             (None, None) => return Ok(()),
         };
-        let (wrapped, system) = (&open.wrapped, WriteOptions::system());
+        let wrapped = &open.wrapped;
+        let system = WriteOptions::system();
         if self.is_leader() && wrapped.has_old_records {
             self.reencrypt(&open, cursor).await?;
         } else if self.is_leader() && is_over(wrapped.rotated_at, DATA_KEY_LIFETIME, self.inner.clock.now()) {
@@ -250,7 +251,9 @@ impl Cluster {
     }
 
     async fn reencrypt(&self, open: &Arc<OpenKeys>, cursor: &mut Vec<u8>) -> Result<(), ClusterError> {
-        let (store, keys, after) = (self.inner.store.clone(), Arc::clone(open), std::mem::take(cursor));
+        let store = self.inner.store.clone();
+        let keys = Arc::clone(open);
+        let after = std::mem::take(cursor);
         let is_whole_pass = after.is_empty();
         let records = spawn_blocking(move || {
             store
@@ -266,13 +269,11 @@ impl Cluster {
             self.write(&WriteOptions::system(), command::RewriteRecords(records))
                 .await?;
         } else if is_whole_pass {
-            let (mut keys, wrapped) = (
-                open.keys.clone(),
-                WrappedKeys {
-                    has_old_records: false,
-                    ..open.wrapped.clone()
-                },
-            );
+            let mut keys = open.keys.clone();
+            let wrapped = WrappedKeys {
+                has_old_records: false,
+                ..open.wrapped.clone()
+            };
             keys.data.truncate(KEPT_DATA_KEYS);
             self.write_key_ring(&WriteOptions::system(), wrapped, &keys, &open.root)
                 .await?;

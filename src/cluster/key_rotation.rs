@@ -23,7 +23,8 @@ const MAX_CLOCK_DIFFERENCE: Duration = Duration::from_secs(3600);
 pub(super) async fn keep_rotating(inner: Weak<Inner>) {
     let mut ticks = tokio::time::interval(CHECK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut cursor, mut backoff) = (Vec::new(), CHECK_INTERVAL);
+    let mut cursor = Vec::new();
+    let mut backoff = CHECK_INTERVAL;
     loop {
         ticks.tick().await;
         let Some(inner) = inner.upgrade() else { return };

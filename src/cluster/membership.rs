@@ -88,7 +88,8 @@ impl Cluster {
 
 /// Completes the changes that a lost leader or a lost quorum has left half done, until the cluster is dropped.
 pub(super) async fn keep_completing(inner: Weak<Inner>) {
-    let (mut ticks, mut logged) = (tokio::time::interval(COMPLETION_INTERVAL), None);
+    let mut ticks = tokio::time::interval(COMPLETION_INTERVAL);
+    let mut logged = None;
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;

@@ -34,14 +34,16 @@ impl Cluster {
 
     /// Replaces the key of this node. If this fails because a member is down, the node completes it later.
     pub(super) async fn rotate_identity(&self) -> Result<(), String> {
-        let (tls, lock) = (self.tls(), self.inner.entry_update.lock().await);
+        let tls = self.tls();
+        let lock = self.inner.entry_update.lock().await;
         blocking(move || tls.begin_rotation()).await?;
         drop(lock);
         self.update_entry().await
     }
 
     async fn keep_entry_current(&self) {
-        let (mut timer, mut logged) = (ReloadTimer::start(), None);
+        let mut timer = ReloadTimer::start();
+        let mut logged = None;
         self.wait_for_own_entry().await;
         loop {
             match self.update_entry().await {
@@ -60,7 +62,8 @@ impl Cluster {
     /// Returns when the log of this node names it as a member. The leader cannot send that log to an address that has changed
     /// since the node joined.
     async fn wait_for_own_entry(&self) {
-        let (mut changes, mut logged) = (self.inner.raft.watch(), None);
+        let mut changes = self.inner.raft.watch();
+        let mut logged = None;
         let has_entry = || self.inner.raft.find_member(|id, _| id == self.node_id()).is_some();
         loop {
             let received = async { while !has_entry() && changes.changed().await.is_ok() {} };
@@ -78,8 +81,10 @@ impl Cluster {
 
     /// Does nothing before the node has joined.
     async fn announce_to_introduced(&self) -> Result<(), String> {
-        let (inner, mut result) = (&self.inner, Ok(()));
-        let (members, own) = (inner.introduced.load_full(), inner.own_member().message(inner.node_id));
+        let inner = &self.inner;
+        let mut result = Ok(());
+        let members = inner.introduced.load_full();
+        let own = inner.own_member().message(inner.node_id);
         for (id, member) in members.iter() {
             if *id == inner.node_id {
                 continue;
@@ -99,7 +104,8 @@ impl Cluster {
 
     /// A new key is announced beside the old one, used when all members know it, and then announced alone.
     async fn update_entry(&self) -> Result<(), String> {
-        let (inner, tls) = (&self.inner, self.tls());
+        let inner = &self.inner;
+        let tls = self.tls();
         let _lock = inner.entry_update.lock().await;
         let wanted = blocking(move || tls.wanted()).await?;
         let stored = || {
@@ -108,7 +114,8 @@ impl Cluster {
                 .find_member(|id, _| id == inner.node_id)
                 .map(|(_, member)| member)
         };
-        let (mut both, tls) = (inner.own_member(), self.tls());
+        let mut both = inner.own_member();
+        let tls = self.tls();
         let is_rotation = wanted.key != tls.key();
         if is_rotation {
             both.keys.push(wanted.key);
@@ -130,10 +137,8 @@ impl Cluster {
         self.inner.raft.require_complete_log()?;
         let change = Some(Change::Update(member.message(self.node_id())));
         for voter in self.membership().voters {
-            let (request, deadline) = (
-                Request::Membership(MembershipChange { change: change.clone() }),
-                Instant::now() + UPDATE_TIMEOUT,
-            );
+            let request = Request::Membership(MembershipChange { change: change.clone() });
+            let deadline = Instant::now() + UPDATE_TIMEOUT;
             if voter != self.node_id() || self.is_leader() {
                 match self.inner.attempt(request, Some(voter), deadline, deadline).await {
                     Err(ClusterError::NoQuorum { .. }) => {}

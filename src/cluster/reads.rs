@@ -103,7 +103,8 @@ impl Cluster {
     }
 
     fn late(&self, requirement: ReadRequirement) -> ReadError {
-        let (applied, wanted) = (self.freshness().revision, requirement.min_revision);
+        let applied = self.freshness().revision;
+        let wanted = requirement.min_revision;
         let why = if wanted > applied {
             format!("this node has applied revision {applied}, not yet {wanted}")
         } else {

@@ -157,7 +157,8 @@ impl Reports {
 impl Cluster {
     /// The status of every member. From memory.
     pub fn nodes(&self) -> Vec<NodeStatus> {
-        let (inner, clock) = (&self.inner, &self.inner.clock);
+        let inner = &self.inner;
+        let clock = &self.inner.clock;
         // Made before the reports are locked: this can wait for a backend, and the threads of consensus need the reports too.
         let own = LastReport {
             at: clock.instant(),
@@ -220,7 +221,8 @@ impl Inner {
         let members = self.raft.status().membership.members;
         let others = members.iter().filter(|(id, _)| **id != self.node_id);
         let sent = others.map(|(&id, member)| {
-            let (node, request) = (member.peer_node(id), request.clone());
+            let node = member.peer_node(id);
+            let request = request.clone();
             async move {
                 if let Err(error) = self.peers.report(&node, request, REPORT_TIMEOUT).await {
                     tracing::debug!(node = id, %error, "status report not delivered");
@@ -312,8 +314,10 @@ mod tests {
 
     #[test]
     fn a_node_that_was_silent_counts_as_unstable_for_a_while() {
-        let (reports, clock) = (Reports::default(), TestClock::at(1));
-        let (second, stable) = (Duration::from_secs(1), Duration::from_secs(10));
+        let reports = Reports::default();
+        let clock = TestClock::at(1);
+        let second = Duration::from_secs(1);
+        let stable = Duration::from_secs(10);
         let was_silent_after = |pause: Duration| {
             clock.advance(pause);
             let report = NodeReport {

@@ -212,7 +212,9 @@ mod tests {
     #[test]
     fn requests_survive_encoding_and_responses_keep_the_bytes_of_the_first_release() {
         use ReleasedResponse as Old;
-        let (id, root, lines) = (|| "a".to_owned(), ClusterKey::new([7; 32]), vec!["line".to_owned()]);
+        let id = || "a".to_owned();
+        let root = ClusterKey::new([7; 32]);
+        let lines = vec!["line".to_owned()];
         let key = || AuthenticatorKey {
             chain: "global".to_owned(),
             id: id(),
@@ -231,7 +233,8 @@ mod tests {
         );
         check(ReadRootKey { id: id() }, root, Old::RootKey);
         check(ImportBadRows { id: id() }, vec![1, 200], Old::ImportBadRows);
-        let (query, heads) = (Box::default(), lines.clone());
+        let query = Box::default();
+        let heads = lines.clone();
         check(ReadAudit { query }, (lines.clone(), 300), |(lines, end)| {
             Old::AuditLines(lines, end)
         });
@@ -243,7 +246,8 @@ mod tests {
             "key": key(), "mechanism": "jwt", "backend": "", "enabled": true, "settings": "{}", "precondition": "",
             "on_failure": "Next", "timeout": Duration::ZERO, "revision": 1, "updated_at": 2, "updated_by": "ann",
         });
-        let (record, took) = (serde_json::from_value(record).unwrap(), Duration::from_millis(1500));
+        let record = serde_json::from_value(record).unwrap();
+        let took = Duration::from_millis(1500);
         check(
             TestAuthenticator { record },
             (Health::connected(Timestamp(5)), took),
@@ -264,7 +268,8 @@ mod tests {
         check(TestLogin { login }, result, |result| Old::LoginTested(result.into()));
 
         let pages = json!({"run": 9, "grants": {"entries": [], "next": 300, "has_more": true}, "passwords": null});
-        let (cursor, pages) = (CacheCursor::default(), serde_json::from_value(pages).unwrap());
+        let cursor = CacheCursor::default();
+        let pages = serde_json::from_value(pages).unwrap();
         check(ReadCaches { cursor }, pages, Old::Caches);
     }
 

@@ -145,10 +145,8 @@ impl RootKeys {
             "" => None,
             text => KeySource::parse("previous_root_key", text)?,
         };
-        let (sources, file) = (
-            [KeySource::parse("root_key", &settings.root_key)?, previous],
-            data_dir.join("root.key"),
-        );
+        let sources = [KeySource::parse("root_key", &settings.root_key)?, previous];
+        let file = data_dir.join("root.key");
         let stored: Vec<_> = match std::fs::read_to_string(&file).map(Zeroizing::new) {
             // The other nodes replace a damaged key.
             Ok(text) => text
@@ -251,7 +249,8 @@ impl RootKeys {
     }
 
     async fn publish(&self) -> Result<(), String> {
-        let (store, keys) = (self.store.clone(), [&self.external[..], &self.stored].concat());
+        let store = self.store.clone();
+        let keys = [&self.external[..], &self.stored].concat();
         let result = spawn_blocking(move || store.set_root_keys(keys)).await;
         result
             .map_err(|panic| panic.to_string())?
@@ -292,10 +291,8 @@ mod tests {
     fn a_key_with_a_byte_order_mark_opens_what_either_form_has_encrypted() {
         let text = "07".repeat(32);
         let marked = format!("\u{feff}{text}\r\n");
-        let (plain, verbatim) = (
-            ClusterKey::new([7; 32]),
-            ClusterKey::new(Sha256::digest(&marked).into()),
-        );
+        let plain = ClusterKey::new([7; 32]);
+        let verbatim = ClusterKey::new(Sha256::digest(&marked).into());
         assert_eq!(readings(marked.as_bytes()).unwrap(), [plain.clone(), verbatim]);
         assert_eq!(readings(format!("{text}\n").as_bytes()).unwrap(), [plain]);
     }

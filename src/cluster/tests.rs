@@ -50,7 +50,8 @@ impl TestNode {
             HashMap::new(),
         );
         let raft_settings = raft::Settings::default();
-        let (snapshots, disk) = (dir.path().join("snapshots"), Disk::open(dir.path(), 0));
+        let snapshots = dir.path().join("snapshots");
+        let disk = Disk::open(dir.path(), 0);
         let raft = raft::Handle::start(&raft_settings, journal, store, snapshots, disk, peers.clone());
         let raft = raft.await.unwrap();
         let secret_file = dir.path().join("secret");
@@ -66,7 +67,8 @@ impl TestNode {
             api: format!("api-of-{id}"),
             http: String::new(),
         };
-        let (clock, services) = (Arc::new(SystemClock), Arc::new(NoServices));
+        let clock = Arc::new(SystemClock);
+        let services = Arc::new(NoServices);
         let secrets = super::JoinSecrets::read(&settings, false).unwrap();
         let roots = super::RootKeys::open(&Default::default(), dir.path(), raft.store().clone()).unwrap();
         let cluster = Cluster::start(
@@ -321,10 +323,8 @@ async fn a_node_can_be_added_promoted_and_removed_for_good() {
 
     // Every change can be repeated.
     let cluster = &nodes[1].cluster;
-    let (address, shared) = (
-        &cluster.inner.addresses.peer,
-        four.cluster.inner.secrets.shared.as_ref().unwrap(),
-    );
+    let address = &cluster.inner.addresses.peer;
+    let shared = four.cluster.inner.secrets.shared.as_ref().unwrap();
     let refused = four.cluster.inner.ask_to_join(address, shared).await.unwrap_err();
     assert!(refused.contains("is not the initial node"), "{refused}");
     let token = token_by(cluster, root());

@@ -121,7 +121,9 @@ fn check_numbers(settings: &Settings, problems: &mut Problems) {
 }
 
 fn check_addresses(settings: &Settings, problems: &mut Problems) {
-    let (api, peer, http) = (&settings.api, &settings.peer, &settings.http.listen);
+    let api = &settings.api;
+    let peer = &settings.peer;
+    let http = &settings.http.listen;
     for (section, listen, advertise) in [
         ("api", &api.listen, &api.advertise),
         ("peer", &peer.listen, &peer.advertise),

@@ -49,7 +49,8 @@ pub(super) fn parse(
 ) -> Result<Settings, LoadError> {
     let mut table: Table = toml::from_str(text).map_err(|error| {
         let line = line_at(text, error.span().map_or(0, |span| span.start));
-        let (why, advice) = (without_value(error.message().trim()), syntax_advice(text, line));
+        let why = without_value(error.message().trim());
+        let advice = syntax_advice(text, line);
         LoadError(format!("{file}:{line}: {why}{advice}"))
     })?;
     let defaults = Table::try_from(Settings::default()).map_err(|error| LoadError(error.to_string()))?;

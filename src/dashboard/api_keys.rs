@@ -74,7 +74,8 @@ fn expiry(key: &OperatorRecord, now: Timestamp) -> Markup {
 }
 
 pub(super) fn list(session: &Session) -> Markup {
-    let (mut keys, why_disabled) = (session.admin().operators(), session.why_disabled(op::RotateKey));
+    let mut keys = session.admin().operators();
+    let why_disabled = session.why_disabled(op::RotateKey);
     keys.sort_by_cached_key(|key| key.name.to_lowercase());
     let rows = html! {
         @for key in keys {
@@ -104,8 +105,10 @@ fn any_or<'a>(choices: impl IntoIterator<Item = (&'a str, &'a str)>) -> Vec<(&'a
 }
 
 pub(super) fn new_key_form(session: &Session, form: &FormData, errors: &FormErrors) -> Markup {
-    let (admin, why_disabled) = (session.admin(), session.why_disabled(op::CreateKey));
-    let (chains, views) = (admin.chains(), admin.authenticators(""));
+    let admin = session.admin();
+    let why_disabled = session.why_disabled(op::CreateKey);
+    let chains = admin.chains();
+    let views = admin.authenticators("");
     let mut ids: Vec<_> = views.iter().map(|view| &*view.record.key.id).collect();
     ids.sort_unstable();
     ids.dedup();
@@ -154,7 +157,8 @@ async fn create(
     role: Role,
     input: &FormData,
 ) -> Result<NewOperator, AdminError> {
-    let (admin, typed) = (session.admin(), |name| input.text(name).trim());
+    let admin = session.admin();
+    let typed = |name| input.text(name).trim();
     let expires_at = match typed("key_expiry") {
         never if never.eq_ignore_ascii_case("never") => None,
         text => Some(read_expiry(session, text)?.unwrap_or_else(|| admin.default_expiry(call))),
@@ -189,7 +193,8 @@ pub(super) async fn add(session: Session, input: FormData) -> Result<Response, P
 }
 
 fn facts(session: &Session, key: &OperatorRecord) -> Markup {
-    let (limits, now) = (limits(key), session.now());
+    let limits = limits(key);
+    let now = session.now();
     html! {
         dl.pairs {
             dt { "Id" } dd { code { (key.id) } }

@@ -24,7 +24,8 @@ pub(super) async fn confirm(session: Session, KeyInUrl(key): KeyInUrl) -> Result
 }
 
 fn confirmation_page(session: &Session, authenticator: &AuthenticatorDetails, errors: &FormErrors) -> Response {
-    let (key, name) = (authenticator.key(), authenticator.name());
+    let key = authenticator.key();
+    let name = authenticator.name();
     let users = session.admin().count_users(key);
     let help = format!("Enter `{name}` to confirm.");
     let body = html! {
@@ -57,7 +58,8 @@ fn confirmation_page(session: &Session, authenticator: &AuthenticatorDetails, er
 
 /// `None` if other authenticators of the chain still decide.
 fn effect_on_logins(session: &Session, authenticator: &AuthenticatorDetails) -> Option<String> {
-    let (admin, key) = (session.admin(), authenticator.key());
+    let admin = session.admin();
+    let key = authenticator.key();
     let after = admin.effective_chain_if_deleted(key);
     if after == admin.effective_chain(&key.chain) {
         return None;

@@ -137,7 +137,8 @@ impl AuthenticatorDetails {
 
     /// Creates one of its pages. Their controls depend only on the revision.
     pub(super) fn page<'a>(&self, session: &Session, tab: Tab, title: &'a str, body: &Markup) -> DashboardPage<'a> {
-        let (record, url) = (&self.view.record, |page| urls::authenticator(self.key(), page));
+        let record = &self.view.record;
+        let url = |page| urls::authenticator(self.key(), page);
         let live = |page: DashboardPage<'a>| page.live(format!("status:{}", self.topic()), record.revision);
         if tab == Tab::Users {
             return self.user_page(session, &self.owner(), title, body);

@@ -68,15 +68,14 @@ pub(super) async fn form(editor: Editor, Query(query): Query<FormData>) -> Resul
 
 /// `POST`.
 pub(super) async fn submit(editor: Editor, input: FormData) -> Result<Response, PageError> {
-    let (session, action) = (&editor.session, input.text("action"));
+    let session = &editor.session;
+    let action = input.text("action");
     session.require(editor.operation())?;
     if action == drafts::EDIT {
         return editor.open(input.text("draft"));
     }
-    let (before, stored) = (
-        session.open_draft(input.text("draft")),
-        editor.stored.as_ref().map(|stored| &stored.view.record),
-    );
+    let before = session.open_draft(input.text("draft"));
+    let stored = editor.stored.as_ref().map(|stored| &stored.view.record);
     let id = stored.map_or(input.text("id").trim(), |record| &record.key.id);
     let (mut wanted, mut errors) = read_draft(&input, editor.kind, (&editor.chain, id), before.as_ref(), stored);
     // After an unknown outcome, the other authenticator may be this one.
@@ -231,7 +230,8 @@ impl Editor {
         request_id: String,
         is_confirmed: bool,
     ) -> Result<Option<Response>, AdminError> {
-        let (admin, wanted) = (self.session.admin(), state.draft.wanted.clone());
+        let admin = self.session.admin();
+        let wanted = state.draft.wanted.clone();
         let record = self.stored.as_ref().map(|stored| &stored.view.record);
         if let Some(record) = record.filter(|record| Some(record.revision) > state.draft.base) {
             self.show_conflict(state, record.revision);
@@ -278,7 +278,8 @@ impl Editor {
     }
 
     fn warnings(&self, wanted: &AuthenticatorDraft, tests: &[NodeTest]) -> Vec<String> {
-        let (admin, mut warnings) = (self.session.admin(), Vec::new());
+        let admin = self.session.admin();
+        let mut warnings = Vec::new();
         let failed: Vec<_> = tests
             .iter()
             .filter(|test| test.has_failed())
@@ -304,11 +305,9 @@ impl Editor {
                 .into_iter()
                 .filter(|warning| !stored.view.warnings.contains(warning)),
         );
-        let (users, before, after) = (
-            admin.count_users(stored.key()),
-            stored_draft(&stored.view.record).settings,
-            wanted.settings_with_defaults(),
-        );
+        let users = admin.count_users(stored.key());
+        let before = stored_draft(&stored.view.record).settings;
+        let after = wanted.settings_with_defaults();
         for (setting, effect) in [
             (
                 "password_hash_algorithm",
@@ -338,7 +337,8 @@ impl Editor {
     }
 
     fn page(&self, state: &EditorState, sealed: &str) -> Response {
-        let (session, record) = (&self.session, self.stored.as_ref().map(|stored| &stored.view.record));
+        let session = &self.session;
+        let record = self.stored.as_ref().map(|stored| &stored.view.record);
         let why_disabled = session.why_disabled(self.operation());
         let button = |button: Button<'static>, action| button.value("action", action).disabled(why_disabled);
         let form = AuthenticatorForm {

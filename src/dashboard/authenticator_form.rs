@@ -55,7 +55,8 @@ pub(super) fn draft_patch(wanted: &AuthenticatorDraft) -> AuthenticatorPatch {
 impl AuthenticatorForm<'_> {
     /// The basic fields, `beside` them, and the folded rest.
     pub(super) fn render(&self, beside: &Markup) -> Markup {
-        let (draft, schema) = (self.draft, &self.kind.schema);
+        let draft = self.draft;
+        let schema = &self.kind.schema;
         let mut rest = form_fields(schema);
         let mut controls = control_names(&rest, &draft.settings);
         let common: Vec<_> = ["on_failure", "timeout", "precondition"]
@@ -148,7 +149,8 @@ pub(super) fn read_draft(
     before: Option<&Draft>,
     stored: Option<&AuthenticatorRecord>,
 ) -> (AuthenticatorDraft, FormErrors) {
-    let (fields, mut errors) = (form_fields(&kind.schema), FormErrors::default());
+    let fields = form_fields(&kind.schema);
+    let mut errors = FormErrors::default();
     if before.is_none() && !input.text("draft").is_empty() {
         require_draft_secrets(&fields, input, &mut errors);
     }
@@ -192,7 +194,8 @@ mod tests {
     #[test]
     fn every_backend_names_its_basic_fields_and_asks_for_nothing_else() {
         for kind in portcullis_backends::kinds() {
-            let (mut rest, schema) = (form_fields(&kind.schema), &kind.schema);
+            let mut rest = form_fields(&kind.schema);
+            let schema = &kind.schema;
             for path in schema["x-basic"].as_array().unwrap() {
                 assert!(
                     take_field(&mut rest, path.as_str().unwrap()).is_some(),

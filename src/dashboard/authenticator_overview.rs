@@ -26,7 +26,8 @@ pub(super) async fn page(
     KeyInUrl(key): KeyInUrl,
     Query(query): Query<ChartQuery>,
 ) -> Result<Response, PageError> {
-    let (app, step) = (&session.context.app, session.authenticator(&key)?);
+    let app = &session.context.app;
+    let step = session.authenticator(&key)?;
     let rows = html! { @for row in node_rows(app, &step) { (row) } };
     let body = html! {
         section.logins { (figures(app, &step)) (query.controls(&urls::authenticator(&key, ""))) (query.render(app, &key)) }
@@ -51,10 +52,8 @@ pub(super) async fn page(
 
 pub(super) fn live(app: &AppState, topic: &str) -> LiveParts {
     let (query, key) = topic.split_once('/').unwrap_or_default();
-    let (query, step) = (
-        ChartQuery::from_topic(query),
-        AuthenticatorDetails::from_topic(app, key)?,
-    );
+    let query = ChartQuery::from_topic(query);
+    let step = AuthenticatorDetails::from_topic(app, key)?;
     let mut parts = node_rows(app, &step);
     parts.extend(step.head_parts(app));
     parts.extend([

@@ -43,7 +43,8 @@ pub(super) fn summary(kind: &BackendInfo) -> &str {
 /// `GET /authenticators/new`.
 pub(super) async fn page(session: Session, Query(query): Query<ChainQuery>) -> Result<Response, PageError> {
     session.require(op::CreateAuthenticator)?;
-    let (admin, chain) = (session.admin(), query.name());
+    let admin = session.admin();
+    let chain = query.name();
     let body = html! {
         div { @for (mechanism, title, description) in words::MECHANISMS {
             section.types {

@@ -35,7 +35,8 @@ struct ChainParts {
 
 impl ChainParts {
     fn new(app: &AppState, chain: &str, steps: &[AuthenticatorDetails]) -> Self {
-        let (now, whole) = (app.clock.now(), whole_chain(chain));
+        let now = app.clock.now();
+        let whole = whole_chain(chain);
         let counts = |key| {
             app.history()
                 .of(key)
@@ -50,7 +51,9 @@ impl ChainParts {
         let is_open = steps.iter().all(|step| !step.view.record.enabled);
         let mut shares = shares(&asked.collect::<Vec<_>>(), counts(&whole), is_open);
         let rest = shares.pop().unwrap_or_default();
-        let (mut start, mut blocker, mut parts) = (0, None, Vec::new());
+        let mut start = 0;
+        let mut blocker = None;
+        let mut parts = Vec::new();
         for (step, own) in steps.iter().zip(shares) {
             let record = &step.view.record;
             // Clients with another method pass the step that is down.
@@ -143,7 +146,8 @@ pub(super) async fn list(session: Session, Query(query): Query<ChainQuery>) -> R
 
 /// The page with a message.
 pub(super) fn list_page(session: &Session, chain: &str, notice: Markup) -> Response {
-    let (admin, why_disabled) = (session.admin(), session.why_disabled(op::UpdateAuthenticator));
+    let admin = session.admin();
+    let why_disabled = session.why_disabled(op::UpdateAuthenticator);
     let steps = AuthenticatorDetails::of_chain(admin, chain);
     let parts = ChainParts::new(&session.context.app, chain, &steps);
     let (end, until_then) = match admin.effective_chain(chain) {
@@ -192,9 +196,9 @@ fn row(
     count: usize,
     why_disabled: Option<&str>,
 ) -> Markup {
-    let (id, name, url) = (&step.key().id, step.name(), |page| {
-        urls::authenticator(step.key(), page)
-    });
+    let id = &step.key().id;
+    let name = step.name();
+    let url = |page| urls::authenticator(step.key(), page);
     let not_up = why_disabled.or((index == 0).then_some("It is already the first."));
     let not_down = why_disabled.or((index + 1 == count).then_some("It is already the last."));
     let items = html! {

@@ -33,7 +33,8 @@ pub(super) enum BackendState {
 fn state(is_enabled: bool, nodes: &[Option<ProviderStatus>]) -> BackendState {
     let count = |status| nodes.iter().filter(|node| **node == status).count();
     let failing = count(Some(ProviderStatus::Failing));
-    let (down, silent) = (count(Some(ProviderStatus::Disconnected)) + failing, count(None));
+    let down = count(Some(ProviderStatus::Disconnected)) + failing;
+    let silent = count(None);
     match count(Some(ProviderStatus::Connected)) {
         _ if !is_enabled => BackendState::Off,
         0 if failing > 0 => BackendState::Failing,
@@ -166,7 +167,8 @@ impl AuthenticatorDetails {
 
     /// `Password · 41,204 users`.
     pub(super) fn summary(&self, admin: &ClusterView) -> String {
-        let (view, record) = (&self.view, &self.view.record);
+        let view = &self.view;
+        let record = &self.view.record;
         let kind = if self.name() == view.title {
             words::mechanism(&record.mechanism)
         } else {

@@ -50,7 +50,8 @@ pub(super) fn url_for(login: &DeniedLogin) -> String {
 
 /// `GET /bans`.
 pub(super) async fn list(session: Session, Query(query): Query<FormData>) -> Result<Response, PageError> {
-    let (call, contains) = (session.call(op::ListBans, WholeCluster)?, query.text("contains"));
+    let call = session.call(op::ListBans, WholeCluster)?;
+    let contains = query.text("contains");
     let filter = BanFilter {
         namespace: query.text("namespace").to_owned(),
         contains: contains.to_owned(),
@@ -84,10 +85,8 @@ pub(super) async fn list(session: Session, Query(query): Query<FormData>) -> Res
 }
 
 fn row(session: &Session, ban: &Ban) -> Markup {
-    let (value, kind) = (
-        ban.subject.to_string(),
-        KINDS.iter().find(|(kind, ..)| *kind == ban_kind(&ban.subject)),
-    );
+    let value = ban.subject.to_string();
+    let kind = KINDS.iter().find(|(kind, ..)| *kind == ban_kind(&ban.subject));
     let (_, kind, label) = kind.copied().unwrap_or_default();
     html! {
         tr {
@@ -213,10 +212,8 @@ pub(super) async fn add(session: Session, input: FormData) -> Result<Response, P
 
 /// `POST /bans/remove`.
 pub(super) async fn remove(session: Session, input: FormData) -> Result<Response, PageError> {
-    let (call, subject) = (
-        session.call(op::ChangeBans, WholeCluster)?,
-        read_subject(&input).map_err(AdminError::from)?,
-    );
+    let call = session.call(op::ChangeBans, WholeCluster)?;
+    let subject = read_subject(&input).map_err(AdminError::from)?;
     session
         .admin()
         .remove_bans(&call, input.text("namespace"), vec![subject.clone()])

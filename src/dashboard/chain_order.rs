@@ -30,7 +30,8 @@ pub(super) fn order_form<'a>(chain: &str, ids: impl Iterator<Item = &'a str>) ->
 /// `POST /authenticators/order`: `order` is a complete order, in which `dragged` has moved. `move` is one move, such as `up ID`.
 pub(super) async fn reorder(session: Session, input: FormData) -> Result<Response, PageError> {
     let call = session.call(op::ReorderChain, ChainName(input.text("chain").to_owned()))?;
-    let (shown, one_move) = (split_ids(input.text("was")), input.text("move"));
+    let shown = split_ids(input.text("was"));
+    let one_move = input.text("move");
     let order = if one_move.is_empty() {
         Some(split_ids(input.text("order")))
     } else {
@@ -58,7 +59,8 @@ fn redirect_with_undo(input: &FormData, order: &[String]) -> Response {
         Some(index) => format!("{} is now step {}.", words::authenticator(id), index + 1),
         None => "Order changed.".to_owned(),
     };
-    let (chain, order) = (input.text("chain"), order.join(SEPARATOR));
+    let chain = input.text("chain");
+    let order = order.join(SEPARATOR);
     let undo = [("chain", chain), ("was", &order), ("order", input.text("was"))];
     Flash::new(text)
         .with_undo("/authenticators/order", &undo)

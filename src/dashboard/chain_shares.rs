@@ -20,7 +20,8 @@ pub(super) fn shares(steps: &[StepCounts], chain: LoginCounts, is_open: bool) ->
                          counts: [.., errors], ..
                      }: &StepCounts| *errors;
     let ending = steps.iter().filter(|step| step.denies_on_failure).map(errors_of);
-    let (mut errors_left, mut allowed_left) = (all_errors.saturating_sub(ending.sum()), all_allowed);
+    let mut errors_left = all_errors.saturating_sub(ending.sum());
+    let mut allowed_left = all_allowed;
     let mut rows = Vec::new();
     for step in steps {
         let [allowed, denied, _, mut errors] = step.counts;

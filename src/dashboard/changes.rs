@@ -41,7 +41,8 @@ impl ChangeQuery {
             let wanted = wanted.trim().to_lowercase();
             names.iter().any(|name| name.to_lowercase().contains(&wanted))
         };
-        let (name, authenticator) = (object_name(admin, event), words::authenticator(&event.authenticator));
+        let name = object_name(admin, event);
+        let authenticator = words::authenticator(&event.authenticator);
         // Only these details have names.
         let detail = if ["created API key", "deleted users"].contains(&&*event.action) {
             &*event.detail
@@ -62,7 +63,9 @@ impl ChangeQuery {
 
     /// The nodes compare whole ids and names, so this replaces the names that pages show.
     fn audit_filter(&self, admin: &ClusterView) -> AuditFilter {
-        let (actor, object, keys) = (self.actor.trim(), self.object.trim(), admin.operators());
+        let actor = self.actor.trim();
+        let object = self.object.trim();
+        let keys = admin.operators();
         let accounts = admin.accounts();
         let mut actors = accounts
             .iter()
@@ -197,14 +200,13 @@ fn change_table(
     query: &ChangeQuery,
     (since, until): (Option<Timestamp>, Option<Timestamp>),
 ) -> (Markup, Option<u64>) {
-    let (admin, name) = (session.admin(), query.object.trim());
-    let (mut imports, any_object) = (
-        ImportsOfUser::new(admin, name),
-        ChangeQuery {
-            actor: query.actor.clone(),
-            ..ChangeQuery::default()
-        },
-    );
+    let admin = session.admin();
+    let name = query.object.trim();
+    let mut imports = ImportsOfUser::new(admin, name);
+    let any_object = ChangeQuery {
+        actor: query.actor.clone(),
+        ..ChangeQuery::default()
+    };
     let mut events = admin.change_events().filter_map(|event| {
         let is_import = imports.includes(&event);
         let is_shown = query.until.is_none_or(|until| event.revision <= until)

@@ -76,10 +76,8 @@ impl ChartQuery {
 
     /// It has only complete intervals, so it changes every 15 seconds.
     pub(super) fn render(&self, app: &AppState, key: &AuthenticatorKey) -> Markup {
-        let (width, end) = (
-            self.range().2 * 60_000 / COLUMNS,
-            app.clock.now().0 / BUCKET_MS * BUCKET_MS,
-        );
+        let width = self.range().2 * 60_000 / COLUMNS;
+        let end = app.clock.now().0 / BUCKET_MS * BUCKET_MS;
         let start = end.next_multiple_of(width).saturating_sub(width * COLUMNS);
         let column = |from: u64| {
             let to = end.clamp(from, from + width);
@@ -150,7 +148,8 @@ fn marks(app: &AppState, key: &AuthenticatorKey, start: u64) -> Vec<(u64, String
 
 /// Joins each mark with the earlier ones within `distance`.
 fn merge_marks(marks: &[(u64, String)], distance: u64) -> Vec<(u64, String)> {
-    let (mut merged, mut rest) = (Vec::new(), marks);
+    let mut merged = Vec::new();
+    let mut rest = marks;
     while let Some(((at, text), earlier)) = rest.split_first() {
         let near = earlier.iter().take_while(|(other, _)| other + distance > *at).count();
         merged.push((

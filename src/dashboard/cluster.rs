@@ -32,7 +32,8 @@ type AuthenticatorRow = (AuthenticatorView, AuthenticatorStatus);
 /// `GET /cluster`.
 pub(super) async fn page(session: Session) -> Response {
     let admin = session.admin();
-    let (list, rows) = (admin.list_nodes(), admin.chain_status(""));
+    let list = admin.list_nodes();
+    let rows = admin.chain_status("");
     let why_disabled = session.why_disabled(op::RemoveNode);
     let max_staleness = admin.settings().settings.max_staleness;
     let body = html! {
@@ -67,7 +68,8 @@ fn state_hash(list: &NodeList, rows: &[AuthenticatorRow]) -> u64 {
 /// Live updates of the page, and the hash of its state.
 pub(super) fn live(app: &AppState, _: &str) -> LiveParts {
     let admin = &app.admin;
-    let (list, rows) = (admin.list_nodes(), admin.chain_status(""));
+    let list = admin.list_nodes();
+    let rows = admin.chain_status("");
     let max_staleness = admin.settings().settings.max_staleness;
     let mut fragments = vec![summary(&admin.cluster_health())];
     fragments.extend(list.nodes.iter().map(|node| node_row(node, &list, max_staleness)));
@@ -234,7 +236,8 @@ fn actions(list: &NodeList, why_disabled: Option<&str>) -> Markup {
     let items = html! {
         form method="post" action="/cluster/snapshot" { (Button::new("Take a snapshot here").disabled(why_disabled)) }
         @for node in &list.nodes {
-            @let (name, url) = (node_name(node.id), format!("/cluster/nodes/{}", node.id));
+            @let name = node_name(node.id);
+            @let url = format!("/cluster/nodes/{}", node.id);
             @if node.id == list.leader { (link_unless(&format!("{url}/hand-over"), &format!("Hand over leadership of {name}…"), why_alone)) }
             @if !node.voter {
                 form method="post" action="/cluster/promote" {
@@ -331,7 +334,8 @@ pub(super) async fn promote(session: Session, input: FormData) -> Result<Respons
 pub(super) async fn take_snapshot(session: Session) -> Result<Response, PageError> {
     let call = session.call(op::TakeSnapshot, WholeCluster)?;
     let (index, size) = session.admin().take_snapshot(&call).await?;
-    let (index, size) = (format::count(index), format::bytes(size));
+    let index = format::count(index);
+    let size = format::bytes(size);
     Ok(Flash::new(format!("Snapshot taken at revision {index} ({size}).")).redirect("/cluster"))
 }
 

@@ -15,7 +15,8 @@ use super::{bans, format, login_result, urls, words};
 
 /// `GET /denials/{id}`.
 pub(super) async fn page(session: Session, Path(id): Path<String>) -> Result<Response, PageError> {
-    let (admin, now) = (session.admin(), session.now());
+    let admin = session.admin();
+    let now = session.now();
     admin.collect_denials();
     let found = admin
         .denials(
@@ -29,15 +30,14 @@ pub(super) async fn page(session: Session, Path(id): Path<String>) -> Result<Res
         .items
         .pop();
     let denial = found.ok_or_else(|| PageError::expired("This denial is no longer kept."))?;
-    let (login, chain) = (&denial.login, admin.authenticators(&denial.login.step.chain));
+    let login = &denial.login;
+    let chain = admin.authenticators(&denial.login.step.chain);
     let users = chain
         .iter()
         .filter(|view| view.keeps_users && login.has_real_names)
         .filter_map(|view| {
-            let (names, owner) = (
-                [&login.username, &login.client_id],
-                UserOwner::new(&view.record.key, &login.namespace),
-            );
+            let names = [&login.username, &login.client_id];
+            let owner = UserOwner::new(&view.record.key, &login.namespace);
             let (name, user) = names
                 .into_iter()
                 .find_map(|name| Some((name, admin.user_of_login(&owner, name).ok()?)))?;

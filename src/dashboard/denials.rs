@@ -152,7 +152,8 @@ pub(super) async fn page(
     Query(query): Query<DenialQuery>,
     Query(range): Query<TimeRange>,
 ) -> Result<Response, PageError> {
-    let (admin, now) = (session.admin(), session.now());
+    let admin = session.admin();
+    let now = session.now();
     let own = [
         ("client", &*query.client),
         ("chain", &query.chain),

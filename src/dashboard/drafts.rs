@@ -82,7 +82,8 @@ fn open(sealed: &str, owner: &str, keys: &SharedKeys, now: Timestamp) -> Option<
     let (header, rest) = sealed.split_at_checked(HEADER_BYTES)?;
     let (nonce, body) = rest.split_at_checked(NONCE_LEN)?;
     let (id, sealed_at) = header.split_first_chunk::<4>()?;
-    let (id, sealed_at) = (u32::from_be_bytes(*id), u64::from_be_bytes(sealed_at.try_into().ok()?));
+    let id = u32::from_be_bytes(*id);
+    let sealed_at = u64::from_be_bytes(sealed_at.try_into().ok()?);
     let key = keys.sealing.iter().find(|key| key.id == id)?;
     let key = derive_key(key.key.expose())?;
     let nonce = Nonce::try_assume_unique_for_key(nonce).ok()?;
@@ -200,7 +201,8 @@ mod tests {
 
     #[test]
     fn a_changed_draft_cannot_be_opened() {
-        let (keys, now) = (keys(&[1]), Timestamp(MINUTE));
+        let keys = keys(&[1]);
+        let now = Timestamp(MINUTE);
         let sealed = seal(&draft("x"), "ann", &keys, now).unwrap();
         for at in 0..sealed.len() - 1 {
             let other = if sealed.as_bytes()[at] == b'A' { "B" } else { "A" };

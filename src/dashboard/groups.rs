@@ -123,10 +123,8 @@ pub(super) async fn form(session: Session, Query(query): Query<SetQuery>) -> Res
 }
 
 fn page(session: &Session, query: &SetQuery, revision: u64, form: &FormData, errors: &FormErrors) -> Response {
-    let (why_disabled, list) = (
-        session.why_disabled(op::SetRuleSets),
-        query.url("/groups", &query.kind, ""),
-    );
+    let why_disabled = session.why_disabled(op::SetRuleSets);
+    let list = query.url("/groups", &query.kind, "");
     let errors = &errors.at_controls(&[("acl", "rules"), ("name", "name")]);
     let body = html! {
         (errors.summary())
@@ -163,7 +161,8 @@ pub(super) async fn save(
     Query(query): Query<SetQuery>,
     input: FormData,
 ) -> Result<Response, PageError> {
-    let (mut revision, mut errors) = (input.number("revision").unwrap_or_default(), FormErrors::default());
+    let mut revision = input.number("revision").unwrap_or_default();
+    let mut errors = FormErrors::default();
     let call = session
         .call(op::SetRuleSets, query.chain())?
         .if_revision(Some(revision));

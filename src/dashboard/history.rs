@@ -74,10 +74,8 @@ impl Series {
     /// The first sample of a node, and one after a reset, only set the baseline.
     fn record(&mut self, now: Timestamp, node: u64, sample: Sample) {
         self.since.get_or_insert(now);
-        let (samples, at) = (
-            self.nodes.entry(node).or_default(),
-            Timestamp(now.0 / BUCKET_MS * BUCKET_MS),
-        );
+        let samples = self.nodes.entry(node).or_default();
+        let at = Timestamp(now.0 / BUCKET_MS * BUCKET_MS);
         match samples.back() {
             Some(last) if last.counts > sample.counts || last.at > sample.at => samples.clear(),
             Some(last) if last.counts != sample.counts => {
@@ -154,7 +152,8 @@ impl History {
     }
 
     fn record(&mut self, now: Timestamp, nodes: &[NodeStatus]) {
-        let (mut reported, mut is_down) = (BTreeSet::new(), BTreeMap::new());
+        let mut reported = BTreeSet::new();
+        let mut is_down = BTreeMap::new();
         for (node, report) in nodes
             .iter()
             .filter(|node| node.answered)

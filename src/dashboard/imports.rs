@@ -117,7 +117,8 @@ pub(super) async fn template(
     DatabaseInUrl(key): DatabaseInUrl,
     Query(template): Query<TemplateQuery>,
 ) -> Result<Response, PageError> {
-    let (admin, passwords) = (session.admin(), password_type(&template.kind));
+    let admin = session.admin();
+    let passwords = password_type(&template.kind);
     let template = admin.import_template(Some(&key), ImportFormat::Csv, passwords)?;
     Ok(csv_file(&template.file_name, template.data.into()))
 }
@@ -154,7 +155,8 @@ pub(super) async fn upload(
         .reserve_import()
         .map_err(|why| PageError::too_many(format!("The upload was refused: {why}.")))?;
     deadline.extend_for_upload();
-    let (mut file, mut fields) = (None, Vec::new());
+    let mut file = None;
+    let mut fields = Vec::new();
     while let Some(mut part) = form.next_field().await.map_err(invalid_upload)? {
         let name = part.name().unwrap_or_default().to_owned();
         if name == "file" {
@@ -243,7 +245,8 @@ async fn receive(mut field: UploadedField<'_>, session: &str) -> Result<Option<U
     }
     file.rewind().await.map_err(not_saved)?;
     let file = file.into_std().await;
-    let (rows, session) = (estimate.rows().unwrap_or(0), session.to_owned());
+    let rows = estimate.rows().unwrap_or(0);
+    let session = session.to_owned();
     Ok(Some(Upload {
         name,
         rows,
@@ -365,14 +368,16 @@ pub(super) fn live(app: &AppState, id: &str) -> LiveParts {
 }
 
 fn progress(import: &NodeImport) -> Markup {
-    let (report, node) = (&import.report, node_name(import.node));
+    let report = &import.report;
+    let node = node_name(import.node);
     let valid = report.created + report.replaced + report.unchanged + report.skipped;
     let total = valid + report.failed + report.withheld;
     let expected = report.expected_rows.max(total);
     let rejected = count_of(report.failed, "invalid row");
     let (tone, result) = match (valid, report.failed) {
         (_, failed) if report.dry_run => {
-            let (valid, failed_rows) = (count_of(valid, "row"), count(failed));
+            let valid = count_of(valid, "row");
+            let failed_rows = count(failed);
             let tone = if failed == 0 { Tone::Ok } else { Tone::Warn };
             let result = format!("{valid} can be stored, {failed_rows} cannot. Nothing was stored.");
             (tone, result)

@@ -90,7 +90,8 @@ fn panel(result: &LoginTestResult, chain: &[AuthenticatorView]) -> Markup {
 }
 
 fn step_row(number: u32, step: &LoginStep, view: Option<&AuthenticatorView>) -> Markup {
-    let (name, record) = (words::authenticator(&step.authenticator), view.map(|view| &view.record));
+    let name = words::authenticator(&step.authenticator);
+    let record = view.map(|view| &view.record);
     let phases = [
         ("queue", step.times.queued),
         ("backend", step.times.backend),
@@ -174,13 +175,11 @@ mod tests {
 
     #[test]
     fn the_result_names_the_node_that_differs_and_a_silent_node_does_not_differ() {
-        let (same, silent) = (
-            Reason::BadUsernameOrPassword,
-            NodeLoginTest {
-                node: 3,
-                result: Err("no answer".into()),
-            },
-        );
+        let same = Reason::BadUsernameOrPassword;
+        let silent = NodeLoginTest {
+            node: 3,
+            result: Err("no answer".into()),
+        };
         let shown = render(&[test(1, same), test(2, same), silent], &[]).into_string();
         assert!(
             shown.contains("n1, n2 agree. Not tested on n3.") && shown.contains("&lt;b&gt;"),

@@ -16,10 +16,8 @@ const PAGE_SIZE: i32 = 50;
 
 /// `GET /namespaces`. The query names the database that the links lead to.
 pub(super) async fn list(session: Session, Query(query): Query<FormData>) -> Result<Response, PageError> {
-    let (database, contains) = (
-        user_database(query.text("chain"), query.text("authenticator")),
-        query.text("contains"),
-    );
+    let database = user_database(query.text("chain"), query.text("authenticator"));
+    let contains = query.text("contains");
     let mut all = session
         .admin()
         .list_namespaces(&session.call(op::ListNamespaces, WholeCluster)?);

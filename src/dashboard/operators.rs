@@ -101,7 +101,8 @@ fn new_account(errors: &FormErrors, why_disabled: Option<&str>) -> Markup {
 pub(super) async fn add_account(session: Session, input: FormData) -> Result<Response, PageError> {
     let call = session.call(op::CreateAccount, WholeCluster)?;
     let role = parse_role(input.text("role")).ok_or_else(unknown_role)?;
-    let (name, secret) = (input.text("name").trim(), Secret::new(input.text("password")));
+    let name = input.text("name").trim();
+    let secret = Secret::new(input.text("password"));
     let created = session
         .admin()
         .create_account(&call, name, role, secret, input.text("namespace").trim())

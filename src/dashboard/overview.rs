@@ -78,11 +78,9 @@ pub(super) fn live(app: &AppState, topic: &str) -> LiveParts {
 }
 
 fn parts(app: &AppState, query: &ChartQuery, backends: &[AuthenticatorDetails]) -> [Markup; 7] {
-    let (health, nodes, cluster) = (
-        app.admin.cluster_health(),
-        app.admin.list_nodes().nodes,
-        whole_chain(""),
-    );
+    let health = app.admin.cluster_health();
+    let nodes = app.admin.list_nodes().nodes;
+    let cluster = whole_chain("");
     let rates @ [allowed, .., errors] = app.history().of(&cluster).rates(None);
     let (total, (tone, problem)) = (rates.iter().sum(), worst_problem(&health, &nodes, backends));
     let (tone, logins) = match total {
@@ -179,13 +177,11 @@ fn node_strip(app: &AppState, health: &ClusterHealth, nodes: &[NodeStatus]) -> M
 
 /// It always has two lines, so that an outage moves nothing.
 fn backend_row(app: &AppState, backend: &AuthenticatorDetails) -> Markup {
-    let (chain, note) = (
-        &backend.key().chain,
-        backend
-            .problem()
-            .unwrap_or_else(|| backend.summary(&app.admin))
-            .replace('`', ""),
-    );
+    let chain = &backend.key().chain;
+    let note = backend
+        .problem()
+        .unwrap_or_else(|| backend.summary(&app.admin))
+        .replace('`', "");
     html! {
         li id=(backend.part_id("backend")) {
             a.name.cut href=(urls::authenticator(backend.key(), "")) {

@@ -237,7 +237,8 @@ pub(super) static NAVIGATION: [(&str, &str, &str, Section); 12] = [
 
 /// In a narrow window the menu is a popover, which needs no script.
 fn sidebar(session: &Session, current: Section) -> Markup {
-    let (app, account) = (&session.context.app, &session.operator.account);
+    let app = &session.context.app;
+    let account = &session.operator.account;
     let is_shown = |section: Section| match session.namespace() {
         Some(_) => session.may(section.operation()),
         None => section != Section::Bans || section == current || session.admin().has_bans(),

@@ -16,7 +16,8 @@ use super::page_error::PageError;
 use super::request::{SESSION_COOKIE, cookie};
 
 pub(super) async fn record(State(app): State<Arc<AppState>>, request: Request, next: Next) -> Response {
-    let (admin, path) = (&app.admin, request.uri().path());
+    let admin = &app.admin;
+    let path = request.uri().path();
     let class = match is_write(request.method()) {
         true => AuditClass::Change,
         false if path.starts_with("/operators") => AuditClass::Sensitive,

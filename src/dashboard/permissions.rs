@@ -92,7 +92,8 @@ pub(super) async fn save(
     input: FormData,
 ) -> Result<Response, PageError> {
     let call = session.call(op::UpdateRules, ChainName(query.name().to_owned()))?;
-    let (chain, mut errors) = (query.name(), FormErrors::default());
+    let chain = query.name();
+    let mut errors = FormErrors::default();
     let mut revision = input.number("revision").unwrap_or_default();
     let has_settings = input.has("forgotten");
     let patch = ChainRulesPatch {

@@ -20,7 +20,8 @@ impl Session {
         let Ok(receipt) = receipt.await else {
             return Flash::new(text);
         };
-        let (confirmed, silent) = (receipt.confirmed_nodes.len(), &receipt.silent_nodes);
+        let confirmed = receipt.confirmed_nodes.len();
+        let silent = &receipt.silent_nodes;
         let warnings = silent.iter().map(|node| {
             // Rounded up, because it is a promise.
             let until = node

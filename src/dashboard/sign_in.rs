@@ -46,7 +46,8 @@ pub(super) async fn form(context: RequestContext, Query(query): Query<SignInQuer
 
 /// `POST /login`.
 pub(super) async fn sign_in(context: RequestContext, Browser(browser): Browser, input: FormData) -> Response {
-    let (name, next) = (input.text("username").trim(), input.text("next"));
+    let name = input.text("username").trim();
+    let next = input.text("next");
     let secret = Secret::new(input.text("password"));
     let (status, error) = match context.app.admin.sign_in(name, secret, browser.clone()).await {
         Ok(cookie) => return start_session(&cookie, browser, next),
@@ -118,7 +119,8 @@ pub(super) async fn set_up(context: RequestContext, Browser(browser): Browser, i
         return redirect("/login");
     }
     let errors = if input.text("password") == input.text("again") {
-        let (token, name) = (input.text("token").trim(), input.text("username").trim());
+        let token = input.text("token").trim();
+        let name = input.text("username").trim();
         let secret = Secret::new(input.text("password"));
         match admin.set_up(token, name, secret, browser.clone()).await {
             Ok(cookie) => return start_session(&cookie, browser, HOME),

@@ -42,7 +42,8 @@ pub(super) fn name() -> String {
 
 /// Reads a time that an operator has typed. Unless it names a zone or counts from 1970, it is in the browser's zone.
 pub(super) fn read_time(text: &str) -> Result<Timestamp, TimeError> {
-    let (time, text) = (parse_time(text)?, text.trim().to_lowercase());
+    let time = parse_time(text)?;
+    let text = text.trim().to_lowercase();
     let after_hour = text.split_once(':').map_or("", |(_, rest)| rest);
     let has_zone = ["z", "+", "-", "utc", "gmt"]
         .iter()

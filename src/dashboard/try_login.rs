@@ -310,13 +310,11 @@ fn render_permission(session: &Session, form: &FormData, chain: &str, results: &
     let mut allowed = results.iter().filter_map(|test| test.result.as_ref().ok());
     let (id, identity) =
         allowed.find_map(|result| Some((result.authenticator.clone(), result.outcome.as_ref().ok()?)))?;
-    let (client, key) = (
-        read_test(form, &mut FormErrors::default()).credentials(),
-        AuthenticatorKey {
-            chain: chain.to_owned(),
-            id,
-        },
-    );
+    let client = read_test(form, &mut FormErrors::default()).credentials();
+    let key = AuthenticatorKey {
+        chain: chain.to_owned(),
+        id,
+    };
     let permission = session
         .admin()
         .rules_after_test(&key, &client, identity)

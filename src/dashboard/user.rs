@@ -47,7 +47,8 @@ fn form_data(user: &User) -> FormData {
     let expires_at = user
         .expires_at
         .map_or_else(String::new, |end| format::time(end, "%F %T"));
-    let (rules, groups) = (rule_lines(&user.acl), user.groups.join(", "));
+    let rules = rule_lines(&user.acl);
+    let groups = user.groups.join(", ");
     let mut pairs = vec![
         ("expires_at", &*expires_at),
         ("client_id", &user.client_id),
@@ -166,7 +167,8 @@ pub(super) fn read_password(input: &FormData) -> NewPassword {
 pub(super) async fn new(session: Session, OwnerInUrl(key): OwnerInUrl) -> Result<Response, PageError> {
     session.require(op::CreateUser)?;
     let authenticator = session.database(&key)?;
-    let (form, errors) = (FormData::default(), FormErrors::default());
+    let form = FormData::default();
+    let errors = FormErrors::default();
     Ok(new_page(&session, &authenticator, &key, &form, &errors))
 }
 
@@ -263,7 +265,8 @@ pub(super) async fn edit(
     let user = admin
         .local_user(&key, &user_id)
         .or_else(|_| admin.user_of_login(&key, &user_id))?;
-    let (form, errors) = (form_data(&user), FormErrors::default());
+    let form = form_data(&user);
+    let errors = FormErrors::default();
     Ok(edit_page(&session, &authenticator, &user, &form, &errors))
 }
 
@@ -274,7 +277,8 @@ fn edit_page(
     form: &FormData,
     errors: &FormErrors,
 ) -> Response {
-    let (owner, name) = (&user.key.owner(), &user.key.user_id);
+    let owner = &user.key.owner();
+    let name = &user.key.user_id;
     let why_disabled = session.why_disabled(op::UpdateUser);
     let errors = &errors.at_controls(CONTROLS);
     let body = html! {
@@ -341,7 +345,8 @@ pub(super) async fn update(
 ) -> Result<Response, PageError> {
     let call = session.call(op::UpdateUser, key.clone())?;
     let authenticator = session.database(&key)?;
-    let (admin, owner) = (session.admin(), &key);
+    let admin = session.admin();
+    let owner = &key;
     let mut errors = FormErrors::default();
     admin
         .ensure_linearizable()

@@ -58,12 +58,11 @@ pub(super) fn password_page(
     user: &User,
     receipt: &str,
 ) -> Response {
-    let (owner, generated) = (
-        user.key.owner(),
-        user.generated
-            .as_ref()
-            .map(|password| String::from_utf8_lossy(password.expose())),
-    );
+    let owner = user.key.owner();
+    let generated = user
+        .generated
+        .as_ref()
+        .map(|password| String::from_utf8_lossy(password.expose()));
     let body = html! {
         section.stack {
             (banner(Tone::Ok, &html! { strong { "This password is shown once." } " Copy it now. " (receipt) }, None))
@@ -90,7 +89,9 @@ pub(super) async fn form(
 }
 
 fn page(session: &Session, user: &User, form: &FormData, errors: &FormErrors) -> Result<Response, PageError> {
-    let (owner, name, errors) = (user.key.owner(), &user.key.user_id, &errors.at_controls(&CONTROLS));
+    let owner = user.key.owner();
+    let name = &user.key.user_id;
+    let errors = &errors.at_controls(&CONTROLS);
     let authenticator = session.database(&owner)?;
     let field = |name, label| Field::new(name, label).value(form.text(name)).errors(errors);
     let body = html! {

@@ -186,11 +186,9 @@ pub(super) async fn list(
         query.prefix = claimed.user_id;
         return Ok(redirect(&query.url(&list, "", "")));
     }
-    let (admin, url, why_disabled) = (
-        session.admin(),
-        urls::of_owner(&owner, "/users"),
-        session.why_disabled(op::CreateUser),
-    );
+    let admin = session.admin();
+    let url = urls::of_owner(&owner, "/users");
+    let why_disabled = session.why_disabled(op::CreateUser);
     let users = admin.local_users(query.request(&owner), true).await?;
     let authenticator = session.database(&owner)?;
     let inside = urls::with(&url, &[("contains", &query.prefix)]);
@@ -343,7 +341,8 @@ pub(super) fn hash_name(user: &User) -> Markup {
 }
 
 fn row(session: &Session, owner: &UserOwner, user: &User, why_disabled: Option<&str>) -> Markup {
-    let (name, now) = (&user.key.user_id, session.now());
+    let name = &user.key.user_id;
+    let now = session.now();
     let items = html! {
         @if session.may(op::TestLogin) { a href=(user::try_url(owner, name)) { "Try a login" } }
         button formaction=(urls::user(owner, name, "/delete")) disabled[why_disabled.is_some()] title=[why_disabled] { "Delete" }
@@ -372,7 +371,9 @@ pub(super) async fn change_selected(
     input: FormData,
 ) -> Result<Response, PageError> {
     let call = session.call(op::UpdateUser, owner.clone())?;
-    let (admin, names, action) = (session.admin(), input.all("user"), input.text("action"));
+    let admin = session.admin();
+    let names = input.all("user");
+    let action = input.text("action");
     let url = query.url(&urls::of_owner(&owner, "/users"), &query.after, &query.trail);
     let users = format::count_of(names.len() as u64, "user");
     match action {

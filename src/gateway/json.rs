@@ -40,7 +40,8 @@ pub(super) fn routes(gateway: &Gateway) -> Result<Router, DescriptorError> {
         .collect();
     let mut routes = Router::new();
     for service in services.iter().cloned() {
-        let (path, gateway) = (format!("/{}/{{method}}", service.full_name()), gateway.clone());
+        let path = format!("/{}/{{method}}", service.full_name());
+        let gateway = gateway.clone();
         routes = routes.route(&path, any(move |request| respond(gateway, service, request)));
     }
     let names: Vec<_> = services.iter().map(ServiceDescriptor::full_name).collect();
@@ -100,10 +101,8 @@ async fn call(gateway: &Gateway, method: &MethodDescriptor, request: Request) ->
     let (head, body) = request.into_parts();
     refuse_browsers(&head.headers)?;
     let key = bearer(&head.headers);
-    let (input, limit) = (
-        method.input(),
-        key.map_or(PUBLIC_REQUEST_BYTES, |_| gateway.max_json_bytes()),
-    );
+    let input = method.input();
+    let limit = key.map_or(PUBLIC_REQUEST_BYTES, |_| gateway.max_json_bytes());
     // The service reads this stream, so nothing is parsed before the guard has checked the key.
     let message = futures_util::stream::once(async move { frame(input, &read_body(body, limit).await?) });
     let mut request = Request::new(Body::from_stream(message));
@@ -145,12 +144,14 @@ fn grpc_headers(sent: &HeaderMap) -> Result<HeaderMap, Status> {
 }
 
 fn frame(input: MessageDescriptor, body: &[u8]) -> Result<Bytes, Status> {
-    let (json, mut track) = (parse_body(body)?, serde_path_to_error::Track::new());
+    let json = parse_body(body)?;
+    let mut track = serde_path_to_error::Track::new();
     let has_text = input.get_field_by_name("password_text").is_some();
     let message = input
         .deserialize(serde_path_to_error::Deserializer::new(json, &mut track))
         .map_err(|error| {
-            let (why, path) = (error.to_string(), track.path().to_string());
+            let why = error.to_string();
+            let path = track.path().to_string();
             invalid(match path.as_str() {
                 "password" if has_text => "`password` must be base64; send text as `passwordText`".to_owned(),
                 _ if why.contains("base64") => format!("`{path}` must be base64"),

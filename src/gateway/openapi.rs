@@ -36,7 +36,8 @@ pub(super) fn document(services: &[ServiceDescriptor]) -> Value {
 
 fn operation(method: &MethodDescriptor, schemas: &mut Schemas) -> Value {
     let content = |schema: Value| json!({"application/json": {"schema": schema}});
-    let (service, name) = (method.parent_service().name(), method.name());
+    let service = method.parent_service().name();
+    let name = method.name();
     let is_public = Policy::of_method(&format!("{service}/{name}")).is_some_and(Policy::is_public);
     json!({
         "operationId": format!("{service}_{name}"),
@@ -115,7 +116,8 @@ fn value(kind: &Kind, schemas: &mut Schemas) -> Value {
         Kind::Bytes => json!({"type": "string", "format": "byte"}),
         Kind::Message(descriptor) => message(descriptor, schemas),
         Kind::Enum(descriptor) => {
-            let (name, file) = (schema_name(descriptor.full_name()), descriptor.parent_file());
+            let name = schema_name(descriptor.full_name());
+            let file = descriptor.parent_file();
             let notes = descriptor
                 .values()
                 .map(|one| (comment(&file, one.path()), one))

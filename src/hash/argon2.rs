@@ -115,7 +115,8 @@ impl Argon2id {
     }
 
     pub(super) fn warnings(self) -> Vec<String> {
-        let (memory_kib, iterations) = (self.memory_kib, self.iterations);
+        let memory_kib = self.memory_kib;
+        let iterations = self.iterations;
         let mut advised = ADVISED.into_iter();
         if advised.any(|(min_memory, min_iterations)| memory_kib >= min_memory && iterations >= min_iterations) {
             return Vec::new();
@@ -132,7 +133,8 @@ impl Argon2id {
             iterations,
             parallelism,
         } = self;
-        let (salt, hash) = (to_base64(salt), to_base64(hash));
+        let salt = to_base64(salt);
+        let hash = to_base64(hash);
         format!("$argon2id$v=19$m={memory_kib},t={iterations},p={parallelism}${salt}${hash}")
     }
 }
@@ -196,7 +198,8 @@ pub(super) fn parse(variant: Variant, fields: &str) -> Parsed<Argon2Function> {
     let [cost, salt, hash] = split(fields).ok_or_else(malformed)?;
     let parameters =
         parse_cost(cost).ok_or_else(|| HashError::unusable("its Argon2 cost is missing or out of range"))?;
-    let (salt, hash) = (from_base64(salt)?, from_base64(hash)?);
+    let salt = from_base64(salt)?;
+    let hash = from_base64(hash)?;
     if !SALT_BYTES.contains(&salt.len()) || !HASH_BYTES.contains(&hash.len()) {
         return Err(malformed());
     }

@@ -48,7 +48,8 @@ impl Fields for Bcrypt {}
 
 impl Bcrypt {
     pub(super) fn warnings(self) -> Vec<String> {
-        let (min, max) = (ADVISED_ROUNDS.start(), ADVISED_ROUNDS.end());
+        let min = ADVISED_ROUNDS.start();
+        let max = ADVISED_ROUNDS.end();
         if self.salt_rounds > *max {
             vec![format!(
                 "`salt_rounds` above {max} cost each login over a quarter of a second of a core"
@@ -72,7 +73,8 @@ impl Bcrypt {
 
     /// A crypt string: `$2b$10$`, then salt and hash as 53 digits.
     pub(super) fn encode(self, salt: &[u8], hash: &[u8]) -> String {
-        let (salt, hash) = (BASE64.encode(salt), BASE64.encode(hash));
+        let salt = BASE64.encode(salt);
+        let hash = BASE64.encode(hash);
         format!("$2b${:02}${salt}{hash}", self.salt_rounds)
     }
 }
@@ -85,7 +87,8 @@ pub(super) fn parse(fields: &str) -> Parsed<Bcrypt> {
         number(rounds, &ROUNDS).ok_or_else(|| HashError::unusable("its bcrypt rounds are not within 4 to 16"))?;
     let (salt, hash) = digits.split_at_checked(22).ok_or_else(malformed)?;
     let [salt, hash] = [salt, hash].map(|digits| BASE64.decode(digits).map_err(|_| malformed()));
-    let (salt, hash) = (salt?, hash?);
+    let salt = salt?;
+    let hash = hash?;
     if (salt.len(), hash.len()) != (16, 23) {
         return Err(malformed());
     }

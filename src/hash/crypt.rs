@@ -70,7 +70,8 @@ pub(super) fn md5(magic: &str, password: &[u8], salt: &[u8]) -> Vec<u8> {
     let salt = salt.get(..MAX_MD5_SALT).unwrap_or(salt);
     let mut digest = first_md5_digest(magic, password, salt);
     for round in 0..MD5_ROUNDS {
-        let (is_odd, mut hash) = (round % 2 == 1, Md5::new());
+        let is_odd = round % 2 == 1;
+        let mut hash = Md5::new();
         hash.update(if is_odd { password } else { &digest });
         if !round.is_multiple_of(3) {
             hash.update(salt);

@@ -185,7 +185,9 @@ impl SaltedDigest {
 
     /// `$sha256$prefix$<salt>$<hash>`. The salt and plain text are base64, the hash is hexadecimal.
     pub(super) fn encode(self, salt: &[u8], hash: &[u8]) -> String {
-        let (name, position, salt) = (self.digest.name(), self.salt_position.name(), to_base64(salt));
+        let name = self.digest.name();
+        let position = self.salt_position.name();
+        let salt = to_base64(salt);
         let hash = match self.digest {
             Digest::Plain => to_base64(hash),
             _ => hex::encode(hash),

@@ -39,7 +39,8 @@ pub(super) fn parameter(text: &str, name: &str, limits: &RangeInclusive<u32>) ->
 
 /// Exactly `N` fields between dollar signs.
 pub(super) fn split<const N: usize>(text: &str) -> Option<[&str; N]> {
-    let (mut fields, mut found) = ([""; N], text.split('$'));
+    let mut fields = [""; N];
+    let mut found = text.split('$');
     for field in &mut fields {
         *field = found.next()?;
     }

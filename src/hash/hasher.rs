@@ -191,10 +191,13 @@ impl Hasher {
     ) -> Result<PasswordCheck, HashError> {
         let report = move |is_correct: &bool| report(*is_correct);
         if let Some(checked) = Self::verify_at_once(stored, password) {
-            let (is_correct, waited) = (checked.inspect(report)?, Duration::ZERO);
+            let is_correct = checked.inspect(report)?;
+            let waited = Duration::ZERO;
             return Ok(PasswordCheck { is_correct, waited });
         }
-        let (kib, stored, password) = (stored.memory_kib(), stored.clone(), Zeroizing::new(password.to_vec()));
+        let kib = stored.memory_kib();
+        let stored = stored.clone();
+        let password = Zeroizing::new(password.to_vec());
         let verify = move |memory: &mut Vec<Block>| stored.verify(&password, memory).inspect(report);
         let (is_correct, waited) = self.run(lane, kib, deadline, verify).await?;
         add_sample(&self.0.wrong_share, if is_correct { 0 } else { ALL });
@@ -369,7 +372,8 @@ fn new_hash(
     algorithm: &Algorithm,
     password: &[u8],
 ) -> impl FnOnce(&mut Vec<Block>) -> Result<String, HashError> + Send + use<> {
-    let (algorithm, password) = (algorithm.clone(), Zeroizing::new(password.to_vec()));
+    let algorithm = algorithm.clone();
+    let password = Zeroizing::new(password.to_vec());
     move |memory| algorithm.hash(&password, memory)
 }
 

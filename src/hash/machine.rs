@@ -20,7 +20,8 @@ fn cgroup_limit(root: &Path) -> Option<u64> {
 /// The lowest limit for one line of `/proc/self/cgroup`, `number:controllers:path`. The limits of parent groups apply too.
 fn group_limit(root: &Path, line: &str) -> Option<u64> {
     let mut parts = line.splitn(3, ':').skip(1);
-    let (controllers, path) = (parts.next()?, parts.next()?);
+    let controllers = parts.next()?;
+    let path = parts.next()?;
     let (mount, file) = if controllers.is_empty() {
         ("sys/fs/cgroup", "memory.max")
     } else if controllers.split(',').any(|name| name == "memory") {

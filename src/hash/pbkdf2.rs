@@ -106,7 +106,8 @@ impl Pbkdf2 {
     }
 
     pub(super) fn warnings(self) -> Vec<String> {
-        let (advised, mut warnings) = (self.mac_fun.advised_iterations(), Vec::new());
+        let advised = self.mac_fun.advised_iterations();
+        let mut warnings = Vec::new();
         if self.iterations < advised {
             let name = self.mac_fun.name();
             warnings.push(format!(
@@ -133,8 +134,11 @@ impl Pbkdf2 {
 
     /// `$pbkdf2-sha256$i=4096,l=32$<salt>$<key>`, with base64.
     pub(super) fn encode(self, salt: &[u8], key: &[u8]) -> String {
-        let (name, iterations, length) = (self.mac_fun.name(), self.iterations, self.dk_length);
-        let (salt, key) = (to_base64(salt), to_base64(key));
+        let name = self.mac_fun.name();
+        let iterations = self.iterations;
+        let length = self.dk_length;
+        let salt = to_base64(salt);
+        let key = to_base64(key);
         format!("${name}$i={iterations},l={length}${salt}${key}")
     }
 }
@@ -278,7 +282,8 @@ mod tests {
             assert!(!is_valid(rest), "{rest}");
         }
         assert!(StoredHash::parse("$pbkdf2-md4$i=1,l=4$c2FsdA$AAAAAA").is_err());
-        let (longest, salt) = ("A".repeat(1366), "A".repeat(342));
+        let longest = "A".repeat(1366);
+        let salt = "A".repeat(342);
         for (rest, fits) in [
             (format!("i=1,l=1024${salt}${longest}"), true),
             (format!("i=1,l=1025${salt}${longest}AA"), false),

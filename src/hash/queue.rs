@@ -115,7 +115,8 @@ impl Queue {
     /// About how many waiting hashes would run before a new one.
     pub(super) fn ahead_of(&self, lane: Lane) -> usize {
         let lanes = self.lanes();
-        let (known, unknown) = (lanes.known.len(), lanes.unknown.len());
+        let known = lanes.known.len();
+        let unknown = lanes.unknown.len();
         match lane {
             Lane::Known => known + unknown.min(known / (TURNS - 1)),
             Lane::Unknown(_) if lanes.is_backed_up() => known.min(TURNS - 1),
@@ -327,7 +328,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_newest_unknown_client_goes_first_once_the_oldest_has_waited() {
         let queue = queue(0, 99);
-        let (running, mut places) = (run(&queue, Lane::Known), join(&queue, "ab"));
+        let running = run(&queue, Lane::Known);
+        let mut places = join(&queue, "ab");
         assert_eq!(queue.ahead_of(Lane::Unknown(None)), 2);
         tokio::time::advance(NEWEST_FIRST_AFTER).await;
         assert_eq!(queue.ahead_of(Lane::Unknown(None)), 0);
@@ -338,7 +340,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_name_has_two_places_and_its_other_hashes_are_dropped_first() {
         let queue = queue(0, 5);
-        let (running, mut places) = (run(&queue, Lane::Known), join(&queue, "12345"));
+        let running = run(&queue, Lane::Known);
+        let mut places = join(&queue, "12345");
         assert_eq!(queue.ahead_of(Lane::Unknown(None)), 2);
         places.extend(join(&queue, "ab"));
         assert_eq!(order(running, &mut places), "123ab");
@@ -354,7 +357,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn background_work_gets_one_turn_a_second_while_logins_wait() {
         let queue = queue(0, 99);
-        let (running, mut places) = (run(&queue, Lane::Known), join(&queue, "__ABC"));
+        let running = run(&queue, Lane::Known);
+        let mut places = join(&queue, "__ABC");
         tokio::time::advance(BACKGROUND_TURN).await;
         assert_eq!(order(running, &mut places), "_ABC_");
     }
@@ -362,7 +366,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_background_work_uses_the_spare_thread_and_only_without_logins() {
         let queue = queue(1, 99);
-        let (first, second) = (run(&queue, Lane::Background), run(&queue, Lane::Background));
+        let first = run(&queue, Lane::Background);
+        let second = run(&queue, Lane::Background);
         let mut places = join(&queue, "_AB");
         drop(first);
         let login = places[1].1.permit.try_recv().unwrap();

@@ -271,7 +271,8 @@ pub(super) fn xor(one: &[u8], other: &[u8]) -> Vec<u8> {
 }
 
 fn check_iterations(iterations: u32) -> Result<u32, Violation> {
-    let (min, max) = (STORED_ITERATIONS.start(), STORED_ITERATIONS.end());
+    let min = STORED_ITERATIONS.start();
+    let max = STORED_ITERATIONS.end();
     let error = || Violation::new("iterations", format!("must be from {min} to {max}"));
     STORED_ITERATIONS
         .contains(&iterations)
@@ -287,7 +288,8 @@ fn check_salt(salt: Vec<u8>) -> Result<Vec<u8>, Violation> {
 }
 
 fn check_key(hash: ScramHash, field: &str, key: Vec<u8>) -> Result<Vec<u8>, Violation> {
-    let (mechanism, length) = (hash.mechanism(), hash.key_len());
+    let mechanism = hash.mechanism();
+    let length = hash.key_len();
     if key.len() != length {
         let why = format!("must have {length} bytes under {mechanism}, not {}", key.len());
         return Err(Violation::new(field, why));

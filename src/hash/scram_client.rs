@@ -59,7 +59,9 @@ impl ScramClient {
                 .and_then(|attribute| attribute.strip_prefix(name))
                 .ok_or_else(|| format!("the server's challenge lacks `{name}`"))
         };
-        let (nonce, salt, iterations) = (next("r=")?, next("s=")?, next("i=")?);
+        let nonce = next("r=")?;
+        let salt = next("s=")?;
+        let iterations = next("i=")?;
         if nonce.len() <= self.nonce.len() || !nonce.starts_with(&self.nonce) {
             return Err("the server's nonce does not continue the client's".to_owned());
         }

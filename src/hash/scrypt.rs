@@ -41,7 +41,8 @@ pub(super) fn parse_django(fields: &str) -> Parsed<Params> {
 
 /// A PHC string with log₂ N, r and p. [`parse`] checks its cost.
 pub(super) fn encode([log_n, block_size, parallelism]: [u32; 3], salt: &[u8], hash: &[u8]) -> String {
-    let (salt, hash) = (to_base64(salt), to_base64(hash));
+    let salt = to_base64(salt);
+    let hash = to_base64(hash);
     format!("$scrypt$ln={log_n},r={block_size},p={parallelism}${salt}${hash}")
 }
 

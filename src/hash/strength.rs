@@ -79,7 +79,8 @@ impl HashFunction {
             }
             // All variants and versions count as equally strong.
             Self::Argon2(argon2) => {
-                let (work, advised) = (argon2.parameters.work(), Argon2id::RECOMMENDED.work());
+                let work = argon2.parameters.work();
+                let advised = Argon2id::RECOMMENDED.work();
                 (Family::MemoryHard, share(work.into(), advised.into()))
             }
         }
@@ -143,7 +144,8 @@ impl StoredHash {
 impl Algorithm {
     /// Whether new hashes are easier to guess than those of the other algorithm.
     pub fn is_weaker_than(&self, other: &Self) -> bool {
-        let (own, other) = (self.dummy().strength(), other.dummy().strength());
+        let own = self.dummy().strength();
+        let other = other.dummy().strength();
         own.family < other.family || other.exceeds(&own)
     }
 }

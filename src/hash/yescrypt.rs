@@ -20,7 +20,8 @@ pub(super) fn parse(fields: &str) -> Parsed<Params> {
     }
     let params: Params = cost.parse().map_err(|_| invalid())?;
     let [salt, hash] = [salt, hash].map(|digits| Base64ShaCrypt::decode_vec(digits).map_err(|_| invalid()));
-    let (salt, hash) = (salt?, hash?);
+    let salt = salt?;
+    let hash = hash?;
     if params.n() < MIN_BLOCKS || memory(&params) > MAX_MEMORY || hash.len() != HASH_BYTES {
         return Err(invalid());
     }

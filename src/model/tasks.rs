@@ -54,7 +54,8 @@ where
     lock().entry(name).or_default();
     let mut backoff = MIN_BACKOFF;
     loop {
-        let (started, task) = (Instant::now(), Box::pin(run(state.clone())));
+        let started = Instant::now();
+        let task = Box::pin(run(state.clone()));
         let error = match AssertUnwindSafe(task).catch_unwind().await.map(TaskResult::into_result) {
             Ok(Ok(())) => return,
             Ok(Err(error)) => error,

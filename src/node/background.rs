@@ -26,7 +26,8 @@ pub(super) fn start(
     nats: Option<NatsCallout>,
 ) -> JoinSet<()> {
     let mut set = JoinSet::new();
-    let (cluster, reconciler) = (&login.cluster, &login.authenticators);
+    let cluster = &login.cluster;
+    let reconciler = &login.authenticators;
     let changes = || login.store.watch_authenticators();
 
     let state = (reconciler.clone(), changes());

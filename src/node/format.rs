@@ -58,7 +58,8 @@ pub(super) fn write_marker(data: &Path, store: &Store) -> std::io::Result<()> {
 
 /// Renews the file when the cluster is finalised, so that an older release refuses the folder before it opens anything.
 pub(super) async fn keep_marking(data: PathBuf, store: Store) {
-    let (mut ticks, mut marked) = (tokio::time::interval(MARKER_INTERVAL), 0);
+    let mut ticks = tokio::time::interval(MARKER_INTERVAL);
+    let mut marked = 0;
     while marked < FORMAT {
         ticks.tick().await;
         let (data, store, version) = (data.clone(), store.clone(), store.cluster_version());

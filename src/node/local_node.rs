@@ -83,11 +83,13 @@ impl LocalNode {
                 Err("only the cluster handles keys".to_owned())
             }
             NodeRequest::ReadAudit(request) => {
-                let (audit, query) = (self.audit.clone(), request.query.clone());
+                let audit = self.audit.clone();
+                let query = request.query.clone();
                 request.respond(read_files(move || audit.read(*query)).await?)
             }
             NodeRequest::VerifyAudit(request) => {
-                let (audit, heads) = (self.audit.clone(), request.heads.clone());
+                let audit = self.audit.clone();
+                let heads = request.heads.clone();
                 request.respond(read_files(move || audit.verify(&heads)).await?)
             }
             NodeRequest::StopImport(request) => {

@@ -68,10 +68,8 @@ impl PendingRestore {
         if rustix::process::geteuid().is_root() && fs::metadata(&data_dir)?.uid() != 0 {
             return Err("run this as the user of the node: `runuser -u portcullis -- portcullis restore …`".into());
         }
-        let (cluster, address) = (
-            &settings.cluster,
-            advertised(&settings.peer.advertise, &settings.peer.listen),
-        );
+        let cluster = &settings.cluster;
+        let address = advertised(&settings.peer.advertise, &settings.peer.listen);
         // The empty initial nodes would not find this one, and would form a cluster of their own.
         if !cluster.initial_nodes.is_empty() && cluster.initial_id(&address).is_none() {
             return Err(format!("add `{address}` to `cluster.initial_nodes` on all nodes first").into());

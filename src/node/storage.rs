@@ -143,7 +143,8 @@ pub(super) fn remove_unfinished_restores(data: &Path) -> std::io::Result<()> {
 
 /// Moves restored files into place. Can be repeated after a crash. Returns the folder with the replaced files, if there were any.
 pub(super) fn finish_restore(data: &Path) -> std::io::Result<Option<PathBuf>> {
-    let (old, new) = (data.join(RESTORED), data.join(RESTORED).join("new"));
+    let old = data.join(RESTORED);
+    let new = data.join(RESTORED).join("new");
     if !old.exists() {
         return Ok(None);
     }

@@ -101,10 +101,8 @@ impl BlockTables {
         block: IVec,
         mut visit: impl FnMut(&[u8], &[u8]),
     ) -> Result<(), StoreError> {
-        let (mut key, count) = (
-            prefix.to_vec(),
-            value::decode_frame::<Vec<NameAndValue<'_>>>(&block)?.len(),
-        );
+        let mut key = prefix.to_vec();
+        let count = value::decode_frame::<Vec<NameAndValue<'_>>>(&block)?.len();
         for (name, record) in records_of(&block) {
             key.truncate(prefix.len());
             key.extend_from_slice(name);
@@ -119,7 +117,8 @@ impl BlockTables {
 
     /// Calls `read` with the bytes of a record, or with `None` if it does not exist.
     pub(super) fn read<T>(&self, prefix: &[u8], key: &[u8], read: impl FnOnce(Option<&[u8]>) -> T) -> T {
-        let (tables, name) = (self.tables(), name_in(prefix, key));
+        let tables = self.tables();
+        let name = name_in(prefix, key);
         let block = tables.get(prefix).and_then(|table| table.block_at(name));
         let found = block.and_then(|(_, block)| {
             prefetch(block);
@@ -142,7 +141,8 @@ impl BlockTables {
         };
         // The new blocks are built without a lock, so that logins go on.
         let (begin, old, end) = {
-            let (tables, name) = (self.tables(), name_in(prefix, first));
+            let tables = self.tables();
+            let name = name_in(prefix, first);
             let table = tables.get(prefix);
             let found = table.and_then(|table| table.block_at(name));
             let (begin, old) = found
@@ -154,7 +154,9 @@ impl BlockTables {
             let name = key.strip_prefix(prefix);
             name.is_some_and(|name| end.as_ref().is_none_or(|end| name < end.as_slice()))
         };
-        let (mut old_records, mut records, mut growth) = (records_of(&old).peekable(), Vec::new(), 0);
+        let mut old_records = records_of(&old).peekable();
+        let mut records = Vec::new();
+        let mut growth = 0;
         while let Some((key, new)) = changes.next_if(|(key, _)| is_inside(key)) {
             let name = name_in(prefix, key);
             records.extend(std::iter::from_fn(|| old_records.next_if(|(other, _)| *other < name)));
@@ -196,7 +198,8 @@ impl BlockTables {
             None => (from < prefix).then(Vec::new),
         };
         let blocks = std::iter::from_fn(move || {
-            let (from, tables) = (next.take()?, self.tables());
+            let from = next.take()?;
+            let tables = self.tables();
             let table = tables.get(prefix)?;
             next = table.end_of(&from);
             let block = table
@@ -266,7 +269,10 @@ fn split(begin: &BlockStart, records: &[NameAndValue<'_>]) -> Result<Vec<(BlockS
     } else {
         usize::MAX
     };
-    let (mut blocks, mut begin, mut piece, mut length) = (Vec::new(), begin.clone(), Vec::new(), 0);
+    let mut blocks = Vec::new();
+    let mut begin = begin.clone();
+    let mut piece = Vec::new();
+    let mut length = 0;
     // One buffer for all pieces, which is large enough for each.
     let mut buffer = Vec::with_capacity(2 * MAX_BLOCK);
     let mut encode = |piece: &[(&Bytes, &Bytes)]| {

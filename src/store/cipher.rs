@@ -209,7 +209,8 @@ mod tests {
 
     #[test]
     fn an_old_data_key_cannot_read_what_was_encrypted_again() {
-        let (old, new) = (open(&[1], 9).unwrap(), open(&[2, 1], 9).unwrap());
+        let old = open(&[1], 9).unwrap();
+        let new = open(&[2, 1], 9).unwrap();
         let sealed = new.reencrypt(b"ann", &old.encrypt(b"ann", "hash").unwrap()).unwrap();
         assert_eq!(new.decrypt(b"ann", &sealed).unwrap(), "hash");
         assert_eq!(

@@ -148,7 +148,8 @@ fn copy_folder(source: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir_all(to)?;
     for item in fs::read_dir(source)? {
         let item = item?;
-        let (from, to) = (item.path(), to.join(item.file_name()));
+        let from = item.path();
+        let to = to.join(item.file_name());
         if !from.is_dir() {
             // `fs::copy` would keep a read-only file read-only.
             io::copy(&mut File::open(from)?, &mut File::create(to)?)?;

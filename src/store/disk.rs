@@ -66,7 +66,8 @@ impl Disk {
 
     /// Measures again, and deletes or restores the reserve file as needed. To be called several times a second. Blocking.
     pub fn update(&self) {
-        let (free, reserve) = (self.measure(), self.reserve_bytes());
+        let free = self.measure();
+        let reserve = self.reserve_bytes();
         if free < reserve {
             self.delete_reserve();
         } else if reserve > 0
@@ -90,7 +91,8 @@ impl Disk {
 
     /// State at the last measurement.
     pub fn state(&self) -> DiskState {
-        let (free, min_free) = (self.inner.free.load(Ordering::Relaxed), self.inner.min_free);
+        let free = self.inner.free.load(Ordering::Relaxed);
+        let min_free = self.inner.min_free;
         if free < min_free / FULL_PART {
             DiskState::Full
         } else if free < min_free {

@@ -253,7 +253,8 @@ impl Store {
 
     /// The versions of an object, newest first.
     pub fn versions(&self, object: &VersionedObject) -> Vec<Version> {
-        let (record, keys) = (object.key(), self.view().keys_with(&[key::HISTORY]).unwrap_or_default());
+        let record = object.key();
+        let keys = self.view().keys_with(&[key::HISTORY]).unwrap_or_default();
         let keys = keys.iter().rev().filter(|key| key::is_version_of(key, &record));
         keys.filter_map(|key| self.version(Some(object), key::number(key)?))
             .collect()
@@ -437,7 +438,8 @@ impl Store {
 
 impl UserDirectory for Store {
     fn user(&self, chain: &str, authenticator: &str, user_id: &str) -> Option<Arc<UserRecord>> {
-        let (key, view) = (key::user(chain, authenticator, user_id), self.view());
+        let key = key::user(chain, authenticator, user_id);
+        let view = self.view();
         let mut user = self.get(&key)?;
         view.decoded.load().decrypt_user(&key, &mut user);
         Some(Arc::new(user))

@@ -51,7 +51,8 @@ impl ChangeSummary {
     }
 
     pub(super) fn of_chain(action: &str, chain: &str) -> Self {
-        let (chain, id) = (chain.to_owned(), String::new());
+        let chain = chain.to_owned();
+        let id = String::new();
         Self::new(action, AuthenticatorKey { chain, id }, "")
     }
 

@@ -70,15 +70,13 @@ pub(super) fn record(tx: &mut Transaction<'_>, cause: RevocationCause, revoked: 
     if tx.version < 2 {
         return Ok(());
     }
-    let (number, revocation) = (
-        tx.last_number(key::REVOCATIONS) + 1,
-        Revocation {
-            revision: tx.index,
-            at: tx.at,
-            cause,
-            revoked,
-        },
-    );
+    let number = tx.last_number(key::REVOCATIONS) + 1;
+    let revocation = Revocation {
+        revision: tx.index,
+        at: tx.at,
+        cause,
+        revoked,
+    };
     tx.set(
         key::numbered(key::REVOCATIONS, &[number]),
         Some(value::encode_for(tx.version, &revocation)?),

@@ -23,10 +23,8 @@ impl Store {
 
     /// Up to `limit` sets of the kind of `after` that follow its name, and the number of all sets of that kind.
     pub fn rule_sets(&self, after: &RuleSetKey, limit: usize) -> (Vec<(RuleSetKey, RuleSet)>, u64) {
-        let (view, table) = (
-            self.view_for_long(),
-            key::rule_set(&after.chain, &after.namespace, after.kind, ""),
-        );
+        let view = self.view_for_long();
+        let table = key::rule_set(&after.chain, &after.namespace, after.kind, "");
         let from = [
             table.as_slice(),
             after.name.as_bytes(),

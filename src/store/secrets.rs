@@ -76,7 +76,8 @@ impl Store {
         let others = others
             .into_iter()
             .filter_map(|key| view.read(&key, |bytes| Some((key.clone(), bytes?.to_vec()))));
-        let (mut records, mut bytes) = (Vec::new(), 0);
+        let mut records = Vec::new();
+        let mut bytes = 0;
         let version = self.cluster_version();
         for (key, old) in users.chain(others) {
             if key.as_slice() > after
@@ -124,7 +125,8 @@ pub(super) fn replace_secret(
 ) -> Option<Vec<u8>> {
     match *key.first()? {
         key::USERS => {
-            let (mut user, mut is_changed) = (value::decode::<UserRecord>(bytes).ok()?, false);
+            let mut user = value::decode::<UserRecord>(bytes).ok()?;
+            let mut is_changed = false;
             for hash in std::iter::once(&mut user.password).chain(&mut user.old_password.hash) {
                 if let Some(text) = new(key, hash.expose()) {
                     (*hash.expose_mut(), is_changed) = (text, true);

@@ -9,11 +9,10 @@ use sha2::{Digest as _, Sha256};
 use tempfile::NamedTempFile;
 use zstd::{Decoder, Encoder};
 
-use super::data_dir;
 use super::error::StoreError;
 use super::transaction::Changes;
-use super::value;
 use super::view::AppliedState;
+use super::{data_dir, value};
 
 /// Backups are snapshots, so later programs must still read this format.
 pub const SNAPSHOT_FORMAT: u8 = MAGIC[7];
@@ -135,7 +134,8 @@ impl SnapshotReader {
             .checked_sub(DIGEST_BYTES)
             .ok_or_else(|| damaged("it is too short"))?;
         let mut hashing = HashingWriter::new(io::sink());
-        let (mut digest, mut magic) = ([0; 32], [0; MAGIC.len()]);
+        let mut digest = [0; 32];
+        let mut magic = [0; MAGIC.len()];
         io::copy(&mut (&file).take(content), &mut hashing)
             .and_then(|_| file.read_exact(&mut digest))
             .and_then(|()| file.seek(SeekFrom::Start(0)))
@@ -153,7 +153,8 @@ impl SnapshotReader {
 
     /// The next records; none at the end.
     pub(super) fn next_batch(&mut self) -> Result<Changes, StoreError> {
-        let (mut records, mut size) = (Changes::new(), 0);
+        let mut records = Changes::new();
+        let mut size = 0;
         while size < BATCH_BYTES
             && let Some(key) = read_part(&mut self.input)?
         {

@@ -56,10 +56,8 @@ impl WriteBehind {
             is_due: Condvar::new(),
             writing: Mutex::default(),
         });
-        let (shared, builder) = (
-            Arc::clone(&backlog),
-            std::thread::Builder::new().name("store".to_owned()),
-        );
+        let shared = Arc::clone(&backlog);
+        let builder = std::thread::Builder::new().name("store".to_owned());
         let thread = builder.spawn(move || shared.keep_writing());
         Ok(Self {
             backlog,

@@ -105,12 +105,15 @@ impl Writer {
     ) -> Result<Self, StoreError> {
         let database = Database::open(dir.next()?, dir.cache_bytes)?;
         database.set_temporary(true);
-        let (view, mut applied, mut found) = (View::new(database), AppliedState::default(), AppliedState::default());
+        let view = View::new(database);
+        let mut applied = AppliedState::default();
+        let mut found = AppliedState::default();
         if let Some(mut snapshot) = snapshot {
             applied = snapshot.header.applied.clone();
             loop {
                 check_space(disk)?;
-                let (records, mut writes) = (snapshot.next_batch()?, Writes::new());
+                let records = snapshot.next_batch()?;
+                let mut writes = Writes::new();
                 if records.is_empty() {
                     break;
                 }
@@ -135,7 +138,9 @@ impl Writer {
 
     /// Reads the whole database. Fails if it is damaged, has an unknown format, or belongs to another incarnation of this node.
     fn load(database: Database, incarnation: Option<u64>) -> Result<Self, StoreError> {
-        let (mut view, mut found, mut meta) = (View::new(database), AppliedState::default(), None);
+        let mut view = View::new(database);
+        let mut found = AppliedState::default();
+        let mut meta = None;
         Arc::clone(&view.database).read(|db| {
             for item in db.iter() {
                 let (key, value) = item?;
@@ -180,7 +185,8 @@ impl Writer {
         }
         self.view.database.check_open()?;
         let mut applied = AppliedState::clone(&self.view.applied.load());
-        let (mut changes, mut outcomes) = (Changes::new(), Vec::with_capacity(entries.len()));
+        let mut changes = Changes::new();
+        let mut outcomes = Vec::with_capacity(entries.len());
         for entry in entries {
             if !applied.position.is_empty() && entry.index <= applied.index {
                 let why = format!("entry {} was already applied", entry.index);

@@ -183,7 +183,8 @@ impl Reader<'_> {
                 format!("{path}.{key}")
             };
             self.lines.insert(path.clone(), self.line);
-            let (line, event) = (self.line, self.next()?);
+            let line = self.line;
+            let event = self.next()?;
             if matches!(&event, Event::Scalar(text, ..) if text.is_empty()) {
                 // The parser places an empty value at the next token, which can be on a later line.
                 self.line = line;

@@ -88,7 +88,8 @@ fn hasher() -> Hasher {
 fn open(settings: &Value, id: &str, users: Vec<(&'static str, UserRecord)>) -> Fixture {
     let clock = Arc::new(TestClock::at(1000));
     let users = Users(users.into_iter().map(|(name, user)| (name, Arc::new(user))).collect());
-    let (hasher, offers) = (hasher(), Arc::new(Offers::default()));
+    let hasher = hasher();
+    let offers = Arc::new(Offers::default());
     let context = Context {
         users: Arc::new(users),
         hasher: hasher.clone(),
@@ -327,10 +328,8 @@ async fn every_login_that_is_not_let_in_costs_the_same_work() {
         expires_at: Some(Timestamp(1)),
         ..user
     };
-    let (old, new) = (
-        made_by(&quick_bcrypt(), "pw").await,
-        made_by(&quick_argon2id(), "pw").await,
-    );
+    let old = made_by(&quick_bcrypt(), "pw").await;
+    let new = made_by(&quick_argon2id(), "pw").await;
     let oldest = made_by(&json!("sha256"), "pw").await;
     let users = vec![
         ("oldest-disabled", disabled(oldest.clone())),
@@ -355,10 +354,8 @@ async fn every_login_that_is_not_let_in_costs_the_same_work() {
 
 #[tokio::test]
 async fn a_cheap_algorithm_does_not_betray_who_still_has_a_slow_record() {
-    let (old, new) = (
-        made_by(&quick_argon2id(), "pw").await,
-        made_by(&json!("sha256"), "pw").await,
-    );
+    let old = made_by(&quick_argon2id(), "pw").await;
+    let new = made_by(&json!("sha256"), "pw").await;
     let fixture = open(&now_by(&json!("sha256")), "main", vec![("old", old), ("new", new)]);
     // Before any login of a user, about half of the unknown names are slow too, and always the same ones.
     let mut slow = 0;

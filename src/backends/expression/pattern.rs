@@ -65,7 +65,8 @@ impl Pattern {
     /// Replaces every match. In the template, `&` is the match and `\1` a group, as in EMQX.
     pub(super) fn replace(&self, text: &str, template: &str) -> Result<Value, String> {
         let template = convert_template(template);
-        let (mut replaced, mut end) = (String::new(), 0);
+        let mut replaced = String::new();
+        let mut end = 0;
         self.charge_search(text.len())?;
         for found in self.regex.captures_iter(text) {
             let matched = found.get_match();

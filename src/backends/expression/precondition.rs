@@ -182,7 +182,8 @@ fn prepare(given: &str) -> Result<String, String> {
         return Err(format!("the expression is longer than {MAX_BYTES} bytes"));
     }
     let mut text = String::with_capacity(given.len());
-    let (mut tokens, mut brackets) = (0, 0_usize);
+    let mut tokens = 0;
+    let mut brackets = 0_usize;
     for token in TOKEN.captures_iter(given) {
         let is_literal = token.name("literal").is_some();
         let token = token.get_match().as_str();
@@ -304,7 +305,9 @@ impl Compiler {
             return Ok(());
         }
         let &(name, ref arguments, body) = functions::find(&call.func_name).map_err(|message| (id, message))?;
-        let (fewest, most, given) = (*arguments.start(), *arguments.end(), call.args.len());
+        let fewest = *arguments.start();
+        let most = *arguments.end();
+        let given = call.args.len();
         if !arguments.contains(&given) {
             let expected = match most {
                 _ if fewest == most => fewest.to_string(),

@@ -39,7 +39,8 @@ fn join(items: &[Value], separator: &str) -> Result<String, String> {
 
 /// The rest of a string from the first or last (`trailing`) occurrence of another.
 pub(super) fn find_text(args: &Arguments) -> Result<Value, String> {
-    let (text, searched) = (args.text(0)?, args.text(1)?);
+    let text = args.text(0)?;
+    let searched = args.text(1)?;
     let start = match args.option(2, "leading")? {
         "leading" => text.find(searched),
         "trailing" => text.rfind(searched),
@@ -50,7 +51,8 @@ pub(super) fn find_text(args: &Arguments) -> Result<Value, String> {
 
 /// Removes white space, or the characters of the second argument.
 pub(super) fn trim(args: &Arguments, start: bool, end: bool) -> Result<Value, String> {
-    let (mut text, characters) = (args.text(0)?, args.option(1, "")?);
+    let mut text = args.text(0)?;
+    let characters = args.option(1, "")?;
     charge(text.len().saturating_mul(characters.len()))?;
     let is_trimmed = |c: char| {
         if args.0.len() > 1 {
@@ -70,7 +72,8 @@ pub(super) fn trim(args: &Arguments, start: bool, end: bool) -> Result<Value, St
 
 /// `pad(text, length, side, filling)`.
 pub(super) fn pad(args: &Arguments) -> Result<Value, String> {
-    let (text, filling) = (args.text(0)?, args.option(3, " ")?);
+    let text = args.text(0)?;
+    let filling = args.option(3, " ")?;
     let missing = args.length(1)?.saturating_sub(text.chars().count());
     let before = match args.option(2, "trailing")? {
         "trailing" => 0,
@@ -86,7 +89,9 @@ pub(super) fn pad(args: &Arguments) -> Result<Value, String> {
 
 /// Replaces all occurrences, or only the `leading` or `trailing` one.
 pub(super) fn replace(args: &Arguments) -> Result<Value, String> {
-    let (text, searched, new) = (args.text(0)?, args.text(1)?, args.text(2)?);
+    let text = args.text(0)?;
+    let searched = args.text(1)?;
+    let new = args.text(2)?;
     let parts = match args.option(3, "all")? {
         _ if searched.is_empty() => None,
         "all" => {
@@ -156,7 +161,9 @@ pub(super) fn nth(args: &Arguments) -> Result<Value, String> {
 
 /// `split(text, separator, option)`: all parts that are not empty. The options split only once, or keep empty parts.
 pub(super) fn split(args: &Arguments) -> Result<Value, String> {
-    let (text, separator, option) = (args.text(0)?, args.text(1)?, args.option(2, "trim")?);
+    let text = args.text(0)?;
+    let separator = args.text(1)?;
+    let option = args.option(2, "trim")?;
     let keeps_empty = option.ends_with("notrim");
     let once = match option {
         _ if separator.is_empty() => None,
@@ -173,7 +180,8 @@ pub(super) fn split(args: &Arguments) -> Result<Value, String> {
 
 /// Splits at each of the separating characters, and with `nocrlf` at line breaks.
 pub(super) fn tokens(args: &Arguments) -> Result<Value, String> {
-    let (text, separators) = (args.text(0)?, args.text(1)?);
+    let text = args.text(0)?;
+    let separators = args.text(1)?;
     let line_breaks = match args.option(2, "")? {
         "nocrlf" => "\r\n",
         "" => "",
@@ -195,7 +203,8 @@ pub(super) fn topic_join(args: &Arguments) -> Result<Value, String> {
     if args.0.len() == 1 {
         return Ok(join(args.list(0)?, "/")?.into());
     }
-    let (parent, level) = (args.any_text(0)?, args.any_text(1)?);
+    let parent = args.any_text(0)?;
+    let level = args.any_text(1)?;
     if parent.is_empty() {
         return Err("needs a parent that is not empty".to_owned());
     }
@@ -209,7 +218,8 @@ pub(super) fn topic_matches(topic: &str, filter: &str) -> bool {
     if topic.starts_with('$') && filter.starts_with(['+', '#']) {
         return false;
     }
-    let (mut levels, mut patterns) = (topic.split('/'), filter.split('/'));
+    let mut levels = topic.split('/');
+    let mut patterns = filter.split('/');
     loop {
         match (levels.next(), patterns.next()) {
             (_, Some("#")) | (None, None) => return true,
@@ -228,7 +238,8 @@ pub(super) fn from_bytes(bytes: Vec<u8>) -> Result<Value, String> {
 
 /// The variant of base64 for the options `urlsafe` and `no_padding`.
 pub(super) fn base64(args: &Arguments) -> Result<GeneralPurpose, String> {
-    let (mut is_url_safe, mut is_padded) = (false, true);
+    let mut is_url_safe = false;
+    let mut is_padded = true;
     for index in 1..args.0.len() {
         match args.text(index)? {
             "urlsafe" => is_url_safe = true,
@@ -284,7 +295,8 @@ pub(super) fn jwt_value(args: &Arguments) -> Result<Value, String> {
 
 /// Maps a number, or the bytes of a string as one, into a range by its remainder.
 pub(super) fn map_to_range(args: &Arguments) -> Result<Value, String> {
-    let (lowest, highest) = (i128::from(args.integer(1)?), i128::from(args.integer(2)?));
+    let lowest = i128::from(args.integer(1)?);
+    let highest = i128::from(args.integer(2)?);
     let width = highest - lowest + 1;
     if width < 1 {
         return Err("needs a lower bound that is not above the upper bound".to_owned());

@@ -32,7 +32,8 @@ struct Keys;
 
 impl KeyRing for Keys {
     fn shared_keys(&self) -> Option<Arc<SharedKeys>> {
-        let (decoy, cache) = (ClusterKey::new([1; 32]), ClusterKey::new([2; 32]));
+        let decoy = ClusterKey::new([1; 32]);
+        let cache = ClusterKey::new([2; 32]);
         Some(Arc::new(SharedKeys {
             sealing: Vec::new(),
             decoy,
@@ -136,7 +137,8 @@ impl Node {
 #[test]
 fn unknown_clients_wait_ever_longer_and_get_ninety_guesses_a_day() {
     let node = Node::new();
-    let (mut checked, mut waits) = (0, Vec::new());
+    let mut checked = 0;
+    let mut waits = Vec::new();
     while waits.last().is_none_or(|wait| *wait <= 60) {
         checked += node.guess("ada", STRANGER, 10);
         let (reason, wait) = node.log_in("ada", RIGHT, STRANGER).unwrap_err();
@@ -244,8 +246,10 @@ async fn parallel_attempts_wait_for_the_budget_and_gain_nothing() {
     let mut running: Vec<_> = (0..5).map(begin).collect();
     // The same password needs no further guess.
     begin(0).end(AttemptResult::Unchecked);
-    let (sixth, seventh) = (attempt("6", STRANGER), attempt("7", STRANGER));
-    let (mut sixth, mut seventh) = (pin!(node.admit("ada", &sixth)), pin!(node.admit("ada", &seventh)));
+    let sixth = attempt("6", STRANGER);
+    let seventh = attempt("7", STRANGER);
+    let mut sixth = pin!(node.admit("ada", &sixth));
+    let mut seventh = pin!(node.admit("ada", &seventh));
     assert!(poll!(&mut sixth).is_pending() && poll!(&mut seventh).is_pending());
     let impatient = Attempt {
         deadline: Instant::now(),
@@ -343,7 +347,8 @@ fn a_limit_of_zero_is_off() {
 fn three_nodes_that_copy_each_second_check_at_most_a_hundred_guesses() {
     let clock = Node::new().clock;
     let nodes = [(); 3].map(|()| Node::with(clock.clone()));
-    let (mut cursors, mut checked) = ([[GuessCursor::default(); 3]; 3], 0);
+    let mut cursors = [[GuessCursor::default(); 3]; 3];
+    let mut checked = 0;
     for _ in 0..6000 {
         checked += nodes.iter().map(|node| node.guess("ada", STRANGER, 6)).sum::<usize>();
         for (to, from) in [(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)] {
@@ -385,7 +390,8 @@ fn a_new_node_gets_what_a_lost_one_had_counted_and_an_unlock_outlives_old_copies
 #[test]
 fn a_node_that_has_missed_too_many_events_copies_everything_again() {
     let busy = Node::new();
-    let (slow, mut cursor) = (Node::with(busy.clock.clone()), GuessCursor::default());
+    let slow = Node::with(busy.clock.clone());
+    let mut cursor = GuessCursor::default();
     slow.copy_from(&busy, &mut cursor);
     for number in 0..=MAX_EVENTS {
         assert_eq!(busy.log_in("ada", RIGHT, (&number.to_string(), "")), Ok(true));
@@ -396,7 +402,8 @@ fn a_node_that_has_missed_too_many_events_copies_everything_again() {
 
 #[test]
 fn a_flood_of_names_stays_within_the_memory_and_does_not_lift_a_lock() {
-    let (mut budgets, now) = (Budgets::default(), Timestamp(1));
+    let mut budgets = Budgets::default();
+    let now = Timestamp(1);
     let key = |name| BudgetKey { name, client: 0 };
     (0..5).for_each(|secret| assert!(budgets.add(key(0), secret, now, now)));
     for name in 1..30_000 {

@@ -32,7 +32,8 @@ const TEST_CLIENT: &str = "portcullis-test";
 
 impl BackendSettings for HttpBackendSettings {
     fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened {
-        let (remote, timeout) = (self.remote.clone(), self.request_timeout);
+        let remote = self.remote.clone();
+        let timeout = self.request_timeout;
         let lookup = HttpLookup(HttpRequests::new(*self, context)?);
         RemoteProvider::open(key, lookup, (&remote, timeout), None, context)
     }
@@ -162,7 +163,8 @@ impl HttpRequests {
             ..
         } = &settings;
         let url = settings.url_template()?;
-        let (connect_timeout, request_timeout) = (*remote.connect_timeout, *settings.request_timeout);
+        let connect_timeout = *remote.connect_timeout;
+        let request_timeout = *settings.request_timeout;
         let idle_timeout = *settings.max_inactive;
         let max_idle = if idle_timeout.is_zero() { 0 } else { remote.pool_size };
         let headers = resolve_headers(&settings.named_headers, secrets_dir)?;
@@ -257,7 +259,8 @@ impl HttpRequests {
         request: &RequestBuilder,
         token: Option<&HeaderValue>,
     ) -> Result<Response, ProviderError> {
-        let (started, mut retries) = (Instant::now(), 0..RETRIES);
+        let started = Instant::now();
+        let mut retries = 0..RETRIES;
         loop {
             let mut request = request
                 .try_clone()

@@ -109,10 +109,8 @@ struct TokenResponse(StatusCode, Option<Map<String, Value>>);
 impl TokenEndpoint {
     /// Reads files, so it must not run on an async thread. Does not connect.
     pub(super) fn new(settings: &OAuth2Settings, proxy: &ProxySettings, secrets_dir: &Path) -> Result<Self, String> {
-        let (endpoint, route) = (
-            parse_url(&settings.token_endpoint)?,
-            (&settings.ssl, settings.proxy_or(proxy)),
-        );
+        let endpoint = parse_url(&settings.token_endpoint)?;
+        let route = (&settings.ssl, settings.proxy_or(proxy));
         let client = HttpClient::new(endpoint, HeaderMap::new(), route, secrets_dir, |builder| {
             builder.timeout(*settings.timeout).pool_max_idle_per_host(0)
         })?;

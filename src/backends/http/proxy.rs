@@ -37,7 +37,8 @@ impl ProxySettings {
 
     /// `ssl` has the TLS settings for the server behind the proxy.
     pub(crate) fn check(&self, ssl: &Ssl, violations: &mut Vec<Violation>) {
-        let (has_user, has_password) = (!self.proxy_username.is_empty(), !self.proxy_password.is_empty());
+        let has_user = !self.proxy_username.is_empty();
+        let has_password = !self.proxy_password.is_empty();
         let fields = [
             ("proxy_username", has_user, self.is_set() && (has_user || has_password)),
             ("proxy_password", has_password, self.is_set() && has_password),

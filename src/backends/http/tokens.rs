@@ -118,7 +118,8 @@ impl TokenSource {
 impl SharedTokens {
     async fn fetch(self: Arc<Self>, _turn: OwnedMutexGuard<()>) -> Authorization {
         let fetched = self.endpoint.fetch().await;
-        let (mut state, now) = (self.state(), Instant::now());
+        let mut state = self.state();
+        let now = Instant::now();
         match fetched {
             Ok((authorization, lifetime)) => {
                 let lifetime = lifetime.map(|lifetime| lifetime.clamp(MIN_FETCH_INTERVAL, MAX_LIFETIME));

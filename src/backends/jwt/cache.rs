@@ -63,7 +63,8 @@ pub(crate) fn remove_unused_files(folder: &Path, existing: &[AuthenticatorKey]) 
     let used: BTreeSet<_> = existing.iter().map(|key| path_of(folder, key)).collect();
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
-        let (name, path) = (entry.file_name(), entry.path());
+        let name = entry.file_name();
+        let path = entry.path();
         let name = name.to_string_lossy();
         let is_cache = name.starts_with(PREFIX) && (name.ends_with(".json") || name.ends_with(".new"));
         if is_cache && !used.contains(&path.with_extension("json")) {

@@ -169,7 +169,8 @@ impl ClaimSettings {
     fn check_times(&self, claims: &Claims, now: Timestamp) -> Result<Option<Timestamp>, Rejection> {
         let leeway = millis(*self.leeway);
         let is_future = |time: Timestamp| time.0 > now.0 + leeway;
-        let (expires_at, not_before) = (time(claims, "exp")?, time(claims, "nbf")?);
+        let expires_at = time(claims, "exp")?;
+        let not_before = time(claims, "nbf")?;
         if expires_at.is_some_and(|time| time.0 + leeway <= now.0) {
             return Err(Rejection::new(Reason::TokenExpired, "`exp` is in the past"));
         }

@@ -80,7 +80,8 @@ mod tests {
 
     #[test]
     fn a_flood_of_key_ids_is_bounded_and_does_not_displace_one_that_is_in_use() {
-        let (mut misses, now) = (Misses::default(), TestClock::at(0).instant());
+        let mut misses = Misses::default();
+        let now = TestClock::at(0).instant();
         misses.note(Some("in use"), (1, 0), now);
         for id in 0..1000 {
             misses.note(Some(&id.to_string()), (2, 1), now);

@@ -75,7 +75,8 @@ impl RemoteKeys {
             succeeded: 0,
             requested: 1,
         });
-        let (clock, max_stale) = (Arc::clone(&context.clock), settings.max_stale());
+        let clock = Arc::clone(&context.clock);
+        let max_stale = settings.max_stale();
         let fetcher = Fetcher {
             key: key.clone(),
             cache_path: path_of(&context.cache_dir, key),
@@ -192,7 +193,8 @@ impl RemoteKeys {
 
     /// The state of the endpoint, with the age of the keys during an outage.
     pub(super) fn health(&self) -> Health {
-        let (state, now) = (self.state.borrow(), self.clock.instant());
+        let state = self.state.borrow();
+        let now = self.clock.instant();
         let mut health = state.health.clone();
         if health.status == ProviderStatus::Disconnected {
             let max_stale = self.max_stale.as_secs();
@@ -307,7 +309,8 @@ impl Fetcher {
     }
 
     async fn fetch(&mut self) -> Result<(), String> {
-        let (settings, secrets_dir) = (self.settings.clone(), self.context.secrets_dir.clone());
+        let settings = self.settings.clone();
+        let secrets_dir = self.context.secrets_dir.clone();
         // Reads certificates and secret headers.
         let request = spawn_blocking(move || build_request(&settings, &secrets_dir)).await;
         let request = request.map_err(|error| error.to_string())??;
@@ -343,7 +346,8 @@ impl Fetcher {
     }
 
     async fn write_cache(&self) {
-        let (path, cached) = (self.cache_path.clone(), self.cached.clone());
+        let path = self.cache_path.clone();
+        let cached = self.cached.clone();
         let written = spawn_blocking(move || cached.map_or(Ok(()), |cached| cached.write(&path))).await;
         // Only a restart during an outage needs the file.
         if let Err(error) = written.map_err(io::Error::from).flatten() {
@@ -354,7 +358,8 @@ impl Fetcher {
 
     /// Updates the status, and wakes waiting logins.
     fn report(&self, result: Result<(), String>) {
-        let (before, now) = (self.state.borrow().health.clone(), self.context.clock.now());
+        let before = self.state.borrow().health.clone();
+        let now = self.context.clock.now();
         let AuthenticatorKey { chain, id } = &self.key;
         let has_keys = self.cached.as_ref().is_some_and(|cached| !cached.keys.is_empty());
         let (status, error, last_success) = match result {

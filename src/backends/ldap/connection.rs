@@ -163,7 +163,8 @@ impl LdapConnection {
             element(SEQUENCE, &attributes.concat()),
         ];
         self.send(SEARCH_REQUEST, &request).await?;
-        let (mut entries, mut has_references) = (Vec::new(), false);
+        let mut entries = Vec::new();
+        let mut has_references = false;
         let result = loop {
             match self.receive().await? {
                 (SEARCH_REFERENCE, _) => has_references = true,

@@ -57,7 +57,8 @@ impl LdapEntry {
             return Err(bad_response(why));
         }
         // An entry can have several hashes, for example during a change. Unusable ones are ignored if there is another.
-        let (mut passwords, mut error) = (Vec::new(), None);
+        let mut passwords = Vec::new();
+        let mut error = None;
         for hash in hashes.iter().filter(|hash| !is_locked_hash(hash)) {
             // EMQX also accepts values that were base64-encoded twice.
             let decoded = STANDARD.decode(hash).ok().filter(|decoded| decoded.starts_with(b"{"));

@@ -34,7 +34,8 @@ impl BackendSettings for LdapSettings {
             allow_legacy_hashes: self.allow_legacy_hashes.unwrap_or(true),
             ..HashSettings::default()
         });
-        let (remote, timeout) = (self.remote.clone(), self.query_timeout);
+        let remote = self.remote.clone();
+        let timeout = self.query_timeout;
         let lookup = LdapLookup::new(*self, context)?;
         RemoteProvider::open(key, lookup, (&remote, timeout), hashes, context)
     }

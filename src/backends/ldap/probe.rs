@@ -43,10 +43,8 @@ impl LdapLookup {
         let Some(attribute) = &self.settings.method.password_attribute else {
             return Ok(());
         };
-        let (base, all) = (
-            self.settings.query.constant_base(),
-            self.settings.query.filter_for_all(),
-        );
+        let base = self.settings.query.constant_base();
+        let all = self.settings.query.filter_for_all();
         let is_client =
             |entry: &LdapEntry| !is_same_dn(&entry.dn, &self.settings.username) && !is_same_dn(&entry.dn, &base);
         let mut has_clients = false;

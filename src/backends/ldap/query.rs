@@ -119,7 +119,8 @@ pub(super) fn name_parts(dn: &str) -> impl Iterator<Item = [&str; 2]> {
 
 /// Reads a value with escapes such as `\2c` and `\,`.
 pub(super) fn unescape(value: &str) -> String {
-    let (mut bytes, mut rest) = (Vec::new(), value.as_bytes());
+    let mut bytes = Vec::new();
+    let mut rest = value.as_bytes();
     loop {
         rest = match rest {
             [] => return String::from_utf8_lossy(&bytes).into_owned(),

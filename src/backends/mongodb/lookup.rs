@@ -74,7 +74,9 @@ struct MongoClient {
 
 impl BackendSettings for MongoSettings {
     fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened {
-        let (remote, hashes, timeout) = (self.remote.clone(), self.hashes.clone(), self.query_timeout);
+        let remote = self.remote.clone();
+        let hashes = self.hashes.clone();
+        let timeout = self.query_timeout;
         let users = MongoUsers::new(*self, context).map_err(unavailable)?;
         RemoteProvider::open(key, users, (&remote, timeout), Some(hashes), context)
     }

@@ -145,7 +145,8 @@ impl Fields for Topology {}
 
 impl Fields for MongoSettings {
     fn check(&mut self, violations: &mut Vec<Violation>) {
-        let (is_single, is_set) = (self.mongo_type == MongoType::Single, self.mongo_type == MongoType::Rs);
+        let is_single = self.mongo_type == MongoType::Single;
+        let is_set = self.mongo_type == MongoType::Rs;
         let fields = [
             ("server", !self.server.host.is_empty(), is_single),
             ("servers", !self.servers.is_empty(), !is_single),

@@ -215,7 +215,8 @@ async fn read_rows<P: Protocol>(
     result: Result<QueryResult<'_, '_, P>, Error>,
     purpose: Purpose,
 ) -> Result<SqlRows, Error> {
-    let (mut result, mut rows) = (result?, SqlRows::default());
+    let mut result = result?;
+    let mut rows = SqlRows::default();
     if purpose == Purpose::Probe {
         rows.columns = describe(result.columns_ref());
     }

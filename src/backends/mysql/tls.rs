@@ -35,7 +35,8 @@ pub(super) async fn connect(address: &Address, tls: &TlsClient, options: Opts) -
     // An abstract name, which needs no file system.
     let name = format!("\0portcullis-mysql-{}", uuid::Uuid::new_v4());
     let listener = UnixListener::bind(&name).map_err(|error| error.to_string())?;
-    let (tls, host) = (tls.clone(), address.host.clone());
+    let tls = tls.clone();
+    let host = address.host.clone();
     let relay = AbortOnDropHandle::new(tokio::spawn(async move {
         relay(accept_driver(listener).await?, server, &tls, &host).await
     }));

@@ -132,7 +132,8 @@ impl PostgreSqlDriver {
             Err(error) if fits_no_user(&error) => return Ok(SqlRows::default()),
             started => started?,
         };
-        let (mut stream, mut rows) = (pin!(stream), SqlRows::default());
+        let mut stream = pin!(stream);
+        let mut rows = SqlRows::default();
         while let Some(row) = stream.next().await.transpose()? {
             if !rows.add(|| read(&row)) {
                 break;

@@ -286,7 +286,8 @@ fn key_set_file(id: &str) -> String {
 async fn files_of_deleted_authenticators_are_removed_once_the_node_is_ready() {
     let dir = tempfile::tempdir().unwrap();
     let [stays, goes] = ["a", "b"].map(key_set_file);
-    let (gone, unfinished) = (key_set_file("c"), format!("{}.new", key_set_file("c")));
+    let gone = key_set_file("c");
+    let unfinished = format!("{}.new", key_set_file("c"));
     // Not files of key sets.
     let others = ["jwks.json", "mysql-00.json", "jwks-00.txt"];
     for name in [&stays, &goes, &gone, &unfinished]
@@ -340,7 +341,8 @@ async fn an_authenticator_is_reopened_when_a_named_secret_appears_or_changes() {
     let node = node_in(dir.path().into(), vec![with_named_secret("jwt"), record("global", "a")]);
     node.wait_until_open().await;
     let running = |place: usize| Arc::clone(&node.global().links[place].provider);
-    let (missing, other) = (running(0), running(1));
+    let missing = running(0);
+    let other = running(1);
     let health = missing.health();
     assert_eq!(health.status, ProviderStatus::Disconnected);
     assert!(health.error.contains("shared"), "{health:?}");
@@ -393,7 +395,8 @@ async fn an_unsaved_authenticator_is_tested_only_in_its_own_chain() {
         record("tcp:own", "two"),
     ]);
     let tried = async |chain: &str, id: &str, listener: &str| {
-        let (draft, limit) = (record(chain, id), Duration::from_secs(5));
+        let draft = record(chain, id);
+        let limit = Duration::from_secs(5);
         let chain = node.reconciler.chain_with_draft(&draft, listener, limit).await?;
         Ok::<_, String>(chain.links.iter().map(|link| link.id.clone()).collect::<Vec<_>>())
     };

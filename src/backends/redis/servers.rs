@@ -65,7 +65,9 @@ struct SlotRange {
 
 impl BackendSettings for RedisSettings {
     fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened {
-        let (mut remote, hashes, timeout) = (self.remote.clone(), self.hashes.clone(), self.query_timeout);
+        let mut remote = self.remote.clone();
+        let hashes = self.hashes.clone();
+        let timeout = self.query_timeout;
         if self.redis_type == RedisType::Cluster {
             // Each server has `pool_size` places of its own.
             remote.pool_size *= MAX_ASKED;

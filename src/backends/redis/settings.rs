@@ -95,10 +95,8 @@ pub(super) enum RedisType {
 
 impl Fields for RedisSettings {
     fn check(&mut self, violations: &mut Vec<Violation>) {
-        let (is_single, is_sentinel) = (
-            self.redis_type == RedisType::Single,
-            self.redis_type == RedisType::Sentinel,
-        );
+        let is_single = self.redis_type == RedisType::Single;
+        let is_sentinel = self.redis_type == RedisType::Sentinel;
         let has_user = !self.sentinel_username.is_empty();
         let has_password = !self.sentinel_password.is_empty();
         let fields = [

@@ -189,7 +189,8 @@ impl<L: Lookup> BackendClient<L> {
         })??;
         drop(queued);
         let _asking = credentials.trace.time(Phase::Backend);
-        let (now, budget) = (Instant::now(), WaitBudget::of(credentials));
+        let now = Instant::now();
+        let budget = WaitBudget::of(credentials);
         let share_end = budget.end(|| breaker.is_silent_for(client));
         let within_share = |end: Instant| share_end.map_or(end, |share_end| share_end.min(end));
         // If the queue took most of the time, this node is overloaded; the backend is not at fault.
@@ -208,7 +209,8 @@ impl<L: Lookup> BackendClient<L> {
                 .ask((client, credentials), end, Reason::BackendTimeout)
                 .await;
         };
-        let (backend, mut credentials) = (Arc::clone(&self.backend), credentials.clone());
+        let backend = Arc::clone(&self.backend);
+        let mut credentials = credentials.clone();
         credentials.deadline = Deadline::default();
         let task = tokio::spawn(async move {
             let _places = (permit, place);

@@ -56,7 +56,8 @@ impl Limiter {
                 "{pool_size} lookups are running (`pool_size`) and {max_waiting} are waiting (`max_waiting`)"
             ))
         };
-        let (places, client_places) = (self.places.clone(), self.places_of(client));
+        let places = self.places.clone();
+        let client_places = self.places_of(client);
         let place = places.all.try_acquire_owned().map_err(|_| full())?;
         let client_place = client_places.all.try_acquire_owned().map_err(|_| {
             overloaded(

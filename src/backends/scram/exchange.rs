@@ -131,7 +131,8 @@ impl Exchange {
         let key = keys.sealing.iter().find(|key| key.id.to_be_bytes() == id);
         let key = key.ok_or(ScramError::bad_state("the exchange was encrypted with a deleted key"))?;
         let decrypt = || {
-            let (nonce, mut state) = (Nonce::try_assume_unique_for_key(nonce).ok()?, ciphertext.to_vec());
+            let nonce = Nonce::try_assume_unique_for_key(nonce).ok()?;
+            let mut state = ciphertext.to_vec();
             let state = cipher(key)?.open_in_place(nonce, Aad::from(header), &mut state).ok()?;
             postcard::from_bytes::<Self>(state).ok()
         };
@@ -272,7 +273,8 @@ mod tests {
 
     #[test]
     fn an_exchange_is_completed_once() {
-        let (completed, clock) = (CompletedExchanges::default(), TestClock::at(0));
+        let completed = CompletedExchanges::default();
+        let clock = TestClock::at(0);
         assert!(completed.add([1; 16], clock.instant()).is_ok());
         assert!(completed.add([2; 16], clock.instant()).is_ok());
         clock.advance(Duration::from_secs(59));
@@ -284,7 +286,8 @@ mod tests {
 
     #[test]
     fn only_a_limited_number_of_exchanges_is_remembered_until_they_expire() {
-        let (completed, clock) = (CompletedExchanges::default(), TestClock::at(0));
+        let completed = CompletedExchanges::default();
+        let clock = TestClock::at(0);
         for number in 0..MAX_REMEMBERED as u128 {
             assert!(completed.add(number.to_be_bytes(), clock.instant()).is_ok());
         }

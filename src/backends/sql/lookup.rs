@@ -227,7 +227,8 @@ impl<D: SqlDriver> Lookup for ConnectionPool<SqlConnector<D>> {
             let note = || format!("the query returned {count} rows, only the first is used");
             credentials.trace.note(note);
         }
-        let (mut row, inputs) = (first.transpose()?, settings.statement.placeholders());
+        let mut row = first.transpose()?;
+        let inputs = settings.statement.placeholders();
         let names = row
             .as_mut()
             .map(|row| settings.name_columns.take(row, inputs, credentials));

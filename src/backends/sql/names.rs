@@ -79,7 +79,8 @@ impl NameColumns {
         let is_grouped = split_at_word(from, &["group"]).is_some() || outputs.windows(2).any(is_aggregate);
 
         let (head, tail) = query.split_at(from.first()?.1.start);
-        let (mut added, mut columns) = (String::new(), Self::default());
+        let mut added = String::new();
+        let mut columns = Self::default();
         let comparisons = (0..conditions.len()).filter_map(|at| comparison(query, conditions.get(at..)?));
         for (number, comparison) in comparisons.take(MAX_COLUMNS).enumerate() {
             let Comparison { text, column, .. } = comparison;
@@ -131,7 +132,9 @@ pub(crate) fn is_name_column(column: &str) -> bool {
 fn outer_tokens(query: &str, dialect: Dialect) -> Vec<OuterToken<'_>> {
     let mut tokens = dialect.tokens(query);
     tokens.retain(|token| !matches!(token.kind, SqlTokenKind::Space | SqlTokenKind::Comment));
-    let (mut outer, mut depth, mut subquery_depth) = (Vec::new(), 0_usize, None::<usize>);
+    let mut outer = Vec::new();
+    let mut depth = 0_usize;
+    let mut subquery_depth = None::<usize>;
     for token in tokens {
         if token.is(&[")"]) {
             depth = depth.saturating_sub(1);
@@ -194,7 +197,9 @@ fn comparison<'q>(query: &'q str, tokens: &[OuterToken<'q>]) -> Option<Compariso
 
 /// Returns the operand at the start, and the tokens after it.
 fn operand<'t, 'q>(query: &'q str, tokens: &'t [OuterToken<'q>]) -> Option<(Operand<'q>, &'t [OuterToken<'q>])> {
-    let (mut inner, mut functions, mut changes_case) = (after(tokens, &["binary"]).unwrap_or(tokens), 0, false);
+    let mut inner = after(tokens, &["binary"]).unwrap_or(tokens);
+    let mut functions = 0;
+    let mut changes_case = false;
     while let [(_, name), (_, open), rest @ ..] = inner
         && open.is(&["("])
         && (name.is(&CASE_FUNCTIONS) || name.is(&["trim"]))

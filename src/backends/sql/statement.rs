@@ -22,7 +22,8 @@ impl Statement {
     pub(crate) fn parse(text: &str, dialect: Dialect) -> Result<Self, String> {
         // Checks the limits.
         Template::parse(text, |_| true)?;
-        let (mut statement, mut piece) = (Self::default(), String::new());
+        let mut statement = Self::default();
+        let mut piece = String::new();
         for token in dialect.tokens(text) {
             let is_comment = token.kind == SqlTokenKind::Comment;
             statement.code.push_str(if is_comment { " " } else { token.text });

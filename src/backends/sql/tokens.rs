@@ -57,7 +57,8 @@ impl SqlToken<'_> {
 impl Dialect {
     /// All parts of the query, in order. Quotes and comments that are not closed end with the query.
     pub(super) fn tokens(self, query: &str) -> Vec<SqlToken<'_>> {
-        let (mut tokens, mut rest) = (Vec::<SqlToken<'_>>::new(), query);
+        let mut tokens = Vec::<SqlToken<'_>>::new();
+        let mut rest = query;
         while let Some(first) = rest.chars().next() {
             let follows_e = tokens.last().is_some_and(|last| last.is(&["e"]));
             let (kind, length) = self.next_token(first, rest, follows_e);

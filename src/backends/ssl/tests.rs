@@ -38,7 +38,8 @@ fn certificates_of_the_database_manuals_are_accepted_and_forged_ones_are_not() {
         let verified = verifier.verify_server_cert(&chain[0], &chain[1..], &name, &[], now);
         verified.err().map(|error| in_words(error.to_string()))
     };
-    let (unknown, misnamed) = (Some("no trusted CA"), Some("does not have its host name"));
+    let unknown = Some("no trusted CA");
+    let misnamed = Some("does not have its host name");
     for (verify, trusted, name, shown, expected) in [
         (VerifyPeer, "self-signed.crt", "", "self-signed.crt", None),
         (VerifyPeer, "self-signed.crt", "db.example", "self-signed.crt", misnamed),
@@ -101,7 +102,8 @@ fn certificates_of_the_database_manuals_are_accepted_and_forged_ones_are_not() {
 #[test]
 fn pem_is_repaired_in_the_settings_and_in_files_of_any_size() {
     let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
-    let (certificate, key) = (own.cert.pem(), own.signing_key.serialize_pem());
+    let certificate = own.cert.pem();
+    let key = own.signing_key.serialize_pem();
     let inline = json!({"certfile": certificate.replace('\n', "\\n"), "keyfile": key.replace('\n', " "), "verify": "verify_none"});
     let stored = fields::to_json(&fields::read::<Ssl>(&inline).unwrap());
     assert_eq!(stored["certfile"], certificate.trim_end());

@@ -95,7 +95,8 @@ fn is_generated_by_mysql(certificate: &Certificate) -> bool {
 }
 
 fn check_common_name(certificate: &Certificate, expected: &ServerName<'_>) -> Result<(), Error> {
-    let (host, name) = (expected.to_str(), common_name(&certificate.tbs_certificate.subject));
+    let host = expected.to_str();
+    let name = common_name(&certificate.tbs_certificate.subject);
     let is_match = name.is_some_and(|name| match (name.strip_prefix("*."), expected) {
         (Some(domain), ServerName::DnsName(_)) => host
             .split_once('.')

@@ -63,7 +63,8 @@ pub(super) async fn create(
     let client = global.connect_with_timeout(TEST_TIMEOUT).await?;
     // A disabled authenticator gets no logins, so it need not work yet.
     if authenticator.enabled == Some(false) {
-        let (chain, id) = (&authenticator.chain, &authenticator.id);
+        let chain = &authenticator.chain;
+        let id = &authenticator.id;
         confirmation
             .accept_change(&client, RiskyChange::Disable { chain, id })
             .await?;

@@ -352,7 +352,8 @@ fn show_chain(chain: &ListAuthenticatorsResponse, global: &GlobalOptions) -> any
     // All authenticators of a chain can have the same warning.
     let mut shown = BTreeSet::new();
     for authenticator in &chain.authenticators {
-        let (id, chain) = (&authenticator.id, &authenticator.chain);
+        let id = &authenticator.id;
+        let chain = &authenticator.chain;
         for warning in authenticator.warnings.iter().filter(|warning| shown.insert(*warning)) {
             note(&format!("warning: `{id}` of chain `{chain}`: {warning}"));
         }

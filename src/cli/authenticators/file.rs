@@ -161,7 +161,8 @@ fn add_setting(settings: &mut Map<String, Value>, name: String, value: Value) ->
 
 /// Reads an authenticator with its settings in either place. The errors are fields, and what is wrong with them.
 pub(in crate::cli) fn from_object(fields: Map<String, Value>) -> Result<Authenticator, Vec<(String, String)>> {
-    let (mut file, mut settings) = (AuthenticatorFile::default(), None);
+    let mut file = AuthenticatorFile::default();
+    let mut settings = None;
     let errors: Vec<_> = fields
         .into_iter()
         .filter_map(|(name, value)| file.set(&name, value, &mut settings).err().map(|why| (name, why)))

@@ -20,7 +20,8 @@ pub(super) fn parse(
     unset: &[String],
     schema: &Value,
 ) -> anyhow::Result<(Map<String, Value>, Vec<Assignment>)> {
-    let (mut common, mut assignments) = (Map::new(), Vec::new());
+    let mut common = Map::new();
+    let mut assignments = Vec::new();
     for text in set {
         let pair = text.split_once('=').filter(|(key, _)| !key.is_empty());
         let (key, text) = pair.context("--set takes KEY=VALUE, such as pool_size=4")?;
@@ -58,7 +59,8 @@ pub(super) fn parse(
 
 /// The path and the schema of a key. The name of a header or claim can contain dots.
 fn locate<'a>(key: &str, mut schema: &'a Value) -> (Vec<String>, &'a Value) {
-    let (mut path, mut rest) = (Vec::new(), key.strip_prefix("settings.").unwrap_or(key));
+    let mut path = Vec::new();
+    let mut rest = key.strip_prefix("settings.").unwrap_or(key);
     loop {
         let is_map = schema.get("additionalProperties").is_some_and(Value::is_object);
         let (name, tail) = match rest.split_once('.').filter(|_| !is_map) {
@@ -111,7 +113,8 @@ pub(super) fn child<'a>(schema: &'a Value, name: &str) -> &'a Value {
 pub(super) fn assignments(settings: &Value, schema: &Value) -> Vec<Assignment> {
     let is_group = forms(schema).any(|form| form.get("properties").is_some());
     let Some(fields) = settings.as_object().filter(|_| is_group) else {
-        let (path, value) = (Vec::new(), settings.clone());
+        let path = Vec::new();
+        let value = settings.clone();
         return vec![Assignment { path, value }];
     };
     let mut all = Vec::new();

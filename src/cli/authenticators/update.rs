@@ -63,7 +63,8 @@ pub(in crate::cli) struct UpdateOptions {
 }
 
 pub(super) async fn run(options: UpdateOptions, global: &GlobalOptions) -> anyhow::Result<()> {
-    let (id, chain) = (&options.target.authenticator.id, &options.target.authenticator.chain);
+    let id = &options.target.authenticator.id;
+    let chain = &options.target.authenticator.chain;
     let mut file = AuthenticatorFile::default();
     if let Some(path) = &options.file {
         file = AuthenticatorFile::read(path)?;

@@ -69,7 +69,8 @@ struct Outcome {
 }
 
 pub(in crate::cli) async fn apply(options: ApplyOptions, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
-    let (mut files, mut mistakes) = (Files::read(&options.file)?, Mistakes::default());
+    let mut files = Files::read(&options.file)?;
+    let mut mistakes = Mistakes::default();
     files.lists.iter().for_each(|list| list.check(&mut mistakes));
     for users in &mut files.users {
         users.check(&mut mistakes).await?;
@@ -301,7 +302,8 @@ async fn add_files(
     options: &ApplyOptions,
     global: &GlobalOptions,
 ) -> anyhow::Result<Vec<FileOutcome>> {
-    let (mut outcomes, dry_run) = (Vec::new(), options.dry_run);
+    let mut outcomes = Vec::new();
+    let dry_run = options.dry_run;
     for list in &files.lists {
         outcomes.push(list.add(client, dry_run, options.overwrite).await?);
     }

@@ -67,10 +67,8 @@ pub(in crate::cli) async fn dump(
         if !state.cluster_id.is_empty() {
             origin.push(("cluster_id".to_owned(), state.cluster_id.clone().into()));
         }
-        let (path, text) = (
-            folder.join(name),
-            yaml::write(&origin.into_iter().chain(fields).collect()),
-        );
+        let path = folder.join(name);
+        let text = yaml::write(&origin.into_iter().chain(fields).collect());
         let checksum = checksum(&text);
         if earlier.contains(&path) {
             keep_edits(&path, Some(&checksum))?;
@@ -117,10 +115,8 @@ fn checksum(text: &str) -> String {
 /// Copies a file that was edited, unless the new dump, whose checksum is given, says the same.
 fn keep_edits(path: &Path, new: Option<&str>) -> anyhow::Result<()> {
     let text = text::read_text_file(path, MAX_SETTINGS_BYTES).unwrap_or_default();
-    let (dumped, present) = (
-        text.lines().find_map(|line| line.strip_prefix(CHECKSUM)),
-        checksum(&text),
-    );
+    let dumped = text.lines().find_map(|line| line.strip_prefix(CHECKSUM));
+    let present = checksum(&text);
     if [dumped, new].contains(&Some(present.as_str())) {
         return Ok(());
     }

@@ -114,7 +114,8 @@ impl Files {
                 ..Default::default()
             });
         }
-        let (mut chain, path) = (self.state.chains.remove(at), format!("chains[{at}]"));
+        let mut chain = self.state.chains.remove(at);
+        let path = format!("chains[{at}]");
         self.places
             .entry(format!("{path}.name"))
             .or_insert_with(|| place.key("chain"));
@@ -199,7 +200,8 @@ impl Files {
     }
 
     fn settings(&mut self, place: &Place, value: &Value) {
-        let (mut settings, mistakes) = (pb::ClusterSettings::default(), &mut self.mistakes);
+        let mut settings = pb::ClusterSettings::default();
+        let mistakes = &mut self.mistakes;
         for (key, place, value) in mistakes.fields(place, value, &SETTINGS) {
             let time = || duration(value.as_str().ok_or("must have a unit, as in `30s` or `12h`")?).map(Into::into);
             match key {

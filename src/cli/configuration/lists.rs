@@ -197,14 +197,17 @@ impl ListFile {
                 "rule set"
             },
         );
-        let (mut present, mut batch, mut bytes) = (HashMap::new(), Vec::<Entry>::new(), 0);
+        let mut present = HashMap::new();
+        let mut batch = Vec::<Entry>::new();
+        let mut bytes = 0;
         for entry in self.entries()? {
             let entry = entry.map_err(anyhow::Error::msg)?;
             let table = (entry.namespace.clone(), entry.ban.kind());
             if !present.contains_key(&table) {
                 present.insert(table.clone(), self.names(client, &table).await?);
             }
-            let (name, new) = (&entry.ban.value, Known::new(&entry.acl, entry.ban.until.as_ref(), true));
+            let name = &entry.ban.value;
+            let new = Known::new(&entry.acl, entry.ban.until.as_ref(), true);
             let digest = new.digest;
             match present.entry(table).or_default().insert(name.clone(), new) {
                 None => outcome.added += 1,
@@ -244,7 +247,8 @@ impl ListFile {
         client: &Client,
         (namespace, kind): &(String, ban::Kind),
     ) -> anyhow::Result<HashMap<String, Known>> {
-        let (mut names, mut page_token) = (HashMap::new(), String::new());
+        let mut names = HashMap::new();
+        let mut page_token = String::new();
         loop {
             page_token = if let ListKind::NameRules { chain } = &self.kind {
                 let request = pb::ListRuleSetsRequest {
@@ -288,7 +292,8 @@ impl ListFile {
         let Some(namespace) = batch.first().map(|first| first.namespace.clone()) else {
             return Ok(());
         };
-        let (request_id, entries) = (uuid::Uuid::new_v4().to_string(), batch.into_iter());
+        let request_id = uuid::Uuid::new_v4().to_string();
+        let entries = batch.into_iter();
         if let ListKind::NameRules { chain } = &self.kind {
             let sets = entries.map(|entry| pb::RuleSet {
                 kind: set_kind(entry.ban.kind()),

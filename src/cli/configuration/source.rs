@@ -53,10 +53,8 @@ impl Place {
     pub(super) fn line(&self) -> String {
         let (file, document) = &*self.source;
         // Settings can also stand beside the other fields of their authenticator.
-        let (flat, nested) = (
-            document.line_of(&self.path.replacen("].settings.", "].", 1)),
-            document.line_of(&self.path),
-        );
+        let flat = document.line_of(&self.path.replacen("].settings.", "].", 1));
+        let nested = document.line_of(&self.path);
         let is_flat = !self.path.get(..nested.1).unwrap_or_default().contains("].settings");
         format!("{}:{}", shown_path(file), if is_flat { flat.0 } else { nested.0 })
     }

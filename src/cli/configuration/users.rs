@@ -94,7 +94,8 @@ impl UserFile {
         let Some(file) = mistakes.take(&self.place, file) else {
             return Ok(());
         };
-        let (options, algorithm) = (self.header.clone().into(), self.algorithm.clone());
+        let options = self.header.clone().into();
+        let algorithm = self.algorithm.clone();
         match tokio::task::spawn_blocking(move || check_user_file(file, &options, algorithm)).await? {
             Ok((rows, bad_rows)) => {
                 self.rows = rows;

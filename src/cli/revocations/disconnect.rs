@@ -63,7 +63,8 @@ impl Disconnector {
             .revocations
             .into_iter()
             .flat_map(|revocation| self.broker.selections(revocation));
-        let (now, mut repeats) = (Instant::now(), self.repeats.borrow_mut());
+        let now = Instant::now();
+        let mut repeats = self.repeats.borrow_mut();
         for selection in named.chain((is_first || news.check_everybody).then_some(Selection::Everybody)) {
             // Closing all connections of a user again would hit those with its new password.
             if !matches!(selection, Selection::WholeUser(_)) {

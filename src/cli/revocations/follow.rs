@@ -112,7 +112,8 @@ async fn follow_node(
     position: watch::Receiver<Option<u64>>,
     sender: &mpsc::Sender<News>,
 ) -> anyhow::Result<()> {
-    let (mut attempts, mut is_reported) = (interval(RETRY_INTERVAL), false);
+    let mut attempts = interval(RETRY_INTERVAL);
+    let mut is_reported = false;
     attempts.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         attempts.tick().await;

@@ -227,10 +227,8 @@ fn done(action: &str, user: &User) -> String {
 }
 
 async fn list_users(options: ListOptions, global: &GlobalOptions) -> anyhow::Result<()> {
-    let (client, with_last_login) = (
-        global.connect().await?,
-        options.unused_for.is_some() || options.old_password,
-    );
+    let client = global.connect().await?;
+    let with_last_login = options.unused_for.is_some() || options.old_password;
     if with_last_login || !options.group.is_empty() {
         require_new_node(&client, "this filter").await?;
     }

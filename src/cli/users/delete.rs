@@ -48,7 +48,8 @@ pub(in crate::cli) struct DeleteOptions {
 }
 
 pub(super) async fn run(options: DeleteOptions, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
-    let (database, if_revision) = (options.database, options.condition.if_revision);
+    let database = options.database;
+    let if_revision = options.condition.if_revision;
     if let [name] = options.names.as_slice() {
         let (authenticator, namespace) = database
             .authenticator

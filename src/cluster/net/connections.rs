@@ -163,7 +163,8 @@ impl Connections {
                 return None;
             }
         }
-        let (activity, closed) = (Arc::<Activity>::default(), CancellationToken::new());
+        let activity = Arc::<Activity>::default();
+        let closed = CancellationToken::new();
         let id = state.insert(OpenConnection {
             port,
             network,
@@ -264,7 +265,8 @@ impl State {
         *count += 1;
         if last_log.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
             *last_log = Some(Instant::now());
-            let (limit, peer) = (limit.name(), peer.map(tracing::field::display));
+            let limit = limit.name();
+            let peer = peer.map(tracing::field::display);
             tracing::warn!(port, limit, peer, count, "connection limit reached");
         }
     }

@@ -139,10 +139,8 @@ impl NodeCertificate {
         let chain = chain.map_err(|error| pem_error(&error))?;
         let key = NodeKey::of_certificate(chain.first().ok_or("there is no certificate")?)?;
         let private_key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|error| pem_error(&error))?;
-        let (provider, verifier) = (
-            Arc::new(default_provider()),
-            Arc::new(KeyVerifier::mandatory(settings.roots()?)),
-        );
+        let provider = Arc::new(default_provider());
+        let verifier = Arc::new(KeyVerifier::mandatory(settings.roots()?));
         let mut server = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&[&TLS13])?
             .with_client_cert_verifier(verifier.clone())

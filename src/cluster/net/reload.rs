@@ -45,7 +45,8 @@ pub(super) async fn keep_reloading(
     current: Arc<ArcSwap<ServerConfig>>,
     connections: Connections,
 ) {
-    let (mut timer, mut known) = (ReloadTimer::start(), None);
+    let mut timer = ReloadTimer::start();
+    let mut known = None;
     loop {
         let settings = settings.clone();
         let read = run_blocking(move || (digest(&settings), load(&settings), expiry(&settings)));
@@ -76,10 +77,8 @@ fn digest(settings: &TlsSettings) -> [u8; 32] {
 
 /// In seconds since 1970; 0 if unknown. rustls reveals the date only in the error for an expired certificate.
 fn expiry(settings: &TlsSettings) -> u64 {
-    let (verifier, far_future) = (
-        KeyVerifier::mandatory(Some(RootCertStore::empty())),
-        UnixTime::since_unix_epoch(Duration::MAX),
-    );
+    let verifier = KeyVerifier::mandatory(Some(RootCertStore::empty()));
+    let far_future = UnixTime::since_unix_epoch(Duration::MAX);
     match settings
         .own_certificate()
         .map(|own| verifier.check_chain(&own, &[], far_future))

@@ -40,7 +40,8 @@ impl LogSizes {
         self.0.retain(|segment| segment.end > purged);
         loop {
             // The revision of an entry is the index of the next one.
-            let (journal, next) = (journal.clone(), self.0.back().map_or(purged, |segment| segment.end));
+            let journal = journal.clone();
+            let next = self.0.back().map_or(purged, |segment| segment.end);
             if next >= applied {
                 return Ok(());
             }
@@ -88,7 +89,8 @@ pub(super) async fn run(raft: Raft, journal: Journal, snapshots: Snapshots, sett
         let metrics = metrics.borrow_watched();
         [metrics.purged, metrics.snapshot, metrics.last_applied].map(|log_id| revision(log_id.as_ref()))
     };
-    let (mut sizes, mut ticks) = (LogSizes::default(), tokio::time::interval(INTERVAL));
+    let mut sizes = LogSizes::default();
+    let mut ticks = tokio::time::interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
@@ -114,7 +116,8 @@ pub(super) async fn run(raft: Raft, journal: Journal, snapshots: Snapshots, sett
                 true
             }
             None => {
-                let (entries, file_bytes) = (applied.saturating_sub(snapshot), file.map_or(0, |file| file.len()));
+                let entries = applied.saturating_sub(snapshot);
+                let file_bytes = file.map_or(0, |file| file.len());
                 is_log_long(entries, sizes.bytes_after(snapshot), file_bytes, &settings)
             }
         };

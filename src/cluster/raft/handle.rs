@@ -108,7 +108,8 @@ impl Handle {
             .enable_all()
             .build()
             .map_err(ProposeError::stopped)?;
-        let (api_threads, settings) = (runtime::Handle::current(), settings.clone());
+        let api_threads = runtime::Handle::current();
+        let settings = settings.clone();
         let start = async move {
             let config = settings.to_config()?;
             let contents = journal.contents().map_err(ProposeError::stopped)?;
@@ -117,7 +118,8 @@ impl Handle {
             let machine = StateMachine::open(store.clone(), journal.clone(), snapshots.clone());
             let machine = machine.await.map_err(ProposeError::stopped)?;
             let log = LogStore::new(journal.clone());
-            let (notices, append_timeout) = (CommitNotices::new(), Duration::from_millis(settings.election_min_ms));
+            let notices = CommitNotices::new();
+            let append_timeout = Duration::from_millis(settings.election_min_ms);
             let clients = ClientFactory::new(transport.clone(), append_timeout, notices.clone());
             let raft = Raft::new(journal.identity().node_id, config, clients, log, machine);
             let raft = raft.await.map_err(ProposeError::stopped)?;
@@ -177,7 +179,8 @@ impl Handle {
 
     /// Like [`Self::propose`]. Also returns the revision of the entry. The outcome of a repeated request has an earlier one.
     pub async fn commit(&self, envelope: Bytes, timeout: Duration) -> Result<(u64, Outcome), ProposeError> {
-        let (bytes, limit) = (envelope.len(), self.node.settings.max_proposal_bytes);
+        let bytes = envelope.len();
+        let limit = self.node.settings.max_proposal_bytes;
         if bytes > limit {
             return Err(ProposeError::TooLarge { bytes, limit });
         }
@@ -196,7 +199,8 @@ impl Handle {
 
     /// The encoded envelope that was committed at a revision. `None` if the log no longer has it.
     pub async fn envelope_at(&self, revision: u64) -> Option<Bytes> {
-        let (journal, index) = (self.node.journal.clone(), revision.checked_sub(1)?);
+        let journal = self.node.journal.clone();
+        let index = revision.checked_sub(1)?;
         let entries = tokio::task::spawn_blocking(move || journal.read(index..revision, 0));
         let (_, bytes) = entries.await.ok()?.ok()?.pop()?;
         match decode::<RaftEntry>(&bytes).ok()?.payload {
@@ -225,7 +229,8 @@ impl Handle {
             let why = "there is nothing to take a snapshot of".to_owned();
             return Err(ProposeError::Refused(why));
         }
-        let (raft, snapshots) = (self.node.raft.clone(), self.node.snapshots.clone());
+        let raft = self.node.raft.clone();
+        let snapshots = self.node.snapshots.clone();
         let start = Instant::now();
         let snapshot = async move {
             let mut ticks = tokio::time::interval(CHECK_INTERVAL);

@@ -54,7 +54,8 @@ impl Handle {
 
     /// Fails unless every member has the latest membership within an election timeout. Nodes refuse keys that they have not heard of.
     pub async fn require_membership_everywhere(&self) -> Result<(), ProposeError> {
-        let (started, mut ticks) = (Instant::now(), tokio::time::interval(CHECK_INTERVAL));
+        let started = Instant::now();
+        let mut ticks = tokio::time::interval(CHECK_INTERVAL);
         loop {
             ticks.tick().await;
             let metrics = self.metrics();

@@ -51,7 +51,8 @@ impl Handle {
 
 impl RaftNode {
     async fn handle_message(&self, message_type: u32, payload: &[u8]) -> Result<Bytes, String> {
-        let (raft, guard) = (&self.raft, &self.rollback_guard);
+        let raft = &self.raft;
+        let guard = &self.rollback_guard;
         match message_type {
             message_type::APPEND_ENTRIES => {
                 let request: AppendEntriesRequest<TypeConfig> = decode_request(payload)?;
@@ -98,7 +99,8 @@ impl RaftNode {
         }
         let request: InstallSnapshotRequest = decode_request(request)?;
         self.rollback_guard.check_leader(request.vote.leader_id.node_id)?;
-        let (node, announced) = (Arc::clone(&self), request.clone());
+        let node = Arc::clone(&self);
+        let announced = request.clone();
         let loaded = tokio::task::spawn_blocking(move || node.load_snapshot(&announced, chunks));
         let snapshot = Snapshot {
             meta: request.meta,

@@ -44,7 +44,8 @@ pub async fn found_cluster(
     member: Member,
     first: &Envelope,
 ) -> io::Result<String> {
-    let (id, cluster_id) = (journal.identity().node_id, uuid::Uuid::new_v4().to_string());
+    let id = journal.identity().node_id;
+    let cluster_id = uuid::Uuid::new_v4().to_string();
     let membership =
         Membership::new(vec![BTreeSet::from([id])], BTreeMap::from([(id, member)])).map_err(io::Error::other)?;
     let mut log_id: LogId = decode(&store.applied().position)?;

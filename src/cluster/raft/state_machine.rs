@@ -158,7 +158,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Strm: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
         while let Some(first) = stream.next().await {
-            let (mut entries, mut responders, mut bytes) = (Vec::new(), Vec::new(), 0);
+            let mut entries = Vec::new();
+            let mut responders = Vec::new();
+            let mut bytes = 0;
             let mut next = Some(first);
             while let Some(item) = next {
                 let (entry, responder) = item?;
@@ -214,7 +216,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: PathBuf) -> io::Result<()> {
-        let (machine, meta) = (self.clone(), meta.clone());
+        let machine = self.clone();
+        let meta = meta.clone();
         blocking(move || machine.install(&meta, &snapshot)).await
     }
 
@@ -230,7 +233,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotTask {
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let busy = || io::Error::other("another snapshot is being written");
         let pending = self.pending.take().ok_or_else(busy)?;
-        let (machine, applied) = (self.machine.clone(), pending.applied().clone());
+        let machine = self.machine.clone();
+        let applied = pending.applied().clone();
         match blocking(move || machine.write_snapshot(pending)).await {
             Ok(written) => Ok(written),
             Err(error) => {

@@ -221,7 +221,8 @@ async fn a_voter_is_removed_only_if_the_remaining_voters_have_a_majority_that_an
     let cluster = TestCluster::start(&[1, 2, 3]).await;
     let leader = cluster.leader_id().await;
     let others: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
-    let (alive, dead) = (others[0], others[1]);
+    let alive = others[0];
+    let dead = others[1];
     cluster.stop_node(dead).await;
     let leader = cluster.node(leader);
     let refused = leader.check_change(VoterChange::Remove(alive)).await.unwrap_err();

@@ -34,7 +34,9 @@ impl Watchdog {
     /// Must run on the threads of consensus.
     pub(super) fn start(api_threads: Runtime, raft: &Raft, journal: &Journal) -> io::Result<Self> {
         let (stop, stopped) = sync_channel(1);
-        let (raft_threads, raft, journal) = (Runtime::current(), raft.clone(), journal.clone());
+        let raft_threads = Runtime::current();
+        let raft = raft.clone();
+        let journal = journal.clone();
         let watch = move || {
             // Without this thread, a node whose disk hangs would keep running.
             let _vital = VitalTask("raft-watchdog");
@@ -145,7 +147,8 @@ pub(super) fn watch_status(raft: &Raft) -> watch::Receiver<u64> {
 }
 
 fn log_leader(status: &Status) {
-    let (role, term) = (status.role, status.term);
+    let role = status.role;
+    let term = status.term;
     match status.leader {
         Some(leader) => tracing::info!(leader, term, ?role, "the cluster has a leader"),
         None => tracing::warn!(term, ?role, "the cluster has no leader: writes wait for an election"),

@@ -19,11 +19,10 @@ async fn commit(cluster: &Cluster, command: Command) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_next_leader_completes_a_promotion_and_a_removal_that_are_half_done() {
-    let (mut nodes, four) = (formed(3).await, new_node(4).await);
-    let (address, token) = (
-        &nodes[0].cluster.inner.addresses.peer,
-        token_by(&nodes[0].cluster, root()),
-    );
+    let mut nodes = formed(3).await;
+    let four = new_node(4).await;
+    let address = &nodes[0].cluster.inner.addresses.peer;
+    let token = token_by(&nodes[0].cluster, root());
     until_ok(async || four.cluster.inner.ask_to_join(address, &token).await).await;
     until_ready(&four.cluster).await;
     nodes.push(four);
@@ -53,7 +52,8 @@ async fn the_next_leader_completes_a_promotion_and_a_removal_that_are_half_done(
     })
     .await;
 
-    let (id, incarnation) = (lost.cluster.node_id(), lost.cluster.inner.incarnation);
+    let id = lost.cluster.node_id();
+    let incarnation = lost.cluster.inner.incarnation;
     commit(&rest.cluster, command::RetireNode { id, incarnation }.into()).await;
     wait_until("the removal stays half done", || {
         !rest.cluster.membership().members.contains_key(&id)
@@ -77,8 +77,10 @@ async fn each_change_of_the_members_waits_for_the_one_before() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_was_admitted_at_a_wrong_address_announces_the_right_one() {
-    let (nodes, two) = (formed(1).await, new_node(2).await);
-    let (cluster, new) = (&nodes[0].cluster, &two.cluster.inner);
+    let nodes = formed(1).await;
+    let two = new_node(2).await;
+    let cluster = &nodes[0].cluster;
+    let new = &two.cluster.inner;
     let silent = crate::net::listen("127.0.0.1:0").await.unwrap();
     let wrong = raft::Member {
         peer_address: silent.local_addr().unwrap().to_string(),
@@ -95,7 +97,8 @@ async fn a_node_that_was_admitted_at_a_wrong_address_announces_the_right_one() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_join_token_ends_with_the_credential_of_its_author() {
-    let (nodes, two) = (formed(1).await, new_node(2).await);
+    let nodes = formed(1).await;
+    let two = new_node(2).await;
     let cluster = &nodes[0].cluster;
     let key = async |id: &str| {
         let record = OperatorRecord::new(id, id, Role::Admin, [1; 32]);
@@ -169,7 +172,8 @@ async fn a_join_token_ends_with_the_credential_of_its_author() {
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_that_a_wrong_clock_has_dated_in_the_future_are_replaced() {
     let nodes = formed(1).await;
-    let (cluster, store) = (&nodes[0].cluster, &nodes[0].cluster.inner.store);
+    let cluster = &nodes[0].cluster;
+    let store = &nodes[0].cluster.inner.store;
     let next_year = cluster.inner.clock.now().plus(Duration::from_secs(365 * 24 * 3600));
     let newest = || store.shared_keys().unwrap().sealing[0].id;
 

@@ -87,7 +87,9 @@ impl Channels {
     pub(super) fn connect(&self, address: String, keys: Vec<NodeKey>, traffic: Traffic) -> PeerClient {
         let tls = Arc::clone(&self.tls);
         let connector = tower::service_fn(move |_| {
-            let (tls, address, keys) = (Arc::clone(&tls), address.clone(), keys.clone());
+            let tls = Arc::clone(&tls);
+            let address = address.clone();
+            let keys = keys.clone();
             async move {
                 match tls.connect(&address).await? {
                     (key, stream) if keys.contains(&key) => Ok(stream),

@@ -127,7 +127,8 @@ mod tests {
 
     #[test]
     fn a_port_gets_a_host_that_a_broker_can_reach() {
-        let (all, local) = ("https://0.0.0.0:7603", "http://127.0.0.1:7603");
+        let all = "https://0.0.0.0:7603";
+        let local = "http://127.0.0.1:7603";
         for (nodes, expected, is_local) in [
             (
                 &[(all, "n1:7600"), ("http://[::]:1", "[fd00::2]:7600")][..],

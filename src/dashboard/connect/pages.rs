@@ -110,7 +110,8 @@ impl<'a> Guide<'a> {
     }
 
     fn initial_form(&self) -> FormData {
-        let (admin, slug) = (self.session.admin(), self.program.slug());
+        let admin = self.session.admin();
+        let slug = self.program.slug();
         let mut names = [slug.clone()]
             .into_iter()
             .chain((2..).map(|number: u32| format!("{slug}-{number}")));
@@ -147,7 +148,8 @@ impl<'a> Guide<'a> {
     }
 
     async fn create_key(&self, form: &FormData) -> Result<NewOperator, AdminError> {
-        let (admin, chain) = (self.session.admin(), self.chain(form));
+        let admin = self.session.admin();
+        let chain = self.chain(form);
         let call = self.session.form_call(op::CreateKey, WholeCluster)?;
         self.addresses(form)?;
         let scope = KeyScope {
@@ -205,7 +207,8 @@ impl<'a> Guide<'a> {
     }
 
     fn key_form(&self, form: &FormData, errors: &FormErrors) -> Markup {
-        let (why_disabled, chains) = (self.session.why_disabled(op::CreateKey), self.session.admin().chains());
+        let why_disabled = self.session.why_disabled(op::CreateKey);
+        let chains = self.session.admin().chains();
         let rule_help = format!("Adds the rule `{FIRST_RULE}` to the chain.");
         let field = |name, label, help| {
             Field::new(name, label)
@@ -233,7 +236,8 @@ impl<'a> Guide<'a> {
 
     /// `broker`: whose first login to show; empty before there is a key. `key`: only in the response that has created it.
     fn page(&self, form: &FormData, errors: &FormErrors, broker: &str, key: Option<&str>) -> Response {
-        let (program, addresses) = (self.program, self.addresses(form).unwrap_or_default());
+        let program = self.program;
+        let addresses = self.addresses(form).unwrap_or_default();
         let lines = program.lines(&addresses, key.unwrap_or(KEY_PLACEHOLDER));
         let needs_key = program.adapter.is_some();
         let problem = self.ports.is_local.then_some(if self.ports.addresses.is_empty() {

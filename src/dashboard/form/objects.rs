@@ -30,7 +30,8 @@ pub(super) fn read_object(text: &str) -> Result<Value, String> {
     if start.starts_with(['{', '[', '/', '#']) {
         return read_json(text);
     }
-    let (mut object, mut parent_indent) = (Map::new(), None);
+    let mut object = Map::new();
+    let mut parent_indent = None;
     for (number, line) in (1..).zip(lines(text)).filter(|(_, line)| !line.trim().is_empty()) {
         let indent = line.len() - line.trim_start().len();
         if parent_indent.is_some_and(|parent| indent > parent) {
@@ -48,7 +49,8 @@ pub(super) fn read_object(text: &str) -> Result<Value, String> {
 fn read_line(line: &str) -> Result<(&str, &str), &'static str> {
     const QUOTES: [char; 5] = ['"', '\'', '“', '„', '‘'];
     let (name, rest) = line.split_once(':').ok_or("is not `name: value`")?;
-    let (name, value) = (name.trim(), rest.trim());
+    let name = name.trim();
+    let value = rest.trim();
     let is_word = |letter: char| letter.is_alphanumeric() || "_-".contains(letter);
     let begins_a_pair = |part: &str| {
         let after_name = part.trim_start().trim_start_matches(is_word);

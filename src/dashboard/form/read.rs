@@ -197,7 +197,8 @@ mod tests {
     }
 
     fn settings(pairs: &[(&str, &str)], before: Value) -> (Value, FormErrors) {
-        let (mut errors, before) = (FormErrors::default(), before.as_object().cloned().unwrap_or_default());
+        let mut errors = FormErrors::default();
+        let before = before.as_object().cloned().unwrap_or_default();
         let input = FormData::new(pairs);
         let read = read_settings(&form_fields(&schema()), &input, &before, &mut errors);
         (Value::Object(read), errors)

@@ -49,7 +49,8 @@ pub(super) async fn import(mut caller: Caller) -> Reply {
         .import(tokio_stream::iter(parts))
         .await?
         .into_inner();
-    let (mut last, mut bad_rows) = (pb::ImportUsersProgress::default(), Vec::new());
+    let mut last = pb::ImportUsersProgress::default();
+    let mut bad_rows = Vec::new();
     while let Some(progress) = messages.message().await? {
         let listed = progress.bad_rows.iter().take(LISTED_BAD_ROWS - bad_rows.len());
         bad_rows.extend(listed.map(|row| format!("line {}: {} {}", row.line, row.column, row.reason)));

@@ -54,10 +54,8 @@ pub(super) async fn list(caller: Caller) -> Reply {
         ..Default::default()
     };
     // Only a list without filters knows its length.
-    let (has_count, must_count) = (
-        request.contains.is_empty(),
-        request.contains.is_empty() && request.is_superuser.is_some(),
-    );
+    let has_count = request.contains.is_empty();
+    let must_count = request.contains.is_empty() && request.is_superuser.is_some();
     loop {
         let found = client(&caller).list(request.clone()).await?.into_inner();
         page.add(&found.users, shown);

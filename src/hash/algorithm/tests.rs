@@ -184,7 +184,8 @@ fn imported_hashes_and_salts_have_a_maximum_length() {
         let algorithm = Algorithm::parse(&algorithm).unwrap();
         algorithm.import(hash, salt).err().map(|violation| violation.field)
     };
-    let (longest, longer) = ("s".repeat(256), "s".repeat(257));
+    let longest = "s".repeat(256);
+    let longer = "s".repeat(257);
     let pbkdf2 = json!({"name": "pbkdf2", "mac_fun": "sha256", "iterations": 1});
     for algorithm in [json!("sha256"), pbkdf2] {
         let hash = "0".repeat(64);

@@ -310,7 +310,8 @@ fn new_hashes_verify_their_password_and_can_be_imported_with_any_algorithm() {
     ] {
         let algorithm = Algorithm::parse(&settings).unwrap();
         let hash = || algorithm.hash(HORSE.as_bytes(), &mut Vec::new()).unwrap();
-        let (text, other) = (hash(), hash());
+        let text = hash();
+        let other = hash();
         assert_eq!(text != other, !["plain", "sha256"].contains(&name), "{name}");
         let stored = StoredHash::parse(&text).unwrap();
         assert!(verify(&stored, HORSE) && !verify(&stored, "other"), "{name}");
@@ -380,7 +381,8 @@ fn every_hash_has_a_dummy_of_the_same_cost() {
         assert_eq!(stored.is_cheap(), weak.is_some() && weak != MD5_CRYPT, "{name}");
     }
     assert_eq!(StoredHash::parse(PHC[4].0).unwrap().memory_kib(), 16);
-    let (passlib, algorithm) = (StoredHash::parse(PASSLIB[1].0).unwrap(), &algorithms()[4]);
+    let passlib = StoredHash::parse(PASSLIB[1].0).unwrap();
+    let algorithm = &algorithms()[4];
     assert!(passlib.dummy() == algorithm.dummy());
 }
 
@@ -394,7 +396,8 @@ fn hashes_of_the_same_parameters_have_the_same_dummy() {
     ] {
         let algorithm = Algorithm::parse(&settings).unwrap();
         let hash = |password: &[u8]| StoredHash::parse(&algorithm.hash(password, &mut Vec::new()).unwrap()).unwrap();
-        let (ann, bob) = (hash(b"ann"), hash(b"bob"));
+        let ann = hash(b"ann");
+        let bob = hash(b"bob");
         assert!(ann.dummy() == bob.dummy() && ann.dummy() == algorithm.dummy());
     }
     let argon2id = |iterations| {

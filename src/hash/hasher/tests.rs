@@ -194,7 +194,8 @@ async fn a_cancelled_hash_leaves_the_queue() {
 #[tokio::test]
 async fn concurrent_hashes_respect_the_memory_limit() {
     let pool = pool(4, 8, 60_000);
-    let (one, two) = (hold(&pool, 400).await, hold(&pool, 600).await);
+    let one = hold(&pool, 400).await;
+    let two = hold(&pool, 600).await;
     let (third, mut begun) = queue_up(&pool, 25);
     waiting(&pool, 1).await;
     assert!(begun.try_recv().is_err());
@@ -210,7 +211,8 @@ async fn concurrent_hashes_respect_the_memory_limit() {
 #[tokio::test]
 async fn small_hashes_do_not_overtake_a_large_one() {
     let pool = pool(4, 8, 60_000);
-    let (one, two) = (hold(&pool, 500).await, hold(&pool, 500).await);
+    let one = hold(&pool, 500).await;
+    let two = hold(&pool, 500).await;
     let (large, mut large_begun) = queue_up(&pool, 1000);
     waiting(&pool, 1).await;
     let (small, mut small_begun) = queue_up(&pool, 100);
@@ -284,7 +286,8 @@ async fn statistics_count_running_and_waiting_hashes() {
             ..HashStats::default()
         }
     );
-    let (one, two) = (hold(&pool, 0).await, hold(&pool, 0).await);
+    let one = hold(&pool, 0).await;
+    let two = hold(&pool, 0).await;
     let (three, begun) = queue_up(&pool, 0);
     waiting(&pool, 1).await;
     let stats = pool.stats();

@@ -139,7 +139,8 @@ fn template(allows: bool, action: &Term) -> Option<Option<AclRule>> {
     let name = name
         .atom()
         .filter(|name| ["publish", "subscribe", "all"].contains(name))?;
-    let (mut rule, mut has_qos) = (rule(allows, name, ""), false);
+    let mut rule = rule(allows, name, "");
+    let mut has_qos = false;
     for option in options {
         match option.tuple() {
             [key, levels] if key.atom() == Some("qos") => {

@@ -28,7 +28,8 @@ pub(super) fn read(file: impl Read, sink: &mut FileSink<'_>) -> anyhow::Result<(
     } else {
         Box::new(file)
     };
-    let (mut archive, mut bytes) = (tar::Archive::new(unpacked), 0_u64);
+    let mut archive = tar::Archive::new(unpacked);
+    let mut bytes = 0_u64;
     // Raw, because the library would read a long name of any size into memory.
     for (number, entry) in archive.entries().context(DAMAGED)?.raw(true).enumerate() {
         // The library's message quotes the bytes.

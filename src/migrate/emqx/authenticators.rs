@@ -172,8 +172,10 @@ impl Authenticators {
             // `precondition = false` without quotes must not become an empty precondition.
             Some(other) => other.to_string(),
         };
-        let (mechanism, backend, precondition, _) =
-            (text("mechanism"), text("backend"), text("precondition"), text("id"));
+        let mechanism = text("mechanism");
+        let backend = text("backend");
+        let precondition = text("precondition");
+        let _ = text("id");
         let id = default_id(&mechanism, &backend);
         if backend == "kerberos" {
             return output.loss("The Kerberos authenticator is left out, so its clients are denied.");
@@ -218,11 +220,10 @@ impl Authenticators {
         }) {
             *value = value.to_string().into();
         }
-        let (settings, file) = (Value::Object(settings), chain_file(chain));
-        let (text, parsed) = (
-            settings.to_string(),
-            ParsedSettings::new(&mechanism, &backend, &settings),
-        );
+        let settings = Value::Object(settings);
+        let file = chain_file(chain);
+        let text = settings.to_string();
+        let parsed = ParsedSettings::new(&mechanism, &backend, &settings);
         for fault in parsed
             .err()
             .into_iter()

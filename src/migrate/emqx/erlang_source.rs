@@ -18,7 +18,8 @@ const ESCAPES: [(char, char); 9] = [
 
 /// Each term with its line.
 pub(super) fn parse(text: &str) -> anyhow::Result<Vec<(usize, Term)>> {
-    let (mut at, mut terms) = (Cursor::new(text), Vec::new());
+    let mut at = Cursor::new(text);
+    let mut terms = Vec::new();
     loop {
         at.skip(&COMMENTS);
         if at.rest.is_empty() {
@@ -92,7 +93,8 @@ fn strings(at: &mut Cursor<'_>) -> anyhow::Result<String> {
 }
 
 fn quoted(at: &mut Cursor<'_>, quote: char) -> anyhow::Result<String> {
-    let (mut text, unclosed) = (String::new(), at.line);
+    let mut text = String::new();
+    let unclosed = at.line;
     loop {
         match at.letter() {
             None => anyhow::bail!("line {unclosed}: a quote is not closed"),

@@ -24,7 +24,9 @@ pub(super) fn check_head(mut file: impl Read) -> anyhow::Result<()> {
 }
 
 pub(super) fn read_rows(file: impl Read, sink: &mut RowSink<'_>) -> anyhow::Result<()> {
-    let (mut file, mut head, mut item) = (BufReader::new(file), [0; 8], Vec::new());
+    let mut file = BufReader::new(file);
+    let mut head = [0; 8];
+    let mut item = Vec::new();
     check_head(&mut file)?;
     for number in 1_u64.. {
         if file.fill_buf()?.is_empty() {

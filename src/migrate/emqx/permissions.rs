@@ -73,7 +73,8 @@ impl Row {
             || "The built-in rule".to_owned(),
             |(kind, name)| format!("For the {} `{name}`, the rule", kind.field()),
         );
-        let (mut rules, mut losses) = (Vec::new(), Vec::new());
+        let mut rules = Vec::new();
+        let mut losses = Vec::new();
         for term in stored.list().unwrap_or(std::slice::from_ref(stored)) {
             rules.extend(convert_stored_rule(term, &place, &mut losses));
         }

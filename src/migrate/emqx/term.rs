@@ -126,7 +126,8 @@ impl<'a> Input<'a> {
             97 => Term::Integer(self.number(1)?.try_into()?),
             98 => Term::Integer(i32::from_be_bytes(self.take(4)?.try_into()?).into()),
             tag @ (110 | 111) => {
-                let (length, is_negative) = (self.number(if tag == 110 { 1 } else { 4 })?, self.number(1)? != 0);
+                let length = self.number(if tag == 110 { 1 } else { 4 })?;
+                let is_negative = self.number(1)? != 0;
                 let size = self.take(length)?.iter().rev().fold(0_i64, |number, byte| {
                     number.saturating_mul(256).saturating_add((*byte).into())
                 });

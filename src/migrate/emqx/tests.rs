@@ -69,7 +69,8 @@ fn lengths_and_depths_of_binary_input_are_not_trusted() {
 /// The rules of the chain with `no_match`, the lines for names, and the list of losses.
 fn migrated(acl_conf: &str) -> (Value, Vec<Value>, Vec<String>) {
     let folder = tempfile::tempdir().unwrap();
-    let (file, out) = (folder.path().join("acl.conf"), folder.path().join("out"));
+    let file = folder.path().join("acl.conf");
+    let out = folder.path().join("out");
     std::fs::write(&file, format!("% rules\n{acl_conf}")).unwrap();
     let mut output = Output::create(&out).unwrap();
     emqx(
@@ -129,7 +130,8 @@ fn no_order_of_rules_allows_more_than_the_first_match_in_emqx() {
         ("[\"a/#\"]", &["a/b", "a/c"]),
         ("all", &["a/b", "a/c", "$SYS/x", "$other"]),
     ];
-    let (mut seed, mut allowed) = (7_u64, 0);
+    let mut seed = 7_u64;
+    let mut allowed = 0;
     let mut random = |below: usize| {
         seed = seed
             .wrapping_mul(6_364_136_223_846_793_005)
@@ -199,16 +201,14 @@ fn mutated_input_makes_no_reader_panic() {
         "{deny, {'or', [{user, <<\"é\"/utf8>>}]}, {all, [{qos, [1]}]}, [\"a/%u\", {eq, \"#\"}]}. % e",
         "a:\n  - {b: 'é', c: [1]}\n  - |\n    x\n",
     ];
-    let (samples, mut seed, mut accepted) = (
-        [
-            &table[..],
-            texts[0].as_bytes(),
-            texts[1].as_bytes(),
-            texts[2].as_bytes(),
-        ],
-        1_u64,
-        0,
-    );
+    let samples = [
+        &table[..],
+        texts[0].as_bytes(),
+        texts[1].as_bytes(),
+        texts[2].as_bytes(),
+    ];
+    let mut seed = 1_u64;
+    let mut accepted = 0;
     let mut random = |below: usize| {
         seed = seed
             .wrapping_mul(6_364_136_223_846_793_005)
@@ -218,7 +218,8 @@ fn mutated_input_makes_no_reader_panic() {
     for sample in samples.into_iter().cycle().take(40_000) {
         let mut bytes = sample.to_vec();
         for _ in 0..=random(3) {
-            let (at, other) = (random(bytes.len()), sample[random(sample.len())]);
+            let at = random(bytes.len());
+            let other = sample[random(sample.len())];
             match random(4) {
                 0 => bytes[at] = random(256) as u8,
                 1 => bytes[at] = other,

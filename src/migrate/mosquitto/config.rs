@@ -43,7 +43,8 @@ impl Setting {
 
     /// The file that it names. A copy of a server's files has it below the folder of `mosquitto.conf`, under the end of its path.
     pub(super) fn file(&self) -> anyhow::Result<PathBuf> {
-        let (named, folder) = (Path::new(&self.value), std::path::absolute(self.folder.join("."))?);
+        let named = Path::new(&self.value);
+        let folder = std::path::absolute(self.folder.join("."))?;
         let exists = |path: &PathBuf| path.try_exists().unwrap_or(true);
         let parts: Vec<_> = named.iter().skip(usize::from(named.is_absolute())).collect();
         let copy = (0..parts.len())
@@ -76,7 +77,8 @@ pub(super) struct Settings(pub(super) Vec<Setting>);
 impl Settings {
     pub(super) fn read(path: &Path, output: &mut Output) -> anyhow::Result<Self> {
         output.record_read(path);
-        let (folder, mut settings) = (path.with_file_name(""), Self::default());
+        let folder = path.with_file_name("");
+        let mut settings = Self::default();
         for setting in lines(path, &folder)? {
             if setting.name != "include_dir" {
                 settings.0.push(setting);
@@ -144,7 +146,8 @@ impl Settings {
 }
 
 fn lines(path: &Path, folder: &Path) -> anyhow::Result<Vec<Setting>> {
-    let (content, mut settings) = (read_text(path, MAX_SETTINGS_BYTES)?, Vec::new());
+    let content = read_text(path, MAX_SETTINGS_BYTES)?;
+    let mut settings = Vec::new();
     for (number, line) in (1..)
         .zip(text::lines(&content).map(str::trim))
         .filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))

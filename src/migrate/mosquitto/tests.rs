@@ -19,7 +19,8 @@ fn migrated(files: &[(&str, &str)]) -> String {
 }
 
 fn migrated_to(chain: &str, files: &[(&str, &str)]) -> String {
-    let (copy, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let copy = tempfile::tempdir().unwrap();
+    let other = tempfile::tempdir().unwrap();
     fs::create_dir(other.path().join("conf.d")).unwrap();
     for (name, text) in files {
         let path = copy.path().join(name);

@@ -24,10 +24,8 @@ pub(super) fn password_file(
     draft: &mut ChainDraft,
     output: &mut Output,
 ) -> anyhow::Result<()> {
-    let (entries, mut names) = (
-        read_entries(ForeignFormat::PasswordFile, path, &read_text(path, MAX_DOCUMENT_BYTES)?)?,
-        HashSet::new(),
-    );
+    let entries = read_entries(ForeignFormat::PasswordFile, path, &read_text(path, MAX_DOCUMENT_BYTES)?)?;
+    let mut names = HashSet::new();
     output.record_read(path);
     if !entries.iter().any(|entry| matches!(entry, ForeignEntry::User { .. })) {
         FileKind::Users(ForeignFormat::PasswordFile).refuse_other(path)?;

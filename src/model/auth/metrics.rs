@@ -230,7 +230,8 @@ mod tests {
 
     #[test]
     fn the_total_is_the_sum_of_all_results() {
-        let (metrics, clock) = (LoginMetrics::default(), TestClock::at(1000));
+        let metrics = LoginMetrics::default();
+        let clock = TestClock::at(1000);
         for (result, millis) in [
             (LoginResult::Allowed, 1),
             (LoginResult::Allowed, 2),
@@ -257,7 +258,8 @@ mod tests {
 
     #[test]
     fn percentiles_match_the_recorded_times() {
-        let (metrics, now) = (LoginMetrics::default(), TestClock::at(1000).instant());
+        let metrics = LoginMetrics::default();
+        let now = TestClock::at(1000).instant();
         let empty = metrics.snapshot(now);
         assert_eq!((empty.p50, empty.p99), (Duration::ZERO, Duration::ZERO));
         for millis in 1..=100 {
@@ -275,7 +277,8 @@ mod tests {
 
     #[test]
     fn rates_cover_whole_seconds_and_drop_after_the_last_login() {
-        let (metrics, clock) = (LoginMetrics::default(), TestClock::at(1_700_000_000_000));
+        let metrics = LoginMetrics::default();
+        let clock = TestClock::at(1_700_000_000_000);
         for _ in 0..10 {
             record(&metrics, &clock, 20);
             clock.advance(Duration::from_secs(1));
@@ -292,7 +295,8 @@ mod tests {
 
     #[test]
     fn the_highest_rate_is_kept_without_a_read_during_the_peak() {
-        let (metrics, clock) = (LoginMetrics::default(), TestClock::at(5000));
+        let metrics = LoginMetrics::default();
+        let clock = TestClock::at(5000);
         record(&metrics, &clock, 1);
         clock.advance(Duration::from_secs(9));
         record(&metrics, &clock, 500);

@@ -185,7 +185,8 @@ impl AclRule {
             return Some(topic);
         }
         // Backends can return placeholders that only EMQX knows. A level without a value allows nothing and denies everything.
-        let (values, unknown) = (names.into(), || (!self.allows()).then(|| "+".to_owned()));
+        let values = names.into();
+        let unknown = || (!self.allows()).then(|| "+".to_owned());
         let levels = topic
             .split('/')
             .map(|level| values.fill(level, self.allows()).or_else(unknown));

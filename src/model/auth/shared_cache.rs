@@ -101,7 +101,8 @@ impl<V: Clone> SharedCache<V> {
         self.get(tag, now)?;
         let mut entries = self.write();
         let slot = entries.by_tag.get(tag)?;
-        let (value, expires_at) = (slot.value.clone(), slot.expires_at.max(expires_at));
+        let value = slot.value.clone();
+        let expires_at = slot.expires_at.max(expires_at);
         self.add(&mut entries, (*tag, value.clone(), expires_at), false, now);
         Some(value)
     }
@@ -262,7 +263,8 @@ mod tests {
     #[test]
     fn a_cache_is_copied_in_bounded_pages() {
         for (count, bytes) in [(PAGE_ENTRIES + 1, 0), (3, PAGE_BYTES / 2)] {
-            let (source, copy) = (filled(count, count, bytes), filled(count, 0, 0));
+            let source = filled(count, count, bytes);
+            let copy = filled(count, 0, 0);
             let first = source.page(0, false);
             let second = source.page(first.next, false);
             assert!(first.has_more && !second.has_more);
@@ -275,7 +277,8 @@ mod tests {
 
     #[test]
     fn the_last_insert_wins_on_both_nodes_although_its_clock_is_behind() {
-        let (one, other) = (filled(9, 1, 1), filled(9, 0, 0));
+        let one = filled(9, 1, 1);
+        let other = filled(9, 0, 0);
         other.merge(one.page(0, true), NOW);
         other.insert(tag(0), 2, Timestamp(50), NOW);
         other.merge(one.page(0, true), NOW);

@@ -44,7 +44,8 @@ pub fn covers(outer: &str, inner: &str) -> bool {
     }
     // Both match the same topics, because a topic has at least one level.
     let inner = if inner == "#" { "+/#" } else { inner };
-    let (mut outer, mut inner) = (outer.split('/'), inner.split('/'));
+    let mut outer = outer.split('/');
+    let mut inner = inner.split('/');
     loop {
         match (outer.next(), inner.next()) {
             (Some("#"), _) | (None, None) => return true,
@@ -60,7 +61,8 @@ pub fn overlaps(one: &str, other: &str) -> bool {
     if excludes_dollar(one, other) || excludes_dollar(other, one) {
         return false;
     }
-    let (mut one, mut other) = (one.split('/'), other.split('/'));
+    let mut one = one.split('/');
+    let mut other = other.split('/');
     loop {
         match (one.next(), other.next()) {
             (Some("#"), _) | (_, Some("#")) | (None, None) => return true,

@@ -56,7 +56,8 @@ impl<'de, const MIN: u64, const MAX: u64, const DEFAULT: u64, const UNIT: u64> D
             (Some(number), _) => Duration::try_from_secs_f64(number * Duration::from_millis(UNIT).as_secs_f64()).ok(),
             (None, text) => text.and_then(|text| parse_duration(text).ok()),
         };
-        let (min, max) = (Duration::from_millis(MIN), Duration::from_millis(MAX));
+        let min = Duration::from_millis(MIN);
+        let max = Duration::from_millis(MAX);
         let duration = duration.filter(|duration| (min..=max).contains(duration));
         duration.map(Self).ok_or_else(|| {
             let unit = if UNIT == 1 { "milliseconds" } else { "seconds" };

@@ -60,7 +60,8 @@ pub fn read<T: Fields>(given: &Value) -> Result<T, Vec<Violation>> {
     let Some(given) = given.as_object() else {
         return Err(vec![Violation::new("", "must be an object")]);
     };
-    let (mut accepted, mut violations) = (Map::new(), Vec::new());
+    let mut accepted = Map::new();
+    let mut violations = Vec::new();
     for (name, value) in given.iter().filter(|(_, value)| !value.is_null()) {
         match read_field::<T>(name, value) {
             Ok(field) => accepted.extend(field.map(|value| (name.clone(), value))),
@@ -129,14 +130,16 @@ fn check_value(given: &Value, property: &Value) -> Result<Value, String> {
                 Value::String(text) => text.parse().ok(),
                 other => other.as_f64().and_then(|number| number.to_string().parse().ok()),
             };
-            let (min, max) = (bound("minimum", 0), bound("maximum", u64::MAX));
+            let min = bound("minimum", 0);
+            let max = bound("maximum", u64::MAX);
             let number = number.filter(|number| (min..=max).contains(number));
             return number
                 .map(Value::from)
                 .ok_or_else(|| format!("must be a whole number from {min} to {max}"));
         }
         (Some("array"), Value::Array(items)) => {
-            let (min, max) = (bound("minItems", 0), bound("maxItems", u64::MAX));
+            let min = bound("minItems", 0);
+            let max = bound("maxItems", u64::MAX);
             if !(min..=max).contains(&(items.len() as u64)) {
                 return Err(format!("must be a list of {min} to {max} items"));
             }
@@ -157,7 +160,8 @@ pub fn nested<'de, T: Fields, D: Deserializer<'de>>(deserializer: D) -> Result<T
 
 /// For `#[serde(deserialize_with = "nested_list")]`: reads a list of objects in a field.
 pub fn nested_list<'de, T: Fields, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<T>, D::Error> {
-    let (mut list, mut violations) = (Vec::new(), Vec::new());
+    let mut list = Vec::new();
+    let mut violations = Vec::new();
     for (index, item) in Vec::<Value>::deserialize(deserializer)?.iter().enumerate() {
         match read(item) {
             Ok(item) => list.push(item),

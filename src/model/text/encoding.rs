@@ -212,7 +212,8 @@ fn recognise(bytes: &[u8]) -> Result<(Mode, &[u8]), DecodeError> {
     // Without a mark, UTF-16 shows by the zero byte in each Latin letter.
     let start = bytes.get(..START_BYTES).unwrap_or(bytes);
     let zeros = |first: usize| start.iter().skip(first).step_by(2).filter(|byte| **byte == 0).count();
-    let (even, odd) = (zeros(0), zeros(1));
+    let even = zeros(0);
+    let odd = zeros(1);
     let is_utf16 = |high: usize, low: usize| high >= 2 && high * 6 >= start.len() && low * 8 <= high;
     if is_utf16(odd, even) {
         Ok((utf16(UTF_16LE), bytes))
@@ -347,7 +348,8 @@ mod tests {
 
     #[test]
     fn a_text_that_changes_its_encoding_is_refused_with_the_line() {
-        let (utf8, windows) = ("jürgen\n".as_bytes(), &b"j\xfcrgen\n"[..]);
+        let utf8 = "jürgen\n".as_bytes();
+        let windows = &b"j\xfcrgen\n"[..];
         let ascii = b"anna\n".repeat(50);
         for (first, second) in [(utf8, windows), (windows, utf8)] {
             let mixed = [first, &ascii[..], second].concat();

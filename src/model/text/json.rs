@@ -55,7 +55,8 @@ pub fn parse_json(text: &str) -> Result<Value, JsonError> {
         if let Some(syntax) = other_syntax(&text) {
             return JsonError::OtherSyntax(syntax);
         }
-        let (line, column) = (error.line(), error.column());
+        let line = error.line();
+        let column = error.column();
         let faulty = text.split('\n').nth(line.saturating_sub(1));
         let faulty = faulty.and_then(|faulty| faulty.get(column.saturating_sub(1)..)?.chars().next());
         let message = error.to_string();
@@ -106,7 +107,8 @@ fn without_comments(text: &str) -> Zeroizing<Vec<u8>> {
 }
 
 fn blank_trailing_commas(json: &mut [u8]) {
-    let (mut in_string, mut is_escaped) = (false, false);
+    let mut in_string = false;
+    let mut is_escaped = false;
     let mut comma: Option<&mut u8> = None;
     for byte in json {
         let current = *byte;

@@ -116,7 +116,8 @@ fn from_words(text: &str) -> Result<i64, TimeError> {
     let without_t = date.strip_suffix('t');
     let without_t = without_t.filter(|date| date.ends_with(|letter: char| letter.is_ascii_digit()));
     let mut date = without_t.unwrap_or(date).to_owned();
-    let (mut is_afternoon, mut offset) = (None, 0);
+    let mut is_afternoon = None;
+    let mut offset = 0;
     // JavaScript adds the name of the zone in brackets.
     let rest = rest
         .split_once(" (")
@@ -177,7 +178,8 @@ fn offset_seconds(zone: &str) -> Option<i64> {
 /// Tries each order of day, month and year that people use. Exactly one date must result.
 fn parse_date(text: &str) -> Result<Date, TimeError> {
     let is_among = |word: &str, names: &str| word.len() >= 3 && names.split(' ').any(|name| name.starts_with(word));
-    let (mut numbers, mut named_month) = (Vec::new(), None);
+    let mut numbers = Vec::new();
+    let mut named_month = None;
     for word in text.split([' ', '\u{a0}', '\u{202f}', ',', '.', '/', '-']) {
         let ordinal = ["st", "nd", "rd", "th"].iter().find_map(|end| word.strip_suffix(end));
         let number = ordinal.unwrap_or(word);

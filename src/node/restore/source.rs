@@ -28,7 +28,8 @@ pub(super) enum FolderJournal {
 impl FolderJournal {
     /// Fails if the node runs, or if this release cannot read the folder.
     pub(super) fn open(settings: &Settings, data: &Path) -> Result<Self> {
-        let (format, folder) = (format::recognise(data)?, data.join("journal"));
+        let format = format::recognise(data)?;
+        let folder = data.join("journal");
         let opened = match format {
             FolderFormat::Zero => Journal::open_copy(&folder).map(Self::FormatZero),
             FolderFormat::Current if !Journal::exists(&folder) => Ok(Self::Missing),

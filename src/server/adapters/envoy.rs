@@ -22,7 +22,8 @@ pub(super) async fn serve(call: &AdapterCall<'_>, method: &str, request: Request
 }
 
 async fn check(call: &AdapterCall<'_>, mut sent: AttributeContext) -> Result<CheckResponse, Status> {
-    let (source, http) = (sent.source.address.socket, &mut sent.request.http);
+    let source = sent.source.address.socket;
+    let http = &mut sent.request.http;
     let visitor = Credentials {
         listener: sent.extensions.remove("listener").unwrap_or_default(),
         peer_host: source.address,

@@ -146,7 +146,8 @@ async fn revocations(call: &AdapterCall<'_>, request: Request) -> CallResult<Val
         only_namespace: call.only_namespace.clone(),
     };
     let news = call.login.read_revocations(&mut feed).await?;
-    let (mut names, mut everybody) = (BTreeSet::new(), news.check_everybody);
+    let mut names = BTreeSet::new();
+    let mut everybody = news.check_everybody;
     for revocation in news.revocations {
         match revocation.clients {
             Some(BanSubject::Username(name) | BanSubject::ClientId(name)) => drop(names.insert(name)),

@@ -288,7 +288,8 @@ fn permissions(rules: &ClientRules, action: Action, names: ClientNames<'_>, need
         };
         filters.into_iter().map(|filter| (rule.allows(), filter))
     });
-    let (mut allowed, mut denied) = (Vec::<String>::new(), Vec::<(String, bool)>::new());
+    let mut allowed = Vec::<String>::new();
+    let mut denied = Vec::<(String, bool)>::new();
     for (allows, filter) in filters.chain(rules.chain.allows_no_match.then_some((true, "#".into()))) {
         if !allows {
             denied.push((filter, false));

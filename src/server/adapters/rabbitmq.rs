@@ -106,7 +106,8 @@ fn vhost(fields: &RequestFields) -> CallResult<Vec<Access>> {
 }
 
 fn resource(fields: &RequestFields) -> CallResult<Vec<Access>> {
-    let (kind, name) = (fields.text(&["resource"])?, fields.text(&["name"])?);
+    let kind = fields.text(&["resource"])?;
+    let name = fields.text(&["name"])?;
     let client_id = fields.text(&["client_id"])?;
     let actions: &[Action] = match (kind, fields.text(&["permission"])?) {
         // RabbitMQ asks about each routing key too.

@@ -119,7 +119,8 @@ impl Admin {
     /// Records the last MAC of each other node hourly, and when that node stops. The leader also records new members.
     pub async fn audit_other_nodes(self) {
         self.cluster.caught_up().await;
-        let (mut ticks, mut before) = (tokio::time::interval(Duration::from_secs(1)), self.cluster.nodes());
+        let mut ticks = tokio::time::interval(Duration::from_secs(1));
+        let mut before = self.cluster.nodes();
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let record = |method: &str, node: u64, detail: &str| {
             self.audit.record(AuditEvent {

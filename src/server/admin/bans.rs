@@ -64,17 +64,18 @@ impl Admin {
         token: &str,
     ) -> Result<ListPage<Ban>, AdminError> {
         let mut violations = Vec::new();
-        let (size, after) = (page_size(size, &mut violations), name_before(token, &mut violations));
+        let size = page_size(size, &mut violations);
+        let after = name_before(token, &mut violations);
         AdminError::unless_empty(violations)?;
-        let (namespace, store, now) = (call.namespace(&filter.namespace)?, self.store.clone(), self.clock.now());
+        let namespace = call.namespace(&filter.namespace)?;
+        let store = self.store.clone();
+        let now = self.clock.now();
         let read = spawn_blocking(move || {
-            let (mut page, mut last) = (
-                ListPage {
-                    items: Vec::new(),
-                    next_page_token: String::new(),
-                },
-                String::new(),
-            );
+            let mut page = ListPage {
+                items: Vec::new(),
+                next_page_token: String::new(),
+            };
+            let mut last = String::new();
             store.visit_bans(
                 Some(namespace.as_str()).filter(|name| !name.is_empty()),
                 &after,
@@ -119,7 +120,8 @@ impl Admin {
         bans: Vec<NewBan>,
         only_new: bool,
     ) -> Result<(Vec<Ban>, u64), AdminError> {
-        let (namespace, now) = (call.namespace(namespace)?, self.clock.now());
+        let namespace = call.namespace(namespace)?;
+        let now = self.clock.now();
         check_count(bans.len())?;
         let faults = bans.iter().flat_map(|(_, until, reason)| {
             [
@@ -206,7 +208,8 @@ impl Admin {
             if !self.cluster.is_leader() || !self.store.has_bans() {
                 continue;
             }
-            let (store, now) = (self.store.clone(), self.clock.now());
+            let store = self.store.clone();
+            let now = self.clock.now();
             let expired = spawn_blocking(move || {
                 let mut expired = Vec::new();
                 store.visit_bans(None, "", |_, ban| {

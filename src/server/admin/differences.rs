@@ -53,7 +53,8 @@ pub(super) fn difference(field: &str, before: &str, after: &str) -> Difference {
         (before.to_owned(), after.to_owned())
     } else {
         let parts = Parts::of(field, longer);
-        let (before, after) = (parts.split(before), parts.split(after));
+        let before = parts.split(before);
+        let after = parts.split(after);
         let (same_before, same_after) = unchanged(&before, &after);
         let excerpt = |all: &[&str], same| cut(parts.join(&changed_parts(all, same)));
         (excerpt(&before, &same_before), excerpt(&after, &same_after))
@@ -71,7 +72,8 @@ fn unchanged(before: &[&str], after: &[&str]) -> (HashSet<usize>, HashSet<usize>
     let pair = |(at, part): (usize, &&str)| Some((positions.get_mut(*part)?.pop_front()?, at));
     let pairs: Vec<_> = after.iter().enumerate().filter_map(pair).collect();
     // The longest increasing subsequence. For each length, `ends` has the old position and the index of the best last pair.
-    let (mut ends, mut previous) = (Vec::<(usize, usize)>::new(), Vec::new());
+    let mut ends = Vec::<(usize, usize)>::new();
+    let mut previous = Vec::new();
     for (index, &(position, _)) in pairs.iter().enumerate() {
         let length = ends.partition_point(|(end, _)| *end < position);
         let shorter = length.checked_sub(1).and_then(|shorter| ends.get(shorter));
@@ -88,7 +90,8 @@ fn unchanged(before: &[&str], after: &[&str]) -> (HashSet<usize>, HashSet<usize>
 
 /// Replaces each run of unchanged parts with its length.
 fn changed_parts(parts: &[&str], unchanged: &HashSet<usize>) -> Vec<String> {
-    let (mut shown, mut run) = (Vec::new(), 0);
+    let mut shown = Vec::new();
+    let mut run = 0;
     for (at, part) in parts.iter().enumerate() {
         if !unchanged.contains(&at) {
             shown.push((*part).to_owned());
@@ -158,13 +161,15 @@ mod tests {
 
     #[test]
     fn short_values_are_shown_whole() {
-        let (before, after) = (rules(200).join("; "), rules(201).join("; "));
+        let before = rules(200).join("; ");
+        let after = rules(201).join("; ");
         assert_eq!(shown("rules", &before, &after), [before, after]);
     }
 
     #[test]
     fn of_many_rules_the_changed_and_the_moved_ones_are_shown() {
-        let (before, mut after) = (rules(1000), rules(1000));
+        let before = rules(1000);
+        let mut after = rules(1000);
         after[10] = "deny all #".into();
         after.rotate_right(1);
         assert_eq!(

@@ -208,10 +208,8 @@ impl Admin {
     fn differences(&self, version: &Version, base: u64, role: Role) -> Option<Vec<Difference>> {
         let values =
             |content: Option<&VersionContent>| content.map(|content| self.values(content, role)).unwrap_or_default();
-        let (before, after) = (
-            values(self.content(&version.object, base).ok()?.as_ref()),
-            values(version.content.as_ref()),
-        );
+        let before = values(self.content(&version.object, base).ok()?.as_ref());
+        let after = values(version.content.as_ref());
         Some(field_differences(&before, &after))
     }
 
@@ -293,7 +291,8 @@ impl Admin {
         revision: u64,
     ) -> Result<RestoreResponse, AdminError> {
         self.ensure_linearizable().await?;
-        let (mut options, mut warnings) = (options.clone(), Vec::new());
+        let mut options = options.clone();
+        let mut warnings = Vec::new();
         let command = match (self.content(&object, revision)?.filter(|_| revision > 0), object) {
             (Some(VersionContent::Authenticator(old)), _) => {
                 self.restore_authenticator(old, &mut options, &mut warnings)?
@@ -355,10 +354,8 @@ impl Admin {
         warnings: &mut Vec<String>,
     ) -> Result<Command, AdminError> {
         let present = self.store.authenticator(&old.key);
-        let (before, after) = (
-            present.as_ref().map(ParsedSettings::stored),
-            ParsedSettings::stored(&old),
-        );
+        let before = present.as_ref().map(ParsedSettings::stored);
+        let after = ParsedSettings::stored(&old);
         self.check_references(&options.by, &old.key, before.as_ref(), &after)?;
         self.check_hash_cost(&after)?;
         AdminError::unless_empty(after.unfilled_secrets())?;

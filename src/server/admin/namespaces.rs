@@ -36,10 +36,8 @@ impl Admin {
 
     /// The authenticators with built-in users, each in the namespace of the caller.
     pub fn list_databases(&self, call: &Call<op::ListDatabases>) -> Vec<(UserOwner, UserKind)> {
-        let (records, namespace) = (
-            self.store.authenticators(),
-            call.scope.namespace.as_deref().unwrap_or_default(),
-        );
+        let records = self.store.authenticators();
+        let namespace = call.scope.namespace.as_deref().unwrap_or_default();
         let databases = records
             .iter()
             .filter_map(|record| Some((UserOwner::new(&record.key, namespace), user_source(record)?.kind)));

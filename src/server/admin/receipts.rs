@@ -27,13 +27,11 @@ impl Admin {
         if revision == 0 || self.revision() < revision {
             return Err(AdminError::invalid("revision", "must be that of a change"));
         }
-        let (now, mut receipt) = (
-            self.clock.now(),
-            Receipt {
-                revision,
-                ..Receipt::default()
-            },
-        );
+        let now = self.clock.now();
+        let mut receipt = Receipt {
+            revision,
+            ..Receipt::default()
+        };
         for answer in self.ask_nodes(None, request::AwaitRevision { revision }, TIMEOUT).await {
             match answer.result {
                 Ok(()) => receipt.confirmed_nodes.push(answer.node),

@@ -49,7 +49,8 @@ impl Admin {
                     return Err(AdminError::invalid("request_id", why));
                 }
             };
-            let (first_secrets, secrets) = (first.take_secrets(), command.take_secrets());
+            let first_secrets = first.take_secrets();
+            let secrets = command.take_secrets();
             let mut is_same = first == command;
             for (at, (first, secret)) in first_secrets.iter().zip(&secrets).enumerate() {
                 if is_same && first != secret {

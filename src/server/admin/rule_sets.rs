@@ -30,7 +30,8 @@ impl Admin {
         (size, token): (i32, &str),
     ) -> Result<(ListPage<(String, RuleSet)>, u64), AdminError> {
         let mut violations = Vec::new();
-        let (size, name) = (page_size(size, &mut violations), name_before(token, &mut violations));
+        let size = page_size(size, &mut violations);
+        let name = name_before(token, &mut violations);
         AdminError::unless_empty(violations)?;
         let after = RuleSetKey {
             chain: call.target.0.clone(),
@@ -140,7 +141,8 @@ pub(super) fn check_sets(call: &Call<op::SetRuleSets>, namespace: &str, sets: &[
     if sets.is_empty() || sets.len() > MAX_SETS {
         return vec![Violation::new("sets", format!("must have 1 to {MAX_SETS} entries"))];
     }
-    let (mut violations, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut violations = Vec::new();
+    let mut seen = BTreeSet::new();
     for (at, (kind, name, acl)) in sets.iter().enumerate() {
         let why = name_error(*kind, namespace, name).or((!seen.insert((kind, name))).then_some("is there twice"));
         let found = why

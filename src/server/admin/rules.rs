@@ -103,7 +103,8 @@ impl Admin {
         AdminError::unless_empty(violations)?;
         self.require_placeholders(patch.acl.as_deref().unwrap_or_default())
             .await?;
-        let (options, chain) = (&call.options, call.target.0.as_str());
+        let options = &call.options;
+        let chain = call.target.0.as_str();
         let mut command = patch.into_command(chain);
         if self.store.cluster_version() < TICKETS_VERSION {
             command = command.without_unchanged(&ChainRules::default());
@@ -146,7 +147,8 @@ pub(crate) fn check_rules_inside(scope: &KeyScope, rules: &[AclRule]) -> Option<
 }
 
 pub fn check_chain_rules(rules: &[AclRule]) -> Vec<Violation> {
-    let (count, advice) = (rules.len(), "give users their own rules");
+    let count = rules.len();
+    let advice = "give users their own rules";
     if count > MAX_CHAIN_RULES {
         return too_many(count, &format!("is {MAX_CHAIN_RULES}"), advice);
     }
@@ -160,9 +162,11 @@ fn too_many(count: usize, limit: &str, advice: &str) -> Vec<Violation> {
 }
 
 fn check_within(rules: &[AclRule], max_bytes: usize, advice: &str) -> Vec<Violation> {
-    let (count, bytes) = (rules.len(), rule_bytes(rules));
+    let count = rules.len();
+    let bytes = rule_bytes(rules);
     if bytes > max_bytes {
-        let (limit, fitting) = (byte_size(max_bytes), count * max_bytes / bytes);
+        let limit = byte_size(max_bytes);
+        let fitting = count * max_bytes / bytes;
         return too_many(count, &format!("of {limit} holds {fitting} of this length"), advice);
     }
     let violation = |(at, rule): (usize, &AclRule)| Some(Violation::new(format!("acl[{at}]"), rule.check().err()?));

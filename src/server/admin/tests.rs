@@ -56,8 +56,10 @@ impl TestNode {
             Arc::new(portcullis_cluster::net::PeerTls::open(dir.path(), &Default::default()).unwrap()),
             HashMap::new(),
         );
-        let (settings, snapshots) = (raft::Settings::default(), dir.path().join("snapshots"));
-        let (disk, state) = (Disk::open(dir.path(), 0), store.clone());
+        let settings = raft::Settings::default();
+        let snapshots = dir.path().join("snapshots");
+        let disk = Disk::open(dir.path(), 0);
+        let state = store.clone();
         let raft = raft::Handle::start(&settings, journal, state, snapshots, disk, peers.clone());
         let raft = raft.await.unwrap();
         let clock = Arc::new(TestClock::at(BEGIN));

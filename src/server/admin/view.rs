@@ -178,7 +178,8 @@ impl ClusterView {
         client: &Credentials,
         identity: &ClientIdentity,
     ) -> ClientRules {
-        let (store, mut identity) = (&self.admin.store, identity.clone());
+        let store = &self.admin.store;
+        let mut identity = identity.clone();
         let users = store.authenticator(key).and_then(|record| user_source(&record));
         if let Some(source) = users {
             let sent = identity

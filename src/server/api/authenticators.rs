@@ -85,7 +85,8 @@ impl Authenticators for Admin {
 
     async fn restore(&self, request: Request<pb::RestoreRequest>) -> RpcResult<pb::RestoreResponse> {
         let (caller, request) = with_caller(request)?;
-        let (key, part) = (named_authenticator(&request.chain, &request.id), request.part());
+        let key = named_authenticator(&request.chain, &request.id);
+        let part = request.part();
         let call = self.call(op::RestoreVersion, caller, key)?;
         let call = call
             .request_id(request.request_id)
@@ -106,10 +107,8 @@ impl Authenticators for Admin {
         let call = call
             .request_id(request.request_id)
             .if_revision(revision_from(request.if_revision));
-        let (sent, paths) = (
-            required(request.rules, "rules").map_err(AdminError::from)?,
-            request.update_mask.unwrap_or_default().paths,
-        );
+        let sent = required(request.rules, "rules").map_err(AdminError::from)?;
+        let paths = request.update_mask.unwrap_or_default().paths;
         let mut mask = UpdateMask::new(&paths, &["acl", "no_match", "deny_forgotten", "client_id_prefix"]);
         let allows = match pb::Decision::try_from(sent.no_match) {
             Ok(pb::Decision::Unspecified) => None,

@@ -141,7 +141,8 @@ impl From<AdminError> for Status {
 fn add_violations(details: &mut ErrorDetails, violations: &[Violation]) {
     let mut bytes_left = MAX_VIOLATION_BYTES;
     for violation in violations.iter().take(MAX_VIOLATIONS) {
-        let (field, why) = (truncate(&violation.field), truncate(&violation.why));
+        let field = truncate(&violation.field);
+        let why = truncate(&violation.why);
         let Some(left) = bytes_left.checked_sub(field.len() + why.len()) else {
             return;
         };
@@ -216,7 +217,8 @@ mod tests {
     #[test]
     fn an_error_without_a_quorum_says_when_to_retry_and_whether_the_outcome_is_unknown() {
         let retry_after = Duration::from_secs(1);
-        let (reason, why) = (UnavailableReason::NoQuorum, "no quorum".to_owned());
+        let reason = UnavailableReason::NoQuorum;
+        let why = "no quorum".to_owned();
         let status = Status::from(AdminError::Unavailable {
             reason,
             why,

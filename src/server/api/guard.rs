@@ -49,11 +49,9 @@ pub(super) struct Guard {
 impl Guard {
     /// Passes an allowed call on, and records it unless it is a login.
     pub(super) async fn check(&self, request: Request<RequestBody>, next: &Services) -> Response<RequestBody> {
-        let (path, headers, address) = (
-            request.uri().path(),
-            request.headers(),
-            client_address(request.extensions()),
-        );
+        let path = request.uri().path();
+        let headers = request.headers();
+        let address = client_address(request.extensions());
         let find_caller = |key: &str| self.admin.authenticate(key, address?);
         let name = |id: &str| self.admin.event_by(id).actor;
         let policy = admin::Policy::of_method(method(path));
@@ -103,7 +101,8 @@ pub(super) fn while_key_works<T, S: Stream<Item = Result<T, Status>>>(
     caller: &Caller,
     messages: S,
 ) -> impl Stream<Item = Result<T, Status>> + use<T, S> {
-    let (admin, caller) = (admin.clone(), caller.clone());
+    let admin = admin.clone();
+    let caller = caller.clone();
     messages.map(move |message| {
         if admin.is_still_valid(&caller) {
             message

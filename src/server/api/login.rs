@@ -81,18 +81,20 @@ impl Login for LoginApi {
     ) -> RpcResult<Self::AuthenticateStreamStream> {
         let call = call_span("AuthenticateStream", request.metadata());
         let (caller, requests) = self.open_stream(request)?;
-        let (login, node, timeout) = (Arc::clone(&self.login), Arc::clone(&self.node), self.default_timeout);
+        let login = Arc::clone(&self.login);
+        let node = Arc::clone(&self.node);
+        let timeout = self.default_timeout;
         let respond = move |request: v1::AuthenticateRequest| {
-            let (login, node, id) = (Arc::clone(&login), Arc::clone(&node), request.id);
+            let login = Arc::clone(&login);
+            let node = Arc::clone(&node);
+            let id = request.id;
             let mut request = Box::new(from_caller(&caller, login_request(request, timeout, call.clone())));
             async move { response(id, &node, login.authenticate(&mut request).await) }
         };
         // The timeout of a login starts when it is read. So while many passwords wait to be hashed, each stream may read only its share.
-        let (login, streams, max) = (
-            Arc::clone(&self.login),
-            Arc::clone(&self.open_streams),
-            self.max_pipelined,
-        );
+        let login = Arc::clone(&self.login);
+        let streams = Arc::clone(&self.open_streams);
+        let max = self.max_pipelined;
         let limit = move || {
             let open = Arc::strong_count(&streams) - 1;
             login.share_of_stream(open, timeout).map_or(max, |share| share.min(max))
@@ -121,9 +123,13 @@ impl Login for LoginApi {
         request: Request<Streaming<v1::AuthorizeRequest>>,
     ) -> RpcResult<Self::AuthorizeStreamStream> {
         let (caller, requests) = self.open_stream(request)?;
-        let (login, node, timeout) = (Arc::clone(&self.login), Arc::clone(&self.node), self.default_timeout);
+        let login = Arc::clone(&self.login);
+        let node = Arc::clone(&self.node);
+        let timeout = self.default_timeout;
         let respond = move |request: v1::AuthorizeRequest| {
-            let (login, node, id) = (Arc::clone(&login), Arc::clone(&node), request.id);
+            let login = Arc::clone(&login);
+            let node = Arc::clone(&node);
+            let id = request.id;
             let request = from_caller(&caller, authorize_request(request, timeout));
             async move { authorize_response(id, &node, login.authorize(request, BrokerChecks::default()).await) }
         };

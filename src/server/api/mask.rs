@@ -14,7 +14,8 @@ impl<'a> UpdateMask<'a> {
         let unknown = paths.iter().filter(|path| !updatable.contains(&path.as_str()));
         let violation = |path: &String| {
             let suggestion = closest(path, updatable).map(|field| format!("; did you mean `{field}`?"));
-            let (suggestion, fields) = (suggestion.unwrap_or_default(), updatable.join(", "));
+            let suggestion = suggestion.unwrap_or_default();
+            let fields = updatable.join(", ");
             let why = format!("`{path}` cannot be updated{suggestion}; these fields can: {fields}");
             Violation::new("update_mask", why)
         };

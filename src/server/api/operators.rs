@@ -50,10 +50,8 @@ impl Operators for Admin {
             (None, false) => Some(self.default_expiry(&call)),
             (given, _) => given,
         };
-        let (scope, certificate) = (
-            key_scope(request.scope.unwrap_or_default(), expires_at).map_err(AdminError::from)?,
-            certificate_fingerprint(&request.certificate_sha256).map_err(AdminError::from)?,
-        );
+        let scope = key_scope(request.scope.unwrap_or_default(), expires_at).map_err(AdminError::from)?;
+        let certificate = certificate_fingerprint(&request.certificate_sha256).map_err(AdminError::from)?;
         Ok(with_key(
             self.create_operator(&call, &request.name, role, scope, certificate)
                 .await?,
@@ -106,10 +104,8 @@ impl Operators for Admin {
             .call(op::CreateAccount, caller, WholeCluster)?
             .request_id(request.request_id);
         let sent = required(request.account, "account").map_err(AdminError::from)?;
-        let (role, password) = (
-            role_from(sent.role).map_err(AdminError::from)?,
-            Secret::new(request.password),
-        );
+        let role = role_from(sent.role).map_err(AdminError::from)?;
+        let password = Secret::new(request.password);
         let created = self
             .create_account(&call, &sent.name, role, password, &sent.namespace)
             .await?;

@@ -63,11 +63,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_burst_is_read_only_as_fast_as_the_responses_are_ready() {
-        let (thread, waiting) = (Arc::new(Semaphore::new(1)), Arc::new(AtomicUsize::new(0)));
+        let thread = Arc::new(Semaphore::new(1));
+        let waiting = Arc::new(AtomicUsize::new(0));
         let queue = Arc::clone(&waiting);
         // One thread hashes passwords, for 30 ms each. The result is how long a login took.
         let respond = move |_: usize| {
-            let (thread, waiting, begun) = (Arc::clone(&thread), Arc::clone(&waiting), Instant::now());
+            let thread = Arc::clone(&thread);
+            let waiting = Arc::clone(&waiting);
+            let begun = Instant::now();
             async move {
                 waiting.fetch_add(1, Ordering::Relaxed);
                 let _turn = thread.acquire().await.unwrap();

@@ -21,10 +21,8 @@ const KINDS: [(Kind, RuleSetKind); 5] = [
 impl RuleSets for Admin {
     async fn list(&self, request: Request<pb::ListRuleSetsRequest>) -> RpcResult<pb::ListRuleSetsResponse> {
         let (caller, request) = with_caller(request)?;
-        let (call, kind) = (
-            self.call(op::ListRuleSets, caller, ChainName(chain_or_global(&request.chain)))?,
-            kind_from(request.kind)?,
-        );
+        let call = self.call(op::ListRuleSets, caller, ChainName(chain_or_global(&request.chain)))?;
+        let kind = kind_from(request.kind)?;
         self.ensure_linearizable().await?;
         let (page, total_size) = self.list_rule_sets(
             &call,
@@ -47,10 +45,8 @@ impl RuleSets for Admin {
 
     async fn get(&self, request: Request<pb::GetRuleSetRequest>) -> RpcResult<pb::RuleSet> {
         let (caller, request) = with_caller(request)?;
-        let (call, kind) = (
-            self.call(op::ListRuleSets, caller, ChainName(chain_or_global(&request.chain)))?,
-            kind_from(request.kind)?,
-        );
+        let call = self.call(op::ListRuleSets, caller, ChainName(chain_or_global(&request.chain)))?;
+        let kind = kind_from(request.kind)?;
         self.ensure_linearizable().await?;
         let set = self.get_rule_set(&call, &request.namespace, kind, &request.name)?;
         Ok(message(kind, request.name, set).into())

@@ -99,10 +99,8 @@ pub(super) async fn export(
     caller: &Caller,
     request: pb::ExportUsersRequest,
 ) -> Result<ResponseStream<pb::ExportUsersResponse>, AdminError> {
-    let (owner, format) = (
-        user_database(&request.chain, &request.authenticator).in_namespace(&request.namespace),
-        file_format(request.format()),
-    );
+    let owner = user_database(&request.chain, &request.authenticator).in_namespace(&request.namespace);
+    let format = file_format(request.format());
     let call = admin.call(op::ExportUsers, caller.clone(), owner)?;
     let chunks = admin.export_users(&call, request.prefix, format).await?;
     let chunks = ReceiverStream::new(chunks).map(|chunk| Ok(chunk?));

@@ -91,10 +91,8 @@ impl Users for Admin {
 
     async fn rotate(&self, request: Request<pb::RotateUserRequest>) -> RpcResult<pb::User> {
         let (caller, request) = with_caller(request)?;
-        let (owner, keep) = (
-            named_database(&request.chain, &request.authenticator, &request.namespace),
-            request.keep(),
-        );
+        let owner = named_database(&request.chain, &request.authenticator, &request.namespace);
+        let keep = request.keep();
         let call = self
             .call(op::RotateUser, caller, owner)?
             .request_id(request.request_id)
@@ -175,7 +173,8 @@ impl Users for Admin {
         let (caller, request) = with_caller(request)?;
         let call = self.call(op::UnlockUser, caller, WholeCluster)?;
         let unlocked = self.unlock_user(&call, &request.namespace, &request.user_id).await?;
-        let (lifted, warnings) = (lock(unlocked.lock), unlocked.warnings);
+        let lifted = lock(unlocked.lock);
+        let warnings = unlocked.warnings;
         Ok(pb::UnlockUserResponse { lifted, warnings }.into())
     }
 

@@ -90,7 +90,8 @@ impl AuditFiles {
     fn read_backwards(&self, mut visit: impl FnMut(&str) -> bool) -> io::Result<()> {
         for path in self.paths()?.iter().rev() {
             let file = File::open(path)?;
-            let (mut start, mut rest) = (file.metadata()?.len(), Vec::new());
+            let mut start = file.metadata()?.len();
+            let mut rest = Vec::new();
             while start > 0 {
                 let mut chunk = vec![0; usize::try_from(start.min(CHUNK_BYTES)).unwrap_or(1)];
                 start -= chunk.len() as u64;
@@ -174,7 +175,8 @@ impl AuditFiles {
     /// The newest matching lines, or the oldest ones behind `after`. Also returns the `after` of the next search.
     pub(super) fn search(&self, filter: &AuditFilter, after: Option<u64>) -> io::Result<(Vec<String>, u64)> {
         let mut end = self.last.as_ref().map_or(0, |(sequence, _)| *sequence);
-        let (mut found, mut bytes) = (VecDeque::new(), 0);
+        let mut found = VecDeque::new();
+        let mut bytes = 0;
         self.read_backwards(|line| {
             let Some(event) = parse_event(line).filter(|event| event.sequence <= end) else {
                 return true;
@@ -201,7 +203,8 @@ impl AuditFiles {
 
     /// Returns the number of events and the problems. `checkpoints` are earlier values of [`Self::head`], of any node.
     pub(super) fn verify(&self, key: &ClusterKey, checkpoints: &[String]) -> io::Result<(u64, Vec<String>)> {
-        let (own, head) = (format!("{}:", self.node), self.head());
+        let own = format!("{}:", self.node);
+        let head = self.head();
         let checkpoints = checkpoints
             .iter()
             .chain([&head])
@@ -209,7 +212,9 @@ impl AuditFiles {
         let mut expected: BTreeSet<(u64, String)> = checkpoints
             .filter_map(|(sequence, mac)| Some((sequence.parse().ok()?, mac.to_owned())))
             .collect();
-        let (mut events, mut bytes, mut problems) = (0, 0, Vec::new());
+        let mut events = 0;
+        let mut bytes = 0;
+        let mut problems = Vec::new();
         // The sequence number of the line behind this one, and the MAC that it expects.
         let mut next: Option<(u64, String)> = None;
         self.read_backwards(|text| {
@@ -286,7 +291,8 @@ mod tests {
     #[test]
     fn the_chain_continues_over_rotations_and_crashes() {
         let folder = tempfile::tempdir().unwrap();
-        let (mut files, mut heads) = (AuditFiles::new(folder.path().into(), 1), Vec::new());
+        let mut files = AuditFiles::new(folder.path().into(), 1);
+        let mut heads = Vec::new();
         for _ in 0..20 {
             append(&mut files, 30);
             heads.push(files.head());

@@ -215,7 +215,8 @@ impl AuditLog {
     }
 
     fn take_events(&self, age: Duration) -> Vec<AuditEvent> {
-        let (queue, now) = (&mut *lock(&self.queue), self.clock.instant());
+        let queue = &mut *lock(&self.queue);
+        let now = self.clock.instant();
         let sums: Vec<_> = queue
             .sums
             .extract_if(.., |_, (first, _)| now.since(*first) >= age)

@@ -148,7 +148,8 @@ impl LoginCaches {
 
     /// A node of release 0.1.0 answers with an error.
     async fn copy_guesses(&self, cluster: &Cluster, node: u64, cursor: &mut GuessCursor) {
-        let (started, mut has_more) = (Instant::now(), true);
+        let started = Instant::now();
+        let mut has_more = true;
         while has_more && started.elapsed() < ROUND_TIMEOUT {
             let request = request::ReadGuesses { cursor: *cursor };
             let Some((_, Ok(page))) = cluster.send_to(Some(node), request, INTERVAL).await.pop() else {

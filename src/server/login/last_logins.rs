@@ -65,7 +65,8 @@ impl LastLogins {
         let copy = |(tag, (owner, login)): (&u64, &(_, RecordedLogin))| (*tag, Arc::clone(owner), login.clone());
         let mut all: Batch = self.lock().0.iter().map(copy).collect();
         all.sort_unstable_by(|(_, one, login), (_, other, next)| (one, &login.0).cmp(&(other, &next.0)));
-        let (mut batches, mut bytes) = (Vec::<Batch>::new(), 0);
+        let mut batches = Vec::<Batch>::new();
+        let mut bytes = 0;
         for (tag, owner, login) in all {
             let own_bytes = login.0.len() + 20;
             let owner_bytes = owner.chain().len() + owner.stored_id().len();

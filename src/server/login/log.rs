@@ -126,7 +126,8 @@ impl LoginLog {
     }
 
     pub(super) fn record(&self, credentials: &Credentials, decision: &Decision, now: Instant) {
-        let (listener, authenticator) = (&*credentials.listener, &*decision.authenticator);
+        let listener = &*credentials.listener;
+        let authenticator = &*decision.authenticator;
         match decision.outcome {
             LoginOutcome::Allow(_) => {
                 tracing::debug!(listener, authenticator, "login allowed");
@@ -190,7 +191,8 @@ impl LoginLog {
             .then(|| portcullis_backends::claimed_name(&client.cert_pem))
             .flatten();
         let sent_name = in_certificate.as_ref().unwrap_or(&client.username);
-        let (username, client_id) = (short(&self.name(sent_name)), short(&self.name(&client.client_id)));
+        let username = short(&self.name(sent_name));
+        let client_id = short(&self.name(&client.client_id));
         let step = decision
             .steps
             .iter()
@@ -253,7 +255,8 @@ impl LoginLog {
         let asked = decision.steps.iter().filter(|step| step.verdict.was_asked());
         let steps: Vec<_> = asked
             .map(|step| {
-                let (verdict, reason) = (step.verdict.name(), step.reason.map_or("", Reason::name));
+                let verdict = step.verdict.name();
+                let reason = step.reason.map_or("", Reason::name);
                 format!("{}: {verdict} {reason} {:.1?}", step.authenticator, step.took)
             })
             .collect();
@@ -366,7 +369,8 @@ mod tests {
 
     #[test]
     fn a_denial_keeps_a_limited_number_of_steps_with_the_one_that_denied() {
-        let (log, clock) = (LoginLog::new(LoggedNames::Plain, 0, &[0; 32]), TestClock::at(5000));
+        let log = LoginLog::new(LoggedNames::Plain, 0, &[0; 32]);
+        let clock = TestClock::at(5000);
         let denied = decision(LoginOutcome::Deny(Reason::Locked), 100);
         log.add_activity(&Chain::default(), None, &Credentials::default(), &denied, &clock);
         let activity = log.activity(clock.now());
@@ -377,8 +381,10 @@ mod tests {
 
     #[test]
     fn the_logins_of_a_broker_are_kept_until_one_is_allowed() {
-        let (log, clock) = (LoginLog::new(LoggedNames::Plain, 0, &[0; 32]), TestClock::at(5000));
-        let (allow, deny) = (LoginOutcome::Allow(Box::default()), LoginOutcome::Deny(Reason::Locked));
+        let log = LoginLog::new(LoggedNames::Plain, 0, &[0; 32]);
+        let clock = TestClock::at(5000);
+        let allow = LoginOutcome::Allow(Box::default());
+        let deny = LoginOutcome::Deny(Reason::Locked);
         for (name, outcome, kept) in [
             ("ann", &deny, ("ann", true)),
             ("bob", &allow, ("bob", false)),
@@ -407,7 +413,8 @@ mod tests {
 
     #[test]
     fn denials_over_the_limit_are_omitted_and_counted_in_the_next_line() {
-        let (log, clock) = (LoginLog::new(LoggedNames::Plain, 2, &[0; 32]), TestClock::at(5000));
+        let log = LoginLog::new(LoggedNames::Plain, 2, &[0; 32]);
+        let clock = TestClock::at(5000);
         let admitted: Vec<_> = (0..5).map(|_| log.admit(clock.instant())).collect();
         assert_eq!(admitted, [Some(0), Some(0), None, None, None]);
         clock.advance(Duration::from_secs(1));

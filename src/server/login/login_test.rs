@@ -26,7 +26,8 @@ pub async fn test_login(
         Some(draft) => authenticators.chain_with_draft(draft, &test.listener, limit).await?,
         None => authenticators.chain(&test.listener),
     };
-    let (clock, settings) = (authenticators.clock(), store.settings());
+    let clock = authenticators.clock();
+    let settings = store.settings();
     let client = TestClient {
         chain: LimitedChain {
             chain: &chain,

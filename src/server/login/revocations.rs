@@ -146,7 +146,8 @@ impl LoginService {
 
     /// The names that the clients of a user can have sent.
     fn sent_names(&self, user: &UserKey) -> Vec<Option<BanSubject>> {
-        let (chain, owner) = (self.authenticators.chain(&user.chain), user.owner());
+        let chain = self.authenticators.chain(&user.chain);
+        let owner = user.owner();
         let link = chain.links.iter().find(|link| link.id == owner.authenticator_id());
         let source = link.and_then(|link| link.users).unwrap_or_default();
         let with_prefix = source

@@ -390,7 +390,8 @@ mod tests {
     #[test]
     fn an_undecided_login_has_a_span_with_its_time_and_reason() {
         let clock = TestClock::at(5000);
-        let (call, started) = (CallSpan::default(), (clock.since_epoch(), clock.instant()));
+        let call = CallSpan::default();
+        let started = (clock.since_epoch(), clock.instant());
         clock.advance(Duration::from_millis(7));
         let undecided = LoginError::Undecided {
             reason: Reason::Stale,

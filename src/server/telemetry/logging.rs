@@ -78,7 +78,8 @@ impl Drop for LogFlush {
 
 /// Starts logging, once in a process. Keep the returned value until the process ends.
 pub fn start(settings: &Settings) -> Result<LogFlush, SettingsError> {
-    let (is_json, filter) = (settings.is_json()?, settings.filter()?);
+    let is_json = settings.is_json()?;
+    let filter = settings.filter()?;
     let log = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(|| &QUEUE)

@@ -196,11 +196,9 @@ impl Sources {
     }
 
     fn add_cluster(&self, exposition: &mut Exposition) {
-        let (id, has_quorum, voters) = (
-            self.cluster.node_id(),
-            self.cluster.has_quorum(),
-            self.cluster.membership().voters,
-        );
+        let id = self.cluster.node_id();
+        let has_quorum = self.cluster.has_quorum();
+        let voters = self.cluster.membership().voters;
         exposition.add("portcullis_node_info", &[("node", &id.to_string())], 1);
         for (metric, value) in [
             ("portcullis_raft_quorum", has_quorum.into()),
@@ -298,7 +296,8 @@ fn add_authenticator(exposition: &mut Exposition, report: &AuthenticatorReport) 
         metrics,
         usage,
     } = report;
-    let (chain, id) = (("chain", key.chain.as_str()), ("authenticator", key.id.as_str()));
+    let chain = ("chain", key.chain.as_str());
+    let id = ("authenticator", key.id.as_str());
     for (result, count) in [
         ("success", metrics.success),
         ("failed", metrics.failed),

@@ -74,7 +74,8 @@ impl Traces {
             .build()
             .map_err(|e| SettingsError::new("traces", e))?;
         let traces = Self::with_exporter(exporter, settings, node);
-        let (collector, sample_ratio) = (&*settings.otlp_endpoint, settings.sample_ratio);
+        let collector = &*settings.otlp_endpoint;
+        let sample_ratio = settings.sample_ratio;
         tracing::info!(collector, sample_ratio, "tracing logins");
         if settings.sends_headers_in_plain_text() {
             tracing::warn!("the headers for the collector are not encrypted: use https:// in `otlp_endpoint`");

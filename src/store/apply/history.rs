@@ -53,7 +53,8 @@ fn record_change(tx: &mut Transaction<'_>, command: &Command, users: u64) -> Res
     let Some(summary) = command.summary() else {
         return Ok(());
     };
-    let (options, last) = (tx.options, tx.last_number(key::CHANGES));
+    let options = tx.options;
+    let last = tx.last_number(key::CHANGES);
     let key = |number| key::numbered(key::CHANGES, &[number]);
     let is_import = matches!(command, Command::ImportUsers(_) | Command::BootstrapUsers(_));
     if let Some(import) = import_of(&options.request_id).filter(|_| is_import) {
@@ -119,7 +120,8 @@ fn record_version(tx: &mut Transaction<'_>, object: VersionedObject) -> Result<(
 }
 
 fn drop_old_versions(tx: &mut Transaction<'_>) -> Result<(), StoreError> {
-    let (mut left, mut bytes) = (BTreeMap::new(), 0);
+    let mut left = BTreeMap::new();
+    let mut bytes = 0;
     for (key, version) in tx.list::<Version>(key::HISTORY)?.into_iter().rev() {
         let has_expired = version.content.is_none() && version.at.plus(KEPT_AFTER_DELETION) <= tx.at;
         let left = left

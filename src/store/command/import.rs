@@ -100,7 +100,8 @@ impl Definition for ImportUsers {
     /// The batches of an import share one record.
     fn is_other_change(&self, tx: &Transaction<'_>, first: &Reply) -> Option<bool> {
         let Reply::Imported(counts) = first else { return None };
-        let (owners, rows) = (RowOwners(&self.owner, &self.namespaces), &self.rows);
+        let owners = RowOwners(&self.owner, &self.namespaces);
+        let rows = &self.rows;
         let exists = |(row, (name, _)): (usize, &(String, NewUser))| tx.exists(&owners.key(row, name));
         Some(counts.total() != rows.len() as u64 || !rows.iter().enumerate().all(exists))
     }
@@ -134,7 +135,8 @@ fn import(
 ) -> ApplyResult {
     check_authenticator(tx, owners.0)?;
     owners.1.iter().try_for_each(|name| check_namespace(name))?;
-    let (mut counts, mut revoked) = (ImportCounts::default(), Vec::new());
+    let mut counts = ImportCounts::default();
+    let mut revoked = Vec::new();
     for (row, (user_id, user)) in rows.iter().enumerate() {
         check_name("user_id", user_id).map_err(|refusal| in_row(row, refusal.into()))?;
         let key = owners.key(row, user_id);
@@ -271,7 +273,8 @@ impl Definition for BootstrapUsers {
 
 /// Old passwords come last, so that each row keeps its position.
 fn passwords<'a>(owners: RowOwners<'_>, rows: &'a mut [(String, NewUser)]) -> Vec<SecretField<'a>> {
-    let (mut current, mut old) = (Vec::with_capacity(rows.len()), Vec::new());
+    let mut current = Vec::with_capacity(rows.len());
+    let mut old = Vec::new();
     for (row, (name, user)) in rows.iter_mut().enumerate() {
         old.extend(
             user.old_password

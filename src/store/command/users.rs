@@ -191,7 +191,8 @@ impl Definition for DeleteUsers {
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
         let Self { owner, user_ids } = self;
         check_authenticator(tx, owner)?;
-        let (mut deleted, mut missing) = (0, 0);
+        let mut deleted = 0;
+        let mut missing = 0;
         for user_id in user_ids {
             let key = key::user(owner.chain(), owner.stored_id(), user_id);
             if tx.exists(&key) {

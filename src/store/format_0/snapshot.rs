@@ -34,7 +34,8 @@ pub(super) fn read(path: &Path) -> Result<(OldHeader, Changes), StoreError> {
         return Err(damaged("it has no header"));
     };
     let (_cluster_id, header): (String, OldHeader) = decode_start(header)?;
-    let (mut converted, mut count) = (Changes::new(), 0);
+    let mut converted = Changes::new();
+    let mut count = 0;
     let trailer = loop {
         let frame = match take_frame(&mut rest)? {
             (RECORDS, frame) => zstd::bulk::decompress(frame, MAX_FRAME).map_err(|why| damaged(&why.to_string()))?,
@@ -43,7 +44,8 @@ pub(super) fn read(path: &Path) -> Result<(OldHeader, Changes), StoreError> {
         };
         let mut parts = frame.as_slice();
         while !parts.is_empty() {
-            let (key, value) = (take_part(&mut parts)?, take_part(&mut parts)?);
+            let key = take_part(&mut parts)?;
+            let value = take_part(&mut parts)?;
             converted.extend(records::convert(key, value)?.map(|value| (key.to_vec(), Some(value))));
             count += 1;
         }

@@ -65,7 +65,8 @@ impl JournalFile {
     pub(super) fn open_copy(dir: &Path) -> Result<Self, JournalError> {
         let lock = File::open(dir.join(LOCK_NAME)).ok();
         let lock = lock.map(|file| try_lock(file, dir)).transpose()?;
-        let (path, memory) = (dir.join(FILE_NAME), InMemoryBackend::new());
+        let path = dir.join(FILE_NAME);
+        let memory = InMemoryBackend::new();
         let copy = |bytes: Vec<u8>| {
             memory.set_len(bytes.len() as u64)?;
             StorageBackend::write(&memory, 0, &bytes)
@@ -104,10 +105,8 @@ impl JournalFile {
         let entries = transaction.open_table(ENTRIES).map_err(redb_error("read"))?;
         for entry in entries.iter().map_err(redb_error("read"))? {
             let (index, sealed) = entry.map_err(redb_error("read"))?;
-            let (index, expected) = (
-                index.value(),
-                view.last.map_or(view.first, |last| last.saturating_add(1)),
-            );
+            let index = index.value();
+            let expected = view.last.map_or(view.first, |last| last.saturating_add(1));
             if index != expected {
                 let why = format!("entry {expected} is missing, entry {index} follows");
                 return Err(JournalError::Damaged(why));
@@ -122,7 +121,8 @@ impl JournalFile {
     pub(super) fn read(&self, range: Range<u64>, max_bytes: usize) -> Result<Vec<(u64, Bytes)>, JournalError> {
         let transaction = self.database.begin_read().map_err(redb_error("read"))?;
         let table = transaction.open_table(ENTRIES).map_err(redb_error("read"))?;
-        let (mut entries, mut size) = (Vec::new(), 0);
+        let mut entries = Vec::new();
+        let mut size = 0;
         for (expected, entry) in range.clone().zip(table.range(range).map_err(redb_error("read"))?) {
             let (index, sealed) = entry.map_err(redb_error("read"))?;
             if index.value() != expected {

@@ -117,7 +117,8 @@ impl Journal {
             committing_since: Mutex::new(None),
         });
         let (jobs, queued) = sync_channel(MAX_QUEUED);
-        let (journal, commit_bytes) = (Arc::clone(&shared), settings.commit_bytes);
+        let journal = Arc::clone(&shared);
+        let commit_bytes = settings.commit_bytes;
         let writer = std::thread::Builder::new()
             .name("journal".to_owned())
             .spawn(move || writer::run(&journal, &queued, commit_bytes))

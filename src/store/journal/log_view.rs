@@ -115,7 +115,8 @@ impl LogView {
         if start < first_recent {
             return EntryLocation::File(start..end.min(first_recent));
         }
-        let (mut entries, mut size) = (Vec::new(), 0);
+        let mut entries = Vec::new();
+        let mut size = 0;
         for (index, entry) in self.recent.range(start..end) {
             size += entry.bytes.len();
             if size > max_bytes && !entries.is_empty() {

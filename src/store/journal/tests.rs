@@ -212,7 +212,8 @@ async fn a_damaged_journal_is_refused_or_intact_but_never_different() {
     let journal = open(dir.path());
     append(&journal, 0..40);
     journal.save_vote(Bytes::from_static(b"vote")).await.unwrap();
-    let (contents, entries) = (journal.contents().unwrap(), read_all(&journal));
+    let contents = journal.contents().unwrap();
+    let entries = read_all(&journal);
     journal.close();
     let sound = std::fs::read(dir.path().join("journal.redb")).unwrap();
 

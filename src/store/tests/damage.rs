@@ -73,10 +73,8 @@ fn a_database_of_another_release_is_refused_and_kept() {
 #[test]
 fn a_damaged_database_is_set_aside_and_only_if_the_rebuild_has_every_entry() {
     let (_dir, folder, file, hash) = closed();
-    let (tables, in_snapshot) = (
-        database_of(&folder),
-        Store::verify_snapshot(&file).unwrap().applied.index,
-    );
+    let tables = database_of(&folder);
+    let in_snapshot = Store::verify_snapshot(&file).unwrap().applied.index;
     fs::write(tables.join("conf"), "damaged").unwrap();
     let open_beside = |first_index| {
         let journal = JournalFacts {

@@ -93,7 +93,8 @@ fn a_user_is_only_kept_if_the_deletion_asks_for_it() {
 #[test]
 fn an_operator_with_many_deletions_loses_only_the_oldest_of_their_own() {
     let (_dir, store, _, deletion) = without_ann();
-    let (mut first, mut last) = (0, 0);
+    let mut first = 0;
+    let mut last = 0;
     for number in 0..9 {
         let name = format!("user-{number}");
         apply_at(&store, 0, create_user(&name));

@@ -8,9 +8,8 @@ fn only_applied_changes_are_recorded_and_an_import_is_one() {
     let (_dir, store) = new_store();
     apply(&store, create_authenticator(BUILT_IN));
     let before = store.changes().count();
-    let (first, rows) = (store.applied().index + 1, |name| {
-        import(OnConflict::Replace, &[(name, "x")])
-    });
+    let first = store.applied().index + 1;
+    let rows = |name| import(OnConflict::Replace, &[(name, "x")]);
     let entries = [
         (import_request_id("file", "1"), rows("bob")),
         ("once".to_owned(), create_user("ann")),
@@ -46,7 +45,8 @@ fn the_newest_changes_and_requests_survive_a_snapshot_and_a_restart() {
     };
     let state = |store: &Store| (store.applied(), store.changes().collect::<Vec<_>>());
     create_all(2..10_200);
-    let (at_snapshot, snapshot) = (state(&store), store.begin_snapshot().unwrap());
+    let at_snapshot = state(&store);
+    let snapshot = store.begin_snapshot().unwrap();
     create_all(10_200..10_400);
     let file = dir.path().join("snapshot");
     snapshot.write(&file, "cluster").unwrap();
@@ -110,7 +110,8 @@ fn changes_and_versions_are_bounded() {
     apply(&store, delete_authenticator("10"));
     let deleted_at = store.changes().next().unwrap().at.0;
     for (days, expected) in [(29, 50), (30, 0)] {
-        let (at, command) = (deleted_at + days * 86_400_000, create_authenticator(&days.to_string()));
+        let at = deleted_at + days * 86_400_000;
+        let command = create_authenticator(&days.to_string());
         store
             .apply(&[command_entry(
                 store.applied().index + 1,

@@ -7,7 +7,8 @@ use super::{credentials, open, user};
 
 #[tokio::test]
 async fn a_tied_user_needs_its_password_and_then_exactly_its_client_id() {
-    let (mismatch, wrong) = (Some(Reason::ClientIdMismatch), Some(Reason::BadUsernameOrPassword));
+    let mismatch = Some(Reason::ClientIdMismatch);
+    let wrong = Some(Reason::BadUsernameOrPassword);
     for (is_username, name, password, client_id, expected) in [
         (false, "tied", "pw", "pump", None),
         (false, "tied", "pw", "Pump", mismatch),

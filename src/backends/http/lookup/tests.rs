@@ -61,7 +61,8 @@ async fn start(decide: impl Fn(&Request) -> Reply + Send + Sync + 'static, more:
 }
 
 fn open(settings: &Value) -> (Arc<dyn Provider>, TempDir, Arc<TestClock>) {
-    let (clock, secrets) = (Arc::new(TestClock::at(1_700_000_000_000)), tempfile::tempdir().unwrap());
+    let clock = Arc::new(TestClock::at(1_700_000_000_000));
+    let secrets = tempfile::tempdir().unwrap();
     std::fs::write(secrets.path().join("header"), "Bearer n4med\n").unwrap();
     let settings = Box::new(read::<HttpBackendSettings>(settings).ok().unwrap());
     let provider = settings.open(&key(), &context(&clock, secrets.path())).unwrap();

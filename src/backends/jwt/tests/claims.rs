@@ -24,7 +24,8 @@ async fn check(rows: &[(Value, Value, &str)]) {
 #[tokio::test]
 async fn times_are_checked_with_the_leeway_and_the_clock_of_the_node() {
     let fixture = open_hmac(json!({}));
-    let (early, late) = (token(json!({"nbf": NOW + 30})), token(json!({"exp": NOW - 29})));
+    let early = token(json!({"nbf": NOW + 30}));
+    let late = token(json!({"exp": NOW - 29}));
     assert_eq!(fixture.says(&early).await, "allow");
     assert_eq!(fixture.says(&late).await, "allow");
     fixture.clock.advance(Duration::from_secs(1));

@@ -375,7 +375,8 @@ async fn a_token_with_one_changed_bit_is_refused() {
 
 #[tokio::test]
 async fn keys_that_a_token_brings_or_names_are_ignored() {
-    let (fixture, own) = (open_hmac(json!({})), b"the secret of a stranger");
+    let fixture = open_hmac(json!({}));
+    let own = b"the secret of a stranger";
     let jwk = json!({"kty": "oct", "k": encode(own)});
     let set = jwks_server::JwksResponse::Set(json!({"keys": [jwk]}).to_string(), "1");
     let stranger = jwks_server::JwksServer::start(set).await.unwrap();

@@ -257,7 +257,8 @@ fn numbers_of_a_key_may_have_padding_and_any_number_of_leading_zeros() {
     let keys = std::iter::repeat_with(|| EcdsaKeyPair::generate(&ECDSA_P521_SHA512_FIXED_SIGNING).unwrap());
     let mut points = keys.map(|key| key.public_key().as_ref().to_vec());
     let point = points.find(|point| point[1] == 0).unwrap();
-    let (short, long) = (&point[2..67], [&[0], &point[67..]].concat());
+    let short = &point[2..67];
+    let long = [&[0], &point[67..]].concat();
     let key = json!({"kty": "EC", "crv": "P-521", "x": encode(short), "y": encode(long), "alg": null, "d": null});
     assert!(is_usable(key));
 }
@@ -265,7 +266,8 @@ fn numbers_of_a_key_may_have_padding_and_any_number_of_leading_zeros() {
 #[tokio::test]
 async fn a_certificate_gives_its_key_and_its_authority_gives_none() {
     let authority = Authority::new("an authority").unwrap();
-    let (issuer, next) = (authority.client("issuer").unwrap(), authority.client("next").unwrap());
+    let issuer = authority.client("issuer").unwrap();
+    let next = authority.client("next").unwrap();
     let key = ::pem::parse(&issuer.key).unwrap();
     let key = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, key.contents()).unwrap();
     let message = format!("{}.{}", encode(r#"{"alg":"ES256"}"#), encode("{}"));

@@ -57,9 +57,11 @@ async fn tokens_of_two_other_libraries_are_accepted() {
         .map(|kid| tokens.pem(kid))
         .into();
     let public = json!({"algorithm": "public-key", "public_key": pems, "audience": "web"});
-    let (secret, public) = (open(&secret), open(&public));
+    let secret = open(&secret);
+    let public = open(&public);
     for entry in tokens.0["tokens"].as_array().unwrap() {
-        let (alg, token) = (entry["alg"].as_str().unwrap(), entry["token"].as_str().unwrap());
+        let alg = entry["alg"].as_str().unwrap();
+        let token = entry["token"].as_str().unwrap();
         let (ours, others) = if alg.starts_with("HS") {
             (&secret, &public)
         } else {

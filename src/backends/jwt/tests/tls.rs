@@ -76,10 +76,8 @@ async fn without_verification_any_certificate_is_accepted() {
 
 #[tokio::test]
 async fn a_node_sends_its_client_certificate() {
-    let (servers, clients) = (
-        Authority::new("an authority").unwrap(),
-        Authority::new("an authority").unwrap(),
-    );
+    let servers = Authority::new("an authority").unwrap();
+    let clients = Authority::new("an authority").unwrap();
     let tls = servers.acceptor("127.0.0.1", Some(&clients)).unwrap();
     let issuer = JwksServer::start_with_tls(set(), tls).await.unwrap();
     let showing = |CertifiedKey { certificate, key }| json!({"cacertfile": servers.certificate, "certfile": certificate, "keyfile": key});
@@ -100,10 +98,8 @@ async fn a_node_sends_its_client_certificate() {
 
 #[tokio::test]
 async fn certificates_keys_and_headers_can_be_read_from_files() {
-    let (servers, clients) = (
-        Authority::new("an authority").unwrap(),
-        Authority::new("an authority").unwrap(),
-    );
+    let servers = Authority::new("an authority").unwrap();
+    let clients = Authority::new("an authority").unwrap();
     let tls = servers.acceptor("127.0.0.1", Some(&clients)).unwrap();
     let issuer = JwksServer::start_with_tls(set(), tls).await.unwrap();
     let (dir, CertifiedKey { certificate, key }) = (tempfile::tempdir().unwrap(), clients.client("a node").unwrap());

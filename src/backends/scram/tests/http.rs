@@ -40,7 +40,8 @@ fn node(cluster: &Arc<InMemoryCluster>, server: &AuthServer) -> Arc<dyn Provider
 }
 
 async fn both(decide: impl Fn(&Request) -> Reply + Send + Sync + 'static) -> (AuthServer, [Arc<dyn Provider>; 2]) {
-    let (cluster, server) = (cluster().await, AuthServer::start(decide).await.unwrap());
+    let cluster = cluster().await;
+    let server = AuthServer::start(decide).await.unwrap();
     let nodes = [node(&cluster, &server), node(&cluster, &server)];
     (server, nodes)
 }
@@ -88,9 +89,12 @@ async fn an_incomplete_response_is_an_error() {
     ] {
         let mut keys = keys_of_user();
         keys[field] = value;
-        server.decide(move |request| match request.text().contains("ann") {
-            true => Reply::json(&keys),
-            false => Reply::json("{}"),
+        server.decide(move |request| {
+            if request.text().contains("ann") {
+                Reply::json(&keys)
+            } else {
+                Reply::json("{}")
+            }
         });
         let error = send(&node, METHOD, "n,,n=ann,r=nonce", b"").await.unwrap_err();
         assert_eq!(error.reason, Reason::BackendBadResponse, "{field}: {error}");

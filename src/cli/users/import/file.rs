@@ -56,7 +56,8 @@ impl SourceFile {
         if !self.can_be_read_again() {
             return Ok(None);
         }
-        let (mut buffer, mut estimate) = (Vec::with_capacity(BUFFER_BYTES), RowEstimate::default());
+        let mut buffer = Vec::with_capacity(BUFFER_BYTES);
+        let mut estimate = RowEstimate::default();
         while self.file.read_buf(&mut buffer).await.context("cannot read the file")? > 0 {
             estimate.add(&buffer);
             buffer.clear();

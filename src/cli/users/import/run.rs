@@ -313,7 +313,8 @@ impl FileImport {
     async fn run(&mut self, client: Client, global: &GlobalOptions, retry_for: Duration) -> anyhow::Result<()> {
         let mut connection = global.connection(TIMEOUT)?;
         let mut client = anyhow::Ok(client);
-        let (mut backoff, mut last_progress) = (MIN_BACKOFF, Instant::now());
+        let mut backoff = MIN_BACKOFF;
+        let mut last_progress = Instant::now();
         loop {
             let result = match client {
                 Ok(client) => self.attempt(&client).await,

@@ -223,13 +223,15 @@ impl Port {
     /// `ConnectInfo<SocketAddr>`, [`super::IsTls`] and [`super::ConnectionEnd`]. Fails at once if the TLS files are
     /// invalid. The future can run on its own runtime.
     pub fn serve(self, connections: Connections, shutdown: CancellationToken) -> Result<Serving, TlsError> {
-        let (limits, mut reloading) = (self.limits, None);
+        let limits = self.limits;
+        let mut reloading = None;
         let load = move |files: &TlsSettings| files.server(limits.has_http_1, limits.accepts_any_certificate);
         let tls: Option<CurrentTls> = match self.tls {
             PortTls::Peer(tls) => Some(Arc::new(move || tls.server())),
             PortTls::Files(files) => load(&files)?.map(|config| -> CurrentTls {
                 let current = Arc::new(ArcSwap::new(config));
-                let (port, state) = (self.name, (files, current.clone(), connections.clone()));
+                let port = self.name;
+                let state = (files, current.clone(), connections.clone());
                 reloading = Some(supervise(
                     "certificates",
                     state,
@@ -240,7 +242,9 @@ impl Port {
         };
         let server = ConnectionServer::new(self.limits, tls, self.routes, shutdown.clone());
         let mut over_limit = self.routes_over_limit.map(|routes| OverLimit::new(&server, routes));
-        let (name, limits, listener) = (self.name, self.limits.connections, self.listener);
+        let name = self.name;
+        let limits = self.limits.connections;
+        let listener = self.listener;
         Ok(Box::pin(async move {
             // Registers it with the runtime that runs this.
             let listener = TcpListener::from_std(listener.into_std()?)?;

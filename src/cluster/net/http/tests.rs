@@ -39,7 +39,8 @@ impl TestServer {
     /// A server with `/healthz` for monitoring, and changed limits.
     async fn with_limits(settings: HttpSettings, routes: Router, change: impl FnOnce(&mut PortLimits)) -> Self {
         let listener = listen("127.0.0.1:0").await.unwrap();
-        let (address, shutdown) = (listener.local_addr().unwrap(), CancellationToken::new());
+        let address = listener.local_addr().unwrap();
+        let shutdown = CancellationToken::new();
         let monitoring = Router::new().route("/healthz", get(async || "ok"));
         let mut port = Port::http(&settings, listener, monitoring.clone().merge(routes), monitoring);
         change(&mut port.limits);
@@ -84,7 +85,8 @@ async fn read_to_end(stream: &mut TcpStream) -> String {
 
 fn certificate(folder: &Path) -> (TlsSettings, reqwest::Certificate) {
     let CertifiedKey { cert, signing_key } = generate_simple_self_signed(vec!["127.0.0.1".into()]).unwrap();
-    let (cert_file, key_file) = (folder.join("cert.pem"), folder.join("key.pem"));
+    let cert_file = folder.join("cert.pem");
+    let key_file = folder.join("key.pem");
     std::fs::write(&cert_file, cert.pem()).unwrap();
     std::fs::write(&key_file, signing_key.serialize_pem()).unwrap();
     let tls = TlsSettings {
@@ -318,7 +320,8 @@ async fn a_response_to_head_has_no_body_in_http_2() {
 #[tokio::test]
 async fn a_burst_of_small_messages_waits_until_it_is_read() {
     const MESSAGES: usize = 20_000;
-    let (sent, reading) = (Arc::new(AtomicUsize::new(0)), Arc::new(Notify::new()));
+    let sent = Arc::new(AtomicUsize::new(0));
+    let reading = Arc::new(Notify::new());
     let read = {
         let reading = Arc::clone(&reading);
         async move |body: Body| {
@@ -369,7 +372,8 @@ async fn requests_in_progress_are_finished_at_shutdown() {
         "finished"
     };
     let server = TestServer::start(HttpSettings::default(), Router::new().route("/slow", get(slow))).await;
-    let (mut busy, mut idle) = (server.connect().await, server.connect().await);
+    let mut busy = server.connect().await;
+    let mut idle = server.connect().await;
     busy.write_all(b"GET /slow HTTP/1.1\r\nHost: localhost\r\n\r\n")
         .await
         .unwrap();

@@ -47,7 +47,9 @@ async fn backups_and_restarts_do_not_lift_the_size_limit_of_the_log() {
     cluster.start_node(1).await;
     cluster.initialize(&[1]).await;
     let log_bytes = |cluster: &TestCluster| {
-        let (node, mut next, mut sum) = (cluster.node(1), 0, 0);
+        let node = cluster.node(1);
+        let mut next = 0;
+        let mut sum = 0;
         while let Some((index, bytes)) = node.journal().read(next..u64::MAX, 0).unwrap().pop() {
             (next, sum) = (index + 1, sum + bytes.len());
         }

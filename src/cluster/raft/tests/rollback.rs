@@ -17,7 +17,8 @@ async fn a_node_restored_from_an_older_copy_does_not_vote_for_a_leader_without_a
     let cluster = TestCluster::start(&[1, 2, 3]).await;
     let leader = cluster.leader_id().await;
     let others: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
-    let (restored, behind) = (others[0], others[1]);
+    let restored = others[0];
+    let behind = others[1];
     cluster.stop_node(restored).await;
     cluster.back_up(restored);
     cluster.start_node(restored).await;

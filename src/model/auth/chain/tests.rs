@@ -348,7 +348,9 @@ async fn a_login_in_progress_keeps_its_chain_when_the_chains_change() {
         }),
     );
 
-    let (chain, credentials, clock) = (live.for_listener("").unwrap(), password(), TestClock::at(1000));
+    let chain = live.for_listener("").unwrap();
+    let credentials = password();
+    let clock = TestClock::at(1000);
     let mut in_progress = Box::pin(chain.decide(&credentials, NoAuthenticator::Deny, &clock, pending()));
     assert!(futures_util::poll!(&mut in_progress).is_pending());
     live.replace(2, chains(denies("a")));
@@ -429,7 +431,8 @@ async fn the_callers_deadline_ends_the_login_and_shows_the_slow_authenticator() 
 
 #[test]
 fn a_listener_with_its_own_chain_never_uses_the_global_one() {
-    let (global, own) = (Arc::new(Chain::default()), Arc::new(Chain::default()));
+    let global = Arc::new(Chain::default());
+    let own = Arc::new(Chain::default());
     let live = LiveChains::default();
     assert!(live.for_listener("tcp:default").is_none());
     let both = [("global", &global), ("tcp:default", &own)];

@@ -75,7 +75,8 @@ fn a_client_cannot_extend_or_escape_a_rule_by_its_name() {
         ("$SYS", "$SYS/x"),
         ("", "/x"),
     ] {
-        let (access, names) = (Access::new(Publish, topic), ClientNames { client_id, ..ANN });
+        let access = Access::new(Publish, topic);
+        let names = ClientNames { client_id, ..ANN };
         for filter in ["${clientid}/#", "%c/#"] {
             let matches = |permission| rule(&format!("{permission} all {filter}")).matches(&access, names.into());
             assert!(!matches("allow") && matches("deny"), "{filter} {client_id}");

@@ -159,7 +159,8 @@ impl Admin {
 
     /// What is allowed but unwise about an authenticator. The default timeout gets no warning, because the operator has not chosen it.
     pub(crate) fn settings_warnings(&self, settings: &ParsedSettings, record: &AuthenticatorRecord) -> Vec<String> {
-        let (mut warnings, timeout) = (settings.warnings(record), record.timeout);
+        let mut warnings = settings.warnings(record);
+        let timeout = record.timeout;
         let is_cut = |limit: &Duration| timeout > *limit && timeout != DEFAULT_TIMEOUT;
         warnings.extend(self.adapter_timeout.filter(is_cut).map(|limit| {
             format!(
@@ -244,7 +245,8 @@ pub(crate) fn check_draft(
     violations.extend(portcullis_backends::check_precondition(&precondition).err());
     let timeout = draft.timeout.unwrap_or(DEFAULT_TIMEOUT);
     check_timeout(timeout, &mut violations);
-    let (kind, settings) = ((&*mechanism, &*backend), Value::Object(draft.settings));
+    let kind = (&*mechanism, &*backend);
+    let settings = Value::Object(draft.settings);
     let before = stored(&key).as_ref().map(ParsedSettings::stored);
     let (settings, _) = check_settings(kind, settings, before.as_ref(), &mut violations);
     AdminError::unless_empty(violations)?;
@@ -370,7 +372,8 @@ mod tests {
     #[test]
     fn a_field_that_emqx_has_among_the_settings_is_taken_out_of_them() {
         let emqx = json!({"id": "a", "enable": "yes", "user_id_type": "clientid"});
-        let (mut settings, mut violations) = (emqx.as_object().cloned().unwrap(), Vec::new());
+        let mut settings = emqx.as_object().cloned().unwrap();
+        let mut violations = Vec::new();
         let mut merge = |name, value: Option<&str>| {
             merge_setting(&mut settings.clone(), name, value.map(str::to_owned), &mut violations)
         };

@@ -141,7 +141,8 @@ pub(crate) fn check_settings(
         }
     };
     if settings.text().len() > MAX_SETTINGS_BYTES {
-        let (size, limit) = (settings.text().len(), byte_size(MAX_SETTINGS_BYTES));
+        let size = settings.text().len();
+        let limit = byte_size(MAX_SETTINGS_BYTES);
         let why = format!("have {size} bytes, but the limit is {limit}: {USE_FILES}");
         violations.push(Violation::new("settings", why));
     }
@@ -245,7 +246,8 @@ fn visit_hidden(
     }
     match value {
         Value::Object(fields) => {
-            let (properties, additional) = (schema.get("properties"), schema.get("additionalProperties"));
+            let properties = schema.get("properties");
+            let additional = schema.get("additionalProperties");
             for (name, field) in fields {
                 // The headers of a request have no names in the schema, but can be secrets.
                 let named = properties.and_then(|properties| properties.get(name));

@@ -249,7 +249,8 @@ mod tests {
 
     #[test]
     fn nodes_that_differ_are_inconsistent_and_silent_nodes_do_not_count() {
-        let (up, down) = (ProviderStatus::Connected, ProviderStatus::Disconnected);
+        let up = ProviderStatus::Connected;
+        let down = ProviderStatus::Disconnected;
         let status = |second| AuthenticatorStatus::new(vec![node(1, true, up), second]).status;
         assert_eq!(status(node(2, true, down)), CommonStatus::Inconsistent);
         assert_eq!(status(node(2, false, down)), CommonStatus::Same(up));

@@ -51,7 +51,8 @@ impl Admin {
         call: &Call<op::UpdateAuthenticator>,
         patch: AuthenticatorPatch,
     ) -> Result<AuthenticatorView, AdminError> {
-        let (options, key) = (&call.options, &call.target);
+        let options = &call.options;
+        let key = &call.target;
         self.ensure_linearizable().await?;
         let before = self.authenticator_record(key)?;
         let stored = ParsedSettings::stored(&before);
@@ -121,7 +122,8 @@ impl Admin {
         id: &str,
         position: Position,
     ) -> Result<Vec<AuthenticatorView>, AdminError> {
-        let (options, key) = (&call.options, authenticator_key(&call.target.0, id)?);
+        let options = &call.options;
+        let key = authenticator_key(&call.target.0, id)?;
         self.write_order(options, command::MoveAuthenticator { key, position }.into())
             .await
     }
@@ -133,7 +135,8 @@ impl Admin {
         expected: Option<Vec<String>>,
         ids: Vec<String>,
     ) -> Result<Vec<AuthenticatorView>, AdminError> {
-        let (options, chain) = (&call.options, chain_or_global(&call.target.0));
+        let options = &call.options;
+        let chain = chain_or_global(&call.target.0);
         let command = command::ReorderAuthenticators { chain, ids, expected }.into();
         self.write_order(options, command).await
     }
@@ -158,7 +161,8 @@ impl Admin {
         &self,
         call: &Call<op::DeleteAuthenticator>,
     ) -> Result<DeleteAuthenticatorResponse, AdminError> {
-        let (options, key) = (&call.options, call.target.clone());
+        let options = &call.options;
+        let key = call.target.clone();
         let chain = key.chain.clone();
         let outcome = self.write(options, command::DeleteAuthenticator { key }).await?;
         let (existed, users_deleted) = match outcome.reply {
@@ -217,7 +221,8 @@ fn check_patch(
             violations.push(Violation::new(field, format!("cannot change; it is `{current}`")));
         }
     }
-    let (mut parsed, mut has_stored_secrets) = (None, false);
+    let mut parsed = None;
+    let mut has_stored_secrets = false;
     if let Some(mut settings) = patch.settings {
         for (name, current) in [
             ("mechanism", &before.mechanism),
@@ -226,7 +231,8 @@ fn check_patch(
         ] {
             merge_setting(&mut settings, name, Some(current.clone()), &mut violations);
         }
-        let (precondition, enabled) = (change.precondition.take(), change.enabled);
+        let precondition = change.precondition.take();
+        let enabled = change.enabled;
         change.precondition = merge_setting(&mut settings, "precondition", precondition, &mut violations);
         change.enabled = merge_setting(&mut settings, "enable", enabled, &mut violations);
         let (settings, has_stored) =

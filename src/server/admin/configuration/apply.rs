@@ -143,7 +143,8 @@ impl Admin {
                 format!("can have at most {MAX_AUTHENTICATORS} chains, and as many authenticators"),
             ));
         }
-        let (before, old_settings) = (self.store.authenticators(), self.store.settings());
+        let before = self.store.authenticators();
+        let old_settings = self.store.settings();
         let mut warnings = Vec::new();
         if self.has_foreign_revision(&state) {
             warnings.push(format!(

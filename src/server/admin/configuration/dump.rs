@@ -28,7 +28,8 @@ impl Admin {
     pub async fn dump(&self, _: &Call<op::DumpConfiguration>) -> Result<DumpedState, AdminError> {
         self.ensure_linearizable().await?;
         // What changes while the dump is read counts as later.
-        let (seen, records) = (self.store.applied().index, self.store.authenticators());
+        let seen = self.store.applied().index;
+        let records = self.store.authenticators();
         let dump = |name: String| DumpedChain {
             authenticators: records
                 .iter()

@@ -21,7 +21,8 @@ impl Plan<'_> {
         let Some(mut patch) = declared.or_else(|| prunes.then(Default::default)) else {
             return;
         };
-        let (old, path) = (self.admin.store.chain_rules(chain), format!("{path}.rules"));
+        let old = self.admin.store.chain_rules(chain);
+        let path = format!("{path}.rules");
         if prunes {
             patch.denies_forgotten.get_or_insert_default();
             patch.client_id_prefix.get_or_insert_default();

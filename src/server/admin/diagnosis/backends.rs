@@ -78,7 +78,8 @@ impl<'a> BackendCheck<'a> {
                 let found = format!("connecting {error}").trim_end().to_owned();
                 Some(Finding::new(Severity::Warning, "backend", &about, found, &*connecting))
             } else if self.failing_logins.contains(&node.node) {
-                let (found, nodes) = (format!("failing: {error}"), node_list(&self.failing_logins));
+                let found = format!("failing: {error}");
+                let nodes = node_list(&self.failing_logins);
                 let advice = format!("Logins with {name} are failing on {nodes}. Check its settings and its backend.");
                 Some(Finding::new(Severity::Failure, "backend", &about, found, advice))
             } else if !error.is_empty() {

@@ -17,7 +17,8 @@ const SAMPLED_USERS: usize = 32;
 impl Admin {
     pub(super) fn check_client_ids(&self) -> Vec<Finding> {
         let finding = |record: &AuthenticatorRecord| {
-            let (key, rule) = (&record.key, self.open_rule(record)?);
+            let key = &record.key;
+            let rule = self.open_rule(record)?;
             let about = format!("{} in {}", key.id, key.chain);
             let found = format!("`{rule}` trusts the client ID, which clients can choose");
             let advice = "Tie users to their client IDs; see “Client IDs” in docs/permissions.md.";

@@ -77,7 +77,8 @@ pub struct DenialFilter {
 
 impl DenialFilter {
     fn matcher(&self) -> impl Fn(&ClusterDenial) -> bool {
-        let (client, authenticator) = (self.client.trim().to_lowercase(), self.authenticator.trim());
+        let client = self.client.trim().to_lowercase();
+        let authenticator = self.authenticator.trim();
         let named = kinds().iter().filter(|kind| {
             [kind.title, kind.backend]
                 .iter()
@@ -181,7 +182,8 @@ impl RecentDenials {
     /// A token holds the time and id of the last denial, so that new denials do not shift later pages.
     fn page(&self, filter: &DenialFilter, size: i32, token: &str) -> Result<ListPage<ClusterDenial>, AdminError> {
         let mut violations = Vec::new();
-        let (size, before) = (page_size(size, &mut violations), name_before(token, &mut violations));
+        let size = page_size(size, &mut violations);
+        let before = name_before(token, &mut violations);
         let after = before
             .split_once(' ')
             .and_then(|(at, id)| Some((Reverse(Timestamp(at.parse().ok()?)), id)));
@@ -189,7 +191,8 @@ impl RecentDenials {
             violations.push(Violation::new("page_token", "belongs to another list"));
         }
         AdminError::unless_empty(violations)?;
-        let (matches, denials) = (filter.matcher(), self.newest_first().into_iter());
+        let matches = filter.matcher();
+        let denials = self.newest_first().into_iter();
         let mut found = denials.filter(|denial| after < Some(denial.position()) && matches(denial));
         let items: Vec<_> = found.by_ref().take(size).cloned().collect();
         let last = found.next().and(items.last());
@@ -315,7 +318,8 @@ mod tests {
 
     #[test]
     fn new_denials_do_not_shift_the_next_page_and_old_ones_are_dropped() {
-        let (mut recent, all) = (RecentDenials::new(Timestamp(0)), DenialFilter::default());
+        let mut recent = RecentDenials::new(Timestamp(0));
+        let all = DenialFilter::default();
         (1..=1002).for_each(|at| recent.add(1, denial(&at.to_string(), "db", at, 1)));
         recent.drop_old(Timestamp(2000));
         assert_eq!((recent.by_id.len(), recent.known_since), (MAX_DENIALS, Timestamp(2)));

@@ -17,7 +17,9 @@ pub const KEY_WARNING: Duration = Duration::from_secs(30 * 24 * 3600);
 impl Admin {
     /// Runs all health checks. They read memory only, so they work without a quorum.
     pub(crate) fn diagnose(&self) -> Vec<Finding> {
-        let (list, health, settings) = (self.list_nodes(), self.cluster_health(), self.store.settings());
+        let list = self.list_nodes();
+        let health = self.cluster_health();
+        let settings = self.store.settings();
         let mut findings = check_cluster(health.quorum, &list.nodes);
         findings.extend(check_members(&self.cluster.membership().voter_groups, &list.nodes));
         for node in &list.nodes {

@@ -397,7 +397,8 @@ mod tests {
 
     #[test]
     fn during_a_change_of_the_voters_the_weaker_group_counts() {
-        let (groups, mut nodes) = ([[1, 2].into(), [1, 2, 4].into()], [1, 2, 4].map(node));
+        let groups = [[1, 2].into(), [1, 2, 4].into()];
+        let mut nodes = [1, 2, 4].map(node);
         let quorum = |nodes: &[NodeStatus]| check_quorum(Quorum::count(&groups, nodes, None));
         assert!(quorum(&nodes).found.ends_with("none may be lost"));
         assert_eq!(

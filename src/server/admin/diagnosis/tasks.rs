@@ -13,7 +13,8 @@ pub(super) fn check_tasks(report: &NodeReport, about: &str) -> Vec<Finding> {
     let tasks = report.failed_tasks.iter();
     let recent = tasks.filter(|task| Duration::from_millis(task.age_ms) < REPORTED_FOR);
     let findings = recent.map(|task| {
-        let (name, seconds) = (&task.name, task.age_ms / 1000);
+        let name = &task.name;
+        let seconds = task.age_ms / 1000;
         let found = format!(
             "the task `{name}` failed {seconds} s ago ({} in all): {}",
             task.failures, task.error

@@ -93,10 +93,8 @@ impl Admin {
     /// On the founder of a cluster: creates the first admin as soon as there is a leader.
     pub async fn found_cluster(self) {
         self.cluster.caught_up().await;
-        let (file, mut ticks) = (
-            self.first_admin.data_dir.join(FIRST_ADMIN_KEY_FILE),
-            tokio::time::interval(RETRY_INTERVAL),
-        );
+        let file = self.first_admin.data_dir.join(FIRST_ADMIN_KEY_FILE);
+        let mut ticks = tokio::time::interval(RETRY_INTERVAL);
         while self.cluster.is_founder() && !self.store.has_operators() {
             let created = async {
                 let key = self

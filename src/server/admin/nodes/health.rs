@@ -83,7 +83,8 @@ impl ClusterHealth {
 impl Admin {
     /// The health of the cluster, from memory.
     pub(crate) fn cluster_health(&self) -> ClusterHealth {
-        let (node, nodes) = (self.cluster.node_id(), self.cluster.nodes());
+        let node = self.cluster.node_id();
+        let nodes = self.cluster.nodes();
         let own = nodes.iter().find(|one| one.id == node);
         let report = own.and_then(|own| own.report.as_ref());
         ClusterHealth {

@@ -109,7 +109,8 @@ pub fn read_exempt_networks<'a>(texts: impl Iterator<Item = &'a str>) -> Result<
 }
 
 pub(crate) fn check(change: &SettingsChange, mut violations: Vec<Violation>) -> Result<(), AdminError> {
-    let (idle, lifetime) = (change.session_idle, change.session_lifetime);
+    let idle = change.session_idle;
+    let lifetime = change.session_lifetime;
     for (field, value, range, range_text) in [
         ("max_staleness", change.max_staleness, STALENESS, "100 ms and 7 days"),
         ("session_idle", idle, SESSION_IDLE, "1 minute and 24 hours"),

@@ -46,7 +46,8 @@ mod tests {
 
     #[test]
     fn the_sixth_call_in_a_minute_waits_until_the_first_expires() {
-        let (limit, clock) = (RateLimit::new(5), TestClock::at(5000));
+        let limit = RateLimit::new(5);
+        let clock = TestClock::at(5000);
         let wait = |operator| limit.begin(operator, clock.instant()).err();
         for _ in 0..5 {
             assert_eq!(wait("ann"), None);

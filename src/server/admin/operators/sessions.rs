@@ -86,7 +86,8 @@ impl Admin {
 
     /// The open sessions of an account, the newest first.
     pub(crate) fn sessions_of(&self, account: &str) -> Vec<Arc<SessionRecord>> {
-        let (settings, now) = (self.store.settings(), self.clock.now());
+        let settings = self.store.settings();
+        let now = self.clock.now();
         let mut sessions = self.store.sessions_of(account);
         sessions.retain(|session| session.is_open(&settings, now));
         sessions
@@ -140,7 +141,8 @@ impl Admin {
     /// Ends a session of the account that this cookie is signed in to.
     pub async fn end_session(&self, cookie: &str, session_id: &str) -> Result<(), AdminError> {
         let own = self.find_session(cookie).ok_or_else(session_ended)?;
-        let (account, options) = (own.account.as_str(), &WriteOptions::by(&own.account));
+        let account = own.account.as_str();
+        let options = &WriteOptions::by(&own.account);
         let mut sessions = self.sessions_of(account).into_iter();
         let session = sessions.find(|session| session.id() == session_id);
         let session = session.ok_or_else(|| AdminError::not_found("session", session_id))?;

@@ -13,7 +13,8 @@ use crate::admin::{
 };
 
 fn key(chain: &str, id: &str) -> AuthenticatorKey {
-    let (chain, id) = (chain.into(), id.into());
+    let chain = chain.into();
+    let id = id.into();
     AuthenticatorKey { chain, id }
 }
 
@@ -202,12 +203,15 @@ macro_rules! table {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_operation_allows_exactly_these_roles_and_scopes() {
     let (node, _) = TestNode::start().await;
-    let (admin, callers) = (&node.admin, callers(&node).await);
+    let admin = &node.admin;
+    let callers = callers(&node).await;
     let disable = || UserPatch {
         disabled: Some(true),
         ..UserPatch::default()
     };
-    let (csv, plain, part) = (ImportFormat::Csv, PasswordType::Plain, ChainPart::Authenticator);
+    let csv = ImportFormat::Csv;
+    let plain = PasswordType::Plain;
+    let part = ChainPart::Authenticator;
     let import = async |call: &Call<op::ImportUsers>| {
         let options = ImportOptions {
             algorithm: "unknown".into(),
@@ -312,7 +316,9 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_arguments_of_a_call_cannot_widen_it() {
     let (node, _) = TestNode::with_ann().await;
-    let (admin, own, other) = (&node.admin, key("shop", "own"), key("global", "other"));
+    let admin = &node.admin;
+    let own = key("shop", "own");
+    let other = key("global", "other");
     admin
         .create_authenticator(&Call::system(other.clone()), database())
         .await

@@ -112,7 +112,8 @@ async fn guesses_at_an_account_lock_out_all_browsers_but_those_that_have_signed_
                 Err(SignInError::Wrong)
             );
         }
-        let (hashes, retry_after) = (node.hasher.stats().done, Duration::from_secs(1));
+        let hashes = node.hasher.stats().done;
+        let retry_after = Duration::from_secs(1);
         assert_eq!(
             from_new_browser(name, PASSWORD).await,
             Err(SignInError::TooMany { retry_after })
@@ -181,7 +182,8 @@ async fn changing_the_own_password_needs_the_old_one_and_ends_other_sessions() {
     let (node, cookie) = TestNode::with_ann().await;
     let other = node.sign_in("ann", PASSWORD).await.unwrap();
     let change = async |old: &str, new: &str| {
-        let (old, new) = (secret(old), secret(new));
+        let old = secret(old);
+        let new = secret(new);
         node.admin.change_own_password(cookie.reveal(), old, new).await
     };
     assert_eq!(change(OTHER_PASSWORD, OTHER_PASSWORD).await, Err(SignInError::Wrong));

@@ -68,7 +68,8 @@ impl Bootstrapper {
             let Some(bootstrap) = bootstrap_of(&record) else {
                 continue;
             };
-            let (owner, revision) = (&record.key, record.revision);
+            let owner = &record.key;
+            let revision = record.revision;
             if self.invalid.get(owner) == Some(&revision) || self.is_imported(owner, &bootstrap) {
                 continue;
             }
@@ -77,7 +78,9 @@ impl Bootstrapper {
                 is_done = false;
                 continue;
             }
-            let (chain, authenticator, file) = (&owner.chain, &owner.id, &bootstrap.file);
+            let chain = &owner.chain;
+            let authenticator = &owner.id;
+            let file = &bootstrap.file;
             match self.import(owner, revision, &bootstrap).await {
                 Ok(is_opened) => is_done &= is_opened,
                 Err(error @ (AdminError::Unavailable { .. } | AdminError::Deadline(_))) => {
@@ -98,7 +101,8 @@ impl Bootstrapper {
     }
 
     async fn open(&self, bootstrap: &Bootstrap) -> io::Result<File> {
-        let (folder, name) = (self.folder.clone(), bootstrap.file.clone());
+        let folder = self.folder.clone();
+        let name = bootstrap.file.clone();
         spawn_blocking(move || open_in_folder(&folder, &name)).await?
     }
 
@@ -115,7 +119,9 @@ impl Bootstrapper {
         {
             return Ok(true);
         }
-        let (chain, authenticator, file) = (&owner.chain, &owner.id, &bootstrap.file);
+        let chain = &owner.chain;
+        let authenticator = &owner.id;
+        let file = &bootstrap.file;
         let opened = match self.open(bootstrap).await {
             Ok(opened) => opened,
             Err(error) if error.kind() == ErrorKind::NotFound && *file == Bootstrap::EMQX_DEFAULT => return Ok(true),
@@ -149,7 +155,8 @@ impl Bootstrapper {
         for warning in &result.warnings {
             tracing::warn!(file, warning, "warning about bootstrap file");
         }
-        let (created, failed) = (result.created, result.failed);
+        let created = result.created;
+        let failed = result.failed;
         let unchanged = result.total - created - failed;
         tracing::info!(
             chain,

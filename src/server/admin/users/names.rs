@@ -124,11 +124,13 @@ mod tests {
 
     #[test]
     fn a_new_name_has_1_to_512_bytes_and_no_control_characters() {
-        let (longest, of_two_bytes) = ("x".repeat(512), "é".repeat(256));
+        let longest = "x".repeat(512);
+        let of_two_bytes = "é".repeat(256);
         for name in ["a", " ", "ann, of \"quoted\" fame", "名前 🐚", &longest, &of_two_bytes] {
             assert_eq!(user_id_error(name), None, "{name:?}");
         }
-        let (too_long, one_byte_more) = ("x".repeat(513), format!("{of_two_bytes}x"));
+        let too_long = "x".repeat(513);
+        let one_byte_more = format!("{of_two_bytes}x");
         for name in ["", "a\0b", "a\nb", "\u{7f}", "\u{85}", &too_long, &one_byte_more] {
             assert!(user_id_error(name).is_some(), "{name:?}");
         }

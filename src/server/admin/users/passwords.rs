@@ -147,7 +147,8 @@ impl NewPassword {
             let why = "must be empty for a plain password: a new salt is generated";
             violations.push(Violation::new("password.salt", why));
         }
-        let (length, limit) = (password.expose().len(), algorithm.longest_password());
+        let length = password.expose().len();
+        let limit = algorithm.longest_password();
         if length == 0 {
             violations.push(Violation::new("password", "must not be empty"));
         } else if length > limit {

@@ -99,7 +99,8 @@ impl State {
             Ok(replaced) => drop(self.replaced.fetch_add(replaced.into(), Ordering::Relaxed)),
             Err(reason) => {
                 self.dropped.fetch_add(1, Ordering::Relaxed);
-                let (chain, authenticator) = (&user.chain, &user.authenticator);
+                let chain = &user.chain;
+                let authenticator = &user.authenticator;
                 tracing::debug!(chain, authenticator, reason, "password not rehashed");
             }
         }

@@ -42,7 +42,8 @@ impl Admin {
         self.require_finalised("rotation needs").await?;
         self.ensure_linearizable().await?;
         let generated = self.generate(&mut rotation.password).await?;
-        let (mut users, mut plain) = (Vec::new(), Vec::new());
+        let mut users = Vec::new();
+        let mut plain = Vec::new();
         for (owner, algorithm) in self
             .databases(&call.target, &rotation.also_in, &rotation.password)
             .await?
@@ -51,10 +52,8 @@ impl Admin {
             if algorithm == Algorithm::Certificate && rotation.password.certificate_sha256.trim().is_empty() {
                 return Err(AdminError::invalid("password.certificate_sha256", "is needed"));
             }
-            let (key, checked) = (
-                self.find_user_key(&owner, user_id).await?,
-                rotation.password.check(&algorithm).map_err(AdminError::Invalid)?,
-            );
+            let key = self.find_user_key(&owner, user_id).await?;
+            let checked = rotation.password.check(&algorithm).map_err(AdminError::Invalid)?;
             if self.store.user(&key.chain, &key.authenticator, &key.user_id).is_none() {
                 return Err(match users.is_empty() {
                     true => AdminError::not_found("user", &key.user_id),

@@ -108,7 +108,8 @@ impl Admin {
 
     /// Deletes a user. Returns the revision. The same operator can undo it for half an hour.
     pub async fn delete_user(&self, call: &Call<op::DeleteUsers>, user_id: &str) -> Result<u64, AdminError> {
-        let (options, owner) = (&call.options, &call.target);
+        let options = &call.options;
+        let owner = &call.target;
         let key = self.find_user_key(owner, user_id).await?;
         let command = command::DeleteUser { key, can_restore: true };
         Ok(self.write(options, command).await?.revision)

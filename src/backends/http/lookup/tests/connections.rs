@@ -18,12 +18,14 @@ use crate::testing::authority::Authority;
 async fn http2_server(authority: &Authority) -> (String, Arc<Notify>) {
     let mut config = (**authority.acceptor("127.0.0.1", None).unwrap().config()).clone();
     config.alpn_protocols = vec![b"h2".to_vec()];
-    let (tls, stall) = (TlsAcceptor::from(Arc::new(config)), Arc::new(Notify::new()));
+    let tls = TlsAcceptor::from(Arc::new(config));
+    let stall = Arc::new(Notify::new());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let result = (format!("https://{}", listener.local_addr().unwrap()), stall.clone());
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let (tls, stall) = (tls.clone(), stall.clone());
+            let tls = tls.clone();
+            let stall = stall.clone();
             tokio::spawn(async move {
                 let Ok(stream) = tls.accept(stream).await else { return };
                 let allow = service_fn(|_| async {
@@ -68,10 +70,8 @@ async fn a_request_whose_connection_closes_is_repeated_twice() {
 #[tokio::test]
 async fn logins_and_token_requests_go_through_the_proxy() {
     let proxy = AuthServer::start(|_| Reply::json(json!({"result": "allow", "access_token": "t"})));
-    let (proxy, issuer) = (
-        proxy.await.unwrap(),
-        AuthServer::start(|_| Reply::HangUp).await.unwrap(),
-    );
+    let proxy = proxy.await.unwrap();
+    let issuer = AuthServer::start(|_| Reply::HangUp).await.unwrap();
     let more = json!({
         "proxy": proxy.url(), "proxy_username": "me", "proxy_password": "p%40",
         "oauth2": {"enable": true, "token_endpoint": issuer.url(), "client_id": "c", "client_secret": "s"},
@@ -105,7 +105,8 @@ async fn tls_goes_through_a_tunnel_and_is_still_verified() {
     let ((sender, mut heads), target) = (mpsc::unbounded_channel(), server.clone());
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
-            let (sender, target) = (sender.clone(), target.clone());
+            let sender = sender.clone();
+            let target = target.clone();
             tokio::spawn(async move {
                 let mut head = Vec::new();
                 while !head.ends_with(b"\r\n\r\n") {
@@ -144,10 +145,8 @@ async fn a_proxy_that_refuses_a_tunnel_is_named() {
 
 #[test]
 fn proxies_that_cannot_be_used_are_refused() {
-    let (proxy, named) = (
-        "http://proxy.test:3128",
-        json!({"server_name_indication": "other.test"}),
-    );
+    let proxy = "http://proxy.test:3128";
+    let named = json!({"server_name_indication": "other.test"});
     let oauth2 = json!({
         "enable": true, "token_endpoint": "https://idp.test", "client_id": "c", "client_secret": "s", "ssl": named,
     });

@@ -110,9 +110,11 @@ async fn a_refused_token_is_replaced_within_the_login() {
 
 #[tokio::test]
 async fn a_refusal_of_the_client_differs_from_a_refusal_of_the_token() {
-    let (tokens, started) = (counting_issuer(json!(3600)).await, Instant::now());
+    let tokens = counting_issuer(json!(3600)).await;
+    let started = Instant::now();
     let test = start(accept_only("t1"), oauth2(&tokens, "s")).await;
-    let (unknown, failed) = ("ignore UNKNOWN_USER", "fail BACKEND_BAD_RESPONSE");
+    let unknown = "ignore UNKNOWN_USER";
+    let failed = "fail BACKEND_BAD_RESPONSE";
     for (status, expected) in [
         ("401 Unauthorized", unknown),
         ("401 Unauthorized\r\nWWW-Authenticate: Basic realm=\"bearer\"", unknown),

@@ -23,7 +23,8 @@ impl Clock for BreakingClock {
 #[tokio::test]
 async fn keys_are_fetched_again_after_a_panic() {
     let issuer = JwksServer::start(set(&["rsa"], "1")).await.unwrap();
-    let (dir, clock) = (tempfile::tempdir().unwrap(), Arc::new(TestClock::at(NOW * 1000)));
+    let dir = tempfile::tempdir().unwrap();
+    let clock = Arc::new(TestClock::at(NOW * 1000));
     let breaking = Arc::new(BreakingClock(clock.clone(), AtomicBool::new(false)));
     let mut context = context(&clock, dir.path());
     context.clock = breaking.clone();

@@ -151,7 +151,8 @@ fn candidates(schema: &Value) -> Vec<Value> {
 
 #[test]
 fn a_stored_secret_is_kept_only_if_no_setting_changes_that_can_decide_which_server_receives_it() {
-    let (mut refused, mut kept) = (BTreeSet::new(), BTreeSet::new());
+    let mut refused = BTreeSet::new();
+    let mut kept = BTreeSet::new();
     for (kind, settings) in with_secrets() {
         let (mechanism, backend) = kind;
         let stored = record(kind, &settings);

@@ -129,7 +129,8 @@ pub(super) fn read(document: &Document<'_>, sink: &mut EntrySink<'_>) -> Result<
     let receives_by_default = defaults.get("publishClientReceive") == Some(&Value::Bool(true));
     let index = RoleIndex::new(&roles, &groups, receives_by_default);
 
-    let (mut names, mut stricter) = (HashSet::<String>::new(), 0);
+    let mut names = HashSet::<String>::new();
+    let mut stricter = 0;
     let mut undefined: usize = groups.iter().map(|group| index.count_undefined(&group.roles)).sum();
     for (number, item) in (1..).zip(clients) {
         let (name, user) = match parse_ignoring_case::<MosquittoClient>(item) {

@@ -94,7 +94,9 @@ pub(super) fn read(document: &Document<'_>, sink: &mut EntrySink<'_>) -> Result<
         .filter_map(|ban| ban.get("who")?.get(kind)?.as_str())
         .collect();
 
-    let (mut imported, mut converted_rules, mut disabled_users) = (0, 0, 0);
+    let mut imported = 0;
+    let mut converted_rules = 0;
+    let mut disabled_users = 0;
     for (number, parsed) in (1..).zip(users) {
         let (name, user) = match parsed {
             Ok((own_kind, given)) if own_kind == kind => {

@@ -38,7 +38,8 @@ fn is_plausible(line: &str) -> bool {
 /// Name, hash, and further fields, which Apache and nginx ignore.
 fn split(line: &str) -> Option<(&str, &str, &str)> {
     let (name, rest) = line.split_once(':')?;
-    let (name, rest) = (name.trim(), rest.trim());
+    let name = name.trim();
+    let rest = rest.trim();
     Some(match rest.split_once(':') {
         // Werkzeug's hashes and SCRAM keys contain colons.
         Some((hash, more)) if !hash.starts_with("SCRAM-") && !["pbkdf2", "scrypt"].contains(&hash) => {
@@ -49,7 +50,9 @@ fn split(line: &str) -> Option<(&str, &str, &str)> {
 }
 
 pub(super) fn read(file: &mut dyn BufRead, sink: &mut EntrySink<'_>) -> Result<(), AdminError> {
-    let (mut bytes, mut number, mut commented) = (Vec::new(), 0, 0);
+    let mut bytes = Vec::new();
+    let mut number = 0;
+    let mut commented = 0;
     while read_line(file, &mut bytes).map_err(read_error)? {
         number += 1;
         let line = String::from_utf8_lossy(&bytes);
@@ -105,7 +108,8 @@ fn read_line(file: &mut dyn BufRead, line: &mut Vec<u8>) -> io::Result<bool> {
             .split(|byte| matches!(byte, b'\n' | b'\r'))
             .next()
             .unwrap_or_default();
-        let (length, end) = (text.len(), buffer.get(text.len()).copied());
+        let length = text.len();
+        let end = buffer.get(text.len()).copied();
         line.extend_from_slice(text);
         if line.len() > MAX_LINE_BYTES {
             let why = format!("a line is longer than the limit of {}", byte_size(MAX_LINE_BYTES));

@@ -47,7 +47,9 @@ pub(super) fn read(document: &Document<'_>, sink: &mut EntrySink<'_>) -> Result<
             permitted.insert(permission.user);
         }
     }
-    let (mut tagged, mut without_permission, mut guests) = (0, 0, 0);
+    let mut tagged = 0;
+    let mut without_permission = 0;
+    let mut guests = 0;
     for (number, item) in (1..).zip(users) {
         let (name, user) = match parse_user::<RabbitUser>(item, &["name"]) {
             Ok(given) => {

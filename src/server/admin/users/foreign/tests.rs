@@ -201,10 +201,8 @@ async fn rabbitmq_users_keep_their_passwords_and_are_no_superusers() {
         let algorithm = format!("rabbit_password_hashing_{algorithm}");
         json!({"name": name, "password_hash": hash, "hashing_algorithm": algorithm, "tags": []})
     };
-    let (sha256, md5) = (
-        "yKC67m0dhX7DTocBkOG76Zt/NC07murpUVbKz3rnvE64zYC2",
-        "QP+hK19KWKXJ/il5th5QRuVZDJc=",
-    );
+    let sha256 = "yKC67m0dhX7DTocBkOG76Zt/NC07murpUVbKz3rnvE64zYC2";
+    let md5 = "QP+hK19KWKXJ/il5th5QRuVZDJc=";
     let sha512 = "2BOfrvCJkQFJFjrmU34GQot2lIY1n7ehmDZPRO9F+jP7NALXN9bZiiAJ19Ldb+us9HaYJ+JQP8vTLsLrcSNl73gBbX0=";
     let permission = |user: &str| json!({"user": user, "vhost": "/", "configure": "", "write": ".*", "read": ".*"});
     let file = json!({
@@ -358,7 +356,9 @@ async fn mosquitto_clients_are_never_allowed_more_than_before() {
 
 #[test]
 fn a_mosquitto_client_receives_only_what_it_could_subscribe_to_and_receive() {
-    let (pattern, literal, receive) = ("subscribePattern", "subscribeLiteral", "publishClientReceive");
+    let pattern = "subscribePattern";
+    let literal = "subscribeLiteral";
+    let receive = "publishClientReceive";
     let urgent_denial = json!({"acltype": pattern, "topic": "a/x", "allow": false, "priority": 1});
     // ACLs, `publishClientReceive` by default, the received ones of four topics, and whether a note warns.
     for (acls, by_default, expected, is_stricter) in [

@@ -211,7 +211,8 @@ impl<'a> BatchReader<'a> {
             self.flush()?;
         }
         parsed?;
-        let (rows, skipped) = (self.rows, self.options.skip_rows);
+        let rows = self.rows;
+        let skipped = self.options.skip_rows;
         if rows < skipped {
             return Err(AdminError::invalid(
                 "skip_rows",
@@ -356,7 +357,8 @@ pub fn check_user_file(
     let (algorithms, (sender, mut batches)) = (Algorithms::new(options, algorithm)?, mpsc::channel(1));
     std::thread::scope(|threads| {
         let reader = threads.spawn(|| read_batches(Box::new(file), options, &algorithms, sender));
-        let (mut rows, mut bad_rows) = (0, Vec::new());
+        let mut rows = 0;
+        let mut bad_rows = Vec::new();
         while let Some(batch) = batches.blocking_recv() {
             rows += batch.rows;
             bad_rows.extend(batch.bad_rows.into_iter().take(MAX_CHECKED_BAD_ROWS - bad_rows.len()));

@@ -175,7 +175,8 @@ impl Layout {
         let is_username = |name: &String| name != CLIENT_ID && Column::of(name) == Some(Column::UserId);
         let has_username = simple.iter().any(is_username);
         let mut layout = Self::default();
-        let (mut known, mut unknown) = (Vec::<(Column, &str)>::new(), Vec::new());
+        let mut known = Vec::<(Column, &str)>::new();
+        let mut unknown = Vec::new();
         for (name, simple) in names.iter().zip(&simple) {
             let is_other_name = !has_name && OTHER_NAMES.contains(&simple.as_str());
             let column = if has_username && simple == CLIENT_ID {
@@ -266,7 +267,8 @@ impl Layout {
 }
 
 fn conflict(column: Column, first: &str, second: &str) -> String {
-    let (first, second) = (shown(first), shown(second));
+    let first = shown(first);
+    let second = shown(second);
     if first == second {
         return format!("{first} is there twice");
     }

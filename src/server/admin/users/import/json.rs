@@ -122,7 +122,8 @@ impl ObjectReader {
 /// Reads each line by itself, so that a damaged one costs one row. Blocking.
 pub(super) fn read_json_lines(file: &mut dyn BufRead, sink: &mut dyn RowSink) -> Result<(), AdminError> {
     sink.set_format("JSON lines".into());
-    let (mut reader, mut objects) = (LineReader::new(file), ObjectReader::default());
+    let mut reader = LineReader::new(file);
+    let mut objects = ObjectReader::default();
     for line in 1.. {
         let Some(text) = reader.begin_row()? else { break };
         let text = text.trim_start_matches('\u{feff}').trim_end();
@@ -145,7 +146,8 @@ pub(super) fn read_json_lines(file: &mut dyn BufRead, sink: &mut dyn RowSink) ->
 /// Reads a file whose objects can span lines. Blocking.
 pub(super) fn read_json(file: &mut dyn BufRead, shape: JsonShape, sink: &mut dyn RowSink) -> Result<(), AdminError> {
     sink.set_format("JSON".into());
-    let (mut splitter, mut objects) = (Splitter::new(shape), ObjectReader::default());
+    let mut splitter = Splitter::new(shape);
+    let mut objects = ObjectReader::default();
     loop {
         let chunk = file.fill_buf().map_err(read_error)?;
         if chunk.is_empty() {

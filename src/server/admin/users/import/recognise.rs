@@ -34,7 +34,8 @@ enum TextFormat {
 
 /// Reads a whole file. `hint` decides only where the content does not. Blocking.
 pub(super) fn read_file(file: ImportFile, hint: ImportFormat, sink: &mut dyn RowSink) -> Result<(), AdminError> {
-    let (mut file, mut signature) = (LimitedFile::new(file), Vec::new());
+    let mut file = LimitedFile::new(file);
+    let mut signature = Vec::new();
     let read = file.by_ref().take(SIGNATURE_BYTES).read_to_end(&mut signature);
     read.map_err(read_error)?;
     if is_workbook(&signature) {

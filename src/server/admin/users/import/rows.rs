@@ -246,10 +246,8 @@ impl RowChecker {
                 take(column, text(value.take()), faults)
             }
         };
-        let (namespace, old_hash) = (
-            optional("namespace", &mut row.namespace).map(|name| name.trim().to_owned()),
-            optional("old_hash", &mut row.old_hash),
-        );
+        let namespace = optional("namespace", &mut row.namespace).map(|name| name.trim().to_owned());
+        let old_hash = optional("old_hash", &mut row.old_hash);
         let namespace = namespace.filter(|name| *name != self.namespace).unwrap_or_default();
         if !namespace.is_empty() {
             let why = namespace_error(&namespace)
@@ -403,7 +401,8 @@ impl RowChecker {
 
     /// Checks a password. The outer error ends the import.
     fn check_password(&mut self, given: &RowPassword) -> Result<Result<CheckedPassword, Vec<Violation>>, AdminError> {
-        let (password, column) = (&given.password, given.column);
+        let password = &given.password;
+        let column = given.column;
         if password.is_missing() && self.algorithms.of_hashes != Algorithm::Certificate {
             return Ok(Err(vec![Violation::new(column, "is missing")]));
         }
@@ -422,7 +421,8 @@ impl RowChecker {
             && *algorithm != Algorithm::Certificate
             && !names_algorithm(&String::from_utf8_lossy(hash.expose()))
         {
-            let (length, has_salt) = (hash.expose().len(), !password.salt.is_empty());
+            let length = hash.expose().len();
+            let has_salt = !password.salt.is_empty();
             self.bare_hash = Some(BareHash { length, has_salt });
             if checked.is_err() && self.expects_other_hashes {
                 return Err(AdminError::algorithm_needed());

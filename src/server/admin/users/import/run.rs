@@ -190,7 +190,8 @@ struct ImportTask {
 impl ImportTask {
     async fn run(&self, file: ImportFile, mut report: Report) {
         let (sender, batches) = mpsc::channel(BATCHES_AHEAD);
-        let (options, algorithms) = (self.options.clone(), self.algorithms.clone());
+        let options = self.options.clone();
+        let algorithms = self.algorithms.clone();
         let reading = spawn_blocking(move || read_batches(file, &options, &algorithms, sender));
         let result = match self.write_all(batches, &mut report).await {
             // A file that was not read to its end is not a shorter file.

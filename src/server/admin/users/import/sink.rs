@@ -115,7 +115,8 @@ impl Warnings {
     /// Warns about a row.
     pub(super) fn add(&mut self, line: u64, text: &'static str) {
         let Some(warning) = self.of_rows.iter_mut().find(|warning| warning.text == text) else {
-            let (first_lines, rows) = (vec![line], 1);
+            let first_lines = vec![line];
+            let rows = 1;
             self.of_rows.push(RowWarning {
                 text,
                 first_lines,

@@ -313,7 +313,8 @@ impl Table {
         cells.resize_with(cells.len().max(columns.len()), Cell::default);
         let padded_cells = cells.iter().filter(|cell| cell.is_padded()).count();
         let is_padded = self.separator.is_some() && (self.is_padded || padded_cells > 1);
-        let (mut row, mut faults) = (FileRow::default(), Vec::new());
+        let mut row = FileRow::default();
+        let mut faults = Vec::new();
         for (at, mut cell) in cells.into_iter().enumerate() {
             let Some(column) = columns.get(at).copied().flatten() else {
                 if !cell.is_blank() && self.names.get(at).is_none_or(String::is_empty) {

@@ -365,7 +365,8 @@ fn scram_users_are_imported_by_their_keys() {
     assert_eq!(read(NDJSON, HASH, object).bad[0].column, "iterations");
     let wrong = "user_id,salt,iterations,stored_key,server_key\nuser,,4096,hunter2,\n";
     let rows = read_for("scram", CSV, HASH, wrong).unwrap();
-    let (column, reason) = (&rows.bad[0].column, &rows.bad[0].reason);
+    let column = &rows.bad[0].column;
+    let reason = &rows.bad[0].reason;
     assert_eq!(column, "salt");
     assert!(
         reason.contains("`stored_key` must be base64") && reason.contains("`server_key` is missing"),

@@ -40,7 +40,8 @@ impl UploadTask {
         file: ImportFile,
     ) -> Result<ImportMessages, AdminError> {
         self.options.has_preview = true;
-        let (author, options) = (self.author.clone(), self.options.clone());
+        let author = self.author.clone();
+        let options = self.options.clone();
         let messages = self.admin.import_as(permit, author, options, file).await?;
         (self.report.id, self.report.dry_run) = (id, self.options.dry_run);
         self.report.choices = Some(self.options.choices());
@@ -65,8 +66,10 @@ impl UploadTask {
         mut messages: ImportMessages,
         file: JobFile,
     ) -> Option<(KeptFile, mpsc::Receiver<RepeatRequest>)> {
-        let (jobs, id) = (&self.admin.imports, &self.report.id);
-        let (mut has_stored, mut has_bare_hashes) = (false, false);
+        let jobs = &self.admin.imports;
+        let id = &self.report.id;
+        let mut has_stored = false;
+        let mut has_bare_hashes = false;
         let last = loop {
             let crashed = || Err(AdminError::Internal("the import has ended unexpectedly".into()));
             let progress = match messages.recv().await.unwrap_or_else(crashed) {

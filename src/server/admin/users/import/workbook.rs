@@ -147,10 +147,13 @@ fn find_sheet(workbook: &mut Workbook<'_>, sink: &mut dyn RowSink) -> Result<(St
     if sheets.len() > MAX_SHEETS {
         return Err(too_large(&format!("{MAX_SHEETS} sheets")));
     }
-    let (mut found, mut incomplete, mut others) = (Vec::new(), None, Vec::new());
+    let mut found = Vec::new();
+    let mut incomplete = None;
+    let mut others = Vec::new();
     let mut limit = None;
     for sheet in sheets.into_iter().filter(|sheet| sheet.typ == SheetType::WorkSheet) {
-        let (mut header_line, mut rows) = (None, 0);
+        let mut header_line = None;
+        let mut rows = 0;
         read_sheet(workbook, &sheet.name, &mut |line, cells| {
             rows += 1;
             if layout_of(&cells).is_complete() {
@@ -197,7 +200,8 @@ fn check_formulas(
     header_line: u64,
     warnings: &mut Warnings,
 ) -> Result<(), AdminError> {
-    let (mut has_zero, mut has_other_result) = (false, false);
+    let mut has_zero = false;
+    let mut has_other_result = false;
     let mut reader = workbook.worksheet_cells_reader(name).map_err(damaged)?;
     while let Some(cell) = reader.next_cell_with_formula_metadata().map_err(damaged)? {
         let line = u64::from(cell.pos.0) + 1;
@@ -225,13 +229,16 @@ fn check_formulas(
 /// Passes on the rows that have a value. The range that a sheet states for itself plays no part.
 fn read_sheet(workbook: &mut Workbook<'_>, name: &str, sink: &mut SheetSink<'_>) -> Result<(), AdminError> {
     let mut reader = workbook.worksheet_cells_reader(name).map_err(damaged)?;
-    let (mut row, mut row_line, mut row_bytes) = (Vec::new(), 0, 0);
+    let mut row = Vec::new();
+    let mut row_line = 0;
+    let mut row_bytes = 0;
     while let Some((found, style)) = reader.next_cell_with_style_id().map_err(damaged)? {
         let Some(cell) = to_cell(found.get_value(), reader.styles().get(style)) else {
             continue;
         };
         let (line, column) = found.get_position();
-        let (line, column) = (u64::from(line) + 1, column as usize);
+        let line = u64::from(line) + 1;
+        let column = column as usize;
         if line > MAX_ROWS || column >= MAX_COLUMNS {
             return Err(too_large(&format!("{MAX_ROWS} rows and {MAX_COLUMNS} columns")));
         }

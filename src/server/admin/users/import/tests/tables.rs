@@ -183,7 +183,8 @@ fn an_unclear_row_is_refused_with_its_cause() {
 
 #[test]
 fn a_hash_or_a_placeholder_does_not_become_a_password_unasked() {
-    let (digits, base64) = ("ab".repeat(16), "Zy+/".repeat(10));
+    let digits = "ab".repeat(16);
+    let base64 = "Zy+/".repeat(10);
     let hashes = format!("md5{digits} \\x{digits} 0x0100{digits} {digits}:salt {base64}Zy0= !{BCRYPT} b'{BCRYPT}'");
     let marks = format!("None nan <NA> N/A ******** [REDACTED] ! - !{}", "Zy".repeat(20));
     for (passwords, cause) in [(hashes, "looks like a hash"), (marks, "missing or hidden")] {

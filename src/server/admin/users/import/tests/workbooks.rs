@@ -38,7 +38,9 @@ fn workbook_with(properties: &str, sheets: &[(&str, &str)]) -> Vec<u8> {
     let relation = |id: usize, kind: &str, target: &str| {
         format!(r#"<Relationship Id="r{id}" Type="{RELATIONS}/{kind}" Target="{target}"/>"#)
     };
-    let (mut parts, mut listed, mut relations) = (Vec::new(), String::new(), String::new());
+    let mut parts = Vec::new();
+    let mut listed = String::new();
+    let mut relations = String::new();
     for (id, (state, rows)) in (1..).zip(sheets) {
         let row = |row: &str| format!("<row>{}</row>", row.split(',').map(cell).collect::<Vec<_>>().concat());
         let rows = rows.lines().map(row).collect::<Vec<_>>().concat();
