@@ -2,10 +2,11 @@
 //!
 //! This only changes the status. Logins continue to reach the backend, so no client can lock out others.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use portcullis_model::auth::{
     AuthenticatorKey, Clock, FailureScope, Health, Instant, ProviderError, ProviderStatus, Reason, Timestamp, Verdict,
 };
@@ -114,7 +115,7 @@ impl FailedClients {
     }
 
     fn streak(&self) -> MutexGuard<'_, Option<Streak>> {
-        self.streak.lock().unwrap_or_else(PoisonError::into_inner)
+        self.streak.lock()
     }
 }
 

@@ -5,10 +5,11 @@
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use portcullis_model::auth::{
     AuthenticatorKey, AuthenticatorRecord, BackendUsage, BoxFuture, ClientIdentity, Credentials, Health, LookupName,
     NameKind, Provider, ProviderError, ProviderStatus, Reason, StepLimit, Timestamp, TrustedAuthority, UserPresence,
@@ -176,7 +177,7 @@ impl Instance {
             let opened = catch_panic(|| {
                 // Read before they are used, so that a later change is noticed.
                 let secrets = secrets_of(&record, &context, &key);
-                *opening.secrets.lock().unwrap_or_else(PoisonError::into_inner) = secrets;
+                *opening.secrets.lock() = secrets;
                 OpenAuthenticator::open(&record, &context)
             });
             if let Err(error) = &opened {
@@ -219,7 +220,7 @@ impl Instance {
     ) -> Option<Arc<Self>> {
         let before = self.opened.get()?;
         let secrets = secrets_of(record, context, key);
-        let mut known = self.secrets.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.secrets.lock();
         let is_changed = matches!(secrets, NamedSecrets::Digest(_)) && secrets != *known;
         if !is_changed && before.is_ok() {
             if secrets == NamedSecrets::Unreadable {
@@ -245,8 +246,7 @@ impl Instance {
     }
 
     fn keep_old_secrets(&self, why: &str) {
-        *self.outdated.lock().unwrap_or_else(PoisonError::into_inner) =
-            format!("its files have changed, but it still uses their old content: {why}");
+        *self.outdated.lock() = format!("its files have changed, but it still uses their old content: {why}");
     }
 
     fn provider(&self) -> Option<&Arc<dyn Provider>> {
@@ -330,7 +330,7 @@ impl Provider for Instance {
         let (status, error) = match self.opened.get() {
             Some(Ok(opened)) => {
                 let mut health = opened.failed.health(opened.provider.health());
-                let outdated = self.outdated.lock().unwrap_or_else(PoisonError::into_inner);
+                let outdated = self.outdated.lock();
                 if !health.error.is_empty() && !outdated.is_empty() {
                     health.error.push_str("; ");
                 }
@@ -377,7 +377,7 @@ mod tests {
     impl Provider for TestProvider {
         fn authenticate<'a>(&'a self, credentials: &'a Credentials) -> BoxFuture<'a, Result<Verdict, ProviderError>> {
             Box::pin(async {
-                *self.time_left.lock().unwrap() = credentials
+                *self.time_left.lock() = credentials
                     .deadline
                     .of_work()
                     .map(|end| end - Instant::now().into_std());
@@ -438,7 +438,7 @@ mod tests {
             };
             let answer = instance.authenticate(&credentials).await;
             assert_eq!(answer, Ok(Verdict::Allow(Box::default())));
-            let time_left = *provider.time_left.lock().unwrap();
+            let time_left = *provider.time_left.lock();
             assert_eq!(time_left, Some(Duration::from_millis(expected)));
         }
     }

@@ -1,9 +1,9 @@
 //! A pool of idle connections to a backend. Its callers limit how many are open at once.
 
 use std::future::Future;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use portcullis_model::auth::{ProviderError, Reason};
 use tokio::time::{Instant, timeout};
 
@@ -162,7 +162,7 @@ impl<C: Connector> ConnectionPool<C> {
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<PooledConnection<C>>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+        self.idle.lock()
     }
 }
 

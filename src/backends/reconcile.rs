@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::RandomState;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use portcullis_model::auth::{
     AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, AuthenticatorReport, Chain, Clock, Health, Link,
     LiveChains, LoginMetrics, OnFailure, Provider, ProviderError, ProviderStatus, TrustedAuthority,
@@ -83,7 +84,7 @@ impl Reconciler {
     }
 
     fn running(&self) -> MutexGuard<'_, Vec<Running>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+        self.running.lock()
     }
 
     /// Opens what has changed, and replaces all chains. Returns the authenticators before, which must not be dropped under the lock.

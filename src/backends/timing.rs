@@ -13,9 +13,10 @@
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use portcullis_hash::{Algorithm, StoredHash};
 use portcullis_model::auth::{
     AuthenticatorKey, Clock, Credentials, Deadline, Decision, Instant, KeyRing, LoginOutcome, ProviderError, Reason,
@@ -254,7 +255,7 @@ impl DummyHashes {
     }
 
     fn sample(&self) -> MutexGuard<'_, HashMap<u64, SampledUser>> {
-        self.sample.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sample.lock()
     }
 }
 

@@ -1,8 +1,9 @@
 //! Decides which nodes may call this one.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use portcullis_client::pb::peer::v1::Caller;
 use portcullis_model::auth::{Clock, Instant};
 
@@ -92,7 +93,7 @@ impl LastRefusal {
     /// Logs the refusal, unless another one was logged a moment ago.
     pub(super) fn record(&self, why: &str) {
         let now = self.clock.instant();
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         if last.as_ref().is_some_and(|(at, _)| now.since(*at) < LOG_INTERVAL) {
             return;
         }
@@ -102,7 +103,7 @@ impl LastRefusal {
 
     /// Adds a recent refusal to the reason why this node is not ready.
     pub(super) fn explain(&self, reason: &str) -> String {
-        let last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = self.last.lock();
         match last.as_ref() {
             Some((at, why)) if self.clock.instant().since(*at) < RECENT => format!("{reason} ({why})"),
             _ => reason.to_owned(),

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use hmac::{Hmac, KeyInit as _, Mac as _};
+use parking_lot::{Mutex, MutexGuard};
 use portcullis_model::auth::{Instant, Secret, Timestamp};
 use portcullis_model::text;
 use portcullis_model::text::{MAX_KEY_BYTES, shown_path};
@@ -190,7 +190,7 @@ impl JoinSecrets {
     }
 
     fn valid_tokens(&self, now: Instant) -> MutexGuard<'_, BTreeMap<String, IssuedToken>> {
-        let mut issued = self.issued.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut issued = self.issued.lock();
         issued.retain(|_, token| now.since(token.issued_at) < token.ttl);
         issued
     }

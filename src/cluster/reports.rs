@@ -1,10 +1,11 @@
 //! The status of all nodes. They report it to each other every second, so it is known without waiting for a node that is down.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::Weak;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use parking_lot::{Mutex, MutexGuard};
 use portcullis_client::pb::peer::v1::{FailedTask, NodeReport, ReportRequest};
 use portcullis_model::auth::{AuthenticatorReport, BoxFuture, Instant, LoginActivity, Timestamp};
 use portcullis_model::tasks;
@@ -150,7 +151,7 @@ impl Reports {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, LastReport>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

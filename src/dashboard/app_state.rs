@@ -1,7 +1,8 @@
 //! Shared state of all pages.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use portcullis_model::auth::Clock;
 use portcullis_server::admin::{Admin, ClusterView};
 use tokio_util::sync::CancellationToken;
@@ -26,7 +27,7 @@ pub struct AppState {
 
 impl AppState {
     pub(super) fn history(&self) -> MutexGuard<'_, History> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+        self.history.lock()
     }
 
     pub(super) fn cluster_name<'a>(&'a self, cluster_id: &'a str) -> &'a str {

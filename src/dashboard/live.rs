@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Extension;
@@ -11,6 +11,7 @@ use axum::response::sse::{Event, Sse};
 use axum::response::{IntoResponse, Response};
 use futures_util::{Stream, StreamExt as _, stream};
 use maud::Markup;
+use parking_lot::Mutex;
 use serde::Deserialize;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::MissedTickBehavior;
@@ -115,7 +116,7 @@ impl Hub {
     }
 
     fn acquire_page(&self, account: &str) -> Option<PagePermits> {
-        let mut accounts = self.pages_by_account.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut accounts = self.pages_by_account.lock();
         accounts.retain(|_, pages| Arc::strong_count(pages) > 1);
         let own = accounts.entry(account.to_owned());
         let own = own.or_insert_with(|| Arc::new(Semaphore::new(MAX_PAGES_PER_ACCOUNT)));
@@ -125,7 +126,7 @@ impl Hub {
 
     /// The first subscriber of a topic starts its rendering task. `None` if there are too many topics.
     fn subscribe(&self, app: &Arc<AppState>, page: LivePage, topic: &Topic) -> Option<watch::Receiver<Arc<Fragments>>> {
-        let mut topics = self.topics.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut topics = self.topics.lock();
         topics.retain(|_, subscription| subscription.fragments.has_changed().is_ok());
         let key = (topic.clone(), time_zone::name());
         if let Some(subscription) = topics.get(&key) {

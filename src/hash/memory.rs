@@ -1,9 +1,9 @@
 //! Memory for Argon2, reused between hashes. Mapping and clearing new memory would take a quarter of a login.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use ::argon2::Block;
+use parking_lot::{Mutex, MutexGuard};
 
 /// Memory that is in use or ready for reuse, up to a limit.
 pub(super) struct MemoryCache {
@@ -54,7 +54,7 @@ impl MemoryCache {
     }
 
     fn state(&self) -> MutexGuard<'_, CacheState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

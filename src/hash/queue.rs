@@ -1,9 +1,10 @@
 //! Decides which waiting hash runs next: by its lane, within the limits of threads and memory.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -140,7 +141,7 @@ impl Queue {
     }
 
     fn lanes(&self) -> MutexGuard<'_, Lanes> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

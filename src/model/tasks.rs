@@ -4,10 +4,10 @@
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, resume_unwind};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::SetOnce;
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::Instant;
@@ -96,7 +96,7 @@ fn record_failure(name: &'static str, error: String) {
 }
 
 fn lock() -> MutexGuard<'static, BTreeMap<&'static str, TaskStatus>> {
-    TASKS.lock().unwrap_or_else(PoisonError::into_inner)
+    TASKS.lock()
 }
 
 /// Held by a task or a thread of this name that must not be restarted. If it panics, the node stops.

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{PoisonError, RwLock};
 
 use ipnet::IpNet;
+use parking_lot::RwLock;
 use portcullis_model::auth::{Ban, BanSubject, Timestamp, parse_address};
 
 use super::handle::Store;
@@ -90,7 +90,7 @@ impl BanIndex {
         let Some(Ok(ban)) = new.or(old).map(value::decode::<Ban>) else {
             return;
         };
-        let mut by_namespace = self.by_namespace.write().unwrap_or_else(PoisonError::into_inner);
+        let mut by_namespace = self.by_namespace.write();
         let ends = by_namespace.entry(ban.namespace.clone()).or_default();
         ends.set(ban.subject, new.map(|_| ban.until.unwrap_or(FOR_GOOD)));
         if ends.is_empty() {
@@ -100,12 +100,7 @@ impl BanIndex {
     }
 
     pub(super) fn namespaces(&self) -> Vec<String> {
-        self.by_namespace
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .keys()
-            .cloned()
-            .collect()
+        self.by_namespace.read().keys().cloned().collect()
     }
 }
 
@@ -117,7 +112,7 @@ impl Store {
     /// A ban that applies to the client now: one without a namespace, or one of its own.
     pub fn ban_of(&self, names: BannedNames<'_>, now: Timestamp) -> Option<Ban> {
         let view = self.view();
-        let by_namespace = view.bans.by_namespace.read().unwrap_or_else(PoisonError::into_inner);
+        let by_namespace = view.bans.by_namespace.read();
         let mut namespaces = std::iter::once("").chain(Some(names.namespace).filter(|name| !name.is_empty()));
         let (namespace, subject) =
             namespaces.find_map(|name| Some((name, by_namespace.get(name)?.find(names, now)?)))?;

@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 use std::iter::Peekable;
 use std::ops::Bound;
-use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use serde_bytes::Bytes;
 use sled::IVec;
 
@@ -108,7 +108,7 @@ impl BlockTables {
             key.extend_from_slice(name);
             visit(&key, record);
         }
-        let tables = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let tables = self.0.get_mut();
         let table = tables.entry(prefix.into()).or_default();
         table.records += count as u64;
         table.blocks.insert(BlockStart::new(name_in(prefix, begin)), block);
@@ -249,11 +249,11 @@ impl BlockTables {
     }
 
     fn tables(&self) -> RwLockReadGuard<'_, Tables> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner)
+        self.0.read()
     }
 
     fn tables_mut(&self) -> RwLockWriteGuard<'_, Tables> {
-        self.0.write().unwrap_or_else(PoisonError::into_inner)
+        self.0.write()
     }
 }
 

@@ -1,10 +1,14 @@
 //! The store's folder: its databases, which of them is current, a lock, and a marker of a clean shutdown.
 
-use std::fs::{self, File, TryLockError};
-use std::io::{self, Write as _};
+use std::fs::{
+    File, TryLockError, {self},
+};
+use std::io::{
+    Write as _, {self},
+};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use tempfile::NamedTempFile;
 
 use super::error::StoreError;
@@ -42,7 +46,7 @@ impl DataDir {
 
     /// Lets another store open the folder.
     pub(super) fn unlock(&self) {
-        self.lock.lock().unwrap_or_else(PoisonError::into_inner).take();
+        self.lock.lock().take();
     }
 
     /// Whether it never held a database.

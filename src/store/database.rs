@@ -1,13 +1,15 @@
 //! A sled database in a folder of its own. An installed snapshot becomes a new database.
 
-use std::fs::{self, File};
+use std::fs::{
+    File, {self},
+};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
+use parking_lot::RwLock;
 use sled::IVec;
 
 use super::error::StoreError;
@@ -42,7 +44,7 @@ impl Database {
 
     /// Runs one short read. Closing waits for it.
     pub(super) fn read<T>(&self, read: impl FnOnce(&sled::Db) -> Result<T, StoreError>) -> Result<T, StoreError> {
-        let sled = self.sled.read().unwrap_or_else(PoisonError::into_inner);
+        let sled = self.sled.read();
         read(sled.as_ref().ok_or_else(StoreError::closed)?)
     }
 
@@ -81,7 +83,7 @@ impl Database {
 
     /// Releases the folder, so that it can be opened again.
     pub(super) fn close(&self) {
-        self.sled.write().unwrap_or_else(PoisonError::into_inner).take();
+        self.sled.write().take();
     }
 
     /// Whether to delete the folder once the last reader is done.

@@ -1,9 +1,10 @@
 //! The handle on the applied state of this node.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, Guard};
+use parking_lot::{Mutex, MutexGuard};
 use portcullis_model::auth::{
     AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, ChainRules, ClusterKey, ClusterSettings, KeyRing,
     PasswordRecord, SharedKeys, UserDirectory, UserOwner, UserRecord,
@@ -76,12 +77,7 @@ impl Drop for Inner {
     /// A snapshot that is still being written must not keep the folder from being opened again.
     fn drop(&mut self) {
         // The log has these changes too, so an error loses nothing.
-        let _ = self
-            .writer
-            .get_mut()
-            .unwrap_or_else(PoisonError::into_inner)
-            .behind
-            .flush();
+        let _ = self.writer.get_mut().behind.flush();
         self.view.load().database.close();
     }
 }
@@ -153,7 +149,7 @@ impl Store {
     /// Like [`Self::apply`], for a few entries, on a thread that must not block. `None` if it would have to, or would take long.
     pub fn try_apply(&self, entries: &[CommittedEntry]) -> Option<Result<Vec<Outcome>, StoreError>> {
         let is_slow = |entry: &CommittedEntry| matches!(&entry.payload, Payload::Command(envelope) if !envelope.command.is_quick());
-        let mut writer = self.inner.writer.try_lock().ok()?;
+        let mut writer = self.inner.writer.try_lock()?;
         (writer.behind.has_room() && !entries.iter().any(is_slow)).then(|| self.apply_with(&mut writer, entries))
     }
 
@@ -432,7 +428,7 @@ impl Store {
     }
 
     fn writer(&self) -> MutexGuard<'_, Writer> {
-        self.inner.writer.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.writer.lock()
     }
 }
 

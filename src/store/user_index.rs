@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{PoisonError, RwLock};
 
+use parking_lot::RwLock;
 use serde::Deserialize;
 
 use super::blocks::{BlockTables, Change};
@@ -19,7 +19,7 @@ struct KeySet(RwLock<BTreeSet<Box<[u8]>>>);
 
 impl KeySet {
     fn set(&self, key: &[u8], is_member: bool) {
-        let mut keys = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut keys = self.0.write();
         if is_member {
             keys.insert(key.into());
         } else {
@@ -30,7 +30,7 @@ impl KeySet {
     /// In order. Holds no lock between two keys.
     fn keys_from(&self, from: &[u8]) -> impl Iterator<Item = Vec<u8>> + use<'_> {
         let first = move |start: Bound<&[u8]>| {
-            let keys = self.0.read().unwrap_or_else(PoisonError::into_inner);
+            let keys = self.0.read();
             let first = keys.range::<[u8], _>((start, Bound::Unbounded)).next();
             first.map(|key| key.to_vec())
         };

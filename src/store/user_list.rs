@@ -1,7 +1,8 @@
 //! Lists users page by page, in the order of their names.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use portcullis_model::auth::{Reason, Timestamp, UserKey, UserOwner, UserRecord};
 
 use super::error::StoreError;
@@ -122,7 +123,7 @@ fn count(view: &View, owner: &[u8], prefix: &[u8]) -> u64 {
         return view.blocks.count(owner);
     }
     let version = view.users.version();
-    let last = || view.prefix_count.0.lock().unwrap_or_else(PoisonError::into_inner);
+    let last = || view.prefix_count.0.lock();
     if let Some(last) = last()
         .as_ref()
         .filter(|last| last.prefix == prefix && last.version == version)

@@ -1,10 +1,11 @@
 //! The state in memory, where logins and requests read it. sled is only read at the start.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use parking_lot::{RwLock, RwLockReadGuard};
 use portcullis_model::auth::{
     AuthenticatorRecord, ChainRules, ClusterKey, ClusterSettings, Moment, PasswordRecord, SharedKeys, UserRecord,
 };
@@ -141,7 +142,7 @@ impl View {
     pub(super) fn load(&mut self, key: &[u8], value: IVec, found: &mut AppliedState) -> Result<(), StoreError> {
         let Some(prefix) = key::block_prefix(key) else {
             found.rehash(key, None, Some(&value));
-            let records = self.records.get_mut().unwrap_or_else(PoisonError::into_inner);
+            let records = self.records.get_mut();
             records.insert(key.to_vec(), value.to_vec());
             return Ok(());
         };
@@ -194,7 +195,7 @@ impl View {
     /// Changes the records that are not in blocks, and the hash of `applied` with them. Adds what sled must store to `writes`.
     pub(super) fn change_records(&self, changes: &Changes, applied: &mut AppliedState, writes: &mut Writes) {
         for (key, new) in changes.iter().filter(|(key, _)| key::block_prefix(key).is_none()) {
-            let mut records = self.records.write().unwrap_or_else(PoisonError::into_inner);
+            let mut records = self.records.write();
             let old = match new {
                 Some(value) => records.insert(key.clone(), value.clone()),
                 None => records.remove(key),
@@ -334,6 +335,6 @@ impl View {
     }
 
     pub(super) fn records(&self) -> RwLockReadGuard<'_, BTreeMap<Vec<u8>, Vec<u8>>> {
-        self.records.read().unwrap_or_else(PoisonError::into_inner)
+        self.records.read()
     }
 }

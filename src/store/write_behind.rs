@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use sled::IVec;
 
 use super::database::{Database, Writes};
@@ -120,8 +121,10 @@ impl Backlog {
     fn keep_writing(&self) {
         loop {
             let must_wait = |waiting: &mut Waiting| !waiting.is_stopping && waiting.bytes < BATCH_BYTES;
-            let woken = self.is_due.wait_timeout_while(self.waiting(), INTERVAL, must_wait);
-            let is_stopping = woken.unwrap_or_else(PoisonError::into_inner).0.is_stopping;
+            let mut waiting = self.waiting();
+            self.is_due.wait_while_for(&mut waiting, must_wait, INTERVAL);
+            let is_stopping = waiting.is_stopping;
+            drop(waiting);
             if is_stopping {
                 return;
             }
@@ -133,7 +136,7 @@ impl Backlog {
     }
 
     fn flush(&self) -> Result<(), StoreError> {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = self.writing.lock();
         let values = {
             let mut waiting = self.waiting();
             waiting.check()?;
@@ -149,7 +152,7 @@ impl Backlog {
     }
 
     fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 }
 

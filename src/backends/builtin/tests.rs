@@ -4,9 +4,10 @@ mod client_ids;
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use portcullis_hash::{Algorithm, Hasher, Settings};
 use portcullis_model::auth::{
     AuthenticatorKey, AuthenticatorRecord, Credentials, OnFailure, PasswordRecord, Provider, ProviderError, Reason,
@@ -41,7 +42,7 @@ struct Offers(Mutex<Vec<(String, u64, Secret)>>);
 impl Rehasher for Offers {
     fn offer(&self, user: UserKey, revision: u64, password: &Secret) {
         assert_eq!((&*user.chain, &*user.authenticator), ("global", "main"));
-        self.0.lock().unwrap().push((user.user_id, revision, password.clone()));
+        self.0.lock().push((user.user_id, revision, password.clone()));
     }
 }
 
@@ -134,7 +135,7 @@ impl Fixture {
     }
 
     fn offered(&self) -> Vec<(String, u64, Secret)> {
-        self.offers.0.lock().unwrap().drain(..).collect()
+        self.offers.0.lock().drain(..).collect()
     }
 
     /// Slow hashes that this login takes.
@@ -396,7 +397,7 @@ fn a_weak_hash_lets_in_only_where_it_is_allowed_and_looks_like_a_wrong_password_
     let rejection = |database: &Builtin, user: &UserRecord| {
         database.rejection(
             user,
-            &CheckedHash::new(&user.password, false).unwrap(),
+            &CheckedHash::current(&user.password).unwrap(),
             &Credentials::default(),
             Timestamp(0),
         )

@@ -1,8 +1,8 @@
 //! The clients that have logged in with a name.
 
-use std::sync::Mutex;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use portcullis_model::auth::{GuessEvent, Timestamp};
 
 use super::tables::{Shards, Times, lock};

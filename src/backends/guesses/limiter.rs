@@ -2,9 +2,10 @@
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use portcullis_model::auth::{Clock, GuessEvent, GuessLimit, KeyRing, LookupName, Timestamp, UserPresence};
 use tokio::sync::Notify;
 

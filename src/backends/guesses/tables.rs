@@ -1,8 +1,8 @@
 //! Bounded tables of tags.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use portcullis_model::auth::Timestamp;
 
 /// Tables are split, so that threads rarely wait for each other and making room takes little time.
@@ -24,7 +24,7 @@ impl<T> Shards<T> {
 }
 
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 /// The latest time for each tag. When it is full, it forgets the earliest eighth.

@@ -1,8 +1,9 @@
 //! Keeps the OAuth 2.0 access token of an authenticator, and renews it.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use portcullis_model::auth::ProviderError;
 use reqwest::header::HeaderValue;
 use tokio::sync::OwnedMutexGuard;
@@ -140,6 +141,6 @@ impl SharedTokens {
     }
 
     fn state(&self) -> MutexGuard<'_, TokenState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }

@@ -2,9 +2,10 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use portcullis_model::auth::{AuthenticatorKey, Clock, FailureScope, Health, Instant, ProviderError, ProviderStatus};
 use portcullis_model::tasks::supervise;
 use reqwest::header::{ACCEPT, ETAG, HeaderValue, IF_NONE_MATCH};
@@ -188,7 +189,7 @@ impl RemoteKeys {
     }
 
     fn misses(&self) -> MutexGuard<'_, Misses> {
-        self.misses.lock().unwrap_or_else(PoisonError::into_inner)
+        self.misses.lock()
     }
 
     /// The state of the endpoint, with the age of the keys during an outage.

@@ -2,10 +2,11 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use ldap3::asn1::parse_tag;
 use ldap3::{LdapConnAsync, Scope, SearchOptions};
+use parking_lot::Mutex;
 use portcullis_model::auth::{Credentials, ProviderError, Reason, Secret, TestClock, Verdict};
 use portcullis_model::fields::{read, to_json};
 use serde_json::{Value, json};
@@ -158,12 +159,12 @@ impl FakeServer {
                     for response in &responses {
                         let mut request = vec![0; 4096];
                         let length = stream.read(&mut request).await.unwrap_or(0);
-                        record.lock().unwrap().extend_from_slice(&request[..length]);
+                        record.lock().extend_from_slice(&request[..length]);
                         let _closed = stream.write_all(response).await;
                     }
                     let mut rest = Vec::new();
                     let _closed = stream.read_to_end(&mut rest).await;
-                    record.lock().unwrap().extend(rest);
+                    record.lock().extend(rest);
                 });
             }
         });
@@ -268,7 +269,7 @@ async fn no_password_is_sent_before_tls_starts() {
         let server = FakeServer::start(vec![response(1, &refusal)]).await;
         let error = server.look_up(&json!({"starttls": true}), None).await.err().unwrap();
         assert_eq!(error.reason, Reason::BackendUnavailable);
-        let received = server.received.lock().unwrap().clone();
+        let received = server.received.lock().clone();
         assert!(received.ends_with(b"1.3.6.1.4.1.1466.20037"), "{received:?}");
     }
     // A bind response that anyone in the network could have added is discarded.
@@ -276,7 +277,7 @@ async fn no_password_is_sent_before_tls_starts() {
     let server = FakeServer::start(vec![forged.concat(), b"no handshake".to_vec()]).await;
     let error = server.look_up(&json!({"starttls": true}), None).await.err().unwrap();
     assert!(error.detail.starts_with("no TLS"), "{}", error.detail);
-    let received = server.received.lock().unwrap().clone();
+    let received = server.received.lock().clone();
     assert!(!received.windows(6).any(|window| window == b"secret"));
 }
 
@@ -357,7 +358,7 @@ async fn requests_are_those_of_ldap3() {
     let search = search.search("uid=ada,dc=test", Scope::Subtree, "(objectClass=mqttUser)", attributes);
     search.await.unwrap();
     let [requests, expected] = [server, reference].map(|server| {
-        let received = server.received.lock().unwrap().clone();
+        let received = server.received.lock().clone();
         let (rest, bind) = parse_tag(&received).unwrap();
         let (_, search) = parse_tag(rest).unwrap();
         [bind, search]

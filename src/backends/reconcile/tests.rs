@@ -4,9 +4,10 @@ mod logins;
 
 use std::fs;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use portcullis_model::auth::{
     AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, AuthenticatorReport, Chain, Credentials, LoginOutcome,
     NoAuthenticator, OnFailure, ProviderStatus, Reason, Secret, TestClock, Timestamp,
@@ -22,18 +23,18 @@ struct StoredAuthenticators(Mutex<(Vec<AuthenticatorRecord>, u64)>);
 
 impl StoredAuthenticators {
     fn change(&self, records: Vec<AuthenticatorRecord>) {
-        let mut stored = self.0.lock().unwrap();
+        let mut stored = self.0.lock();
         *stored = (records, stored.1 + 1);
     }
 }
 
 impl AuthenticatorFeed for StoredAuthenticators {
     fn authenticators(&self) -> Vec<AuthenticatorRecord> {
-        self.0.lock().unwrap().0.clone()
+        self.0.lock().0.clone()
     }
 
     fn authenticators_version(&self) -> u64 {
-        self.0.lock().unwrap().1
+        self.0.lock().1
     }
 }
 

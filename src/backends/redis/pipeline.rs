@@ -2,9 +2,10 @@
 //!
 //! Redis runs one command after the other in any case, so a lookup waits no longer for those beside it.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use portcullis_model::auth::{ProviderError, Reason};
 use redis::{Cmd, Value as Reply};
 use tokio::runtime::Handle;
@@ -122,7 +123,7 @@ impl Pipeline {
     }
 
     fn backlog(&self) -> MutexGuard<'_, Backlog> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -3,11 +3,12 @@
 use std::collections::{HashMap, HashSet};
 use std::future::pending;
 use std::ops::RangeInclusive;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crc16::{State, XMODEM};
 use futures_util::future::{select_ok, try_join_all};
+use parking_lot::{Mutex, MutexGuard};
 use portcullis_model::auth::{AuthenticatorKey, Credentials, ProviderError, Reason};
 use redis::{Cmd, ServerError, Value as Reply, from_redis_value, from_redis_value_ref};
 use tokio::time::timeout;
@@ -312,7 +313,7 @@ impl RedisServers {
     }
 
     fn slots(&self) -> MutexGuard<'_, SlotMap> {
-        self.slots.lock().unwrap_or_else(PoisonError::into_inner)
+        self.slots.lock()
     }
 }
 

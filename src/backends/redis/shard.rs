@@ -2,9 +2,10 @@
 
 use std::future::pending;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use portcullis_model::auth::ProviderError;
 use redis::{Cmd, Value as Reply};
 use tokio::sync::Semaphore;
@@ -90,6 +91,6 @@ impl RedisShard {
     }
 
     fn silent_since(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.silent_since.lock().unwrap_or_else(PoisonError::into_inner)
+        self.silent_since.lock()
     }
 }

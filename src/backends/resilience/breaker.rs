@@ -7,9 +7,10 @@
 //! If probes cannot reach the backend, only a probe closes the breaker again. A server that accepts connections but does not respond to
 //! lookups looks healthy to probes, so single lookups test it.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use portcullis_model::auth::{Clock, Health, Instant, ProviderError, ProviderStatus, Reason};
 use tokio::sync::Notify;
 
@@ -209,7 +210,7 @@ impl Breaker {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

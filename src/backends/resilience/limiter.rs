@@ -1,8 +1,9 @@
 //! Limits running and waiting lookups of a backend.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use portcullis_model::auth::{ProviderError, Reason};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -73,7 +74,7 @@ impl Limiter {
 
     fn places_of(&self, client: u64) -> Places {
         let all = self.pool_size + self.max_waiting;
-        let mut clients = self.client_places.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.client_places.lock();
         if clients.len() > 2 * all {
             clients.retain(|_, places| Arc::strong_count(&places.all) > 1);
         }

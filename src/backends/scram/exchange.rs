@@ -2,10 +2,10 @@
 
 use std::collections::{HashSet, VecDeque};
 use std::fmt;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, Nonce, RandomizedNonceKey};
+use parking_lot::Mutex;
 use portcullis_hash::{ScramHash, ScramRecord};
 use portcullis_model::auth::{ClientIdentity, Instant, ProviderError, Reason, SealingKey, SharedKeys, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -170,7 +170,7 @@ struct Completed {
 impl CompletedExchanges {
     /// Fails if the exchange was completed before.
     pub(super) fn add(&self, id: [u8; 16], now: Instant) -> Result<(), ScramError> {
-        let mut completed = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut completed = self.0.lock();
         while let Some((_, oldest)) = completed
             .order
             .pop_front_if(|(time, _)| now.since(*time) > 2 * LIFETIME)
@@ -295,7 +295,7 @@ mod tests {
         assert!(matches!(refused, Err(ScramError::Undecided(error)) if error.reason == Reason::Overloaded));
         clock.advance(Duration::from_secs(61));
         assert!(completed.add([0xff; 16], clock.instant()).is_ok());
-        assert_eq!(completed.0.lock().unwrap().ids.len(), 1);
+        assert_eq!(completed.0.lock().ids.len(), 1);
     }
 
     proptest! {

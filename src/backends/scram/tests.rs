@@ -122,7 +122,7 @@ async fn an_unknown_user_always_gets_the_same_salt() {
         message.split_once(",s=").unwrap().1.to_owned()
     };
     let one = reported(challenged(&cluster.node(), "n,,n=nobody,r=a").await);
-    *cluster.keys.lock().unwrap() = keys(5);
+    *cluster.keys.lock() = keys(5);
     let other = reported(challenged(&cluster.node(), "n,,n=nobody,r=b").await);
     assert_eq!(one, other);
     let known = reported(challenged(&cluster.node(), "n,,n=user,r=b").await);
@@ -135,7 +135,7 @@ async fn a_scram_exchange_survives_a_key_rotation() {
     let cluster = cluster().await;
     let node = cluster.node();
     let challenge = challenged(&node, "n,,n=user,r=nonce").await;
-    *cluster.keys.lock().unwrap() = keys(2);
+    *cluster.keys.lock() = keys(2);
     let (last, _) = final_message(ScramHash::Sha256, "n=user,r=nonce", &challenge, "pencil", "n,,");
     identity(send(&node, METHOD, &last, &challenge.exchange).await);
 }
@@ -146,7 +146,7 @@ async fn a_user_deleted_during_an_exchange_fails_at_the_proof() {
     let node = cluster.node();
     let challenge = challenged(&node, "n,,n=user,r=nonce").await;
     let (last, _) = final_message(ScramHash::Sha256, "n=user,r=nonce", &challenge, "pencil", "n,,");
-    cluster.users.lock().unwrap().clear();
+    cluster.users.lock().clear();
     assert_eq!(
         denial(send(&node, METHOD, &last, &challenge.exchange).await).0,
         Reason::ScramBadProof
@@ -269,7 +269,7 @@ async fn names_are_prepared_with_saslprep() {
 #[tokio::test]
 async fn without_cluster_keys_the_authenticator_is_not_ready() {
     let cluster = cluster().await;
-    *cluster.keys.lock().unwrap() = None;
+    *cluster.keys.lock() = None;
     let node = cluster.node();
     let error = send(&node, METHOD, "n,,n=user,r=x", b"").await.unwrap_err();
     assert_eq!(error.reason, Reason::BackendUnavailable);

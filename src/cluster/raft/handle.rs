@@ -1,14 +1,15 @@
 //! The handle on consensus: starts and stops it, proposes commands and reads its status.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::RaftError;
 use openraft::{EntryPayload, ReadPolicy};
+use parking_lot::Mutex;
 use portcullis_client::pb::v1::NodeRole;
 use portcullis_model::auth::BoxFuture;
 use portcullis_model::tasks::supervise;
@@ -341,7 +342,7 @@ impl Handle {
             if let Err(error) = self.run(stop).await.flatten() {
                 tracing::warn!(%error, "consensus did not stop cleanly");
             }
-            let runtime = self.node.runtime.lock().unwrap_or_else(PoisonError::into_inner).take();
+            let runtime = self.node.runtime.lock().take();
             if let Some(runtime) = runtime {
                 // This waits for work on the disk, which is forbidden on an async thread.
                 let _ = tokio::task::spawn_blocking(move || runtime.shutdown_timeout(STOP_TIMEOUT)).await;
@@ -430,7 +431,7 @@ impl Drop for RaftNode {
     fn drop(&mut self) {
         self.watchdog.stop();
         // Dropping a runtime waits, which is forbidden on an async thread.
-        if let Some(runtime) = self.runtime.get_mut().unwrap_or_else(PoisonError::into_inner).take() {
+        if let Some(runtime) = self.runtime.get_mut().take() {
             runtime.shutdown_background();
         }
     }

@@ -3,10 +3,11 @@
 use std::fmt::Display;
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
+use parking_lot::{Mutex, MutexGuard};
 use portcullis_store::{AppliedState, LoadedSnapshot, SnapshotHeader, Store, StoreError};
 
 use super::types::{SnapshotMeta, TypeConfig, decode_optional};
@@ -61,7 +62,7 @@ impl Snapshots {
 
     /// The state of the received snapshot. If it is dropped, its files are deleted.
     pub(super) fn loaded(&self) -> MutexGuard<'_, Option<LoadedSnapshot>> {
-        self.loaded.lock().unwrap_or_else(PoisonError::into_inner)
+        self.loaded.lock()
     }
 
     /// Gives a complete file its final name, durably.
@@ -186,7 +187,7 @@ impl SnapshotFailure {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<LastFailure>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

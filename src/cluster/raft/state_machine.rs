@@ -2,11 +2,12 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use futures_util::{FutureExt as _, Stream, StreamExt as _};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
+use parking_lot::Mutex;
 use portcullis_store::journal::Journal;
 use portcullis_store::{AppliedState, Payload, PendingSnapshot, Store};
 
@@ -74,7 +75,7 @@ impl StateMachine {
 
     /// Ignores an older snapshot: a newer one may have been installed while it was written, and the log between them is gone.
     fn set_current(&self, new: Snapshot) {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.lock();
         if current
             .as_ref()
             .is_none_or(|current| current.meta.last_log_id <= new.meta.last_log_id)
@@ -222,7 +223,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
-        Ok(self.current.lock().unwrap_or_else(PoisonError::into_inner).clone())
+        Ok(self.current.lock().clone())
     }
 }
 

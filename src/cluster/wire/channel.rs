@@ -2,9 +2,10 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tonic::transport::{Channel, Endpoint};
 
 use super::pb::peer::v1::peer_client;
@@ -61,7 +62,7 @@ impl Channels {
 
     /// The next call to the node gets a new connection.
     pub(super) fn close(&self, id: u64, traffic: Traffic) {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         open.remove(&(id, traffic));
     }
 
@@ -72,7 +73,7 @@ impl Channels {
             to.keys,
             self.tls.key(),
         );
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         if let Some((connected, client)) = open.get(&(to.id, traffic))
             && *connected == target
         {
@@ -139,7 +140,7 @@ mod tests {
             };
             channels.client(node, Traffic::Other);
         }
-        let open = channels.open.lock().unwrap();
+        let open = channels.open.lock();
         let addresses: Vec<_> = open.values().map(|((address, ..), _)| address).collect();
         assert_eq!(addresses, ["127.0.0.1:2"]);
     }

@@ -3,11 +3,12 @@
 use std::collections::HashMap;
 use std::error::Error as _;
 use std::future::Future;
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt as _;
+use parking_lot::RwLock;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status};
@@ -93,7 +94,7 @@ impl Peers {
 
     /// Sets the cluster that this node belongs to from now on.
     pub fn set_cluster_id(&self, cluster_id: &str) {
-        let mut caller = self.caller.write().unwrap_or_else(PoisonError::into_inner);
+        let mut caller = self.caller.write();
         cluster_id.clone_into(&mut caller.cluster_id);
     }
 
@@ -211,7 +212,7 @@ impl Peers {
         Some(pb::Caller {
             to_id: to.id,
             to_incarnation: to.incarnation,
-            ..self.caller.read().unwrap_or_else(PoisonError::into_inner).clone()
+            ..self.caller.read().clone()
         })
     }
 }

@@ -1,7 +1,8 @@
 //! How long a login may take: the deadline of its caller, and within that the time of the authenticator that is being asked.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// The time limits of one login. By default there are none.
 #[derive(Debug, Default)]
@@ -36,11 +37,11 @@ impl Deadline {
 
     /// Replaces the limit of the previous authenticator.
     pub fn begin_step(&self, limit: StepLimit) {
-        *self.step.lock().unwrap_or_else(PoisonError::into_inner) = Some(limit);
+        *self.step.lock() = Some(limit);
     }
 
     pub fn step(&self) -> Option<StepLimit> {
-        *self.step.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.step.lock()
     }
 
     /// When queues and hashes on this node give up: the earlier of both limits.

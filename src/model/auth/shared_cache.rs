@@ -1,8 +1,8 @@
 //! A bounded cache in memory that other nodes can copy, page by page.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use serde::{Deserialize, Serialize};
 
 use super::clock::Timestamp;
@@ -209,11 +209,11 @@ impl<V: Clone> SharedCache<V> {
     }
 
     fn read(&self) -> RwLockReadGuard<'_, CacheEntries<V>> {
-        self.entries.read().unwrap_or_else(PoisonError::into_inner)
+        self.entries.read()
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, CacheEntries<V>> {
-        self.entries.write().unwrap_or_else(PoisonError::into_inner)
+        self.entries.write()
     }
 }
 

@@ -1,9 +1,10 @@
 //! Records how an authenticator decides, for operators who ask for an explanation.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 use super::clock::{Clock, Instant};
@@ -90,7 +91,7 @@ fn sentence(message: &str) -> String {
 
 impl Recorder {
     fn recorded(&self) -> MutexGuard<'_, (Vec<String>, StepTimes)> {
-        self.recorded.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recorded.lock()
     }
 }
 

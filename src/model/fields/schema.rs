@@ -9,8 +9,8 @@
 
 use std::any::TypeId;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use schemars::generate::SchemaSettings;
 use schemars::transform::RecursiveTransform;
 use schemars::{JsonSchema, Schema};
@@ -25,7 +25,7 @@ pub(super) const DEPRECATED: &str = "deprecated";
 /// The schema of a struct, generated once.
 pub fn schema<T: JsonSchema + 'static>() -> &'static Value {
     static SCHEMAS: Mutex<BTreeMap<TypeId, &'static Value>> = Mutex::new(BTreeMap::new());
-    let schemas = || SCHEMAS.lock().unwrap_or_else(PoisonError::into_inner);
+    let schemas = || SCHEMAS.lock();
     let known = schemas().get(&TypeId::of::<T>()).copied();
     known.unwrap_or_else(|| {
         // Without the lock, because defaults in a schema may need other schemas.

@@ -1,10 +1,11 @@
 //! The handle on all administrative operations, and how they read and write.
 
 use std::collections::{BTreeSet, HashSet};
-use std::sync::{Arc, Mutex, RwLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
+use parking_lot::{Mutex, RwLock};
 use portcullis_backends::{GuessLimiter, Reconciler};
 use portcullis_cluster::{Cluster, ReadRequirement, TypedRequest};
 use portcullis_hash::{Algorithm, Hasher};

@@ -93,9 +93,9 @@ mod tests {
     #[tokio::test]
     async fn a_slow_response_does_not_delay_the_others() {
         let (release, released) = tokio::sync::oneshot::channel();
-        let released = std::sync::Mutex::new(Some(released));
+        let released = parking_lot::Mutex::new(Some(released));
         let respond = move |id| {
-            let released = (id == 0).then(|| released.lock().unwrap().take().unwrap());
+            let released = (id == 0).then(|| released.lock().take().unwrap());
             async move {
                 if let Some(released) = released {
                     let () = released.await.unwrap();

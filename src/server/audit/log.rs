@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::io::Write as _;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use portcullis_client::pb::peer::v1::{AuditQuery, AuditStatus};
 use portcullis_client::pb::timestamp;
 use portcullis_model::auth::{Clock, ClusterKey, Instant};
@@ -84,7 +85,7 @@ struct EventQueue {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 impl AuditLog {

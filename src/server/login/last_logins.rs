@@ -2,9 +2,10 @@
 
 use std::collections::HashMap;
 use std::hash::BuildHasher as _;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use portcullis_model::auth::{BoxFuture, UserMatch, UserOwner};
 use portcullis_model::tasks::run_blocking;
 use portcullis_store::WriteOptions;
@@ -98,7 +99,7 @@ impl LastLogins {
     }
 
     fn lock(&self) -> MutexGuard<'_, (Pending, Arc<UserOwner>)> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pending.lock()
     }
 }
 

@@ -1,11 +1,12 @@
 //! The log of logins: denials, at most a configured number each second, and a warning if every login is allowed.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use aws_lc_rs::hmac::{HMAC_SHA256, Key, sign};
+use parking_lot::{Mutex, MutexGuard};
 use portcullis_model::auth::{
     Access, AuthenticatorKey, Chain, Clock, Credentials, Decision, DeniedLogin, FirstLogin, Instant, LoginActivity,
     LoginOutcome, LoginStep, Permission, Reason, StepVerdict, Timestamp, namespace_error, without_token,
@@ -227,7 +228,7 @@ impl LoginLog {
     }
 
     fn lock_activity(&self) -> MutexGuard<'_, Activity> {
-        self.activity.lock().unwrap_or_else(PoisonError::into_inner)
+        self.activity.lock()
     }
 
     /// Warns once, and again after an authenticator has allowed a login.
@@ -314,7 +315,7 @@ impl LoginLog {
 
     /// Returns how many denials were omitted since the last line, or `None` if this one is omitted too.
     fn admit(&self, now: Instant) -> Option<u64> {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.lock();
         if current.second != now.second() {
             current.second = now.second();
             current.logged = 0;

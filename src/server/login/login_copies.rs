@@ -1,11 +1,12 @@
 //! Copies remembered logins between the nodes: every second, at once when a question needs them, and at once when a login changes rights.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use portcullis_cluster::{Cluster, request};
 use portcullis_model::auth::{BoxFuture, LoginCursor, LoginEntry, LoginPage};
 use portcullis_store::{Store, TICKETS_VERSION};
@@ -37,12 +38,12 @@ struct CopyProgress {
 
 impl LoginSources {
     fn all(&self) -> Vec<(u64, Arc<LoginSource>)> {
-        let sources = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let sources = self.0.lock();
         sources.iter().map(|(id, source)| (*id, Arc::clone(source))).collect()
     }
 
     fn set_nodes(&self, ids: &[u64]) {
-        let mut sources = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sources = self.0.lock();
         sources.retain(|id, _| ids.contains(id));
         for id in ids {
             sources.entry(*id).or_default();

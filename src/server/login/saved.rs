@@ -6,10 +6,11 @@
 use std::fs::File;
 use std::io::{BufReader, ErrorKind, Read as _, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
+use parking_lot::Mutex;
 use portcullis_model::auth::encoding::{decode_frame, encode_frame};
 use portcullis_model::auth::{BoxFuture, GuessCursor, GuessEvent, LoginEntry};
 use portcullis_model::tasks::run_blocking;
@@ -91,7 +92,7 @@ impl SavedLogins {
     }
 
     fn save(&self, caches: &LoginCaches, key: &Arc<LoginKey>) -> io::Result<()> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         let Some(state) = state.as_mut() else {
             return Ok(());
         };
@@ -196,7 +197,7 @@ fn read_part(file: &mut BufReader<File>, key: &LoginKey) -> io::Result<Option<Sa
 impl LoginCaches {
     /// Loads the file, unless that is done. Returns `false` while this node does not have the key. Blocking.
     pub(super) fn load(&self, store: &Store) -> bool {
-        let mut state = self.saved.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.saved.state.lock();
         if state.is_some() {
             return true;
         }

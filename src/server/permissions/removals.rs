@@ -1,9 +1,9 @@
 //! An index of the latest revocations. It only matters for a client that the node knows by its names alone, and it can only deny.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
+use parking_lot::RwLock;
 use portcullis_model::auth::{AuthenticatorKey, Chain, Moment, Timestamp, UserIdType, UserKey, UserName, UserOwner};
 use portcullis_store::{Revocation, RevocationCause, Revoked, Store, Version1Change};
 
@@ -133,12 +133,12 @@ impl Removals {
     /// Adds new records first, so that a deletion counts as soon as it is applied.
     fn read<T>(&self, store: &Store, read: impl FnOnce(&RemovalIndex) -> T) -> T {
         let count = store.change_count() + store.revocation_count();
-        let index = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let index = self.0.read();
         if index.count >= count {
             return read(&index);
         }
         drop(index);
-        let mut index = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut index = self.0.write();
         index.catch_up(store, count);
         read(&index)
     }

@@ -2,10 +2,13 @@
 //!
 //! `tracing-appender` limits the number of lines, but not their memory, and does not log how many it dropped.
 
-use std::io::{self, Write};
+use std::io::{
+    Write, {self},
+};
 use std::mem;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 /// Maximum size of the waiting lines. The same amount can be in the process of being written. Further lines are dropped.
 const MAX_BYTES: usize = 8 << 20;
@@ -56,7 +59,7 @@ impl LogQueue {
     /// Waits until everything is written, at most for `timeout`.
     pub(super) fn flush(&self, timeout: Duration) {
         let is_busy = |state: &mut State| state.is_writing || !state.lines.is_empty();
-        drop(self.changed.wait_timeout_while(self.lock(), timeout, is_busy));
+        self.changed.wait_while_for(&mut self.lock(), is_busy, timeout);
     }
 
     /// Lines dropped since the start.
@@ -68,14 +71,13 @@ impl LogQueue {
         let mut state = self.lock();
         state.is_writing = false;
         self.changed.notify_all();
-        let state = self.changed.wait_while(state, |state| state.lines.is_empty());
-        let mut state = state.unwrap_or_else(PoisonError::into_inner);
+        self.changed.wait_while(&mut state, |state| state.lines.is_empty());
         state.is_writing = true;
         mem::take(&mut state.lines)
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

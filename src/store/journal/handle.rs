@@ -3,19 +3,22 @@
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
 use super::error::JournalError;
 use super::file::{JournalChange, JournalFile};
 use super::log_view::{EntryLocation, LogView};
-use super::writer::{self, WriteJob};
+use super::writer::{
+    WriteJob, {self},
+};
 
 /// A full queue blocks callers until the disk catches up.
 const MAX_QUEUED: usize = 1024;
@@ -275,7 +278,7 @@ impl Journal {
     /// Writes everything that is queued and closes the file. Blocking.
     pub fn close(&self) {
         let writer = {
-            let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut queue = self.queue.lock();
             queue.jobs = None;
             queue.writer.take()
         };
@@ -283,11 +286,11 @@ impl Journal {
             tracing::error!("the journal's writer panicked");
         }
         // Releases the lock of the folder.
-        drop(self.shared.file.write().unwrap_or_else(PoisonError::into_inner).take());
+        drop(self.shared.file.write().take());
     }
 
     fn open_queue(&self) -> Result<MutexGuard<'_, WriteQueue>, JournalError> {
-        let queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+        let queue = self.queue.lock();
         if queue.jobs.is_none() {
             return Err(JournalError::closed());
         }
@@ -310,7 +313,7 @@ impl SharedJournal {
         &self,
         act: impl FnOnce(&JournalFile) -> Result<T, JournalError>,
     ) -> Result<T, JournalError> {
-        let file = self.file.read().unwrap_or_else(PoisonError::into_inner);
+        let file = self.file.read();
         act(file.as_ref().ok_or_else(JournalError::closed)?)
     }
 
@@ -339,10 +342,10 @@ impl SharedJournal {
     }
 
     fn view(&self) -> MutexGuard<'_, LogView> {
-        self.view.lock().unwrap_or_else(PoisonError::into_inner)
+        self.view.lock()
     }
 
     fn committing_since(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.committing_since.lock().unwrap_or_else(PoisonError::into_inner)
+        self.committing_since.lock()
     }
 }

@@ -1,8 +1,9 @@
 //! Users and keys in memory, and nodes over them.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use portcullis_hash::{Algorithm, Hasher, Settings};
 use portcullis_model::auth::{
     AuthenticatorKey, Clock, ClusterKey, KeyRing, PasswordRecord, Provider, Rehasher, SealingKey, Secret, SharedKeys,
@@ -25,13 +26,13 @@ pub(super) struct InMemoryCluster {
 impl UserDirectory for InMemoryCluster {
     fn user(&self, chain: &str, authenticator: &str, user_id: &str) -> Option<Arc<UserRecord>> {
         assert_eq!((chain, authenticator), ("global", "scram"));
-        self.users.lock().unwrap().get(user_id).cloned().map(Arc::new)
+        self.users.lock().get(user_id).cloned().map(Arc::new)
     }
 }
 
 impl KeyRing for InMemoryCluster {
     fn shared_keys(&self) -> Option<Arc<SharedKeys>> {
-        self.keys.lock().unwrap().clone()
+        self.keys.lock().clone()
     }
 }
 
@@ -97,11 +98,11 @@ impl InMemoryCluster {
             weaker_hash: 0,
             old_password: Default::default(),
         };
-        self.users.lock().unwrap().insert(name.to_owned(), user);
+        self.users.lock().insert(name.to_owned(), user);
     }
 
     pub(super) fn change(&self, name: &str, change: impl FnOnce(&mut UserRecord)) {
-        change(self.users.lock().unwrap().get_mut(name).unwrap());
+        change(self.users.lock().get_mut(name).unwrap());
     }
 
     /// A node of the cluster: an instance of its own over the same cluster.

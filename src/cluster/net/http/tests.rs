@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -11,6 +11,7 @@ use axum::extract::ConnectInfo;
 use axum::routing::{get, post};
 use axum::{Extension, Router};
 use futures_util::StreamExt as _;
+use parking_lot::Mutex;
 use rcgen::{CertifiedKey, generate_simple_self_signed};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -182,7 +183,7 @@ async fn a_connection_without_a_complete_request_head_is_closed() {
 async fn a_response_may_take_longer_than_a_request_head() {
     let (pieces, stream) = tokio::sync::mpsc::channel::<Result<&str, std::io::Error>>(1);
     let stream = Arc::new(Mutex::new(Some(ReceiverStream::new(stream))));
-    let events = async move || Body::from_stream(stream.lock().unwrap().take().unwrap());
+    let events = async move || Body::from_stream(stream.lock().take().unwrap());
     let server = TestServer::start(HttpSettings::default(), Router::new().route("/events", get(events))).await;
     let mut client = server.connect().await;
     client

@@ -5,11 +5,12 @@ use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use portcullis_client::pb::v1::NodeRole;
 use portcullis_store::disk::Disk;
 use portcullis_store::journal::Journal;
@@ -138,12 +139,12 @@ impl TestCluster {
             store,
             journal,
         };
-        self.nodes.lock().unwrap().insert(id, node);
+        self.nodes.lock().insert(id, node);
         Ok(())
     }
 
     pub(super) async fn stop_node(&self, id: u64) {
-        let node = self.nodes.lock().unwrap().remove(&id).unwrap();
+        let node = self.nodes.lock().remove(&id).unwrap();
         node.handle.shutdown().await;
         node.journal.close();
         node.store.close().unwrap();
@@ -198,11 +199,11 @@ impl TestCluster {
     }
 
     pub(super) fn node(&self, id: u64) -> Handle {
-        self.nodes.lock().unwrap()[&id].handle.clone()
+        self.nodes.lock()[&id].handle.clone()
     }
 
     pub(super) fn store(&self, id: u64) -> Store {
-        self.nodes.lock().unwrap()[&id].store.clone()
+        self.nodes.lock()[&id].store.clone()
     }
 
     /// Waits for a leader that a majority has confirmed.
@@ -220,7 +221,7 @@ impl TestCluster {
             let mut ticks = tokio::time::interval(Duration::from_millis(20));
             loop {
                 ticks.tick().await;
-                let nodes = self.nodes.lock().unwrap().clone();
+                let nodes = self.nodes.lock().clone();
                 for (_, TestNode { handle, .. }) in nodes.into_iter().filter(|(other, _)| *other != id) {
                     if handle.status().role == NodeRole::Leader && handle.read_index(TIMEOUT).await.is_ok() {
                         return handle;
@@ -256,11 +257,11 @@ impl TestCluster {
     }
 
     pub(super) fn disconnect(&self, id: u64) {
-        self.disconnected.lock().unwrap().insert(id);
+        self.disconnected.lock().insert(id);
     }
 
     pub(super) fn reconnect(&self, id: u64) {
-        self.disconnected.lock().unwrap().remove(&id);
+        self.disconnected.lock().remove(&id);
     }
 
     pub(super) fn snapshot_files(&self, id: u64) -> usize {
@@ -299,8 +300,8 @@ impl TestCluster {
     }
 
     fn connect(&self, from: u64, to: u64) -> Result<Handle, PeerError> {
-        let disconnected = self.disconnected.lock().unwrap();
-        let nodes = self.nodes.lock().unwrap();
+        let disconnected = self.disconnected.lock();
+        let nodes = self.nodes.lock();
         match nodes.get(&to) {
             Some(node) if !disconnected.contains(&from) && !disconnected.contains(&to) => Ok(node.handle.clone()),
             _ => Err(PeerError::Unreachable {

@@ -2,9 +2,10 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::MutexGuard;
 use portcullis_backends::kinds;
 use portcullis_model::auth::{Denial, DeniedLogin, LoginStep, Reason, Timestamp, default_id};
 use portcullis_model::fields::Violation;
@@ -242,7 +243,7 @@ impl Admin {
     }
 
     fn lock_denials(&self) -> MutexGuard<'_, RecentDenials> {
-        self.recent_denials.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recent_denials.lock()
     }
 }
 

@@ -1,7 +1,7 @@
 //! Operators that use an API key: `pck_<id>_<secret>`. Only the SHA-256 of the secret is stored.
 
 use std::net::IpAddr;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis_model::auth::{KeyScope, Timestamp, namespace_error};
@@ -108,17 +108,9 @@ impl Admin {
     fn caller(&self, operator: &OperatorRecord, secret_hash: SecretHash, address: IpAddr) -> Option<Caller> {
         let works = !operator.scope.has_expired(self.clock.now()) && operator.scope.allows_address(address);
         let day = |time: Timestamp| time.0 / DAY_MS;
-        let is_noted = || {
-            self.used_keys
-                .read()
-                .unwrap_or_else(PoisonError::into_inner)
-                .contains(&operator.id)
-        };
+        let is_noted = || self.used_keys.read().contains(&operator.id);
         if works && operator.last_used_at.map(day) < Some(day(self.clock.now())) && !is_noted() {
-            self.used_keys
-                .write()
-                .unwrap_or_else(PoisonError::into_inner)
-                .insert(operator.id.clone());
+            self.used_keys.write().insert(operator.id.clone());
         }
         works.then(|| Caller {
             id: operator.id.clone(),
@@ -138,17 +130,14 @@ impl Admin {
     }
 
     pub(crate) async fn record_key_use(&self) {
-        let ids = Vec::from_iter(self.used_keys.read().unwrap_or_else(PoisonError::into_inner).clone());
+        let ids = Vec::from_iter(self.used_keys.read().clone());
         if !ids.is_empty()
             && self
                 .write(&WriteOptions::system(), command::RecordKeyUse(ids.clone()))
                 .await
                 .is_ok()
         {
-            self.used_keys
-                .write()
-                .unwrap_or_else(PoisonError::into_inner)
-                .retain(|id| !ids.contains(id));
+            self.used_keys.write().retain(|id| !ids.contains(id));
         }
     }
 

@@ -1,9 +1,9 @@
 //! Limits how often each operator can do something on this node.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use portcullis_model::auth::Instant;
 
 const WINDOW: Duration = Duration::from_secs(60);
@@ -22,7 +22,7 @@ impl RateLimit {
 
     /// Counts a call, or returns how long to wait.
     pub(crate) fn begin(&self, operator: &str, now: Instant) -> Result<(), Duration> {
-        let mut calls = self.calls.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut calls = self.calls.lock();
         calls.retain(|_, times| {
             times.retain(|at| now.since(*at) < WINDOW);
             !times.is_empty()

@@ -1,6 +1,6 @@
 //! Sessions of operators in the dashboard: find, renew and end them.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis_model::auth::Timestamp;
@@ -99,11 +99,7 @@ impl Admin {
             return;
         };
         let renewals = Arc::clone(&self.renewals);
-        if !renewals
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(session.hash)
-        {
+        if !renewals.lock().insert(session.hash) {
             return;
         }
         let admin = self.clone();
@@ -115,10 +111,7 @@ impl Admin {
             if let Err(error) = admin.write(&WriteOptions::by(&session.account), command).await {
                 tracing::debug!(account = session.account, %error, "session not renewed");
             }
-            renewals
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .remove(&session.hash);
+            renewals.lock().remove(&session.hash);
         });
     }
 

@@ -4,10 +4,11 @@
 //! the next login of the user repeats them.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use portcullis_hash::{HashError, Lane, StoredHash};
 use portcullis_model::auth::{PasswordRecord, Rehasher, Secret, UserDirectory as _, UserKey};
 use portcullis_store::{PasswordUpgrade, WriteOptions, command};
@@ -107,7 +108,7 @@ impl State {
     }
 
     fn pending(&self) -> MutexGuard<'_, HashSet<UserKey>> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pending.lock()
     }
 }
 

@@ -1,10 +1,11 @@
 //! A node whose users have different passwords, and devices with addresses, for the tests of the limits on guesses.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use axum::Router;
 use axum::routing::post;
+use parking_lot::Mutex;
 use portcullis_hash::{ScramClient, ScramHash, hash_generated};
 use portcullis_model::auth::{
     AuthenticatorKey, Credentials, LoginOutcome, LoginTrace, NewUser, PasswordRecord, Reason, RequestedNamespace,
@@ -177,7 +178,7 @@ impl Fleet {
         let state = Arc::clone(&self.backend);
         let answer = move |body: String| async move {
             let sent: Value = serde_json::from_str(&body).unwrap();
-            let mut state = state.lock().unwrap();
+            let mut state = state.lock();
             state.requests += 1;
             let result = match state.passwords.get(sent["username"].as_str().unwrap()) {
                 Some(password) if sent["password"] == *password => "allow",
@@ -196,7 +197,7 @@ impl Fleet {
     }
 
     pub(super) fn backend_requests(&self) -> usize {
-        self.backend.lock().unwrap().requests
+        self.backend.lock().requests
     }
 
     /// Creates or replaces the user with [`PASSWORD`].
@@ -209,7 +210,6 @@ impl Fleet {
         if account.database.is_backend() {
             self.backend
                 .lock()
-                .unwrap()
                 .passwords
                 .insert(account.name.clone(), PASSWORD.to_owned());
             return;
@@ -230,7 +230,7 @@ impl Fleet {
 
     pub(super) fn delete(&self, account: &Account) {
         if account.database.is_backend() {
-            self.backend.lock().unwrap().passwords.remove(&account.name);
+            self.backend.lock().passwords.remove(&account.name);
             return;
         }
         self.node.try_write(command::DeleteUser {

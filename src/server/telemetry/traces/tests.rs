@@ -1,11 +1,12 @@
 //! Tests of login spans.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use opentelemetry::trace::{SpanId, Status, TraceId};
 use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{SpanData, SpanExporter};
+use parking_lot::Mutex;
 use portcullis_model::auth::{LoginStep, Reason, StepVerdict};
 
 use super::super::settings::TraceSettings;
@@ -20,7 +21,7 @@ struct Collected(Arc<Mutex<Vec<SpanData>>>);
 
 impl SpanExporter for Collected {
     async fn export(&self, mut batch: Vec<SpanData>) -> OTelSdkResult {
-        self.0.lock().unwrap().append(&mut batch);
+        self.0.lock().append(&mut batch);
         Ok(())
     }
 }
@@ -35,7 +36,7 @@ fn spans(sample_ratio: f64, login: &LoginSpan<'_>) -> Vec<SpanData> {
     let traces = Traces::with_exporter(collected.clone(), &settings, 1);
     traces.record(login);
     traces.stop(Duration::from_secs(20));
-    std::mem::take(&mut *collected.0.lock().unwrap())
+    std::mem::take(&mut *collected.0.lock())
 }
 
 fn step(authenticator: &str, verdict: StepVerdict, reason: Option<Reason>, millis: u64) -> LoginStep {

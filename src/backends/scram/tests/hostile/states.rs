@@ -75,12 +75,12 @@ const CROSSED: &[CrossedRow] = &[
     ),
     (
         "the key was forgotten",
-        |cluster| *cluster.keys.lock().unwrap() = keys(5),
+        |cluster| *cluster.keys.lock() = keys(5),
         UNKNOWN_KEY,
     ),
     (
         "the keys were drawn anew",
-        |cluster| *cluster.keys.lock().unwrap() = other_keys(),
+        |cluster| *cluster.keys.lock() = other_keys(),
         FOREIGN,
     ),
 ];

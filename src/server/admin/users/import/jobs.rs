@@ -3,9 +3,10 @@
 
 use std::collections::VecDeque;
 use std::fs::File;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use portcullis_client::pb::v1::ImportUsersProgress;
 use portcullis_cluster::{ImportRepetition, ImportReport, ImportState, TypedRequest, request};
 use portcullis_model::auth::{BoxFuture, UserOwner};
@@ -153,11 +154,11 @@ impl ImportJobs {
     }
 
     pub(super) fn waiting(&self) -> MutexGuard<'_, WaitingImports> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 
     fn lock(&self) -> MutexGuard<'_, VecDeque<ImportJob>> {
-        self.jobs.lock().unwrap_or_else(PoisonError::into_inner)
+        self.jobs.lock()
     }
 }
 
