@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use portcullis_hash::{Algorithm, StoredHash, is_generated};
 use portcullis_model::auth::{
-    AuthenticatorKey, BoxFuture, ClientIdentity, Credentials, Health, LastLogin, LookupName, NameKind, PasswordRecord,
-    Provider, ProviderError, Reason, Rejection, Timestamp, UserIdType, UserKind, UserName, UserOwner, UserPresence,
+    AuthenticatorKey, BoxFuture, ClientIdentity, Credentials, Health, LastLogin, LookupName, LookupSource, NameKind,
+    PasswordRecord, Provider, ProviderError, Reason, Rejection, Timestamp, UserKind, UserName, UserOwner, UserPresence,
     UserRecord, UserSource, Verdict,
 };
 
@@ -42,7 +42,7 @@ impl BackendSettings for BuiltinSettings {
     }
 
     fn ties_client_ids(&self) -> bool {
-        self.client_id_is_username || self.user_id_type == UserIdType::ClientId
+        self.client_id_is_username || self.user_id_type == NameKind::ClientId
     }
 
     fn since(&self) -> Option<(&'static str, u32)> {
@@ -237,8 +237,8 @@ impl Provider for Builtin {
 
     fn lookup_name<'a>(&self, credentials: &'a Credentials) -> Option<LookupName<'a>> {
         let kind = match self.source.id_type {
-            UserIdType::Username => NameKind::Username,
-            UserIdType::ClientId => NameKind::ClientId,
+            NameKind::Username => LookupSource::Username,
+            NameKind::ClientId => LookupSource::ClientId,
         };
         let name = self.locate(credentials);
         Some(LookupName::new(kind, name.user_id)?.in_namespace(name.namespace))

@@ -12,8 +12,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use portcullis_model::auth::{
     AuthenticatorKey, AuthenticatorRecord, BackendUsage, BoxFuture, ClientIdentity, Credentials, Health, LookupName,
-    NameKind, Provider, ProviderError, ProviderStatus, Reason, StepLimit, Timestamp, TrustedAuthority, UserPresence,
-    Verdict,
+    LookupSource, Provider, ProviderError, ProviderStatus, Reason, StepLimit, Timestamp, TrustedAuthority,
+    UserPresence, Verdict,
 };
 use portcullis_model::fields::Violation;
 use tokio::sync::SetOnce;
@@ -298,8 +298,8 @@ impl Provider for Instance {
     /// While the authenticator is not open yet, assumes that it looks up the user name, or else the client ID.
     fn lookup_name<'a>(&self, credentials: &'a Credentials) -> Option<LookupName<'a>> {
         let Some(opened) = self.opened.get() else {
-            let client_id = || LookupName::new(NameKind::ClientId, &credentials.client_id);
-            return LookupName::new(NameKind::Username, &credentials.username).or_else(client_id);
+            let client_id = || LookupName::new(LookupSource::ClientId, &credentials.client_id);
+            return LookupName::new(LookupSource::Username, &credentials.username).or_else(client_id);
         };
         let OpenAuthenticator {
             provider, precondition, ..

@@ -20,7 +20,7 @@ use portcullis_hash::{Algorithm, Scram, ScramHash, ScramRecord, saslprep};
 use portcullis_model::auth;
 use portcullis_model::auth::{
     AuthenticatorKey, BackendUsage, BoxFuture, Challenge, ClientIdentity, Credentials, Health, LastLogin, LookupName,
-    NameKind, PasswordRecord, Provider, ProviderError, ProviderStatus, Reason, Rejection, SharedKeys, Timestamp,
+    LookupSource, PasswordRecord, Provider, ProviderError, ProviderStatus, Reason, Rejection, SharedKeys, Timestamp,
     UserKind, UserName, UserPresence, Verdict,
 };
 use portcullis_model::fields::to_json;
@@ -411,7 +411,7 @@ impl Provider for ScramAuthenticator {
             UserSource::BuiltIn(_) => name.namespace.to_owned().into(),
             UserSource::Http(client) => client.lookup_namespace(credentials),
         };
-        Some(LookupName::new(NameKind::Username, name.user_id.to_owned())?.in_namespace(namespace))
+        Some(LookupName::new(LookupSource::Username, name.user_id.to_owned())?.in_namespace(namespace))
     }
 
     fn presence(&self, name: &LookupName<'_>) -> UserPresence {

@@ -1,7 +1,7 @@
 //! Settings of the built-in database, and the file that fills it once.
 
 use portcullis_hash::Algorithm;
-use portcullis_model::auth::{AuthenticatorRecord, UserIdType};
+use portcullis_model::auth::{AuthenticatorRecord, NameKind};
 use portcullis_model::fields;
 use portcullis_model::fields::{Fields, Violation};
 use schemars::JsonSchema;
@@ -21,7 +21,7 @@ use crate::namespaces::check_separator;
 pub(crate) struct BuiltinSettings {
     /// # User ID type
     /// The value by which a client is looked up.
-    pub(super) user_id_type: UserIdType,
+    pub(super) user_id_type: NameKind,
     /// # Name as client ID
     /// Denies other client IDs, unless the user has one of its own.
     // Left out unless it is set, because release 0.1.0 does not know it.
@@ -62,7 +62,7 @@ const MAX_FILE_NAME: usize = 512;
 
 impl Fields for BuiltinSettings {
     fn check(&mut self, violations: &mut Vec<Violation>) {
-        if self.client_id_is_username && self.user_id_type == UserIdType::ClientId {
+        if self.client_id_is_username && self.user_id_type == NameKind::ClientId {
             let why = "needs the `user_id_type` `username`: with `clientid`, each user has only one client ID anyway";
             violations.push(Violation::new("client_id_is_username", why));
         }

@@ -5,7 +5,7 @@ use std::hash::Hasher as _;
 use std::net::IpAddr;
 
 pub(super) use portcullis_model::auth::parse_address;
-use portcullis_model::auth::{LookupName, NameKind, SharedKeys, UserPresence};
+use portcullis_model::auth::{LookupName, LookupSource, SharedKeys, UserPresence};
 use siphasher::sip::SipHasher24;
 use stringprep::tables::{case_fold_for_nfkc, commonly_mapped_to_nothing};
 use unicode_normalization::UnicodeNormalization as _;
@@ -27,7 +27,7 @@ impl Tags {
 
     /// The same for all chains, and for all spellings that a backend could take for the same user.
     pub(super) fn name(self, name: &LookupName<'_>, presence: UserPresence) -> u64 {
-        let purpose = if name.kind == NameKind::Account { b'a' } else { b'n' };
+        let purpose = if name.kind == LookupSource::Account { b'a' } else { b'n' };
         let text = folded(&name.text);
         if presence == UserPresence::Remote && !name.namespace.is_empty() {
             return self.of(b'r', &[text.as_bytes(), folded(&name.namespace).as_bytes()]);

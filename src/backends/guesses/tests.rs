@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::{FutureExt as _, poll};
 use portcullis_model::auth::{
-    ClusterKey, GuessCursor, GuessLimit, KeyRing, LookupName, NameKind, Reason, SharedKeys, TestClock, Timestamp,
+    ClusterKey, GuessCursor, GuessLimit, KeyRing, LookupName, LookupSource, Reason, SharedKeys, TestClock, Timestamp,
     UserPresence,
 };
 
@@ -49,7 +49,7 @@ struct Node {
 }
 
 fn username(name: &str) -> LookupName<'_> {
-    LookupName::new(NameKind::Username, name).unwrap()
+    LookupName::new(LookupSource::Username, name).unwrap()
 }
 
 fn attempt<'a>(secret: &'a str, (client_id, address): Client<'a>) -> Attempt<'a> {
@@ -225,7 +225,7 @@ fn all_spellings_of_a_name_share_its_budget() {
         assert_eq!(node.guess(name, STRANGER, 1), 0, "{name}");
     }
     assert_eq!(node.guess("strasse2", STRANGER, 1), 1);
-    let account = LookupName::new(NameKind::Account, "strasse").unwrap();
+    let account = LookupName::new(LookupSource::Account, "strasse").unwrap();
     assert!(!node.lock_of(&account).is_locked());
 }
 

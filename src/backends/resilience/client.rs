@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis_model::auth::{
-    AuthenticatorKey, BackendUsage, Credentials, Deadline, Health, LookupName, NAMESPACE_ATTRIBUTE, NameKind, Phase,
-    ProviderError, ProviderStatus, Reason,
+    AuthenticatorKey, BackendUsage, Credentials, Deadline, Health, LookupName, LookupSource, NAMESPACE_ATTRIBUTE,
+    Phase, ProviderError, ProviderStatus, Reason,
 };
 use portcullis_model::tasks::supervise;
 use tokio::sync::Semaphore;
@@ -237,16 +237,16 @@ impl<L: Lookup> BackendClient<L> {
     /// The first name of the client that the lookup uses. `None` if it uses none, so that the password is a token.
     pub(crate) fn lookup_name<'a>(&self, credentials: &'a Credentials) -> Option<LookupName<'a>> {
         let names = [
-            (Placeholder::Username, NameKind::Username, &credentials.username),
-            (Placeholder::ClientId, NameKind::ClientId, &credentials.client_id),
+            (Placeholder::Username, LookupSource::Username, &credentials.username),
+            (Placeholder::ClientId, LookupSource::ClientId, &credentials.client_id),
             (
                 Placeholder::CertCommonName,
-                NameKind::Certificate,
+                LookupSource::Certificate,
                 &credentials.cert_common_name,
             ),
             (
                 Placeholder::CertSubject,
-                NameKind::Certificate,
+                LookupSource::Certificate,
                 &credentials.cert_subject,
             ),
         ];

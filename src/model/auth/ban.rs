@@ -7,6 +7,7 @@ use ipnet::{IpNet, Ipv4Net};
 use serde::{Deserialize, Serialize};
 
 use super::clock::Timestamp;
+use super::name_kind::NameKind;
 
 /// Whom a ban applies to.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -36,8 +37,8 @@ impl Ban {
 impl BanSubject {
     pub const fn kind(&self) -> &'static str {
         match self {
-            Self::Username(_) => "user name",
-            Self::ClientId(_) => "client ID",
+            Self::Username(_) => NameKind::Username.noun(),
+            Self::ClientId(_) => NameKind::ClientId.noun(),
             Self::Network(_) => "address",
         }
     }

@@ -17,7 +17,6 @@ use super::metrics::{LoginMetrics, LoginResult};
 use super::namespace::UserSource;
 use super::provider::{Challenge, ClientIdentity, Credentials, Provider, ProviderError, Rejection, Verdict};
 use super::reason::Reason;
-use super::rule::ClientNames;
 use super::settings::NoAuthenticator;
 use super::standing::{GuessRefusal, PassOnly};
 use super::trace::StepTimes;
@@ -50,25 +49,6 @@ impl Default for Chain {
         Self {
             name: GLOBAL_CHAIN.to_owned(),
             links: Vec::new(),
-        }
-    }
-}
-
-/// Which value of a client is the user ID.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
-#[serde(rename_all = "lowercase")]
-#[schemars(extend("x-labels" = {"username": "Username", "clientid": "Client ID"}))]
-pub enum UserIdType {
-    #[default]
-    Username,
-    ClientId,
-}
-
-impl UserIdType {
-    pub const fn pick(self, names: ClientNames<'_>) -> &str {
-        match self {
-            Self::Username => names.username,
-            Self::ClientId => names.client_id,
         }
     }
 }

@@ -73,20 +73,20 @@ impl GuessLimitChange {
     }
 }
 
-/// Where a name comes from.
+/// Where an authenticator takes the name from that it looks up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NameKind {
+pub enum LookupSource {
     Username,
     ClientId,
     Certificate,
-    /// Of the dashboard. It shares no budget with a user of the same name.
+    /// An account of the dashboard shares no budget with a user of the same name.
     Account,
 }
 
 /// The name whose password an authenticator would check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LookupName<'a> {
-    pub kind: NameKind,
+    pub kind: LookupSource,
     pub text: Cow<'a, str>,
     /// Empty if the lookup finds the same user for every namespace.
     pub namespace: Cow<'a, str>,
@@ -94,7 +94,7 @@ pub struct LookupName<'a> {
 
 impl<'a> LookupName<'a> {
     /// `None` if the client has no such name.
-    pub fn new(kind: NameKind, text: impl Into<Cow<'a, str>>) -> Option<Self> {
+    pub fn new(kind: LookupSource, text: impl Into<Cow<'a, str>>) -> Option<Self> {
         let text = text.into();
         (!text.is_empty()).then_some(Self {
             kind,

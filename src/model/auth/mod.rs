@@ -12,6 +12,7 @@ pub mod encoding;
 mod guess;
 mod login_test;
 mod metrics;
+mod name_kind;
 mod namespace;
 mod owner;
 mod password_record;
@@ -41,15 +42,16 @@ pub use self::authenticator::{
 pub use self::ban::{Ban, BanSubject, network_name, parse_address, parse_network};
 pub use self::ban_doubt::BanDoubt;
 pub use self::cause::FailureCause;
-pub use self::chain::{Chain, Decision, Link, LiveChains, LoginOutcome, LoginStep, StepVerdict, UserIdType};
+pub use self::chain::{Chain, Decision, Link, LiveChains, LoginOutcome, LoginStep, StepVerdict};
 pub use self::clock::{Clock, Instant, Moment, SystemClock, Timestamp};
 pub use self::deadline::{Deadline, StepLimit};
 pub use self::encoding::{Since, is_unset};
 pub use self::guess::{
-    GuessCursor, GuessEvent, GuessLimit, GuessLimitChange, GuessPage, LookupName, NameKind, UserPresence,
+    GuessCursor, GuessEvent, GuessLimit, GuessLimitChange, GuessPage, LookupName, LookupSource, UserPresence,
 };
 pub use self::login_test::{LoginTest, LoginTestResult};
 pub use self::metrics::{LoginMetrics, LoginResult, MetricsSnapshot};
+pub use self::name_kind::NameKind;
 pub use self::namespace::{
     NAMESPACE_ATTRIBUTE, RABBITMQ_TAGS_ATTRIBUTE, RequestedNamespace, UserKind, UserName, UserSource, namespace_error,
 };

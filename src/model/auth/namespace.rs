@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use super::chain::UserIdType;
+use super::name_kind::NameKind;
 use super::user::UserDirectory;
 use super::user_fields::UserRecord;
 
@@ -49,7 +49,7 @@ pub enum UserKind {
 /// How an authenticator finds the built-in user of a client.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct UserSource {
-    pub id_type: UserIdType,
+    pub id_type: NameKind,
     /// A name `NAMESPACE` `separator` `USER` selects the namespace.
     pub separator: Option<char>,
     pub kind: UserKind,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::clock::Timestamp;
+use super::name_kind::NameKind;
 use super::rule::AclRule;
 
 /// The attribute in which tokens and backends name the groups of a client, with commas between them.
@@ -30,8 +31,8 @@ impl RuleSetKind {
 
     pub const fn noun(self) -> &'static str {
         match self {
-            Self::ClientId => "client ID",
-            Self::Username => "user name",
+            Self::ClientId => NameKind::ClientId.noun(),
+            Self::Username => NameKind::Username.noun(),
             Self::Group => "group",
             Self::Namespace => "namespace",
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use portcullis_backends::{GuessLimiter, LinkAnswer, with_dummy_hash};
 use portcullis_model::auth::{
-    Ban, Chain, Clock, ClusterSettings, Credentials, Deadline, Decision, LoginOutcome, LookupName, NameKind, Reason,
+    Ban, Chain, Clock, ClusterSettings, Credentials, Deadline, Decision, LoginOutcome, LookupName, LookupSource, Reason,
 };
 use portcullis_store::{BannedNames, Store};
 use tokio::time::{Instant, sleep_until};
@@ -91,7 +91,7 @@ impl LimitedChain<'_> {
             };
             let of_sent = self.store.ban_of(claimed, now);
             match name.kind {
-                NameKind::ClientId => claimed.client_id = &name.text,
+                LookupSource::ClientId => claimed.client_id = &name.text,
                 _ => claimed.username = &name.text,
             }
             of_sent.or_else(|| self.store.ban_of(claimed, now))

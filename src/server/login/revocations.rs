@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use portcullis_cluster::{Freshness, ReadRequirement};
-use portcullis_model::auth::{BanSubject, Timestamp, UserIdType, UserKey, UserOwner};
+use portcullis_model::auth::{BanSubject, NameKind, Timestamp, UserKey, UserOwner};
 use portcullis_store::{Revocation, RevocationCause, Revoked};
 
 use super::service::{LoginError, LoginService};
@@ -155,8 +155,8 @@ impl LoginService {
             .filter(|_| !owner.namespace().is_empty())
             .map(|separator| format!("{}{separator}{}", owner.namespace(), user.user_id));
         let subject = match source.id_type {
-            UserIdType::Username => BanSubject::Username,
-            UserIdType::ClientId => BanSubject::ClientId,
+            NameKind::Username => BanSubject::Username,
+            NameKind::ClientId => BanSubject::ClientId,
         };
         with_prefix
             .into_iter()

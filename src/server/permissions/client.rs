@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use portcullis_model::auth::{
-    AclRule, Chain, ClientIdentity, Credentials, Moment, Timestamp, UserIdType, UserKind, UserName, UserRecord,
+    AclRule, Chain, ClientIdentity, Credentials, Moment, NameKind, Timestamp, UserKind, UserName, UserRecord,
     UserSource,
 };
 use portcullis_store::Store;
@@ -31,7 +31,7 @@ pub enum Source {
     /// Each question reads its rules, groups, attributes and status again.
     User {
         user_id: String,
-        id_type: UserIdType,
+        id_type: NameKind,
         /// With it, the user also has the name `NAMESPACE` `separator` `USER`.
         separator: Option<char>,
     },
@@ -143,7 +143,7 @@ impl Client {
     /// A client of a built-in user, without the time of its login.
     pub(super) fn of_user(chain: &str, authenticator: &str, users: UserSource, name: UserName<'_>) -> Self {
         // The sent name can have the namespace in front, and the client of a certificate need not send one.
-        let is_in_namespace = !name.namespace.is_empty() && users.id_type == UserIdType::Username;
+        let is_in_namespace = !name.namespace.is_empty() && users.id_type == NameKind::Username;
         let is_named_by_id = is_in_namespace || users.kind == UserKind::Certificate;
         Self {
             authenticator: authenticator.to_owned(),

@@ -1,6 +1,6 @@
 //! Decides whether a client is cut off, and why. Such a client may use no topic, and its broker should disconnect it.
 
-use portcullis_model::auth::{Ban, Credentials, Reason, UserIdType, UserName, UserRecord};
+use portcullis_model::auth::{Ban, Credentials, NameKind, Reason, UserName, UserRecord};
 use portcullis_store::BannedNames;
 
 use super::client::{BackendRights, Client, Source, StoreView};
@@ -91,7 +91,7 @@ pub(crate) fn ban_of(client: &Client, view: StoreView<'_>) -> Option<Ban> {
         let names = BannedNames {
             namespace: &client.namespace,
             username: name,
-            client_id: if id_type == UserIdType::ClientId { name } else { "" },
+            client_id: if id_type == NameKind::ClientId { name } else { "" },
             address: "",
         };
         view.store.ban_of(names, view.now)
@@ -103,11 +103,11 @@ pub(crate) fn ban_of(client: &Client, view: StoreView<'_>) -> Option<Ban> {
             separator,
         } => ban_of_proven(user_id, *id_type)
             .or_else(|| ban_of_proven(&format!("{}{}{user_id}", client.namespace, (*separator)?), *id_type)),
-        Source::Backend(_) | Source::NoLogin => ban_of_proven(client.rule_name.as_deref()?, UserIdType::Username),
+        Source::Backend(_) | Source::NoLogin => ban_of_proven(client.rule_name.as_deref()?, NameKind::Username),
     };
     ban_of_names(sent_names(view.sent))
         .or_else(|| ban_of_names(in_own_namespace))
-        .or_else(|| ban_of_proven(&client.subject, UserIdType::Username))
+        .or_else(|| ban_of_proven(&client.subject, NameKind::Username))
         .or_else(ban_of_source)
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use parking_lot::RwLock;
-use portcullis_model::auth::{AuthenticatorKey, Chain, Moment, Timestamp, UserIdType, UserKey, UserName, UserOwner};
+use portcullis_model::auth::{AuthenticatorKey, Chain, Moment, NameKind, Timestamp, UserKey, UserName, UserOwner};
 use portcullis_store::{Revocation, RevocationCause, Revoked, Store, Version1Change};
 
 use super::client::{Client, LoginTime, Source, StoreView};
@@ -56,7 +56,7 @@ impl Removals {
     pub(super) fn of_names(&self, chain: &Chain, view: StoreView<'_>) -> Vec<RemovedName> {
         self.read(view.store, |index| {
             let mut removed = Vec::new();
-            for id_type in [UserIdType::Username, UserIdType::ClientId] {
+            for id_type in [NameKind::Username, NameKind::ClientId] {
                 for name in readings(id_type.pick(view.sent.names()), view) {
                     let owners = index
                         .owners_of(name, view.now)
@@ -162,7 +162,7 @@ fn readings<'a>(name: &'a str, view: StoreView<'a>) -> impl Iterator<Item = User
 }
 
 /// Whether the owner belongs to the chain, and takes this name of a client. A deleted authenticator can have used either name.
-fn looks_up(chain: &Chain, owner: &UserOwner, id_type: UserIdType) -> bool {
+fn looks_up(chain: &Chain, owner: &UserOwner, id_type: NameKind) -> bool {
     let users = chain.link(owner.authenticator_id()).and_then(|link| link.users);
     owner.chain() == chain.name && users.is_none_or(|users| users.id_type == id_type)
 }

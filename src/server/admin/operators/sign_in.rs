@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use portcullis_backends::{Attempt, AttemptResult, LinkName, Ticket};
 use portcullis_hash::StoredHash;
-use portcullis_model::auth::{LookupName, NameKind, Secret};
+use portcullis_model::auth::{LookupName, LookupSource, Secret};
 use portcullis_store::{AccountChange, AccountRecord, SessionRecord, command};
 
 use crate::admin::error::AdminError;
@@ -38,7 +38,7 @@ pub enum SignInError {
 pub(super) fn account_name(name: &str) -> LookupName<'static> {
     LookupName {
         namespace: "".into(),
-        kind: NameKind::Account,
+        kind: LookupSource::Account,
         text: name.to_ascii_lowercase().into(),
     }
 }

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use portcullis_backends::{NameLock, user_source};
 use portcullis_cluster::request;
 use portcullis_model::auth::{
-    AuthenticatorFeed as _, AuthenticatorRecord, LookupName, NameKind, UserKey, UserOwner, UserPresence,
+    AuthenticatorFeed as _, AuthenticatorRecord, LookupName, LookupSource, UserKey, UserOwner, UserPresence,
 };
 
 use crate::admin::access::{Call, op};
@@ -32,7 +32,7 @@ pub struct Unlocked {
 /// User names and client IDs share their budgets.
 fn name_of(namespace: &str, user_id: &str) -> LookupName<'static> {
     LookupName {
-        kind: NameKind::Username,
+        kind: LookupSource::Username,
         text: user_id.to_owned().into(),
         namespace: namespace.to_owned().into(),
     }

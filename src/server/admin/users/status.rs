@@ -5,7 +5,7 @@ use std::cell::OnceCell;
 use portcullis_backends::{NameLock, ParsedSettings, user_source};
 pub use portcullis_client::pb::v1::user::Status as UserStatus;
 use portcullis_model::auth::{
-    AuthenticatorRecord, Ban, Reason, Timestamp, UserIdType, UserKey, UserOwner, UserRecord, UserSource,
+    AuthenticatorRecord, Ban, NameKind, Reason, Timestamp, UserKey, UserOwner, UserRecord, UserSource,
 };
 use portcullis_store::BannedNames;
 
@@ -105,7 +105,7 @@ impl<'a> StatusReader<'a> {
         if let Some(separator) = self.separator_of(&user.key) {
             names.push(format!("{namespace}{separator}{}", user.key.user_id));
         }
-        let is_name_client_id = self.source().id_type == UserIdType::ClientId
+        let is_name_client_id = self.source().id_type == NameKind::ClientId
             || user.client_id.is_empty() && self.settings().ties_client_ids();
         let mut ban = names.iter().find_map(|name| {
             let banned = BannedNames {
