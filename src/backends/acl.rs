@@ -1,6 +1,6 @@
 //! Access rules that EMQX's authenticators return with a login: lists of topics by action, or a list of rules.
 
-use portcullis_model::auth::AclRule;
+use portcullis_model::auth::{AclRule, RuleAction, RulePermission};
 use serde_json::{Map, Value, json};
 
 /// Filters for all topics. `#` does not match those that begin with `$`.
@@ -56,25 +56,22 @@ pub fn rules_to_json(rules: &[AclRule]) -> Value {
 
 fn by_action(lists: &Map<String, Value>) -> Result<Vec<AclRule>, &'static str> {
     let mut rules = Vec::new();
-    for (name, action) in [("pub", "publish"), ("sub", "subscribe"), ("all", "all")] {
-        if let Some(topics) = lists.get(name).filter(|topics| !topics.is_null()) {
-            rules.extend(texts(topics)?.into_iter().map(|topic| allow(action, topic)));
+    for (name, action) in [
+        ("pub", RuleAction::Publish),
+        ("sub", RuleAction::Subscribe),
+        ("all", RuleAction::All),
+    ] {
+        let Some(topics) = lists.get(name).filter(|topics| !topics.is_null()) else {
+            continue;
+        };
+        for topic in texts(topics)? {
+            rules.push(AclRule::new(RulePermission::Allow, action.clone(), topic));
         }
     }
-    rules.extend(ALL_TOPICS.map(|topic| AclRule {
-        permission: "deny".to_owned(),
-        ..allow("all", topic)
-    }));
-    Ok(rules)
-}
-
-fn allow(action: &str, topic: &str) -> AclRule {
-    AclRule {
-        permission: "allow".to_owned(),
-        action: action.to_owned(),
-        topic: topic.to_owned(),
-        ..AclRule::default()
+    for topic in ALL_TOPICS {
+        rules.push(AclRule::new(RulePermission::Deny, RuleAction::All, topic));
     }
+    Ok(rules)
 }
 
 /// Reads an item of a list, which has one rule for each of its topics.
@@ -84,13 +81,15 @@ fn rule(value: &Value) -> Result<Vec<AclRule>, &'static str> {
         return Err("has a rule with a condition that is not supported, such as `ipaddr` or `clientid_re`");
     }
     let word = |name: &str| fields.get(name).and_then(Value::as_str);
-    let permission = word("permission")
-        .filter(|word| matches!(*word, "allow" | "deny"))
-        .ok_or("has a rule whose permission is not allow or deny")?;
+    let permission = match word("permission") {
+        Some("allow") => RulePermission::Allow,
+        Some("deny") => RulePermission::Deny,
+        _ => return Err("has a rule whose permission is not allow or deny"),
+    };
     let action = match word("action") {
-        Some("publish" | "pub") => "publish",
-        Some("subscribe" | "sub") => "subscribe",
-        Some("all") => "all",
+        Some("publish" | "pub") => RuleAction::Publish,
+        Some("subscribe" | "sub") => RuleAction::Subscribe,
+        Some("all") => RuleAction::All,
         _ => return Err("has a rule whose action is not publish, subscribe or all"),
     };
     let topics = match (word("topic"), fields.get("topics")) {
@@ -103,12 +102,12 @@ fn rule(value: &Value) -> Result<Vec<AclRule>, &'static str> {
     };
     let retain = match fields.get("retain") {
         // Subscriptions have no retain flag.
-        Some(flag) if action != "subscribe" => retain(flag)?,
+        Some(flag) if action != RuleAction::Subscribe => retain(flag)?,
         _ => None,
     };
     let for_topic = |topic: &str| AclRule {
-        permission: permission.to_owned(),
-        action: action.to_owned(),
+        permission: permission.clone(),
+        action: action.clone(),
         topic: topic.to_owned(),
         qos: qos.clone(),
         retain,

@@ -81,8 +81,8 @@ impl v1::AuditFilter {
 impl From<AclRule> for v1::AclRule {
     fn from(rule: AclRule) -> Self {
         Self {
-            permission: rule.permission,
-            action: rule.action,
+            permission: rule.permission.to_string(),
+            action: rule.action.to_string(),
             topic: rule.topic,
             qos: rule.qos,
             retain: rule.retain,
@@ -93,8 +93,8 @@ impl From<AclRule> for v1::AclRule {
 impl From<v1::AclRule> for AclRule {
     fn from(rule: v1::AclRule) -> Self {
         Self {
-            permission: rule.permission,
-            action: rule.action,
+            permission: rule.permission.as_str().into(),
+            action: rule.action.as_str().into(),
             topic: rule.topic,
             qos: rule.qos,
             retain: rule.retain,

@@ -39,7 +39,7 @@ fn loses_deny_rule(old: &[AclRule], new: &[AclRule]) -> bool {
     let mut new_denials = HashSet::new();
     let mut new_rules = new.iter();
     for rule in old {
-        if rule.permission == "allow" {
+        if rule.allows() {
             old_allows.insert(rule);
             continue;
         }
@@ -47,7 +47,7 @@ fn loses_deny_rule(old: &[AclRule], new: &[AclRule]) -> bool {
             let Some(next) = new_rules.next() else {
                 return true;
             };
-            if next.permission != "allow" {
+            if !next.allows() {
                 new_denials.insert(next);
             } else if !old_allows.contains(next) {
                 return true;

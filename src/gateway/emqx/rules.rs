@@ -244,8 +244,8 @@ fn converted(rules: Vec<Rule>) -> Result<Vec<pb::AclRule>, EmqxError> {
             levels => levels.filter(|levels| *levels != [0, 1, 2]).unwrap_or_default(),
         };
         let rule = AclRule {
-            permission: sent.permission,
-            action: sent.action,
+            permission: sent.permission.as_str().into(),
+            action: sent.action.as_str().into(),
             topic: sent.topic,
             qos,
             retain,

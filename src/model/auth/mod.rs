@@ -64,7 +64,7 @@ pub use self::provider::{
 };
 pub use self::reason::Reason;
 pub use self::remembered::{LoginCursor, LoginEntry, LoginEntryKey, LoginPage};
-pub use self::rule::{Access, AclRule, Action, ClientNames, Placeholders};
+pub use self::rule::{Access, AclRule, Action, ClientNames, Placeholders, RuleAction, RulePermission};
 pub use self::rule_set::{GROUPS_ATTRIBUTE, RuleSet, RuleSetKey, RuleSetKind, group_error, groups_in};
 pub use self::scope::{Adapter, KeyScope};
 pub use self::secrets::{ClusterKey, KeyRing, SealingKey, Secret, SharedKeys, without_token};

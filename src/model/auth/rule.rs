@@ -2,6 +2,7 @@
 
 mod lines;
 mod placeholders;
+mod words;
 
 use std::borrow::Cow;
 use std::fmt;
@@ -10,6 +11,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 pub use self::placeholders::{ClientNames, Placeholders};
+pub use self::words::{RuleAction, RulePermission};
 use super::topic;
 use crate::text::parse_yes_no;
 
@@ -23,10 +25,8 @@ const SHORT_PLACEHOLDERS: [(&str, &str); 2] = [("%u", USERNAME), ("%c", CLIENT_I
 /// Allows or denies access to topics. As text: `allow publish sensors/${clientid}/# qos=0,1 retain=false`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct AclRule {
-    /// `allow` or `deny`.
-    pub permission: String,
-    /// `publish`, `subscribe` or `all`.
-    pub action: String,
+    pub permission: RulePermission,
+    pub action: RuleAction,
     /// Topic filter.
     pub topic: String,
     /// Empty for all.
@@ -104,8 +104,19 @@ pub(super) enum RulePart {
 }
 
 impl AclRule {
+    /// A rule for every QoS and retain flag.
+    pub fn new(permission: RulePermission, action: RuleAction, topic: impl Into<String>) -> Self {
+        Self {
+            permission,
+            action,
+            topic: topic.into(),
+            qos: Vec::new(),
+            retain: None,
+        }
+    }
+
     pub fn allows(&self) -> bool {
-        self.permission == "allow"
+        self.permission == RulePermission::Allow
     }
 
     /// A rule allows a subscription if it covers the whole filter, and denies it if they have any topic in common.
@@ -131,7 +142,10 @@ impl AclRule {
 
     /// What this rule means for a subscription whose messages the broker checks one by one. `None`: nothing.
     pub(super) fn part_of(&self, subscription: &Access, names: Placeholders<'_>) -> Option<RulePart> {
-        let filter = self.filter(names).filter(|_| self.action != "publish")?;
+        if self.action == RuleAction::Publish {
+            return None;
+        }
+        let filter = self.filter(names)?;
         if !topic::overlaps(&filter, &subscription.topic) {
             return None;
         }
@@ -151,15 +165,14 @@ impl AclRule {
 
     /// Compares action, QoS and retain flag. An unknown value fits the condition of a rule only if the rule denies.
     pub fn applies_to(&self, access: &Access) -> bool {
-        let is_for = |action| self.action == action || self.action == "all";
         let is_any_qos = self.qos.is_empty() || (0..=2).all(|level| self.qos.contains(&level));
         let qos_fits = is_any_qos || access.qos.map_or(!self.allows(), |level| self.qos.contains(&level));
         let retain_fits = |wanted| access.retain.map_or(!self.allows(), |retain| retain == wanted);
         match access.action {
-            Action::Publish => is_for("publish") && qos_fits && self.retain.is_none_or(retain_fits),
-            Action::Subscribe => is_for("subscribe") && qos_fits,
+            Action::Publish => self.action.includes_publish() && qos_fits && self.retain.is_none_or(retain_fits),
+            Action::Subscribe => self.action.includes_subscribe() && qos_fits,
             // The QoS was checked with the subscription.
-            Action::Receive => is_for("subscribe") && (is_any_qos || self.allows()),
+            Action::Receive => self.action.includes_subscribe() && (is_any_qos || self.allows()),
         }
     }
 
@@ -211,26 +224,33 @@ impl AclRule {
     /// Checks a rule that an operator has written.
     pub fn check(&self) -> Result<(), String> {
         let filter = self.topic.strip_prefix(EXACT).unwrap_or(&self.topic);
-        let why = if !matches!(&*self.permission, "allow" | "deny") {
-            "the permission must be `allow` or `deny`"
-        } else if !matches!(&*self.action, "publish" | "subscribe" | "all") {
-            "the action must be `publish`, `subscribe` or `all`"
-        } else if self.qos.iter().any(|level| *level > 2) {
-            "`qos` must be 0, 1 or 2"
-        } else if self.action == "subscribe" && self.retain.is_some() {
-            "subscriptions have no `retain` flag"
-        } else if placeholders::masked(filter).contains("${") {
-            "the only placeholders are `${username}`, `${clientid}`, `${namespace}` and `${client_attrs.NAME}`"
-        } else if filter.starts_with("$share/") {
-            "write the topic without `$share/GROUP/`"
-        } else if let Some(why) = foreign_syntax(&self.topic).filter(|_| !self.topic.starts_with(EXACT)) {
+        if matches!(self.permission, RulePermission::Unknown(_)) {
+            return Err("the permission must be `allow` or `deny`".to_owned());
+        }
+        if matches!(self.action, RuleAction::Unknown(_)) {
+            return Err("the action must be `publish`, `subscribe` or `all`".to_owned());
+        }
+        if self.qos.iter().any(|level| *level > 2) {
+            return Err("`qos` must be 0, 1 or 2".to_owned());
+        }
+        if self.action == RuleAction::Subscribe && self.retain.is_some() {
+            return Err("subscriptions have no `retain` flag".to_owned());
+        }
+        if placeholders::masked(filter).contains("${") {
+            let known = "`${username}`, `${clientid}`, `${namespace}` and `${client_attrs.NAME}`";
+            return Err(format!("the only placeholders are {known}"));
+        }
+        if filter.starts_with("$share/") {
+            return Err("write the topic without `$share/GROUP/`".to_owned());
+        }
+        if !self.topic.starts_with(EXACT)
+            && let Some(why) = foreign_syntax(&self.topic)
+        {
             return Err(format!(
                 "{why}; if the topic really has this text, write \"eq TOPIC\" or use `+` for its level"
             ));
-        } else {
-            return topic::check_filter(filter).map_err(|why| format!("the topic {why}"));
-        };
-        Err(why.to_owned())
+        }
+        topic::check_filter(filter).map_err(|why| format!("the topic {why}"))
     }
 }
 
@@ -316,8 +336,8 @@ impl FromStr for AclRule {
         }
         let options = without_comment(options, &topic).to_ascii_lowercase();
         let mut rule = Self {
-            permission: permission.to_ascii_lowercase(),
-            action: action.to_ascii_lowercase(),
+            permission: permission.to_ascii_lowercase().as_str().into(),
+            action: action.to_ascii_lowercase().as_str().into(),
             topic,
             ..Self::default()
         };

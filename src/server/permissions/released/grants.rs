@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use portcullis_model::auth::{
-    AclRule, AuthenticatorKey, CacheTag, ClientNames, Grant, SharedCache, Timestamp, UserName, UserOwner,
+    AclRule, AuthenticatorKey, CacheTag, ClientNames, Grant, RuleAction, RulePermission, SharedCache, Timestamp,
+    UserName, UserOwner,
 };
 use sha2::{Digest as _, Sha256};
 
@@ -69,12 +70,11 @@ impl GrantedRights {
     fn to_rules(&self) -> Vec<AclRule> {
         let mut rules = self.acl.clone();
         let mut add = |action: &str, topic: String| {
-            rules.push(AclRule {
-                permission: "deny".to_owned(),
-                action: action.to_owned(),
+            rules.push(AclRule::new(
+                RulePermission::Deny,
+                RuleAction::Unknown(action.into()),
                 topic,
-                ..AclRule::default()
-            });
+            ));
         };
         for (name, value) in self.attributes.iter().filter(|(name, _)| !name.contains('\0')) {
             add(ATTRIBUTE, format!("{name}\0{value}"));

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use portcullis_model::auth::{
-    AclRule, AuthenticatorKey, BanSubject, NewUser, Timestamp, UserChange, UserKey, UserOwner,
+    AclRule, AuthenticatorKey, BanSubject, NewUser, RuleAction, RulePermission, Timestamp, UserChange, UserKey,
+    UserOwner,
 };
 use portcullis_store::command::Rotation;
 use portcullis_store::{AuthenticatorChange, Command, OnConflict, command};
@@ -46,12 +47,7 @@ impl UserPlace {
 }
 
 fn acl(rules: &[Rule]) -> Vec<AclRule> {
-    let rule = |rule: &Rule| AclRule {
-        permission: if rule.allows { "allow" } else { "deny" }.to_owned(),
-        action: "all".to_owned(),
-        topic: rule.topic.to_owned(),
-        ..AclRule::default()
-    };
+    let rule = |rule: &Rule| AclRule::new(RulePermission::allow_if(rule.allows), RuleAction::All, rule.topic);
     rules.iter().map(rule).collect()
 }
 
