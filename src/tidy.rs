@@ -39,6 +39,7 @@ const MODULES: &[(&str, &str)] = &[
         "admin audit auth cluster fields login net permissions store wire",
     ),
     ("adapters", "admin auth backends fields login net permissions"),
+    ("words", "admin audit"),
     ("gateway", "admin api auth net wire"),
     ("dashboard", "admin audit auth fields net text"),
     // Only the `Settings` of other modules.
@@ -68,7 +69,7 @@ const NESTED: &[(&str, &str)] = &[
     ("model", "auth fields tasks text"),
     ("store", "disk journal"),
     ("cluster", "net raft wire"),
-    ("server", "adapters admin api audit login permissions telemetry"),
+    ("server", "adapters admin api audit login permissions telemetry words"),
 ];
 
 /// Crates that only these modules may use, so that engines stay replaceable and the domain does no I/O.

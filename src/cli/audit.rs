@@ -7,9 +7,9 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use portcullis_client::pb::timestamp;
 use portcullis_client::pb::v1::{AuditEvent, AuditFilter, AuditVerification, VerifyAuditRequest};
-use portcullis_dashboard::change_words::describe_call;
-use portcullis_dashboard::words;
 use portcullis_model::auth::{Clock as _, GLOBAL_CHAIN, SystemClock, Timestamp};
+use portcullis_server::words;
+use portcullis_server::words::changes::describe_call;
 
 use super::history::changed_fields;
 use super::layout::screen;

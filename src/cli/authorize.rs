@@ -4,8 +4,8 @@ use std::process::ExitCode;
 
 use clap::Args;
 use portcullis_client::pb::v1::{Access, Action, AssumedClient, AuthorizeRequest, Permission, Reason};
-use portcullis_dashboard::words;
 use portcullis_model::text::printable;
+use portcullis_server::words;
 
 use super::login::{all_allowed, permission_table};
 use super::options::{GlobalOptions, NamespaceOption, one_of};

@@ -7,10 +7,10 @@ use anyhow::{Context as _, anyhow};
 use clap::Args;
 use portcullis_client::pb::v1::{Denial, ListDenialsRequest, Reason};
 use portcullis_client::pb::{millis, timestamp};
-use portcullis_dashboard::words;
 use portcullis_model::auth;
 use portcullis_model::auth::{Clock as _, SystemClock, Timestamp};
 use portcullis_model::fields::unknown;
+use portcullis_server::words;
 use tonic_types::StatusExt as _;
 
 use super::audit::moment;

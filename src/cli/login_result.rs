@@ -1,10 +1,10 @@
 //! Formats the result of a login in the words of the dashboard.
 
 use portcullis_client::pb::v1::{AuthenticateResponse, Decision, ExplainResponse, Reason, Step, Verdict};
-use portcullis_dashboard::words;
 use portcullis_model::auth;
 use portcullis_model::auth::StepVerdict;
 use portcullis_model::text::printable;
+use portcullis_server::words;
 
 use super::layout::screen;
 use super::output::{count, fields, join, list, pairs, span, table, time, yes_no};

@@ -10,6 +10,7 @@ use portcullis_model::fields::parse_duration;
 use portcullis_server::admin::{
     AdminError, Call, KEY_WARNING, KeyLimits, NewOperator, WholeCluster, certificate_fingerprint, key_scope, op,
 };
+use portcullis_server::words;
 use portcullis_store::{OperatorRecord, Role};
 
 use super::form::FormData;
@@ -19,7 +20,7 @@ use super::page_error::PageError;
 use super::request::{Session, role_name};
 use super::ui::{Button, Field, FormErrors, Tone, banner, copyable, link, link_unless, pill, select, table, text};
 use super::urls::KeyId;
-use super::{format, time_zone, urls, words};
+use super::{format, time_zone, urls};
 
 /// API field names with their controls.
 const CONTROLS: [(&str, &str); 6] = [

@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use portcullis_model::auth::{AuthenticatorKey, ProviderStatus, TrustedAuthority, UserOwner};
 use portcullis_server::admin::{AdminError, ClusterView, op};
+use portcullis_server::words;
 
 use super::app_state::AppState;
 use super::authenticator_switches::switch;
@@ -11,7 +12,7 @@ use super::live::LiveParts;
 use super::page::{DashboardPage, Section};
 use super::request::Session;
 use super::ui::{Button, Tone, banner, link_unless, menu, table, with_code};
-use super::{format, urls, words};
+use super::{format, urls};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Tab {

@@ -10,6 +10,7 @@ use maud::{Markup, html};
 use portcullis_backends::BackendInfo;
 use portcullis_model::auth::{AuthenticatorKey, OnFailure};
 use portcullis_server::admin::{AdminError, AuthenticatorDraft, EffectiveChain, NodeTest, Policy, op};
+use portcullis_server::words;
 use portcullis_store::VersionedObject;
 use serde_json::Value;
 
@@ -27,7 +28,7 @@ use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{Button, FormErrors, Tone, backend_icon, banner, hidden, link, node_names, with_code};
 use super::urls::ChainQuery;
-use super::{drafts, format, try_login, urls, words};
+use super::{drafts, format, try_login, urls};
 
 /// The form of `/authenticators/new/{mechanism}/{backend}` or `/authenticators/{id}/settings`.
 pub(super) struct Editor {

@@ -5,6 +5,7 @@ use axum::response::Response;
 use maud::{Markup, html};
 use portcullis_model::auth::{AuthenticatorKey, MetricsSnapshot};
 use portcullis_server::admin::{NodeResult, NodeTest, op};
+use portcullis_server::words;
 
 use super::app_state::AppState;
 use super::authenticator_details::{AuthenticatorDetails, Tab};
@@ -18,7 +19,7 @@ use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{Tone, banner, node_name, node_names, pill, table, with_code};
 use super::urls::KeyInUrl;
-use super::{chart, format, urls, words};
+use super::{chart, format, urls};
 
 /// `GET /authenticators/{id}`.
 pub(super) async fn page(

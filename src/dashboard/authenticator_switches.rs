@@ -4,6 +4,7 @@ use axum::response::Response;
 use maud::{Markup, html};
 use portcullis_model::auth::{AuthenticatorKey, NoAuthenticator, OnFailure};
 use portcullis_server::admin::{AuthenticatorPatch, EffectiveChain, op};
+use portcullis_server::words;
 
 use super::backend_status::AuthenticatorDetails;
 use super::flash::Flash;
@@ -12,8 +13,8 @@ use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{Button, Tone, banner, hidden, link};
+use super::urls;
 use super::urls::KeyInUrl;
-use super::{urls, words};
 
 pub(super) fn switch(authenticator: &AuthenticatorDetails, why_disabled: Option<&str>) -> Markup {
     let is_on = authenticator.view.record.enabled;

@@ -6,6 +6,7 @@ use maud::{Markup, html};
 use portcullis_backends::BackendInfo;
 use portcullis_model::auth::GLOBAL_CHAIN;
 use portcullis_server::admin::{ClusterView, op};
+use portcullis_server::words;
 use serde_json::Value;
 
 use super::flash::redirect;
@@ -14,8 +15,8 @@ use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{Button, Field, FormErrors, backend_icon, icon, link, text};
+use super::urls;
 use super::urls::ChainQuery;
-use super::{urls, words};
 
 pub(super) const NEW_CHAIN: &str = "/chains/new";
 

@@ -6,9 +6,10 @@ use std::time::Duration;
 use maud::{Markup, html};
 use portcullis_model::auth::{AuthenticatorKey, Health, OnFailure, ProviderStatus, Timestamp};
 use portcullis_server::admin::{AuthenticatorStatus, AuthenticatorView, ClusterView, NodeAuthenticatorStatus};
+use portcullis_server::words;
 
 use super::ui::{Button, Tone, backend_icon, link, node_count, node_name, node_names, pill, with_code};
-use super::{format, urls, words};
+use super::{format, urls};
 
 /// An authenticator with its status on all nodes.
 pub(super) struct AuthenticatorDetails {

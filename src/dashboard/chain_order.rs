@@ -4,6 +4,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
 use portcullis_server::admin::{AdminError, ChainName, op};
+use portcullis_server::words;
 
 use super::authenticators::list_page;
 use super::flash::Flash;
@@ -11,7 +12,7 @@ use super::form::FormData;
 use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{Button, Tone, banner, hidden};
-use super::{urls, words};
+use super::urls;
 
 /// Ids contain no spaces.
 const SEPARATOR: &str = " ";

@@ -6,13 +6,13 @@ use maud::{Markup, html};
 use portcullis_client::pb::v1::ChainPart;
 use portcullis_model::auth::{AuthenticatorKey, Timestamp, default_id};
 use portcullis_server::admin::{Call, ClusterView, Policy, WholeCluster, op};
-use portcullis_server::audit;
 use portcullis_server::audit::{AuditEvent, AuditFilter, Difference};
+use portcullis_server::words::changes::{describe, details, field_names, object_name, object_title};
+use portcullis_server::{audit, words};
 use portcullis_store::VersionedObject;
 use serde::Deserialize;
 
 use super::authenticator_details::Tab;
-use super::change_words::{describe, details, field_names, object_name, object_title};
 use super::flash::Flash;
 use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
@@ -20,7 +20,7 @@ use super::request::Session;
 use super::time_range::TimeRange;
 use super::ui::{Button, Field, FormErrors, Tone, banner, empty_state, link, node_name, pill, select, table, text};
 use super::urls::KeyInUrl;
-use super::{format, urls, words};
+use super::{format, urls};
 
 const PAGE_SIZE: u32 = 50;
 

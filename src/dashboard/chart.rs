@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 use portcullis_model::auth::{AuthenticatorKey, Timestamp};
+use portcullis_server::words;
 use portcullis_store::VersionedObject;
 use serde::Deserialize;
 
@@ -9,7 +10,7 @@ use super::app_state::AppState;
 use super::history::{BUCKET_MS, LoginRates};
 use super::text_direction::is_direction_control;
 use super::ui::table;
-use super::{format, time_zone, urls, words};
+use super::{format, time_zone, urls};
 
 const COLUMNS: u64 = 60;
 const HEIGHT: f64 = 208.0;

@@ -13,6 +13,7 @@ use portcullis_server::admin::{
     AdminError, AuthenticatorStatus, AuthenticatorView, CLOCK_WARNING, ClusterHealth, NodeAuthenticatorStatus,
     NodeList, WholeCluster, check_backends, check_node, op,
 };
+use portcullis_server::words;
 
 use super::app_state::AppState;
 use super::cluster_health::HealthWords as _;
@@ -25,7 +26,7 @@ use super::request::Session;
 use super::ui::{
     Button, FormErrors, Tone, banner, hidden, link, link_unless, menu, node_name, pill, provider_pill, table, with_code,
 };
-use super::{format, urls, words};
+use super::{format, urls};
 
 type AuthenticatorRow = (AuthenticatorView, AuthenticatorStatus);
 

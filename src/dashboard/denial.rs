@@ -5,13 +5,14 @@ use axum::response::Response;
 use maud::{Markup, html};
 use portcullis_model::auth::{DeniedLogin, LoginTestResult, Reason, UserOwner};
 use portcullis_server::admin::{AuthenticatorView, ClusterDenial, DenialFilter, NodeLoginTest, op};
+use portcullis_server::words;
 
 use super::denials::client_name;
 use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{icon_link, node_name, node_names};
-use super::{bans, format, login_result, urls, words};
+use super::{bans, format, login_result, urls};
 
 /// `GET /denials/{id}`.
 pub(super) async fn page(session: Session, Path(id): Path<String>) -> Result<Response, PageError> {

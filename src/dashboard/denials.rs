@@ -7,6 +7,7 @@ use axum::response::Response;
 use maud::{Markup, html};
 use portcullis_model::auth::{DeniedLogin, GLOBAL_CHAIN, Reason, Timestamp};
 use portcullis_server::admin::{ClusterDenial, DenialFilter, op};
+use portcullis_server::words;
 use serde::Deserialize;
 
 use super::app_state::AppState;
@@ -15,7 +16,7 @@ use super::page_error::PageError;
 use super::request::Session;
 use super::time_range::TimeRange;
 use super::ui::{Button, Field, FormErrors, empty_state, hidden, link, node_names, select, table, text};
-use super::{addresses, bans, format, urls, words};
+use super::{addresses, bans, format, urls};
 
 const PAGE_SIZE: i32 = 50;
 /// These only explain why a step was skipped, or why a topic was denied.

@@ -4,30 +4,12 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 use portcullis_model::auth::Timestamp;
+pub(super) use portcullis_server::words::{count, count_of};
 
 use super::time_zone;
 
 /// Older metrics show their age.
 const OUTDATED: Duration = Duration::from_secs(3);
-
-/// With thousands separators: `1,204,118`.
-pub(super) fn count(number: u64) -> String {
-    let digits = number.to_string();
-    let mut text = String::with_capacity(digits.len() + digits.len() / 3);
-    for (index, digit) in digits.chars().enumerate() {
-        if index > 0 && (digits.len() - index).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    text
-}
-
-/// `1 user`, `2 users`.
-pub(super) fn count_of(number: u64, noun: &str) -> String {
-    let plural = if number == 1 { "" } else { "s" };
-    format!("{} {noun}{plural}", count(number))
-}
 
 /// `0`, `0.4`, `1,251`.
 pub(super) fn number(value: f64) -> String {

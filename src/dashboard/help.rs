@@ -4,6 +4,7 @@ use axum::extract::Path;
 use axum::response::Response;
 use maud::{Markup, html};
 use portcullis_backends::BackendInfo;
+use portcullis_server::words;
 use serde_json::Value;
 
 use super::authenticator_types::summary;
@@ -12,7 +13,6 @@ use super::page::{DashboardPage, Section};
 use super::page_error::PageError;
 use super::request::Session;
 use super::ui::{backend_icon, icon, with_code};
-use super::words;
 
 static PLACEHOLDERS: &[(&str, &str)] = &[
     ("${username}", "Username, such as `sensor-17`"),

@@ -18,6 +18,7 @@ use portcullis_model::auth::UserOwner;
 use portcullis_server::admin::{
     AdminError, ImportFormat, ImportOptions, NodeImport, PasswordType, RowEstimate, Upload, as_spreadsheet_text, op,
 };
+use portcullis_server::words::capitalized;
 use serde::Deserialize;
 use tokio::io::{AsyncSeekExt as _, AsyncWriteExt as _};
 
@@ -32,7 +33,6 @@ use super::request::Session;
 use super::ui::{Button, FormErrors, Tone, banner, folded, link, node_name, table, with_code};
 use super::urls;
 use super::urls::DatabaseInUrl;
-use super::words::capitalized;
 
 /// Rejected rows on the page. The download has more.
 const MAX_SHOWN_ROWS: usize = 100;

@@ -21,7 +21,6 @@ mod backend_status;
 mod bans;
 mod chain_order;
 mod chain_shares;
-pub mod change_words;
 mod changes;
 mod chart;
 mod cluster;
@@ -67,7 +66,6 @@ mod user_export;
 mod user_rotation;
 mod user_status;
 mod users;
-pub mod words;
 
 pub use self::app_state::AppState;
 pub use self::routes::routes;

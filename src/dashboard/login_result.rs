@@ -3,9 +3,10 @@
 use maud::{Markup, html};
 use portcullis_model::auth::{ClientIdentity, LoginStep, LoginTestResult, OnFailure, StepVerdict};
 use portcullis_server::admin::{AuthenticatorView, NodeLoginTest};
+use portcullis_server::words;
 
 use super::ui::{Tone, backend_icon, banner, icon, link, node_name, node_names, pill, with_code};
-use super::{format, urls, words};
+use super::{format, urls};
 
 /// The nodes are tabs, made of radio buttons so that they need no script. `chain` has the stored steps.
 pub(super) fn render(tests: &[NodeLoginTest], chain: &[AuthenticatorView]) -> Markup {

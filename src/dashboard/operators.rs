@@ -5,6 +5,7 @@ use axum::response::Response;
 use maud::{Markup, html};
 use portcullis_model::auth::Secret;
 use portcullis_server::admin::{AccountPatch, AdminError, Policy, WholeCluster, op};
+use portcullis_server::words::capitalized;
 use portcullis_store::Role;
 
 use super::flash::Flash;
@@ -14,7 +15,6 @@ use super::page_error::PageError;
 use super::request::{Session, role_name};
 use super::ui::{Button, Field, FormErrors, Tone, banner, hidden, link, link_unless, password, select, table, text};
 use super::urls::KeyId;
-use super::words::capitalized;
 use super::{api_keys, format, urls};
 
 pub(super) const ROLES: &[(&str, &str)] = &[

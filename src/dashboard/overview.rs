@@ -8,6 +8,7 @@ use maud::{Markup, html};
 use portcullis_cluster::NodeStatus;
 use portcullis_model::auth::{GLOBAL_CHAIN, ProviderStatus};
 use portcullis_server::admin::{ClusterHealth, op};
+use portcullis_server::words;
 
 use super::app_state::AppState;
 use super::backend_status::{AuthenticatorDetails, BackendState};
@@ -18,7 +19,7 @@ use super::live::LiveParts;
 use super::page::{DashboardPage, Section};
 use super::request::Session;
 use super::ui::{Tone, icon_link, link_unless, node_name, pill, section_head};
-use super::{addresses, change_words, chart, connect, denials, format, urls};
+use super::{addresses, chart, connect, denials, format, urls};
 
 const MAX_BACKENDS: usize = 5;
 const MAX_DENIALS: i32 = 8;
@@ -207,9 +208,9 @@ fn last_changes(app: &AppState) -> Markup {
         ul.rows id="changes" role="list" data-pause {
             @for (event, more) in series.take(MAX_CHANGES) {
                 li {
-                    a.quiet.cut href={ "/changes/" (event.revision) } { strong { (event.actor) } " " (change_words::describe(&app.admin, event)) }
+                    a.quiet.cut href={ "/changes/" (event.revision) } { strong { (event.actor) } " " (words::changes::describe(&app.admin, event)) }
                     span.small.muted { (format::ago(app.clock.now(), event.at())) }
-                    span.small.muted.cut { (change_words::details(&app.admin, event)) @if !more.is_empty() { " · and " (more.len()) " more" } }
+                    span.small.muted.cut { (words::changes::details(&app.admin, event)) @if !more.is_empty() { " · and " (more.len()) " more" } }
                 }
             }
         }

@@ -5,13 +5,13 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use maud::{DOCTYPE, Markup, html};
 use portcullis_server::admin::{Operation, Policy, op};
+use portcullis_server::words::capitalized;
 
 use super::cluster_health::HealthWords as _;
 use super::flash::Flash;
 use super::request::{OFF, RequestContext, Session, role_name};
 use super::text_direction::isolate_controls;
 use super::ui::{Button, Tone, banner, hidden, icon, link, node_name};
-use super::words::capitalized;
 use super::{cluster_health, flash, time_zone};
 
 /// An entry of the navigation.

@@ -9,12 +9,12 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use maud::html;
 use portcullis_server::admin::AdminError;
+use portcullis_server::words::capitalized;
 
 use super::app_state::AppState;
 use super::page::page_without_navigation;
 use super::request::RequestContext;
 use super::ui::with_code;
-use super::words::capitalized;
 
 /// An error of a page. [`render_errors`] turns it into a page with the browser's theme.
 #[derive(Clone, Debug)]

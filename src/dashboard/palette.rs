@@ -4,13 +4,14 @@ use axum::extract::Query;
 use axum::response::{Html, IntoResponse, Response};
 use maud::{Markup, html};
 use portcullis_server::admin::{Operation, Policy, UserListRequest, op};
+use portcullis_server::words;
 use serde::Deserialize;
 
 use super::page::NAVIGATION;
 use super::page_error::PageError;
 use super::request::Session;
 use super::text_direction::isolate_controls;
-use super::{urls, words};
+use super::urls;
 
 const MAX_USERS: i32 = 5;
 const MAX_RESULTS: usize = 12;

@@ -81,7 +81,7 @@ impl Session {
             flash.is_warning = true;
             flash.text += format!(
                 " But {name} of {} is unchanged, and can still log in.",
-                super::words::authenticator(other.authenticator_id())
+                portcullis_server::words::authenticator(other.authenticator_id())
             )
             .as_str();
         }

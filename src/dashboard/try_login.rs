@@ -8,6 +8,7 @@ use portcullis_model::auth::{
     Access, Action, AuthenticatorKey, GLOBAL_CHAIN, LoginTest, LoginTestResult, PermissionSource, Reason, default_id,
 };
 use portcullis_server::admin::{AdminError, AuthenticatorView, NodeLoginTest, WholeCluster, op};
+use portcullis_server::words;
 use serde_json::Value;
 
 use super::drafts::{Draft, back_to_form};
@@ -18,7 +19,7 @@ use super::request::Session;
 use super::ui::{
     Button, Field, FormErrors, Tone, banner, folded, hidden, node_name, password, pill, select, text, textarea,
 };
-use super::{drafts, login_result, urls, words};
+use super::{drafts, login_result, urls};
 
 const METHODS: &[(&str, &str)] = &[
     ("", "Password or token"),

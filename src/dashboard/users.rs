@@ -7,6 +7,7 @@ use axum::response::Response;
 use maud::{Markup, html};
 use portcullis_model::auth::{GLOBAL_CHAIN, Reason, UserOwner};
 use portcullis_server::admin::{User, UserList, UserListRequest, UserPatch, op};
+use portcullis_server::words;
 use serde::Deserialize;
 
 use super::authenticator_details::Tab;
@@ -21,7 +22,7 @@ use super::ui::{
 };
 use super::urls::OwnerInUrl;
 use super::user_status::status_pill;
-use super::{format, urls, user, words};
+use super::{format, urls, user};
 
 const PAGE_SIZE: i32 = 50;
 const UNUSED_AFTER: Duration = Duration::from_secs(90 * 24 * 3600);

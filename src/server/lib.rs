@@ -10,3 +10,4 @@ pub mod audit;
 pub mod login;
 pub mod permissions;
 pub mod telemetry;
+pub mod words;

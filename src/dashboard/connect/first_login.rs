@@ -2,11 +2,12 @@
 
 use maud::{Markup, html};
 use portcullis_server::admin::denial_id;
+use portcullis_server::words;
 
 use crate::app_state::AppState;
 use crate::live::LiveParts;
 use crate::ui::{Tone, node_name, pill};
-use crate::{format, urls, words};
+use crate::{format, urls};
 
 /// `broker` is the id of its API key, or `nats`.
 pub(crate) fn live(app: &AppState, broker: &str) -> LiveParts {

@@ -2,9 +2,9 @@
 
 use maud::{Markup, html};
 use portcullis_server::admin::AdminError;
+use portcullis_server::words;
 
 use super::text::with_code;
-use crate::words;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FormErrors {

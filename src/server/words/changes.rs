@@ -1,11 +1,11 @@
 //! The words for changes and audit events.
 
 use portcullis_model::auth::GLOBAL_CHAIN;
-use portcullis_server::admin::ClusterView;
-use portcullis_server::audit::{AuditEvent, Difference};
 use portcullis_store::VersionedObject;
 
-use super::{format, words};
+use crate::admin::ClusterView;
+use crate::audit::{AuditEvent, Difference};
+use crate::words;
 
 /// Calls that have changed nothing: the methods of the API and of the dashboard, and their words. `*` is any one segment.
 const CALLS: &[(&str, &str)] = &[
@@ -193,7 +193,7 @@ pub fn describe_call(method: &str) -> String {
 }
 
 /// The user, operator or node of an event. An API key has its name while it exists.
-pub(super) fn object_name(admin: &ClusterView, event: &AuditEvent) -> String {
+pub fn object_name(admin: &ClusterView, event: &AuditEvent) -> String {
     if event.action.ends_with("API key") {
         admin.event_by(&event.name).actor
     } else {
@@ -202,11 +202,11 @@ pub(super) fn object_name(admin: &ClusterView, event: &AuditEvent) -> String {
 }
 
 /// What follows the actor in a sentence: `imported 1,200 users`.
-pub(super) fn describe(admin: &ClusterView, event: &AuditEvent) -> String {
+pub fn describe(admin: &ClusterView, event: &AuditEvent) -> String {
     let authenticator = words::authenticator(&event.authenticator);
     let text = match event.action.split_once(' ') {
         Some((verb, "authenticator")) => format!("{verb} {authenticator}"),
-        Some((verb, "users")) if event.count > 0 => format!("{verb} {}", format::count_of(event.count, "user")),
+        Some((verb, "users")) if event.count > 0 => format!("{verb} {}", words::count_of(event.count, "user")),
         Some(_) => {
             let namespace = event
                 .authenticator
@@ -235,7 +235,7 @@ pub(super) fn describe(admin: &ClusterView, event: &AuditEvent) -> String {
 }
 
 /// A few words about what has changed.
-pub(super) fn details(admin: &ClusterView, event: &AuditEvent) -> String {
+pub fn details(admin: &ClusterView, event: &AuditEvent) -> String {
     match event.action.split_once(' ') {
         // These begin with a name, which keeps its letter case.
         Some(("created", "API key") | ("deleted", "users")) => {
@@ -257,7 +257,7 @@ pub(super) fn details(admin: &ClusterView, event: &AuditEvent) -> String {
     }
 }
 
-pub(super) fn object_title(object: &VersionedObject) -> String {
+pub fn object_title(object: &VersionedObject) -> String {
     let in_chain = |title: &str, chain: &str| {
         if chain == GLOBAL_CHAIN {
             return title.to_owned();
@@ -272,7 +272,7 @@ pub(super) fn object_title(object: &VersionedObject) -> String {
     }
 }
 
-pub(super) fn field_names(differences: &[Difference]) -> String {
+pub fn field_names(differences: &[Difference]) -> String {
     match differences.len() {
         count @ 4.. => format!("{count} settings"),
         _ => differences

@@ -1,0 +1,12 @@
+//! The words that pages and the command line show instead of ids, reason codes, paths of settings and error chains.
+
+pub mod changes;
+mod grammar;
+mod logins;
+mod settings;
+
+pub use self::grammar::{capitalized, count, count_of};
+pub use self::logins::{
+    MECHANISMS, USER_EXPIRED, WEAK_HASH, authenticator, cause, mechanism, reason, reason_at, reason_of_step, verdict,
+};
+pub use self::settings::{field, with_labels};
