@@ -58,8 +58,8 @@ pub use self::certificate::{certificate_names_user, claimed_name, fill_certifica
 pub use self::credential_cache::CredentialCache;
 pub use self::egress::receivers;
 pub use self::guesses::{
-    Attempt, AttemptResult, GuessCounts, GuessLimiter, LimitedAddress, LinkAnswer, LinkName, NameLock, Ticket,
-    limited_network,
+    Attempt, AttemptResult, GuessCounts, GuessLimiter, GuessReservation, LimitedAddress, LinkAnswer, LinkName,
+    NameLock, limited_network,
 };
 #[cfg(fuzzing)]
 pub use self::jwt::check_token;

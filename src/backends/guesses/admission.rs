@@ -12,8 +12,8 @@ use super::budget_key::{Holder, Target};
 use super::budgets::Admission;
 use super::claims::{Claim, ClaimPlan, ClaimState};
 use super::limiter::GuessLimiter;
+use super::reservation::GuessReservation;
 use super::tags::{is_token, parse_address};
-use super::ticket::Ticket;
 use super::visit::known_tag;
 
 /// Clients with a new ID have used up the budget of their network.
@@ -26,14 +26,16 @@ impl GuessLimiter {
         attempt: &Attempt<'_>,
         names: impl Iterator<Item = LinkName<'n>>,
         limits: GuessLimit,
-    ) -> Ticket<'_> {
-        let mut ticket = Ticket::new(self, limits);
+    ) -> GuessReservation<'_> {
+        let mut reservation = GuessReservation::new(self, limits);
         if is_token(attempt.secret) {
-            return ticket;
+            return reservation;
         }
         let address = parse_address(attempt.address);
         for name in names {
-            ticket.visits.push(self.visit(attempt, &name, address, ticket.started));
+            reservation
+                .visits
+                .push(self.visit(attempt, &name, address, reservation.started));
             if name.presence == UserPresence::Stored {
                 break;
             }
@@ -47,26 +49,26 @@ impl GuessLimiter {
                     _ => None,
                 },
                 trusts_network,
-                now: ticket.started,
+                now: reservation.started,
                 claims: Vec::new(),
             };
-            ticket.claims = plan.claims_for(&mut ticket.visits);
-            ticket.is_known = ticket.visits.iter().any(|visit| {
+            reservation.claims = plan.claims_for(&mut reservation.visits);
+            reservation.is_known = reservation.visits.iter().any(|visit| {
                 known_tag(visit.client).or(known_tag(visit.passer)).is_some() || trusts_network && visit.is_known()
             });
-            match ticket.reserve(attempt.deadline).await {
+            match reservation.reserve(attempt.deadline).await {
                 Ok(()) => break,
-                Err(NetworkUsedUp) => ticket.release_from(0),
+                Err(NetworkUsedUp) => reservation.release_from(0),
             }
         }
-        if !ticket.is_known && !attempt.is_address_exempt && limits.address > 0 {
-            ticket.address = address;
+        if !reservation.is_known && !attempt.is_address_exempt && limits.address > 0 {
+            reservation.address = address;
         }
-        ticket.end_before_useless_lookups(attempt);
-        ticket.check_address();
-        ticket.let_other_credentials_pass(attempt);
-        ticket.result = AttemptResult::Inconclusive;
-        ticket
+        reservation.end_before_useless_lookups(attempt);
+        reservation.check_address();
+        reservation.let_other_credentials_pass(attempt);
+        reservation.result = AttemptResult::Inconclusive;
+        reservation
     }
 
     /// Waits while other checks hold the rest of the budget. Denying would punish a fleet that shares a name for its speed.
@@ -92,7 +94,7 @@ impl GuessLimiter {
     }
 }
 
-impl Ticket<'_> {
+impl GuessReservation<'_> {
     /// Asks the budgets in order, until one of them ends the login.
     async fn reserve(&mut self, deadline: Instant) -> Result<(), NetworkUsedUp> {
         let limiter = self.limiter;

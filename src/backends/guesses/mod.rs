@@ -4,7 +4,7 @@
 //!
 //! 1. `visit` finds out whether each authenticator has seen the client before, and `claims` chooses the budgets that it draws on.
 //! 2. `admission` reserves a guess in each of them, or says where the login must end.
-//! 3. `ticket` counts the guess where an authenticator has compared the password, and releases the other reservations.
+//! 3. `reservation` counts the guess where an authenticator has compared the password, and releases the other reservations.
 //!
 //! The memory is at most 100 MiB: 68 for known clients, 24 for names, 4 for addresses and 3 for the events that other nodes copy.
 
@@ -18,15 +18,15 @@ mod claims;
 mod copies;
 mod known;
 mod limiter;
+mod reservation;
 mod tables;
 mod tags;
 #[cfg(test)]
 mod tests;
-mod ticket;
 mod visit;
 
 pub use self::addresses::{LimitedAddress, limited_network};
 pub use self::attempt::{Attempt, AttemptResult, LinkAnswer, LinkName};
 pub use self::budgets::NameLock;
 pub use self::limiter::{GuessCounts, GuessLimiter};
-pub use self::ticket::Ticket;
+pub use self::reservation::GuessReservation;

@@ -17,7 +17,7 @@ use super::budgets::{Admission, Budgets, MAX_BYTES};
 use super::copies::MAX_EVENTS;
 use super::tables::Times;
 use super::tags::parse_address;
-use super::{Attempt, AttemptResult, GuessLimiter, LinkAnswer, LinkName, NameLock, Ticket};
+use super::{Attempt, AttemptResult, GuessLimiter, GuessReservation, LinkAnswer, LinkName, NameLock};
 
 const SECOND: Duration = Duration::from_secs(1);
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -81,13 +81,13 @@ impl Node {
         }
     }
 
-    async fn admit(&self, name: &str, attempt: &Attempt<'_>) -> Ticket<'_> {
+    async fn admit(&self, name: &str, attempt: &Attempt<'_>) -> GuessReservation<'_> {
         self.limiter
             .admit(attempt, [LinkName::single(username(name))].into_iter(), self.limits)
             .await
     }
 
-    fn begin(&self, name: &str, attempt: &Attempt<'_>) -> Ticket<'_> {
+    fn begin(&self, name: &str, attempt: &Attempt<'_>) -> GuessReservation<'_> {
         self.admit(name, attempt).now_or_never().unwrap()
     }
 
@@ -101,17 +101,17 @@ impl Node {
     }
 
     fn send(&self, name: &str, attempt: &Attempt<'_>) -> Result<bool, (Reason, Duration)> {
-        let mut ticket = self.begin(name, attempt);
-        if let Some(refusal) = ticket.refusal {
-            ticket.end(AttemptResult::Unchecked);
+        let mut reservation = self.begin(name, attempt);
+        if let Some(refusal) = reservation.refusal {
+            reservation.end(AttemptResult::Unchecked);
             return Err((refusal.reason, refusal.retry_after));
         }
         let is_right = attempt.secret == RIGHT.as_bytes();
         if is_right {
-            ticket.note_answers(|_| LinkAnswer::Right);
-            ticket.end(AttemptResult::Right(Some(0)));
+            reservation.note_answers(|_| LinkAnswer::Right);
+            reservation.end(AttemptResult::Right(Some(0)));
         } else {
-            ticket.end(AttemptResult::Wrong);
+            reservation.end(AttemptResult::Wrong);
         }
         Ok(is_right)
     }
@@ -261,8 +261,10 @@ async fn parallel_attempts_wait_for_the_budget_and_gain_nothing() {
     );
     running.pop().unwrap().end(AttemptResult::Right(None));
     running.push(sixth.await);
-    assert!(running.iter().all(|ticket| ticket.refusal.is_none()) && poll!(&mut seventh).is_pending());
-    running.into_iter().for_each(|ticket| ticket.end(AttemptResult::Wrong));
+    assert!(running.iter().all(|reservation| reservation.refusal.is_none()) && poll!(&mut seventh).is_pending());
+    running
+        .into_iter()
+        .for_each(|reservation| reservation.end(AttemptResult::Wrong));
     assert_eq!(seventh.await.refusal.unwrap().reason, Reason::Locked);
 }
 

@@ -1,6 +1,6 @@
 //! Tells the limits on guesses about a login, and reads from its steps which passwords were compared.
 
-use portcullis_backends::{Attempt, AttemptResult, LinkAnswer, LinkName, Ticket};
+use portcullis_backends::{Attempt, AttemptResult, GuessReservation, LinkAnswer, LinkName};
 use portcullis_model::auth::{Chain, Credentials, Decision, LoginOutcome, Reason, Secret, StepVerdict, UserKind};
 use tokio::time::Instant;
 
@@ -8,7 +8,7 @@ use super::chain::LimitedChain;
 
 impl<'a> LimitedChain<'a> {
     /// Reserves the guesses of a login.
-    pub(super) async fn admit(&self, credentials: &Credentials, deadline: Instant) -> Ticket<'a> {
+    pub(super) async fn admit(&self, credentials: &Credentials, deadline: Instant) -> GuessReservation<'a> {
         let is_proof = !credentials.auth_method.is_empty();
         let secret = if is_proof {
             Some(credentials.auth_data.as_slice())

@@ -151,9 +151,9 @@ fn an_outdated_scram_device_with_changing_ids_does_not_delay_new_ones_elsewhere(
         for round in 0..3000 {
             let address = format!("10.0.0.{}", round % addresses);
             assert_ne!(node.prove(false, (&new_id(), &address)), Ok(true));
-            let ticket = node.begin("ada", &newcomer);
-            assert_eq!(ticket.refusal, None, "{elsewhere} {round}");
-            ticket.end(AttemptResult::Unchecked);
+            let reservation = node.begin("ada", &newcomer);
+            assert_eq!(reservation.refusal, None, "{elsewhere} {round}");
+            reservation.end(AttemptResult::Unchecked);
             node.clock.advance(60 * SECOND);
         }
     }

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use portcullis_backends::{Attempt, AttemptResult, LinkName, Ticket};
+use portcullis_backends::{Attempt, AttemptResult, GuessReservation, LinkName};
 use portcullis_hash::StoredHash;
 use portcullis_model::auth::{LookupName, LookupSource, Secret};
 use portcullis_store::{AccountChange, AccountRecord, SessionRecord, command};
@@ -66,8 +66,8 @@ impl Admin {
         password: Secret,
         browser: BrowserInfo,
     ) -> Result<SecretToken, SignInError> {
-        let ticket = self.admit_browser(name, &password, &browser).await;
-        let result = match self.check_account_password(ticket, name, &password).await {
+        let reservation = self.admit_browser(name, &password, &browser).await;
+        let result = match self.check_account_password(reservation, name, &password).await {
             Ok(account) => self.open_session(&account, &browser).await,
             Err(error) => Err(error),
         };
@@ -166,8 +166,10 @@ impl Admin {
             is_signed_in: true,
             ..attempt(password, &id, "")
         };
-        let ticket = self.admit(&session.account, &attempt).await;
-        let account = self.check_account_password(ticket, &session.account, password).await;
+        let reservation = self.admit(&session.account, &attempt).await;
+        let account = self
+            .check_account_password(reservation, &session.account, password)
+            .await;
         if matches!(account, Err(SignInError::Wrong)) {
             tracing::info!(
                 account = session.account,
@@ -178,7 +180,12 @@ impl Admin {
         Ok((session, account?))
     }
 
-    pub(super) async fn admit_browser(&self, name: &str, password: &Secret, browser: &BrowserInfo) -> Ticket<'_> {
+    pub(super) async fn admit_browser(
+        &self,
+        name: &str,
+        password: &Secret,
+        browser: &BrowserInfo,
+    ) -> GuessReservation<'_> {
         let attempt = Attempt {
             is_address_exempt: self.store.settings().exempts(&browser.address),
             ..attempt(password, &browser.id, &browser.address)
@@ -186,7 +193,7 @@ impl Admin {
         self.admit(name, &attempt).await
     }
 
-    async fn admit(&self, name: &str, attempt: &Attempt<'_>) -> Ticket<'_> {
+    async fn admit(&self, name: &str, attempt: &Attempt<'_>) -> GuessReservation<'_> {
         let names = [LinkName::single(account_name(name))].into_iter();
         self.guesses
             .admit(attempt, names, self.store.settings().guess_limit)
@@ -196,18 +203,18 @@ impl Admin {
     /// Returns the account if the password is right. Only wrong passwords count for the limits.
     async fn check_account_password(
         &self,
-        ticket: Ticket<'_>,
+        reservation: GuessReservation<'_>,
         name: &str,
         password: &Secret,
     ) -> Result<Arc<AccountRecord>, SignInError> {
-        if let Some(refusal) = ticket.refusal {
-            ticket.end(AttemptResult::Unchecked);
+        if let Some(refusal) = reservation.refusal {
+            reservation.end(AttemptResult::Unchecked);
             return Err(SignInError::TooMany {
                 retry_after: refusal.retry_after,
             });
         }
         let account = self.verify_account(name, password).await;
-        ticket.end(match account {
+        reservation.end(match account {
             Ok(Some(_)) => AttemptResult::Right(Some(0)),
             Ok(None) => AttemptResult::Wrong,
             Err(_) => AttemptResult::Unchecked,

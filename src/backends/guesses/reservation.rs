@@ -12,7 +12,7 @@ use super::limiter::GuessLimiter;
 use super::visit::{Mark, Visit};
 
 /// An attempt in progress. If it is dropped without a result, it is [`AttemptResult::Inconclusive`].
-pub struct Ticket<'a> {
+pub struct GuessReservation<'a> {
     /// Set if the login must end before an authenticator.
     pub refusal: Option<GuessRefusal>,
     /// The authenticators that may deny the login or pass it on, but not allow it.
@@ -28,7 +28,7 @@ pub struct Ticket<'a> {
     pub(super) result: AttemptResult,
 }
 
-impl<'a> Ticket<'a> {
+impl<'a> GuessReservation<'a> {
     pub(super) fn new(limiter: &'a GuessLimiter, limits: GuessLimit) -> Self {
         Self {
             refusal: None,
@@ -160,7 +160,7 @@ impl<'a> Ticket<'a> {
     }
 }
 
-impl Drop for Ticket<'_> {
+impl Drop for GuessReservation<'_> {
     fn drop(&mut self) {
         match (self.result, self.address) {
             (AttemptResult::Right(allowing_link), _) => {
