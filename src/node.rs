@@ -24,7 +24,7 @@ use portcullis_model::auth::{Clock, SystemClock};
 use portcullis_model::tasks;
 use portcullis_model::tasks::supervise;
 use portcullis_server::adapters::{Adapters, NatsCallout};
-use portcullis_server::admin::{Admin, FirstAdmin, ImportJobs, rehash_queue};
+use portcullis_server::admin::{Admin, AdminParts, FirstAdmin, ImportJobs, rehash_queue};
 use portcullis_server::api::PublicParts;
 use portcullis_server::audit::AuditLog;
 use portcullis_server::login::{LoginCaches, LoginLog, LoginService, SavedLogins};
@@ -279,15 +279,17 @@ impl Node {
                 !cluster.joins_by_itself(),
             ),
         };
-        let admin = Admin::new(
-            cluster.clone(),
-            store.clone(),
+        let admin = Admin::new(AdminParts {
+            cluster: cluster.clone(),
+            store: store.clone(),
             hasher,
-            clock.clone(),
-            (imports, audit.clone(), guesses),
-            first_admin.map_err(start_error("cannot prepare the first admin"))?,
-            &listeners.dashboard_url(settings),
-        );
+            clock: clock.clone(),
+            imports,
+            audit: audit.clone(),
+            guesses,
+            first_admin: first_admin.map_err(start_error("cannot prepare the first admin"))?,
+            dashboard_url: listeners.dashboard_url(settings),
+        });
         let has_adapters = !settings.adapters.listen.is_empty() || !settings.adapters.nats.servers.is_empty();
         let admin =
             admin.with_adapter_timeout(has_adapters.then(|| Duration::from_millis(settings.adapters.timeout_ms)));

@@ -96,17 +96,33 @@ pub struct Admin {
     pub(crate) reconciler: Weak<Reconciler>,
 }
 
+/// The parts of a node that [`Admin`] works with.
+pub struct AdminParts {
+    pub cluster: Cluster,
+    pub store: Store,
+    pub hasher: Hasher,
+    pub clock: Arc<dyn Clock>,
+    pub imports: Arc<ImportJobs>,
+    pub audit: Arc<AuditLog>,
+    pub guesses: Arc<GuessLimiter>,
+    pub first_admin: FirstAdmin,
+    /// See [`Admin::dashboard_url`].
+    pub dashboard_url: String,
+}
+
 impl Admin {
-    /// For `dashboard_url` see [`Self::dashboard_url`].
-    pub fn new(
-        cluster: Cluster,
-        store: Store,
-        hasher: Hasher,
-        clock: Arc<dyn Clock>,
-        (imports, audit, guesses): (Arc<ImportJobs>, Arc<AuditLog>, Arc<GuessLimiter>),
-        first_admin: FirstAdmin,
-        dashboard_url: &str,
-    ) -> Self {
+    pub fn new(parts: AdminParts) -> Self {
+        let AdminParts {
+            cluster,
+            store,
+            hasher,
+            clock,
+            imports,
+            audit,
+            guesses,
+            first_admin,
+            dashboard_url,
+        } = parts;
         Self {
             cluster,
             store,

@@ -96,15 +96,17 @@ impl TestNode {
         let first_admin = super::FirstAdmin::prepare(dir.path(), "".as_ref(), true).unwrap();
         Self {
             hasher: hasher.clone(),
-            admin: Admin::new(
-                cluster.clone(),
+            admin: Admin::new(super::AdminParts {
+                cluster: cluster.clone(),
                 store,
                 hasher,
-                time,
-                (Arc::default(), audit, guesses),
+                clock: time,
+                imports: Arc::default(),
+                audit,
+                guesses,
                 first_admin,
-                "",
-            ),
+                dashboard_url: String::new(),
+            }),
             cluster,
             raft,
             clock,
