@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use portcullis_client::pb::v1::ChainPart;
 use portcullis_model::auth::{AuthenticatorKey, Timestamp, default_id};
 use portcullis_server::admin::{Call, ClusterView, Policy, WholeCluster, op};
-use portcullis_server::audit::{AuditEvent, AuditFilter, Difference};
+use portcullis_server::audit::{AuditEvent, AuditFilter, AuditOutcome, Difference};
 use portcullis_server::words::changes::{describe, details, field_names, object_name, object_title};
 use portcullis_server::{audit, words};
 use portcullis_store::VersionedObject;
@@ -273,10 +273,10 @@ async fn event_table(
                     }
                 }
                 td title=(event.reason) {
-                    @match event.outcome.as_str() {
-                        audit::OK => (pill(Tone::Ok, "Done")),
-                        audit::DENIED => (pill(Tone::Warn, "Denied")),
-                        audit::CANCELLED => (pill(Tone::Off, "Cancelled")),
+                    @match AuditOutcome::of(event) {
+                        Some(AuditOutcome::Ok) => (pill(Tone::Ok, "Done")),
+                        Some(AuditOutcome::Denied) => (pill(Tone::Warn, "Denied")),
+                        Some(AuditOutcome::Cancelled) => (pill(Tone::Off, "Cancelled")),
                         _ => (pill(Tone::Error, "Failed")),
                     }
                 }

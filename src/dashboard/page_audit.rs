@@ -8,7 +8,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use portcullis_cluster::net::client_address;
 use portcullis_server::audit;
-use portcullis_server::audit::{AuditClass, AuditEvent};
+use portcullis_server::audit::{AuditClass, AuditEvent, AuditOutcome};
 
 use super::app_state::AppState;
 use super::origin::is_write;
@@ -51,10 +51,10 @@ fn set_outcome(event: &mut AuditEvent, class: AuditClass, status: StatusCode) {
     let is_anonymous = event.actor.is_empty() && event.action.is_empty() && class != AuditClass::Unrecorded;
     let (outcome, reason) = match status.as_u16() {
         _ if !event.outcome.is_empty() => return,
-        403 => (audit::DENIED, "PERMISSION_DENIED".to_owned()),
-        _ if is_anonymous => (audit::DENIED, "UNAUTHENTICATED".to_owned()),
-        400.. => (audit::FAILED, status.to_string()),
-        _ => (audit::OK, String::new()),
+        403 => (AuditOutcome::Denied, "PERMISSION_DENIED".to_owned()),
+        _ if is_anonymous => (AuditOutcome::Denied, "UNAUTHENTICATED".to_owned()),
+        400.. => (AuditOutcome::Failed, status.to_string()),
+        _ => (AuditOutcome::Ok, String::new()),
     };
-    (event.outcome, event.reason) = (outcome.to_owned(), reason);
+    (event.outcome, event.reason) = (outcome.into(), reason);
 }

@@ -12,7 +12,7 @@ use super::access::{Call, op};
 use super::error::{AdminError, UnavailableReason};
 use super::handle::{Admin, NodeResult};
 use crate::audit;
-use crate::audit::{AuditClass, AuditEvent, AuditFilter, parse_event};
+use crate::audit::{AuditClass, AuditEvent, AuditFilter, AuditOutcome, parse_event};
 
 const READ_TIMEOUT: Duration = Duration::from_secs(8);
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -127,7 +127,7 @@ impl Admin {
                 method: method.into(),
                 name: node.to_string(),
                 detail: detail.into(),
-                outcome: audit::OK.into(),
+                outcome: AuditOutcome::Ok.into(),
                 routine: method == CHECKPOINT,
                 ..self.event_by("system")
             });

@@ -22,7 +22,7 @@ use crate::admin::operators::rate_limit::RateLimit;
 use crate::admin::users::export::MAX_EXPORTS;
 use crate::admin::users::import::ImportJobs;
 use crate::audit;
-use crate::audit::AuditLog;
+use crate::audit::{AuditLog, AuditOutcome};
 
 /// Of a read that waits for a quorum, and of a write that waits until this node has applied it.
 const READ_TIMEOUT: Duration = Duration::from_secs(6);
@@ -213,7 +213,7 @@ impl Admin {
                         event.differences = self.differences_at(*revision, Role::Viewer);
                     }
                     (Ok(_), None) => {}
-                    (Err(_), _) => event.outcome = audit::FAILED.into(),
+                    (Err(_), _) => event.outcome = AuditOutcome::Failed.into(),
                 }
             });
             result

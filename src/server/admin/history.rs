@@ -19,8 +19,7 @@ use super::differences::{RULE_SEPARATOR, field_differences};
 use super::error::AdminError;
 use super::handle::{Admin, WriteOptions};
 use super::reads::chain_part;
-use crate::audit;
-use crate::audit::{AuditEvent, AuditFilter, Difference};
+use crate::audit::{AuditEvent, AuditFilter, AuditOutcome, Difference};
 
 /// Of one change. An audit event must fit into a response.
 const MAX_DIFFERENCES: usize = 100;
@@ -76,7 +75,7 @@ impl Admin {
                     authenticator: summary.owner.stored_id().to_owned(),
                     name: summary.name,
                     detail: summary.detail,
-                    outcome: audit::OK.into(),
+                    outcome: AuditOutcome::Ok.into(),
                     request_id,
                     revision,
                     count: users,

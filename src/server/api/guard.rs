@@ -16,7 +16,7 @@ use super::convert::role;
 use super::error::{permission_denied, status, unauthenticated};
 use super::server::Services;
 use crate::admin::Caller;
-use crate::audit::{AuditClass, AuditEvent};
+use crate::audit::{AuditClass, AuditEvent, AuditOutcome};
 use crate::{admin, audit};
 
 /// The largest request of a method that needs no API key.
@@ -125,10 +125,15 @@ async fn pass_on(caller: Option<Caller>, request: Request<RequestBody>, next: &S
 
 /// A call that fails has its status in the headers. Its message is left out, because that can repeat the request.
 fn set_outcome(event: &mut AuditEvent, headers: &HeaderMap) {
-    event.outcome = audit::OK.into();
+    event.outcome = AuditOutcome::Ok.into();
     if let Some(status) = Status::from_header_map(headers).filter(|status| status.code() != Code::Ok) {
         let is_denied = matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated);
-        event.outcome = if is_denied { audit::DENIED } else { audit::FAILED }.into();
+        event.outcome = if is_denied {
+            AuditOutcome::Denied
+        } else {
+            AuditOutcome::Failed
+        }
+        .into();
         event.reason = status
             .get_details_error_info()
             .map_or_else(|| format!("{:?}", status.code()), |info| info.reason);

@@ -7,7 +7,7 @@ use portcullis_model::auth::Instant;
 use portcullis_store::Origin;
 
 use super::log::AuditLog;
-use super::{AuditEvent, CANCELLED, OK};
+use super::{AuditEvent, AuditOutcome};
 
 /// How the calls of a method are recorded. Denied calls always are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,11 +37,12 @@ impl Drop for RunningCall {
     fn drop(&mut self) {
         let mut event = std::mem::take(&mut self.event);
         if event.outcome.is_empty() {
-            event.outcome = CANCELLED.into();
+            event.outcome = AuditOutcome::Cancelled.into();
         }
-        event.routine = self.class == AuditClass::Read && event.outcome == OK;
+        let outcome = AuditOutcome::of(&event);
+        event.routine = self.class == AuditClass::Read && outcome == Some(AuditOutcome::Ok);
         event.duration = Some(self.log.clock.instant().since(self.started).into());
-        if self.class != AuditClass::Unrecorded || event.outcome == super::DENIED {
+        if self.class != AuditClass::Unrecorded || outcome == Some(AuditOutcome::Denied) {
             self.log.record(event);
         }
     }

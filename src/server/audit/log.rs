@@ -15,7 +15,7 @@ use portcullis_model::tasks::run_blocking;
 use serde::{Deserialize, Serialize};
 
 use super::files::AuditFiles;
-use super::{AuditEvent, FAILED, OK};
+use super::{AuditEvent, AuditOutcome};
 
 const MAX_WAITING: usize = 10_000;
 const FLUSH_INTERVAL: Duration = Duration::from_millis(200);
@@ -128,7 +128,7 @@ impl AuditLog {
         }
         let mut queue = lock(&self.queue);
         // Failed sign-ins to an existing account have a name. Their rate is limited.
-        if event.actor.is_empty() && event.name.is_empty() && event.outcome != OK {
+        if event.actor.is_empty() && event.name.is_empty() && AuditOutcome::of(&event) != Some(AuditOutcome::Ok) {
             if queue.sums.len() >= MAX_ADDRESSES && !queue.sums.contains_key(&event.address) {
                 event.address = "other addresses".to_owned();
             }
@@ -237,7 +237,7 @@ impl AuditLog {
                 AuditEvent {
                     actor: "system".into(),
                     method: "LostEvents".into(),
-                    outcome: FAILED.into(),
+                    outcome: AuditOutcome::Failed.into(),
                     count,
                     ..AuditEvent::default()
                 },
@@ -275,7 +275,7 @@ mod tests {
     use portcullis_model::auth::TestClock;
 
     use super::*;
-    use crate::audit::{AuditClass, CANCELLED, DENIED, parse_event};
+    use crate::audit::{AuditClass, parse_event};
 
     fn log_in(folder: PathBuf) -> Arc<AuditLog> {
         AuditLog::new(
@@ -291,7 +291,7 @@ mod tests {
         AuditEvent {
             actor: actor.into(),
             address: address.to_string(),
-            outcome: DENIED.into(),
+            outcome: AuditOutcome::Denied.into(),
             ..AuditEvent::default()
         }
     }
@@ -360,6 +360,6 @@ mod tests {
         let log = log_in(folder.path().into());
         log.record_call(AuditClass::Change, AuditEvent::default(), std::future::pending::<()>())
             .now_or_never();
-        assert_eq!(newest(&log).outcome, CANCELLED);
+        assert_eq!(newest(&log).outcome, "cancelled");
     }
 }

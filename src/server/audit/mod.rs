@@ -3,6 +3,7 @@
 mod call;
 mod files;
 mod log;
+mod outcome;
 
 pub use portcullis_client::pb::v1::{AuditEvent, AuditFilter, Difference};
 pub use portcullis_client::pb::{millis, timestamp};
@@ -10,9 +11,4 @@ pub use portcullis_client::pb::{millis, timestamp};
 pub use self::call::{AuditClass, annotate, origin};
 pub use self::files::parse_event;
 pub use self::log::{AuditLog, Settings};
-
-/// Outcomes of events.
-pub const OK: &str = "ok";
-pub const DENIED: &str = "denied";
-pub const FAILED: &str = "failed";
-pub const CANCELLED: &str = "cancelled";
+pub use self::outcome::AuditOutcome;

@@ -19,7 +19,7 @@ use crate::admin::handle::Admin;
 use crate::admin::operators::api_keys::NewKey;
 use crate::admin::operators::tokens::random_bytes;
 use crate::audit;
-use crate::audit::AuditClass;
+use crate::audit::{AuditClass, AuditOutcome};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -133,7 +133,14 @@ impl Admin {
                     None,
                 )
                 .await;
-            audit::annotate(|event| event.outcome = if created.is_ok() { audit::OK } else { audit::FAILED }.into());
+            audit::annotate(|event| {
+                event.outcome = if created.is_ok() {
+                    AuditOutcome::Ok
+                } else {
+                    AuditOutcome::Failed
+                }
+                .into()
+            });
             created
         });
         Ok(created

@@ -16,7 +16,7 @@ use crate::admin::operators::accounts::{ALGORITHM, check_password};
 use crate::admin::operators::sessions::{BrowserInfo, session_ended};
 use crate::admin::operators::tokens::{SecretToken, new_token};
 use crate::audit;
-use crate::audit::AuditEvent;
+use crate::audit::{AuditEvent, AuditOutcome};
 
 /// How long a password waits for other checks of the same account.
 const TURN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -220,7 +220,9 @@ impl Admin {
             Err(_) => AttemptResult::Unchecked,
         });
         account?.ok_or_else(|| {
-            audit::annotate(|event| (event.outcome, event.reason) = (audit::DENIED.into(), "WRONG_PASSWORD".into()));
+            audit::annotate(|event| {
+                (event.outcome, event.reason) = (AuditOutcome::Denied.into(), "WRONG_PASSWORD".into())
+            });
             SignInError::Wrong
         })
     }
