@@ -17,6 +17,11 @@ pub fn printable_lines(text: &str) -> Cow<'_, str> {
     replace(text, |letter| is_unprintable(letter) && !matches!(letter, '\n' | '\t'))
 }
 
+/// Cuts a text off after this many characters, without marking the cut.
+pub fn first_chars(text: &str, max_chars: usize) -> String {
+    text.chars().take(max_chars).collect()
+}
+
 fn is_unprintable(letter: char) -> bool {
     letter.is_control() || is_direction_control(letter) || matches!(letter, '\u{2028}' | '\u{2029}')
 }

@@ -11,6 +11,7 @@ use portcullis_model::auth::{
     Access, AuthenticatorKey, Chain, Clock, Credentials, Decision, DeniedLogin, FirstLogin, Instant, LoginActivity,
     LoginOutcome, LoginStep, Permission, Reason, StepVerdict, Timestamp, namespace_error, without_token,
 };
+use portcullis_model::text::first_chars;
 use serde::{Deserialize, Serialize};
 
 use crate::permissions::Basis;
@@ -73,10 +74,6 @@ impl Activity {
     }
 }
 
-fn shortened(text: &str, max_chars: usize) -> String {
-    text.chars().take(max_chars).collect()
-}
-
 /// The namespace that the caller or the client's name selects, whether it exists or not.
 fn claimed_namespace<'a>(chain: &Chain, client: &'a Credentials) -> &'a str {
     let sources = chain.links.iter().filter_map(|link| link.users);
@@ -99,7 +96,7 @@ fn recorded_steps(steps: &[LoginStep]) -> Arc<[LoginStep]> {
         .take(MAX_STEPS);
     kept.map(|step| LoginStep {
         authenticator: step.authenticator.clone(),
-        detail: shortened(&step.detail, MAX_DETAIL_CHARS),
+        detail: first_chars(&step.detail, MAX_DETAIL_CHARS),
         ..*step
     })
     .collect()
@@ -167,7 +164,7 @@ impl LoginLog {
             self.lock_activity().add_first_login(FirstLogin {
                 broker: broker.to_owned(),
                 at: clock.now(),
-                client: shortened(&self.name(name), MAX_REPORTED_CHARS),
+                client: first_chars(&self.name(name), MAX_REPORTED_CHARS),
                 denial: denial.clone(),
             });
         }
@@ -187,7 +184,7 @@ impl LoginLog {
     }
 
     fn denied_login(&self, chain: &Chain, client: &Credentials, decision: &Decision, reason: Reason) -> DeniedLogin {
-        let short = |text: &str| shortened(text, MAX_REPORTED_CHARS);
+        let short = |text: &str| first_chars(text, MAX_REPORTED_CHARS);
         let in_certificate = (client.username.is_empty() && !client.cert_pem.is_empty())
             .then(|| portcullis_backends::claimed_name(&client.cert_pem))
             .flatten();

@@ -9,6 +9,7 @@ use portcullis_client::pb::v1::{BadRow, ImportLosses, ImportPreview, PreviewRow}
 use portcullis_hash::Algorithm;
 use portcullis_model::auth::UserKey;
 use portcullis_model::fields::Violation;
+use portcullis_model::text::first_chars;
 use portcullis_store::{ImportCounts, NewUser, StatedFields};
 use serde_json::Value;
 use tokio::sync::mpsc;
@@ -17,7 +18,7 @@ use super::lines::MAX_FILE_BYTES;
 use super::options::{Algorithms, ImportFile, ImportOptions};
 use super::recognise::read_file;
 use super::rows::{ImportedUser, RowChecker};
-use super::sink::{FileRow, RowSink, Warnings, bad_row, shortened};
+use super::sink::{FileRow, MAX_SHOWN_CHARS, RowSink, Warnings, bad_row};
 use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::users::file::time;
 
@@ -261,7 +262,7 @@ impl<'a> BatchReader<'a> {
         let record = &user.record;
         let row = PreviewRow {
             line,
-            user_id: shortened(&user.user_id),
+            user_id: first_chars(&user.user_id, MAX_SHOWN_CHARS),
             hash: match user.plain_password {
                 Some(_) => String::new(),
                 None => portcullis_hash::algorithm_name(record.password.expose()).to_owned(),

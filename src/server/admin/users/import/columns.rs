@@ -1,7 +1,7 @@
 //! The columns of a table and the fields of a JSON object: their names and synonyms, and what happens to unknown ones.
 
 use portcullis_model::fields::closest;
-use portcullis_model::text::printable;
+use portcullis_model::text::{first_chars, printable};
 use portcullis_store::UserField;
 use serde_json::Value;
 
@@ -287,6 +287,6 @@ fn misspelt(simple: &str) -> Option<Column> {
 
 /// A name from the file, for a message.
 pub(super) fn shown(name: &str) -> String {
-    let name: String = printable(name.trim()).chars().take(MAX_NAME_CHARS).collect();
+    let name = first_chars(&printable(name.trim()), MAX_NAME_CHARS);
     format!("`{name}`")
 }

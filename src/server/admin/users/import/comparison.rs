@@ -6,13 +6,14 @@ use std::hash::{BuildHasher as _, RandomState};
 use portcullis_client::pb::v1::ImportLosses;
 use portcullis_hash::pinned_certificate;
 use portcullis_model::auth::{RuleSetKind, Timestamp, UserDirectory as _, UserRecord};
+use portcullis_model::text::first_chars;
 use portcullis_store::{LiftedRestrictions, NewUser, OnConflict, Store};
 
 use super::batches::{Batch, with_fields};
 use super::columns::shown;
 use super::options::ImportOptions;
 use super::rows::ImportedUser;
-use super::sink::shortened;
+use super::sink::MAX_SHOWN_CHARS;
 
 /// An import warns about this many groups without rules.
 const MAX_NAMED_GROUPS: usize = 5;
@@ -137,7 +138,7 @@ fn loses_pin(old: &UserRecord, new: &NewUser) -> bool {
 }
 
 fn example(user: &ImportedUser) -> String {
-    let name = shortened(&user.user_id);
+    let name = first_chars(&user.user_id, MAX_SHOWN_CHARS);
     if user.namespace.is_empty() {
         return name;
     }

@@ -2,14 +2,14 @@
 
 use portcullis_client::pb::v1::BadRow;
 use portcullis_model::fields::Violation;
-use portcullis_model::text::printable;
+use portcullis_model::text::{first_chars, printable};
 use portcullis_store::StatedFields;
 use serde_json::Value;
 
 use crate::admin::error::AdminError;
 
 /// Characters of a name or a reason in a [`BadRow`].
-const MAX_SHOWN: usize = 256;
+pub(super) const MAX_SHOWN_CHARS: usize = 256;
 /// Warnings about a whole file, and the characters of each.
 const MAX_NOTES: usize = 24;
 const MAX_NOTE_CHARS: usize = 500;
@@ -70,13 +70,9 @@ pub(super) fn bad_row(line: u64, user_id: &str, faults: &[Violation]) -> BadRow 
     BadRow {
         line,
         column: column.to_owned(),
-        user_id: shortened(user_id),
-        reason: shortened(&reasons.join("; ")),
+        user_id: first_chars(user_id, MAX_SHOWN_CHARS),
+        reason: first_chars(&reasons.join("; "), MAX_SHOWN_CHARS),
     }
-}
-
-pub(super) fn shortened(text: &str) -> String {
-    text.chars().take(MAX_SHOWN).collect()
 }
 
 /// An error that ends the import. `why` continues "the file …".
@@ -101,7 +97,7 @@ struct RowWarning {
 impl Warnings {
     /// Warns about the whole file. The text may quote it, except for passwords and hashes.
     pub(super) fn note(&mut self, text: &str) {
-        let text: String = printable(text).chars().take(MAX_NOTE_CHARS).collect();
+        let text = first_chars(&printable(text), MAX_NOTE_CHARS);
         if self.notes.contains(&text) {
             return;
         }
