@@ -7,30 +7,30 @@ use portcullis_model::auth::Clock;
 use portcullis_server::admin::{Admin, ClusterView};
 use tokio_util::sync::CancellationToken;
 
-use super::assets::Assets;
-use super::history::History;
-use super::live::Hub;
-use super::settings::Settings;
+use crate::assets::Assets;
+use crate::logins::history::History;
+use crate::settings::Settings;
+use crate::web::live::Hub;
 
 /// Shared state of all pages.
 pub struct AppState {
     /// For content that all sessions share. Everything else uses the view of its session.
-    pub(super) admin: ClusterView,
-    pub(super) clock: Arc<dyn Clock>,
+    pub(crate) admin: ClusterView,
+    pub(crate) clock: Arc<dyn Clock>,
     /// Ends event streams.
-    pub(super) shutdown: CancellationToken,
-    pub(super) settings: Settings,
-    pub(super) assets: Assets,
+    pub(crate) shutdown: CancellationToken,
+    pub(crate) settings: Settings,
+    pub(crate) assets: Assets,
     history: Mutex<History>,
-    pub(super) hub: Hub,
+    pub(crate) hub: Hub,
 }
 
 impl AppState {
-    pub(super) fn history(&self) -> MutexGuard<'_, History> {
+    pub(crate) fn history(&self) -> MutexGuard<'_, History> {
         self.history.lock()
     }
 
-    pub(super) fn cluster_name<'a>(&'a self, cluster_id: &'a str) -> &'a str {
+    pub(crate) fn cluster_name<'a>(&'a self, cluster_id: &'a str) -> &'a str {
         match self.settings.cluster_name.as_str() {
             "" => cluster_id.get(..8).unwrap_or("Portcullis"),
             name => name,

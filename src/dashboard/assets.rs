@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
-use super::app_state::AppState;
+use crate::app_state::AppState;
 
 /// The URL changes with the content.
 const CACHE_FOREVER: &str = "public, max-age=31536000, immutable";
@@ -35,13 +35,13 @@ struct Asset {
 }
 
 /// All files by name.
-pub(super) struct Assets {
+pub(crate) struct Assets {
     build: String,
     files: BTreeMap<&'static str, Asset>,
 }
 
 impl Assets {
-    pub(super) fn embedded() -> Self {
+    pub(crate) fn embedded() -> Self {
         let mut hash = Sha256::new();
         let mut files = BTreeMap::new();
         for (name, media_type, bytes) in FILES {
@@ -59,12 +59,12 @@ impl Assets {
     }
 
     /// Hash of all files.
-    pub(super) fn build(&self) -> &str {
+    pub(crate) fn build(&self) -> &str {
         &self.build
     }
 
     /// URL of a file.
-    pub(super) fn url(&self, name: &str) -> String {
+    pub(crate) fn url(&self, name: &str) -> String {
         format!("/assets/{}/{name}", self.build)
     }
 }
@@ -76,7 +76,7 @@ fn compress(bytes: &[u8]) -> Option<Bytes> {
 }
 
 /// `GET /assets/{build}/{name}`. A page from before an upgrade can request files that no longer exist.
-pub(super) async fn get(
+pub(crate) async fn get(
     State(app): State<Arc<AppState>>,
     Path((build, name)): Path<(String, String)>,
     headers: HeaderMap,

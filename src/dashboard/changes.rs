@@ -12,21 +12,23 @@ use portcullis_server::{audit, words};
 use portcullis_store::VersionedObject;
 use serde::Deserialize;
 
-use super::authenticator_details::Tab;
-use super::flash::Flash;
-use super::page::{DashboardPage, Section};
-use super::page_error::PageError;
-use super::request::Session;
-use super::time_range::TimeRange;
-use super::ui::{Button, Field, FormErrors, Tone, banner, empty_state, link, node_name, pill, select, table, text};
-use super::urls::KeyInUrl;
-use super::{format, urls};
+use crate::authenticators::details::Tab;
+use crate::ui::page::{DashboardPage, Section};
+use crate::ui::time_range::TimeRange;
+use crate::ui::{
+    Button, Field, FormErrors, Tone, banner, empty_state, format, link, node_name, pill, select, table, text,
+};
+use crate::urls;
+use crate::urls::KeyInUrl;
+use crate::web::flash::Flash;
+use crate::web::page_error::PageError;
+use crate::web::request::Session;
 
 const PAGE_SIZE: u32 = 50;
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(super) struct ChangeQuery {
+pub(crate) struct ChangeQuery {
     actor: String,
     object: String,
     outcome: String,
@@ -167,7 +169,7 @@ impl<'a> ImportsOfUser<'a> {
     }
 }
 
-pub(super) fn difference_table(differences: &[Difference]) -> Markup {
+pub(crate) fn difference_table(differences: &[Difference]) -> Markup {
     let rows = html! {
         @for Difference { field, before, after } in differences {
             tr { th scope="row" { (words::field(field)) } td.muted { code { (before) } } td { code { (after) } } }
@@ -177,14 +179,14 @@ pub(super) fn difference_table(differences: &[Difference]) -> Markup {
 }
 
 /// `GET /authenticators/{id}/changes`.
-pub(super) async fn of_authenticator(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
+pub(crate) async fn of_authenticator(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
     let authenticator = session.authenticator(&key)?;
     let body = versions(&session, &VersionedObject::Authenticator(key), None)?;
     Ok(session.page(authenticator.page(&session, Tab::Changes, authenticator.name(), &body)))
 }
 
 /// `GET /changes`.
-pub(super) async fn list(
+pub(crate) async fn list(
     session: Session,
     Query(query): Query<ChangeQuery>,
     Query(range): Query<TimeRange>,
@@ -235,7 +237,7 @@ fn change_table(
 }
 
 /// `GET /changes/events`.
-pub(super) async fn events(
+pub(crate) async fn events(
     session: Session,
     Query(query): Query<ChangeQuery>,
     Query(range): Query<TimeRange>,
@@ -306,7 +308,7 @@ async fn event_table(
 /// Chooses one of the objects of a change. `apply` changes several at once.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(super) struct PartQuery {
+pub(crate) struct PartQuery {
     /// Empty: the first object.
     part: String,
 }
@@ -340,7 +342,7 @@ fn restoring(object: &VersionedObject) -> Policy {
 }
 
 /// `GET /changes/{revision}`. A version can outlive the record of its change, and the other way round.
-pub(super) async fn show(
+pub(crate) async fn show(
     session: Session,
     Path(revision): Path<u64>,
     Query(query): Query<PartQuery>,
@@ -420,7 +422,7 @@ fn versions(session: &Session, object: &VersionedObject, shown: Option<u64>) -> 
 }
 
 /// `POST /changes/{revision}/restore/{version}`: restores a version of the object of that change.
-pub(super) async fn restore(
+pub(crate) async fn restore(
     session: Session,
     Path((change, version)): Path<(u64, u64)>,
     Query(query): Query<PartQuery>,

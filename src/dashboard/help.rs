@@ -7,12 +7,12 @@ use portcullis_backends::BackendInfo;
 use portcullis_server::words;
 use serde_json::Value;
 
-use super::authenticator_types::summary;
-use super::form::{FieldKind, FormField, form_fields, shown_text};
-use super::page::{DashboardPage, Section};
-use super::page_error::PageError;
-use super::request::Session;
-use super::ui::{backend_icon, icon, with_code};
+use crate::authenticators::types::summary;
+use crate::form::{FieldKind, FormField, form_fields, shown_text};
+use crate::ui::page::{DashboardPage, Section};
+use crate::ui::{backend_icon, icon, with_code};
+use crate::web::page_error::PageError;
+use crate::web::request::Session;
 
 static PLACEHOLDERS: &[(&str, &str)] = &[
     ("${username}", "Username, such as `sensor-17`"),
@@ -86,7 +86,7 @@ static SHORTCUTS: &[(&str, &str)] = &[
 ];
 
 /// `GET /help`.
-pub(super) async fn page(session: Session) -> Response {
+pub(crate) async fn page(session: Session) -> Response {
     let body = html! {
         section.topic {
             h2 id="chains" { "Chains" }
@@ -135,7 +135,7 @@ fn definitions(pairs: &[(&str, &str)]) -> Markup {
 }
 
 /// The columns or the response that a backend must return, if it has any.
-pub(super) fn expected(kind: &BackendInfo) -> Markup {
+pub(crate) fn expected(kind: &BackendInfo) -> Markup {
     let title = kind.schema.pointer("/x-expects/title").and_then(Value::as_str);
     let names = kind.schema.pointer("/x-expects/names").and_then(Value::as_array);
     let pairs: Vec<_> = names
@@ -147,7 +147,7 @@ pub(super) fn expected(kind: &BackendInfo) -> Markup {
 }
 
 /// Help page of a backend.
-pub(super) fn url(kind: &BackendInfo) -> String {
+pub(crate) fn url(kind: &BackendInfo) -> String {
     format!("/help/{}:{}", kind.mechanism, kind.backend)
 }
 
@@ -157,7 +157,7 @@ fn description(kind: &BackendInfo) -> &str {
 }
 
 /// `GET /help/{kind}`.
-pub(super) async fn kind(session: Session, Path(name): Path<String>) -> Result<Response, PageError> {
+pub(crate) async fn kind(session: Session, Path(name): Path<String>) -> Result<Response, PageError> {
     let (mechanism, backend) = name.split_once(':').ok_or_else(PageError::no_such_page)?;
     let kind = portcullis_backends::kind(mechanism, backend).ok_or_else(PageError::no_such_page)?;
     let example = kind

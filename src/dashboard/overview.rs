@@ -10,16 +10,17 @@ use portcullis_model::auth::{GLOBAL_CHAIN, ProviderStatus};
 use portcullis_server::admin::{ClusterHealth, op};
 use portcullis_server::words;
 
-use super::app_state::AppState;
-use super::backend_status::{AuthenticatorDetails, BackendState};
-use super::chart::ChartQuery;
-use super::cluster_health::HealthWords as _;
-use super::history::whole_chain;
-use super::live::LiveParts;
-use super::page::{DashboardPage, Section};
-use super::request::Session;
-use super::ui::{Tone, icon_link, link_unless, node_name, pill, section_head};
-use super::{addresses, chart, connect, denials, format, urls};
+use crate::app_state::AppState;
+use crate::authenticators::backend_status::{AuthenticatorDetails, BackendState};
+use crate::logins::chart::ChartQuery;
+use crate::logins::history::whole_chain;
+use crate::logins::{addresses, chart, denials};
+use crate::nodes::cluster_health::HealthWords as _;
+use crate::ui::page::{DashboardPage, Section};
+use crate::ui::{Tone, format, icon_link, link_unless, node_name, pill, section_head};
+use crate::web::live::LiveParts;
+use crate::web::request::Session;
+use crate::{connect, urls};
 
 const MAX_BACKENDS: usize = 5;
 const MAX_DENIALS: i32 = 8;
@@ -27,7 +28,7 @@ const MAX_CHANGES: usize = 5;
 const SEARCHED_CHANGES: usize = 500;
 
 /// `GET /`.
-pub(super) async fn page(session: Session, Query(query): Query<ChartQuery>) -> Response {
+pub(crate) async fn page(session: Session, Query(query): Query<ChartQuery>) -> Response {
     let app = &session.context.app;
     let mut backends = AuthenticatorDetails::of_chain(&app.admin, "");
     let state_hash = state_hash(&backends);
@@ -68,7 +69,7 @@ fn state_hash(backends: &[AuthenticatorDetails]) -> u64 {
     hash.finish()
 }
 
-pub(super) fn live(app: &AppState, topic: &str) -> LiveParts {
+pub(crate) fn live(app: &AppState, topic: &str) -> LiveParts {
     let backends = AuthenticatorDetails::of_chain(&app.admin, "");
     let rows = backends.iter().map(|backend| backend_row(app, backend));
     Ok((

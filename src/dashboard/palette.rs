@@ -7,11 +7,11 @@ use portcullis_server::admin::{Operation, Policy, UserListRequest, op};
 use portcullis_server::words;
 use serde::Deserialize;
 
-use super::page::NAVIGATION;
-use super::page_error::PageError;
-use super::request::Session;
-use super::text_direction::isolate_controls;
-use super::urls;
+use crate::ui::page::NAVIGATION;
+use crate::ui::text_direction::isolate_controls;
+use crate::urls;
+use crate::web::page_error::PageError;
+use crate::web::request::Session;
 
 const MAX_USERS: i32 = 5;
 const MAX_RESULTS: usize = 12;
@@ -46,13 +46,13 @@ impl SearchResult {
 }
 
 #[derive(Default, Deserialize)]
-pub(super) struct SearchQuery {
+pub(crate) struct SearchQuery {
     #[serde(default)]
     q: String,
 }
 
 /// `GET /ui/palette?q=…`: returns results as an HTML fragment.
-pub(super) async fn search(session: Session, Query(query): Query<SearchQuery>) -> Result<Response, PageError> {
+pub(crate) async fn search(session: Session, Query(query): Query<SearchQuery>) -> Result<Response, PageError> {
     let text = query.q.trim();
     let matches = |name: &str| name.to_lowercase().contains(&text.to_lowercase());
     let admin = session.admin();

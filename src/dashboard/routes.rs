@@ -12,30 +12,29 @@ use portcullis_model::tasks::supervise;
 use tower_http::CompressionLevel;
 use tower_http::compression::CompressionLayer;
 
-use super::app_state::AppState;
-use super::flash::redirect;
-use super::page_error::PageError;
-use super::request::ForNamespaces;
-use super::{
-    account, addresses, api_keys, assets, authenticator_deletion, authenticator_details,
-    authenticator_editor as editor, authenticator_overview, authenticator_switches as switches,
-    authenticator_types as types, authenticators, bans, chain_order, changes, cluster, cluster_settings, connect,
-    denial, denials, groups, help, history, imports, live, namespaces, operators, origin, overview, page_audit,
-    page_error, palette, permissions, read_your_writes, sign_in, time_zone, try_login, user, user_export,
-    user_rotation, user_status, users,
-};
+use crate::app_state::AppState;
+use crate::logins::{addresses, denial, denials, history, try_login};
+use crate::nodes::{cluster, cluster_settings};
+use crate::operators::{api_keys, sign_in};
+use crate::rules::{bans, groups, permissions};
+use crate::users::namespaces;
+use crate::web::flash::redirect;
+use crate::web::page_error::PageError;
+use crate::web::request::ForNamespaces;
+use crate::web::{live, origin, page_audit, page_error, read_your_writes, time_zone};
+use crate::{assets, authenticators, chains, changes, connect, help, imports, operators, overview, palette, users};
 
 type Routes = Router<Arc<AppState>>;
 
 const LIVE_PAGES: live::LivePages = &[
     ("health", |_, _| Ok((Vec::new(), 0))),
     ("overview", overview::live),
-    ("chain", authenticators::live),
-    ("authenticator", authenticator_overview::live),
-    ("status", authenticator_details::live),
+    ("chain", chains::steps::live),
+    ("authenticator", authenticators::overview::live),
+    ("status", authenticators::details::live),
     ("cluster", cluster::live),
     ("connect", connect::live),
-    ("import", imports::live),
+    ("import", imports::pages::live),
 ];
 
 /// A form can hold a bundle of certificates, and the encrypted draft with the same bundle. Uploads have their own limit.
@@ -89,23 +88,29 @@ fn namespace_routes() -> Routes {
         .route("/denials", get(denials::page))
         .route("/denials/{id}", get(denial::page))
         .route("/logout", post(sign_in::sign_out))
-        .route("/users", get(users::redirect_to_users))
-        .route("/account", get(account::page))
-        .route("/account/theme", post(account::save_appearance))
-        .route("/account/password", post(account::change_password))
-        .route("/account/sessions", post(account::end_sessions))
+        .route("/users", get(users::list::redirect_to_users))
+        .route("/account", get(operators::own_account::page))
+        .route("/account/theme", post(operators::own_account::save_appearance))
+        .route("/account/password", post(operators::own_account::change_password))
+        .route("/account/sessions", post(operators::own_account::end_sessions))
         .route(
             "/authenticators/{id}/users",
-            get(users::list).post(users::change_selected),
+            get(users::list::list).post(users::list::change_selected),
         )
-        .route("/authenticators/{id}/users/new", get(user::new).post(user::create))
-        .route("/authenticators/{id}/users/restore", post(user::restore))
-        .route("/authenticators/{id}/users/{user}", get(user::edit).post(user::update))
-        .route("/authenticators/{id}/users/{user}/unlock", post(user_status::unlock))
-        .route("/authenticators/{id}/users/{user}/delete", post(user::delete))
+        .route(
+            "/authenticators/{id}/users/new",
+            get(users::editor::new).post(users::editor::create),
+        )
+        .route("/authenticators/{id}/users/restore", post(users::editor::restore))
+        .route(
+            "/authenticators/{id}/users/{user}",
+            get(users::editor::edit).post(users::editor::update),
+        )
+        .route("/authenticators/{id}/users/{user}/unlock", post(users::status::unlock))
+        .route("/authenticators/{id}/users/{user}/delete", post(users::editor::delete))
         .route(
             "/authenticators/{id}/users/{user}/rotate",
-            get(user_rotation::form).post(user_rotation::rotate),
+            get(users::rotation::form).post(users::rotation::rotate),
         )
         .route("/groups", get(groups::list))
         .route("/groups/rules", get(groups::form).post(groups::save))
@@ -116,67 +121,88 @@ fn namespace_routes() -> Routes {
 }
 
 fn chain_routes() -> Routes {
-    let new = get(editor::form).post(editor::submit);
+    let new = get(authenticators::editor::form).post(authenticators::editor::submit);
     Router::new()
-        .route("/authenticators", get(authenticators::list))
-        .route("/authenticators/order", post(chain_order::reorder))
-        .route("/authenticators/new", get(types::page))
+        .route("/authenticators", get(chains::steps::list))
+        .route("/authenticators/order", post(chains::order::reorder))
+        .route("/authenticators/new", get(authenticators::types::page))
         .route("/authenticators/new/{mechanism}/{backend}", new)
-        .route("/chains/new", get(types::new_chain).post(types::name_chain))
+        .route(
+            "/chains/new",
+            get(authenticators::types::new_chain).post(authenticators::types::name_chain),
+        )
         .route("/permissions", get(permissions::page).post(permissions::save))
         .route("/try", get(try_login::form).post(try_login::submit))
 }
 
 fn authenticator_routes() -> Routes {
     Router::new()
-        .route("/authenticators/{id}", get(authenticator_overview::page))
+        .route("/authenticators/{id}", get(authenticators::overview::page))
         .route(
             "/authenticators/{id}/reset",
-            post(authenticator_overview::reset_counters),
+            post(authenticators::overview::reset_counters),
         )
         .route(
             "/authenticators/{id}/purge",
-            get(switches::confirm_clearing_cache).post(authenticator_overview::clear_cache),
+            get(authenticators::switches::confirm_clearing_cache).post(authenticators::overview::clear_cache),
         )
-        .route("/authenticators/{id}/check", post(authenticator_overview::check_again))
-        .route("/authenticators/{id}/enabled", post(switches::set_enabled))
+        .route(
+            "/authenticators/{id}/check",
+            post(authenticators::overview::check_again),
+        )
+        .route(
+            "/authenticators/{id}/enabled",
+            post(authenticators::switches::set_enabled),
+        )
         .route(
             "/authenticators/{id}/skip",
-            get(switches::confirm_skipping).post(switches::skip),
+            get(authenticators::switches::confirm_skipping).post(authenticators::switches::skip),
         )
         .route("/authenticators/{id}/changes", get(changes::of_authenticator))
-        .route("/authenticators/{id}/settings", get(editor::form).post(editor::submit))
+        .route(
+            "/authenticators/{id}/settings",
+            get(authenticators::editor::form).post(authenticators::editor::submit),
+        )
         .route(
             "/authenticators/{id}/delete",
-            get(authenticator_deletion::confirm).post(authenticator_deletion::delete),
+            get(authenticators::deletion::confirm).post(authenticators::deletion::delete),
         )
 }
 
 fn user_routes(app: &AppState) -> Routes {
     let max_bytes = usize::try_from(app.settings.max_upload_bytes).unwrap_or(usize::MAX);
-    let upload = post(imports::upload).layer(DefaultBodyLimit::max(max_bytes));
+    let upload = post(imports::pages::upload).layer(DefaultBodyLimit::max(max_bytes));
     Router::new()
         .route(
             "/authenticators/{id}/export",
-            get(user_export::form).post(user_export::download),
+            get(users::export::form).post(users::export::download),
         )
-        .route("/authenticators/{id}/users/import", get(imports::new).merge(upload))
-        .route("/authenticators/{id}/users/import/template.csv", get(imports::template))
+        .route(
+            "/authenticators/{id}/users/import",
+            get(imports::pages::new).merge(upload),
+        )
+        .route(
+            "/authenticators/{id}/users/import/template.csv",
+            get(imports::pages::template),
+        )
         .route(
             "/authenticators/{id}/users/imports/{import}",
-            get(imports::show).post(imports::repeat),
+            get(imports::pages::show).post(imports::pages::repeat),
         )
-        .route("/authenticators/{id}/users/imports/{import}/stop", post(imports::stop))
+        .route(
+            "/authenticators/{id}/users/imports/{import}/stop",
+            post(imports::pages::stop),
+        )
         .route(
             "/authenticators/{id}/users/imports/{import}/rejected.csv",
-            get(imports::download_rejected),
+            get(imports::pages::download_rejected),
         )
 }
 
 fn system_routes() -> Routes {
-    let one_account = get(operators::account).post(operators::update_account);
-    let delete_account = get(operators::confirm_account_deletion).post(operators::delete_account);
-    let delete_key = get(operators::confirm_key_deletion).post(operators::delete_key);
+    let one_account = get(operators::accounts::account).post(operators::accounts::update_account);
+    let delete_account = get(operators::accounts::confirm_account_deletion).post(operators::accounts::delete_account);
+    let delete_key = get(operators::accounts::confirm_key_deletion).post(operators::accounts::delete_key);
     let one_node = get(cluster::confirm_removal).post(cluster::remove);
     let leadership = get(cluster::confirm_hand_over).post(cluster::hand_over);
     Router::new()
@@ -198,8 +224,8 @@ fn system_routes() -> Routes {
         .route("/changes/events", get(changes::events))
         .route("/changes/{revision}", get(changes::show))
         .route("/changes/{revision}/restore/{version}", post(changes::restore))
-        .route("/operators", get(operators::page))
-        .route("/operators/accounts", post(operators::add_account))
+        .route("/operators", get(operators::accounts::page))
+        .route("/operators/accounts", post(operators::accounts::add_account))
         .route("/operators/accounts/{name}", one_account)
         .route("/operators/accounts/{name}/delete", delete_account)
         .route("/operators/keys", post(api_keys::add))

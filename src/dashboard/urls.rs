@@ -10,7 +10,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use portcullis_model::auth::{AuthenticatorKey, GLOBAL_CHAIN, UserOwner};
 use serde::Deserialize;
 
-use super::app_state::AppState;
+use crate::app_state::AppState;
 
 /// Characters that are not percent-encoded.
 const UNRESERVED: &AsciiSet = &NON_ALPHANUMERIC
@@ -22,15 +22,15 @@ const UNRESERVED: &AsciiSet = &NON_ALPHANUMERIC
 
 /// The chain and the namespace in the query of a page.
 #[derive(Clone, Debug, Default, Deserialize)]
-pub(super) struct ChainQuery {
+pub(crate) struct ChainQuery {
     #[serde(default)]
-    pub(super) chain: String,
+    pub(crate) chain: String,
     #[serde(default)]
-    pub(super) namespace: String,
+    pub(crate) namespace: String,
 }
 
 impl ChainQuery {
-    pub(super) fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         if self.chain.is_empty() {
             GLOBAL_CHAIN
         } else {
@@ -94,7 +94,7 @@ impl NameSegment {
 }
 
 /// From a path with `{id}` and the query parameter `chain`.
-pub(super) struct KeyInUrl(pub AuthenticatorKey);
+pub(crate) struct KeyInUrl(pub AuthenticatorKey);
 
 impl FromRequestParts<Arc<AppState>> for KeyInUrl {
     type Rejection = Response;
@@ -109,7 +109,7 @@ impl FromRequestParts<Arc<AppState>> for KeyInUrl {
 }
 
 /// The same with the query parameter `namespace`: the owner of users.
-pub(super) struct OwnerInUrl(pub UserOwner);
+pub(crate) struct OwnerInUrl(pub UserOwner);
 
 impl FromRequestParts<Arc<AppState>> for OwnerInUrl {
     type Rejection = Response;
@@ -124,7 +124,7 @@ impl FromRequestParts<Arc<AppState>> for OwnerInUrl {
 }
 
 /// The same for imports and exports, whose files hold the users of all namespaces.
-pub(super) struct DatabaseInUrl(pub UserOwner);
+pub(crate) struct DatabaseInUrl(pub UserOwner);
 
 impl FromRequestParts<Arc<AppState>> for DatabaseInUrl {
     type Rejection = Response;
@@ -136,7 +136,7 @@ impl FromRequestParts<Arc<AppState>> for DatabaseInUrl {
 }
 
 /// From a path with `{user}`.
-pub(super) struct UserName(pub(super) String);
+pub(crate) struct UserName(pub(crate) String);
 
 impl FromRequestParts<Arc<AppState>> for UserName {
     type Rejection = Response;
@@ -147,7 +147,7 @@ impl FromRequestParts<Arc<AppState>> for UserName {
 }
 
 /// From a path with `{id}`.
-pub(super) struct KeyId(pub(super) String);
+pub(crate) struct KeyId(pub(crate) String);
 
 impl FromRequestParts<Arc<AppState>> for KeyId {
     type Rejection = Response;
@@ -158,27 +158,27 @@ impl FromRequestParts<Arc<AppState>> for KeyId {
 }
 
 /// Percent-encodes a path segment or a query value.
-pub(super) fn encode(text: &str) -> String {
+pub(crate) fn encode(text: &str) -> String {
     utf8_percent_encode(text, UNRESERVED).to_string()
 }
 
-pub(super) fn chain(name: &str) -> String {
+pub(crate) fn chain(name: &str) -> String {
     with_chain("/authenticators", name)
 }
 
-pub(super) fn permissions(chain: &str) -> String {
+pub(crate) fn permissions(chain: &str) -> String {
     with_chain("/permissions", chain)
 }
 
 /// A page for new authenticators; `step` is empty or starts with a slash.
-pub(super) fn new_authenticator(chain: &str, step: &str) -> String {
+pub(crate) fn new_authenticator(chain: &str, step: &str) -> String {
     with_chain(&format!("/authenticators/new{step}"), chain)
 }
 
 /// JWT has no backend, and a path segment cannot be empty.
-pub(super) const NO_BACKEND: &str = "none";
+pub(crate) const NO_BACKEND: &str = "none";
 
-pub(super) fn new_of_type(chain: &str, mechanism: &str, backend: &str) -> String {
+pub(crate) fn new_of_type(chain: &str, mechanism: &str, backend: &str) -> String {
     new_authenticator(
         chain,
         &format!("/{mechanism}/{}", if backend.is_empty() { NO_BACKEND } else { backend }),
@@ -186,12 +186,12 @@ pub(super) fn new_of_type(chain: &str, mechanism: &str, backend: &str) -> String
 }
 
 /// A page of an authenticator; `page` is empty or starts with a slash.
-pub(super) fn authenticator(key: &AuthenticatorKey, page: &str) -> String {
+pub(crate) fn authenticator(key: &AuthenticatorKey, page: &str) -> String {
     of_owner(&key.clone().into(), page)
 }
 
 /// The same for a page about users, which stays in their namespace.
-pub(super) fn of_owner(owner: &UserOwner, page: &str) -> String {
+pub(crate) fn of_owner(owner: &UserOwner, page: &str) -> String {
     let (segment, query) = AUTHENTICATOR.write(owner.authenticator_id());
     with(
         &with_chain(&format!("/authenticators/{segment}{page}"), owner.chain()),
@@ -200,32 +200,32 @@ pub(super) fn of_owner(owner: &UserOwner, page: &str) -> String {
 }
 
 /// A page of a user; `page` is empty or starts with a slash.
-pub(super) fn user(owner: &UserOwner, user_id: &str, page: &str) -> String {
+pub(crate) fn user(owner: &UserOwner, user_id: &str, page: &str) -> String {
     let (segment, query) = USER.write(user_id);
     with(&of_owner(owner, &format!("/users/{segment}{page}")), &query)
 }
 
 /// A page of an account; `page` is empty or starts with a slash.
-pub(super) fn account(name: &str, page: &str) -> String {
+pub(crate) fn account(name: &str, page: &str) -> String {
     format!("/operators/accounts/{}{page}", encode(name))
 }
 
 /// A page of an API key; `page` is empty or starts with a slash.
-pub(super) fn api_key(id: &str, page: &str) -> String {
+pub(crate) fn api_key(id: &str, page: &str) -> String {
     let (segment, query) = API_KEY.write(id);
     with(&format!("/operators/keys/{segment}{page}"), &query)
 }
 
-pub(super) fn groups(chain: &str, namespace: &str) -> String {
+pub(crate) fn groups(chain: &str, namespace: &str) -> String {
     with(&with_chain("/groups", chain), &[("namespace", namespace)])
 }
 
-pub(super) fn denial(id: &str) -> String {
+pub(crate) fn denial(id: &str) -> String {
     format!("/denials/{id}")
 }
 
 /// Adds the query parameters that are not empty.
-pub(super) fn with(url: &str, query: &[(&str, &str)]) -> String {
+pub(crate) fn with(url: &str, query: &[(&str, &str)]) -> String {
     let mut url = url.to_owned();
     for (name, value) in query.iter().filter(|(_, value)| !value.is_empty()) {
         url.push(if url.contains('?') { '&' } else { '?' });
@@ -234,7 +234,7 @@ pub(super) fn with(url: &str, query: &[(&str, &str)]) -> String {
     url
 }
 
-pub(super) fn with_chain(url: &str, chain: &str) -> String {
+pub(crate) fn with_chain(url: &str, chain: &str) -> String {
     let chain = if chain == GLOBAL_CHAIN { "" } else { chain };
     with(url, &[("chain", chain)])
 }

@@ -5,9 +5,9 @@ use portcullis_server::admin::denial_id;
 use portcullis_server::words;
 
 use crate::app_state::AppState;
-use crate::live::LiveParts;
-use crate::ui::{Tone, node_name, pill};
-use crate::{format, urls};
+use crate::ui::{Tone, format, node_name, pill};
+use crate::urls;
+use crate::web::live::LiveParts;
 
 /// `broker` is the id of its API key, or `nats`.
 pub(crate) fn live(app: &AppState, broker: &str) -> LiveParts {

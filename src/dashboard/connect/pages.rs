@@ -13,11 +13,13 @@ use super::address::{AdapterAddress, AdapterPorts};
 use super::first_login;
 use super::programs::{KEY_PLACEHOLDER, PROGRAMS, Program};
 use crate::form::FormData;
-use crate::page::{DashboardPage, Section};
-use crate::page_error::PageError;
-use crate::request::Session;
-use crate::ui::{Button, Field, FormErrors, Tone, banner, checkbox, copyable, icon, pill, select, text, with_code};
-use crate::{format, urls};
+use crate::ui::page::{DashboardPage, Section};
+use crate::ui::{
+    Button, Field, FormErrors, Tone, banner, checkbox, copyable, format, icon, pill, select, text, with_code,
+};
+use crate::urls;
+use crate::web::page_error::PageError;
+use crate::web::request::Session;
 
 const FIRST_RULE: &str = "allow all devices/${username}/#";
 const PORT_IS_OFF: &str = "No node has opened the port for brokers. Set `adapters.listen` in the configuration of the nodes, and restart them.";

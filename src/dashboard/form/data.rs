@@ -6,8 +6,8 @@ use axum::body::Bytes;
 use axum::extract::{FromRequest, Request};
 
 use super::objects::read_object;
-use crate::page_error::PageError;
 use crate::ui::FormErrors;
+use crate::web::page_error::PageError;
 
 /// Names and values of all controls. Not `Debug`, because they may be secret.
 #[derive(Clone, Default, serde::Deserialize)]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value};
 
-use crate::format;
+use crate::ui::format;
 
 /// A field of a form.
 #[derive(Clone, Debug, PartialEq)]

@@ -8,8 +8,9 @@ use serde_json::{Map, Value};
 
 use super::fields::{Alternative, FieldKind, FormField};
 use super::objects::{as_json, as_lines};
-use crate::format;
-use crate::ui::{Field, FormErrors, checkbox, folded, hidden, id_of, password, select, text, textarea, with_code};
+use crate::ui::{
+    Field, FormErrors, checkbox, folded, format, hidden, id_of, password, select, text, textarea, with_code,
+};
 
 /// An alternative with more parameters has them folded.
 const MAX_OPEN_PARAMETERS: usize = 3;

@@ -5,7 +5,7 @@ use portcullis_client::pb::v1::ImportPreview;
 use portcullis_cluster::ImportReport;
 
 use super::choices::describe;
-use crate::format::count;
+use crate::ui::format::count;
 use crate::ui::{Tone, banner, table, with_code};
 
 const COLUMNS: [&str; 8] = [

@@ -4,9 +4,13 @@ mod button;
 mod copyable;
 mod field;
 mod form_errors;
+pub(crate) mod format;
 mod icon;
+pub(crate) mod page;
 mod status;
 mod text;
+pub(crate) mod text_direction;
+pub(crate) mod time_range;
 
 pub(super) use self::button::{Button, hidden, icon_link, link, link_unless, menu, picker, primary_link};
 pub(super) use self::copyable::copyable;

@@ -1,0 +1,252 @@
+//! The status of an authenticator on all nodes: one word, and a popover with each node.
+
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::time::Duration;
+
+use maud::{Markup, html};
+use portcullis_model::auth::{AuthenticatorKey, Health, OnFailure, ProviderStatus, Timestamp};
+use portcullis_server::admin::{AuthenticatorStatus, AuthenticatorView, ClusterView, NodeAuthenticatorStatus};
+use portcullis_server::words;
+
+use crate::ui::{Button, Tone, backend_icon, format, link, node_count, node_name, node_names, pill, with_code};
+use crate::urls;
+
+/// An authenticator with its status on all nodes.
+pub(crate) struct AuthenticatorDetails {
+    pub(crate) view: AuthenticatorView,
+    pub(crate) status: AuthenticatorStatus,
+}
+
+/// Worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum BackendState {
+    Down,
+    /// It works on no node, although some reach it.
+    Failing,
+    /// It works on this many nodes. The others are silent, do not reach it, or its logins fail there.
+    Partial(usize),
+    Connecting,
+    Ready,
+    Off,
+}
+
+/// Nodes report a change at different times. So only a failure counts against a node. A silent node says nothing about the backend.
+fn state(is_enabled: bool, nodes: &[Option<ProviderStatus>]) -> BackendState {
+    let count = |status| nodes.iter().filter(|node| **node == status).count();
+    let failing = count(Some(ProviderStatus::Failing));
+    let down = count(Some(ProviderStatus::Disconnected)) + failing;
+    let silent = count(None);
+    match count(Some(ProviderStatus::Connected)) {
+        _ if !is_enabled => BackendState::Off,
+        0 if failing > 0 => BackendState::Failing,
+        0 if down > 0 => BackendState::Down,
+        0 => BackendState::Connecting,
+        _ if down > 0 => BackendState::Partial(nodes.len() - down - silent),
+        _ => BackendState::Ready,
+    }
+}
+
+fn health(node: &NodeAuthenticatorStatus) -> Option<&Health> {
+    node.health.as_ref().filter(|_| node.answered)
+}
+
+/// The mark and the words for a backend on one node; `None` is a silent node.
+pub(crate) fn on_node(health: Option<&Health>) -> (Tone, String) {
+    let (tone, word) = match health.map(|health| health.status) {
+        Some(ProviderStatus::Connected) => (Tone::Ok, "Ready"),
+        Some(ProviderStatus::Disconnected) => (Tone::Error, "Down"),
+        Some(ProviderStatus::Failing) => (Tone::Error, "Failing"),
+        Some(ProviderStatus::Connecting) => (Tone::Off, "Connecting"),
+        Some(ProviderStatus::Disabled) => (Tone::Off, "Off"),
+        None => (Tone::Off, "No answer"),
+    };
+    (
+        tone,
+        health
+            .filter(|health| !health.error.is_empty())
+            .map_or_else(|| word.to_owned(), |health| words::cause(&health.error)),
+    )
+}
+
+/// One line of a list of nodes.
+pub(crate) fn node_line(node: u64, (tone, text): (Tone, String), time: &str) -> Markup {
+    html! { li { (pill(tone, &node_name(node))) " " span { (with_code(&text)) } " " span.muted { (time) } } }
+}
+
+impl AuthenticatorDetails {
+    /// The steps of a chain; an empty name means all chains.
+    pub(crate) fn of_chain(admin: &ClusterView, chain: &str) -> Vec<Self> {
+        admin
+            .chain_status(chain)
+            .into_iter()
+            .map(|(view, status)| Self { view, status })
+            .collect()
+    }
+
+    pub(crate) fn key(&self) -> &AuthenticatorKey {
+        &self.view.record.key
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        words::authenticator(&self.key().id)
+    }
+
+    pub(crate) fn icon(&self) -> Markup {
+        backend_icon(&self.view.record.mechanism, &self.view.record.backend)
+    }
+
+    pub(crate) fn state(&self) -> BackendState {
+        state(
+            self.view.record.enabled,
+            &self
+                .status
+                .nodes
+                .iter()
+                .map(|node| Some(health(node)?.status))
+                .collect::<Vec<_>>(),
+        )
+    }
+
+    fn status_word(&self) -> (Tone, String) {
+        match self.state() {
+            BackendState::Down => (Tone::Error, "Down".into()),
+            BackendState::Failing => (Tone::Error, "Failing".into()),
+            BackendState::Partial(ready) => (Tone::Warn, node_count(ready, self.status.nodes.len())),
+            BackendState::Connecting => (Tone::Off, "Connecting".into()),
+            BackendState::Ready => (Tone::Ok, "Ready".into()),
+            BackendState::Off => (Tone::Off, "Off".into()),
+        }
+    }
+
+    /// `Down on all nodes`.
+    fn status_title(&self) -> String {
+        let (word, status) = match self.state() {
+            BackendState::Down => ("Down", ProviderStatus::Disconnected),
+            BackendState::Failing => ("Failing", ProviderStatus::Failing),
+            BackendState::Partial(_) | BackendState::Ready => ("Ready", ProviderStatus::Connected),
+            BackendState::Connecting => ("Connecting", ProviderStatus::Connecting),
+            BackendState::Off => return "Switched off".to_owned(),
+        };
+        let nodes = &self.status.nodes;
+        match nodes
+            .iter()
+            .filter_map(health)
+            .filter(|health| health.status == status)
+            .count()
+        {
+            count if count == nodes.len() => format!("{word} on all nodes"),
+            count => format!("{word} on {}", node_count(count, nodes.len())),
+        }
+    }
+
+    pub(crate) fn pill(&self) -> Markup {
+        let (tone, word) = self.status_word();
+        pill(tone, &word)
+    }
+
+    /// The nodes on which the backend does not work.
+    pub(crate) fn failures(&self) -> impl Iterator<Item = (u64, &Health)> {
+        let nodes = self
+            .status
+            .nodes
+            .iter()
+            .filter_map(|node| Some((node.node, health(node)?)));
+        nodes.filter(|(_, health)| self.view.record.enabled && health.status.is_faulty())
+    }
+
+    /// Where, since when and why it fails.
+    pub(crate) fn problem(&self) -> Option<String> {
+        let (_, first) = self.failures().min_by_key(|(_, health)| health.since)?;
+        let nodes = node_names(&self.failures().map(|(node, _)| node).collect::<Vec<_>>());
+        let place = match self.state() {
+            BackendState::Down | BackendState::Failing => format!("Since {}", format::time(first.since, "%R %Z")),
+            _ if first.status == ProviderStatus::Failing => format!("Failing on {nodes}"),
+            _ => format!("Not reached from {nodes}"),
+        };
+        Some(format!("{place}. {}.", words::cause(&first.error)))
+    }
+
+    /// `Password · 41,204 users`.
+    pub(crate) fn summary(&self, admin: &ClusterView) -> String {
+        let view = &self.view;
+        let record = &self.view.record;
+        let kind = if self.name() == view.title {
+            words::mechanism(&record.mechanism)
+        } else {
+            view.title
+        };
+        let users = view
+            .keeps_users
+            .then(|| format::count_of(admin.count_users(self.key()), "user"));
+        let source = users.or_else(|| portcullis_backends::receivers(&record.settings).into_iter().next());
+        source.map_or_else(|| kind.to_owned(), |source| format!("{kind} · {source}"))
+    }
+
+    /// The id of one of its live parts.
+    pub(crate) fn part_id(&self, part: &str) -> String {
+        format!(
+            "{part}-{:x}",
+            BuildHasherDefault::<DefaultHasher>::new().hash_one(self.key())
+        )
+    }
+
+    pub(crate) fn status_popover(&self, now: Timestamp) -> Markup {
+        let denies = self.view.record.on_failure == OnFailure::Deny;
+        let age = |health: &Health| format::minutes(Duration::from_millis(now.0.saturating_sub(health.since.0)));
+        html! {
+            details.menu.nodes id=(self.part_id("status")) data-say={ (self.name()) ": " (self.status_word().1) } {
+                summary { (self.pill()) }
+                div.popover {
+                    strong { (self.status_title()) }
+                    ul.node-list role="list" {
+                        @for node in &self.status.nodes {
+                            (node_line(node.node, on_node(health(node)), &health(node).filter(|health| health.since.0 > 0).map(age).unwrap_or_default()))
+                        }
+                    }
+                    @if self.failures().next().is_some() {
+                        p.small.muted { "Logins that reach this step " @if denies { "are denied." } @else { "continue with the next one." } }
+                        div.actions.editors {
+                            form method="post" action=(urls::authenticator(self.key(), "/check")) { (Button::new("Check again").value("action", "test")) }
+                            (link(&urls::authenticator(self.key(), "/settings"), "Open settings"))
+                            @if denies { (link(&urls::authenticator(self.key(), "/skip"), "Skip while down")) }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ProviderStatus::{Connected, Connecting, Disabled, Disconnected, Failing};
+    use super::{BackendState, state};
+
+    #[test]
+    fn a_change_that_has_not_reached_every_node_is_no_problem() {
+        assert_eq!(
+            state(true, &[Some(Connected), Some(Connecting), Some(Disabled)]),
+            BackendState::Ready
+        );
+        assert_eq!(state(false, &[Some(Disabled), Some(Disconnected)]), BackendState::Off);
+        assert_eq!(
+            state(true, &[Some(Connected), Some(Disconnected), None]),
+            BackendState::Partial(1)
+        );
+        assert_eq!(state(true, &[Some(Disconnected), None]), BackendState::Down);
+    }
+
+    #[test]
+    fn a_stopped_node_is_no_problem_of_the_backend() {
+        assert_eq!(
+            state(true, &[Some(Connected), Some(Connected), None]),
+            BackendState::Ready
+        );
+    }
+
+    #[test]
+    fn a_node_on_which_logins_fail_does_not_count_as_ready() {
+        assert_eq!(state(true, &[Some(Failing), Some(Disconnected)]), BackendState::Failing);
+        assert_eq!(state(true, &[Some(Failing), Some(Connected)]), BackendState::Partial(1));
+    }
+}

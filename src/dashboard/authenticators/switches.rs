@@ -1,0 +1,139 @@
+//! Switches an authenticator on or off, or lets logins skip it while it is down.
+
+use axum::response::Response;
+use maud::{Markup, html};
+use portcullis_model::auth::{AuthenticatorKey, NoAuthenticator, OnFailure};
+use portcullis_server::admin::{AuthenticatorPatch, EffectiveChain, op};
+use portcullis_server::words;
+
+use super::backend_status::AuthenticatorDetails;
+use crate::form::FormData;
+use crate::ui::page::{DashboardPage, Section};
+use crate::ui::{Button, Tone, banner, hidden, link};
+use crate::urls;
+use crate::urls::KeyInUrl;
+use crate::web::flash::Flash;
+use crate::web::page_error::PageError;
+use crate::web::request::Session;
+
+pub(crate) fn switch(authenticator: &AuthenticatorDetails, why_disabled: Option<&str>) -> Markup {
+    let is_on = authenticator.view.record.enabled;
+    html! {
+        form method="post" action=(urls::authenticator(authenticator.key(), "/enabled")) {
+            (hidden("enabled", if is_on { "false" } else { "true" }))
+            button.switch role="switch" aria-checked=(is_on) aria-label=(authenticator.name()) disabled[why_disabled.is_some()] title=[why_disabled] {}
+        }
+    }
+}
+
+/// `POST /authenticators/{id}/enabled`: changes no other setting, even from an old page.
+pub(crate) async fn set_enabled(
+    session: Session,
+    KeyInUrl(key): KeyInUrl,
+    input: FormData,
+) -> Result<Response, PageError> {
+    let call = session.call(op::UpdateAuthenticator, key.clone())?;
+    let authenticator = session.authenticator(&key)?;
+    let name = authenticator.name();
+    let (enabled, text, undo) = match input.text("enabled") {
+        "true" => (true, format!("{name} is enabled."), "false"),
+        "false" => (false, format!("{name} is disabled."), "true"),
+        _ => return Err(PageError::invalid_request("The field `enabled` must be true or false.")),
+    };
+    if !enabled
+        && !input.has("sure")
+        && let Some(result) = result_without(&session, &key)
+    {
+        return Ok(confirm_disabling(&session, &key, name, result));
+    }
+    session.admin().set_authenticator_enabled(&call, enabled).await?;
+    // Returns to the page with the switch, so that a second click undoes the first.
+    let own_pages = ["", "/settings", "/changes"].map(|page| urls::authenticator(&key, page));
+    let page = own_pages.into_iter().find(|page| *page == session.context.page_url);
+    Ok(Flash::new(text)
+        .with_undo(urls::authenticator(&key, "/enabled"), &[("enabled", undo)])
+        .redirect(&page.unwrap_or_else(|| urls::chain(&key.chain))))
+}
+
+/// Result of every login after disabling this authenticator. `None` if other authenticators remain, or none is enabled now.
+fn result_without(session: &Session, key: &AuthenticatorKey) -> Option<NoAuthenticator> {
+    let admin = session.admin();
+    match (
+        admin.effective_chain(&key.chain),
+        admin.effective_chain_if_disabled(key),
+    ) {
+        (EffectiveChain::Empty(_), _) => None,
+        (_, EffectiveChain::Empty(result)) => Some(result),
+        _ => None,
+    }
+}
+
+fn confirm_disabling(session: &Session, key: &AuthenticatorKey, name: &str, result: NoAuthenticator) -> Response {
+    let (result, setting, button) = match result {
+        NoAuthenticator::Allow => ("allowed", "allow", "Disable and allow every login"),
+        NoAuthenticator::Deny => ("denied", "deny", "Disable and deny every login"),
+    };
+    let body = html! {
+        (banner(Tone::Error, &html! {
+            strong { "Every client will be " (result) ". " }
+            (name) " is the last enabled authenticator, and the cluster setting for chains without one is to " (setting) "."
+        }, None))
+        form.actions method="post" action=(urls::authenticator(key, "/enabled")) {
+            (hidden("enabled", "false"))
+            (hidden("sure", "true"))
+            (Button::danger(button))
+            (link(&urls::chain(&key.chain), "Cancel"))
+        }
+    };
+    let title = format!("Disable {name}?");
+    session.page(
+        DashboardPage::new(Section::Authenticators, &title, body).breadcrumbs([("/authenticators", "Authenticators")]),
+    )
+}
+
+/// `GET /authenticators/{id}/skip`.
+pub(crate) async fn confirm_skipping(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
+    session.require(op::UpdateAuthenticator)?;
+    let title = format!("Skip {} while it is down?", session.authenticator(&key)?.name());
+    let body = html! {
+        (banner(Tone::Warn, &html! { "Logins continue with the next step. It may allow clients that this step would deny." }, None))
+        form.actions method="post" action=(urls::authenticator(&key, "/skip")) {
+            (Button::primary("Skip while down").disabled(session.why_disabled(op::UpdateAuthenticator))) (link(&urls::chain(&key.chain), "Cancel"))
+        }
+    };
+    Ok(session.page(
+        DashboardPage::new(Section::Authenticators, &title, body)
+            .breadcrumbs([(urls::chain(&key.chain), "Authenticators")]),
+    ))
+}
+
+/// `GET /authenticators/{id}/purge`.
+pub(crate) async fn confirm_clearing_cache(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
+    session.require(op::PurgeCache)?;
+    let title = format!("Clear the cache of {}?", session.authenticator(&key)?.name());
+    let body = html! {
+        (banner(Tone::Warn, &html! { "The clients that its tokens or its backend have admitted are cut off until they log in again." }, None))
+        form.actions method="post" action=(urls::authenticator(&key, "/purge")) {
+            (Button::primary("Clear cache").disabled(session.why_disabled(op::PurgeCache))) (link(&urls::authenticator(&key, ""), "Cancel"))
+        }
+    };
+    Ok(session.page(
+        DashboardPage::new(Section::Authenticators, &title, body)
+            .breadcrumbs([(urls::chain(&key.chain), "Authenticators")]),
+    ))
+}
+
+/// `POST /authenticators/{id}/skip`.
+pub(crate) async fn skip(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
+    let call = session.call(op::UpdateAuthenticator, key.clone())?;
+    let patch = AuthenticatorPatch {
+        on_failure: Some(OnFailure::Next),
+        ..AuthenticatorPatch::default()
+    };
+    session.admin().update_authenticator(&call, patch).await?;
+    Ok(Flash::new(format!(
+        "{} is skipped while it is down.",
+        words::authenticator(&key.id)
+    ))
+    .redirect(&urls::chain(&key.chain)))
+}

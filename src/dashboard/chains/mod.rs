@@ -1,0 +1,5 @@
+//! The page of a chain, and the order of its steps.
+
+pub(crate) mod order;
+pub(crate) mod shares;
+pub(crate) mod steps;

@@ -1,0 +1,153 @@
+//! Reordering a chain, with and without scripts.
+
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use maud::{Markup, html};
+use portcullis_server::admin::{AdminError, ChainName, op};
+use portcullis_server::words;
+
+use super::steps::list_page;
+use crate::form::FormData;
+use crate::ui::{Button, Tone, banner, hidden};
+use crate::urls;
+use crate::web::flash::Flash;
+use crate::web::page_error::PageError;
+use crate::web::request::Session;
+
+/// Ids contain no spaces.
+const SEPARATOR: &str = " ";
+
+/// The form for the buttons of all rows. `was` is the order that the page shows.
+pub(crate) fn order_form<'a>(chain: &str, ids: impl Iterator<Item = &'a str>) -> Markup {
+    let shown = ids.collect::<Vec<_>>().join(SEPARATOR);
+    html! {
+        form id="order" method="post" action="/authenticators/order" { (hidden("chain", chain)) (hidden("was", &shown)) }
+        p.unseen id="order-help" {
+            "Press space to lift, arrow keys to move, space to drop, escape to cancel."
+        }
+    }
+}
+
+/// `POST /authenticators/order`: `order` is a complete order, in which `dragged` has moved. `move` is one move, such as `up ID`.
+pub(crate) async fn reorder(session: Session, input: FormData) -> Result<Response, PageError> {
+    let call = session.call(op::ReorderChain, ChainName(input.text("chain").to_owned()))?;
+    let shown = split_ids(input.text("was"));
+    let one_move = input.text("move");
+    let order = if one_move.is_empty() {
+        Some(split_ids(input.text("order")))
+    } else {
+        apply_move(one_move, &shown)
+    };
+    let order = order.filter(|order| is_permutation(order, &shown));
+    let order =
+        order.ok_or_else(|| PageError::invalid_request("This is not an order of the chain's authenticators."))?;
+    let reordered = session
+        .admin()
+        .reorder_authenticators(&call, Some(shown), order.clone());
+    match reordered.await {
+        Ok(_) => Ok(redirect_with_undo(&input, &order)),
+        Err(AdminError::Invalid(_)) => Ok(conflict_page(&session, &input, &order)),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn redirect_with_undo(input: &FormData, order: &[String]) -> Response {
+    let id = input
+        .text("move")
+        .split_once(SEPARATOR)
+        .map_or(input.text("dragged"), |(_, id)| id);
+    let text = match order.iter().position(|other| other == id) {
+        Some(index) => format!("{} is now step {}.", words::authenticator(id), index + 1),
+        None => "Order changed.".to_owned(),
+    };
+    let chain = input.text("chain");
+    let order = order.join(SEPARATOR);
+    let undo = [("chain", chain), ("was", &order), ("order", input.text("was"))];
+    Flash::new(text)
+        .with_undo("/authenticators/order", &undo)
+        .redirect(&urls::chain(chain))
+}
+
+/// Another editor has changed the chain: shows the current order, and offers to apply the requested one.
+fn conflict_page(session: &Session, input: &FormData, order: &[String]) -> Response {
+    let chain = input.text("chain");
+    let rows = session.admin().chain_status(chain).into_iter();
+    let current: Vec<_> = rows.map(|(view, _)| view.record.key.id).collect();
+    // A move applies to the current order. A complete order only fits if the authenticators are the same.
+    let requested =
+        apply_move(input.text("move"), &current).or_else(|| is_permutation(order, &current).then(|| order.to_vec()));
+    let apply = requested.map(|requested| {
+        html! {
+            form method="post" action="/authenticators/order" {
+                (hidden("chain", chain))
+                (hidden("was", &current.join(SEPARATOR)))
+                (hidden("order", &requested.join(SEPARATOR)))
+                (Button::new("Apply mine"))
+            }
+        }
+    });
+    let text =
+        html! { strong { "Another editor changed the chain first. " } "Nothing was moved. This is the current order." };
+    let page = list_page(session, chain, banner(Tone::Warn, &text, apply));
+    (StatusCode::PRECONDITION_FAILED, page).into_response()
+}
+
+fn split_ids(text: &str) -> Vec<String> {
+    let ids = text.split(SEPARATOR).filter(|id| !id.is_empty());
+    ids.map(str::to_owned).collect()
+}
+
+/// The order after a move: `up ID`, `down ID`, `top ID` or `bottom ID`. Moves beyond the ends change nothing.
+fn apply_move(one_move: &str, order: &[String]) -> Option<Vec<String>> {
+    let (direction, id) = one_move.split_once(SEPARATOR)?;
+    let index = order.iter().position(|other| other == id)?;
+    let last = order.len().checked_sub(1)?;
+    let target = match direction {
+        "up" => index.saturating_sub(1),
+        "down" => (index + 1).min(last),
+        "top" => 0,
+        "bottom" => last,
+        _ => return None,
+    };
+    let mut order = order.to_vec();
+    let id = order.remove(index);
+    order.insert(target, id);
+    Some(order)
+}
+
+fn is_permutation(one: &[String], other: &[String]) -> bool {
+    let sorted = |ids: &[String]| {
+        let mut ids = ids.to_vec();
+        ids.sort_unstable();
+        ids
+    };
+    sorted(one) == sorted(other)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{apply_move, is_permutation, split_ids};
+
+    #[test]
+    fn a_move_changes_the_position_of_one_authenticator() {
+        let order = split_ids("a b c d");
+        for (one_move, expected) in [
+            ("up c", "a c b d"),
+            ("down a", "b a c d"),
+            ("top d", "d a b c"),
+            ("bottom a", "b c d a"),
+            ("up a", "a b c d"),
+            ("down d", "a b c d"),
+        ] {
+            assert_eq!(apply_move(one_move, &order), Some(split_ids(expected)), "{one_move}");
+        }
+        assert_eq!(apply_move("up x", &order), None);
+        assert_eq!(apply_move("sideways a", &order), None);
+    }
+
+    #[test]
+    fn an_order_must_be_a_permutation() {
+        assert!(is_permutation(&split_ids("b a"), &split_ids("a b")));
+        assert!(!is_permutation(&split_ids("a a"), &split_ids("a b")));
+    }
+}

@@ -1,0 +1,108 @@
+//! One denial, with the steps that the node recorded.
+
+use axum::extract::Path;
+use axum::response::Response;
+use maud::{Markup, html};
+use portcullis_model::auth::{DeniedLogin, LoginTestResult, Reason, UserOwner};
+use portcullis_server::admin::{AuthenticatorView, ClusterDenial, DenialFilter, NodeLoginTest, op};
+use portcullis_server::words;
+
+use super::denials::client_name;
+use super::login_result;
+use crate::rules::bans;
+use crate::ui::page::{DashboardPage, Section};
+use crate::ui::{format, icon_link, node_name, node_names};
+use crate::urls;
+use crate::web::page_error::PageError;
+use crate::web::request::Session;
+
+/// `GET /denials/{id}`.
+pub(crate) async fn page(session: Session, Path(id): Path<String>) -> Result<Response, PageError> {
+    let admin = session.admin();
+    let now = session.now();
+    admin.collect_denials();
+    let found = admin
+        .denials(
+            &DenialFilter {
+                id,
+                ..DenialFilter::default()
+            },
+            1,
+            "",
+        )?
+        .items
+        .pop();
+    let denial = found.ok_or_else(|| PageError::expired("This denial is no longer kept."))?;
+    let login = &denial.login;
+    let chain = admin.authenticators(&denial.login.step.chain);
+    let users = chain
+        .iter()
+        .filter(|view| view.keeps_users && login.has_real_names)
+        .filter_map(|view| {
+            let names = [&login.username, &login.client_id];
+            let owner = UserOwner::new(&view.record.key, &login.namespace);
+            let (name, user) = names
+                .into_iter()
+                .find_map(|name| Some((name, admin.user_of_login(&owner, name).ok()?)))?;
+            Some((
+                urls::user(&user.key.owner(), &user.key.user_id, ""),
+                name,
+                words::authenticator(&view.record.key.id),
+            ))
+        });
+    let body = html! {
+        div.columns.wide {
+            div id="answer" { (steps(&denial, &chain)) }
+            dl.pairs.facts {
+                dt { "Last denial" } dd { (format::date_time(denial.last_at)) }
+                @if denial.count > 1 { dt { "Denials" } dd { (format::count(denial.count)) " since " (format::moment(now, denial.first_at)) } }
+                @for (name, value) in [
+                    ("Username", &login.username), ("Namespace", &login.namespace),
+                    ("Client ID", &login.client_id), ("Address", &login.peer_host), ("Listener", &login.listener),
+                    ("Chain", &login.step.chain), ("Nodes", &node_names(&denial.nodes().collect::<Vec<_>>())),
+                ] {
+                    @if !value.is_empty() { dt { (name) } dd { (value) } }
+                }
+                @for (url, name, database) in users { dt { "User" } dd { a href=(url) { (name) } " in " (database) } }
+            }
+        }
+    };
+    let actions = html! {
+        // A refused request is the fault of a broker, and its address can be that of the broker.
+        @if login.reason != Reason::RequestRefused {
+            @if login.has_real_names && session.may(op::TestLogin) { (icon_link(&try_url(login), "login", "Try with a password", None)) }
+            (icon_link(&bans::url_for(login), "ban", "Ban…", session.why_disabled(op::ChangeBans)))
+        }
+    };
+    Ok(session.page(
+        DashboardPage::new(Section::Denials, client_name(login), body)
+            .breadcrumbs([("/denials", "Denials")])
+            .lead(html! { "As recorded at the last denial. The password is not kept." })
+            .actions(actions),
+    ))
+}
+
+fn steps(denial: &ClusterDenial, chain: &[AuthenticatorView]) -> Markup {
+    let result = LoginTestResult {
+        outcome: Err(denial.login.reason),
+        authenticator: denial.login.step.id.clone(),
+        steps: denial.steps.to_vec(),
+        took: denial.steps.iter().map(|step| step.took).sum(),
+        remark: String::new(),
+    };
+    let node = denial.last_node();
+    html! {
+        (login_result::render(&[NodeLoginTest { node, result: Ok(result) }], chain))
+        @if denial.steps.is_empty() && !chain.is_empty() { p.muted { (node_name(node)) " has recorded no steps." } }
+    }
+}
+
+fn try_url(login: &DeniedLogin) -> String {
+    let query = [
+        ("username", &*login.username),
+        ("client_id", &login.client_id),
+        ("listener", &login.listener),
+        ("peer_host", &login.peer_host),
+    ];
+    urls::with(&urls::with_chain("/try", &login.step.chain), &query)
+}

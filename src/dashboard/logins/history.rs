@@ -1,0 +1,238 @@
+//! Logins of the last 24 hours, collected in memory from the reports of all nodes.
+
+use std::array;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use portcullis_cluster::NodeStatus;
+use portcullis_model::auth::{AuthenticatorKey, LoginCounts, MetricsSnapshot, Reason, Timestamp};
+use tokio::time::MissedTickBehavior;
+
+use crate::app_state::AppState;
+
+pub(crate) const BUCKET_MS: u64 = 15_000;
+const KEPT: Duration = Duration::from_secs(24 * 3600);
+/// Samples, one a second, from which the present rates are computed.
+const RATE_SAMPLES: usize = 6;
+/// A busy one takes about 0.7 MB.
+const MAX_SERIES: usize = 128;
+
+/// [`LoginCounts`] per second.
+pub(crate) type LoginRates = [f64; 4];
+
+/// Counters of a node at one time, or the logins of all nodes in 15 seconds.
+#[derive(Clone, Default)]
+pub(crate) struct Sample {
+    pub(crate) at: Timestamp,
+    pub(crate) counts: LoginCounts,
+    pub(crate) reasons: Vec<(Reason, u64)>,
+}
+
+impl Sample {
+    /// Adds what `after` has more than `before`.
+    fn add(&mut self, before: &Self, after: &Self) {
+        for ((sum, before), after) in self.counts.iter_mut().zip(before.counts).zip(after.counts) {
+            *sum += after.saturating_sub(before);
+        }
+        for &(reason, count) in &after.reasons {
+            let count = count.saturating_sub(
+                before
+                    .reasons
+                    .iter()
+                    .find(|(other, _)| *other == reason)
+                    .map_or(0, |(_, count)| *count),
+            );
+            match self.reasons.iter_mut().find(|(other, _)| *other == reason) {
+                Some((_, sum)) => *sum += count,
+                None => self.reasons.extend((count > 0).then_some((reason, count))),
+            }
+        }
+    }
+
+    fn per_second(&self, millis: u64) -> LoginRates {
+        self.counts.map(|count| count as f64 * 1000.0 / millis.max(1) as f64)
+    }
+}
+
+pub(crate) const fn counts(metrics: &MetricsSnapshot) -> LoginCounts {
+    [metrics.success, metrics.failed, metrics.nomatch, metrics.failures]
+}
+
+/// The logins of an authenticator, a chain or the cluster.
+#[derive(Default)]
+pub(crate) struct Series {
+    /// The latest samples of each answering node.
+    nodes: BTreeMap<u64, VecDeque<Sample>>,
+    /// Oldest first; none for times without logins.
+    buckets: VecDeque<Sample>,
+    /// The time of the first sample. Earlier logins are not known.
+    since: Option<Timestamp>,
+}
+
+impl Series {
+    /// The first sample of a node, and one after a reset, only set the baseline.
+    fn record(&mut self, now: Timestamp, node: u64, sample: Sample) {
+        self.since.get_or_insert(now);
+        let samples = self.nodes.entry(node).or_default();
+        let at = Timestamp(now.0 / BUCKET_MS * BUCKET_MS);
+        match samples.back() {
+            Some(last) if last.counts > sample.counts || last.at > sample.at => samples.clear(),
+            Some(last) if last.counts != sample.counts => {
+                let mut bucket = self.buckets.pop_back_if(|bucket| bucket.at >= at).unwrap_or(Sample {
+                    at,
+                    ..Sample::default()
+                });
+                bucket.add(last, &sample);
+                self.buckets.push_back(bucket);
+            }
+            _ => {}
+        }
+        samples.push_back(sample);
+        samples.drain(..samples.len().saturating_sub(RATE_SAMPLES));
+    }
+
+    /// The present rates of one node, or of all.
+    pub(crate) fn rates(&self, node: Option<u64>) -> LoginRates {
+        let chosen = self.nodes.iter().filter(|(id, _)| node.is_none_or(|node| node == **id));
+        let mut sums = LoginRates::default();
+        for (first, last) in chosen.filter_map(|(_, samples)| samples.front().zip(samples.back())) {
+            let mut added = Sample::default();
+            added.add(first, last);
+            sums.iter_mut()
+                .zip(added.per_second(last.at.0 - first.at.0))
+                .for_each(|(sum, rate)| *sum += rate);
+        }
+        sums
+    }
+
+    /// The rates from `start` until before `end`; `None` if nothing is known about that time.
+    pub(crate) fn rates_between(&self, start: u64, end: u64) -> Option<LoginRates> {
+        let known = end.checked_sub(start.max(self.since?.0)).filter(|millis| *millis > 0)?;
+        Some(self.between(start, end).per_second(known.max(1000)))
+    }
+
+    /// The logins from `start` until before `end`, in milliseconds since 1970.
+    pub(crate) fn between(&self, start: u64, end: u64) -> Sample {
+        let buckets = self
+            .buckets
+            .range(self.buckets.partition_point(|bucket| bucket.at.0 < start)..);
+        let mut sum = Sample {
+            at: Timestamp(start),
+            ..Sample::default()
+        };
+        buckets
+            .take_while(|bucket| bucket.at.0 < end)
+            .for_each(|bucket| sum.add(&Sample::default(), bucket));
+        sum
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct History {
+    /// A key without an id is that of a chain, and the empty key that of the cluster.
+    series: BTreeMap<AuthenticatorKey, Series>,
+    empty: Series,
+    /// Nodes that answer no logins.
+    pub(crate) nodes_down: usize,
+    /// Backends that work on no answering node.
+    pub(crate) backends_down: usize,
+}
+
+pub(crate) fn whole_chain(chain: &str) -> AuthenticatorKey {
+    AuthenticatorKey {
+        chain: chain.to_owned(),
+        id: String::new(),
+    }
+}
+
+impl History {
+    pub(crate) fn of(&self, key: &AuthenticatorKey) -> &Series {
+        self.series.get(key).unwrap_or(&self.empty)
+    }
+
+    fn record(&mut self, now: Timestamp, nodes: &[NodeStatus]) {
+        let mut reported = BTreeSet::new();
+        let mut is_down = BTreeMap::new();
+        for (node, report) in nodes
+            .iter()
+            .filter(|node| node.answered)
+            .filter_map(|node| Some((node, node.report.as_ref()?)))
+        {
+            let activity = node.activity();
+            let all = array::from_fn(|result| activity.chains.values().filter_map(|counts| counts.get(result)).sum());
+            let mut samples = BTreeMap::from([(whole_chain(""), (all, Vec::new()))]);
+            for step in &node.authenticators {
+                let chain = activity.chains.get(&step.key.chain).copied().unwrap_or_default();
+                samples.insert(whole_chain(&step.key.chain), (chain, Vec::new()));
+                samples.insert(step.key.clone(), (counts(&step.metrics), step.metrics.reasons.clone()));
+                *is_down.entry(&step.key).or_insert(true) &= step.health.status.is_faulty();
+            }
+            for (key, (counts, reasons)) in samples.into_iter().take(MAX_SERIES) {
+                let sample = Sample {
+                    at: Timestamp(report.uptime_ms),
+                    counts,
+                    reasons,
+                };
+                self.series.entry(key.clone()).or_default().record(now, node.id, sample);
+                reported.insert((key, node.id));
+            }
+        }
+        self.series.retain(|key, series| {
+            series.nodes.retain(|node, _| reported.contains(&(key.clone(), *node)));
+            while series
+                .buckets
+                .pop_front_if(|bucket| bucket.at.plus(KEPT) < now)
+                .is_some()
+            {}
+            !series.nodes.is_empty()
+        });
+        let is_ready = |node: &NodeStatus| node.answered && node.report.as_ref().is_some_and(|report| report.ready);
+        self.nodes_down = nodes.iter().filter(|node| !is_ready(node)).count();
+        self.backends_down = is_down.values().filter(|is_down| **is_down).count();
+    }
+}
+
+/// Reads the reports every second until the node stops.
+pub(crate) async fn sample(app: Arc<AppState>) {
+    let mut ticks = tokio::time::interval(Duration::from_secs(1));
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    while app.shutdown.run_until_cancelled(ticks.tick()).await.is_some() {
+        let nodes = app.admin.list_nodes().nodes;
+        app.history().record(app.clock.now(), &nodes);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn first_samples_and_resets_are_not_logins() {
+        let mut series = Series::default();
+        for (second, denied) in [(1, 500), (2, 510), (16, 530), (17, 4), (19, 10)] {
+            let at = Timestamp(second * 1000);
+            series.record(
+                at,
+                1,
+                Sample {
+                    at,
+                    counts: [0, denied, 0, 0],
+                    reasons: vec![(Reason::Locked, denied)],
+                },
+            );
+        }
+        assert_eq!(series.between(0, BUCKET_MS).counts, [0, 10, 0, 0]);
+        assert_eq!(
+            series.rates_between(0, 1000),
+            None,
+            "the time before the first sample is not known"
+        );
+        assert_eq!(series.rates_between(60_000, 75_000), Some([0.0; 4]));
+        assert_eq!(series.between(BUCKET_MS, u64::MAX).reasons, [(Reason::Locked, 26)]);
+        assert_eq!(
+            (series.rates(None), series.rates(Some(2))),
+            ([0.0, 3.0, 0.0, 0.0], [0.0; 4])
+        );
+    }
+}

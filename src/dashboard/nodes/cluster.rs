@@ -1,0 +1,384 @@
+//! The cluster page: quorum, nodes, backends by node, and operations on nodes.
+
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::time::Duration;
+
+use axum::extract::Path;
+use axum::response::Response;
+use maud::{Markup, html};
+use portcullis_client::pb::v1::finding::Severity;
+use portcullis_cluster::NodeStatus;
+use portcullis_model::auth::GLOBAL_CHAIN;
+use portcullis_server::admin::{
+    AdminError, AuthenticatorStatus, AuthenticatorView, CLOCK_WARNING, ClusterHealth, NodeAuthenticatorStatus,
+    NodeList, WholeCluster, check_backends, check_node, op,
+};
+use portcullis_server::words;
+
+use super::cluster_health::HealthWords as _;
+use crate::app_state::AppState;
+use crate::form::FormData;
+use crate::ui::page::{DashboardPage, Section};
+use crate::ui::{
+    Button, FormErrors, Tone, banner, format, hidden, link, link_unless, menu, node_name, pill, provider_pill, table,
+    with_code,
+};
+use crate::urls;
+use crate::web::flash::Flash;
+use crate::web::live::LiveParts;
+use crate::web::page_error::PageError;
+use crate::web::request::Session;
+
+type AuthenticatorRow = (AuthenticatorView, AuthenticatorStatus);
+
+/// `GET /cluster`.
+pub(crate) async fn page(session: Session) -> Response {
+    let admin = session.admin();
+    let list = admin.list_nodes();
+    let rows = admin.chain_status("");
+    let why_disabled = session.why_disabled(op::RemoveNode);
+    let max_staleness = admin.settings().settings.max_staleness;
+    let body = html! {
+
+        section.stack { h2 { "Nodes" } (nodes(&list, max_staleness)) }
+        section.stack { h2 { "Backends by node" } (backends_by_node(&rows)) }
+        (security(&session))
+        p.small.muted {
+            "Cluster " code { (list.cluster_id) } ". For monitoring: " a href="/healthz" { "/healthz" } " · " a href="/readyz" { "/readyz" } " · " a href="/metrics" { "/metrics" }
+        }
+    };
+    session.page(
+        DashboardPage::new(Section::Cluster, "Cluster", body)
+            .lead(summary(&session.health))
+            .actions(actions(&list, why_disabled))
+            .live("cluster", state_hash(&list, &rows)),
+    )
+}
+
+/// Hash of the data that table rows and buttons depend on.
+fn state_hash(list: &NodeList, rows: &[AuthenticatorRow]) -> u64 {
+    let mut hash = DefaultHasher::new();
+    for node in &list.nodes {
+        (node.id, node.voter).hash(&mut hash);
+    }
+    for (view, _) in rows {
+        view.record.key.hash(&mut hash);
+    }
+    hash.finish()
+}
+
+/// Live updates of the page, and the hash of its state.
+pub(crate) fn live(app: &AppState, _: &str) -> LiveParts {
+    let admin = &app.admin;
+    let list = admin.list_nodes();
+    let rows = admin.chain_status("");
+    let max_staleness = admin.settings().settings.max_staleness;
+    let mut fragments = vec![summary(&admin.cluster_health())];
+    fragments.extend(list.nodes.iter().map(|node| node_row(node, &list, max_staleness)));
+    fragments.push(backend_problems(&rows));
+    fragments.extend(rows.iter().map(backend_row));
+    Ok((fragments, state_hash(&list, &rows)))
+}
+
+fn summary(health: &ClusterHealth) -> Markup {
+    html! {
+        p id="summary" { (health.quorum_line()) @if let Some(age) = health.staleness { " · data at most " (format::latency(age)) " old" } }
+    }
+}
+
+fn security(session: &Session) -> Markup {
+    let findings = session.admin().diagnose().into_iter();
+    html! {
+        section {
+            div.section-head { h2 { "Security" } }
+            ul.rows role="list" {
+                @for finding in findings.filter(|finding| ["security", "keys", "settings"].contains(&&*finding.check)) {
+                    li { span {
+                        (pill(if finding.advice.is_empty() { Tone::Ok } else { Tone::Warn }, &format!("{}:", words::authenticator(&finding.about))))
+                        " " (with_code(&words::with_labels(&finding.found)))
+                        @if finding.check != "settings" { div.small.muted { (with_code(&finding.advice)) } }
+                    } }
+                }
+            }
+        }
+    }
+}
+
+fn nodes(list: &NodeList, max_staleness: Duration) -> Markup {
+    let columns = [
+        "Node",
+        "Role",
+        "Health",
+        ">Applied",
+        ">Behind",
+        ">Users",
+        ">Disk",
+        ">Free",
+        ">Clock",
+        ">Uptime",
+        ">Last report",
+        "Version",
+    ];
+    html! { div id="nodes" { (table("Nodes", &columns, &html! { @for node in &list.nodes { (node_row(node, list, max_staleness)) } })) } }
+}
+
+/// Each row is its own live fragment, because usually only some change.
+fn node_row(node: &NodeStatus, list: &NodeList, max_staleness: Duration) -> Markup {
+    let report = node.report.as_ref();
+    let clock = |offset: i64| match Duration::from_millis(offset.unsigned_abs()) {
+        offset if offset > CLOCK_WARNING => format!("{} off", format::latency(offset)),
+        _ => "ok".to_owned(),
+    };
+    let numbers = [
+        report.map(|report| format::count(report.applied_index)),
+        report.map(|report| format::count(list.leader_log_index.saturating_sub(report.applied_index))),
+        report.map(|report| format::count(report.users)),
+        report.map(|report| format::bytes(report.disk_bytes)),
+        report.and_then(|report| report.disk_free_bytes).map(format::bytes),
+        node.clock_offset_ms.map(clock),
+        report.map(|report| format::minutes(Duration::from_millis(report.uptime_ms))),
+    ];
+    html! {
+        tr id={ "row-" (node_name(node.id)) } {
+            th scope="row" { (node_name(node.id)) div.small.muted { (node.member.api_address) } }
+            td { (role(node, list.leader)) }
+            td { (health(node, list.leader_log_index, max_staleness)) }
+            @for number in numbers { td.num { (number.as_deref().unwrap_or("")) } }
+            td.num { @match node.age { Some(age) => { (format::age(age)) } None => { "" } } }
+            td { (report.map_or("", |report| &report.version)) }
+        }
+    }
+}
+
+fn role(node: &NodeStatus, leader: u64) -> &'static str {
+    match (node.id == leader, node.voter) {
+        (true, _) => "leader",
+        (false, true) => "follower",
+        (false, false) => "learner",
+    }
+}
+
+fn health(node: &NodeStatus, leader_log_index: u64, max_staleness: Duration) -> Markup {
+    let mut problems = check_node(node, leader_log_index, max_staleness);
+    problems.retain(|finding| finding.severity() != Severity::Ok);
+    let is_ready = node.report.as_ref().is_some_and(|report| report.ready);
+    html! {
+        @if !node.answered { (pill(Tone::Error, "No answer")) }
+        @else if !is_ready { (pill(Tone::Warn, "Not ready")) }
+        @else if problems.is_empty() { (pill(Tone::Ok, "Healthy")) }
+        @else { (pill(Tone::Warn, "Check")) }
+        @for problem in &problems { div.small.muted { (with_code(&problem.found)) } }
+    }
+}
+
+fn backends_by_node(rows: &[AuthenticatorRow]) -> Markup {
+    let nodes: Vec<_> = rows
+        .iter()
+        .take(1)
+        .flat_map(|(_, status)| &status.nodes)
+        .map(|node| node_name(node.node))
+        .collect();
+    let columns: Vec<_> = ["Authenticator"]
+        .into_iter()
+        .chain(nodes.iter().map(String::as_str))
+        .collect();
+    html! {
+        div.stack id="matrix" {
+            @if !rows.is_empty() { (table("Backends by node", &columns, &html! { @for row in rows { (backend_row(row)) } })) }
+            (backend_problems(rows))
+        }
+    }
+}
+
+fn backend_row((view, status): &AuthenticatorRow) -> Markup {
+    let key = &view.record.key;
+    html! {
+        tr id={ "at-" (hex::encode(&key.chain)) "-" (hex::encode(&key.id)) } {
+            th scope="row" { a href=(urls::authenticator(key, "")) { (words::authenticator(&key.id)) @if key.chain != GLOBAL_CHAIN { " · " (key.chain) } } }
+            @for node in &status.nodes { td { (backend_cell(node)) } }
+        }
+    }
+}
+
+fn backend_cell(node: &NodeAuthenticatorStatus) -> Markup {
+    match (&node.health, node.answered) {
+        (Some(health), true) => html! {
+            (provider_pill(health.status))
+            @if health.error.is_empty() && !node.figures.p50.is_zero() { " " span.small.muted.num { (format::latency(node.figures.p50)) } }
+        },
+        _ => pill(Tone::Off, "No answer"),
+    }
+}
+
+/// Advice for each problem, once if several nodes have the same.
+fn backend_problems(rows: &[AuthenticatorRow]) -> Markup {
+    let mut problems: Vec<_> = check_backends(rows)
+        .into_iter()
+        .map(|finding| {
+            rows.iter()
+                .map(|(view, _)| &view.record.key.id)
+                .fold(finding.advice, |text, id| text.replace(id, words::authenticator(id)))
+        })
+        .collect();
+    problems.sort();
+    problems.dedup();
+    problems.retain(|problem| !problem.is_empty());
+    html! {
+        div.stack id="causes" {
+            @if !rows.iter().any(|(view, _)| view.record.enabled) { p.muted { "No authenticator is enabled." } }
+            @else if problems.is_empty() { (banner(Tone::Ok, &html! { "All responding nodes reach all backends." }, None)) }
+            @for problem in problems { (banner(Tone::Warn, &html! { (problem) }, None)) }
+        }
+    }
+}
+
+/// Irreversible operations have a confirmation page.
+fn actions(list: &NodeList, why_disabled: Option<&str>) -> Markup {
+    let why_alone = why_disabled.or((list.nodes.len() < 2).then_some("There is no other node."));
+    let items = html! {
+        form method="post" action="/cluster/snapshot" { (Button::new("Take a snapshot here").disabled(why_disabled)) }
+        @for node in &list.nodes {
+            @let name = node_name(node.id);
+            @let url = format!("/cluster/nodes/{}", node.id);
+            @if node.id == list.leader { (link_unless(&format!("{url}/hand-over"), &format!("Hand over leadership of {name}…"), why_alone)) }
+            @if !node.voter {
+                form method="post" action="/cluster/promote" {
+                    (hidden("id", &node.id.to_string())) (Button::new(&format!("Let {name} vote")).disabled(why_disabled))
+                }
+            }
+            (link_unless(&format!("{url}/remove"), &format!("Remove {name}…"), why_alone))
+        }
+    };
+    html! { form method="post" action="/cluster/join" { (Button::new("Add node").disabled(why_disabled)) } (menu("the cluster", &items)) }
+}
+
+/// `POST /cluster/join`. A member gets all secrets, so this needs the password. Only the response shows the token.
+pub(crate) async fn add_node(session: Session, input: FormData) -> Result<Response, PageError> {
+    let call = session.call(op::CreateJoinToken, WholeCluster)?;
+    let confirmed = if input.has("sure") {
+        session.confirm(input.text("password")).await
+    } else {
+        Err(FormErrors::default())
+    };
+    let body = match confirmed {
+        Ok(()) => {
+            let created = session.admin().create_join_token(&call, None).await?;
+            html! {
+                p { "On the new node, put this token into the file " code { "token" } ". It works once, within 10 minutes." }
+                code { (created.token) }
+                p { "Then start the node:" }
+                code { "portcullis serve --config node.toml --join " (created.peer_address) " --join-token-file token" }
+            }
+        }
+        Err(errors) => html! {
+            form.form method="post" action="/cluster/join" {
+                (errors.summary()) p { "The new node gets a copy of all users and secrets." } (session.password_confirmation(&errors))
+                div.foot { (Button::primary("Create join token").value("sure", "true")) (link("/cluster", "Cancel")) }
+            }
+        },
+    };
+    Ok(session.page(DashboardPage::new(Section::Cluster, "Add node", body).breadcrumbs([("/cluster", "Cluster")])))
+}
+
+/// `GET /cluster/nodes/{id}/hand-over`.
+pub(crate) async fn confirm_hand_over(session: Session, Path(id): Path<u64>) -> Result<Response, PageError> {
+    session.require(op::TransferLeadership)?;
+    session.admin().node_status(id)?;
+    Ok(hand_over_page(&session, id, &FormErrors::default()))
+}
+
+fn hand_over_page(session: &Session, id: u64, errors: &FormErrors) -> Response {
+    let name = node_name(id);
+    let is_leader = session.admin().list_nodes().leader == id;
+    let why_disabled = session.why_disabled(op::TransferLeadership);
+    let why_disabled = why_disabled.or((!is_leader).then_some("It is not the leader."));
+    let body = html! {
+        (errors.summary())
+        @if is_leader {
+            (banner(Tone::Info, &html! {
+                "Another voter becomes the leader. Changes pause for a moment; logins continue."
+            }, None))
+        } @else {
+            (banner(Tone::Warn, &html! { (name) " is not the leader." }, None))
+        }
+        form.form method="post" action={ "/cluster/nodes/" (id) "/hand-over" } {
+            (session.password_confirmation(errors))
+            div.foot { (Button::danger("Hand over").disabled(why_disabled)) (link("/cluster", "Cancel")) }
+        }
+    };
+    let title = format!("Hand over leadership of {name}?");
+    session.page(
+        DashboardPage::new(Section::Cluster, &title, body)
+            .breadcrumbs([("/cluster", "Cluster")])
+            .refused(!errors.is_empty()),
+    )
+}
+
+/// `POST /cluster/nodes/{id}/hand-over`. Refused if another node has become the leader.
+pub(crate) async fn hand_over(session: Session, Path(id): Path<u64>, input: FormData) -> Result<Response, PageError> {
+    let call = session.call(op::TransferLeadership, WholeCluster)?;
+    if let Err(errors) = session.confirm(input.text("password")).await {
+        return Ok(hand_over_page(&session, id, &errors));
+    }
+    let leader = session.admin().hand_over(&call, id).await?;
+    Ok(Flash::new(format!("{} is the leader.", node_name(leader))).redirect("/cluster"))
+}
+
+/// `POST /cluster/promote`.
+pub(crate) async fn promote(session: Session, input: FormData) -> Result<Response, PageError> {
+    let call = session.call(op::PromoteNode, WholeCluster)?;
+    let id = input.number("id").unwrap_or(0);
+    session.admin().promote_node(&call, id).await?;
+    Ok(Flash::new(format!("{} is a voter.", node_name(id))).redirect("/cluster"))
+}
+
+/// `POST /cluster/snapshot`.
+pub(crate) async fn take_snapshot(session: Session) -> Result<Response, PageError> {
+    let call = session.call(op::TakeSnapshot, WholeCluster)?;
+    let (index, size) = session.admin().take_snapshot(&call).await?;
+    let index = format::count(index);
+    let size = format::bytes(size);
+    Ok(Flash::new(format!("Snapshot taken at revision {index} ({size}).")).redirect("/cluster"))
+}
+
+/// `GET /cluster/nodes/{id}/remove`.
+pub(crate) async fn confirm_removal(session: Session, Path(id): Path<u64>) -> Result<Response, PageError> {
+    session.require(op::RemoveNode)?;
+    session.admin().node_status(id)?;
+    Ok(removal_page(&session, id, &FormErrors::default()))
+}
+
+fn removal_page(session: &Session, id: u64, errors: &FormErrors) -> Response {
+    let remaining = session.admin().quorum_without(id);
+    let body = html! {
+        (errors.summary())
+        (banner(Tone::Error, &html! {
+            strong { (node_name(id)) " is removed permanently. " }
+            "Its id cannot be used again. The cluster then has " (format::count_of(remaining.voters as u64, "voter")) ", of which "
+            (remaining.answering) " respond now, and can lose " (remaining.can_lose()) "."
+        }, None))
+        form.form method="post" action={ "/cluster/nodes/" (id) "/remove" } {
+            (session.password_confirmation(errors))
+            div.foot { (Button::danger("Remove").disabled(session.why_disabled(op::RemoveNode))) (link("/cluster", "Cancel")) }
+        }
+    };
+    let title = format!("Remove {}?", node_name(id));
+    session.page(
+        DashboardPage::new(Section::Cluster, &title, body)
+            .breadcrumbs([("/cluster", "Cluster")])
+            .refused(!errors.is_empty()),
+    )
+}
+
+/// `POST /cluster/nodes/{id}/remove`.
+pub(crate) async fn remove(session: Session, Path(id): Path<u64>, input: FormData) -> Result<Response, PageError> {
+    let call = session.call(op::RemoveNode, WholeCluster)?;
+    if let Err(errors) = session.confirm(input.text("password")).await {
+        return Ok(removal_page(&session, id, &errors));
+    }
+    match session.admin().remove_node(&call, id).await {
+        Ok(_) => Ok(Flash::new(format!("{} is removed.", node_name(id))).redirect("/cluster")),
+        Err(AdminError::Precondition(why)) => Ok(removal_page(&session, id, &FormErrors::general(why))),
+        Err(error) => Err(error.into()),
+    }
+}

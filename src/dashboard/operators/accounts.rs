@@ -1,0 +1,276 @@
+//! The page *Operators*: accounts, and deleting accounts and API keys.
+
+use axum::extract::Path;
+use axum::response::Response;
+use maud::{Markup, html};
+use portcullis_model::auth::Secret;
+use portcullis_server::admin::{AccountPatch, AdminError, Policy, WholeCluster, op};
+use portcullis_server::words::capitalized;
+use portcullis_store::Role;
+
+use super::api_keys;
+use crate::form::FormData;
+use crate::ui::page::{DashboardPage, Section};
+use crate::ui::{
+    Button, Field, FormErrors, Tone, banner, format, hidden, link, link_unless, password, select, table, text,
+};
+use crate::urls;
+use crate::urls::KeyId;
+use crate::web::flash::Flash;
+use crate::web::page_error::PageError;
+use crate::web::request::{Session, role_name};
+
+pub(crate) const ROLES: &[(&str, &str)] = &[
+    ("client", "Client: checks logins"),
+    ("viewer", "Viewer: reads everything"),
+    ("editor", "Editor: changes authenticators and users"),
+    ("admin", "Admin: changes everything"),
+];
+
+/// Accounts cannot have the role `client`.
+fn account_roles() -> &'static [(&'static str, &'static str)] {
+    ROLES.split_first().map_or(&[], |(_, roles)| roles)
+}
+
+pub(crate) fn parse_role(name: &str) -> Option<Role> {
+    let mut roles = [Role::Client, Role::Viewer, Role::Editor, Role::Admin].into_iter();
+    roles.find(|role| role_name(*role) == name)
+}
+
+/// `GET /operators`.
+pub(crate) async fn page(session: Session) -> Result<Response, PageError> {
+    session.require(op::ListAccounts)?;
+    Ok(operators_page(&session, &FormData::default(), &FormErrors::default()))
+}
+
+/// `new_key`: the input of the form for a new API key.
+pub(crate) fn operators_page(session: &Session, new_key: &FormData, errors: &FormErrors) -> Response {
+    let [why_no_deletion, why_no_creation] =
+        [Policy::from(op::DeleteAccount), op::CreateAccount.into()].map(|operation| session.why_disabled(operation));
+    let body = html! {
+        (errors.summary())
+        section.stack.folding { h2 { "Accounts" } (accounts(session, why_no_deletion)) (new_account(errors, why_no_creation)) }
+        section.stack.folding { h2 { "API keys" } (api_keys::list(session)) (api_keys::new_key_form(session, new_key, errors)) }
+    };
+    session.page(
+        DashboardPage::new(Section::Operators, "Operators", body)
+            .lead(html! { "Accounts sign in here. API keys are for programs." })
+            .refused(!errors.is_empty()),
+    )
+}
+
+fn accounts(session: &Session, why_disabled: Option<&str>) -> Markup {
+    let admin = session.admin();
+    let rows = html! {
+        @for account in admin.accounts() {
+            tr {
+                th scope="row" { a href=(urls::account(&account.name, "")) { (account.name) } }
+                td { (capitalized(role_name(account.role))) @if let Some(namespace) = &account.namespace { " in " (namespace) } }
+                td.muted data-label="Password changed" { (format::ago(session.now(), account.password_changed_at)) }
+                td.muted data-label="Created by" { (admin.event_by(&account.created_by).actor) }
+                td {
+                    @if account.name != session.operator.account.name {
+                        div.actions { (link_unless(&urls::account(&account.name, "/delete"), "Delete…", why_disabled)) }
+                    }
+                }
+            }
+        }
+    };
+    table(
+        "Accounts",
+        &["Name", "Role", "Password changed", "Created by", "Actions"],
+        &rows,
+    )
+}
+
+fn new_account(errors: &FormErrors, why_disabled: Option<&str>) -> Markup {
+    let is_disabled = why_disabled.is_some();
+    html! {
+        details.folded open[["name", "password", "namespace"].iter().any(|name| errors.field(name).is_some())] {
+            summary { "Add an account" }
+            form.form method="post" action="/operators/accounts" {
+                (text(Field::new("name", "Name").required().disabled(is_disabled).errors(errors)))
+                (select(Field::new("role", "Role").value("viewer").disabled(is_disabled), account_roles()))
+                (password(Field::new("password", "Password").required().autocomplete("new-password").disabled(is_disabled).errors(errors)
+                    .help("At least 12 characters.")))
+                (text(Field::new("namespace", "Namespace").placeholder("Any").disabled(is_disabled).errors(errors).help("For a tenant. Not for the role admin.")))
+                div { (Button::new("Add account").disabled(why_disabled)) }
+            }
+        }
+    }
+}
+
+/// `POST /operators/accounts`.
+pub(crate) async fn add_account(session: Session, input: FormData) -> Result<Response, PageError> {
+    let call = session.call(op::CreateAccount, WholeCluster)?;
+    let role = parse_role(input.text("role")).ok_or_else(unknown_role)?;
+    let name = input.text("name").trim();
+    let secret = Secret::new(input.text("password"));
+    let created = session
+        .admin()
+        .create_account(&call, name, role, secret, input.text("namespace").trim())
+        .await;
+    Ok(match created {
+        Ok(account) => Flash::new(format!("{} can sign in.", account.name)).redirect("/operators"),
+        Err(error) => operators_page(&session, &FormData::default(), &FormErrors::from(&error)),
+    })
+}
+
+pub(crate) fn unknown_role() -> PageError {
+    PageError::invalid_request("This role does not exist.")
+}
+
+/// `GET /operators/accounts/{name}`.
+pub(crate) async fn account(session: Session, Path(name): Path<String>) -> Result<Response, PageError> {
+    session.require(op::UpdateAccount)?;
+    account_page(&session, &name, &FormErrors::default())
+}
+
+fn account_page(session: &Session, name: &str, errors: &FormErrors) -> Result<Response, PageError> {
+    let mut accounts = session.admin().accounts().into_iter();
+    let account = accounts.find(|account| account.name == name);
+    let account = account.ok_or_else(PageError::no_such_page)?;
+    let body = html! {
+        (errors.summary())
+        form.form method="post" action=(urls::account(&account.name, "")) {
+            (hidden("revision", &account.revision.to_string()))
+            (select(Field::new("role", "Role").value(role_name(account.role)).errors(errors), account_roles()))
+            (password(Field::new("password", "New password").autocomplete("new-password").errors(errors)
+                .help("Leave empty to keep the password. A new one ends the account's sessions.")))
+            div.foot { (Button::primary("Save").disabled(session.why_disabled(op::UpdateAccount))) (link("/operators", "Cancel")) }
+        }
+    };
+    Ok(session.page(
+        DashboardPage::new(Section::Operators, &account.name, body)
+            .breadcrumbs([("/operators", "Operators")])
+            .refused(!errors.is_empty()),
+    ))
+}
+
+/// `POST /operators/accounts/{name}`.
+pub(crate) async fn update_account(
+    session: Session,
+    Path(name): Path<String>,
+    input: FormData,
+) -> Result<Response, PageError> {
+    let call = session.call(op::UpdateAccount, WholeCluster)?;
+    let password = Some(input.text("password")).filter(|text| !text.is_empty());
+    let patch = AccountPatch {
+        role: parse_role(input.text("role")),
+        password: password.map(Secret::new),
+    };
+    let call = call.if_revision(input.number("revision"));
+    match session.admin().update_account(&call, &name, patch).await {
+        Ok(_) => Ok(Flash::new(format!("{name} is saved.")).redirect("/operators")),
+        Err(error) => account_page(&session, &name, &FormErrors::from(&error)),
+    }
+}
+
+/// A confirmation page for deleting an account or API key.
+struct Deletion {
+    name: String,
+    /// URL of the form.
+    url: String,
+    effects: Markup,
+    operation: Policy,
+}
+
+impl Deletion {
+    fn of_account(session: &Session, name: &str) -> Result<Self, PageError> {
+        let mut accounts = session.admin().accounts().into_iter();
+        let account = accounts.find(|account| account.name == name);
+        let account = account.ok_or_else(PageError::no_such_page)?;
+        let sessions = session.admin().sessions_of(name).len() as u64;
+        Ok(Self {
+            effects: html! {
+                (name) " (" (role_name(account.role)) ") is signed out on all nodes: " strong { (format::count_of(sessions, "open session")) } "."
+            },
+            url: urls::account(name, "/delete"),
+            operation: op::DeleteAccount.into(),
+            name: account.name.clone(),
+        })
+    }
+
+    fn of_key(session: &Session, id: &str) -> Result<Self, PageError> {
+        let mut keys = session.admin().operators().into_iter();
+        let key = keys.find(|key| key.id == id).ok_or_else(PageError::no_such_page)?;
+        Ok(Self {
+            effects: html! {
+                "Programs that use the key " code { (id) } " (" (role_name(key.role)) ", created " (format::ago(session.now(), key.created_at))
+                ") are refused on all nodes."
+            },
+            url: urls::api_key(id, "/delete"),
+            operation: op::DeleteKey.into(),
+            name: key.name.clone(),
+        })
+    }
+
+    fn page(&self, session: &Session, errors: &FormErrors) -> Response {
+        let body = html! {
+            (errors.summary())
+            (banner(Tone::Error, &html! { strong { "This cannot be undone. " } (self.effects) }, None))
+            form.form method="post" action=(self.url) {
+                (session.password_confirmation(errors))
+                div.foot { (Button::danger("Delete").disabled(session.why_disabled(self.operation))) (link("/operators", "Cancel")) }
+            }
+        };
+        let title = format!("Delete {}?", self.name);
+        session.page(
+            DashboardPage::new(Section::Operators, &title, body)
+                .breadcrumbs([("/operators", "Operators")])
+                .refused(!errors.is_empty()),
+        )
+    }
+
+    /// Deletes if the password is right.
+    async fn run<T>(
+        &self,
+        session: &Session,
+        input: &FormData,
+        delete: impl Future<Output = Result<T, AdminError>>,
+    ) -> Response {
+        let errors = match session.confirm(input.text("password")).await {
+            Err(errors) => errors,
+            Ok(()) => match delete.await {
+                Ok(_) => return Flash::new(format!("{} is deleted.", self.name)).redirect("/operators"),
+                Err(error) => FormErrors::from(&error),
+            },
+        };
+        self.page(session, &errors)
+    }
+}
+
+/// `GET /operators/accounts/{name}/delete`.
+pub(crate) async fn confirm_account_deletion(
+    session: Session,
+    Path(name): Path<String>,
+) -> Result<Response, PageError> {
+    session.require(op::DeleteAccount)?;
+    Ok(Deletion::of_account(&session, &name)?.page(&session, &FormErrors::default()))
+}
+
+/// `POST /operators/accounts/{name}/delete`.
+pub(crate) async fn delete_account(
+    session: Session,
+    Path(name): Path<String>,
+    input: FormData,
+) -> Result<Response, PageError> {
+    let call = session.call(op::DeleteAccount, WholeCluster)?;
+    let deletion = Deletion::of_account(&session, &name)?;
+    let delete = session.admin().delete_account(&call, &name);
+    Ok(deletion.run(&session, &input, delete).await)
+}
+
+/// `GET /operators/keys/{id}/delete`.
+pub(crate) async fn confirm_key_deletion(session: Session, KeyId(id): KeyId) -> Result<Response, PageError> {
+    session.require(op::DeleteKey)?;
+    Ok(Deletion::of_key(&session, &id)?.page(&session, &FormErrors::default()))
+}
+
+/// `POST /operators/keys/{id}/delete`.
+pub(crate) async fn delete_key(session: Session, KeyId(id): KeyId, input: FormData) -> Result<Response, PageError> {
+    let call = session.call(op::DeleteKey, WholeCluster)?;
+    let deletion = Deletion::of_key(&session, &id)?;
+    let delete = session.admin().delete_operator(&call, &id);
+    Ok(deletion.run(&session, &input, delete).await)
+}

@@ -1,0 +1,6 @@
+//! The pages about operators: signing in, accounts and API keys.
+
+pub(crate) mod accounts;
+pub(crate) mod api_keys;
+pub(crate) mod own_account;
+pub(crate) mod sign_in;

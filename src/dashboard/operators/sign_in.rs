@@ -1,0 +1,245 @@
+//! Signing in and out, and the first account of a new cluster.
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::extract::{ConnectInfo, FromRequestParts, Query};
+use axum::http::header::USER_AGENT;
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use maud::html;
+use portcullis_model::auth::Secret;
+use portcullis_server::admin::{BrowserInfo, SecretToken, SignInError};
+use serde::Deserialize;
+
+use crate::app_state::AppState;
+use crate::form::FormData;
+use crate::ui::page::page_without_navigation;
+use crate::ui::{Button, Field, FormErrors, Tone, banner, hidden, node_name, password, text, with_code};
+use crate::web::flash;
+use crate::web::flash::{Flash, redirect};
+use crate::web::request::{RequestContext, SESSION_COOKIE, Session, cookie};
+
+const HOME: &str = "/";
+/// Tells the limits on guesses that this browser has signed in before. It gives no access.
+const BROWSER_COOKIE: &str = "__Host-browser";
+const BROWSER_KNOWN_FOR: cookie::time::Duration = cookie::time::Duration::days(30);
+const PLAIN_HTTP: &str = "You cannot sign in over plain HTTP, because browsers refuse the session cookie. Set `http.tls`, or put a TLS proxy in \
+    front of this port.";
+
+#[derive(Default, Deserialize)]
+pub(crate) struct SignInQuery {
+    /// Page to open after signing in.
+    #[serde(default)]
+    next: String,
+}
+
+/// `GET /login`.
+pub(crate) async fn form(context: RequestContext, Query(query): Query<SignInQuery>) -> Response {
+    if context.app.admin.setup_is_open() {
+        return redirect("/setup");
+    }
+    sign_in_page(&context, "", &query.next, "")
+}
+
+/// `POST /login`.
+pub(crate) async fn sign_in(context: RequestContext, Browser(browser): Browser, input: FormData) -> Response {
+    let name = input.text("username").trim();
+    let next = input.text("next");
+    let secret = Secret::new(input.text("password"));
+    let (status, error) = match context.app.admin.sign_in(name, secret, browser.clone()).await {
+        Ok(cookie) => return start_session(&cookie, browser, next),
+        Err(SignInError::Wrong) => (
+            StatusCode::UNPROCESSABLE_ENTITY,
+            "Wrong username or password.".to_owned(),
+        ),
+        Err(SignInError::TooMany { retry_after }) => {
+            let error = format!(
+                "Too many attempts. Try again in {}.",
+                crate::ui::format::wait(retry_after)
+            );
+            (StatusCode::TOO_MANY_REQUESTS, error)
+        }
+        Err(SignInError::Unavailable(error)) => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            format!("Sign-in is unavailable on this node: {error}. Try another node."),
+        ),
+    };
+    let page = sign_in_page(&context, name, next, &error);
+    (status, page).into_response()
+}
+
+fn sign_in_page(context: &RequestContext, name: &str, next: &str, error: &str) -> Response {
+    let health = context.app.admin.cluster_health();
+    let name_of_cluster = &*context.app.settings.cluster_name;
+    let is_named = !name_of_cluster.is_empty();
+    let field = |control, label, autofocus| Field {
+        autofocus,
+        ..Field::new(control, label).required()
+    };
+    let body = html! {
+        p.lead {
+            @if is_named { "Portcullis" } @else { "Cluster " (context.app.cluster_name(&health.cluster_id)) } " · " (node_name(health.node))
+        }
+        @if let Some(flash) = &context.flash { (banner(Tone::Info, &html! { (flash.text) }, None)) }
+        @if context.is_plain_http { (banner(Tone::Warn, &with_code(PLAIN_HTTP), None)) }
+        form.form method="post" action="/login" {
+            (hidden("next", next))
+            (text(field("username", "Username", name.is_empty()).value(name).autocomplete("username")))
+            (password(field("password", "Password", !name.is_empty()).autocomplete("current-password")))
+            p.error role="alert" { (error) }
+            (Button::primary("Sign in"))
+        }
+    };
+    page_without_navigation(
+        context,
+        &format!("Sign in to {}", if is_named { name_of_cluster } else { "Portcullis" }),
+        body,
+    )
+}
+
+#[derive(Default, Deserialize)]
+pub(crate) struct SetupQuery {
+    #[serde(default)]
+    token: String,
+}
+
+/// `GET /setup`.
+pub(crate) async fn setup_form(context: RequestContext, Query(query): Query<SetupQuery>) -> Response {
+    if !context.app.admin.setup_is_open() {
+        return redirect("/login");
+    }
+    let form = FormData::new(&[("token", &query.token)]);
+    setup_page(&context, &form, &FormErrors::default())
+}
+
+/// `POST /setup`.
+pub(crate) async fn set_up(context: RequestContext, Browser(browser): Browser, input: FormData) -> Response {
+    let admin = &context.app.admin;
+    if !admin.setup_is_open() {
+        return redirect("/login");
+    }
+    let errors = if input.text("password") == input.text("again") {
+        let token = input.text("token").trim();
+        let name = input.text("username").trim();
+        let secret = Secret::new(input.text("password"));
+        match admin.set_up(token, name, secret, browser.clone()).await {
+            Ok(cookie) => return start_session(&cookie, browser, HOME),
+            // Another operator was faster, or this account was created although the response of the leader was lost.
+            Err(_) if !admin.setup_is_open() => {
+                let text = "The first account already exists. Sign in, or ask an admin to create an account for you.";
+                return Flash::new(text).redirect("/login");
+            }
+            Err(error) => {
+                let fields = ["token", "password"].map(|field| (field, field));
+                FormErrors::from(&error).at_controls(&[&[("name", "username")], &fields[..]].concat())
+            }
+        }
+    } else {
+        FormErrors::new("again", "differs from the password")
+    };
+    // The page contains the token, because it is still valid.
+    let page = setup_page(&context, &input, &errors);
+    (StatusCode::UNPROCESSABLE_ENTITY, page).into_response()
+}
+
+fn setup_page(context: &RequestContext, form: &FormData, errors: &FormErrors) -> Response {
+    if context.app.admin.cluster_health().cluster_id.is_empty() {
+        let body = html! {
+            p { "This node belongs to no cluster yet, so there are no accounts." }
+            p {
+                "To create a cluster, run " code { "portcullis cluster init" } " on one of its nodes. It prints the address of this page with a token."
+            }
+        };
+        return page_without_navigation(context, "No cluster yet", body);
+    }
+    let body = html! {
+        @if context.is_plain_http { (banner(Tone::Warn, &with_code(PLAIN_HTTP), None)) }
+        p { "Create the first account. It has the role admin." }
+        (errors.summary())
+        form.form method="post" action="/setup" {
+            (text(Field::new("token", "Setup token").value(form.text("token")).required().errors(errors)
+                .help("In the link from `portcullis dev` or `portcullis cluster init`. For a new one, run `portcullis operator setup-token`.")))
+            (text(Field::new("username", "Username").value(form.text("username")).autocomplete("username").required().errors(errors)))
+            (password(Field::new("password", "Password").autocomplete("new-password").required().errors(errors)
+                .help("At least 12 characters.")))
+            (password(Field::new("again", "Repeat password").autocomplete("new-password").required().errors(errors)))
+            (Button::primary("Create account"))
+        }
+    };
+    page_without_navigation(context, "Set up", body)
+}
+
+/// `POST /logout`: ends the session on every node. Without a quorum, only the cookie is deleted.
+pub(crate) async fn sign_out(session: Session) -> Response {
+    let mut response = match session.admin().sign_out(&session.secret).await {
+        Ok(()) => redirect("/login"),
+        Err(error) => Flash::new(format!(
+            "You are signed out in this browser only: {error}. A copied session cookie stays valid until its idle timeout."
+        ))
+        .redirect("/login"),
+    };
+    flash::delete_cookie(response.headers_mut(), SESSION_COOKIE);
+    response
+}
+
+fn start_session(secret: &SecretToken, browser: BrowserInfo, next: &str) -> Response {
+    let mut headers = HeaderMap::new();
+    let cookie = flash::cookie(SESSION_COOKIE, secret.reveal().to_owned(), None);
+    flash::set_cookie(&mut headers, cookie);
+    flash::set_cookie(
+        &mut headers,
+        flash::cookie(BROWSER_COOKIE, browser.id, Some(BROWSER_KNOWN_FOR)),
+    );
+    (headers, redirect(local_page(next))).into_response()
+}
+
+/// Accepts only local paths: `//host` and `/\host` lead to other sites.
+fn local_page(next: &str) -> &str {
+    let is_refused = !next.starts_with('/')
+        || next.starts_with("//")
+        || next.contains('\\')
+        || next.chars().any(char::is_control)
+        || ["/login", "/logout", "/setup"].contains(&next);
+    if is_refused { HOME } else { next }
+}
+
+/// For the list of sessions and the limits on guesses.
+pub(crate) struct Browser(BrowserInfo);
+
+impl FromRequestParts<Arc<AppState>> for Browser {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &Arc<AppState>) -> Result<Self, Infallible> {
+        let peer = parts.extensions.get::<ConnectInfo<SocketAddr>>();
+        let agent = parts.headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok());
+        let id = cookie(&parts.headers, BROWSER_COOKIE).and_then(|id| uuid::Uuid::try_parse(&id).ok());
+        Ok(Self(BrowserInfo {
+            id: id.unwrap_or_else(uuid::Uuid::new_v4).simple().to_string(),
+            address: peer.map_or_else(String::new, |peer| peer.0.ip().to_string()),
+            agent: agent.unwrap_or_default().to_owned(),
+        }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{HOME, local_page};
+
+    #[test]
+    fn signing_in_leads_only_to_local_pages() {
+        for (next, page) in [
+            ("/users?q=a", "/users?q=a"),
+            ("", HOME),
+            ("//evil.example", HOME),
+            ("/\\evil.example", HOME),
+            ("https://evil.example", HOME),
+            ("/a\r\nSet-Cookie: x", HOME),
+            ("/login", HOME),
+        ] {
+            assert_eq!(local_page(next), page, "{next}");
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! The page with the permission rules of a chain, and the form field for rules.
+
+use axum::extract::Query;
+use axum::response::Response;
+use maud::{Markup, html};
+use portcullis_model::auth::AclRule;
+use portcullis_server::admin::{AdminError, ChainName, ChainRulesPatch, op};
+
+use crate::chains::steps::chain_picker;
+use crate::form::FormData;
+use crate::ui::page::{DashboardPage, Section};
+use crate::ui::{Button, Field, FormErrors, hidden, link, radio_buttons, text, textarea};
+use crate::urls;
+use crate::urls::ChainQuery;
+use crate::web::flash::Flash;
+use crate::web::page_error::PageError;
+use crate::web::request::Session;
+
+pub(crate) fn rule_lines(rules: &[AclRule]) -> String {
+    rules.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
+}
+
+pub(crate) fn rules_field(form: &FormData, errors: &FormErrors, is_read_only: bool) -> Markup {
+    let field = Field::new("rules", "Permission rules").value(form.text("rules"));
+    let help = "One per line, such as `allow publish devices/${username}/#`. Write `allow` or `deny`, then `publish`, `subscribe` or `all`, \
+                then the topic. The first match decides. Lines that begin with `#` are not saved.";
+    textarea(field.help(help).disabled(is_read_only).errors(errors))
+}
+
+/// Reports the first invalid line.
+pub(crate) fn read_rules(input: &FormData, errors: &mut FormErrors) -> Vec<AclRule> {
+    AclRule::parse_lines(input.text("rules"))
+        .map_err(|why| errors.add("rules", why))
+        .unwrap_or_default()
+}
+
+/// `GET /permissions`.
+pub(crate) async fn page(session: Session, Query(query): Query<ChainQuery>) -> Result<Response, PageError> {
+    let rules = session.admin().chain_rules(query.name())?;
+    let no_match = if rules.allows_no_match { "allow" } else { "deny" };
+    let form = FormData::new(&[
+        ("rules", &rule_lines(&rules.acl)),
+        ("no_match", no_match),
+        ("forgotten", if rules.denies_forgotten { "deny" } else { "least" }),
+        ("client_id_prefix", &rules.client_id_prefix),
+    ]);
+    Ok(rules_page(
+        &session,
+        query.name(),
+        rules.revision,
+        &form,
+        &FormErrors::default(),
+    ))
+}
+
+fn rules_page(session: &Session, chain: &str, revision: u64, form: &FormData, errors: &FormErrors) -> Response {
+    let why_disabled = session.why_disabled(op::UpdateRules);
+    let errors = &errors.at_controls(&[("acl", "rules")]);
+    let no_match = Field::new("no_match", "No match").value(form.text("no_match"));
+    let forgotten = Field::new("forgotten", "Forgotten clients")
+        .value(form.text("forgotten"))
+        .help("For clients without a ticket whose login the nodes do not remember.");
+    let prefix = Field::new("client_id_prefix", "Client ID prefix")
+        .value(form.text("client_id_prefix"))
+        .help("Optional. With `${namespace}:`, the client IDs of the namespace acme must begin with `acme:`.");
+    let body = html! {
+        (errors.summary())
+        form.form method="post" action=(urls::permissions(chain)) data-guard {
+            (hidden("revision", &revision.to_string()))
+            (rules_field(form, errors, why_disabled.is_some()))
+            (radio_buttons(no_match.disabled(why_disabled.is_some()), &[("deny", "Deny"), ("allow", "Allow every other topic")]))
+            (radio_buttons(forgotten.disabled(why_disabled.is_some()), &[("least", "Allow the least that their names can mean"), ("deny", "Deny")]))
+            (text(prefix.disabled(why_disabled.is_some()).errors(errors)))
+            div.foot { (Button::primary("Save permissions").disabled(why_disabled)) (link(&urls::chain(chain), "Cancel")) }
+        }
+    };
+
+    session.page(
+        DashboardPage::new(Section::Authenticators, "Permissions", body)
+            .around_title(html! {}, chain_picker(session, chain, urls::permissions))
+            .breadcrumbs([(urls::chain(chain), "Authenticators")])
+            .lead(html! { "For all clients of this chain. Their own rules come first." })
+            .actions(link(&urls::groups(chain, ""), "Groups"))
+            .refused(!errors.is_empty()),
+    )
+}
+
+/// `POST /permissions`.
+pub(crate) async fn save(
+    session: Session,
+    Query(query): Query<ChainQuery>,
+    input: FormData,
+) -> Result<Response, PageError> {
+    let call = session.call(op::UpdateRules, ChainName(query.name().to_owned()))?;
+    let chain = query.name();
+    let mut errors = FormErrors::default();
+    let mut revision = input.number("revision").unwrap_or_default();
+    let has_settings = input.has("forgotten");
+    let patch = ChainRulesPatch {
+        acl: Some(read_rules(&input, &mut errors)),
+        allows_no_match: Some(input.text("no_match") == "allow"),
+        denies_forgotten: has_settings.then(|| input.text("forgotten") == "deny"),
+        client_id_prefix: has_settings.then(|| input.text("client_id_prefix").trim().to_owned()),
+    };
+    if errors.is_empty() {
+        let call = call.if_revision(Some(revision));
+        let updated = session.admin().update_chain_rules(&call, patch);
+        errors = match updated.await {
+            Ok(_) => return Ok(Flash::new("Permissions saved.").redirect(&urls::permissions(chain))),
+            Err(AdminError::RevisionMismatch { actual, .. }) => {
+                revision = actual;
+                FormErrors::general("Another editor has changed the rules. Save again to replace the changes.")
+            }
+            Err(error) => FormErrors::from(&error),
+        };
+    }
+    Ok(rules_page(&session, chain, revision, &input, &errors))
+}

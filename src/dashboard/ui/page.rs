@@ -1,0 +1,305 @@
+//! The frame of every page: header, navigation, cluster banners and messages.
+
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use maud::{DOCTYPE, Markup, html};
+use portcullis_server::admin::{Operation, Policy, op};
+use portcullis_server::words::capitalized;
+
+use super::text_direction::isolate_controls;
+use super::{Button, Tone, banner, hidden, icon, link, node_name};
+use crate::nodes::cluster_health;
+use crate::nodes::cluster_health::HealthWords as _;
+use crate::web::flash::Flash;
+use crate::web::request::{OFF, RequestContext, Session, role_name};
+use crate::web::{flash, time_zone};
+
+/// An entry of the navigation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Section {
+    Overview,
+    Authenticators,
+    Users,
+    Try,
+    Denials,
+    Bans,
+    Cluster,
+    Changes,
+    Operators,
+    Settings,
+    Connect,
+    Account,
+    Help,
+}
+
+impl Section {
+    /// The operation that its first page shows.
+    pub(crate) const fn operation(self) -> Policy {
+        match self {
+            Self::Operators => op::ListAccounts::POLICY,
+            Self::Users => op::ListUsers::POLICY,
+            Self::Denials => op::ListDenials::POLICY,
+            Self::Bans => op::ListBans::POLICY,
+            _ => op::ViewCluster::POLICY,
+        }
+    }
+}
+
+/// Content of a page.
+pub(crate) struct DashboardPage<'a> {
+    section: Section,
+    title: &'a str,
+    /// One sentence under the title.
+    lead: Markup,
+    /// An icon before the title, and a menu behind it.
+    around_title: [Markup; 2],
+    /// URL and name.
+    breadcrumbs: Vec<(String, String)>,
+    /// Buttons next to the title.
+    actions: Markup,
+    /// A message about the last request. It takes no space, so that no control moves.
+    notice: Markup,
+    body: Markup,
+    /// Topic of its live updates.
+    topic: String,
+    /// Hash of the data that its controls depend on, as in live updates.
+    state_hash: u64,
+    /// Whether a form was refused.
+    is_refused: bool,
+}
+
+impl<'a> DashboardPage<'a> {
+    pub(crate) fn new(section: Section, title: &'a str, body: Markup) -> Self {
+        Self {
+            section,
+            title,
+            lead: html! {},
+            around_title: Default::default(),
+            breadcrumbs: Vec::new(),
+            actions: html! {},
+            notice: html! {},
+            body,
+            topic: "health".to_owned(),
+            state_hash: 0,
+            is_refused: false,
+        }
+    }
+
+    pub(crate) fn lead(mut self, lead: Markup) -> Self {
+        self.lead = lead;
+        self
+    }
+
+    pub(crate) fn breadcrumbs<U: Into<String>, N: Into<String>>(
+        mut self,
+        breadcrumbs: impl IntoIterator<Item = (U, N)>,
+    ) -> Self {
+        let breadcrumbs = breadcrumbs.into_iter();
+        self.breadcrumbs = breadcrumbs.map(|(url, name)| (url.into(), name.into())).collect();
+        self
+    }
+
+    pub(crate) fn around_title(mut self, before: Markup, behind: Markup) -> Self {
+        self.around_title = [before, behind];
+        self
+    }
+
+    pub(crate) fn actions(mut self, actions: Markup) -> Self {
+        self.actions = actions;
+        self
+    }
+
+    pub(crate) fn notice(mut self, notice: Markup) -> Self {
+        self.notice = notice;
+        self
+    }
+
+    /// Keeps the page up to date.
+    pub(crate) fn live(mut self, topic: impl Into<String>, state_hash: u64) -> Self {
+        self.topic = topic.into();
+        self.state_hash = state_hash;
+        self
+    }
+
+    /// Marks the response of a refused form: with status 422 and `Error:` in the window title.
+    pub(crate) fn refused(mut self, is_refused: bool) -> Self {
+        self.is_refused = is_refused;
+        self
+    }
+}
+
+impl Session {
+    /// Renders the page with its frame.
+    pub(crate) fn page(&self, page: DashboardPage<'_>) -> Response {
+        let body = html! {
+            a.skip href="#main" { "Skip to content" }
+            div.shell.viewer[!self.may(op::UpdateUser)] {
+                (sidebar(self, page.section))
+                main id="main" {
+                    (breadcrumbs(&page.breadcrumbs))
+                    div.notices {
+                        (flash_banner(self))
+                        (page.notice)
+                        @if self.may(op::ViewCluster) { (cluster_health::banners(&self.health)) }
+                        (cluster_health::deleted_banner(None))
+                        (outdated_banner(&self.context.page_url))
+                    }
+                    div.head {
+                        div.tight { div.title { (page.around_title[0]) h1 tabindex="-1" { (page.title) } (page.around_title[1]) } div.lead { (page.lead) } }
+                        div.actions { (page.actions) }
+                    }
+                    (page.body)
+                }
+            }
+            div.unseen id="spoken" role="status" {}
+        };
+        let error = if page.is_refused { "Error: " } else { "" };
+        let title = format!(
+            "{error}{} – {}",
+            page.title,
+            self.context.app.cluster_name(&self.health.cluster_id)
+        );
+        let live = LiveData {
+            topic: &page.topic,
+            state_hash: page.state_hash,
+            is_writable: self.health.why_read_only().is_none(),
+        };
+        let document = document(&self.context, &title, self.may(op::ViewCluster).then_some(live), &body);
+        if page.is_refused {
+            (StatusCode::UNPROCESSABLE_ENTITY, document).into_response()
+        } else {
+            document
+        }
+    }
+}
+
+/// Sign-in and error pages.
+pub(crate) fn page_without_navigation(context: &RequestContext, title: &str, body: Markup) -> Response {
+    let body = html! {
+        main.alone id="main" {
+            (icon("logo"))
+            h1 { (title) }
+            (body)
+        }
+    };
+    document(context, title, None, &body)
+}
+
+/// What the page's script compares with live updates.
+struct LiveData<'a> {
+    topic: &'a str,
+    state_hash: u64,
+    is_writable: bool,
+}
+
+fn document(context: &RequestContext, title: &str, live: Option<LiveData<'_>>, body: &Markup) -> Response {
+    let assets = &context.app.assets;
+    let live = live.as_ref();
+    let page = html! {
+        (DOCTYPE)
+        html lang="en" data-theme=(context.theme.as_str()) data-zone=(time_zone::name()) data-build=(assets.build()) data-keys=[(!context.has_shortcuts).then_some(OFF)] {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                title { (title) }
+                link rel="icon" href=(assets.url("mark.svg"));
+                link rel="stylesheet" href=(assets.url("portcullis.css"));
+                // Runs before the first paint, so that nothing moves.
+                script type="module" blocking="render" src=(assets.url("page.mjs")) {}
+            }
+            body data-live=[live.map(|live| live.topic)] data-state=[live.map(|live| live.state_hash)]
+                data-writable=[live.map(|live| live.is_writable)] data-answer[context.is_form_submission] { (body) }
+        }
+    };
+    let mut headers = HeaderMap::new();
+    if context.flash.is_some() {
+        flash::delete_cookie(&mut headers, flash::COOKIE);
+    }
+    let content_type = [(CONTENT_TYPE, "text/html; charset=utf-8")];
+    (headers, content_type, isolate_controls(page.into_string())).into_response()
+}
+
+/// URL, name, icon, section.
+pub(crate) static NAVIGATION: [(&str, &str, &str, Section); 12] = [
+    ("/", "Overview", "overview", Section::Overview),
+    ("/authenticators", "Authenticators", "shield", Section::Authenticators),
+    ("/users", "Users", "user", Section::Users),
+    ("/try", "Try a login", "login", Section::Try),
+    ("/denials", "Denials", "denied", Section::Denials),
+    ("/bans", "Bans", "ban", Section::Bans),
+    ("/cluster", "Cluster", "cluster", Section::Cluster),
+    ("/changes", "Changes", "changes", Section::Changes),
+    ("/operators", "Operators", "key", Section::Operators),
+    ("/settings", "Settings", "settings", Section::Settings),
+    ("/connect", "Connect a broker", "plug", Section::Connect),
+    ("/help", "Help", "help", Section::Help),
+];
+
+/// In a narrow window the menu is a popover, which needs no script.
+fn sidebar(session: &Session, current: Section) -> Markup {
+    let app = &session.context.app;
+    let account = &session.operator.account;
+    let is_shown = |section: Section| match session.namespace() {
+        Some(_) => session.may(section.operation()),
+        None => section != Section::Bans || section == current || session.admin().has_bans(),
+    };
+    html! {
+        header.bar {
+            a.brand href="/" { (icon("logo")) strong { "Portcullis" } " " span.small.muted { (session.namespace().unwrap_or(app.cluster_name(&session.health.cluster_id))) } }
+            @if session.may(op::ViewCluster) {
+                button.reserved id="search" hidden type="button" aria-label="Search Ctrl K" { (icon("search")) span { "Search " } kbd { "Ctrl K" } }
+            }
+            button.plain.square popovertarget="menu" aria-label="Menu" { (icon("menu")) }
+            nav.main id="menu" popover aria-label="Main" {
+                @for (url, name, image, section) in NAVIGATION.into_iter().filter(|(.., section)| is_shown(*section)) {
+                    @match session.missing_role(section.operation()) {
+                        None => a href=(url) aria-current=[(section == current).then_some("page")] {
+                            (icon(image)) (name) @if section == Section::Authenticators { (cluster_health::backends_down(app)) }
+                            @if section == Section::Cluster { (cluster_health::nodes_down(app)) }
+                        },
+                        Some(why) => a role="link" aria-disabled="true" title=(why) { (icon(image)) (name) },
+                    }
+                }
+                details.menu {
+                    summary { (icon("user")) span.cut { (account.name) } " " span.small { (capitalized(role_name(account.role))) } }
+                    div.popover.items {
+                        a href="/account" { "Your account" }
+                        form method="post" action="/logout" { (Button::new("Sign out")) }
+                    }
+                }
+                p.small.muted.cut { (node_name(session.health.node)) " " span id="live" hidden {} }
+            }
+        }
+    }
+}
+
+fn breadcrumbs(parents: &[(String, String)]) -> Markup {
+    html! { @if !parents.is_empty() { nav.crumbs aria-label="Breadcrumb" { @for (url, name) in parents { a href=(url) { (name) } } } } }
+}
+
+/// The script shows it if it must not reload the page.
+fn outdated_banner(page_url: &str) -> Markup {
+    let text = html! { "This page is out of date." };
+    html! { div id="changed" hidden { (banner(Tone::Warn, &text, Some(link(page_url, "Reload")))) } }
+}
+
+fn flash_banner(session: &Session) -> Markup {
+    let Some(Flash { text, undo, is_warning }) = &session.context.flash else {
+        return html! {};
+    };
+    let tone = if *is_warning { Tone::Warn } else { Tone::Ok };
+    let actions = html! {
+        div.actions {
+            @if let Some(undo) = undo {
+                form method="post" action=(undo.action) {
+                    @for (name, value) in &undo.fields { (hidden(name, value)) }
+                    (Button::new("Undo").disabled(session.why_disabled(op::RestoreUser)))
+                }
+            }
+            // Without scripts, a link to the same page closes the message.
+            a.button.square href=(session.context.page_url) aria-label="Close" { (icon("close")) }
+        }
+    };
+    html! { div data-said { (banner(tone, &html! { (text) }, Some(actions))) } }
+}

@@ -1,0 +1,438 @@
+//! Lists and searches the users of an authenticator.
+
+use std::time::Duration;
+
+use axum::extract::Query;
+use axum::response::Response;
+use maud::{Markup, html};
+use portcullis_model::auth::{GLOBAL_CHAIN, Reason, UserOwner};
+use portcullis_server::admin::{User, UserList, UserListRequest, UserPatch, op};
+use portcullis_server::words;
+use serde::Deserialize;
+
+use super::editor;
+use super::status::status_pill;
+use crate::authenticators::details::Tab;
+use crate::form::FormData;
+use crate::ui::page::{DashboardPage, Section};
+use crate::ui::{
+    Button, Field, Tone, banner, checkbox, empty_state, format, hidden, icon, icon_link, link, link_unless, menu,
+    picker, pill, primary_link, text,
+};
+use crate::urls;
+use crate::urls::OwnerInUrl;
+use crate::web::flash::{Flash, redirect};
+use crate::web::page_error::PageError;
+use crate::web::request::Session;
+
+const PAGE_SIZE: i32 = 50;
+const UNUSED_AFTER: Duration = Duration::from_secs(90 * 24 * 3600);
+/// Separator of page tokens.
+const SEPARATOR: &str = ",";
+/// Longer histories lose their oldest pages.
+const MAX_PREVIOUS_PAGES: usize = 30;
+
+/// Value in the URL, name, and why these users are blocked.
+const STATUSES: [(&str, &str, Option<Option<Reason>>); 4] = [
+    ("", "All", None),
+    ("active", "Active", Some(None)),
+    ("disabled", "Disabled", Some(Some(Reason::UserDisabled))),
+    ("expired", "Expired", Some(Some(Reason::CredentialExpired))),
+];
+
+/// Filter and page.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct UserListQuery {
+    prefix: String,
+    contains: String,
+    superuser: String,
+    status: String,
+    group: String,
+    /// `unused` or `rotating`.
+    logins: String,
+    /// The number of users on the pages before, a dot, and the page token.
+    after: String,
+    /// Tokens of the previous pages.
+    trail: String,
+}
+
+impl UserListQuery {
+    fn has_no_filter(&self) -> bool {
+        self.prefix.is_empty()
+            && self.contains.is_empty()
+            && self.superuser.is_empty()
+            && self.status.is_empty()
+            && self.group.is_empty()
+            && self.logins.is_empty()
+    }
+
+    fn request(&self, owner: &UserOwner) -> UserListRequest {
+        UserListRequest {
+            owner: owner.clone(),
+            prefix: self.prefix.clone(),
+            contains: self.contains.clone(),
+            is_superuser: (self.superuser == "on").then_some(true),
+            blocked: STATUSES
+                .iter()
+                .find(|(value, ..)| *value == self.status)
+                .and_then(|(.., blocked)| *blocked),
+            page_size: PAGE_SIZE,
+            group: self.group.clone(),
+            unused_for: (self.logins == "unused").then_some(UNUSED_AFTER),
+            uses_old_password: self.logins == "rotating",
+            page_token: self.position().1.to_owned(),
+        }
+    }
+
+    /// The number of users before this page, and its token.
+    fn position(&self) -> (u64, &str) {
+        let (count, token) = self.after.split_once('.').unwrap_or(("", &self.after));
+        (count.parse::<u32>().unwrap_or(0).into(), token)
+    }
+
+    /// `1–50 of 1,200`. With most filters, only the last page knows the total.
+    fn range(&self, users: &UserList) -> String {
+        let (before, _) = self.position();
+        let last = before + users.users.len() as u64;
+        let total = match users.total_size {
+            _ if users.next_page_token.is_empty() => format!(" of {}", format::count(last)),
+            0 => String::new(),
+            total => format!(" of {}", format::count(total)),
+        };
+        format!("{}–{}{total}", format::count(before + 1), format::count(last))
+    }
+
+    fn url(&self, list: &str, after: &str, trail: &str) -> String {
+        let query = [
+            ("prefix", &*self.prefix),
+            ("contains", &*self.contains),
+            ("superuser", &*self.superuser),
+            ("status", &self.status),
+            ("group", &self.group),
+            ("logins", &self.logins),
+            ("after", after),
+            ("trail", trail),
+        ];
+        urls::with(list, &query)
+    }
+
+    fn next(&self, list: &str, users: &UserList) -> String {
+        let after = &format!(
+            "{}.{}",
+            self.position().0 + users.users.len() as u64,
+            users.next_page_token
+        );
+        let pages: Vec<_> = self.trail.split(SEPARATOR).chain([&*self.after]).collect();
+        let kept = pages
+            .get(pages.len().saturating_sub(MAX_PREVIOUS_PAGES)..)
+            .unwrap_or_default();
+        self.url(list, after, &kept.join(SEPARATOR))
+    }
+
+    /// The first page, if older tokens were dropped.
+    fn previous(&self, list: &str) -> String {
+        match self.trail.rsplit_once(SEPARATOR) {
+            Some((trail, after)) => self.url(list, after, trail),
+            None => self.url(list, "", ""),
+        }
+    }
+}
+
+/// The authenticators that store users.
+fn databases(session: &Session) -> impl DoubleEndedIterator<Item = UserOwner> {
+    let call = session.form_call(op::ListDatabases, ());
+    call.map(|call| session.admin().list_databases(&call))
+        .unwrap_or_default()
+        .into_iter()
+        .map(|(key, _)| key)
+}
+
+fn database_name(key: &UserOwner) -> String {
+    match (words::authenticator(key.authenticator_id()), key.chain()) {
+        (name, GLOBAL_CHAIN) => name.to_owned(),
+        (name, chain) => format!("{name} · {chain}"),
+    }
+}
+
+/// `GET /users`: opens the largest database. Its page has a menu of all.
+pub(crate) async fn redirect_to_users(session: Session) -> Response {
+    if let Some(key) = databases(&session)
+        .rev()
+        .max_by_key(|key| session.admin().count_users_of(key))
+    {
+        return redirect(&urls::of_owner(&key, "/users"));
+    }
+    let url = urls::new_of_type(GLOBAL_CHAIN, "password_based", "built_in_database");
+    let add = primary_link(
+        &url,
+        "Add the built-in database",
+        session.why_disabled(op::CreateAuthenticator),
+    );
+    session.page(DashboardPage::new(
+        Section::Users,
+        "Users",
+        empty_state("No user database yet", "Add one to store users in Portcullis.", &add),
+    ))
+}
+
+/// `GET /authenticators/{id}/users`.
+pub(crate) async fn list(
+    session: Session,
+    OwnerInUrl(owner): OwnerInUrl,
+    Query(mut query): Query<UserListQuery>,
+) -> Result<Response, PageError> {
+    let owner = session.call(op::ListUsers, owner)?.target().clone();
+    if let Some(claimed) = session.admin().claimed_user(&owner, &query.prefix) {
+        let list = urls::of_owner(&claimed.owner(), "/users");
+        query.prefix = claimed.user_id;
+        return Ok(redirect(&query.url(&list, "", "")));
+    }
+    let admin = session.admin();
+    let url = urls::of_owner(&owner, "/users");
+    let why_disabled = session.why_disabled(op::CreateUser);
+    let users = admin.local_users(query.request(&owner), true).await?;
+    let authenticator = session.database(&owner)?;
+    let inside = urls::with(&url, &[("contains", &query.prefix)]);
+    let body = html! {
+        @if session.may(op::GetAuthenticator) { (authenticator.tabs(Tab::Users)) }
+        div.stack {
+            (filters(&query, &url))
+            @if !users.users.is_empty() {
+                (user_table(&session, &owner, &users, &query.url(&url, &query.after, &query.trail)))
+            } @else if !users.next_page_token.is_empty() {
+                (empty_state("No matching users so far", "The next page searches further.", &html! {}))
+            } @else if query.has_no_filter() {
+                (empty_state("No users yet", if session.namespace().is_some() { "Add one." } else { "Add one, or import a file." }, &html! {}))
+            } @else {
+                (empty_state("No matching users", "Change or clear the filter.", &html! { @if !query.prefix.is_empty() { (link(&inside, "Search inside names")) } }))
+            }
+            nav.actions.pages aria-label="Pages" {
+                @if !users.users.is_empty() { span.muted { (query.range(&users)) } }
+                @if !query.after.is_empty() { (link(&query.previous(&url), "Previous")) }
+                @if !users.next_page_token.is_empty() { (link(&query.next(&url, &users), "Next")) }
+                @else if !query.after.is_empty() { (link_unless("", "Next", Some("This is the last page."))) }
+            }
+        }
+    };
+    let choices: Vec<_> = databases(&session)
+        .map(|key| {
+            (
+                urls::of_owner(&key.in_namespace(owner.namespace()), "/users"),
+                database_name(&key),
+            )
+        })
+        .collect();
+    let lead = html! {
+        span { (format::count(admin.count_listed_users(&owner))) " in" } " " (picker(&database_name(&owner), &choices))
+        @if !owner.namespace().is_empty() { " " span { "of the namespace " strong { (owner.namespace()) } } }
+    };
+    let actions = html! {
+        @if session.namespace().is_none() && admin.has_namespaces(&owner.authenticator()) { (link(&urls::with(&urls::with_chain("/namespaces", owner.chain()), &[("authenticator", owner.authenticator_id())]), "Namespaces")) }
+        @if admin.has_rule_sets() || !owner.namespace().is_empty() { (link(&urls::groups(owner.chain(), owner.namespace()), "Groups")) }
+        @if owner.namespace().is_empty() {
+            (icon_link(&urls::of_owner(&owner, "/users/import"), "import", "Import", why_disabled))
+            (icon_link(&urls::of_owner(&owner, "/export"), "export", "Export", session.why_disabled(op::ExportUsers)))
+        }
+        @if why_disabled.is_some() || authenticator.has_certificates() {
+            (primary_link(&urls::of_owner(&owner, "/users/new"), "Add user", why_disabled))
+        } @else { (add_user(&owner)) }
+    };
+    Ok(session.page(
+        DashboardPage::new(Section::Users, "Users", body)
+            .lead(lead)
+            .actions(actions),
+    ))
+}
+
+/// 100 random bits, without characters that look alike. Empty if the system has no random numbers.
+fn generated_password() -> String {
+    const LETTERS: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
+    let mut bytes = [0_u8; 20];
+    let group = |bytes: &[u8]| {
+        bytes
+            .iter()
+            .filter_map(|byte| LETTERS.get(usize::from(byte % 32)))
+            .map(|letter| char::from(*letter))
+            .collect()
+    };
+    getrandom::fill(&mut bytes)
+        .map(|()| bytes.chunks(5).map(group).collect::<Vec<String>>().join("-"))
+        .unwrap_or_default()
+}
+
+fn add_user(owner: &UserOwner) -> Markup {
+    let url = urls::of_owner(owner, "/users/new");
+    html! {
+        details.menu {
+            summary.button.primary { (icon("add")) "Add user" }
+            form.popover.form.stacked method="post" action=(url) {
+                (text(Field::new("user_id", "Username").required()))
+                div.field {
+                    label for="generated" { "Password" }
+                    div.with-button {
+                        input id="generated" type="text" name="password" value=(generated_password()) required autocomplete="off" spellcheck="false";
+                        button.plain.square type="button" hidden data-copy="#generated" aria-label="Copy password" { (icon("copy")) }
+                    }
+                    div.help { "Generated. Shown only once." }
+                }
+                @if owner.namespace().is_empty() {
+                    (checkbox(Field::new("is_superuser", "Superuser").help("Bypasses all permission checks."), false))
+                }
+                div.actions { (Button::primary("Add user")) (link(&url, "More options")) }
+            }
+        }
+    }
+}
+
+fn filters(query: &UserListQuery, url: &str) -> Markup {
+    let (path, own_query) = url.split_once('?').unwrap_or((url, ""));
+    let (name, label, value) = match query.contains.as_str() {
+        "" => ("prefix", "Username starts with", &query.prefix),
+        _ => ("contains", "Username contains", &query.contains),
+    };
+    html! {
+        form.filters role="search" action=(path) {
+            @for (name, value) in form_urlencoded::parse(own_query.as_bytes()) { (hidden(&name, &value)) }
+            (hidden("status", &query.status))
+            @if !query.group.is_empty() { (hidden("group", &query.group)) span { "In the group " strong { (query.group) } } }
+            div.with-button {
+                input type="text" name=(name) value=(value) aria-label=(label) placeholder=(label) autocomplete="off" spellcheck="false";
+                button.plain.square aria-label="Search" { (icon("search")) }
+            }
+            nav.segments aria-label="Status" {
+                @for (status, name, _) in STATUSES {
+                    @let other = UserListQuery { status: status.to_owned(), ..query.clone() };
+                    a href=(other.url(url, "", "")) aria-current=[(status == query.status).then_some("true")] { (name) }
+                }
+            }
+            select name="logins" aria-label="Logins" {
+                @for (value, label) in [("", "Any login"), ("unused", "No login for 90 days"), ("rotating", "Old password in use")] {
+                    option value=(value) selected[value == query.logins] { (label) }
+                }
+            }
+            @if !own_query.contains("namespace=") { (checkbox(Field::new("superuser", "Superusers only"), query.superuser == "on")) }
+            @if !query.has_no_filter() { (link(url, "Clear")) }
+        }
+    }
+}
+
+fn user_table(session: &Session, owner: &UserOwner, users: &UserList, url: &str) -> Markup {
+    let why_disabled = session.why_disabled(op::UpdateUser);
+    html! {
+        form.users method="post" action=(url) {
+            div.actions.selection {
+                @for (label, action) in [("Disable", "disable"), ("Enable", "enable"), ("Delete…", "delete")] {
+                    (Button::new(label).value("action", action).disabled(why_disabled))
+                }
+            }
+            table aria-label="Users" {
+                thead { tr {
+                    td { input.editors type="checkbox" hidden data-all aria-label="Select all"; }
+                    @for name in ["Username", "Status", "Rights", "Expires", "Password hash", "Last login", "Changed"] { th scope="col" { (name) } }
+                    td {}
+                } }
+                tbody { @for user in &users.users { (row(session, owner, user, why_disabled)) } }
+            }
+        }
+    }
+}
+
+pub(crate) fn hash_name(user: &User) -> Markup {
+    html! { @if user.has_weak_hash { (pill(Tone::Warn, &format!("{}, weak", user.hash))) } @else { (user.hash) } }
+}
+
+fn row(session: &Session, owner: &UserOwner, user: &User, why_disabled: Option<&str>) -> Markup {
+    let name = &user.key.user_id;
+    let now = session.now();
+    let items = html! {
+        @if session.may(op::TestLogin) { a href=(editor::try_url(owner, name)) { "Try a login" } }
+        button formaction=(urls::user(owner, name, "/delete")) disabled[why_disabled.is_some()] title=[why_disabled] { "Delete" }
+    };
+    html! {
+        tr {
+            td { input.editors type="checkbox" name="user" value=(name) aria-label={ "Select " (name) }; }
+            th scope="row" { a.name href=(urls::user(owner, name, "")) { (name) } }
+            td { (status_pill(user)) }
+            td { @if user.is_superuser { "Superuser" } @else if !user.acl.is_empty() { (format::count_of(user.acl.len() as u64, "rule")) }
+                @if !user.groups.is_empty() { " " span.muted { (user.groups.join(", ")) } } }
+            td { @if let Some(end) = user.expires_at { (format::time(end, "%-d %b %Y")) } }
+            td.muted.weak[user.has_weak_hash] { (hash_name(user)) }
+            td.muted { @if let Some(day) = user.last_login { (format::day(day)) } }
+            td.muted { (format::ago(now, user.updated_at)) }
+            td { (menu(name, &items)) }
+        }
+    }
+}
+
+/// `POST /authenticators/{id}/users`: disables, enables or deletes the ticked users. Deleting several needs a confirmation.
+pub(crate) async fn change_selected(
+    session: Session,
+    OwnerInUrl(owner): OwnerInUrl,
+    Query(query): Query<UserListQuery>,
+    input: FormData,
+) -> Result<Response, PageError> {
+    let call = session.call(op::UpdateUser, owner.clone())?;
+    let admin = session.admin();
+    let names = input.all("user");
+    let action = input.text("action");
+    let url = query.url(&urls::of_owner(&owner, "/users"), &query.after, &query.trail);
+    let users = format::count_of(names.len() as u64, "user");
+    match action {
+        _ if names.len() > PAGE_SIZE as usize => {
+            return Err(PageError::invalid_request("Select the users of one page."));
+        }
+        _ if names.is_empty() => return Ok(Flash::warning("Select users first.").redirect(&url)),
+        "delete" if names.len() == 1 => {
+            return Ok(editor::delete_with_undo(&session, &owner, input.text("user"))
+                .await?
+                .redirect(&url));
+        }
+        "delete" if input.has("sure") => {
+            let call = session.call(op::DeleteUsers, owner.clone())?;
+            let deleted = admin.delete_users(&call, names.clone()).await?;
+            let text = format!("{} deleted.", format::count_of(deleted.deleted, "user"));
+            let flash = session.flash_with_receipt(text, deleted.revision, "refuse them").await;
+            return Ok(session.warn_of_namesakes(flash, &owner, &names).redirect(&url));
+        }
+        "delete" => {
+            let body = html! {
+                (banner(Tone::Error, &html! { strong { "These users and their passwords are deleted: " } (names.join(", ")) }, None))
+                p { "Undo restores only a user that is deleted alone. To block users and keep them, disable them." }
+                form.actions method="post" action=(url) {
+                    @for name in &names { (hidden("user", name)) }
+                    (hidden("sure", "true")) (Button::danger(&format!("Delete {users}")).value("action", action))
+                    (Button::new("Disable instead").value("action", "disable")) (link(&url, "Cancel"))
+                }
+            };
+            return Ok(session.page(
+                DashboardPage::new(Section::Users, &format!("Delete {users}?"), body).breadcrumbs([(url, "Users")]),
+            ));
+        }
+        "disable" | "enable" => {
+            let mut revision = 0;
+            for name in &names {
+                revision = admin
+                    .update_user(
+                        &call,
+                        name,
+                        UserPatch {
+                            disabled: Some(action == "disable"),
+                            ..UserPatch::default()
+                        },
+                    )
+                    .await?
+                    .revision;
+            }
+            if action == "disable" {
+                let effect = if names.len() == 1 { "refuse it" } else { "refuse them" };
+                let flash = session
+                    .flash_with_receipt(format!("{users} disabled."), revision, effect)
+                    .await;
+                return Ok(session.warn_of_namesakes(flash, &owner, &names).redirect(&url));
+            }
+        }
+        _ => return Err(PageError::invalid_request("Choose what to do with the users.")),
+    }
+    Ok(Flash::new(format!("{users} {action}d.")).redirect(&url))
+}

@@ -1,0 +1,10 @@
+//! The pages of built-in users and their namespaces.
+
+pub(crate) mod attribute_lines;
+pub(crate) mod editor;
+pub(crate) mod export;
+pub(crate) mod list;
+pub(crate) mod namespaces;
+pub(crate) mod receipt;
+pub(crate) mod rotation;
+pub(crate) mod status;

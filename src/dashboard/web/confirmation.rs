@@ -1,0 +1,45 @@
+//! Password confirmation for irreversible actions, unless it was entered recently.
+
+use maud::{Markup, html};
+use portcullis_model::auth::Secret;
+use portcullis_server::admin::SignInError;
+
+use super::request::Session;
+use crate::ui::{Field, FormErrors, password};
+
+impl Session {
+    /// The password field, if a confirmation is needed.
+    pub(crate) fn password_confirmation(&self, errors: &FormErrors) -> Markup {
+        if self.admin().is_confirmed(&self.secret) {
+            return html! {};
+        }
+        password(
+            Field::new("password", "Your password")
+                .required()
+                .autocomplete("current-password")
+                .errors(errors)
+                .help("Required for sensitive or irreversible actions."),
+        )
+    }
+
+    /// Checks the entered password.
+    pub(crate) async fn confirm(&self, password: &str) -> Result<(), FormErrors> {
+        if self.admin().is_confirmed(&self.secret) {
+            return Ok(());
+        }
+        let confirmed = self.admin().confirm_password(&self.secret, Secret::new(password)).await;
+        confirmed.map_err(|error| password_errors(&error))
+    }
+}
+
+/// Errors for the field `password`.
+pub(crate) fn password_errors(error: &SignInError) -> FormErrors {
+    match error {
+        SignInError::Wrong => FormErrors::new("password", "is wrong"),
+        SignInError::TooMany { retry_after } => {
+            let wait = crate::ui::format::wait(*retry_after);
+            FormErrors::new("password", format!("has too many attempts. Try again in {wait}"))
+        }
+        SignInError::Unavailable(error) => FormErrors::from(error),
+    }
+}

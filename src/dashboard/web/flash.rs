@@ -1,0 +1,165 @@
+//! Flash messages: a cookie carries a message with an optional undo form over a redirect.
+
+use axum::http::header::{LOCATION, SET_COOKIE};
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::response::{IntoResponse, Response};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use cookie::time::Duration;
+use cookie::{Cookie, SameSite};
+use serde::{Deserialize, Serialize};
+
+pub(crate) const COOKIE: &str = "__Host-flash";
+/// Browsers accept up to 4 KiB with name and attributes.
+const MAX_COOKIE_BYTES: usize = 3000;
+/// A text of this length always fits after encoding.
+const MAX_TEXT_CHARS: usize = 360;
+/// Longer than any redirect takes.
+const LIFETIME: Duration = Duration::seconds(30);
+
+/// A message with an optional undo form.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Flash {
+    pub(crate) text: String,
+    pub(crate) undo: Option<Undo>,
+    pub(crate) is_warning: bool,
+}
+
+/// An undo form with hidden fields.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Undo {
+    pub(crate) action: String,
+    pub(crate) fields: Vec<(String, String)>,
+}
+
+impl Flash {
+    pub(crate) fn new(text: impl Into<String>) -> Self {
+        Self {
+            text: text.into(),
+            undo: None,
+            is_warning: false,
+        }
+    }
+
+    pub(crate) fn warning(text: impl Into<String>) -> Self {
+        Self {
+            is_warning: true,
+            ..Self::new(text)
+        }
+    }
+
+    pub(crate) fn with_undo(mut self, action: impl Into<String>, fields: &[(&str, &str)]) -> Self {
+        let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
+        self.undo = Some(Undo {
+            action: action.into(),
+            fields: fields.iter().map(owned).collect(),
+        });
+        self
+    }
+
+    /// Reads the cookie. An undo form that leads to another site is dropped.
+    pub(crate) fn decode(text: &str) -> Option<Self> {
+        let bytes = URL_SAFE_NO_PAD.decode(text).ok()?;
+        let mut flash: Self = serde_json::from_slice(&bytes).ok()?;
+        flash.undo = flash
+            .undo
+            .filter(|undo| undo.action.starts_with('/') && !undo.action.starts_with("//"));
+        Some(flash)
+    }
+
+    /// Encodes the cookie. If it is too long, drops the undo form, then shortens the text.
+    fn encode(&self) -> Option<String> {
+        let beginning: String = self.text.chars().take(MAX_TEXT_CHARS).collect();
+        let without_undo = [self.text.clone(), format!("{beginning}…")].map(|text| Self {
+            text,
+            undo: None,
+            is_warning: self.is_warning,
+        });
+        self.encode_whole()
+            .or_else(|| without_undo.iter().find_map(Self::encode_whole))
+    }
+
+    fn encode_whole(&self) -> Option<String> {
+        let text = URL_SAFE_NO_PAD.encode(serde_json::to_vec(self).ok()?);
+        (text.len() <= MAX_COOKIE_BYTES).then_some(text)
+    }
+
+    /// Redirects to a page that shows the message.
+    pub(crate) fn redirect(self, url: &str) -> Response {
+        let mut headers = HeaderMap::new();
+        if let Some(text) = self.encode() {
+            set_cookie(&mut headers, cookie(COOKIE, text, Some(LIFETIME)));
+        }
+        (headers, redirect(url)).into_response()
+    }
+}
+
+/// Redirects to a page.
+pub(crate) fn redirect(url: &str) -> Response {
+    (StatusCode::SEE_OTHER, [(LOCATION, url.to_owned())]).into_response()
+}
+
+/// A host-only cookie that scripts cannot read. Without a lifetime, it lasts until the browser closes.
+pub(crate) fn cookie(name: &'static str, value: String, lifetime: Option<Duration>) -> Cookie<'static> {
+    let cookie = Cookie::build((name, value))
+        .path("/")
+        .secure(true)
+        .http_only(true)
+        .same_site(SameSite::Lax);
+    match lifetime {
+        Some(lifetime) => cookie.max_age(lifetime).build(),
+        None => cookie.build(),
+    }
+}
+
+pub(crate) fn delete_cookie(headers: &mut HeaderMap, name: &'static str) {
+    set_cookie(headers, cookie(name, String::new(), Some(Duration::ZERO)));
+}
+
+pub(crate) fn set_cookie(headers: &mut HeaderMap, cookie: Cookie<'_>) {
+    if let Ok(value) = HeaderValue::from_str(&cookie.to_string()) {
+        headers.append(SET_COOKIE, value);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base64::Engine as _;
+
+    use super::{Flash, URL_SAFE_NO_PAD, Undo};
+
+    #[test]
+    fn a_cookie_keeps_the_message_and_the_undo_form() {
+        let flash = Flash::new("Moved “JWT” to 1 of 4.").with_undo("/authenticators/order", &[("order", "a b")]);
+        assert_eq!(Flash::decode(&flash.encode().unwrap()), Some(flash));
+        assert_eq!(Flash::decode("no base64!"), None);
+    }
+
+    #[test]
+    fn an_undo_form_cannot_lead_to_another_site() {
+        for action in ["https://evil.example/", "//evil.example/", "javascript:1"] {
+            let undo = Some(Undo {
+                action: action.into(),
+                fields: vec![],
+            });
+            let text = serde_json::to_vec(&Flash {
+                undo,
+                ..Flash::new("x")
+            });
+            let flash = Flash::decode(&URL_SAFE_NO_PAD.encode(text.unwrap())).unwrap();
+            assert_eq!(flash.undo, None, "{action}");
+        }
+    }
+
+    #[test]
+    fn a_long_message_loses_its_undo_form_and_is_shortened() {
+        let undo = [("order", &*"a ".repeat(3000))];
+        let flash = Flash::new("Moved.").with_undo("/authenticators/order", &undo);
+        assert_eq!(Flash::decode(&flash.encode().unwrap()), Some(Flash::new("Moved.")));
+        for letter in ["x", "\u{1}", "𝕏"] {
+            let flash = Flash::decode(&Flash::new(letter.repeat(9000)).encode().unwrap());
+            let text = flash.unwrap().text;
+            assert!(text.starts_with(letter) && text.ends_with('…'), "{text}");
+        }
+    }
+}

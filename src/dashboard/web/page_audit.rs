@@ -1,0 +1,60 @@
+//! Records submitted forms, sensitive pages and denied requests in the audit log.
+
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use portcullis_cluster::net::client_address;
+use portcullis_server::audit;
+use portcullis_server::audit::{AuditClass, AuditEvent, AuditOutcome};
+
+use super::origin::is_write;
+use super::page_error::PageError;
+use super::request::{SESSION_COOKIE, cookie};
+use crate::app_state::AppState;
+
+pub(crate) async fn record(State(app): State<Arc<AppState>>, request: Request, next: Next) -> Response {
+    let admin = &app.admin;
+    let path = request.uri().path();
+    let class = match is_write(request.method()) {
+        true => AuditClass::Change,
+        false if path.starts_with("/operators") => AuditClass::Sensitive,
+        false if path == "/changes/events" => AuditClass::Read,
+        false => AuditClass::Unrecorded,
+    };
+    let session = cookie(request.headers(), SESSION_COOKIE).and_then(|secret| admin.session(&secret));
+    let event = AuditEvent {
+        method: format!("{} {path}", request.method()),
+        address: client_address(request.extensions())
+            .map(|ip| ip.to_canonical().to_string())
+            .unwrap_or_default(),
+        interface: "dashboard".to_owned(),
+        ..session
+            .map(|session| admin.event_by(&session.account.name))
+            .unwrap_or_default()
+    };
+    let call = async {
+        let response = match admin.require_audit(class) {
+            Ok(()) => next.run(request).await,
+            Err(error) => PageError::from(error).into_response(),
+        };
+        audit::annotate(|event| set_outcome(event, class, response.status()));
+        response
+    };
+    admin.audit.record_call(class, event, call).await
+}
+
+/// An operation may have set the outcome already, because a form that fails can still redirect.
+fn set_outcome(event: &mut AuditEvent, class: AuditClass, status: StatusCode) {
+    let is_anonymous = event.actor.is_empty() && event.action.is_empty() && class != AuditClass::Unrecorded;
+    let (outcome, reason) = match status.as_u16() {
+        _ if !event.outcome.is_empty() => return,
+        403 => (AuditOutcome::Denied, "PERMISSION_DENIED".to_owned()),
+        _ if is_anonymous => (AuditOutcome::Denied, "UNAUTHENTICATED".to_owned()),
+        400.. => (AuditOutcome::Failed, status.to_string()),
+        _ => (AuditOutcome::Ok, String::new()),
+    };
+    (event.outcome, event.reason) = (outcome.into(), reason);
+}
