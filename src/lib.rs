@@ -5,13 +5,9 @@
 
 pub mod cli; // command line
 pub mod config; // configuration file and environment variables
-#[doc(hidden)]
-pub mod migrate; // converts the files of other programs
 pub mod node; // starts and stops the parts of a node
 
 #[cfg(test)]
 mod tidy; // checks the structure of the crates
-#[doc(hidden)]
-pub mod yaml; // reads and writes the files of `apply`
 
 pub use portcullis_cluster::wire;

@@ -9,6 +9,7 @@ mod catalog;
 mod certificate;
 mod cinfo;
 mod client_id;
+mod client_variables;
 mod credential_cache;
 mod draft;
 mod egress;
@@ -55,6 +56,7 @@ pub use self::backend::Context;
 pub use self::builtin::{Bootstrap, bootstrap_of};
 pub use self::catalog::{BackendInfo, check, check_precondition, kind, kinds, user_source};
 pub use self::certificate::{certificate_names_user, claimed_name, fill_certificate_names};
+pub use self::client_variables::AuthenticatorTexts;
 pub use self::credential_cache::CredentialCache;
 pub use self::egress::receivers;
 pub use self::guesses::{

@@ -5,13 +5,13 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
+use portcullis_foreign::migrate;
+use portcullis_foreign::migrate::{BROKER_FILE, EmqxFiles, LOSSES_FILE, Output, Report};
 use portcullis_model::auth::GLOBAL_CHAIN;
 use portcullis_model::text::{printable, shown_path};
 
 use super::options::GlobalOptions;
 use super::output::{count, join};
-use crate::migrate;
-use crate::migrate::{BROKER_FILE, EmqxFiles, LOSSES_FILE, Output, Report};
 
 const MAX_CHAIN_NAME_BYTES: usize = 64;
 

@@ -2,5 +2,6 @@
 
 pub mod auth;
 pub mod fields;
+pub mod rule_limits; // how many permission rules a user or a chain can have
 pub mod tasks;
 pub mod text;

@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use portcullis::{migrate, yaml};
+use portcullis_foreign::{migrate, yaml};
 
 fuzz_target!(|bytes: &[u8]| {
     migrate::read_every_format(bytes);

@@ -9,6 +9,8 @@ use clap::Args;
 use portcullis_backends::HIDDEN;
 use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::authenticator::OnFailure;
+use portcullis_foreign::migrate::chain_file;
+use portcullis_foreign::yaml;
 use portcullis_model::auth::{AclRule, default_id};
 use portcullis_model::text;
 use portcullis_model::text::{MAX_SETTINGS_BYTES, shown_path};
@@ -21,8 +23,6 @@ use crate::cli::options::GlobalOptions;
 use crate::cli::output::{normalize, note};
 use crate::cli::output_file::OutputFile;
 use crate::cli::settings::exempt_networks;
-use crate::migrate::chain_file;
-use crate::yaml;
 
 const HEAD: &str = "# Written by `portcullis dump`, which replaces this file. `portcullis apply` reads it.\n";
 /// Begins the line by which a later dump sees whether the file was edited.

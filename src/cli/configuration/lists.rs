@@ -11,9 +11,10 @@ use portcullis_client::Client;
 use portcullis_client::pb::v1::{ban, rule_set};
 use portcullis_client::pb::{timestamp, v1 as pb};
 use portcullis_model::auth::{AclRule, Clock as _, SystemClock, namespace_error};
+use portcullis_model::rule_limits::check_rules;
 use portcullis_model::text;
 use portcullis_model::text::{TextReader, shown_path};
-use portcullis_server::admin::{ban_subject, check_rules};
+use portcullis_server::admin::ban_subject;
 use serde::Deserialize;
 
 use super::difference::FileOutcome;

@@ -4,13 +4,12 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
+use portcullis_foreign::yaml;
+use portcullis_foreign::yaml::Document;
 use portcullis_model::fields::closest;
 use portcullis_model::text;
 use portcullis_model::text::{MAX_SETTINGS_BYTES, shown_path};
 use serde_json::Value;
-
-use crate::yaml;
-use crate::yaml::Document;
 
 const MAX_FILES: usize = 1000;
 const LISTED_MISTAKES: usize = 20;

@@ -2,11 +2,11 @@
 //!
 //! Such a field counts as absent. If its real value could change the decision, the request is refused.
 
+use portcullis_backends::AuthenticatorTexts;
 use portcullis_model::auth::{AuthenticatorFeed as _, AuthenticatorRecord, GLOBAL_CHAIN, UserDirectory as _};
 
 use super::call::{AdapterCall, CallError, CallResult};
 use super::messages::RequestFields;
-use crate::admin::AuthenticatorTexts;
 
 /// The name of a listener of EMQX begins with one of these types, or has it after the name of a gateway.
 const LISTENER_TYPES: [&str; 7] = ["tcp", "ssl", "ws", "wss", "quic", "udp", "dtls"];

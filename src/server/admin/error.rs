@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use portcullis_cluster::{ClusterError, ReadError};
+use portcullis_foreign::users::ForeignFileError;
 use portcullis_hash::HashError;
 use portcullis_model::auth::Reason;
 use portcullis_model::fields::Violation;
@@ -207,6 +208,12 @@ impl From<Refusal> for AdminError {
             Refusal::Invalid { field, why } => Self::invalid(field, why),
             Refusal::UserExists { user_id, authenticator } => Self::UserExists { user_id, authenticator },
         }
+    }
+}
+
+impl From<ForeignFileError> for AdminError {
+    fn from(error: ForeignFileError) -> Self {
+        Self::invalid("data", error.why)
     }
 }
 

@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use portcullis_model::auth::{AclRule, RuleSet, RuleSetKey, RuleSetKind, group_error};
 use portcullis_model::fields::Violation;
+use portcullis_model::rule_limits::check_rules;
 use portcullis_store::command;
 
 use super::access::{Call, op};
 use super::error::AdminError;
 use super::handle::Admin;
 use super::paging::{ListPage, name_before, page_size, token_after};
-use super::rules::{check_rules, check_rules_inside};
+use super::rules::check_rules_inside;
 use crate::admin::users::prefixes::options_of_part;
 
 /// In one request.

@@ -7,20 +7,13 @@ use portcullis_model::auth::{
     AclRule, AuthenticatorFeed as _, ChainRules, KeyScope, UserOwner, client_id_prefix_error,
 };
 use portcullis_model::fields::Violation;
-use portcullis_model::text::byte_size;
+use portcullis_model::rule_limits::check_chain_rules;
 use portcullis_store::{Reply, TICKETS_VERSION, command};
 
 use crate::admin::access::{Call, op};
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::handle::{Admin, already_applied};
 use crate::permissions::{Separator, Tenant};
-
-/// Every node keeps the rules of all users in memory.
-const MAX_BYTES: usize = 12 << 10;
-/// An authorization can compare its topic with every rule.
-const MAX_CHAIN_RULES: usize = 1000;
-/// As a form of the dashboard, they can be three times as long.
-const MAX_CHAIN_BYTES: usize = 256 << 10;
 
 /// New values for the rules of a chain. `None` keeps a value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -124,16 +117,6 @@ impl Admin {
     }
 }
 
-/// The stored size of rules, rounded up.
-pub(crate) fn rule_bytes(rules: &[AclRule]) -> usize {
-    rules.iter().map(|rule| rule.topic.len() + rule.qos.len() + 24).sum()
-}
-
-/// Checks the rules of a user.
-pub fn check_rules(rules: &[AclRule]) -> Vec<Violation> {
-    check_within(rules, MAX_BYTES, "move common rules to the chain")
-}
-
 /// Keeps the operator of a namespace from giving its users the topics of others.
 pub(crate) fn check_rules_inside(scope: &KeyScope, rules: &[AclRule]) -> Option<Violation> {
     let namespace = scope.namespace.as_ref().filter(|_| !scope.any_topic)?;
@@ -144,63 +127,4 @@ pub(crate) fn check_rules_inside(scope: &KeyScope, rules: &[AclRule]) -> Option<
         format!("acl[{at}]"),
         format!("may allow only topics that begin with `{namespace}/`"),
     ))
-}
-
-pub fn check_chain_rules(rules: &[AclRule]) -> Vec<Violation> {
-    let count = rules.len();
-    let advice = "give users their own rules";
-    if count > MAX_CHAIN_RULES {
-        return too_many(count, &format!("is {MAX_CHAIN_RULES}"), advice);
-    }
-    check_within(rules, MAX_CHAIN_BYTES, advice)
-}
-
-fn too_many(count: usize, limit: &str, advice: &str) -> Vec<Violation> {
-    let why =
-        format!("has {count} rules, but the limit {limit}: combine rules with wildcards and placeholders, or {advice}");
-    vec![Violation::new("acl", why)]
-}
-
-fn check_within(rules: &[AclRule], max_bytes: usize, advice: &str) -> Vec<Violation> {
-    let count = rules.len();
-    let bytes = rule_bytes(rules);
-    if bytes > max_bytes {
-        let limit = byte_size(max_bytes);
-        let fitting = count * max_bytes / bytes;
-        return too_many(count, &format!("of {limit} holds {fitting} of this length"), advice);
-    }
-    let violation = |(at, rule): (usize, &AclRule)| Some(Violation::new(format!("acl[{at}]"), rule.check().err()?));
-    rules.iter().enumerate().filter_map(violation).take(10).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{AclRule, check_chain_rules, check_rules};
-
-    #[test]
-    fn a_chain_has_a_thousand_rules_unless_they_are_very_long() {
-        let refusal = |count, length| {
-            let rule: AclRule = format!("allow all {}", "t".repeat(length)).parse().unwrap();
-            let violation = check_chain_rules(&vec![rule; count]).pop();
-            violation.map(|violation| violation.why).unwrap_or_default()
-        };
-        assert_eq!(refusal(1000, 238), "");
-        assert!(refusal(1000, 239).starts_with("has 1000 rules, but the limit of 256 KiB holds 996 "));
-        assert!(refusal(1001, 1).starts_with("has 1001 rules, but the limit is 1000: "));
-    }
-
-    #[test]
-    fn the_limit_is_stated_as_a_number_of_rules() {
-        let rule: AclRule = format!("allow all {}", "t".repeat(29)).parse().unwrap();
-        let rules = vec![rule; 300];
-        let why = check_rules(&rules).remove(0).why;
-        assert!(
-            why.starts_with("has 300 rules, but the limit of 12 KiB holds 231 "),
-            "{why}"
-        );
-        assert_eq!(
-            (check_rules(&rules[..231]).len(), check_rules(&rules[..232]).len()),
-            (0, 1)
-        );
-    }
 }

@@ -6,13 +6,14 @@ use portcullis_client::pb::v1::planned_change::Action;
 use portcullis_client::pb::v1::{DeclaredRules, Difference};
 use portcullis_model::auth::{AclRule, ChainRules, RuleSetKey, RuleSetKind, namespace_error};
 use portcullis_model::fields::Violation;
+use portcullis_model::rule_limits::check_rules;
 use portcullis_store::command::DeclaredObject;
 use portcullis_store::{VersionedObject, command};
 
 use super::plan::{LastChange, Plan, object_name, of_chain};
 use crate::admin::differences::{difference, rule_difference};
 use crate::admin::rule_sets::name_error;
-use crate::admin::rules::{ChainRulesPatch, check_rules};
+use crate::admin::rules::ChainRulesPatch;
 
 impl Plan<'_> {
     /// The settings for client IDs and forgotten clients stay as they are unless a file names them, or the plan prunes.

@@ -7,12 +7,13 @@ use portcullis_model::auth::{
     AclRule, NAMESPACE_ATTRIBUTE, RABBITMQ_TAGS_ATTRIBUTE, Timestamp, UserKey, UserOwner, group_error,
 };
 use portcullis_model::fields::Violation;
+use portcullis_model::rule_limits::check_rules;
 use portcullis_store::{NewUser, command};
 
 use crate::admin::access::{Call, ChainName, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
-use crate::admin::rules::{check_rules, check_rules_inside};
+use crate::admin::rules::check_rules_inside;
 use crate::admin::users::list::User;
 use crate::admin::users::names::stored_name;
 use crate::admin::users::passwords::{CheckedPassword, NewPassword};

@@ -4,7 +4,6 @@ pub(crate) mod bootstrap;
 pub(crate) mod create;
 pub(crate) mod export;
 pub(crate) mod file;
-pub(crate) mod foreign;
 mod groups;
 pub(crate) mod import;
 pub(crate) mod list;

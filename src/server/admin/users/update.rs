@@ -5,13 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use portcullis_client::pb::v1::BatchDeleteUsersResponse;
 use portcullis_model::auth::{AclRule, OldPassword, Timestamp, UserKey, UserOwner};
 use portcullis_model::fields::Violation;
+use portcullis_model::rule_limits::check_rules;
 use portcullis_store::{ChangeRecord, Command, Reply, UserChange, WriteOptions, command};
 
 use super::create::{check_groups, check_in_namespace};
 use crate::admin::access::{Call, op};
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::handle::{Admin, already_applied};
-use crate::admin::rules::{check_rules, check_rules_inside};
+use crate::admin::rules::check_rules_inside;
 use crate::admin::users::create::{check_attributes, check_client_id};
 use crate::admin::users::list::User;
 use crate::admin::users::names::stored_user_id_error;

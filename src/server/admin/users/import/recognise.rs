@@ -3,6 +3,8 @@
 use std::io::{BufRead, Cursor, Read as _};
 
 use portcullis_backends::rules_to_json;
+use portcullis_foreign::users as foreign;
+use portcullis_foreign::users::{ForeignEntry, ForeignFormat, ForeignUser};
 use portcullis_model::fields::Violation;
 use portcullis_model::text::{Encoding, TextReader};
 use portcullis_store::{StatedFields, UserField};
@@ -16,8 +18,6 @@ use super::sink::{FileRow, RowSink, bad_file, bad_row};
 use super::workbook::{is_workbook, read_workbook};
 use crate::admin::error::AdminError;
 use crate::admin::users::file::is_comment;
-use crate::admin::users::foreign;
-use crate::admin::users::foreign::{ForeignEntry, ForeignFormat, ForeignUser};
 
 /// Bytes that show whether a file is text.
 const SIGNATURE_BYTES: u64 = 512;

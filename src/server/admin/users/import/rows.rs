@@ -8,6 +8,7 @@ use portcullis_client::pb::v1::BadRow;
 use portcullis_hash::{Algorithm, names_algorithm};
 use portcullis_model::auth::{AclRule, LastLogin, OldPassword, PasswordRecord, Secret, namespace_error};
 use portcullis_model::fields::Violation;
+use portcullis_model::rule_limits::{check_rules, rule_bytes};
 use portcullis_store::{NewUser, StatedFields};
 use serde_json::Value;
 
@@ -17,7 +18,6 @@ use super::suspects::{HashLikeness, check_text, hash_likeness, is_placeholder};
 use super::values::{attributes, enabled, flag, groups, is_missing, number, rules, text, time};
 use crate::admin::error::AdminError;
 use crate::admin::handle::FINALISED;
-use crate::admin::rules::{check_rules, rule_bytes};
 use crate::admin::users::create::{check_attributes, check_client_id, check_groups, check_in_namespace};
 use crate::admin::users::names::stored_name;
 use crate::admin::users::passwords::{CheckedPassword, NewPassword};

@@ -5,10 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context as _, bail};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use portcullis_backends::{HIDDEN, ParsedSettings, check_precondition, kind};
+use portcullis_backends::{AuthenticatorTexts, HIDDEN, ParsedSettings, check_precondition, kind};
 use portcullis_hash::Algorithm;
 use portcullis_model::auth::{default_id, namespace_error};
-use portcullis_server::admin::{AuthenticatorTexts, ForeignUser};
 use serde_json::{Map, Value, json};
 
 use super::listeners::EmqxListener;
@@ -16,6 +15,7 @@ use super::settings::{is_on, list};
 use super::term::Term;
 use super::user_row::UserRow;
 use crate::migrate::output::{Output, chain_file, in_file_name};
+use crate::users::ForeignUser;
 
 const BUILT_IN: &str = "built_in_database";
 /// The rows of users have this group unless they belong to a listener.

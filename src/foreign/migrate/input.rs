@@ -5,10 +5,8 @@ use std::path::Path;
 use anyhow::{Context as _, anyhow};
 use portcullis_model::text;
 use portcullis_model::text::shown_path;
-use portcullis_server::admin::{ForeignEntry, ForeignFormat};
 
-/// Files of users and rules that are read at once. Their programs hold them in memory too.
-pub(super) const MAX_DOCUMENT_BYTES: usize = 256 << 20;
+use crate::users::{ForeignEntry, ForeignFileError, ForeignFormat, MAX_DOCUMENT_BYTES};
 
 /// Reads a file with the reader that imports use.
 pub(super) fn read_entries(format: ForeignFormat, path: &Path, content: &str) -> anyhow::Result<Vec<ForeignEntry>> {
@@ -17,16 +15,7 @@ pub(super) fn read_entries(format: ForeignFormat, path: &Path, content: &str) ->
         entries.push(entry);
         Ok(())
     });
-    read.map_err(|error| {
-        anyhow!(
-            "`{}` {}",
-            shown_path(path),
-            error
-                .to_string()
-                .trim_start_matches("invalid request: `data`")
-                .trim_start_matches([':', ' '])
-        )
-    })?;
+    read.map_err(|error: ForeignFileError| anyhow!("`{}` {error}", shown_path(path)))?;
     Ok(entries)
 }
 

@@ -12,12 +12,13 @@ use anyhow::{Context as _, ensure};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use portcullis_hash::weakness;
 use portcullis_model::auth::{AclRule, GLOBAL_CHAIN};
+use portcullis_model::rule_limits::{check_chain_rules, check_rules};
 use portcullis_model::text::{printable, shown_path};
-use portcullis_server::admin::{ForeignUser, check_chain_rules, check_rules};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 use tempfile::TempDir;
 
+use crate::users::ForeignUser;
 use crate::yaml;
 
 pub const BROKER_FILE: &str = "broker.conf";

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::document::{Document, parse_user};
 use super::entry::{EntrySink, ForeignEntry, ForeignUser, note};
-use crate::admin::error::AdminError;
+use super::error::ForeignFileError;
 
 const MODULES: [(&str, Digest); 3] = [
     ("rabbit_password_hashing_sha256", Digest::Sha256),
@@ -35,10 +35,12 @@ struct RabbitPermission {
     user: String,
 }
 
-pub(super) fn read(document: &Document<'_>, sink: &mut EntrySink<'_>) -> Result<(), AdminError> {
+pub(super) fn read<E: From<ForeignFileError>>(document: &Document<'_>, sink: &mut EntrySink<'_, E>) -> Result<(), E> {
     let users = document.list("users")?;
     if users.is_empty() {
-        return Err(document.invalid("has no users: export the definitions of all virtual hosts"));
+        return Err(document
+            .invalid("has no users: export the definitions of all virtual hosts")
+            .into());
     }
     let permissions = document.list("permissions")?;
     let mut permitted = HashSet::new();

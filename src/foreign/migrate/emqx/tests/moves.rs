@@ -11,7 +11,7 @@ use super::super::bans::Bans;
 use super::super::{EmqxFiles, acl, emqx, erlang_source, hocon};
 use crate::migrate::{Output, Report};
 
-const EXPORTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/cluster-tests/data/emqx-5.8/exports");
+const EXPORTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../cluster-tests/data/emqx-5.8/exports");
 const TOKENS: &str = "authentication = [{mechanism = jwt, algorithm = hmac-based, secret = s}]\n";
 const BUILT_IN: &str = "authentication = [{mechanism = password_based, backend = built_in_database}]\n";
 const ALL_TOPICS: &str = "authorization { sources = [], no_match = allow }\n";

@@ -9,9 +9,9 @@ use serde_json::value::RawValue;
 
 use super::document::Document;
 use super::entry::{EntrySink, ForeignEntry, ForeignUser, note};
+use super::error::ForeignFileError;
 use super::letter_case::parse_ignoring_case;
 use super::roles::{MAX_ACLS, MosquittoRole, RoleRules, is_placeholder, too_many};
-use crate::admin::error::AdminError;
 
 #[derive(Deserialize)]
 struct MosquittoClient {
@@ -118,10 +118,10 @@ impl<'a> RoleIndex<'a> {
     }
 }
 
-pub(super) fn read(document: &Document<'_>, sink: &mut EntrySink<'_>) -> Result<(), AdminError> {
+pub(super) fn read<E: From<ForeignFileError>>(document: &Document<'_>, sink: &mut EntrySink<'_, E>) -> Result<(), E> {
     let clients: Vec<&RawValue> = document.get_ignoring_case("clients")?;
     if clients.is_empty() {
-        return Err(document.invalid("has no `clients`"));
+        return Err(document.invalid("has no `clients`").into());
     }
     let roles = read_roles(document)?;
     let groups = read_groups(document)?;
@@ -179,7 +179,7 @@ pub(super) fn read(document: &Document<'_>, sink: &mut EntrySink<'_>) -> Result<
     note_left_out(document, &roles, sink)
 }
 
-fn read_roles(document: &Document<'_>) -> Result<Vec<MosquittoRole>, AdminError> {
+fn read_roles(document: &Document<'_>) -> Result<Vec<MosquittoRole>, ForeignFileError> {
     let mut roles = Vec::new();
     for item in document.get_ignoring_case::<Vec<&RawValue>>("roles")? {
         let mut role = match parse_ignoring_case(item) {
@@ -193,7 +193,7 @@ fn read_roles(document: &Document<'_>) -> Result<Vec<MosquittoRole>, AdminError>
     Ok(roles)
 }
 
-fn read_groups(document: &Document<'_>) -> Result<Vec<MosquittoGroup>, AdminError> {
+fn read_groups(document: &Document<'_>) -> Result<Vec<MosquittoGroup>, ForeignFileError> {
     let mut groups = Vec::new();
     let mut names = HashSet::new();
     for item in document.get_ignoring_case::<Vec<&RawValue>>("groups")? {
@@ -227,7 +227,7 @@ fn text_of(fields: &Value, key: &str) -> String {
     fields.get(key).and_then(Value::as_str).unwrap_or_default().to_owned()
 }
 
-fn note_left_out(document: &Document<'_>, roles: &[MosquittoRole], sink: &mut EntrySink<'_>) -> Result<(), AdminError> {
+fn note_left_out<E>(document: &Document<'_>, roles: &[MosquittoRole], sink: &mut EntrySink<'_, E>) -> Result<(), E> {
     let acls = || roles.iter().flat_map(|role| &role.acls);
     let placeholders = acls().filter(|acl| acl.topic.split('/').any(is_placeholder)).count();
     // Only 2.1 writes this key.

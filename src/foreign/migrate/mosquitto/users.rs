@@ -8,14 +8,14 @@ use portcullis_hash::Algorithm;
 use portcullis_model::auth::AclRule;
 use portcullis_model::text;
 use portcullis_model::text::shown_path;
-use portcullis_server::admin::{ForeignEntry, ForeignFormat};
 use serde_json::Value;
 
 use super::convert::ChainDraft;
 use crate::migrate::file_kind::FileKind;
-use crate::migrate::input::{MAX_DOCUMENT_BYTES, read_bytes, read_entries, read_text};
+use crate::migrate::input::{read_bytes, read_entries, read_text};
 use crate::migrate::output::Output;
 use crate::migrate::rules::{convert, rule};
+use crate::users::{ForeignEntry, ForeignFormat, MAX_DOCUMENT_BYTES};
 
 /// `schemes` are the beginnings of the hashes that the broker could check.
 pub(super) fn password_file(

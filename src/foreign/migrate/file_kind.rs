@@ -6,7 +6,8 @@ use std::path::Path;
 
 use anyhow::bail;
 use portcullis_model::text::{Syntax, other_syntax, shown_path};
-use portcullis_server::admin::ForeignFormat;
+
+use crate::users::ForeignFormat;
 
 const SAMPLE_BYTES: u64 = 64 << 10;
 

@@ -6,15 +6,15 @@ use anyhow::anyhow;
 use portcullis_model::auth::{GLOBAL_CHAIN, RABBITMQ_TAGS_ATTRIBUTE};
 use portcullis_model::text;
 use portcullis_model::text::shown_path;
-use portcullis_server::admin::{ForeignEntry, ForeignFormat, ForeignUser};
 use serde_json::json;
 
 use super::definitions;
 use super::definitions::Account;
 use crate::migrate::file_kind::FileKind;
-use crate::migrate::input::{MAX_DOCUMENT_BYTES, read_entries, read_text};
+use crate::migrate::input::{read_entries, read_text};
 use crate::migrate::output::{BROKER_FILE, Chain, Output, can_log_in, shortened};
 use crate::migrate::rules::{convert, rule};
+use crate::users::{ForeignEntry, ForeignFormat, ForeignUser, MAX_DOCUMENT_BYTES};
 
 const USERS: &str = "users.ndjson";
 const DEFINITIONS: FileKind = FileKind::Users(ForeignFormat::RabbitMq);

@@ -4,15 +4,17 @@ mod document;
 mod dynamic_security;
 mod emqx_4;
 mod entry;
+mod error;
 mod letter_case;
 mod password_file;
 mod programs;
 mod rabbitmq;
 mod roles;
 
+pub(crate) use self::document::MAX_DOCUMENT_BYTES;
 pub use self::entry::{ForeignEntry, ForeignUser};
-pub use self::programs::ForeignFormat;
-pub(crate) use self::programs::{recognise, refuse_binary};
+pub use self::error::ForeignFileError;
+pub use self::programs::{ForeignFormat, recognise, refuse_binary};
 
 #[cfg(test)]
 mod tests;

@@ -8,7 +8,7 @@ use portcullis_model::auth::{Access, Action, ClientNames, ClientRules};
 use serde_json::{Value, json};
 
 use super::document::read_document;
-use super::{ForeignEntry, ForeignFormat, ForeignUser, recognise, refuse_binary};
+use super::{ForeignEntry, ForeignFileError, ForeignFormat, ForeignUser, recognise, refuse_binary};
 
 mod roles;
 
@@ -33,7 +33,7 @@ struct Entries {
 fn try_read(text: &str) -> Result<Entries, String> {
     let format = recognise(text).map_err(|error| error.to_string())?.ok_or("unknown")?;
     let mut entries = Entries::default();
-    let mut sink = |entry| {
+    let mut sink = |entry| -> Result<(), ForeignFileError> {
         match entry {
             ForeignEntry::User { line, user } => entries.users.push((line, user)),
             ForeignEntry::Refused { line, user_id, why } => entries.refused.push(format!("{line} {user_id}: {why}")),
@@ -128,7 +128,7 @@ fn lines_and_documents_have_limits() {
     let error = try_read(&format!("ann:{APR1}\n{}", "x".repeat(70_000))).err().unwrap();
     assert!(error.contains("limit of 64 KiB"), "{error}");
     let mut endless = BufReader::new(io::repeat(b' '));
-    let error = read_document("file", &mut endless, 1 << 10, |_| Ok(())).unwrap_err();
+    let error = read_document("file", &mut endless, 1 << 10, |_| Ok::<(), ForeignFileError>(())).unwrap_err();
     assert!(error.to_string().contains("limit of 1 KiB"), "{error}");
     let acls: Vec<_> = (0..1001)
         .map(|at| acl("publishClientSend", &at.to_string(), true))

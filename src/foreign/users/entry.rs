@@ -4,10 +4,8 @@ use std::collections::BTreeMap;
 
 use portcullis_model::auth::AclRule;
 
-use crate::admin::error::AdminError;
-
 /// Takes the entries of a file in their order. An error ends the import.
-pub(crate) type EntrySink<'a> = dyn FnMut(ForeignEntry) -> Result<(), AdminError> + 'a;
+pub(crate) type EntrySink<'a, E> = dyn FnMut(ForeignEntry) -> Result<(), E> + 'a;
 
 /// One part of another program's file. `line` counts from 1. In a JSON document, it is the number of the user.
 pub enum ForeignEntry {
@@ -66,12 +64,12 @@ impl ForeignUser {
 }
 
 /// Passes on a note such as "left out: 3 bans", unless the count is 0. The nouns are singular and plural.
-pub(super) fn note(
-    sink: &mut EntrySink<'_>,
+pub(super) fn note<E>(
+    sink: &mut EntrySink<'_, E>,
     count: usize,
     [one, many]: [&str; 2],
     text: impl FnOnce(String) -> String,
-) -> Result<(), AdminError> {
+) -> Result<(), E> {
     match count {
         0 => Ok(()),
         1 => sink(ForeignEntry::Note(text(format!("1 {one}")))),

@@ -1,17 +1,16 @@
 //! The JSON documents of other programs. They are read as a whole, because rules can come before or after the users.
 
 use std::collections::HashMap;
-use std::io;
 use std::io::BufRead;
 
 use portcullis_model::text::{MAX_SETTINGS_BYTES, lines, parse_json, read_limited};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use crate::admin::error::AdminError;
+use super::error::ForeignFileError;
 
-/// About a million users.
-pub(super) const MAX_DOCUMENT_BYTES: usize = 256 << 20;
+/// The limit for a file that is read at once. Such a file holds about a million users.
+pub(crate) const MAX_DOCUMENT_BYTES: usize = 256 << 20;
 
 /// The members of a JSON object, parsed on demand. No error quotes them.
 pub(super) struct Document<'a> {
@@ -20,13 +19,13 @@ pub(super) struct Document<'a> {
     members: HashMap<String, &'a RawValue>,
 }
 
-pub(super) fn read_document(
+pub(super) fn read_document<E: From<ForeignFileError>>(
     format: &'static str,
     file: &mut dyn BufRead,
     limit: usize,
-    read: impl FnOnce(&Document<'_>) -> Result<(), AdminError>,
-) -> Result<(), AdminError> {
-    let bytes = read_limited(file, limit).map_err(read_error)?;
+    read: impl FnOnce(&Document<'_>) -> Result<(), E>,
+) -> Result<(), E> {
+    let bytes = read_limited(file, limit).map_err(ForeignFileError::from)?;
     let without_comments;
     let members = match serde_json::from_slice(&bytes) {
         Ok(members) => members,
@@ -44,18 +43,14 @@ pub(super) fn read_document(
                 error.line(),
                 error.column()
             );
-            return Err(invalid(format, &why));
+            return Err(invalid(format, &why).into());
         }
     };
     read(&Document { format, members })
 }
 
-pub(super) fn read_error(error: io::Error) -> AdminError {
-    AdminError::invalid("data", format!("cannot be read to its end: {error}"))
-}
-
-fn invalid(format: &str, why: &str) -> AdminError {
-    AdminError::invalid("data", format!("looks like the {format}, but {why}"))
+fn invalid(format: &str, why: &str) -> ForeignFileError {
+    ForeignFileError::new(format!("looks like the {format}, but {why}"))
 }
 
 impl<'a> Document<'a> {
@@ -64,7 +59,7 @@ impl<'a> Document<'a> {
     }
 
     /// A member whose key can have any letter case, or the default.
-    pub(super) fn get_ignoring_case<T: Deserialize<'a> + Default>(&self, key: &str) -> Result<T, AdminError> {
+    pub(super) fn get_ignoring_case<T: Deserialize<'a> + Default>(&self, key: &str) -> Result<T, ForeignFileError> {
         let mut spellings = self.members.keys().filter(|own| own.eq_ignore_ascii_case(key));
         let Some(spelling) = spellings.next() else {
             return Ok(T::default());
@@ -76,7 +71,7 @@ impl<'a> Document<'a> {
     }
 
     /// A member, or the default if it is missing or null.
-    pub(super) fn get<T: Deserialize<'a> + Default>(&self, key: &str) -> Result<T, AdminError> {
+    pub(super) fn get<T: Deserialize<'a> + Default>(&self, key: &str) -> Result<T, ForeignFileError> {
         let Some(&member) = self.members.get(key) else {
             return Ok(T::default());
         };
@@ -86,11 +81,11 @@ impl<'a> Document<'a> {
     }
 
     /// The items of a list. Each is parsed alone, so that one malformed user does not end the import.
-    pub(super) fn list(&self, key: &str) -> Result<Vec<&'a RawValue>, AdminError> {
+    pub(super) fn list(&self, key: &str) -> Result<Vec<&'a RawValue>, ForeignFileError> {
         self.get(key)
     }
 
-    pub(super) fn invalid(&self, why: &str) -> AdminError {
+    pub(super) fn invalid(&self, why: &str) -> ForeignFileError {
         invalid(self.format, why)
     }
 }

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::document::{Document, parse_user};
 use super::entry::{EntrySink, ForeignEntry, ForeignUser, filter_rule, note, unwritable_denial};
-use crate::admin::error::AdminError;
+use super::error::ForeignFileError;
 
 /// The two latter are from 4.0 and 4.1.
 const USER_LISTS: [&str; 3] = ["auth_mnesia", "auth_username", "auth_clientid"];
@@ -61,7 +61,7 @@ impl EmqxRule {
     }
 }
 
-pub(super) fn read(document: &Document<'_>, sink: &mut EntrySink<'_>) -> Result<(), AdminError> {
+pub(super) fn read<E: From<ForeignFileError>>(document: &Document<'_>, sink: &mut EntrySink<'_, E>) -> Result<(), E> {
     let mut users = Vec::new();
     for list in USER_LISTS {
         let parsed = document.list(list)?.into_iter().map(|item| {
@@ -73,7 +73,9 @@ pub(super) fn read(document: &Document<'_>, sink: &mut EntrySink<'_>) -> Result<
         users.extend(parsed);
     }
     if users.is_empty() {
-        return Err(document.invalid("has no users in `auth_mnesia`; its `users` are accounts of the dashboard"));
+        return Err(document
+            .invalid("has no users in `auth_mnesia`; its `users` are accounts of the dashboard")
+            .into());
     }
     // An authenticator finds its users by one of the two.
     let has_usernames = users.iter().any(|user| matches!(user, Ok((USERNAME, _))));

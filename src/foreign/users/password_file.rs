@@ -6,9 +6,8 @@ use std::io::BufRead;
 use portcullis_hash::{is_hash, names_algorithm};
 use portcullis_model::text::byte_size;
 
-use super::document::read_error;
 use super::entry::{EntrySink, ForeignEntry, ForeignUser, note};
-use crate::admin::error::AdminError;
+use super::error::ForeignFileError;
 
 const MAX_LINE_BYTES: usize = 64 << 10;
 
@@ -49,11 +48,11 @@ fn split(line: &str) -> Option<(&str, &str, &str)> {
     })
 }
 
-pub(super) fn read(file: &mut dyn BufRead, sink: &mut EntrySink<'_>) -> Result<(), AdminError> {
+pub(super) fn read<E: From<ForeignFileError>>(file: &mut dyn BufRead, sink: &mut EntrySink<'_, E>) -> Result<(), E> {
     let mut bytes = Vec::new();
     let mut number = 0;
     let mut commented = 0;
-    while read_line(file, &mut bytes).map_err(read_error)? {
+    while read_line(file, &mut bytes).map_err(ForeignFileError::from)? {
         number += 1;
         let line = String::from_utf8_lossy(&bytes);
         let line = line.trim_start_matches('\u{feff}').trim();

@@ -6,8 +6,8 @@ use portcullis_model::text::{Syntax, lines, other_syntax};
 
 use super::document::{MAX_DOCUMENT_BYTES, read_document};
 use super::entry::EntrySink;
+use super::error::ForeignFileError;
 use super::{dynamic_security, emqx_4, password_file, rabbitmq};
-use crate::admin::error::AdminError;
 
 const EMQX_5_WAY_OUT: &str = "give the whole archive to `portcullis migrate emqx`";
 /// Offset, first bytes, and the name of a file that is no text.
@@ -31,7 +31,7 @@ pub enum ForeignFormat {
 }
 
 /// Refuses archives and other files that are no text. `start` is the first 512 bytes, as they arrived.
-pub(crate) fn refuse_binary(start: &[u8]) -> Result<(), AdminError> {
+pub fn refuse_binary(start: &[u8]) -> Result<(), ForeignFileError> {
     let has = |offset: usize, bytes: &[u8]| start.get(offset..).is_some_and(|rest| rest.starts_with(bytes));
     let why = match BINARY_FILES.into_iter().find(|(offset, bytes, _)| has(*offset, bytes)) {
         Some((.., name)) => format!(
@@ -43,11 +43,11 @@ pub(crate) fn refuse_binary(start: &[u8]) -> Result<(), AdminError> {
         }
         None => return Ok(()),
     };
-    Err(AdminError::invalid("data", why))
+    Err(ForeignFileError::new(why))
 }
 
 /// The format of a text by its first 64 KiB; `None`: it is no file of another program.
-pub(crate) fn recognise(start: &str) -> Result<Option<ForeignFormat>, AdminError> {
+pub fn recognise(start: &str) -> Result<Option<ForeignFormat>, ForeignFileError> {
     let is_content = |line: &&str| !line.is_empty() && !line.starts_with('#');
     let content: Vec<_> = lines(start).map(str::trim).filter(is_content).collect();
     let is_ldif = content.iter().take(2).any(|line| line.starts_with("dn: "));
@@ -80,7 +80,7 @@ pub(crate) fn recognise(start: &str) -> Result<Option<ForeignFormat>, AdminError
         }
         None => return Ok(json_format(start)),
     };
-    Err(AdminError::invalid("data", why))
+    Err(ForeignFileError::new(why))
 }
 
 fn is_acl_file(content: &[&str]) -> bool {
@@ -130,7 +130,7 @@ impl ForeignFormat {
         recognise(start).ok().flatten()
     }
 
-    pub(crate) const fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Self::PasswordFile => "password file of Mosquitto, VerneMQ or htpasswd",
             Self::DynamicSecurity => "dynamic security file of Mosquitto",
@@ -140,7 +140,7 @@ impl ForeignFormat {
     }
 
     /// Reads the whole file, as UTF-8 without a mark. Blocking.
-    pub fn read(self, file: &mut dyn BufRead, sink: &mut EntrySink<'_>) -> Result<(), AdminError> {
+    pub fn read<E: From<ForeignFileError>>(self, file: &mut dyn BufRead, sink: &mut EntrySink<'_, E>) -> Result<(), E> {
         let read = match self {
             Self::PasswordFile => return password_file::read(file, sink),
             Self::DynamicSecurity => dynamic_security::read,

@@ -3,9 +3,9 @@
 use std::collections::HashSet;
 
 use portcullis_model::auth::AclRule;
-use portcullis_server::admin::ForeignUser;
 
 use crate::migrate::output::{Chain, can_log_in};
+use crate::users::ForeignUser;
 
 #[derive(Default)]
 pub(super) struct Clients {

@@ -1,0 +1,5 @@
+//! Reads the files of other programs, and writes those of `apply`.
+
+pub mod migrate;
+pub mod users;
+pub mod yaml;
