@@ -392,9 +392,9 @@ fn object(rule: &AclRule) -> Value {
         ("retain", rule.retain.map(Value::from)),
     ];
     let fields = [
-        ("permission", &rule.permission),
-        ("action", &rule.action),
-        ("topic", &rule.topic),
+        ("permission", rule.permission.as_str()),
+        ("action", rule.action.as_str()),
+        ("topic", rule.topic.as_str()),
     ]
     .map(|(name, text)| (name, Some(json!(text))));
     fields

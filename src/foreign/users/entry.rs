@@ -80,8 +80,8 @@ pub(super) fn note<E>(
 /// A rule without conditions.
 pub(super) fn rule(allows: bool, action: &str, topic: impl Into<String>) -> AclRule {
     AclRule {
-        permission: if allows { "allow" } else { "deny" }.to_owned(),
-        action: action.to_owned(),
+        permission: if allows { "allow" } else { "deny" }.into(),
+        action: action.into(),
         topic: topic.into(),
         ..AclRule::default()
     }
