@@ -9,7 +9,7 @@ use portcullis_client::pb::peer::v1 as pb;
 use portcullis_client::pb::peer::v1::{JoinRequest, JoinResponse};
 use portcullis_model::auth::BoxFuture;
 use portcullis_store::disk::write_private;
-use portcullis_store::{NEWEST_VERSION, check_version};
+use portcullis_store::{Actor, NEWEST_VERSION, check_version};
 use tokio::time::{MissedTickBehavior, interval};
 use tonic::Status;
 
@@ -232,7 +232,7 @@ impl Cluster {
                 .ok_or_else(refused)?;
             if let Some((&lost, _)) = members.iter().find(|(_, old)| old.peer_address == *address) {
                 tracing::warn!(node = lost, address, "node has lost its data and is replaced");
-                self.remove_node(lost, "system").await?;
+                self.remove_node(lost, Actor::SYSTEM_NAME).await?;
             }
         } else {
             inner.call_back(id, &member).await?;

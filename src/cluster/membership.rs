@@ -10,7 +10,7 @@ use portcullis_client::pb::peer::v1::membership_change::Change;
 use portcullis_client::pb::peer::v1::{MembershipChange, RemoveNode, node_request, node_response};
 use portcullis_client::pb::v1::NodeRole;
 use portcullis_model::auth::BoxFuture;
-use portcullis_store::{Reply, WriteOptions, command};
+use portcullis_store::{Actor, Reply, WriteOptions, command};
 use tokio::time::MissedTickBehavior;
 
 use super::error::ClusterError;
@@ -122,7 +122,7 @@ impl Inner {
         self.raft.complete_change(CHANGE_TIMEOUT).await?;
         drop(lock);
         if let Some(id) = retired {
-            self.remove(id, &WriteOptions::system().by, CHANGE_TIMEOUT).await?;
+            self.remove(id, Actor::SYSTEM_NAME, CHANGE_TIMEOUT).await?;
         }
         tracing::info!("interrupted change of the members completed");
         Ok(())

@@ -81,13 +81,13 @@ fn command(
 
 /// The node that accepted a write may not have heard of a revocation yet. So the order of the log decides.
 fn check_author(tx: &Transaction<'_>, required: Option<Role>) -> Result<(), ApplyError> {
-    let by = &tx.options.by;
+    let by = tx.author();
     let role = match tx.operator(by)? {
         Some(operator) => Some(operator.role).filter(|_| !operator.scope.has_expired(tx.at)),
         None => tx.get::<AccountRecord>(&key::account(by))?.map(|account| account.role),
     };
     if role < required {
-        Err(Refusal::Revoked(by.clone()).into())
+        Err(Refusal::Revoked(by.to_owned()).into())
     } else {
         Ok(())
     }

@@ -31,6 +31,7 @@ pub use self::matches::{DeclaredObject, MatchRecord, MatchedObject};
 pub use self::rotation::Rotation;
 pub use self::users::PasswordUpgrade;
 pub(super) use self::users::to_key as user_place;
+use super::actor::Actor;
 use super::entry::WriteOptions;
 use super::error::StoreError;
 use super::history::{ChangeSummary, VersionedObject};
@@ -131,10 +132,10 @@ macro_rules! commands {
 
             /// `None` for all writes of the nodes.
             pub fn required_role(&self, options: &WriteOptions) -> Option<Role> {
-                if options.by == WriteOptions::system().by {
+                let Actor::Operator(by) = &options.by else {
                     return None;
-                }
-                match self { $($(#[$condition])* Self::$name(command) => command.required_role(&options.by),)* }
+                };
+                match self { $($(#[$condition])* Self::$name(command) => command.required_role(by),)* }
             }
 
             pub(super) fn secrets(&mut self) -> Vec<SecretField<'_>> {
@@ -239,7 +240,7 @@ fn check_note(field: &str, text: &str) -> Result<(), Refusal> {
 }
 
 pub(super) fn check_options(options: &WriteOptions) -> Result<(), Refusal> {
-    check_text("by", &options.by, MAX_NAME)?;
+    check_text("by", options.by.name(), MAX_NAME)?;
     check_text("request_id", &options.request_id, MAX_REQUEST_ID)
 }
 

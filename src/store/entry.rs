@@ -5,14 +5,14 @@ use portcullis_model::auth::encoding::EncodingError;
 use portcullis_model::auth::{Timestamp, encoding};
 use serde::{Deserialize, Serialize};
 
+use super::actor::Actor;
 use super::command::Command;
 use super::operators::Role;
 
 /// Who writes, and under which conditions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WriteOptions {
-    /// The operator's id, the account's name, or `system`.
-    pub by: String,
+    pub by: Actor,
     /// A retry with the same id is applied once. Empty: no id.
     pub request_id: String,
     /// Refuse the change if the object is at another revision.
@@ -32,17 +32,20 @@ pub struct Origin {
 }
 
 impl WriteOptions {
-    /// A write by this operator or account, without conditions.
+    /// A write by the actor with this stored name, without conditions.
     pub fn by(name: &str) -> Self {
         Self {
-            by: name.to_owned(),
+            by: Actor::from(name.to_owned()),
             ..Self::default()
         }
     }
 
     /// A write that a node makes by itself.
     pub fn system() -> Self {
-        Self::by("system")
+        Self {
+            by: Actor::System,
+            ..Self::default()
+        }
     }
 }
 

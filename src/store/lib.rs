@@ -1,5 +1,6 @@
 //! The applied state: users, authenticators, operators, settings. In memory, and kept on disk by sled. Also the journal.
 
+mod actor;
 mod applied;
 mod apply;
 mod bans;
@@ -43,6 +44,7 @@ mod writer;
 
 pub use portcullis_model::auth::{NewUser, UserChange};
 
+pub use self::actor::Actor;
 pub use self::bans::BannedNames;
 pub use self::cipher::{ClusterKeys, OpenKeys, WrappedKeys};
 pub use self::command::{

@@ -3,6 +3,8 @@
 use portcullis_model::auth::{ClusterSettings, KeyScope, PasswordRecord, Since, Timestamp, is_unset};
 use serde::{Deserialize, Serialize};
 
+use super::actor::Actor;
+
 /// What an operator may do. Each role includes those before it, except that a viewer may not log clients in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Role {
@@ -160,9 +162,6 @@ pub struct SetupTokenRecord {
 
 const MAX_ACCOUNT_NAME: usize = 64;
 
-/// The author of writes that nodes make by themselves.
-const RESERVED_NAME: &str = "system";
-
 /// Why an account cannot have this name. Names appear in URLs and commands, so they contain nothing that needs escaping there.
 pub fn account_name_error(name: &str) -> Option<&'static str> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._@-".contains(&byte);
@@ -171,7 +170,7 @@ pub fn account_name_error(name: &str) -> Option<&'static str> {
         Some(
             "must have 1 to 64 letters, digits, dots, underscores, hyphens or at signs, and begin with a letter or a digit",
         )
-    } else if name.eq_ignore_ascii_case(RESERVED_NAME) {
+    } else if Actor::is_reserved_name(name) {
         Some("is reserved for the nodes")
     } else {
         None

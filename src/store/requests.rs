@@ -67,7 +67,7 @@ impl RequestIndex {
     /// The outcome of the first attempt, if this is a retry.
     pub(super) fn recall(&self, tx: &Transaction<'_>) -> Result<Option<Outcome>, StoreError> {
         let options = tx.options;
-        let name = request_name(&options.by, &options.request_id);
+        let name = request_name(options.by.name(), &options.request_id);
         let Some(index) = self.indexes.get(name.as_str()) else {
             return Ok(None);
         };
@@ -82,7 +82,7 @@ impl RequestIndex {
             return Ok(());
         }
         let request = RememberedRequest {
-            by: options.by.clone(),
+            by: options.by.name().to_owned(),
             request_id: options.request_id.clone(),
             outcome: outcome.clone(),
         };

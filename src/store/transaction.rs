@@ -70,6 +70,11 @@ impl<'a> Transaction<'a> {
         Ok(tx)
     }
 
+    /// The name that records store for the author of the command.
+    pub(super) fn author(&self) -> &'a str {
+        self.options.by.name()
+    }
+
     pub(super) fn rollback(&mut self) {
         for (key, before) in self.replaced.drain(..).rev() {
             match before {

@@ -7,6 +7,7 @@ use portcullis_client::pb::peer::v1::AuditQuery;
 use portcullis_client::pb::v1::{AuditEvents, AuditVerification};
 use portcullis_cluster::request;
 use portcullis_model::auth::{AuthenticatorKey, UserOwner};
+use portcullis_store::Actor;
 
 use super::access::{Call, op};
 use super::error::{AdminError, UnavailableReason};
@@ -129,7 +130,7 @@ impl Admin {
                 detail: detail.into(),
                 outcome: AuditOutcome::Ok.into(),
                 routine: method == CHECKPOINT,
-                ..self.event_by("system")
+                ..self.event_by(Actor::SYSTEM_NAME)
             });
         };
         for second in 1.. {

@@ -150,7 +150,7 @@ impl Admin {
             until,
             reason,
             created_at: now,
-            created_by: call.options.by.clone(),
+            created_by: call.options.by.name().to_owned(),
         };
         let added: Vec<Ban> = bans.iter().cloned().map(stored).collect();
         let revision = self

@@ -40,8 +40,14 @@ pub struct Caller {
     pub id: String,
     pub role: Role,
     pub scope: KeyScope,
-    /// The hash of the API key's secret. Zero for an account.
-    pub secret_hash: SecretHash,
+    pub kind: CallerKind,
+}
+
+/// How an operator has authenticated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CallerKind {
+    Account,
+    ApiKey { secret_hash: SecretHash },
 }
 
 impl Caller {
@@ -50,12 +56,20 @@ impl Caller {
             id: name,
             role,
             scope: KeyScope::default(),
-            secret_hash: SecretHash::default(),
+            kind: CallerKind::Account,
         }
     }
 
     pub(super) fn is_key(&self) -> bool {
-        self.secret_hash != SecretHash::default()
+        matches!(self.kind, CallerKind::ApiKey { .. })
+    }
+
+    /// The hash of the API key's secret. `None` for an account.
+    pub(super) fn key_hash(&self) -> Option<SecretHash> {
+        match self.kind {
+            CallerKind::Account => None,
+            CallerKind::ApiKey { secret_hash } => Some(secret_hash),
+        }
     }
 }
 

@@ -355,7 +355,7 @@ impl Admin {
         let present = self.store.authenticator(&old.key);
         let before = present.as_ref().map(ParsedSettings::stored);
         let after = ParsedSettings::stored(&old);
-        self.check_references(&options.by, &old.key, before.as_ref(), &after)?;
+        self.check_references(options.by.name(), &old.key, before.as_ref(), &after)?;
         self.check_hash_cost(&after)?;
         AdminError::unless_empty(after.unfilled_secrets())?;
         let Some(present) = present else {

@@ -42,7 +42,7 @@ pub use self::diagnosis::findings::KEY_WARNING;
 pub use self::diagnosis::login_test::NodeLoginTest;
 pub use self::diagnosis::nodes::{CLOCK_WARNING, check_node};
 pub use self::error::{AdminError, UnavailableReason};
-pub use self::handle::{Admin, AdminParts, Caller, NodeResult};
+pub use self::handle::{Admin, AdminParts, Caller, CallerKind, NodeResult};
 pub use self::nodes::first_admin::{FirstAdmin, api_key_in_file, secret_in_file};
 pub use self::nodes::health::{ClusterHealth, Quorum};
 pub use self::nodes::members::NodeList;

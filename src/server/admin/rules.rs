@@ -109,7 +109,7 @@ impl Admin {
         if rules.allows_no_match {
             tracing::warn!(
                 chain,
-                by = options.by,
+                by = options.by.name(),
                 "chain allows every topic without a matching rule"
             );
         }

@@ -192,7 +192,7 @@ mod tests {
     use tonic_types::StatusExt;
 
     use super::*;
-    use crate::admin::OPERATIONS;
+    use crate::admin::{CallerKind, OPERATIONS};
 
     fn call(is_ready: bool, path: &str, authorization: Option<&str>) -> Result<Option<Caller>, Code> {
         let find_caller = |key: &str| {
@@ -207,7 +207,7 @@ mod tests {
                 id: key.into(),
                 role,
                 scope: Default::default(),
-                secret_hash: Default::default(),
+                kind: CallerKind::ApiKey { secret_hash: [1; 32] },
             })
         };
         let mut headers = HeaderMap::new();

@@ -12,6 +12,7 @@ use portcullis_client::pb::peer::v1::{AuditQuery, AuditStatus};
 use portcullis_client::pb::timestamp;
 use portcullis_model::auth::{Clock, ClusterKey, Instant};
 use portcullis_model::tasks::run_blocking;
+use portcullis_store::Actor;
 use serde::{Deserialize, Serialize};
 
 use super::files::AuditFiles;
@@ -235,7 +236,7 @@ impl AuditLog {
             self.push(
                 queue,
                 AuditEvent {
-                    actor: "system".into(),
+                    actor: Actor::SYSTEM_NAME.into(),
                     method: "LostEvents".into(),
                     outcome: AuditOutcome::Failed.into(),
                     count,

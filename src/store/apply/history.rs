@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::actor::Actor;
 use crate::command::Command;
-use crate::entry::WriteOptions;
 use crate::error::StoreError;
 use crate::history::{ChangeRecord, Version, VersionContent, VersionedObject};
 use crate::reply::Reply;
@@ -22,7 +22,7 @@ const KEPT_AFTER_DELETION: Duration = Duration::from_secs(30 * 24 * 3600);
 /// To be called after a command that was not refused.
 pub(super) fn record(tx: &mut Transaction<'_>, command: &Command, reply: &Reply) -> Result<(), StoreError> {
     // The version with which a cluster starts is no change.
-    if matches!(command, Command::SetClusterVersion(_)) && tx.options.by == WriteOptions::system().by {
+    if matches!(command, Command::SetClusterVersion(_)) && tx.options.by == Actor::System {
         return Ok(());
     }
     let users = match reply {
@@ -60,8 +60,8 @@ fn record_change(tx: &mut Transaction<'_>, command: &Command, users: u64) -> Res
     if let Some(import) = import_of(&options.request_id).filter(|_| is_import) {
         for number in (1..=last).rev().take(IMPORT_SEARCH) {
             if let Some(mut earlier) = tx.get::<ChangeRecord>(&key(number))?
-                && (&earlier.by, &earlier.summary.owner, import_of(&earlier.request_id))
-                    == (&options.by, &summary.owner, Some(import))
+                && (earlier.by.as_str(), &earlier.summary.owner, import_of(&earlier.request_id))
+                    == (options.by.name(), &summary.owner, Some(import))
                 // From version 2 on, the state must not depend on a text.
                 && (tx.version >= 2 || earlier.summary == summary)
             {
@@ -78,7 +78,7 @@ fn record_change(tx: &mut Transaction<'_>, command: &Command, users: u64) -> Res
     let change = ChangeRecord {
         revision: tx.index,
         at: tx.at,
-        by: options.by.clone(),
+        by: options.by.name().to_owned(),
         origin: options.origin.clone(),
         request_id: options.request_id.clone(),
         summary,
@@ -109,7 +109,7 @@ fn record_version(tx: &mut Transaction<'_>, object: VersionedObject) -> Result<(
         revision: tx.index,
         previous: previous.and_then(|key| key::number(&key)).unwrap_or(0),
         at: tx.at,
-        by: tx.options.by.clone(),
+        by: tx.author().to_owned(),
         content,
     };
     tx.set(

@@ -185,7 +185,7 @@ fn create(tx: &mut Transaction<'_>, account: &NewAccount) -> ApplyResult {
         password: password.clone(),
         revision: tx.index,
         created_at: tx.at,
-        created_by: tx.options.by.clone(),
+        created_by: tx.author().to_owned(),
         password_changed_at: tx.at,
         password_revision: tx.index,
         namespace: namespace.clone(),

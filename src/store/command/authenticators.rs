@@ -310,7 +310,7 @@ fn chain(tx: &Transaction<'_>, chain: &str) -> Result<Vec<AuthenticatorRecord>, 
 fn put(tx: &mut Transaction<'_>, key: Vec<u8>, record: &mut AuthenticatorRecord) -> Result<(), ApplyError> {
     record.revision = tx.index;
     record.updated_at = tx.at;
-    record.updated_by.clone_from(&tx.options.by);
+    tx.author().clone_into(&mut record.updated_by);
     tx.put("settings", key, record)
 }
 

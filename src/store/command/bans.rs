@@ -50,7 +50,7 @@ impl Definition for AddBans {
                 until: *until,
                 reason: reason.clone(),
                 created_at: tx.at,
-                created_by: tx.options.by.clone(),
+                created_by: tx.author().to_owned(),
             };
             tx.put("reason", key, &ban)?;
             revocations::record(tx, RevocationCause::Banned, Revoked::Ban(ban.namespace, ban.subject))?;

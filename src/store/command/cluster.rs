@@ -113,7 +113,7 @@ impl Definition for UpdateSettings {
         }
         settings.revision = tx.index;
         settings.updated_at = tx.at;
-        settings.updated_by.clone_from(&tx.options.by);
+        tx.author().clone_into(&mut settings.updated_by);
         tx.put("updated_by", vec![key::SETTINGS], &settings)?;
         Ok(Reply::Done)
     }

@@ -30,7 +30,7 @@ pub(super) fn keep(tx: &mut Transaction<'_>, user_key: &UserKey, user: UserRecor
     let deleted = DeletedUser {
         key: user_key.clone(),
         user,
-        deleted_by: tx.options.by.clone(),
+        deleted_by: tx.author().to_owned(),
     };
     let bytes = value::encode_for(tx.version, &deleted)?;
     // A user that barely fits the database does not fit with its key.
@@ -74,7 +74,7 @@ impl Definition for RestoreUser {
         } = self;
         let kept: Vec<(Vec<u8>, DeletedUser)> = tx.list(DELETED_USERS)?;
         let found = kept.into_iter().find(|(key, deleted)| {
-            key.ends_with(&deletion.to_be_bytes()) && deleted.key == *user_key && deleted.deleted_by == tx.options.by
+            key.ends_with(&deletion.to_be_bytes()) && deleted.key == *user_key && deleted.deleted_by == tx.author()
         });
         let (key, deleted) = found.ok_or_else(|| Refusal::not_found("deleted user", &user_key.user_id))?;
         let user = UserRecord {

@@ -297,7 +297,7 @@ fn is_of_this_import(tx: &Transaction<'_>, user: &UserRecord) -> Result<bool, St
         return Ok(false);
     };
     let request: Option<RememberedRequest> = tx.get(&key::numbered(key::REQUESTS, &[user.revision]))?;
-    Ok(request.is_some_and(|request| request.by == tx.options.by && import_of(&request.request_id) == Some(import)))
+    Ok(request.is_some_and(|request| request.by == tx.author() && import_of(&request.request_id) == Some(import)))
 }
 
 fn in_row(row: usize, error: ApplyError) -> ApplyError {

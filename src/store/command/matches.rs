@@ -73,8 +73,8 @@ impl Definition for RecordMatches {
                 record.revision = matched.revision;
                 record.operators.clear();
             }
-            record.operators.retain(|operator| *operator != tx.options.by);
-            record.operators.insert(0, tx.options.by.clone());
+            record.operators.retain(|operator| *operator != tx.author());
+            record.operators.insert(0, tx.author().to_owned());
             record.operators.truncate(MAX_OPERATORS);
             tx.put("objects", key, &record)?;
         }

@@ -61,7 +61,7 @@ pub(super) fn create(tx: &mut Transaction<'_>, record: OperatorRecord) -> ApplyR
     let record = OperatorRecord {
         revision: tx.index,
         created_at: tx.at,
-        created_by: tx.options.by.clone(),
+        created_by: tx.author().to_owned(),
         ..record
     };
     validity::create_namespace(tx, record.scope.namespace.as_deref().unwrap_or_default())?;

@@ -76,6 +76,6 @@ fn written_now(tx: &Transaction<'_>, acl: Vec<AclRule>) -> RuleSet {
         acl,
         revision: tx.index,
         updated_at: tx.at,
-        updated_by: tx.options.by.clone(),
+        updated_by: tx.author().to_owned(),
     }
 }

@@ -68,7 +68,7 @@ impl Definition for UpdateChainRules {
             allows_no_match: allows_no_match.unwrap_or(old.allows_no_match),
             revision: tx.index,
             updated_at: tx.at,
-            updated_by: tx.options.by.clone(),
+            updated_by: tx.author().to_owned(),
             denies_forgotten: denies_forgotten.unwrap_or(old.denies_forgotten),
             client_id_prefix: client_id_prefix.clone().unwrap_or(old.client_id_prefix),
         };

@@ -1,7 +1,7 @@
 //! The call that an operation takes as proof that its caller was checked.
 
 use portcullis_model::auth::{KeyScope, namespace_error};
-use portcullis_store::{Role, SecretHash};
+use portcullis_store::{Actor, Role, SecretHash};
 
 use super::policy::{AccessError, Operation, Policy};
 use super::target::Target;
@@ -34,9 +34,9 @@ impl Admin {
         check_target(&target, &caller.scope)?;
         self.check_node_for(O::POLICY, Some(&caller))?;
         Ok(Call {
-            key_hash: caller.is_key().then_some(caller.secret_hash),
+            key_hash: caller.key_hash(),
             options: WriteOptions {
-                by: caller.id,
+                by: Actor::from(caller.id),
                 origin: audit::origin(),
                 ..WriteOptions::default()
             },
@@ -61,7 +61,7 @@ impl Admin {
         other: impl Into<Policy>,
     ) -> Result<(), AdminError> {
         let checked = other.into().check_role_and_scope(call.role, &call.scope);
-        checked.map_err(|why| self.forbidden(&call.options.by, call.key_hash.is_some(), why))
+        checked.map_err(|why| self.forbidden(call.options.by.name(), call.key_hash.is_some(), why))
     }
 
     fn forbidden(&self, by: &str, is_key: bool, why: AccessError) -> AdminError {

@@ -84,7 +84,7 @@ impl Admin {
     /// The same after a change; also logs it, because the caller may be a program that ignores warnings.
     pub(crate) fn warn_if_open(&self, options: &WriteOptions, chain: &str) -> Option<String> {
         let warning = self.open_warning(chain)?;
-        tracing::warn!(chain, by = options.by, "chain lets every client in");
+        tracing::warn!(chain, by = options.by.name(), "chain lets every client in");
         Some(warning)
     }
 }

@@ -111,7 +111,7 @@ impl Admin {
         draft: AuthenticatorDraft,
     ) -> Result<AuthenticatorView, AdminError> {
         let CheckedDraft { record, settings, .. } = check_draft(draft, |_| None)?;
-        self.check_references(&options.by, &record.key, None, &settings)?;
+        self.check_references(options.by.name(), &record.key, None, &settings)?;
         self.check_hash_cost(&settings)?;
         self.check_cluster_version(&settings)?;
         let chain = record.key.chain.clone();

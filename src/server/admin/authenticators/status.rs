@@ -111,7 +111,7 @@ impl Admin {
         call: &Call<op::TestAuthenticator>,
         draft: AuthenticatorDraft,
     ) -> Result<Vec<NodeTest>, AdminError> {
-        let record = Box::new(self.record_to_test(&call.options.by, draft.at(&call.target))?);
+        let record = Box::new(self.record_to_test(call.options.by.name(), draft.at(&call.target))?);
         let request = request::TestAuthenticator { record };
         Ok(self.ask_nodes(None, request, TEST_TIMEOUT).await)
     }

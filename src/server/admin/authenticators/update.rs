@@ -73,7 +73,7 @@ impl Admin {
         };
         let mut weaker_passwords = None;
         if let Some(settings) = &settings {
-            self.check_references(&options.by, key, Some(&stored), settings)?;
+            self.check_references(options.by.name(), key, Some(&stored), settings)?;
             self.check_hash_cost(settings)?;
             self.check_cluster_version(settings)?;
             weaker_passwords = settings.weaker_passwords(&stored);

@@ -257,7 +257,7 @@ impl Plan<'_> {
         let object = VersionedObject::Settings;
         let last = self.last_change(&object, Some((old.revision, old.updated_at, &old.updated_by)));
         if new == *old {
-            let may_change = self.admin.role_of(&self.call.options.by) == Some(Role::Admin);
+            let may_change = self.admin.role_of(self.call.options.by.name()) == Some(Role::Admin);
             if may_change && change != SettingsChange::default() {
                 self.add_match(DeclaredObject::Versioned(object), &last);
             }

@@ -81,7 +81,7 @@ impl Plan<'_> {
             return Ok(());
         }
         if has_settings {
-            admin.check_references(&self.call.options.by, &record.key, before.as_ref(), &settings)?;
+            admin.check_references(self.call.options.by.name(), &record.key, before.as_ref(), &settings)?;
             admin.check_hash_cost(&settings)?;
         }
         let name = object_name(&object);

@@ -87,11 +87,11 @@ impl Plan<'_> {
             return !last.is_managed() || was_applied || matched.is_some();
         }
         // Another operator can have newer files from the same dump, so only the caller's own `apply` counts.
-        let caller = &self.call.options.by;
-        if was_applied && last.by == *caller {
+        let caller = self.call.options.by.name();
+        if was_applied && last.by == caller {
             return true;
         }
-        matched.is_some_and(|record| record.operators.contains(caller))
+        matched.is_some_and(|record| record.operators.iter().any(|operator| operator == caller))
     }
 
     /// Lets an object that equals the files count as applied.

@@ -35,7 +35,7 @@ impl Admin {
         if login.password.is_some() || !login.mechanism.is_empty() {
             self.require_also(call, op::TestPassword)?;
         }
-        let operator = call.options.by.as_str();
+        let operator = call.options.by.name();
         check(&login)?;
         crate::audit::annotate(|event| {
             (event.chain, event.name) = (login.listener.clone(), without_token(&login.username).into())

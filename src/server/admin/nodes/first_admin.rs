@@ -9,7 +9,7 @@ use portcullis_cluster::FIRST_ADMIN_KEY_FILE;
 use portcullis_model::auth::KeyScope;
 use portcullis_model::text::{read_key_file, shown_path};
 use portcullis_store::disk::read_or_create;
-use portcullis_store::{Command, Role, command};
+use portcullis_store::{Actor, Command, Role, command};
 use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;
 
@@ -121,7 +121,7 @@ impl Admin {
         let event = AuditEvent {
             method: "Operators/Recover".into(),
             interface: "socket".into(),
-            ..self.event_by("system")
+            ..self.event_by(Actor::SYSTEM_NAME)
         };
         let created = self.audit.record_call(AuditClass::Change, event, async {
             let created = self

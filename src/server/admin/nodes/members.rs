@@ -53,11 +53,11 @@ impl Admin {
         call: &Call<op::CreateJoinToken>,
         ttl: Option<Duration>,
     ) -> Result<JoinToken, AdminError> {
-        let by = &call.options.by;
+        let by = call.options.by.name();
         let author = if let Some(secret_hash) = call.key_hash {
             self.ensure_linearizable().await?;
             TokenAuthor::Key {
-                id: by.clone(),
+                id: by.to_owned(),
                 secret_hash,
             }
         } else {
@@ -113,7 +113,7 @@ impl Admin {
     /// Removes a node. Its id is never accepted again.
     pub async fn remove_node(&self, call: &Call<op::RemoveNode>, id: u64) -> Result<MembershipResponse, AdminError> {
         check_node_id(id)?;
-        self.cluster.remove_node(id, &call.options.by).await?;
+        self.cluster.remove_node(id, call.options.by.name()).await?;
         Ok(self.membership())
     }
 
@@ -134,7 +134,7 @@ impl Admin {
         if let Some(hash) = own {
             self.write(options, command::RevokeJoinSecret(hash)).await?;
         }
-        let others = self.cluster.revoke_secrets_of_others(&options.by, id).await;
+        let others = self.cluster.revoke_secrets_of_others(options.by.name(), id).await;
         let membership = self.remove_node(call, id).await?;
         // Nodes share one secret, so a member that is down or runs an older release does not matter once a secret is revoked.
         let is_revoked = own.is_some() || others.contains(&Ok(true));

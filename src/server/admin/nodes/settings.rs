@@ -59,7 +59,7 @@ impl Admin {
         };
         let mut warnings = self.open_chain_warnings();
         for warning in &warnings {
-            tracing::warn!(by = options.by, warning, "settings let every client in");
+            tracing::warn!(by = options.by.name(), warning, "settings let every client in");
         }
         warnings.extend(limit_warnings(&settings));
         Ok(SettingsView { settings, warnings })

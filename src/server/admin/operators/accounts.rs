@@ -57,7 +57,7 @@ impl Admin {
         let outcome = self
             .write_with_passwords(options, command.into(), &[Some(password)])
             .await?;
-        tracing::info!(account = name, ?role, by = options.by, "account created");
+        tracing::info!(account = name, ?role, by = options.by.name(), "account created");
         account_from_outcome(options, outcome)
     }
 
@@ -97,7 +97,13 @@ impl Admin {
             self.unlock(self.guesses.name_tag(&account_name(name), UserPresence::Stored))
                 .await;
         }
-        tracing::info!(account = name, ?role, new_password, by = options.by, "account changed");
+        tracing::info!(
+            account = name,
+            ?role,
+            new_password,
+            by = options.by.name(),
+            "account changed"
+        );
         account_from_outcome(options, outcome)
     }
 
@@ -106,7 +112,7 @@ impl Admin {
         let options = &call.options;
         let command = command::DeleteAccount { name: name.to_owned() };
         let revision = self.write(options, command).await?.revision;
-        tracing::info!(account = name, by = options.by, "account deleted");
+        tracing::info!(account = name, by = options.by.name(), "account deleted");
         Ok(revision)
     }
 

@@ -12,7 +12,7 @@ use subtle::ConstantTimeEq as _;
 
 use crate::admin::access::{Call, Operation, op};
 use crate::admin::error::AdminError;
-use crate::admin::handle::{Admin, Caller, WriteOptions};
+use crate::admin::handle::{Admin, Caller, CallerKind, WriteOptions};
 use crate::admin::operators::tokens::{SecretToken, random_bytes};
 
 const PREFIX: &str = "pck_";
@@ -91,8 +91,11 @@ impl Admin {
 
     /// Whether the key of a caller still works, for streams.
     pub fn is_still_valid(&self, caller: &Caller) -> bool {
+        let CallerKind::ApiKey { secret_hash } = caller.kind else {
+            return false;
+        };
         self.store.operator(&caller.id).is_some_and(|operator| {
-            self.has_secret(&operator, caller.secret_hash) && !operator.scope.has_expired(self.clock.now())
+            self.has_secret(&operator, secret_hash) && !operator.scope.has_expired(self.clock.now())
         })
     }
 
@@ -116,7 +119,7 @@ impl Admin {
             id: operator.id.clone(),
             role: operator.role,
             scope: operator.scope.clone(),
-            secret_hash,
+            kind: CallerKind::ApiKey { secret_hash },
         })
     }
 
@@ -158,7 +161,7 @@ impl Admin {
     pub fn default_expiry<O: Operation>(&self, call: &Call<O>) -> Timestamp {
         let own = self
             .store
-            .operator(&call.options.by)
+            .operator(call.options.by.name())
             .and_then(|author| author.scope.expires_at);
         own.into_iter()
             .fold(self.clock.now().plus(DEFAULT_LIFETIME), Timestamp::min)
@@ -190,7 +193,7 @@ impl Admin {
         let options = &call.options;
         check_name(name)?;
         check_scope(role, &scope, certificate.is_some(), self.clock.now())?;
-        self.require_scope(&options.by, &scope)?;
+        self.require_scope(options.by.name(), &scope)?;
         let NewKey { id, secret_hash, key } = NewKey::generate()?;
         let command = Command::from(command::CreateOperator(Box::new(OperatorRecord {
             scope,
@@ -228,7 +231,7 @@ impl Admin {
             ..old.scope.clone()
         };
         check_scope(old.role, &scope, false, self.clock.now())?;
-        self.require_scope(&options.by, &scope)?;
+        self.require_scope(options.by.name(), &scope)?;
         let NewKey { id, secret_hash, key } = NewKey::with_id(id.to_owned())?;
         let command = Command::from(command::RotateOperator {
             id,

@@ -140,7 +140,12 @@ impl Admin {
         let session = sessions.find(|session| session.id() == session_id);
         let session = session.ok_or_else(|| AdminError::not_found("session", session_id))?;
         self.write_end(options, &session).await?;
-        tracing::info!(account, address = session.address, by = options.by, "session ended");
+        tracing::info!(
+            account,
+            address = session.address,
+            by = options.by.name(),
+            "session ended"
+        );
         Ok(())
     }
 
@@ -161,7 +166,11 @@ impl Admin {
             kept: session.hash,
         };
         self.write(options, command).await?;
-        tracing::info!(account = session.account, by = options.by, "other sessions ended");
+        tracing::info!(
+            account = session.account,
+            by = options.by.name(),
+            "other sessions ended"
+        );
         Ok(())
     }
 }

@@ -70,7 +70,7 @@ impl Admin {
         let (token, record) = self.generate_setup_token()?;
         let command = command::IssueSetupToken(record);
         self.write(options, command).await?;
-        tracing::info!(by = options.by, "setup token created");
+        tracing::info!(by = options.by.name(), "setup token created");
         Ok(token)
     }
 

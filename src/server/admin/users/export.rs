@@ -49,7 +49,7 @@ impl Admin {
         self.algorithm_of(&owner)?;
         let (chunks, received) = mpsc::channel(CHUNKS_AHEAD);
         let export = Export::new(self.store.clone(), owner, prefix, format, chunks.clone());
-        let by = call.options.by.clone();
+        let by = call.options.by.name().to_owned();
         tokio::spawn(async move {
             let failed = |error| Err(AdminError::Internal(format!("cannot read the users: {error}")));
             let result = spawn_blocking(move || export.run(&by)).await.unwrap_or_else(failed);

@@ -166,7 +166,7 @@ impl Admin {
         };
         let candidates = [&meant, &whole].map(|key| (key, summary_of(key)));
         let is_wanted = |change: &ChangeRecord| {
-            change.by == call.options.by && revision.is_none_or(|revision| revision == change.revision)
+            change.by == call.options.by.name() && revision.is_none_or(|revision| revision == change.revision)
         };
         let found = self.store.changes().filter(is_wanted).find_map(|change| {
             let (key, _) = candidates
