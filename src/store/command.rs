@@ -18,7 +18,9 @@ mod rules;
 mod sessions;
 mod users;
 
-use portcullis_model::auth::namespace_error;
+use std::sync::Arc;
+
+use portcullis_model::auth::{AuthenticatorRecord, ChainRules, ClusterSettings, namespace_error};
 pub use portcullis_model::auth::{NewUser, UserChange};
 use serde::{Deserialize, Serialize};
 
@@ -35,10 +37,11 @@ use super::actor::Actor;
 use super::entry::WriteOptions;
 use super::error::StoreError;
 use super::history::{ChangeSummary, VersionedObject};
-use super::operators::Role;
+use super::operators::{AccountRecord, OperatorRecord, Role};
 use super::reply::{Refusal, Reply};
 use super::secrets::SecretField;
 use super::transaction::{ApplyError, Transaction};
+use super::typed_reply::{AuthenticatorDeletion, DeletionCounts, RemovedBans, TypedCommand, TypedReply, WrittenUser};
 
 /// In bytes.
 const MAX_NAME: usize = 1024;
@@ -50,7 +53,7 @@ type ApplyResult = Result<Reply, ApplyError>;
 type Secrets<C> = Option<fn(&mut C) -> Vec<SecretField<'_>>>;
 
 /// All that the store and the cluster know about one command. Items that are unsafe to forget have no default.
-trait Definition: Sized {
+trait Definition: TypedCommand {
     /// The first cluster version that knows this command. A command that is added after a release needs a new version.
     const SINCE: u32;
 
@@ -85,7 +88,7 @@ trait Definition: Sized {
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult;
 
     /// The record that it has written, as it is stored now. The caller gets it instead of [`Reply::Done`].
-    fn reply(&self, _tx: &Transaction<'_>) -> Result<Option<Reply>, StoreError> {
+    fn reply(&self, _tx: &Transaction<'_>) -> Result<Option<Self::Reply>, StoreError> {
         Ok(None)
     }
 
@@ -97,10 +100,15 @@ trait Definition: Sized {
 
 /// Exports the listed types, and declares [`Command`] with a variant for each. Its methods call those of the [`Definition`].
 macro_rules! commands {
-    ($($(#[$condition:meta])* $file:ident::$name:ident,)*) => {
+    ($($(#[$condition:meta])* $file:ident::$name:ident -> $reply:ty,)*) => {
         $(
             $(#[$condition])*
             pub use self::$file::$name;
+
+            $(#[$condition])*
+            impl TypedCommand for $name {
+                type Reply = $reply;
+            }
 
             $(#[$condition])*
             impl From<$name> for Command {
@@ -156,7 +164,7 @@ macro_rules! commands {
             }
 
             pub(super) fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Reply>, StoreError> {
-                match self { $($(#[$condition])* Self::$name(command) => command.reply(tx),)* }
+                match self { $($(#[$condition])* Self::$name(command) => Ok(command.reply(tx)?.map(TypedReply::into_stored)),)* }
             }
 
             pub(super) fn is_other_change(&self, tx: &Transaction<'_>, first: &Reply) -> Option<bool> {
@@ -166,58 +174,59 @@ macro_rules! commands {
     };
 }
 
+// Each line has a command and the type of its reply.
 // The log identifies a command by its position in format 1, and by its name in format 2. A new one goes to the end.
 commands! {
-    users::CreateUsers,
-    users::UpdateUser,
-    users::DeleteUser,
-    deleted_users::RestoreUser,
-    users::DeleteUsers,
-    import::ImportUsers,
-    import::BootstrapUsers,
-    users::UpgradePasswords,
-    authenticators::CreateAuthenticator,
-    authenticators::UpdateAuthenticator,
-    authenticators::DeleteAuthenticator,
-    authenticators::MoveAuthenticator,
-    authenticators::ReorderAuthenticators,
-    operators::CreateOperator,
-    operators::DeleteOperator,
-    accounts::InitializeCluster,
-    accounts::IssueSetupToken,
-    accounts::CreateFirstAccount,
-    accounts::CreateAccount,
-    accounts::UpdateAccount,
-    accounts::DeleteAccount,
-    sessions::OpenSession,
-    sessions::RenewSession,
-    sessions::ConfirmSession,
-    sessions::EndSession,
-    sessions::EndOtherSessions,
-    cluster::UpdateSettings,
-    cluster::RetireNode,
-    cluster::RotateKeys,
-    rules::UpdateChainRules,
-    operators::RotateOperator,
-    cluster::SetKeyRing,
-    cluster::RewriteRecords,
-    operators::RecordKeyUse,
-    cluster::RecordRestore,
-    cluster::SetClusterVersion,
-    cluster::RevokeJoinSecret,
-    rotation::RotatePasswords,
-    last_logins::RecordLogins,
-    rule_sets::SetRuleSets,
-    bans::AddBans,
-    bans::RemoveBans,
-    namespaces::DeleteNamespace,
-    configuration::ApplyConfiguration,
-    end_logins::EndLogins,
-    end_logins::AnnounceEndOfTickets,
-    cluster::ConfirmRemoval,
-    matches::RecordMatches,
+    users::CreateUsers -> WrittenUser,
+    users::UpdateUser -> WrittenUser,
+    users::DeleteUser -> (),
+    deleted_users::RestoreUser -> WrittenUser,
+    users::DeleteUsers -> DeletionCounts,
+    import::ImportUsers -> ImportCounts,
+    import::BootstrapUsers -> ImportCounts,
+    users::UpgradePasswords -> (),
+    authenticators::CreateAuthenticator -> Box<AuthenticatorRecord>,
+    authenticators::UpdateAuthenticator -> Box<AuthenticatorRecord>,
+    authenticators::DeleteAuthenticator -> AuthenticatorDeletion,
+    authenticators::MoveAuthenticator -> Vec<AuthenticatorRecord>,
+    authenticators::ReorderAuthenticators -> Vec<AuthenticatorRecord>,
+    operators::CreateOperator -> Arc<OperatorRecord>,
+    operators::DeleteOperator -> (),
+    accounts::InitializeCluster -> (),
+    accounts::IssueSetupToken -> (),
+    accounts::CreateFirstAccount -> (),
+    accounts::CreateAccount -> Arc<AccountRecord>,
+    accounts::UpdateAccount -> Arc<AccountRecord>,
+    accounts::DeleteAccount -> (),
+    sessions::OpenSession -> (),
+    sessions::RenewSession -> (),
+    sessions::ConfirmSession -> (),
+    sessions::EndSession -> (),
+    sessions::EndOtherSessions -> (),
+    cluster::UpdateSettings -> Arc<ClusterSettings>,
+    cluster::RetireNode -> (),
+    cluster::RotateKeys -> (),
+    rules::UpdateChainRules -> Arc<ChainRules>,
+    operators::RotateOperator -> Arc<OperatorRecord>,
+    cluster::SetKeyRing -> (),
+    cluster::RewriteRecords -> (),
+    operators::RecordKeyUse -> (),
+    cluster::RecordRestore -> (),
+    cluster::SetClusterVersion -> (),
+    cluster::RevokeJoinSecret -> (),
+    rotation::RotatePasswords -> WrittenUser,
+    last_logins::RecordLogins -> (),
+    rule_sets::SetRuleSets -> (),
+    bans::AddBans -> (),
+    bans::RemoveBans -> RemovedBans,
+    namespaces::DeleteNamespace -> DeletionCounts,
+    configuration::ApplyConfiguration -> (),
+    end_logins::EndLogins -> (),
+    end_logins::AnnounceEndOfTickets -> (),
+    cluster::ConfirmRemoval -> (),
+    matches::RecordMatches -> (),
     #[cfg(feature = "next-version")]
-    cluster::NextVersionProbe,
+    cluster::NextVersionProbe -> (),
 }
 
 /// Checks a name. It becomes part of a key, whose parts are separated by NUL.

@@ -31,6 +31,7 @@ mod snapshot_file;
 #[cfg(test)]
 mod tests;
 mod transaction;
+mod typed_reply;
 mod user_index;
 mod user_list;
 mod validity;
@@ -65,6 +66,9 @@ pub use self::requests::import_request_id;
 pub use self::restrictions::LiftedRestrictions;
 pub use self::revocations::{Revocation, RevocationCause, RevocationPage, Revoked};
 pub use self::snapshot_file::{SNAPSHOT_FORMAT, SnapshotHeader, snapshot_format};
+pub use self::typed_reply::{
+    AuthenticatorDeletion, DeletionCounts, RemovedBans, TypedCommand, TypedOutcome, TypedReply, WrittenUser,
+};
 pub use self::user_list::{UserPage, UserQuery};
 pub use self::validity::{AuthenticatorState, NamespaceDeletion, TICKETS_VERSION};
 pub use self::version::{NEWEST_VERSION, check_version};

@@ -16,6 +16,16 @@ pub struct Outcome {
     pub reply: Reply,
 }
 
+impl Outcome {
+    /// Turns a refusal into an error.
+    pub fn accepted(self) -> Result<Self, Refusal> {
+        match self.reply {
+            Reply::Refused(refusal) => Err(refusal),
+            _ => Ok(self),
+        }
+    }
+}
+
 /// What a command returns. Records are returned as they are stored now.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {

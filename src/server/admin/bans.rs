@@ -5,7 +5,7 @@ use std::time::Duration;
 pub use portcullis_client::pb::v1::ban::Kind as BanKind;
 use portcullis_model::auth::{Ban, BanDoubt, BanSubject, Timestamp, parse_network};
 use portcullis_model::fields::Violation;
-use portcullis_store::{Reply, command};
+use portcullis_store::command;
 use tokio::task::spawn_blocking;
 
 use super::access::{Call, op};
@@ -194,10 +194,10 @@ impl Admin {
                 },
             )
             .await?;
-        match outcome.reply {
-            Reply::Removed(count) => Ok((count, outcome.revision)),
-            _ => Err(already_applied(&call.options, outcome.revision)),
-        }
+        let removed = outcome
+            .reply
+            .ok_or_else(|| already_applied(&call.options, outcome.revision))?;
+        Ok((removed.count, outcome.revision))
     }
 
     /// They no longer apply, but they take memory.

@@ -11,7 +11,7 @@ use portcullis_cluster::{Cluster, ReadRequirement, TypedRequest};
 use portcullis_hash::{Algorithm, Hasher};
 use portcullis_model::auth::{AuthenticatorRecord, BoxFuture, Clock, KeyRing as _, KeyScope, Secret, SharedKeys};
 pub(crate) use portcullis_store::WriteOptions;
-use portcullis_store::{Command, Outcome, Reply, Role, SecretHash, Store};
+use portcullis_store::{Command, Outcome, Role, SecretHash, Store, TypedCommand, TypedOutcome};
 use tokio::sync::Semaphore;
 
 use super::audit::audit_object;
@@ -191,16 +191,27 @@ impl Admin {
 
     /// Commits a command. The reply carries the record as it is stored now. Waits until this node has applied it too, so that the
     /// caller's next read on this node sees it; a node that cannot catch up in time answers all the same.
-    pub(crate) async fn write(
+    pub(crate) async fn write<C: TypedCommand>(
         &self,
         options: &WriteOptions,
-        command: impl Into<Command>,
-    ) -> Result<Outcome, AdminError> {
-        self.write_with_passwords(options, command.into(), &[]).await
+        command: C,
+    ) -> Result<TypedOutcome<C::Reply>, AdminError> {
+        self.write_with_passwords(options, command, &[]).await
     }
 
     /// Like [`Self::write`]. `plain` has the passwords that were hashed for the command, in the order of its hashes.
-    pub(crate) fn write_with_passwords<'a>(
+    pub(crate) async fn write_with_passwords<C: TypedCommand>(
+        &self,
+        options: &WriteOptions,
+        command: C,
+        plain: &[Option<Secret>],
+    ) -> Result<TypedOutcome<C::Reply>, AdminError> {
+        let outcome = self.commit_and_audit(options, command.into(), plain).await?;
+        Ok(outcome.typed())
+    }
+
+    /// This part of a write is not generic, so it is compiled once.
+    fn commit_and_audit<'a>(
         &'a self,
         options: &'a WriteOptions,
         command: Command,
@@ -305,10 +316,7 @@ impl Admin {
 
 /// The cluster returns refusals as data. For an operator they are errors.
 pub(crate) fn accepted(outcome: Outcome) -> Result<Outcome, AdminError> {
-    match outcome.reply {
-        Reply::Refused(refusal) => Err(refusal.into()),
-        _ => Ok(outcome),
-    }
+    Ok(outcome.accepted()?)
 }
 
 /// The error for a repeated request id if the record of the first write no longer exists or has another type.
@@ -321,9 +329,9 @@ pub(crate) fn already_applied(options: &WriteOptions, revision: u64) -> AdminErr
 
 #[cfg(test)]
 mod tests {
-    use portcullis_store::Refusal;
+    use portcullis_store::{Refusal, Reply};
 
-    use super::{AdminError, Outcome, Reply, accepted};
+    use super::{AdminError, Outcome, accepted};
 
     #[test]
     fn only_a_refusal_is_an_error() {

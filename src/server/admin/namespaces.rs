@@ -2,7 +2,7 @@
 
 use portcullis_backends::user_source;
 use portcullis_model::auth::{AuthenticatorFeed as _, UserKind, UserOwner};
-use portcullis_store::{Reply, command};
+use portcullis_store::command;
 
 use super::access::{Call, Target as _, op};
 use super::error::AdminError;
@@ -28,10 +28,10 @@ impl Admin {
         let outcome = self
             .write(&call.options, command::DeleteNamespace(name.to_owned()))
             .await?;
-        match outcome.reply {
-            Reply::UsersDeleted { deleted, .. } => Ok((deleted, outcome.revision)),
-            _ => Err(already_applied(&call.options, outcome.revision)),
-        }
+        let counts = outcome
+            .reply
+            .ok_or_else(|| already_applied(&call.options, outcome.revision))?;
+        Ok((counts.deleted, outcome.revision))
     }
 
     /// The authenticators with built-in users, each in the namespace of the caller.

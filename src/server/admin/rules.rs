@@ -8,7 +8,7 @@ use portcullis_model::auth::{
 };
 use portcullis_model::fields::Violation;
 use portcullis_model::rule_limits::check_chain_rules;
-use portcullis_store::{Reply, TICKETS_VERSION, command};
+use portcullis_store::{TICKETS_VERSION, command};
 
 use crate::admin::access::{Call, op};
 use crate::admin::error::{AdminError, nothing_to_change};
@@ -103,7 +103,7 @@ impl Admin {
             command = command.without_unchanged(&ChainRules::default());
         }
         let outcome = self.write(options, command).await?;
-        let Reply::ChainRules(rules) = outcome.reply else {
+        let Some(rules) = outcome.reply else {
             return Err(already_applied(options, outcome.revision));
         };
         if rules.allows_no_match {

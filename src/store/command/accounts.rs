@@ -148,8 +148,8 @@ impl Definition for CreateAccount {
         create(tx, &self.account)
     }
 
-    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Reply>, StoreError> {
-        Ok(tx.get(&key::account(&self.account.name))?.map(Reply::Account))
+    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Self::Reply>, StoreError> {
+        tx.get(&key::account(&self.account.name))
     }
 }
 
@@ -245,8 +245,8 @@ impl Definition for UpdateAccount {
         Ok(Reply::Done)
     }
 
-    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Reply>, StoreError> {
-        Ok(tx.get(&key::account(&self.name))?.map(Reply::Account))
+    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Self::Reply>, StoreError> {
+        tx.get(&key::account(&self.name))
     }
 
     /// Every account may change its own password.

@@ -84,7 +84,7 @@ impl Definition for CreateAuthenticator {
         set_order(tx, &chain, &ids)
     }
 
-    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Reply>, StoreError> {
+    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Self::Reply>, StoreError> {
         stored(tx, &self.0.key)
     }
 }
@@ -147,7 +147,7 @@ impl Definition for UpdateAuthenticator {
         Ok(Reply::Done)
     }
 
-    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Reply>, StoreError> {
+    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Self::Reply>, StoreError> {
         stored(tx, &self.key)
     }
 }
@@ -243,8 +243,8 @@ impl Definition for MoveAuthenticator {
         set_order(tx, chain, &ids)
     }
 
-    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Reply>, StoreError> {
-        Ok(Some(Reply::Chain(chain(tx, &self.key.chain)?)))
+    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Self::Reply>, StoreError> {
+        chain(tx, &self.key.chain).map(Some)
     }
 }
 
@@ -283,8 +283,8 @@ impl Definition for ReorderAuthenticators {
         set_order(tx, chain, ids)
     }
 
-    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Reply>, StoreError> {
-        Ok(Some(Reply::Chain(chain(tx, &self.chain)?)))
+    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Self::Reply>, StoreError> {
+        chain(tx, &self.chain).map(Some)
     }
 }
 
@@ -295,10 +295,8 @@ fn with_order(key: &AuthenticatorKey) -> Vec<VersionedObject> {
     ]
 }
 
-fn stored(tx: &Transaction<'_>, key: &AuthenticatorKey) -> Result<Option<Reply>, StoreError> {
-    Ok(tx
-        .get(&key::authenticator(&key.chain, &key.id))?
-        .map(Reply::Authenticator))
+fn stored(tx: &Transaction<'_>, key: &AuthenticatorKey) -> Result<Option<Box<AuthenticatorRecord>>, StoreError> {
+    tx.get(&key::authenticator(&key.chain, &key.id))
 }
 
 fn chain(tx: &Transaction<'_>, chain: &str) -> Result<Vec<AuthenticatorRecord>, StoreError> {

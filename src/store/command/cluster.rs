@@ -118,8 +118,8 @@ impl Definition for UpdateSettings {
         Ok(Reply::Done)
     }
 
-    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Reply>, StoreError> {
-        Ok(tx.get(&[key::SETTINGS])?.map(Reply::Settings))
+    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Self::Reply>, StoreError> {
+        tx.get(&[key::SETTINGS])
     }
 }
 

@@ -89,7 +89,7 @@ impl Definition for RestoreUser {
         Ok(Reply::Done)
     }
 
-    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Reply>, StoreError> {
+    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Self::Reply>, StoreError> {
         users::stored(tx, &self.key)
     }
 }

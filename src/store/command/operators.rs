@@ -30,8 +30,8 @@ impl Definition for CreateOperator {
         create(tx, OperatorRecord::clone(&self.0))
     }
 
-    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Reply>, StoreError> {
-        Ok(tx.get(&key::operator(&self.0.id))?.map(Reply::Operator))
+    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Self::Reply>, StoreError> {
+        tx.get(&key::operator(&self.0.id))
     }
 
     /// Each attempt to create an API key has a new id.
@@ -108,8 +108,8 @@ impl Definition for RotateOperator {
         Ok(Reply::Done)
     }
 
-    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Reply>, StoreError> {
-        Ok(tx.get(&key::operator(&self.id))?.map(Reply::Operator))
+    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Self::Reply>, StoreError> {
+        tx.get(&key::operator(&self.id))
     }
 }
 

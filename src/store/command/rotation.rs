@@ -87,7 +87,7 @@ impl Definition for RotatePasswords {
         Ok(Reply::Done)
     }
 
-    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Reply>, StoreError> {
+    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Self::Reply>, StoreError> {
         self.users.first().map_or(Ok(None), |first| stored(tx, &first.key))
     }
 }

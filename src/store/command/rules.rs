@@ -76,8 +76,8 @@ impl Definition for UpdateChainRules {
         Ok(Reply::Done)
     }
 
-    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Reply>, StoreError> {
-        Ok(tx.get(&key::chain_rules(&self.chain))?.map(Reply::ChainRules))
+    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Self::Reply>, StoreError> {
+        tx.get(&key::chain_rules(&self.chain))
     }
 }
 

@@ -14,6 +14,7 @@ use crate::operators::Role;
 use crate::reply::{Refusal, Reply, shortened};
 use crate::revocations::{MAX_NAMED_USERS, RevocationCause, Revoked};
 use crate::transaction::{ApplyError, Transaction};
+use crate::typed_reply::WrittenUser;
 use crate::{key, revocations, validity, value};
 
 /// A stronger hash of the same password.
@@ -67,7 +68,7 @@ impl Definition for CreateUsers {
         Ok(Reply::Done)
     }
 
-    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Reply>, StoreError> {
+    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Self::Reply>, StoreError> {
         self.users.first().map_or(Ok(None), |(key, _)| stored(tx, key))
     }
 }
@@ -133,7 +134,7 @@ impl Definition for UpdateUser {
         Ok(Reply::Done)
     }
 
-    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Reply>, StoreError> {
+    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Self::Reply>, StoreError> {
         stored(tx, &self.key)
     }
 }
@@ -319,10 +320,10 @@ pub(super) fn record(tx: &Transaction<'_>, user: &NewUser) -> UserRecord {
     user.clone().into_record(tx.index, tx.at)
 }
 
-pub(super) fn stored(tx: &Transaction<'_>, key: &UserKey) -> Result<Option<Reply>, StoreError> {
+pub(super) fn stored(tx: &Transaction<'_>, key: &UserKey) -> Result<Option<WrittenUser>, StoreError> {
     let user = tx.get(&to_key(key))?;
     let key = key.clone();
-    Ok(user.map(|user| Reply::User { key, user }))
+    Ok(user.map(|user| WrittenUser { key, user }))
 }
 
 pub(crate) fn to_key(user: &UserKey) -> Vec<u8> {

@@ -4,7 +4,7 @@ use portcullis_backends::ParsedSettings;
 use portcullis_model::auth::{
     AuthenticatorFeed as _, AuthenticatorKey, AuthenticatorRecord, GLOBAL_CHAIN, TrustedAuthority,
 };
-use portcullis_store::{Outcome, Reply, Role};
+use portcullis_store::{Role, TypedOutcome};
 
 use crate::admin::authenticators::chains::chain_or_global;
 use crate::admin::authenticators::secrets::{hide, schema_of};
@@ -66,17 +66,17 @@ impl Admin {
     pub(crate) fn authenticator_from_outcome(
         &self,
         options: &WriteOptions,
-        outcome: Outcome,
+        outcome: TypedOutcome<Box<AuthenticatorRecord>>,
         written: &ParsedSettings,
     ) -> Result<AuthenticatorView, AdminError> {
-        match outcome.reply {
-            Reply::Authenticator(record) if written.belong_to(&record) => {
-                Ok(self.view_with(*record, written, Role::Editor))
-            }
-            // Another write has changed the settings.
-            Reply::Authenticator(record) => Ok(self.authenticator_view(*record, Role::Editor)),
-            _ => Err(already_applied(options, outcome.revision)),
+        let record = outcome
+            .reply
+            .ok_or_else(|| already_applied(options, outcome.revision))?;
+        if written.belong_to(&record) {
+            return Ok(self.view_with(*record, written, Role::Editor));
         }
+        // Another write has changed the settings.
+        Ok(self.authenticator_view(*record, Role::Editor))
     }
 
     pub(crate) fn authenticator_view(&self, record: AuthenticatorRecord, role: Role) -> AuthenticatorView {

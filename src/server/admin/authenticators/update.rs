@@ -6,7 +6,7 @@ use portcullis_backends::ParsedSettings;
 use portcullis_client::pb::v1::DeleteAuthenticatorResponse;
 use portcullis_model::auth::{AuthenticatorRecord, OnFailure};
 use portcullis_model::fields::Violation;
-use portcullis_store::{AuthenticatorChange, Command, Position, Reply, Role, command};
+use portcullis_store::{AuthenticatorChange, Position, Role, TypedCommand, command};
 use serde_json::{Map, Value};
 
 use crate::admin::access::{Call, op};
@@ -124,7 +124,7 @@ impl Admin {
     ) -> Result<Vec<AuthenticatorView>, AdminError> {
         let options = &call.options;
         let key = authenticator_key(&call.target.0, id)?;
-        self.write_order(options, command::MoveAuthenticator { key, position }.into())
+        self.write_order(options, command::MoveAuthenticator { key, position })
             .await
     }
 
@@ -137,17 +137,17 @@ impl Admin {
     ) -> Result<Vec<AuthenticatorView>, AdminError> {
         let options = &call.options;
         let chain = chain_or_global(&call.target.0);
-        let command = command::ReorderAuthenticators { chain, ids, expected }.into();
+        let command = command::ReorderAuthenticators { chain, ids, expected };
         self.write_order(options, command).await
     }
 
     async fn write_order(
         &self,
         options: &WriteOptions,
-        command: Command,
+        command: impl TypedCommand<Reply = Vec<AuthenticatorRecord>>,
     ) -> Result<Vec<AuthenticatorView>, AdminError> {
         let outcome = self.write(options, command).await?;
-        let Reply::Chain(records) = outcome.reply else {
+        let Some(records) = outcome.reply else {
             return Err(already_applied(options, outcome.revision));
         };
         let views = records
@@ -165,10 +165,8 @@ impl Admin {
         let key = call.target.clone();
         let chain = key.chain.clone();
         let outcome = self.write(options, command::DeleteAuthenticator { key }).await?;
-        let (existed, users_deleted) = match outcome.reply {
-            Reply::AuthenticatorDeleted { existed, users } => (existed, users),
-            _ => (true, 0),
-        };
+        let existed = outcome.reply.is_none_or(|deletion| deletion.existed);
+        let users_deleted = outcome.reply.map_or(0, |deletion| deletion.users);
         Ok(DeleteAuthenticatorResponse {
             existed,
             users_deleted,

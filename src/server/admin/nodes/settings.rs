@@ -7,7 +7,7 @@ use std::time::Duration;
 use ipnet::IpNet;
 use portcullis_model::auth::{ClusterSettings, GuessLimit, GuessLimitChange, parse_network};
 use portcullis_model::fields::Violation;
-use portcullis_store::{Reply, SettingsChange, command};
+use portcullis_store::{SettingsChange, command};
 
 use crate::admin::access::{Call, op};
 use crate::admin::error::{AdminError, nothing_to_change};
@@ -54,7 +54,7 @@ impl Admin {
         }
         let change = change.for_version(self.store.cluster_version());
         let outcome = self.write(options, command::UpdateSettings { change }).await?;
-        let Reply::Settings(settings) = outcome.reply else {
+        let Some(settings) = outcome.reply else {
             return Err(already_applied(options, outcome.revision));
         };
         let mut warnings = self.open_chain_warnings();

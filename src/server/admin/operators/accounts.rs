@@ -5,7 +5,7 @@ use std::sync::Arc;
 use portcullis_hash::Algorithm;
 use portcullis_model::auth::{PasswordRecord, Secret, UserPresence};
 use portcullis_model::fields::Violation;
-use portcullis_store::{AccountChange, AccountRecord, NewAccount, Outcome, Reply, Role, account_name_error, command};
+use portcullis_store::{AccountChange, AccountRecord, NewAccount, Role, TypedOutcome, account_name_error, command};
 
 use crate::admin::access::{Call, op};
 use crate::admin::error::{AdminError, nothing_to_change};
@@ -54,9 +54,7 @@ impl Admin {
             password: self.hash_account_password(&password).await?,
         };
         let command = command::CreateAccount { account };
-        let outcome = self
-            .write_with_passwords(options, command.into(), &[Some(password)])
-            .await?;
+        let outcome = self.write_with_passwords(options, command, &[Some(password)]).await?;
         tracing::info!(account = name, ?role, by = options.by.name(), "account created");
         account_from_outcome(options, outcome)
     }
@@ -92,7 +90,7 @@ impl Admin {
             change,
         };
         let new_password = password.is_some();
-        let outcome = self.write_with_passwords(options, command.into(), &[password]).await?;
+        let outcome = self.write_with_passwords(options, command, &[password]).await?;
         if new_password {
             self.unlock(self.guesses.name_tag(&account_name(name), UserPresence::Stored))
                 .await;
@@ -122,11 +120,11 @@ impl Admin {
     }
 }
 
-fn account_from_outcome(options: &WriteOptions, outcome: Outcome) -> Result<Arc<AccountRecord>, AdminError> {
-    match outcome.reply {
-        Reply::Account(account) => Ok(account),
-        _ => Err(already_applied(options, outcome.revision)),
-    }
+fn account_from_outcome(
+    options: &WriteOptions,
+    outcome: TypedOutcome<Arc<AccountRecord>>,
+) -> Result<Arc<AccountRecord>, AdminError> {
+    outcome.reply.ok_or_else(|| already_applied(options, outcome.revision))
 }
 
 /// The store checks the name too, but reports no other violations with it.

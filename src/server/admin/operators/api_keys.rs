@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use portcullis_model::auth::{KeyScope, Timestamp, namespace_error};
 use portcullis_model::fields::Violation;
-use portcullis_store::{Command, OperatorRecord, Reply, Role, SecretHash, command};
+use portcullis_store::{OperatorRecord, Role, SecretHash, TypedCommand, command};
 use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq as _;
 
@@ -195,11 +195,11 @@ impl Admin {
         check_scope(role, &scope, certificate.is_some(), self.clock.now())?;
         self.require_scope(options.by.name(), &scope)?;
         let NewKey { id, secret_hash, key } = NewKey::generate()?;
-        let command = Command::from(command::CreateOperator(Box::new(OperatorRecord {
+        let command = command::CreateOperator(Box::new(OperatorRecord {
             scope,
             certificate,
             ..OperatorRecord::new(&id, name, role, secret_hash)
-        })));
+        }));
         self.write_key(options, command, secret_hash, key).await
     }
 
@@ -233,24 +233,24 @@ impl Admin {
         check_scope(old.role, &scope, false, self.clock.now())?;
         self.require_scope(options.by.name(), &scope)?;
         let NewKey { id, secret_hash, key } = NewKey::with_id(id.to_owned())?;
-        let command = Command::from(command::RotateOperator {
+        let command = command::RotateOperator {
             id,
             secret_hash,
             previous_until: self.clock.now().plus(overlap),
             expires_at,
-        });
+        };
         self.write_key(options, command, secret_hash, key).await
     }
 
     async fn write_key(
         &self,
         options: &WriteOptions,
-        command: Command,
+        command: impl TypedCommand<Reply = Arc<OperatorRecord>>,
         hash: SecretHash,
         key: SecretToken,
     ) -> Result<NewOperator, AdminError> {
         match self.write(options, command).await?.reply {
-            Reply::Operator(operator) if operator.secret_hash == hash => Ok(NewOperator {
+            Some(operator) if operator.secret_hash == hash => Ok(NewOperator {
                 api_key: operator.certificate.is_none().then_some(key),
                 operator,
             }),

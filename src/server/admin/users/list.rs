@@ -7,7 +7,7 @@ use portcullis_backends::NameLock;
 use portcullis_model::auth::{
     AclRule, AuthenticatorKey, Ban, Reason, Secret, Timestamp, UserDirectory as _, UserKey, UserOwner, UserRecord,
 };
-use portcullis_store::{Outcome, Reply, Role, UserQuery};
+use portcullis_store::{Role, TypedOutcome, UserQuery, WrittenUser};
 use tokio::task::spawn_blocking;
 
 use crate::admin::access::{Call, op};
@@ -208,11 +208,15 @@ impl Admin {
     }
 
     /// The user that a write has stored.
-    pub(crate) fn user_from_outcome(&self, options: &WriteOptions, outcome: Outcome) -> Result<User, AdminError> {
-        match outcome.reply {
-            Reply::User { key, user } => Ok(self.user_with_status(key, &user)),
-            _ => Err(already_applied(options, outcome.revision)),
-        }
+    pub(crate) fn user_from_outcome(
+        &self,
+        options: &WriteOptions,
+        outcome: TypedOutcome<WrittenUser>,
+    ) -> Result<User, AdminError> {
+        let WrittenUser { key, user } = outcome
+            .reply
+            .ok_or_else(|| already_applied(options, outcome.revision))?;
+        Ok(self.user_with_status(key, &user))
     }
 
     fn user_with_status(&self, key: UserKey, record: &UserRecord) -> User {

@@ -5,7 +5,7 @@ use portcullis_hash::{
 };
 use portcullis_model::auth::{PasswordRecord, Secret, UserOwner, namespace_error};
 use portcullis_model::fields::Violation;
-use portcullis_store::Command;
+use portcullis_store::{TypedCommand, WrittenUser};
 use serde_json::Value;
 
 use super::list::User;
@@ -245,11 +245,11 @@ impl Admin {
     pub(crate) async fn write_user(
         &self,
         options: &WriteOptions,
-        command: impl Into<Command>,
+        command: impl TypedCommand<Reply = WrittenUser>,
         plain: &[Option<Secret>],
         generated: Option<Secret>,
     ) -> Result<User, AdminError> {
-        match self.write_with_passwords(options, command.into(), plain).await {
+        match self.write_with_passwords(options, command, plain).await {
 Err(AdminError::Invalid(faults)) if generated.is_some() && faults.iter().any(|fault| fault.field == "request_id") => Err(AdminError::Precondition(
 "an earlier request had this id, and a generated password cannot be shown again: rotate the password with a new request id".to_owned())),
 outcome => Ok(User { generated, ..self.user_from_outcome(options, outcome?)? }),

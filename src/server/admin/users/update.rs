@@ -6,7 +6,7 @@ use portcullis_client::pb::v1::BatchDeleteUsersResponse;
 use portcullis_model::auth::{AclRule, OldPassword, Timestamp, UserKey, UserOwner};
 use portcullis_model::fields::Violation;
 use portcullis_model::rule_limits::check_rules;
-use portcullis_store::{ChangeRecord, Command, Reply, UserChange, WriteOptions, command};
+use portcullis_store::{ChangeRecord, Command, UserChange, WriteOptions, command};
 
 use super::create::{check_groups, check_in_namespace};
 use crate::admin::access::{Call, op};
@@ -220,14 +220,14 @@ impl Admin {
             user_ids: user_ids.into_iter().collect(),
         };
         let outcome = self.write(options, command).await?;
-        match outcome.reply {
-            Reply::UsersDeleted { deleted, missing } => Ok(BatchDeleteUsersResponse {
-                deleted,
-                missing,
-                revision: outcome.revision,
-            }),
-            _ => Err(already_applied(options, outcome.revision)),
-        }
+        let counts = outcome
+            .reply
+            .ok_or_else(|| already_applied(options, outcome.revision))?;
+        Ok(BatchDeleteUsersResponse {
+            deleted: counts.deleted,
+            missing: counts.missing,
+            revision: outcome.revision,
+        })
     }
 }
 

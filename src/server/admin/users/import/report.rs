@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use portcullis_client::pb::v1::{ImportLosses, ImportUsersProgress};
-use portcullis_store::{Outcome, Reply};
+use portcullis_store::{ImportCounts, TypedOutcome};
 use tokio::sync::mpsc;
 
 use super::batches::Batch;
@@ -34,7 +34,7 @@ impl Report {
         }
     }
 
-    pub(super) async fn add(&mut self, batch: Batch, outcome: Option<Outcome>) {
+    pub(super) async fn add(&mut self, batch: Batch, outcome: Option<TypedOutcome<ImportCounts>>) {
         if self.progress.bad_rows.len() + batch.bad_rows.len() + batch.duplicates.len() > MAX_BAD_ROWS {
             // A caller who does not read delays the import only here. One who is gone needs no message.
             let message = self.next_message();
@@ -42,9 +42,9 @@ impl Report {
         }
         let progress = &mut self.progress;
         let mut counts = batch.counts;
-        if let Some(Outcome { revision, reply }) = outcome {
+        if let Some(TypedOutcome { revision, reply }) = outcome {
             progress.revision = progress.revision.max(revision);
-            if let Reply::Imported(written) = reply {
+            if let Some(written) = reply {
                 counts += written;
             }
         }

@@ -9,7 +9,7 @@ use portcullis_client::pb::v1::ImportUsersProgress;
 use portcullis_hash::{HashError, Lane};
 use portcullis_model::auth::{PasswordRecord, Secret, UserDirectory as _, UserRecord};
 use portcullis_store::{
-    Command, ImportCounts, MERGE_VERSION, NewUser, OnConflict, Outcome, StatedFields, WriteResponse, command,
+    Command, ImportCounts, MERGE_VERSION, NewUser, OnConflict, StatedFields, TypedOutcome, WriteResponse, command,
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::spawn_blocking;
@@ -320,7 +320,7 @@ impl ImportTask {
         first_row: u64,
         row_count: u64,
         mut users: Vec<HashedUser>,
-    ) -> Result<Option<Outcome>, AdminError> {
+    ) -> Result<Option<TypedOutcome<ImportCounts>>, AdminError> {
         if users.is_empty() {
             return Ok(None);
         }
@@ -381,7 +381,7 @@ impl ImportTask {
                     if let Some(first) = first_attempt {
                         self.admin.check_retry(first, &outcome, command, &plain).await?;
                     }
-                    return accepted(outcome).map(Some);
+                    return Ok(Some(accepted(outcome)?.typed()));
                 }
             }
         }
