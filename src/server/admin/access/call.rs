@@ -36,7 +36,7 @@ impl Admin {
         Ok(Call {
             key_hash: caller.key_hash(),
             options: WriteOptions {
-                by: Actor::from(caller.id),
+                by: Actor::Operator(caller.id),
                 origin: audit::origin(),
                 ..WriteOptions::default()
             },

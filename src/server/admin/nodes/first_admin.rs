@@ -154,6 +154,12 @@ impl Admin {
         &self,
         NewKey { id, secret_hash, key }: NewKey,
     ) -> Result<InitClusterResponse, AdminError> {
+        // The check is not made at the start, so that the nodes of a cluster that already has such a key still start.
+        if Actor::is_reserved_name(&id) {
+            return Err(AdminError::Precondition(format!(
+                "the first API key has the id `{id}`, which is reserved for the nodes: use `portcullis secrets create`"
+            )));
+        }
         let (token, setup_token) = self.generate_setup_token()?;
         let first = Command::from(command::InitializeCluster {
             operator_id: id,

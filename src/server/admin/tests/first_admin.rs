@@ -1,0 +1,38 @@
+//! The first API key of a cluster.
+
+use std::sync::Arc;
+
+use portcullis_store::{Command, Role, command};
+
+use super::TestNode;
+use crate::admin::access::{WholeCluster, op};
+use crate::admin::{AdminError, Caller, CallerKind, FirstAdmin};
+
+#[tokio::test]
+async fn the_first_key_cannot_have_the_name_of_the_nodes() {
+    let mut node = TestNode::without_cluster().await;
+    let folder = tempfile::tempdir().unwrap();
+    let key_file = folder.path().join("admin.key");
+    let key = format!("pck_system_{}", "a".repeat(64));
+    portcullis_store::disk::write_private(&key_file, key.as_bytes()).unwrap();
+    node.admin.first_admin = Arc::new(FirstAdmin::prepare(folder.path(), &key_file, true).unwrap());
+
+    let init_key = node.admin.first_admin.init_key.as_ref().unwrap();
+    let error = node.admin.init_cluster(init_key).await.unwrap_err();
+    assert!(matches!(error, AdminError::Precondition(why) if why.contains("reserved for the nodes")));
+    assert!(!node.admin.store.has_operators());
+}
+
+#[tokio::test]
+async fn an_older_key_with_the_name_of_the_nodes_needs_its_role() {
+    let (node, _) = TestNode::start().await;
+    let caller = Caller {
+        id: "system".into(),
+        role: Role::Admin,
+        scope: Default::default(),
+        kind: CallerKind::ApiKey { secret_hash: [1; 32] },
+    };
+    let call = node.admin.call(op::CreateKey, caller, WholeCluster).unwrap();
+    let command = Command::from(command::DeleteOperator { id: "other".into() });
+    assert_eq!(command.required_role(&call.options), Some(Role::Admin));
+}
