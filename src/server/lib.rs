@@ -7,6 +7,7 @@ pub mod adapters;
 pub mod admin;
 pub mod api;
 pub mod audit;
+pub mod cluster_settings;
 pub mod login;
 pub mod permissions;
 pub mod telemetry;

@@ -6,7 +6,8 @@ use axum::response::Response;
 use maud::{Markup, html};
 use portcullis_backends::LimitedAddress;
 use portcullis_model::auth::network_name;
-use portcullis_server::admin::{AdminError, WholeCluster, op, read_exempt_networks};
+use portcullis_server::admin::{AdminError, WholeCluster, op};
+use portcullis_server::cluster_settings::read_exempt_networks;
 use portcullis_store::SettingsChange;
 
 use crate::form::FormData;

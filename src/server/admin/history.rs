@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use portcullis_backends::ParsedSettings;
 use portcullis_client::pb::timestamp;
 use portcullis_client::pb::v1::{ChainPart, ObjectVersion, RestoreResponse};
-use portcullis_model::auth::{AuthenticatorRecord, ChainRules, ClusterSettings, GuessLimitChange, Timestamp};
+use portcullis_model::auth::{AuthenticatorRecord, ChainRules, ClusterSettings, Timestamp};
 use portcullis_model::fields::is_empty;
 use portcullis_store::{
-    AuthenticatorChange, ChangeRecord, Command, Role, SettingsChange, Version, VersionContent, VersionedObject, command,
+    AuthenticatorChange, ChangeRecord, Command, Role, Version, VersionContent, VersionedObject, command,
 };
 use serde_json::{Value, json};
 
@@ -20,6 +20,7 @@ use super::error::AdminError;
 use super::handle::{Admin, WriteOptions};
 use super::reads::chain_part;
 use crate::audit::{AuditEvent, AuditFilter, AuditOutcome, Difference};
+use crate::cluster_settings::{compared_values, restoring_change};
 
 /// Of one change. An audit event must fit into a response.
 const MAX_DIFFERENCES: usize = 100;
@@ -227,15 +228,7 @@ impl Admin {
             }
             VersionContent::Order(ids) => json!({"order": ids.join(", ")}),
             VersionContent::Rules(rules) => rule_values(rules),
-            VersionContent::Settings(settings) => json!({
-                "no_authenticator": word(&settings.no_authenticator),
-                "detailed_reasons": settings.detailed_reasons,
-                "max_staleness": word(&settings.max_staleness),
-                "session_idle": word(&settings.session_idle),
-                "session_lifetime": word(&settings.session_lifetime),
-                "guess_limit": settings.guess_limit,
-                "exempt_networks": settings.exempt_network_names().join(", "),
-            }),
+            VersionContent::Settings(settings) => compared_values(settings),
         };
         values.extend(flatten("", &fields));
         values
@@ -322,16 +315,7 @@ impl Admin {
                 Command::from(command.without_unchanged(&present))
             }
             (Some(VersionContent::Settings(old)), _) => Command::from(command::UpdateSettings {
-                change: SettingsChange {
-                    no_authenticator: Some(old.no_authenticator),
-                    detailed_reasons: Some(old.detailed_reasons),
-                    max_staleness: Some(old.max_staleness),
-                    session_idle: Some(old.session_idle),
-                    session_lifetime: Some(old.session_lifetime),
-                    guess_limit: GuessLimitChange::between(self.store.settings().guess_limit, old.guess_limit),
-                    exempt_networks: Some(old.exempt_networks),
-                }
-                .for_version(self.store.cluster_version()),
+                change: restoring_change(&old, &self.store.settings()).for_version(self.store.cluster_version()),
             }),
             _ => {
                 return Err(AdminError::invalid(

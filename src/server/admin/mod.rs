@@ -46,7 +46,7 @@ pub use self::handle::{Admin, AdminParts, Caller, CallerKind, NodeResult};
 pub use self::nodes::first_admin::{FirstAdmin, api_key_in_file, secret_in_file};
 pub use self::nodes::health::{ClusterHealth, Quorum};
 pub use self::nodes::members::NodeList;
-pub use self::nodes::settings::{SettingsView, read_exempt_networks};
+pub use self::nodes::settings::SettingsView;
 pub use self::operators::accounts::AccountPatch;
 pub use self::operators::api_keys::NewOperator;
 pub use self::operators::key_limits::{KeyLimits, certificate_fingerprint, key_scope};

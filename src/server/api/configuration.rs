@@ -6,7 +6,7 @@ use portcullis_model::fields::Violation;
 use tonic::Request;
 
 use super::convert::{RpcResult, required, with_caller};
-use super::{authenticators, nodes};
+use super::{authenticators, cluster_settings};
 use crate::admin::{
     Admin, AdminError, ChainRulesPatch, DeclaredChain, DeclaredState, DumpedChain, WholeCluster, chain_or_global, op,
 };
@@ -21,7 +21,7 @@ impl Configuration for Admin {
         Ok(pb::DeclaredState {
             revision: state.revision,
             cluster_id: state.cluster_id,
-            settings: Some(nodes::settings(state.settings)),
+            settings: Some(cluster_settings::message(state.settings)),
             chains: state.chains.into_iter().map(dumped).collect(),
         }
         .into())
@@ -31,7 +31,7 @@ impl Configuration for Admin {
         let (caller, mut request) = with_caller(request)?;
         let call = self.call(op::ApplyConfiguration, caller, WholeCluster)?;
         let sent = required(request.state.take(), "state").map_err(AdminError::from)?;
-        let (settings, faults) = nodes::change(&sent.settings.unwrap_or_default(), &[]);
+        let (settings, faults) = cluster_settings::change(&sent.settings.unwrap_or_default(), &[]);
         let mut faults: Vec<_> = faults.into_iter().map(|fault| fault.within("settings")).collect();
         let chains = sent
             .chains

@@ -4,6 +4,7 @@ mod audit;
 mod authenticators;
 mod backend_status;
 mod bans;
+mod cluster_settings;
 mod configuration;
 mod convert;
 mod denials;

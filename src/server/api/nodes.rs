@@ -4,32 +4,15 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use portcullis_client::pb::v1 as pb;
-use portcullis_client::pb::v1::cluster_settings::NoAuthenticator as PbNoAuthenticator;
 use portcullis_client::pb::v1::nodes_server::Nodes;
 use portcullis_cluster::{NodeReport, NodeStatus};
-use portcullis_model::auth::{GuessLimitChange, NoAuthenticator};
-use portcullis_model::fields::Violation;
-use portcullis_store::SettingsChange;
 use tonic::Request;
 
-use super::convert::{RpcResult, duration_from, known_timestamp, required, revision_from, with_caller};
+use super::cluster_settings;
+use super::convert::{RpcResult, duration_from, required, revision_from, with_caller};
 use super::guard::while_key_works;
-use super::mask::UpdateMask;
 use super::user_files::ResponseStream;
-use crate::admin::{Admin, AdminError, SettingsView, WholeCluster, op, read_exempt_networks};
-
-const UPDATABLE: [&str; 10] = [
-    "no_authenticator",
-    "detailed_reasons",
-    "max_staleness",
-    "session_idle",
-    "session_lifetime",
-    "guess_limit",
-    "guess_limit.unknown",
-    "guess_limit.known",
-    "guess_limit.address",
-    "exempt_networks",
-];
+use crate::admin::{Admin, AdminError, WholeCluster, op};
 
 #[tonic::async_trait]
 impl Nodes for Admin {
@@ -177,7 +160,7 @@ impl Nodes for Admin {
     async fn get_settings(&self, request: Request<pb::GetSettingsRequest>) -> RpcResult<pb::ClusterSettings> {
         let (caller, _) = with_caller(request)?;
         let call = self.call(op::GetSettings, caller, WholeCluster)?;
-        Ok(settings(self.get_settings(&call).await?).into())
+        Ok(cluster_settings::message(self.get_settings(&call).await?).into())
     }
 
     async fn update_settings(&self, request: Request<pb::UpdateSettingsRequest>) -> RpcResult<pb::ClusterSettings> {
@@ -186,11 +169,11 @@ impl Nodes for Admin {
             .call(op::UpdateSettings, caller, WholeCluster)?
             .request_id(request.request_id)
             .if_revision(revision_from(request.if_revision));
-        let (change, violations) = change(
+        let (change, violations) = cluster_settings::change(
             &required(request.settings, "settings").map_err(AdminError::from)?,
             &request.update_mask,
         );
-        Ok(settings(self.update_settings(&call, change, violations).await?).into())
+        Ok(cluster_settings::message(self.update_settings(&call, change, violations).await?).into())
     }
 }
 
@@ -251,71 +234,6 @@ fn signed_duration(millis: i64) -> pbjson_types::Duration {
     }
 }
 
-pub(super) fn settings(view: SettingsView) -> pb::ClusterSettings {
-    let SettingsView { settings, warnings } = view;
-    let no_authenticator = match settings.no_authenticator {
-        NoAuthenticator::Allow => PbNoAuthenticator::Allow,
-        NoAuthenticator::Deny => PbNoAuthenticator::Deny,
-    };
-    pb::ClusterSettings {
-        no_authenticator: no_authenticator.into(),
-        detailed_reasons: Some(settings.detailed_reasons),
-        max_staleness: Some(settings.max_staleness.into()),
-        session_idle: Some(settings.session_idle.into()),
-        session_lifetime: Some(settings.session_lifetime.into()),
-        guess_limit: Some(pb::GuessLimit {
-            unknown: Some(settings.guess_limit.unknown),
-            known: Some(settings.guess_limit.known),
-            address: Some(settings.guess_limit.address),
-        }),
-        exempt_networks: Some(pb::Networks {
-            networks: settings.exempt_network_names(),
-        }),
-        revision: settings.revision,
-        updated_at: known_timestamp(settings.updated_at),
-        updated_by: settings.updated_by.clone(),
-        warnings,
-    }
-}
-
-pub(super) fn change(sent: &pb::ClusterSettings, paths: &[String]) -> (SettingsChange, Vec<Violation>) {
-    let mut mask = UpdateMask::new(paths, &UPDATABLE);
-    let no_authenticator = match PbNoAuthenticator::try_from(sent.no_authenticator) {
-        Ok(PbNoAuthenticator::Unspecified) => None,
-        Ok(PbNoAuthenticator::Allow) => Some(Ok(NoAuthenticator::Allow)),
-        Ok(PbNoAuthenticator::Deny) => Some(Ok(NoAuthenticator::Deny)),
-        Err(_) => Some(Err(Violation::new("no_authenticator", "must be ALLOW or DENY"))),
-    };
-    let no_authenticator = mask.replaced("no_authenticator", no_authenticator);
-    let detailed_reasons = mask.replaced("detailed_reasons", sent.detailed_reasons.map(Ok));
-    let limits = sent.guess_limit.unwrap_or_default();
-    let has_all_limits = paths.iter().any(|path| path == "guess_limit");
-    let mut limit = |field, sent: Option<u32>| mask.replaced(field, sent.map(Ok)).or(sent.filter(|_| has_all_limits));
-    let guess_limit = GuessLimitChange {
-        unknown: limit("guess_limit.unknown", limits.unknown),
-        known: limit("guess_limit.known", limits.known),
-        address: limit("guess_limit.address", limits.address),
-    };
-    let networks = sent
-        .exempt_networks
-        .as_ref()
-        .map(|sent| read_exempt_networks(sent.networks.iter().map(String::as_str)));
-    let exempt_networks = mask.replaced("exempt_networks", networks);
-    let mut duration = |field: &str, sent: Option<pbjson_types::Duration>| {
-        mask.replaced(field, sent.map(|sent| duration_from(sent, field)))
-    };
-    let change = SettingsChange {
-        no_authenticator,
-        detailed_reasons,
-        max_staleness: duration("max_staleness", sent.max_staleness),
-        session_idle: duration("session_idle", sent.session_idle),
-        session_lifetime: duration("session_lifetime", sent.session_lifetime),
-        guess_limit,
-        exempt_networks,
-    };
-    (change, mask.violations)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -353,37 +271,5 @@ mod tests {
     fn a_node_that_does_not_answer_is_not_ready() {
         let node = node(status(false), 50);
         assert_eq!((node.answered, node.ready, node.applied_index), (false, false, 40));
-    }
-
-    #[test]
-    fn settings_that_are_not_set_stay_as_they_are() {
-        let only_staleness = pb::ClusterSettings {
-            max_staleness: Some(Duration::from_secs(9).into()),
-            ..Default::default()
-        };
-        let expected = SettingsChange {
-            max_staleness: Some(Duration::from_secs(9)),
-            ..SettingsChange::default()
-        };
-        assert_eq!(change(&only_staleness, &[]), (expected, vec![]));
-        assert_eq!(change(&pb::ClusterSettings::default(), &[]), Default::default());
-    }
-
-    #[test]
-    fn missing_and_invalid_settings_are_all_reported() {
-        let paths = ["no_authenticator", "detailed_reasons", "max_staleness", "max_stalenes"].map(str::to_owned);
-        let fields = |sent: &pb::ClusterSettings| {
-            let violations = change(sent, &paths).1;
-            violations.into_iter().map(|found| found.field).collect::<Vec<_>>()
-        };
-        let expected = ["update_mask", "no_authenticator", "detailed_reasons", "max_staleness"];
-        assert_eq!(fields(&pb::ClusterSettings::default()), expected);
-        let wrong = pb::ClusterSettings {
-            no_authenticator: 9,
-            detailed_reasons: Some(true),
-            max_staleness: Some(pbjson_types::Duration { seconds: -1, nanos: 0 }),
-            ..Default::default()
-        };
-        assert_eq!(fields(&wrong), ["update_mask", "no_authenticator", "max_staleness"]);
     }
 }

@@ -1,26 +1,15 @@
 //! The cluster settings: read and change.
 
-use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::time::Duration;
 
-use ipnet::IpNet;
-use portcullis_model::auth::{ClusterSettings, GuessLimit, GuessLimitChange, parse_network};
+use portcullis_model::auth::{ClusterSettings, GuessLimit, GuessLimitChange};
 use portcullis_model::fields::Violation;
 use portcullis_store::{SettingsChange, command};
 
 use crate::admin::access::{Call, op};
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::handle::{Admin, already_applied};
-
-const STALENESS: RangeInclusive<Duration> = Duration::from_millis(100)..=days(7);
-const SESSION_IDLE: RangeInclusive<Duration> = Duration::from_secs(60)..=days(1);
-const SESSION_LIFETIME: RangeInclusive<Duration> = Duration::from_secs(300)..=days(30);
-const MAX_EXEMPT_NETWORKS: usize = 256;
-
-const fn days(days: u64) -> Duration {
-    Duration::from_secs(days * 24 * 3600)
-}
+use crate::cluster_settings::out_of_bounds;
 
 /// The cluster settings, with a warning for each chain that lets every client in and each limit that is off.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,16 +55,14 @@ impl Admin {
     }
 }
 
-/// One for each limit on guesses that is off.
+/// Returns a warning for each limit on guesses that is off.
 pub(crate) fn limit_warnings(settings: &ClusterSettings) -> Vec<String> {
-    let off = settings
-        .guess_limit
-        .named()
-        .into_iter()
-        .filter(|(_, limit)| *limit == 0);
-    let mut warnings: Vec<_> = off
-        .map(|(name, _)| format!("`{name}` is 0: this limit on wrong passwords is off"))
-        .collect();
+    let mut warnings = Vec::new();
+    for (name, limit) in settings.guess_limit.named() {
+        if limit == 0 {
+            warnings.push(format!("`{name}` is 0: this limit on wrong passwords is off"));
+        }
+    }
     if let Some(everything) = settings
         .exempt_networks
         .iter()
@@ -88,41 +75,8 @@ pub(crate) fn limit_warnings(settings: &ClusterSettings) -> Vec<String> {
     warnings
 }
 
-/// Reads the setting `exempt_networks`. Empty entries and repeated ones are left out.
-pub fn read_exempt_networks<'a>(texts: impl Iterator<Item = &'a str>) -> Result<Vec<IpNet>, Violation> {
-    let invalid = |why: String| Violation::new("exempt_networks", why);
-    let mut networks = Vec::new();
-    for text in texts.map(str::trim).filter(|text| !text.is_empty()) {
-        let network = parse_network(text).ok_or_else(|| {
-            invalid(format!(
-                "must be addresses or networks such as 10.0.0.0/8, and `{text:.60}` is neither"
-            ))
-        })?;
-        if !networks.contains(&network) {
-            networks.push(network);
-        }
-        if networks.len() > MAX_EXEMPT_NETWORKS {
-            return Err(invalid(format!("must have at most {MAX_EXEMPT_NETWORKS} networks")));
-        }
-    }
-    Ok(networks)
-}
-
 pub(crate) fn check(change: &SettingsChange, mut violations: Vec<Violation>) -> Result<(), AdminError> {
-    let idle = change.session_idle;
-    let lifetime = change.session_lifetime;
-    for (field, value, range, range_text) in [
-        ("max_staleness", change.max_staleness, STALENESS, "100 ms and 7 days"),
-        ("session_idle", idle, SESSION_IDLE, "1 minute and 24 hours"),
-        ("session_lifetime", lifetime, SESSION_LIFETIME, "5 minutes and 30 days"),
-    ] {
-        if value.is_some_and(|value| !range.contains(&value)) {
-            violations.push(Violation::new(field, format!("must be between {range_text}")));
-        }
-    }
-    let limits = change.guess_limit.applied_to(GuessLimit::default()).named().into_iter();
-    let too_high = limits.filter(|(_, limit)| *limit > GuessLimit::MAX);
-    violations.extend(too_high.map(|(field, _)| Violation::new(field, format!("must be at most {}", GuessLimit::MAX))));
+    violations.extend(out_of_bounds(change.clone()));
     if violations.is_empty() && *change == SettingsChange::default() {
         violations.push(nothing_to_change());
     }
@@ -131,6 +85,8 @@ pub(crate) fn check(change: &SettingsChange, mut violations: Vec<Violation>) -> 
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     fn fields_at_fault(change: &SettingsChange, found: Vec<Violation>) -> Vec<String> {
