@@ -12,7 +12,6 @@ use portcullis_model::auth::{network_name, parse_network};
 
 use super::options::GlobalOptions;
 use super::output::{Column, list, time, warn};
-use super::settings::exempt_networks;
 
 const COLUMNS: &[Column<LimitedAddress>] = &[
     ("ADDRESS", |limited| limited.address.clone()),
@@ -114,4 +113,8 @@ async fn set_exempt(network: &str, is_exempt: bool, global: &GlobalOptions) -> a
         [] => "No network is exempt".to_owned(),
         networks => format!("Exempt networks: {}", networks.join(", ")),
     })
+}
+
+fn exempt_networks(settings: &ClusterSettings) -> Vec<String> {
+    settings.exempt_networks.clone().unwrap_or_default().networks
 }

@@ -15,6 +15,7 @@ use portcullis_model::auth::{AclRule, default_id};
 use portcullis_model::text;
 use portcullis_model::text::{MAX_SETTINGS_BYTES, shown_path};
 use portcullis_server::admin::DEFAULT_TIMEOUT;
+use portcullis_server::cluster_settings::{SETTINGS, SettingKind};
 use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
 
@@ -22,7 +23,6 @@ use super::source::yaml_files;
 use crate::cli::options::GlobalOptions;
 use crate::cli::output::{normalize, note};
 use crate::cli::output_file::OutputFile;
-use crate::cli::settings::exempt_networks;
 
 const HEAD: &str = "# Written by `portcullis dump`, which replaces this file. `portcullis apply` reads it.\n";
 /// Begins the line by which a later dump sees whether the file was edited.
@@ -164,16 +164,24 @@ fn earlier_dump(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
 }
 
 fn settings(settings: &pb::ClusterSettings) -> Value {
-    let limits = settings.guess_limit.unwrap_or_default();
-    json!({
-        "no_authenticator": settings.no_authenticator().as_str_name().to_ascii_lowercase(),
-        "detailed_reasons": settings.detailed_reasons,
-        "max_staleness": exact(settings.max_staleness),
-        "session_idle": exact(settings.session_idle),
-        "session_lifetime": exact(settings.session_lifetime),
-        "guess_limit": {"unknown": limits.unknown, "known": limits.known, "address": limits.address},
-        "exempt_networks": exempt_networks(settings),
-    })
+    let mut values = Map::new();
+    for setting in SETTINGS {
+        let value = match &setting.kind {
+            SettingKind::Decision(field) => json!(field.sent_word(settings)),
+            SettingKind::Switch(field) => json!(field.sent(settings)),
+            SettingKind::Duration(field, _) => json!(exact(field.sent(settings))),
+            SettingKind::Limit(field) => json!(field.sent(settings)),
+            SettingKind::Networks(field) => json!(field.sent(settings).unwrap_or_default().networks),
+        };
+        let Some(group) = setting.group() else {
+            values.insert(setting.path.to_owned(), value);
+            continue;
+        };
+        if let Value::Object(members) = values.entry(group).or_insert_with(|| json!({})) {
+            members.insert(setting.name().to_owned(), value);
+        }
+    }
+    Value::Object(values)
 }
 
 fn chain(chain: &pb::DeclaredChain) -> Map<String, Value> {

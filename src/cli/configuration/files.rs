@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use portcullis_client::pb::v1 as pb;
-use portcullis_client::pb::v1::cluster_settings::NoAuthenticator;
 use portcullis_model::auth::{AclRule, GLOBAL_CHAIN};
 use serde_json::Value;
 
@@ -13,7 +12,6 @@ use super::source;
 use super::source::{Mistakes, Place};
 use super::users::UserFile;
 use crate::cli::authenticators::from_object;
-use crate::cli::options::duration;
 use crate::cli::output::note;
 
 const KEYS: [&str; 14] = [
@@ -31,15 +29,6 @@ const KEYS: [&str; 14] = [
     "name_rules",
     "bans",
     "migrated",
-];
-const SETTINGS: [&str; 7] = [
-    "no_authenticator",
-    "detailed_reasons",
-    "max_staleness",
-    "session_idle",
-    "session_lifetime",
-    "guess_limit",
-    "exempt_networks",
 ];
 
 const CUT_OFF_RULE: &str = "is cut off at ` #`, which begins a comment in YAML. Put the rule in single quotes, \
@@ -200,56 +189,7 @@ impl Files {
     }
 
     fn settings(&mut self, place: &Place, value: &Value) {
-        let mut settings = pb::ClusterSettings::default();
-        let mistakes = &mut self.mistakes;
-        for (key, place, value) in mistakes.fields(place, value, &SETTINGS) {
-            let time = || duration(value.as_str().ok_or("must have a unit, as in `30s` or `12h`")?).map(Into::into);
-            match key {
-                "no_authenticator" => {
-                    let choice = mistakes.take(&place, allows(value)).map(|allows| {
-                        if allows {
-                            NoAuthenticator::Allow
-                        } else {
-                            NoAuthenticator::Deny
-                        }
-                    });
-                    settings.no_authenticator = choice.unwrap_or_default().into();
-                }
-                "detailed_reasons" => {
-                    settings.detailed_reasons = mistakes.take(&place, value.as_bool().ok_or("must be true or false"))
-                }
-                "max_staleness" => settings.max_staleness = mistakes.take(&place, time()),
-                "session_idle" => settings.session_idle = mistakes.take(&place, time()),
-                "session_lifetime" => settings.session_lifetime = mistakes.take(&place, time()),
-                "exempt_networks" => {
-                    let mut networks = Vec::new();
-                    for (place, value) in mistakes.list(&place, value) {
-                        let text = value
-                            .as_str()
-                            .ok_or("must be an address or a network such as 10.0.0.0/8");
-                        networks.extend(mistakes.take(&place, text).map(str::to_owned));
-                    }
-                    settings.exempt_networks = Some(pb::Networks { networks });
-                }
-                _ => {
-                    let limits = settings.guess_limit.get_or_insert_default();
-                    for (key, place, value) in mistakes.fields(&place, value, &["unknown", "known", "address"]) {
-                        let limit = match key {
-                            "unknown" => &mut limits.unknown,
-                            "known" => &mut limits.known,
-                            _ => &mut limits.address,
-                        };
-                        *limit = mistakes.take(
-                            &place,
-                            value
-                                .as_u64()
-                                .and_then(|number| number.try_into().ok())
-                                .ok_or("must be a whole number"),
-                        );
-                    }
-                }
-            }
-        }
+        let settings = super::settings::read(place, value, &mut self.mistakes);
         self.state.settings = Some(settings);
     }
 
@@ -369,7 +309,7 @@ pub(super) fn text(value: &Value) -> Result<&str, &'static str> {
     value.as_str().ok_or("must be text")
 }
 
-fn allows(value: &Value) -> Result<bool, &'static str> {
+pub(super) fn allows(value: &Value) -> Result<bool, &'static str> {
     match value.as_str().map(str::to_ascii_lowercase).as_deref() {
         Some("allow") => Ok(true),
         Some("deny") => Ok(false),

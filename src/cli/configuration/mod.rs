@@ -5,6 +5,7 @@ mod difference;
 mod dump;
 mod files;
 mod lists;
+mod settings;
 mod shared_chains;
 mod source;
 mod users;
