@@ -29,9 +29,9 @@ pub enum Algorithm {
     Pbkdf2(Pbkdf2),
     /// `argon2id`, which EMQX lacks.
     Argon2id(Argon2id),
-    /// For users of SCRAM authenticators. `password_hash_algorithm` does not support it.
+    /// The keys of users of SCRAM authenticators. `password_hash_algorithm` cannot name this algorithm.
     Scram(Scram),
-    /// For users of certificate authenticators, who have no password.
+    /// Users of certificate authenticators have no password.
     Certificate,
 }
 
@@ -103,50 +103,48 @@ impl Algorithm {
     /// RabbitMQ's hashes do not show what they are, so the algorithm must be theirs.
     pub fn import(&self, password_hash: &str, salt: impl AsRef<[u8]>) -> Result<String, Violation> {
         let salt = salt.as_ref();
-        let invalid = |why: &str| Violation::new("password_hash", why);
         if *self == Self::Certificate {
-            return pin::import(password_hash).map_err(invalid);
+            return pin::import(password_hash).map_err(invalid_hash);
         }
-        let is_plain = matches!(self, Self::Digest(digest) if digest.digest == Digest::Plain);
-        let has_scram_keys = password_hash.starts_with("SCRAM-SHA-");
-        let could_be_password = is_plain && aspnet::version_2(password_hash).is_some();
-        // Other hashes do not contain the keys that SCRAM needs.
-        if has_scram_keys || !self.is_scram() && !could_be_password && names_algorithm(password_hash) {
-            let allows_salt = password_hash.starts_with('$') && !is_plain;
-            match StoredHash::parse_with_text(password_hash) {
-                Ok((_, text)) if salt.is_empty() || allows_salt => return Ok(text.into_owned()),
-                Ok(_) if is_plain && !has_scram_keys => {}
-                Err(_) if is_plain && !has_scram_keys && !is_hash(password_hash) => {}
-                Ok(_) => return Err(Violation::new("salt", "must be empty: the hash contains its salt")),
-                Err(HashError::Unusable(why)) => return Err(invalid(&format!("cannot be used: {why}"))),
-                Err(error) => return Err(invalid(&error.to_string())),
-            }
+        if let Some(text) = self.import_self_describing(password_hash, salt)? {
+            return Ok(text);
         }
         match self {
-            Self::Digest(digest) => {
-                if salt.is_empty()
-                    && let Some((salt, hash)) = digest.split_rabbitmq(password_hash)
-                {
-                    return Ok(digest.encode(&salt, &hash));
-                }
-                let hash = match digest.digest.len() {
-                    Some(length) => decode_hex(password_hash, length)?,
-                    None if password_hash.len() > MAX_PLAIN => {
-                        return Err(invalid(&format!("must have at most {MAX_PLAIN} bytes")));
-                    }
-                    None => password_hash.into(),
-                };
-                let has_salt = digest.salt_position != SaltPosition::Disable;
-                Ok(digest.encode(if has_salt { check_salt(salt)? } else { b"" }, &hash))
-            }
+            Self::Digest(digest) => import_digest(*digest, password_hash, salt),
             Self::Pbkdf2(pbkdf2) => {
                 let key = decode_hex(password_hash, pbkdf2.dk_length as usize)?;
                 Ok(pbkdf2.encode(check_salt(salt)?, &key))
             }
-            Self::Bcrypt(_) => Err(invalid("must be a bcrypt string (`$2b$…`)")),
-            Self::Argon2id(_) => Err(invalid("must be an argon2 string (`$argon2id$…`)")),
-            Self::Certificate => Err(invalid(pin::NO_PASSWORD)),
-            Self::Scram(_) => Err(invalid("must be a SCRAM string (`SCRAM-SHA-256$…`)")),
+            Self::Bcrypt(_) => Err(invalid_hash("must be a bcrypt string (`$2b$…`)")),
+            Self::Argon2id(_) => Err(invalid_hash("must be an argon2 string (`$argon2id$…`)")),
+            Self::Certificate => Err(invalid_hash(pin::NO_PASSWORD)),
+            Self::Scram(_) => Err(invalid_hash("must be a SCRAM string (`SCRAM-SHA-256$…`)")),
+        }
+    }
+
+    /// Imports a hash that names its own algorithm. Returns `None` if the text must be read with this algorithm instead.
+    fn import_self_describing(&self, password_hash: &str, salt: &[u8]) -> Result<Option<String>, Violation> {
+        let is_plain = matches!(self, Self::Digest(digest) if digest.digest == Digest::Plain);
+        let has_scram_keys = password_hash.starts_with("SCRAM-SHA-");
+        let may_be_password = is_plain && !has_scram_keys;
+
+        // Other hashes do not contain the keys that SCRAM needs.
+        if !has_scram_keys && (self.is_scram() || !names_algorithm(password_hash)) {
+            return Ok(None);
+        }
+        // A random password can have this layout by chance.
+        if may_be_password && aspnet::version_2(password_hash).is_some() {
+            return Ok(None);
+        }
+
+        let allows_salt = password_hash.starts_with('$') && !is_plain;
+        match StoredHash::parse_with_text(password_hash) {
+            Ok((_, text)) if salt.is_empty() || allows_salt => Ok(Some(text.into_owned())),
+            Ok(_) if may_be_password => Ok(None),
+            Ok(_) => Err(Violation::new("salt", "must be empty: the hash contains its salt")),
+            Err(_) if may_be_password && !is_hash(password_hash) => Ok(None),
+            Err(HashError::Unusable(why)) => Err(invalid_hash(&format!("cannot be used: {why}"))),
+            Err(error) => Err(invalid_hash(&error.to_string())),
         }
     }
 
@@ -161,7 +159,7 @@ impl Algorithm {
         }
     }
 
-    /// Bytes of a new password. Longer ones are refused.
+    /// The maximum length of a new password, in bytes.
     pub fn longest_password(&self) -> usize {
         match self {
             Self::Bcrypt(_) => bcrypt::MAX_PASSWORD,
@@ -219,6 +217,29 @@ impl Algorithm {
     }
 }
 
+fn import_digest(function: SaltedDigest, password_hash: &str, salt: &[u8]) -> Result<String, Violation> {
+    if salt.is_empty()
+        && let Some(text) = function.convert_rabbitmq(password_hash)
+    {
+        return Ok(text);
+    }
+    let hash = match function.digest.len() {
+        Some(length) => decode_hex(password_hash, length)?,
+        None if password_hash.len() > MAX_PLAIN => {
+            return Err(invalid_hash(&format!("must have at most {MAX_PLAIN} bytes")));
+        }
+        None => password_hash.into(),
+    };
+    if function.salt_position == SaltPosition::Disable {
+        return Ok(function.encode(b"", &hash));
+    }
+    Ok(function.encode(check_salt(salt)?, &hash))
+}
+
+fn invalid_hash(why: &str) -> Violation {
+    Violation::new("password_hash", why)
+}
+
 fn decode_hex(password_hash: &str, length: usize) -> Result<Vec<u8>, Violation> {
     let hash = hex::decode(password_hash).ok().filter(|hash| hash.len() == length);
     hash.ok_or_else(|| Violation::new("password_hash", format!("must be {} hexadecimal digits", 2 * length)))
@@ -231,7 +252,7 @@ fn check_salt(salt: &[u8]) -> Result<&[u8], Violation> {
     Ok(salt)
 }
 
-/// A salt for the families whose salts are text in EMQX: hexadecimal digits, which are hashed as they are written.
+/// A salt of hexadecimal digits, which are hashed as text. EMQX has such salts for digests and PBKDF2.
 fn random_text_salt() -> Result<String, HashError> {
     Ok(hex::encode(random_salt()?))
 }
@@ -261,31 +282,20 @@ impl JsonSchema for Algorithm {
 
     /// One alternative for each `name`.
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        let named = |name: &str, help: &str, schema: &Value| {
-            let mut schema = schema.clone();
-            if let Some(Value::Object(properties)) = schema.get_mut("properties") {
-                properties.shift_insert(0, "name".to_owned(), json!({"const": name}));
-            }
-            if let Some(members) = schema.as_object_mut() {
-                members.insert("title".to_owned(), name.into());
-                members.insert("description".to_owned(), help.into());
-            }
-            schema
-        };
         let argon2id = "Recommended. Resists guessing on GPUs.";
         let bcrypt = "Takes passwords of at most 72 bytes.";
         let pbkdf2 = "600,000 iterations of sha256 are recommended.";
         let mut alternatives = vec![
-            named("argon2id", argon2id, fields::schema::<Argon2Settings>()),
-            named("bcrypt", bcrypt, fields::schema::<Bcrypt>()),
-            named("pbkdf2", pbkdf2, fields::schema::<Pbkdf2>()),
+            alternative("argon2id", argon2id, fields::schema::<Argon2Settings>()),
+            alternative("bcrypt", bcrypt, fields::schema::<Bcrypt>()),
+            alternative("pbkdf2", pbkdf2, fields::schema::<Pbkdf2>()),
         ];
         alternatives.extend(Digest::ALL.map(|digest| {
             let help = match digest {
                 Digest::Plain => "Not hashed. Only for existing users.",
                 _ => "Fast to guess. Only for existing users.",
             };
-            named(digest.name(), help, fields::schema::<SaltedDigest>())
+            alternative(digest.name(), help, fields::schema::<SaltedDigest>())
         }));
         let labels = json!({
             "argon2id": "Argon2id", "bcrypt": "bcrypt", "pbkdf2": "PBKDF2", "plain": "Plain text", "md5": "MD5", "sha": "SHA-1",
@@ -293,6 +303,19 @@ impl JsonSchema for Algorithm {
         });
         json_schema!({"oneOf": alternatives, "x-labels": labels})
     }
+}
+
+/// The schema of one algorithm: its `name`, followed by its parameters.
+fn alternative(name: &str, help: &str, schema: &Value) -> Value {
+    let mut schema = schema.clone();
+    if let Some(Value::Object(properties)) = schema.get_mut("properties") {
+        properties.shift_insert(0, "name".to_owned(), json!({"const": name}));
+    }
+    if let Some(members) = schema.as_object_mut() {
+        members.insert("title".to_owned(), name.into());
+        members.insert("description".to_owned(), help.into());
+    }
+    schema
 }
 
 #[cfg(test)]

@@ -7,13 +7,14 @@ use portcullis_model::fields::{Fields, Violation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::encoding::{Parsed, from_base64, parameter, split, to_base64};
+use super::encoding::{HashParts, Parsed, from_base64, parameter, split, to_base64};
 use super::error::HashError;
 
 const MEMORY_KIB: RangeInclusive<u32> = 8..=1 << 20;
 const ITERATIONS: RangeInclusive<u32> = 1..=100;
 const PARALLELISM: RangeInclusive<u32> = 1..=64;
-/// Memory and passes that OWASP considers equally strong. Less than each of them is too little.
+const MIN_KIB_PER_LANE: u32 = 8;
+/// OWASP considers these pairs of memory (KiB) and passes equally strong. Settings should reach one pair.
 const ADVISED: [(u32, u32); 5] = [(47_104, 1), (19_456, 2), (12_288, 3), (9_216, 4), (7_168, 5)];
 /// The maximum of memory times passes, in KiB.
 const MAX_WORK: u32 = 4 << 20;
@@ -36,15 +37,22 @@ enum Argon2Preset {
 
 impl Argon2Preset {
     const fn parameters(self) -> Argon2id {
-        let (memory_kib, iterations, parallelism) = match self {
-            Self::Interactive => (12_288, 3, 1),
-            Self::Default => (19_456, 2, 1),
-            Self::Hardened => (65_536, 3, 4),
-        };
-        Argon2id {
-            memory_kib,
-            iterations,
-            parallelism,
+        match self {
+            Self::Interactive => Argon2id {
+                memory_kib: 12_288,
+                iterations: 3,
+                parallelism: 1,
+            },
+            Self::Default => Argon2id {
+                memory_kib: 19_456,
+                iterations: 2,
+                parallelism: 1,
+            },
+            Self::Hardened => Argon2id {
+                memory_kib: 65_536,
+                iterations: 3,
+                parallelism: 4,
+            },
         }
     }
 }
@@ -95,7 +103,7 @@ impl Fields for Argon2Settings {
             self.parameters = preset.parameters();
         }
         let parameters = self.parameters;
-        if parameters.memory_kib < 8 * parameters.parallelism {
+        if parameters.memory_kib < MIN_KIB_PER_LANE * parameters.parallelism {
             let why = "must be at least 8 for each lane of `parallelism`";
             violations.push(Violation::new("memory_kib", why));
         }
@@ -208,7 +216,11 @@ pub(super) fn parse(variant: Variant, fields: &str) -> Parsed<Argon2Function> {
         variant,
         version,
     };
-    Ok((function, salt, hash))
+    Ok(HashParts {
+        parameters: function,
+        salt,
+        hash,
+    })
 }
 
 fn parse_cost(text: &str) -> Option<Argon2id> {
@@ -218,7 +230,10 @@ fn parse_cost(text: &str) -> Option<Argon2id> {
         iterations: parameter(fields.next()?, "t", &ITERATIONS)?,
         parallelism: parameter(fields.next()?, "p", &PARALLELISM)?,
     };
-    (cost.memory_kib >= 8 * cost.parallelism && cost.work() <= MAX_WORK).then_some(cost)
+    if cost.memory_kib < MIN_KIB_PER_LANE * cost.parallelism || cost.work() > MAX_WORK {
+        return None;
+    }
+    Some(cost)
 }
 
 #[cfg(test)]

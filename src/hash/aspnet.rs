@@ -14,19 +14,26 @@ const VERSION_3: [(&str, MacFun); 3] = [
 /// Digits of version 3 with the shortest salt and key that Identity accepts.
 const MIN_VERSION_3: usize = 60;
 
+const VERSION_2_DIGITS: usize = 68;
+const VERSION_2_SALT_BYTES: usize = 16;
+const VERSION_2_ITERATIONS: u32 = 1000;
+
 pub(super) fn convert(text: &str) -> Converted {
     if let Some(bytes) = version_2(text) {
-        let (salt, key) = bytes.split_at(16);
-        return Some(pbkdf2::convert(MacFun::Sha, 1000, salt, key));
+        let (salt, key) = bytes.split_at(VERSION_2_SALT_BYTES);
+        return Some(pbkdf2::convert(MacFun::Sha, VERSION_2_ITERATIONS, salt, key));
     }
     let (_, mac_fun) = VERSION_3.into_iter().find(|(start, _)| text.starts_with(start))?;
+    if text.len() < MIN_VERSION_3 {
+        return None;
+    }
     let malformed = || Err(HashError::unusable("it is an incomplete hash of ASP.NET Identity"));
-    (text.len() >= MIN_VERSION_3).then(|| version_3(mac_fun, text).unwrap_or_else(malformed))
+    Some(version_3(mac_fun, text).unwrap_or_else(malformed))
 }
 
 /// Salt and key of version 2, which has only a zero byte before them. One random password of that length in 256 looks the same.
 pub(super) fn version_2(text: &str) -> Option<Vec<u8>> {
-    if text.len() != 68 || !text.ends_with("==") {
+    if text.len() != VERSION_2_DIGITS || !text.ends_with("==") {
         return None;
     }
     from_base64(text).ok()?.strip_prefix(&[0]).map(<[u8]>::to_vec)

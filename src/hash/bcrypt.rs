@@ -8,13 +8,16 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use super::encoding::{Parsed, number};
+use super::encoding::{HashParts, Parsed, number};
 use super::error::HashError;
 
 /// The size of the key of the cipher.
 pub(super) const MAX_PASSWORD: usize = 72;
+const SALT_DIGITS: usize = 22;
+const SALT_BYTES: usize = 16;
+const HASH_BYTES: usize = 23;
 const ROUNDS: std::ops::RangeInclusive<u32> = 4..=16;
-/// Fewer make guessing cheap, more make logins slow.
+/// Fewer rounds make guessing cheap, and more make logins slow.
 const ADVISED_ROUNDS: std::ops::RangeInclusive<u32> = 10..=12;
 
 /// Some libraries leave the unused bits of a salt's last digit set, and such strings must still verify.
@@ -67,6 +70,7 @@ impl Bcrypt {
         // The password ends with a zero.
         let mut key = Zeroizing::new([password, b"\0"].concat());
         key.truncate(MAX_PASSWORD);
+        // The format leaves out the last byte.
         let [hash @ .., _] = ::bcrypt::bcrypt(self.salt_rounds, salt, &key);
         Ok(hash.to_vec())
     }
@@ -85,14 +89,17 @@ pub(super) fn parse(fields: &str) -> Parsed<Bcrypt> {
     // The limit prevents expensive checks of hashes of other programs.
     let salt_rounds =
         number(rounds, &ROUNDS).ok_or_else(|| HashError::unusable("its bcrypt rounds are not within 4 to 16"))?;
-    let (salt, hash) = digits.split_at_checked(22).ok_or_else(malformed)?;
-    let [salt, hash] = [salt, hash].map(|digits| BASE64.decode(digits).map_err(|_| malformed()));
-    let salt = salt?;
-    let hash = hash?;
-    if (salt.len(), hash.len()) != (16, 23) {
+    let (salt, hash) = digits.split_at_checked(SALT_DIGITS).ok_or_else(malformed)?;
+    let salt = BASE64.decode(salt).map_err(|_| malformed())?;
+    let hash = BASE64.decode(hash).map_err(|_| malformed())?;
+    if salt.len() != SALT_BYTES || hash.len() != HASH_BYTES {
         return Err(malformed());
     }
-    Ok((Bcrypt { salt_rounds }, salt, hash))
+    Ok(HashParts {
+        parameters: Bcrypt { salt_rounds },
+        salt,
+        hash,
+    })
 }
 
 fn malformed() -> HashError {

@@ -31,8 +31,8 @@ static CONVERSIONS: &[Conversion] = &[
     ("pbkdf2:", |rest| Some(werkzeug::pbkdf2(rest))),
     ("scrypt:", |rest| Some(werkzeug::scrypt(rest))),
     // Libraries for Node.js write the parameters in other orders.
-    ("$argon2", |rest| with_parameters("$argon2", rest, ["m=", "t=", "p="]).map(Ok)),
-    ("$scrypt$", |rest| with_parameters("$scrypt$", rest, ["ln=", "r=", "p="]).map(Ok)),
+    ("$argon2", |rest| sort_parameters("$argon2", rest, ["m=", "t=", "p="]).map(Ok)),
+    ("$scrypt$", |rest| sort_parameters("$scrypt$", rest, ["ln=", "r=", "p="]).map(Ok)),
     ("$scrypt$", scrypt::convert_without_logarithm),
     // crypt(3). Mosquitto's `$7$` has one more field.
     ("$7$", scrypt::convert_crypt),
@@ -72,14 +72,18 @@ pub(super) fn stored_form(text: &str) -> Result<Cow<'_, str>, HashError> {
 }
 
 fn without_wrapper(text: &str) -> &str {
-    let unwrap = |(wrapper, start): &(&str, &str)| {
-        strip_prefix(text, wrapper).filter(|inner| strip_prefix(inner, start).is_some())
-    };
-    WRAPPERS.iter().find_map(unwrap).unwrap_or(text)
+    for (wrapper, start) in &WRAPPERS {
+        if let Some(inner) = strip_prefix(text, wrapper)
+            && strip_prefix(inner, start).is_some()
+        {
+            return inner;
+        }
+    }
+    text
 }
 
-/// A PHC string with its three parameters in this order. `None` if they are in it already, or are others.
-fn with_parameters(prefix: &str, fields: &str, order: [&str; 3]) -> Option<String> {
+/// Sorts the three parameters of a PHC string. Returns `None` if they are sorted already, or have other names.
+fn sort_parameters(prefix: &str, fields: &str, order: [&str; 3]) -> Option<String> {
     let cost = fields.split('$').find(|field| field.contains(','))?;
     let is_ordered = cost.split(',').zip(order).all(|(given, name)| given.starts_with(name));
     if is_ordered || cost.split(',').count() != order.len() {
@@ -90,13 +94,18 @@ fn with_parameters(prefix: &str, fields: &str, order: [&str; 3]) -> Option<Strin
     Some(format!("{prefix}{}", fields.replacen(cost, &ordered.join(","), 1)))
 }
 
-/// Base64 of the iterations (4 bytes, big-endian), a salt of 64 bytes and a key of 256.
+/// Converts base64 of the iterations (4 bytes, big-endian), the salt and the key.
 fn directory_server(base64: &str) -> Result<String, HashError> {
+    const SALT_BYTES: usize = 64;
+    const KEY_BYTES: usize = 256;
+    let malformed = || HashError::unusable("a {PBKDF2_SHA256} hash has 432 digits of base64");
+
     let bytes = from_base64(base64)?;
-    let Some((iterations, rest)) = bytes.split_first_chunk().filter(|(_, rest)| rest.len() == 64 + 256) else {
-        return Err(HashError::unusable("a {PBKDF2_SHA256} hash has 432 digits of base64"));
-    };
-    let (salt, key) = rest.split_at(64);
+    let (iterations, rest) = bytes.split_first_chunk().ok_or_else(malformed)?;
+    if rest.len() != SALT_BYTES + KEY_BYTES {
+        return Err(malformed());
+    }
+    let (salt, key) = rest.split_at(SALT_BYTES);
     pbkdf2::convert(MacFun::Sha256, u32::from_be_bytes(*iterations), salt, key)
 }
 

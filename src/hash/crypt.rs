@@ -6,7 +6,7 @@ use base64ct::{Base64ShaCrypt, Encoding};
 use md5::{Digest, Md5};
 use sha_crypt::{Params, sha256_crypt, sha512_crypt};
 
-use super::encoding::{Parsed, parameter, split};
+use super::encoding::{HashParts, Parsed, parameter, split};
 use super::error::HashError;
 use super::pbkdf2::MacFun;
 
@@ -14,6 +14,7 @@ use super::pbkdf2::MacFun;
 const SHA_ROUNDS: RangeInclusive<u32> = 1000..=1_000_000;
 pub(super) const MD5_ROUNDS: u32 = 1000;
 const MAX_MD5_SALT: usize = 8;
+const MAX_SHA_SALT: usize = 16;
 
 /// The order in which crypt(3) writes the bytes of a digest.
 const MD5_ORDER: [usize; 16] = [12, 6, 0, 13, 7, 1, 14, 8, 2, 15, 9, 3, 5, 10, 4, 11];
@@ -27,41 +28,56 @@ const SHA512_ORDER: [usize; 64] = [
     41, 20, 62, 63,
 ];
 
+/// SHA-crypt with its parameters.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) struct ShaCrypt {
+    /// SHA-256 or SHA-512.
+    pub(super) mac_fun: MacFun,
+    pub(super) rounds: u32,
+}
+
+impl ShaCrypt {
+    pub(super) fn compute(self, password: &[u8], salt: &[u8]) -> Result<Vec<u8>, HashError> {
+        let params = Params::new(self.rounds).map_err(|error| HashError::unusable(error.to_string()))?;
+        Ok(match self.mac_fun {
+            MacFun::Sha512 => reorder(&sha512_crypt(password, salt, params), &SHA512_ORDER),
+            _ => reorder(&sha256_crypt(password, salt, params), &SHA256_ORDER),
+        })
+    }
+}
+
 fn reorder(digest: &[u8], order: &[usize]) -> Vec<u8> {
     order.iter().filter_map(|index| digest.get(*index).copied()).collect()
 }
 
 /// Parses `rounds=5000$salt$hash`, where the rounds are optional.
-pub(super) fn parse_sha(mac_fun: MacFun, fields: &str) -> Parsed<(MacFun, u32)> {
+pub(super) fn parse_sha(mac_fun: MacFun, fields: &str) -> Parsed<ShaCrypt> {
     let (rounds, fields) = match fields.split_once('$') {
         Some((rounds, fields)) if rounds.starts_with("rounds=") => (parameter(rounds, "rounds", &SHA_ROUNDS), fields),
         _ => (Some(Params::RECOMMENDED_ROUNDS), fields),
     };
     let rounds = rounds.ok_or_else(|| HashError::unusable("its rounds are not within 1000 to 1000000"))?;
-    let (salt, hash) = parse(fields, 1..=16, mac_fun.len() as usize)
-        .ok_or_else(|| HashError::unusable("a sha-crypt hash has a salt of 1 to 16 bytes and 43 or 86 digits"))?;
-    Ok(((mac_fun, rounds), salt, hash))
+    let parameters = ShaCrypt { mac_fun, rounds };
+    parse(parameters, fields, 1..=MAX_SHA_SALT, mac_fun.len() as usize)
+        .ok_or_else(|| HashError::unusable("a sha-crypt hash has a salt of 1 to 16 bytes and 43 or 86 digits"))
 }
 
 /// Parses `salt$hash`.
 pub(super) fn parse_md5(magic: &'static str, fields: &str) -> Parsed<&'static str> {
-    let (salt, hash) = parse(fields, 0..=MAX_MD5_SALT, MD5_ORDER.len())
-        .ok_or_else(|| HashError::unusable("an md5-crypt hash has a salt of at most 8 bytes and 22 digits"))?;
-    Ok((magic, salt, hash))
+    parse(magic, fields, 0..=MAX_MD5_SALT, MD5_ORDER.len())
+        .ok_or_else(|| HashError::unusable("an md5-crypt hash has a salt of at most 8 bytes and 22 digits"))
 }
 
-fn parse(fields: &str, salt_bytes: RangeInclusive<usize>, hash_bytes: usize) -> Option<(Vec<u8>, Vec<u8>)> {
+fn parse<T>(parameters: T, fields: &str, salt_bytes: RangeInclusive<usize>, hash_bytes: usize) -> Option<HashParts<T>> {
     let [salt, hash] = split(fields)?;
     let hash = Base64ShaCrypt::decode_vec(hash).ok()?;
-    (salt_bytes.contains(&salt.len()) && hash.len() == hash_bytes).then(|| (salt.into(), hash))
-}
-
-/// SHA-crypt, with SHA-512 or else SHA-256.
-pub(super) fn sha(mac_fun: MacFun, rounds: u32, password: &[u8], salt: &[u8]) -> Result<Vec<u8>, HashError> {
-    let params = Params::new(rounds).map_err(|error| HashError::unusable(error.to_string()))?;
-    Ok(match mac_fun {
-        MacFun::Sha512 => reorder(&sha512_crypt(password, salt, params), &SHA512_ORDER),
-        _ => reorder(&sha256_crypt(password, salt, params), &SHA256_ORDER),
+    if !salt_bytes.contains(&salt.len()) || hash.len() != hash_bytes {
+        return None;
+    }
+    Some(HashParts {
+        parameters,
+        salt: salt.into(),
+        hash,
     })
 }
 

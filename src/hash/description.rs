@@ -17,7 +17,7 @@ impl SaltedDigest {
 }
 
 impl Algorithm {
-    /// `sha256 with the salt before the password (prefix)`.
+    /// A text such as `sha256 with the salt before the password (prefix)`.
     pub fn description(&self) -> String {
         match self {
             Self::Digest(digest) => digest.description(),

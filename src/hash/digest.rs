@@ -9,7 +9,7 @@ use sha1::Sha1;
 use sha2::{Sha256, Sha384, Sha512};
 use zeroize::Zeroizing;
 
-use super::encoding::{MAX_PASSWORD, MAX_SALT, Parsed, from_base64, from_hex, split, to_base64};
+use super::encoding::{HashParts, MAX_PASSWORD, MAX_SALT, Parsed, from_base64, from_hex, split, to_base64};
 use super::error::HashError;
 
 /// Bytes of a stored plain password, which can contain its salt.
@@ -48,16 +48,16 @@ pub enum Digest {
     Sha,
     #[default]
     Sha256,
-    /// Only in hashes of other programs.
+    /// Settings cannot name SHA-384, but hashes of other programs use it.
     Sha384,
     Sha512,
 }
 
 impl Digest {
-    /// Those that settings can name.
+    /// The digests that settings can name.
     pub(super) const ALL: [Self; 5] = [Self::Plain, Self::Md5, Self::Sha, Self::Sha256, Self::Sha512];
 
-    /// Its name in EMQX's settings.
+    /// The name in EMQX's settings.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Plain => "plain",
@@ -105,11 +105,10 @@ impl Digest {
     pub(super) fn hmac(self, key: &[u8], message: &[u8]) -> Vec<u8> {
         /// HMAC accepts keys of any length, so this never fails. An empty result would match nothing.
         fn hmac<D: EagerHash>(key: &[u8], message: &[u8]) -> Vec<u8> {
-            let mac = <Hmac<D> as KeyInit>::new_from_slice(key);
-            mac.map_or_else(
-                |_| Vec::new(),
-                |mac| mac.chain_update(message).finalize().into_bytes().to_vec(),
-            )
+            let Ok(mac) = <Hmac<D> as KeyInit>::new_from_slice(key) else {
+                return Vec::new();
+            };
+            mac.chain_update(message).finalize().into_bytes().to_vec()
         }
         match self {
             Self::Plain => Vec::new(),
@@ -126,7 +125,7 @@ impl Digest {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct SaltedDigest {
-    /// In settings, the name of the algorithm.
+    /// Settings give the digest as the `name` of the algorithm.
     #[serde(skip)]
     pub digest: Digest,
     /// # Salt position
@@ -168,19 +167,27 @@ impl SaltedDigest {
         if !has_length {
             return Err(HashError::unusable("its digest has the wrong length"));
         }
-        Ok((self, salt, hash))
+        Ok(HashParts {
+            parameters: self,
+            salt,
+            hash,
+        })
     }
 
-    /// Salt and digest of a hash by RabbitMQ with this function: base64 of a salt of four bytes, followed by the digest.
-    pub(super) fn split_rabbitmq(self, base64: &str) -> Option<(Vec<u8>, Vec<u8>)> {
+    /// Converts a hash that RabbitMQ has made with this function: base64 of the salt, followed by the digest.
+    pub(super) fn convert_rabbitmq(self, base64: &str) -> Option<String> {
+        const SALT_BYTES: usize = 4;
         // Hexadecimal digits are valid base64 too.
         if self.salt_position != SaltPosition::Prefix || base64.bytes().all(|digit| digit.is_ascii_hexdigit()) {
             return None;
         }
         let length = self.digest.len()?;
-        let mut salt = from_base64(base64).ok().filter(|bytes| bytes.len() == 4 + length)?;
-        let hash = salt.split_off(4);
-        Some((salt, hash))
+        let bytes = from_base64(base64).ok()?;
+        if bytes.len() != SALT_BYTES + length {
+            return None;
+        }
+        let (salt, hash) = bytes.split_at(SALT_BYTES);
+        Some(self.encode(salt, hash))
     }
 
     /// `$sha256$prefix$<salt>$<hash>`. The salt and plain text are base64, the hash is hexadecimal.

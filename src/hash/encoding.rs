@@ -9,8 +9,14 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 
 use super::error::HashError;
 
-/// A parsed hash: the parameters of its function, the salt and the hash.
-pub(super) type Parsed<T> = Result<(T, Vec<u8>, Vec<u8>), HashError>;
+/// The parts of a stored hash. `T` has the parameters of its function.
+pub(super) struct HashParts<T> {
+    pub(super) parameters: T,
+    pub(super) salt: Vec<u8>,
+    pub(super) hash: Vec<u8>,
+}
+
+pub(super) type Parsed<T> = Result<HashParts<T>, HashError>;
 
 /// Bytes of a password. Longer ones are refused when they are set, and match no hash.
 pub(super) const MAX_PASSWORD: usize = 1024;
@@ -27,8 +33,10 @@ pub(super) fn random_salt() -> Result<[u8; SALT_BYTES], HashError> {
 
 /// A decimal number without a sign, within limits.
 pub(super) fn number(text: &str, limits: &RangeInclusive<u32>) -> Option<u32> {
-    let is_decimal = text.bytes().all(|byte| byte.is_ascii_digit());
-    let number = text.parse().ok().filter(|_| is_decimal)?;
+    if !text.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    let number = text.parse().ok()?;
     limits.contains(&number).then_some(number)
 }
 
@@ -50,25 +58,26 @@ pub(super) fn split<const N: usize>(text: &str) -> Option<[&str; N]> {
 /// The text after a prefix. Prefixes in braces are case-insensitive.
 pub(super) fn strip_prefix<'t>(text: &'t str, prefix: &str) -> Option<&'t str> {
     let (start, rest) = text.split_at_checked(prefix.len())?;
-    // Each login tries about forty prefixes.
-    let head = |text: &str| {
-        text.as_bytes()
-            .first_chunk()
-            .map(|head| u16::from_le_bytes(*head) | 0x2020)
-    };
-    if head(start) != head(prefix) {
+    // Each login tries about forty prefixes. Most differ in their first two bytes.
+    if first_two_bytes(start) != first_two_bytes(prefix) {
         return None;
     }
     let is_equal = start == prefix || (prefix.starts_with('{') && start.eq_ignore_ascii_case(prefix));
     is_equal.then_some(rest)
 }
 
+/// The first two bytes as a number that does not depend on the case of letters.
+fn first_two_bytes(text: &str) -> Option<u16> {
+    const LOWER_CASE_BITS: u16 = 0x2020;
+    let bytes = text.as_bytes().first_chunk()?;
+    Some(u16::from_le_bytes(*bytes) | LOWER_CASE_BITS)
+}
+
 /// The value of a digit in the base64 of crypt(3).
 pub(super) fn crypt_digit(digit: u8) -> Option<u32> {
     let digits = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
-    (0..)
-        .zip(digits)
-        .find_map(|(value, known)| (*known == digit).then_some(value))
+    let value = digits.iter().position(|known| *known == digit)?;
+    u32::try_from(value).ok()
 }
 
 /// Hexadecimal digits in any case. `hex::decode` branches on each digit, which takes longer than the hash of a password.
@@ -77,14 +86,13 @@ pub(super) fn from_hex(text: &str) -> Option<Vec<u8>> {
     let is_valid = text
         .bytes()
         .fold(rest.is_empty(), |valid, digit| valid & digit.is_ascii_hexdigit());
+    if !is_valid {
+        return None;
+    }
     // Letters have the bit 6, and their low bits count from 1.
     let value = |digit: u8| (digit & 0xf) + 9 * (digit >> 6);
-    is_valid.then(|| {
-        pairs
-            .iter()
-            .map(|[high, low]| (value(*high) << 4) | value(*low))
-            .collect()
-    })
+    let bytes = pairs.iter().map(|[high, low]| (value(*high) << 4) | value(*low));
+    Some(bytes.collect())
 }
 
 /// Base64 without padding, as in PHC strings.

@@ -6,12 +6,12 @@ use super::digest::Digest;
 use super::error::HashError;
 
 pub(super) const PREFIX: &str = "$generated$";
-/// Without characters that look alike, or that need quotes in a shell, a URL or a spreadsheet.
+/// The alphabet has no characters that look alike, or that need quotes in a shell, a URL or a spreadsheet.
 const LETTERS: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
-/// Each has five random bits.
+/// The number of letters in a password. Each letter has five random bits.
 const LENGTH: usize = 32;
 
-/// 160 random bits.
+/// Generates a password with 160 random bits.
 pub fn generate_password() -> Result<Zeroizing<String>, HashError> {
     let mut bytes = Zeroizing::new([0; LENGTH]);
     getrandom::fill(&mut *bytes).map_err(|error| HashError::NoRandomness(error.to_string()))?;
@@ -19,12 +19,12 @@ pub fn generate_password() -> Result<Zeroizing<String>, HashError> {
     Ok(Zeroizing::new(letters.copied().map(char::from).collect()))
 }
 
-/// Only for the result of [`generate_password`].
+/// Hashes a result of [`generate_password`]. The hash is too fast for any other password.
 pub fn hash_generated(password: &[u8]) -> String {
     format!("{PREFIX}disable$${}", Digest::Sha256.hex(password).as_str())
 }
 
-/// Such a hash is never replaced by a slow one.
+/// Whether [`hash_generated`] has made this hash. Such a hash is never replaced by a slow one.
 pub fn is_generated(hash: &str) -> bool {
     hash.starts_with(PREFIX)
 }

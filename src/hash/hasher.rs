@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use ::argon2::Block;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::time::{Instant, timeout, timeout_at};
 use zeroize::Zeroizing;
@@ -27,8 +27,8 @@ const SAMPLES: usize = 512;
 /// The assumed duration of a hash until the first one has ended.
 const INITIAL_DURATION: Duration = Duration::from_millis(50);
 
-/// The unit of [`HashPool::wrong_share`].
-const ALL: u64 = 1024;
+/// The value of [`HashPool::wrong_share`] if all passwords are wrong.
+const ALL_WRONG: u64 = 1024;
 
 /// Statistics of the pool.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -63,12 +63,20 @@ pub struct PasswordCheck {
 
 /// Hashes and checks passwords. Clones share their limits.
 #[derive(Clone)]
-pub struct Hasher(Arc<HashPool>);
+pub struct Hasher {
+    pool: Arc<HashPool>,
+}
 
 impl fmt::Debug for Hasher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Hasher").field(&self.stats()).finish()
     }
+}
+
+struct FinishedHash<T> {
+    output: T,
+    /// The time in the queue.
+    waited: Duration,
 }
 
 struct HashPool {
@@ -93,7 +101,7 @@ impl Hasher {
             memory_kib: settings.memory_kib(),
             waiting: settings.queue,
         };
-        Self(Arc::new(HashPool {
+        let pool = HashPool {
             cache: MemoryCache::new(limits.memory_kib),
             queue: Queue::new(limits),
             max_wait: Duration::from_millis(settings.queue_timeout_ms),
@@ -102,7 +110,8 @@ impl Hasher {
             average_nanos: AtomicU64::new(nanos(INITIAL_DURATION)),
             wrong_share: AtomicU64::new(0),
             waits: Mutex::default(),
-        }))
+        };
+        Self { pool: Arc::new(pool) }
     }
 
     /// Fails if the algorithm needs more memory than the pool has.
@@ -121,17 +130,22 @@ impl Hasher {
         if dummy.is_cheap() {
             return algorithm.hash(password, &mut Vec::new());
         }
-        let (hash, _) = self
-            .run(lane, dummy.memory_kib(), None, new_hash(algorithm, password))
-            .await?;
-        Ok(hash)
+        let algorithm = algorithm.clone();
+        let password = Zeroizing::new(password.to_vec());
+        let hash = move |memory: &mut Vec<Block>| algorithm.hash(&password, memory);
+        Ok(self.run(lane, dummy.memory_kib(), None, hash).await?.output)
     }
 
-    /// SCRAM keys with the salt and the iterations of `present`.
+    /// Computes SCRAM keys with the salt and the iterations of `present`.
     pub async fn hash_like(&self, present: ScramRecord, password: &[u8]) -> Result<String, HashError> {
+        self.hash_like_in(Lane::Known, present, password).await
+    }
+
+    async fn hash_like_in(&self, lane: Lane, present: ScramRecord, password: &[u8]) -> Result<String, HashError> {
         let password = Zeroizing::new(password.to_vec());
         let hash = move |_: &mut Vec<Block>| Ok(present.with_password(&password)?.encode());
-        Ok(self.run(Lane::Known, 0, None, hash).await?.0)
+        let memory_kib = 0;
+        Ok(self.run(lane, memory_kib, None, hash).await?.output)
     }
 
     /// Whether a stored hash is that of this password, and the algorithm would not make a stronger one. Runs in the background lane.
@@ -142,21 +156,24 @@ impl Hasher {
         password: &[u8],
     ) -> Result<bool, HashError> {
         if let Algorithm::Scram(parameters) = algorithm {
-            let Some(present) = ScramRecord::parse(encoded)
-                .ok()
-                .filter(|record| record.parameters == *parameters)
-            else {
+            let Ok(present) = ScramRecord::parse(encoded) else {
                 return Ok(false);
             };
-            let password = Zeroizing::new(password.to_vec());
-            let hash = move |_: &mut Vec<Block>| Ok(present.with_password(&password)?.encode());
-            return Ok(self.run(Lane::Background, 0, None, hash).await?.0 == encoded);
+            if present.parameters != *parameters {
+                return Ok(false);
+            }
+            let keys = self.hash_like_in(Lane::Background, present, password).await?;
+            return Ok(keys == encoded);
         }
+
         let Ok(stored) = StoredHash::parse(encoded) else {
             return Ok(false);
         };
         // Some old hashes ignore the end of a password.
-        if !stored.covers(password) || stored.is_weaker_than(algorithm) && !is_generated(encoded) {
+        if !stored.covers(password) {
+            return Ok(false);
+        }
+        if stored.is_weaker_than(algorithm) && !is_generated(encoded) {
             return Ok(false);
         }
         match self
@@ -177,7 +194,10 @@ impl Hasher {
 
     /// Checks a password on this thread. `None` if the hash is too slow for that.
     pub fn verify_at_once(stored: &StoredHash, password: &[u8]) -> Option<Result<bool, HashError>> {
-        stored.is_cheap().then(|| stored.verify(password, &mut Vec::new()))
+        if !stored.is_cheap() {
+            return None;
+        }
+        Some(stored.verify(password, &mut Vec::new()))
     }
 
     /// Like [`Self::verify`]. A hash that cannot end before the deadline fails as overload.
@@ -200,27 +220,30 @@ impl Hasher {
         let stored = stored.clone();
         let password = Zeroizing::new(password.to_vec());
         let verify = move |memory: &mut Vec<Block>| stored.verify(&password, memory).inspect(report);
-        let (is_correct, waited) = self.run(lane, kib, deadline, verify).await?;
-        add_sample(&self.0.wrong_share, if is_correct { 0 } else { ALL });
+        let FinishedHash {
+            output: is_correct,
+            waited,
+        } = self.run(lane, kib, deadline, verify).await?;
+        add_sample(&self.pool.wrong_share, if is_correct { 0 } else { ALL_WRONG });
         Ok(PasswordCheck { is_correct, waited })
     }
 
     fn check_memory(&self, kib: u32) -> Result<(), HashError> {
-        let limit_kib = self.0.queue.limits.memory_kib;
+        let limit_kib = self.pool.queue.limits.memory_kib;
         if kib > limit_kib {
             return Err(HashError::TooLarge { kib, limit_kib });
         }
         Ok(())
     }
 
-    /// Runs a hash, and returns its result and the time in the queue.
+    /// Waits for a thread and for `kib` KiB of memory, and runs a hash.
     async fn run<T: Send + 'static>(
         &self,
         lane: Lane,
         kib: u32,
         deadline: Option<Instant>,
         hash: impl FnOnce(&mut Vec<Block>) -> Result<T, HashError> + Send + 'static,
-    ) -> Result<(T, Duration), HashError> {
+    ) -> Result<FinishedHash<T>, HashError> {
         self.check_memory(kib)?;
         let started = Instant::now();
         let permit = self.acquire(lane, kib, deadline).await;
@@ -236,56 +259,56 @@ impl Hasher {
             }
         };
         if matches!(result, Err(HashError::Overloaded | HashError::TimedOut)) {
-            self.0.refused.fetch_add(1, Ordering::Relaxed);
+            self.pool.refused.fetch_add(1, Ordering::Relaxed);
         }
-        Ok((result?, waited))
+        Ok(FinishedHash {
+            output: result?,
+            waited,
+        })
     }
 
     /// Estimates how long the logins in the queue take.
     pub fn expected_wait(&self) -> Duration {
-        self.time_of(self.0.queue.waiting_logins())
+        self.time_of(self.pool.queue.waiting_logins())
     }
 
     fn time_of(&self, hashes: usize) -> Duration {
-        let total = self
-            .0
-            .average_nanos
-            .load(Ordering::Relaxed)
-            .saturating_mul(hashes as u64);
-        Duration::from_nanos(total / self.0.queue.running().max(1) as u64)
+        let average = self.pool.average_nanos.load(Ordering::Relaxed);
+        let total = average.saturating_mul(hashes as u64);
+        Duration::from_nanos(total / self.pool.queue.running().max(1) as u64)
     }
 
     /// Whether most of the latest slow checks have found a wrong password.
     pub fn is_flooded(&self) -> bool {
-        self.0.wrong_share.load(Ordering::Relaxed) > ALL / 2
+        self.pool.wrong_share.load(Ordering::Relaxed) > ALL_WRONG / 2
     }
 
     /// The most hashes that run at once.
     pub fn max_running(&self) -> usize {
-        self.0.queue.limits.threads + self.0.queue.limits.spare_threads
+        self.pool.queue.limits.threads + self.pool.queue.limits.spare_threads
     }
 
     /// Estimates how many hashes can be completed within a time.
     pub fn capacity(&self, time: Duration) -> usize {
-        let hashes = nanos(time) / self.0.average_nanos.load(Ordering::Relaxed).max(1);
+        let hashes = nanos(time) / self.pool.average_nanos.load(Ordering::Relaxed).max(1);
         let hashes = usize::try_from(hashes).unwrap_or(usize::MAX);
-        hashes.saturating_mul(self.0.queue.running().max(1))
+        hashes.saturating_mul(self.pool.queue.running().max(1))
     }
 
     pub fn stats(&self) -> HashStats {
-        let mut waits: Vec<_> = self.waits().iter().copied().collect();
+        let mut waits: Vec<_> = self.pool.waits.lock().iter().copied().collect();
         waits.sort_unstable();
         let percentile = |percent: usize| {
             let index = (waits.len() * percent).div_ceil(100).saturating_sub(1);
             waits.get(index).copied().unwrap_or_default()
         };
         HashStats {
-            threads: self.0.queue.limits.threads,
-            memory_bytes: u64::from(self.0.queue.limits.memory_kib) << 10,
-            running: self.0.queue.running(),
-            waiting: self.0.queue.waiting(),
-            done: self.0.done.load(Ordering::Relaxed),
-            refused: self.0.refused.load(Ordering::Relaxed),
+            threads: self.pool.queue.limits.threads,
+            memory_bytes: u64::from(self.pool.queue.limits.memory_kib) << 10,
+            running: self.pool.queue.running(),
+            waiting: self.pool.queue.waiting(),
+            done: self.pool.done.load(Ordering::Relaxed),
+            refused: self.pool.refused.load(Ordering::Relaxed),
             wait_p50: percentile(50),
             wait_p99: percentile(99),
             wait_max: percentile(100),
@@ -294,30 +317,36 @@ impl Hasher {
 
     async fn acquire(&self, lane: Lane, kib: u32, deadline: Option<Instant>) -> Result<Permit, HashError> {
         let max_wait = self.max_wait(lane, deadline);
-        let mut place = self.0.queue.join(lane, kib);
-        let permit = match place.permit.try_recv() {
-            Ok(permit) => Some(permit),
-            Err(TryRecvError::Closed) => None,
-            Err(TryRecvError::Empty) => {
-                let waited = timeout(max_wait.ok_or(HashError::Overloaded)?, &mut place.permit).await;
-                waited.ok().and_then(Result::ok)
-            }
-        };
-        permit.ok_or(HashError::Overloaded)
+        let mut place = self.pool.queue.join(lane, kib);
+        match place.permit.try_recv() {
+            Ok(permit) => return Ok(permit),
+            Err(TryRecvError::Closed) => return Err(HashError::Overloaded),
+            Err(TryRecvError::Empty) => {}
+        }
+
+        let max_wait = max_wait.ok_or(HashError::Overloaded)?;
+        match timeout(max_wait, &mut place.permit).await {
+            Ok(Ok(permit)) => Ok(permit),
+            // The queue has dropped this hash for another, or the time is over.
+            Ok(Err(_)) | Err(_) => Err(HashError::Overloaded),
+        }
     }
 
     /// How long a hash may wait; `None` if it could not be completed before the deadline.
     fn max_wait(&self, lane: Lane, deadline: Option<Instant>) -> Option<Duration> {
         let Some(deadline) = deadline else {
-            return Some(self.0.max_wait);
+            return Some(self.pool.max_wait);
         };
-        // 50 % more than the average, because a hash that ends after the deadline is wasted.
-        let average = self.0.average_nanos.load(Ordering::Relaxed);
+        // Expect 50 % more than the average, because a hash that ends after the deadline is wasted.
+        let average = self.pool.average_nanos.load(Ordering::Relaxed);
         let duration = Duration::from_nanos(average.saturating_add(average / 2));
         let remaining = deadline
             .saturating_duration_since(Instant::now())
             .checked_sub(duration)?;
-        (self.time_of(self.0.queue.ahead_of(lane)) <= remaining).then(|| remaining.min(self.0.max_wait))
+        if self.time_of(self.pool.queue.ahead_of(lane)) > remaining {
+            return None;
+        }
+        Some(remaining.min(self.pool.max_wait))
     }
 
     async fn execute<T: Send + 'static>(
@@ -327,9 +356,9 @@ impl Hasher {
         deadline: Option<Instant>,
         hash: impl FnOnce(&mut Vec<Block>) -> Result<T, HashError> + Send + 'static,
     ) -> Result<T, HashError> {
-        let pool = Arc::clone(&self.0);
+        let pool = Arc::clone(&self.pool);
         let task = move || {
-            // Released before the caller gets the result, so that it finds the thread free.
+            // The permit ends before the caller gets the result, so that the caller finds the thread free.
             let _permit = permit;
             let started = Instant::now();
             if deadline.is_some_and(|deadline| started >= deadline) {
@@ -347,15 +376,11 @@ impl Hasher {
     }
 
     fn record_wait(&self, waited: Duration) {
-        let mut waits = self.waits();
+        let mut waits = self.pool.waits.lock();
         if waits.len() == SAMPLES {
             waits.pop_front();
         }
         waits.push_back(waited);
-    }
-
-    fn waits(&self) -> MutexGuard<'_, VecDeque<Duration>> {
-        self.0.waits.lock()
     }
 }
 
@@ -367,15 +392,6 @@ fn add_sample(average: &AtomicU64, sample: u64) {
 
 fn nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
-}
-
-fn new_hash(
-    algorithm: &Algorithm,
-    password: &[u8],
-) -> impl FnOnce(&mut Vec<Block>) -> Result<String, HashError> + Send + use<> {
-    let algorithm = algorithm.clone();
-    let password = Zeroizing::new(password.to_vec());
-    move |memory| algorithm.hash(&password, memory)
 }
 
 #[cfg(test)]

@@ -41,6 +41,6 @@ pub use self::pin::pinned_certificate;
 pub use self::queue::Lane;
 pub use self::saslprep::{prepare_scram_password, saslprep};
 pub use self::scram::{Scram, ScramHash, ScramRecord};
-pub use self::scram_client::{ScramClient, ScramProof, scram_client_proof};
+pub use self::scram_client::{ScramClient, ScramProof, ScramSignatures, scram_client_proof};
 pub use self::settings::Settings;
 pub use self::stored::StoredHash;

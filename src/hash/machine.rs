@@ -5,7 +5,7 @@ use std::path::Path;
 
 /// Bytes that this process may use, if the system says so.
 pub(super) fn memory() -> Option<u64> {
-    // Not from /proc/meminfo, which systemd can hide.
+    // systemd can hide /proc/meminfo, but not this call.
     let system = rustix::system::sysinfo();
     let machine = (system.totalram as u64).saturating_mul(system.mem_unit.into());
     cgroup_limit(Path::new("/")).into_iter().chain([machine]).min()
@@ -31,7 +31,7 @@ fn group_limit(root: &Path, line: &str) -> Option<u64> {
     };
     let mount = root.join(mount);
     let group = mount.join(path.trim_start_matches('/'));
-    // In a container, the path can name a group outside of it. Its own group is then the root.
+    // The path can name a group that a container does not see. The container's own group is then at the mount point.
     group
         .ancestors()
         .take_while(|folder| folder.starts_with(&mount))

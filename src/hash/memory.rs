@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use ::argon2::Block;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 /// Memory that is in use or ready for reuse, up to a limit.
 pub(super) struct MemoryCache {
@@ -15,13 +15,19 @@ pub(super) struct MemoryCache {
 struct CacheState {
     /// KiB of running hashes.
     used: u32,
-    /// Unused memory, oldest first, with the KiB of the hash that it was for.
-    idle: VecDeque<(u32, Vec<Block>)>,
+    /// Unused memory, oldest first.
+    idle: VecDeque<IdleMemory>,
+}
+
+struct IdleMemory {
+    /// The size of the hash that has used the blocks.
+    kib: u32,
+    blocks: Vec<Block>,
 }
 
 impl CacheState {
     fn idle_kib(&self) -> u32 {
-        self.idle.iter().map(|(kib, _)| kib).sum()
+        self.idle.iter().map(|idle| idle.kib).sum()
     }
 }
 
@@ -35,11 +41,11 @@ impl MemoryCache {
 
     /// Returns memory of an earlier hash of the same size, or none. Frees other memory if the hash would exceed the limit.
     pub(super) fn take(&self, kib: u32) -> HashMemory<'_> {
-        // Unmapped after the lock is released.
+        // This memory is unmapped after the lock is released.
         let mut surplus = Vec::new();
-        let mut state = self.state();
-        let same_size = state.idle.iter().position(|(size, _)| *size == kib);
-        let blocks = same_size.and_then(|index| state.idle.remove(index));
+        let mut state = self.state.lock();
+        let same_size = state.idle.iter().position(|idle| idle.kib == kib);
+        let reused = same_size.and_then(|index| state.idle.remove(index));
         state.used = state.used.saturating_add(kib);
         while state.used.saturating_add(state.idle_kib()) > self.limit_kib {
             let Some(oldest) = state.idle.pop_front() else { break };
@@ -49,12 +55,8 @@ impl MemoryCache {
         HashMemory {
             cache: self,
             kib,
-            blocks: blocks.map(|(_, blocks)| blocks).unwrap_or_default(),
+            blocks: reused.map(|idle| idle.blocks).unwrap_or_default(),
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, CacheState> {
-        self.state.lock()
     }
 }
 
@@ -67,10 +69,13 @@ pub(super) struct HashMemory<'a> {
 
 impl Drop for HashMemory<'_> {
     fn drop(&mut self) {
-        let mut state = self.cache.state();
+        let mut state = self.cache.state.lock();
         state.used = state.used.saturating_sub(self.kib);
         if !self.blocks.is_empty() {
-            state.idle.push_back((self.kib, std::mem::take(&mut self.blocks)));
+            state.idle.push_back(IdleMemory {
+                kib: self.kib,
+                blocks: std::mem::take(&mut self.blocks),
+            });
         }
     }
 }
@@ -84,7 +89,7 @@ mod tests {
     }
 
     fn idle(cache: &MemoryCache) -> Vec<u32> {
-        cache.state().idle.iter().map(|(kib, _)| *kib).collect()
+        cache.state.lock().idle.iter().map(|idle| idle.kib).collect()
     }
 
     #[test]
@@ -95,7 +100,7 @@ mod tests {
         let memory = cache.take(40);
         assert_eq!((idle(&cache), memory.blocks.len()), (vec![], 10));
         drop(memory);
-        assert_eq!((idle(&cache), cache.state().used), (vec![40], 0));
+        assert_eq!((idle(&cache), cache.state.lock().used), (vec![40], 0));
     }
 
     #[test]
@@ -120,6 +125,6 @@ mod tests {
             panic!("in a test");
         }));
         assert!(result.is_err());
-        assert_eq!(cache.state().used, 0);
+        assert_eq!(cache.state.lock().used, 0);
     }
 }

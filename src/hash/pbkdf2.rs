@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use sha1::Sha1;
 use sha2::{Sha224, Sha256, Sha384, Sha512};
 
-use super::encoding::{Parsed, from_base64, number, parameter, split, to_base64};
+use super::encoding::{HashParts, Parsed, from_base64, number, parameter, split, to_base64};
 use super::error::HashError;
 
 const ITERATIONS: RangeInclusive<u32> = 1..=10_000_000;
@@ -18,6 +18,8 @@ const DK_LENGTH: RangeInclusive<u32> = 1..=1024;
 const MAX_WORK: u32 = *ITERATIONS.end();
 /// Wrong passwords can match a shorter key.
 const ADVISED_DK_LENGTH: u32 = 16;
+/// Programs that write only the iterations make no longer keys.
+const FOREIGN_DK_LENGTH: RangeInclusive<u32> = ADVISED_DK_LENGTH..=128;
 
 /// The hash under the HMAC. EMQX lists md4, md5 and ripemd160 too, but they have not worked there since 5.8.3.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -168,23 +170,36 @@ pub(super) fn parse(
     let [cost, salt, key] = split(fields).ok_or_else(invalid)?;
     let key = from_base64(key)?;
     let dk_length = u32::try_from(key.len()).map_err(|_| invalid())?;
-    let iterations = match cost.split_once(',') {
-        // Wrong passwords can match a shorter key, and no program makes longer ones.
-        None if number(cost, &ITERATIONS).is_some() && !(16..=128).contains(&dk_length) => None,
-        None => number(cost, &ITERATIONS).or_else(|| parameter(cost, "i", &ITERATIONS)),
-        Some((iterations, length)) => {
-            parameter(length, "l", &(dk_length..=dk_length)).and_then(|_| parameter(iterations, "i", &ITERATIONS))
-        }
-    };
     let parameters = Pbkdf2 {
         mac_fun,
-        iterations: iterations.ok_or_else(invalid)?,
+        iterations: parse_iterations(cost, dk_length).ok_or_else(invalid)?,
         dk_length,
     };
     if !DK_LENGTH.contains(&dk_length) || parameters.work() > MAX_WORK {
         return Err(invalid());
     }
-    Ok((parameters, decode_salt(salt)?, key))
+    Ok(HashParts {
+        parameters,
+        salt: decode_salt(salt)?,
+        hash: key,
+    })
+}
+
+/// Reads `i=4096,l=32`, `i=4096` or `4096`. Returns `None` if the key has a length that does not fit.
+fn parse_iterations(cost: &str, dk_length: u32) -> Option<u32> {
+    if let Some((iterations, length)) = cost.split_once(',') {
+        if parameter(length, "l", &DK_LENGTH)? != dk_length {
+            return None;
+        }
+        return parameter(iterations, "i", &ITERATIONS);
+    }
+    if cost.starts_with("i=") {
+        return parameter(cost, "i", &ITERATIONS);
+    }
+    if !FOREIGN_DK_LENGTH.contains(&dk_length) {
+        return None;
+    }
+    number(cost, &ITERATIONS)
 }
 
 #[cfg(test)]

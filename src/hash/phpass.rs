@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use base64ct::{Base64ShaCrypt, Encoding};
 
 use super::digest::Digest;
-use super::encoding::{Parsed, crypt_digit};
+use super::encoding::{HashParts, Parsed, crypt_digit};
 use super::error::HashError;
 
 /// log₂ of the rounds: from phpass's minimum to the limit of SHA-crypt. WordPress uses 13, Drupal 15 or 16.
@@ -20,7 +20,7 @@ pub(super) struct Phpass {
 }
 
 impl Phpass {
-    /// Drupal cuts its hashes inside a byte, so the digits are compared.
+    /// The length of a hash in base64. Drupal cuts its hashes inside a byte, so the digits are compared.
     fn digits(self) -> usize {
         if self.digest == Digest::Md5 { 22 } else { 43 }
     }
@@ -48,5 +48,9 @@ pub(super) fn parse(digest: Digest, text: &str) -> Parsed<Phpass> {
     if hash.len() != function.digits() || hash.iter().any(|digit| crypt_digit(*digit).is_none()) {
         return Err(malformed());
     }
-    Ok((function, salt.to_vec(), hash.to_vec()))
+    Ok(HashParts {
+        parameters: function,
+        salt: salt.to_vec(),
+        hash: hash.to_vec(),
+    })
 }

@@ -7,15 +7,16 @@ pub(super) const NO_PASSWORD: &str = "a user of a certificate authenticator has 
 /// The record for a fingerprint in hex, also as OpenSSL prints it. Empty text pins no certificate.
 pub(super) fn import(text: &str) -> Result<String, &'static str> {
     let text = text.strip_prefix(PREFIX).unwrap_or(text);
-    let digits = text
-        .split_once("ingerprint=")
-        .map_or(text, |(_, digits)| digits)
-        .trim()
-        .replace(':', "");
-    let is_valid = text.is_empty() || digits.len() == 64 && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
-    is_valid
-        .then(|| format!("{PREFIX}{}", digits.to_ascii_lowercase()))
-        .ok_or("must be the SHA-256 of a certificate, in 64 hexadecimal digits")
+    if text.is_empty() {
+        return Ok(PREFIX.to_owned());
+    }
+    // The label can be `Fingerprint=` or `fingerprint=`.
+    let fingerprint = text.split_once("ingerprint=").map_or(text, |(_, digits)| digits);
+    let digits = fingerprint.trim().replace(':', "");
+    if digits.len() != 64 || !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+        return Err("must be the SHA-256 of a certificate, in 64 hexadecimal digits");
+    }
+    Ok(format!("{PREFIX}{}", digits.to_ascii_lowercase()))
 }
 
 /// The fingerprint in a record: empty if it pins no certificate, and `None` if it is another kind of record.

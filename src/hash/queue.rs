@@ -4,13 +4,13 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 /// Unknown clients get one of this many turns while known ones wait.
 const TURNS: usize = 4;
-/// Places of one name in the lane of unknown clients. Further hashes wait beside the lane.
+/// Places of one name in the lane of unknown clients. Further hashes wait in [`Lanes::overflow`].
 const PLACES_OF_NAME: usize = 2;
 /// If the oldest unknown client has waited this long, the newest goes first, because it is the most likely to still wait.
 const NEWEST_FIRST_AFTER: Duration = Duration::from_millis(500);
@@ -38,7 +38,7 @@ pub(super) struct QueueLimits {
 
 pub(super) struct Queue {
     pub(super) limits: QueueLimits,
-    state: Mutex<Lanes>,
+    lanes: Mutex<Lanes>,
 }
 
 struct Waiter {
@@ -55,7 +55,7 @@ struct Lanes {
     known: VecDeque<Waiter>,
     unknown: VecDeque<Waiter>,
     /// Unknown clients whose name has used up its places.
-    beside: VecDeque<Waiter>,
+    overflow: VecDeque<Waiter>,
     background: VecDeque<Waiter>,
     running_logins: usize,
     running_background: usize,
@@ -65,7 +65,7 @@ struct Lanes {
     next_id: u64,
 }
 
-/// The right to run a hash. Moves to its thread: a caller that gives up does not make the thread free.
+/// The right to run a hash. The hashing thread holds it, because a caller that gives up does not make the thread free.
 pub(super) struct Permit {
     queue: Arc<Queue>,
     lane: Lane,
@@ -73,28 +73,28 @@ pub(super) struct Permit {
 }
 
 /// A place in the queue, until it is dropped.
-pub(super) struct Place<'a> {
+pub(super) struct QueuePlace<'a> {
     queue: &'a Arc<Queue>,
     id: u64,
-    /// Closed if the queue has no room for this hash.
+    /// The channel is closed if the queue has no room for this hash.
     pub(super) permit: oneshot::Receiver<Permit>,
 }
 
 impl Queue {
     pub(super) fn new(limits: QueueLimits) -> Arc<Self> {
-        let state = Mutex::default();
-        Arc::new(Self { limits, state })
+        let lanes = Mutex::default();
+        Arc::new(Self { limits, lanes })
     }
 
-    /// The place has its permit already if the hash can start at once.
-    pub(super) fn join(self: &Arc<Self>, lane: Lane, kib: u32) -> Place<'_> {
+    /// Adds a hash to the queue. The place has its permit already if the hash can start at once.
+    pub(super) fn join(self: &Arc<Self>, lane: Lane, kib: u32) -> QueuePlace<'_> {
         let (start, permit) = oneshot::channel();
         let id = self.change(|lanes| lanes.add(lane, kib, start));
-        let mut lanes = self.lanes();
+        let mut lanes = self.lanes.lock();
         if lanes.waiting() > self.limits.waiting {
             lanes.make_room(id, lane);
         }
-        Place {
+        QueuePlace {
             queue: self,
             id,
             permit,
@@ -102,20 +102,20 @@ impl Queue {
     }
 
     pub(super) fn running(&self) -> usize {
-        self.lanes().running()
+        self.lanes.lock().running()
     }
 
     pub(super) fn waiting(&self) -> usize {
-        self.lanes().waiting()
+        self.lanes.lock().waiting()
     }
 
     pub(super) fn waiting_logins(&self) -> usize {
-        self.lanes().waiting_logins()
+        self.lanes.lock().waiting_logins()
     }
 
     /// About how many waiting hashes would run before a new one.
     pub(super) fn ahead_of(&self, lane: Lane) -> usize {
-        let lanes = self.lanes();
+        let lanes = self.lanes.lock();
         let known = lanes.known.len();
         let unknown = lanes.unknown.len();
         match lane {
@@ -128,7 +128,7 @@ impl Queue {
 
     /// Makes a change, and starts the hashes that can run after it.
     fn change<T>(self: &Arc<Self>, change: impl FnOnce(&mut Lanes) -> T) -> T {
-        let mut lanes = self.lanes();
+        let mut lanes = self.lanes.lock();
         let result = change(&mut lanes);
         let started: Vec<_> = std::iter::from_fn(|| lanes.start_next(&self.limits)).collect();
         // A permit that is not received takes the lock when it is dropped.
@@ -138,10 +138,6 @@ impl Queue {
             let _ = start.send(Permit { queue, lane, kib });
         }
         result
-    }
-
-    fn lanes(&self) -> MutexGuard<'_, Lanes> {
-        self.state.lock()
     }
 }
 
@@ -154,7 +150,7 @@ impl Drop for Permit {
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for QueuePlace<'_> {
     fn drop(&mut self) {
         self.queue.change(|lanes| lanes.remove(self.id));
     }
@@ -173,7 +169,7 @@ impl Lanes {
     }
 
     fn waiting_logins(&self) -> usize {
-        self.known.len() + self.unknown.len() + self.beside.len()
+        self.known.len() + self.unknown.len() + self.overflow.len()
     }
 
     fn waiting(&self) -> usize {
@@ -191,7 +187,7 @@ impl Lanes {
         let places = || self.unknown.iter().filter(|other| other.lane == lane).count();
         let line = match lane {
             Lane::Known => &mut self.known,
-            Lane::Unknown(Some(_)) if places() >= PLACES_OF_NAME => &mut self.beside,
+            Lane::Unknown(Some(_)) if places() >= PLACES_OF_NAME => &mut self.overflow,
             Lane::Unknown(_) => &mut self.unknown,
             Lane::Background => &mut self.background,
         };
@@ -207,25 +203,40 @@ impl Lanes {
     }
 
     fn remove(&mut self, id: u64) -> Option<Waiter> {
-        let take = |line: &mut VecDeque<Waiter>| line.remove(line.iter().position(|waiter| waiter.id == id)?);
-        let Some(removed) = take(&mut self.unknown) else {
-            let others = [&mut self.known, &mut self.beside, &mut self.background];
-            return others.into_iter().find_map(take);
-        };
-        let same_name = self.beside.iter().position(|other| other.lane == removed.lane);
-        if let Some(next) = same_name.and_then(|index| self.beside.remove(index)) {
-            // It keeps its age, so that a name cannot stay the newest.
+        if let Some(removed) = take_waiter(&mut self.unknown, id) {
+            self.promote_from_overflow(removed.lane);
+            return Some(removed);
+        }
+        take_waiter(&mut self.known, id)
+            .or_else(|| take_waiter(&mut self.overflow, id))
+            .or_else(|| take_waiter(&mut self.background, id))
+    }
+
+    /// Gives the free place of a name to the next hash of that name.
+    fn promote_from_overflow(&mut self, lane: Lane) {
+        let same_name = self.overflow.iter().position(|other| other.lane == lane);
+        if let Some(next) = same_name.and_then(|index| self.overflow.remove(index)) {
+            // The waiter keeps its age, so that a name cannot stay the newest.
             let index = self.unknown.partition_point(|other| other.id < next.id);
             self.unknown.insert(index, next);
         }
-        Some(removed)
     }
 
     /// Removes the hash that matters least, which can be the new one.
     fn make_room(&mut self, new: u64, lane: Lane) {
-        let is_ahead = lane == Lane::Known || (lane != Lane::Background && self.is_backed_up());
-        let least = self.beside.back().or(self.unknown.front().filter(|_| is_ahead));
-        self.remove(least.map_or(new, |waiter| waiter.id));
+        let outranks_oldest_unknown = match lane {
+            Lane::Known => true,
+            Lane::Unknown(_) => self.is_backed_up(),
+            Lane::Background => false,
+        };
+        let dropped = if let Some(newest) = self.overflow.back() {
+            newest.id
+        } else if outranks_oldest_unknown && let Some(oldest) = self.unknown.front() {
+            oldest.id
+        } else {
+            new
+        };
+        self.remove(dropped);
     }
 
     /// Takes the next hash out of the queue, if it can run now.
@@ -234,13 +245,20 @@ impl Lanes {
             return None;
         }
         let has_login_thread = self.running_logins < limits.threads;
-        let login = self.next_login().filter(|_| has_login_thread);
-        let mut next = self.next_in_background(limits).or(login)?;
+        let mut next = match self.next_in_background(limits) {
+            Some(waiter) => waiter,
+            None if has_login_thread => self.next_login()?,
+            None => return None,
+        };
         if next.kib > limits.memory_kib - self.used_kib {
-            // Smaller hashes wait too, or a large one might never run. Those that need no memory delay no other.
+            if !has_login_thread {
+                return None;
+            }
+            // Smaller hashes wait too, or a large one might never run. A hash that needs no memory may pass.
             let mut logins = self.known.iter().chain(&self.unknown);
-            next = logins.find(|other| other.kib == 0).filter(|_| has_login_thread)?;
+            next = logins.find(|other| other.kib == 0)?;
         }
+
         let next = self.remove(next.id)?;
         match next.lane {
             Lane::Background => self.last_background_turn = Some(Instant::now()),
@@ -274,6 +292,11 @@ impl Lanes {
     }
 }
 
+fn take_waiter(line: &mut VecDeque<Waiter>, id: u64) -> Option<Waiter> {
+    let index = line.iter().position(|waiter| waiter.id == id)?;
+    line.remove(index)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -292,7 +315,7 @@ mod tests {
     }
 
     /// Ends one hash after another, and returns the labels in the order in which they start.
-    fn order(mut running: Permit, places: &mut [(char, Place<'_>)]) -> String {
+    fn order(mut running: Permit, places: &mut [(char, QueuePlace<'_>)]) -> String {
         let mut labels = String::new();
         loop {
             drop(running);
@@ -306,7 +329,7 @@ mod tests {
     }
 
     /// Capital letters are known clients, digits are unknown clients with one name, and `_` is background work.
-    fn join<'a>(queue: &'a Arc<Queue>, labels: &str) -> Vec<(char, Place<'a>)> {
+    fn join<'a>(queue: &'a Arc<Queue>, labels: &str) -> Vec<(char, QueuePlace<'a>)> {
         let lane = |label: char| match label {
             '_' => Lane::Background,
             'A'..='Z' => Lane::Known,

@@ -46,9 +46,13 @@ pub(super) fn unsupported(text: &str) -> Option<&'static str> {
 
 /// The error for a text that has no known format.
 pub(super) fn unknown(text: &str) -> HashError {
-    HashError::unusable(match (unsupported(text), split_scheme(text)) {
-        (Some(name), _) => format!("its scheme {name} is not supported"),
-        (None, Some((scheme, rest))) if has_digest(rest) => format!("its scheme `{scheme}` is unknown"),
-        _ => "its scheme is unknown".to_owned(),
-    })
+    if let Some(name) = unsupported(text) {
+        return HashError::unusable(format!("its scheme {name} is not supported"));
+    }
+    if let Some((scheme, rest)) = split_scheme(text)
+        && has_digest(rest)
+    {
+        return HashError::unusable(format!("its scheme `{scheme}` is unknown"));
+    }
+    HashError::unusable("its scheme is unknown")
 }

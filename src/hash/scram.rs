@@ -121,7 +121,10 @@ impl Scram {
     pub(super) fn stored_key(self, password: &[u8], salt: &[u8]) -> Vec<u8> {
         let prepared = prepare_scram_password(password);
         let record = self.record(prepared.as_ref().map_or("", |password| password), salt);
-        prepared.map_or_else(|_| Vec::new(), |_| record.stored_key)
+        if prepared.is_err() {
+            return Vec::new();
+        }
+        record.stored_key
     }
 
     /// Keys for a user that does not exist. The salt depends only on the secret and the name. The keys match no password and no proof:
@@ -140,7 +143,7 @@ impl Scram {
     }
 
     fn record(self, password: &str, salt: &[u8]) -> ScramRecord {
-        let [client_key, server_key] = self.keys(password, salt);
+        let ScramKeys { client_key, server_key } = self.keys(password, salt);
         ScramRecord {
             parameters: self,
             salt: salt.to_vec(),
@@ -150,7 +153,7 @@ impl Scram {
     }
 
     /// The ClientKey and the ServerKey of a password that SASLprep has prepared.
-    pub(super) fn keys(self, password: &str, salt: &[u8]) -> [Zeroizing<Vec<u8>>; 2] {
+    pub(super) fn keys(self, password: &str, salt: &[u8]) -> ScramKeys {
         let mac_fun = self.hash.mac_fun();
         let pbkdf2 = Pbkdf2 {
             mac_fun,
@@ -158,8 +161,16 @@ impl Scram {
             dk_length: mac_fun.len(),
         };
         let salted_password = Zeroizing::new(pbkdf2.compute(password.as_bytes(), salt));
-        ["Client Key", "Server Key"].map(|name| Zeroizing::new(self.hash.hmac(&salted_password, name.as_bytes())))
+        ScramKeys {
+            client_key: Zeroizing::new(self.hash.hmac(&salted_password, b"Client Key")),
+            server_key: Zeroizing::new(self.hash.hmac(&salted_password, b"Server Key")),
+        }
     }
+}
+
+pub(super) struct ScramKeys {
+    pub(super) client_key: Zeroizing<Vec<u8>>,
+    pub(super) server_key: Zeroizing<Vec<u8>>,
 }
 
 /// The stored keys of a password. RFC 5803 writes them as `SCRAM-SHA-256$4096:salt$StoredKey:ServerKey`. They cannot be printed.
@@ -196,12 +207,9 @@ impl ScramRecord {
             .ok_or_else(|| missing("iterations"))
             .and_then(check_iterations);
         let salt = decode_field("salt", salt).and_then(check_salt);
-        match (
-            iterations,
-            salt,
-            key("stored_key", stored_key),
-            key("server_key", server_key),
-        ) {
+        let stored_key = key("stored_key", stored_key);
+        let server_key = key("server_key", server_key);
+        match (iterations, salt, stored_key, server_key) {
             (Ok(iterations), Ok(salt), Ok(stored_key), Ok(server_key)) => Ok(Self {
                 parameters: Scram { hash, iterations },
                 salt,
@@ -273,11 +281,10 @@ pub(super) fn xor(one: &[u8], other: &[u8]) -> Vec<u8> {
 fn check_iterations(iterations: u32) -> Result<u32, Violation> {
     let min = STORED_ITERATIONS.start();
     let max = STORED_ITERATIONS.end();
-    let error = || Violation::new("iterations", format!("must be from {min} to {max}"));
-    STORED_ITERATIONS
-        .contains(&iterations)
-        .then_some(iterations)
-        .ok_or_else(error)
+    if !STORED_ITERATIONS.contains(&iterations) {
+        return Err(Violation::new("iterations", format!("must be from {min} to {max}")));
+    }
+    Ok(iterations)
 }
 
 fn check_salt(salt: Vec<u8>) -> Result<Vec<u8>, Violation> {

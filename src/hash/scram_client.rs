@@ -6,10 +6,10 @@ use zeroize::Zeroizing;
 
 use super::error::HashError;
 use super::saslprep::{prepare_scram_password, saslprep};
-use super::scram::{Scram, ScramHash, xor};
+use super::scram::{Scram, ScramHash, ScramKeys, xor};
 
 const NONCE_BYTES: usize = 18;
-/// More would allow a malicious server to keep the client busy for minutes.
+/// More iterations would allow a malicious server to keep the client busy for minutes.
 const MAX_ITERATIONS: u32 = 10_000_000;
 
 /// A client with its password.
@@ -62,6 +62,7 @@ impl ScramClient {
         let nonce = next("r=")?;
         let salt = next("s=")?;
         let iterations = next("i=")?;
+
         if nonce.len() <= self.nonce.len() || !nonce.starts_with(&self.nonce) {
             return Err("the server's nonce does not continue the client's".to_owned());
         }
@@ -72,18 +73,18 @@ impl ScramClient {
         if !(1..=MAX_ITERATIONS).contains(&iterations) {
             return Err(format!("the server asks for {iterations} iterations"));
         }
+
         let parameters = Scram {
             hash: self.hash,
             iterations,
         };
         let without_proof = format!("c={},r={nonce}", STANDARD.encode("n,,"));
         let auth_message = format!("{},{challenge},{without_proof}", self.first_bare);
-        let (proof, signature) =
-            scram_client_proof(parameters, &salt, self.password.as_bytes(), auth_message.as_bytes())
-                .map_err(|error| error.to_string())?;
+        let signatures = scram_client_proof(parameters, &salt, self.password.as_bytes(), auth_message.as_bytes())
+            .map_err(|error| error.to_string())?;
         Ok(ScramProof {
-            message: format!("{without_proof},p={}", STANDARD.encode(proof)),
-            server_final: format!("v={}", STANDARD.encode(signature)),
+            message: format!("{without_proof},p={}", STANDARD.encode(signatures.client_proof)),
+            server_final: format!("v={}", STANDARD.encode(signatures.server_signature)),
         })
     }
 }
@@ -95,21 +96,27 @@ impl ScramProof {
     }
 }
 
+/// The values with which both sides of an exchange prove that they know the keys.
+pub struct ScramSignatures {
+    pub client_proof: Vec<u8>,
+    pub server_signature: Vec<u8>,
+}
+
 /// Returns the proof of a client, and the signature that it expects from the server.
 pub fn scram_client_proof(
     parameters: Scram,
     salt: &[u8],
     password: &[u8],
     auth_message: &[u8],
-) -> Result<(Vec<u8>, Vec<u8>), HashError> {
+) -> Result<ScramSignatures, HashError> {
     let hash = parameters.hash;
     let password = prepare_scram_password(password).map_err(HashError::Prohibited)?;
-    let [client_key, server_key] = parameters.keys(&password, salt);
+    let ScramKeys { client_key, server_key } = parameters.keys(&password, salt);
     let client_signature = hash.hmac(&hash.stored_key(&client_key), auth_message);
-    Ok((
-        xor(&client_key, &client_signature),
-        hash.hmac(&server_key, auth_message),
-    ))
+    Ok(ScramSignatures {
+        client_proof: xor(&client_key, &client_signature),
+        server_signature: hash.hmac(&server_key, auth_message),
+    })
 }
 
 #[cfg(test)]

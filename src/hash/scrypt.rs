@@ -1,10 +1,12 @@
 //! scrypt. Only checks the hashes of other programs: PHC strings, Django's, and those that are converted to PHC strings.
 
+use std::ops::RangeInclusive;
+
 use ::scrypt::Params;
 use base64ct::{Base64ShaCrypt, Encoding};
 
 use super::conversions::Converted;
-use super::encoding::{Parsed, crypt_digit, from_base64, number, parameter, split, to_base64};
+use super::encoding::{HashParts, Parsed, crypt_digit, from_base64, number, parameter, split, to_base64};
 use super::error::HashError;
 
 const MAX_LOG_N: u32 = 20;
@@ -13,78 +15,122 @@ const MAX_PARALLELISM: u32 = 64;
 pub(super) const MAX_MEMORY: u64 = 1 << 30;
 /// Bytes that a check can process: four passes over the maximum of memory.
 const MAX_WORK: u64 = 4 << 30;
+const HASH_BYTES: RangeInclusive<usize> = 16..=128;
+
+/// The parameters log₂ N, r and p of RFC 7914, before their limits are checked.
+#[derive(Clone, Copy)]
+pub(super) struct ScryptCost {
+    pub(super) log_n: u32,
+    pub(super) block_size: u32,
+    pub(super) parallelism: u32,
+}
+
+impl ScryptCost {
+    /// Reads N, r and p as decimal numbers. N must be a power of two.
+    pub(super) fn from_decimals(n: &str, block_size: &str, parallelism: &str) -> Option<Self> {
+        let positive = 1..=u32::MAX;
+        let n = number(n, &positive)?;
+        if !n.is_power_of_two() {
+            return None;
+        }
+        Some(Self {
+            log_n: n.ilog2(),
+            block_size: number(block_size, &positive)?,
+            parallelism: number(parallelism, &positive)?,
+        })
+    }
+
+    /// Reads `ln=16,r=8,p=1`.
+    fn from_phc(text: &str) -> Option<Self> {
+        let positive = 1..=u32::MAX;
+        let mut fields = text.splitn(3, ',');
+        Some(Self {
+            log_n: parameter(fields.next()?, "ln", &positive)?,
+            block_size: parameter(fields.next()?, "r", &positive)?,
+            parallelism: parameter(fields.next()?, "p", &positive)?,
+        })
+    }
+
+    /// Writes a PHC string. [`parse`] checks its cost.
+    pub(super) fn encode(self, salt: &[u8], hash: &[u8]) -> String {
+        let Self {
+            log_n,
+            block_size,
+            parallelism,
+        } = self;
+        let salt = to_base64(salt);
+        let hash = to_base64(hash);
+        format!("$scrypt$ln={log_n},r={block_size},p={parallelism}${salt}${hash}")
+    }
+}
 
 /// Parses `ln=16,r=8,p=1$<salt>$<hash>`, with base64.
 pub(super) fn parse(fields: &str) -> Parsed<Params> {
     let [cost, salt, hash] = split(fields).ok_or_else(invalid)?;
-    let mut cost = cost.splitn(3, ',');
-    let mut next = |name, max| parameter(cost.next()?, name, &(1..=max));
-    let cost = [
-        next("ln", MAX_LOG_N),
-        next("r", MAX_BLOCK_SIZE),
-        next("p", MAX_PARALLELISM),
-    ];
-    checked(cost, from_base64(salt)?, from_base64(hash)?)
+    let salt = from_base64(salt)?;
+    let hash = from_base64(hash)?;
+    let cost = ScryptCost::from_phc(cost).ok_or_else(invalid)?;
+    check_limits(cost, salt, hash)
 }
 
 /// Parses Django's `N$salt$r$p$<hash>`, where N is a power of two and the salt is text.
 pub(super) fn parse_django(fields: &str) -> Parsed<Params> {
     let [n, salt, block_size, parallelism, hash] = split(fields).ok_or_else(invalid)?;
-    let n = number(n, &(2..=1 << MAX_LOG_N)).filter(|n| n.is_power_of_two());
-    let cost = [
-        n.map(u32::ilog2),
-        number(block_size, &(1..=MAX_BLOCK_SIZE)),
-        number(parallelism, &(1..=MAX_PARALLELISM)),
-    ];
-    checked(cost, salt.into(), from_base64(hash)?)
-}
-
-/// A PHC string with log₂ N, r and p. [`parse`] checks its cost.
-pub(super) fn encode([log_n, block_size, parallelism]: [u32; 3], salt: &[u8], hash: &[u8]) -> String {
-    let salt = to_base64(salt);
-    let hash = to_base64(hash);
-    format!("$scrypt$ln={log_n},r={block_size},p={parallelism}${salt}${hash}")
-}
-
-/// log₂ N, r and p from N, r and p.
-pub(super) fn cost_with_logarithm(cost: [&str; 3]) -> Option<[u32; 3]> {
-    let [n, block_size, parallelism] = cost.map(|text| number(text, &(1..=u32::MAX)));
-    Some([n.filter(|n| n.is_power_of_two())?.ilog2(), block_size?, parallelism?])
+    let hash = from_base64(hash)?;
+    let cost = ScryptCost::from_decimals(n, block_size, parallelism).ok_or_else(invalid)?;
+    check_limits(cost, salt.into(), hash)
 }
 
 /// Converts `n=16384,r=8,p=1$<salt>$<hash>`, with the parameters in any order.
 pub(super) fn convert_without_logarithm(fields: &str) -> Converted {
     let [cost, salt, hash] = split(fields)?;
+    if cost.split(',').count() != 3 {
+        return None;
+    }
     let cost = cost.to_ascii_lowercase();
     let value = |name: &str| cost.split(',').find_map(|given| given.strip_prefix(name));
-    let values = [value("n=")?, value("r=")?, value("p=")?];
-    let cost = cost_with_logarithm(values).filter(|_| cost.split(',').count() == values.len())?;
-    Some(Ok(encode(cost, &from_base64(salt).ok()?, &from_base64(hash).ok()?)))
+    let cost = ScryptCost::from_decimals(value("n=")?, value("r=")?, value("p=")?)?;
+    let salt = from_base64(salt).ok()?;
+    let hash = from_base64(hash).ok()?;
+    Some(Ok(cost.encode(&salt, &hash)))
 }
 
 /// Converts the text after `$7$` of crypt(3) and libsodium: one digit for log₂ N, five each for r and p, the salt, `$` and the hash.
 pub(super) fn convert_crypt(fields: &str) -> Converted {
     let [start, hash] = split(fields)?;
-    let (cost, salt) = start.as_bytes().split_at_checked(11)?;
-    let little_endian = |at: usize, length: usize| {
-        let mut digits = cost.iter().skip(at).take(length).rev();
-        digits.try_fold(0, |value: u32, digit| Some(value * 64 + crypt_digit(*digit)?))
+    let (log_n, rest) = start.as_bytes().split_at_checked(1)?;
+    let (block_size, rest) = rest.split_at_checked(5)?;
+    let (parallelism, salt) = rest.split_at_checked(5)?;
+    let cost = ScryptCost {
+        log_n: crypt_number(log_n)?,
+        block_size: crypt_number(block_size)?,
+        parallelism: crypt_number(parallelism)?,
     };
-    let cost = [little_endian(0, 1)?, little_endian(1, 5)?, little_endian(6, 5)?];
-    Some(Ok(encode(cost, salt, &Base64ShaCrypt::decode_vec(hash).ok()?)))
+    let hash = Base64ShaCrypt::decode_vec(hash).ok()?;
+    Some(Ok(cost.encode(salt, &hash)))
+}
+
+/// Reads at most five digits in the base64 of crypt(3). The least significant digit comes first.
+fn crypt_number(digits: &[u8]) -> Option<u32> {
+    let mut value = 0;
+    for digit in digits.iter().rev() {
+        value = value * 64 + crypt_digit(*digit)?;
+    }
+    Some(value)
 }
 
 /// The limits prevent expensive checks.
-fn checked(cost: [Option<u32>; 3], salt: Vec<u8>, hash: Vec<u8>) -> Parsed<Params> {
-    let [Some(log_n), Some(block_size), Some(parallelism)] = cost else {
-        return Err(invalid());
-    };
-    let log_n = u8::try_from(log_n).map_err(|_| invalid())?;
-    let params = Params::new(log_n, block_size, parallelism).map_err(|_| invalid())?;
-    if memory(&params) > MAX_MEMORY || work(&params) > MAX_WORK || !(16..=128).contains(&hash.len()) {
+fn check_limits(cost: ScryptCost, salt: Vec<u8>, hash: Vec<u8>) -> Parsed<Params> {
+    if !(1..=MAX_LOG_N).contains(&cost.log_n) || cost.block_size > MAX_BLOCK_SIZE || cost.parallelism > MAX_PARALLELISM
+    {
         return Err(invalid());
     }
-    Ok((params, salt, hash))
+    let log_n = u8::try_from(cost.log_n).map_err(|_| invalid())?;
+    let parameters = Params::new(log_n, cost.block_size, cost.parallelism).map_err(|_| invalid())?;
+    if memory(&parameters) > MAX_MEMORY || work(&parameters) > MAX_WORK || !HASH_BYTES.contains(&hash.len()) {
+        return Err(invalid());
+    }
+    Ok(HashParts { parameters, salt, hash })
 }
 
 pub(super) fn compute(params: &Params, password: &[u8], salt: &[u8], length: usize) -> Result<Vec<u8>, HashError> {
@@ -93,7 +139,7 @@ pub(super) fn compute(params: &Params, password: &[u8], salt: &[u8], length: usi
     Ok(hash)
 }
 
-/// In bytes.
+/// The memory that a check needs, in bytes.
 pub(super) fn memory(params: &Params) -> u64 {
     128 * params.n() * u64::from(params.r())
 }

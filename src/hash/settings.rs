@@ -52,21 +52,17 @@ impl Settings {
     /// One core remains for Raft and the network.
     pub(super) fn thread_count(&self) -> usize {
         match self.threads {
-            0 => thread::available_parallelism()
-                .map_or(1, NonZero::get)
-                .saturating_sub(1)
-                .max(1),
+            0 => cores().saturating_sub(1).max(1),
             threads => threads,
         }
     }
 
     /// Imports may use the remaining core too, unless the operator has set the number of threads.
     pub(super) fn spare_threads(&self) -> usize {
-        let cores = thread::available_parallelism().map_or(1, NonZero::get);
-        usize::from(self.threads == 0 && cores > 1)
+        usize::from(self.threads == 0 && cores() > 1)
     }
 
-    /// In KiB, as Argon2 counts.
+    /// The memory for all hashes together.
     pub(super) fn memory_kib(&self) -> u32 {
         let mib = match self.memory_mib {
             0 => default_mib(machine::memory()),
@@ -74,6 +70,10 @@ impl Settings {
         };
         mib.saturating_mul(1024)
     }
+}
+
+fn cores() -> usize {
+    thread::available_parallelism().map_or(1, NonZero::get)
 }
 
 /// A quarter of the machine's memory, if it is known.

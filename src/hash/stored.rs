@@ -6,11 +6,11 @@ use zeroize::Zeroizing;
 
 use super::argon2::Argon2Function;
 use super::bcrypt::{self, Bcrypt};
-use super::crypt;
+use super::crypt::{self, ShaCrypt};
 use super::digest::{Digest, SaltedDigest};
 use super::encoding::{MAX_PASSWORD, MAX_SALT, SALT_BYTES, to_base64};
 use super::error::HashError;
-use super::pbkdf2::{MacFun, Pbkdf2};
+use super::pbkdf2::Pbkdf2;
 use super::phpass::Phpass;
 use super::scram::Scram;
 use super::{scrypt, spring, yescrypt};
@@ -21,8 +21,7 @@ pub(super) enum HashFunction {
     Digest(SaltedDigest),
     /// crypt(3) with MD5. The magic string is part of the hashed text.
     Md5Crypt(&'static str),
-    /// crypt(3) with SHA-256 or SHA-512, and the rounds.
-    ShaCrypt((MacFun, u32)),
+    ShaCrypt(ShaCrypt),
     Phpass(Phpass),
     /// Spring's `{sha256}`.
     SpringSha256,
@@ -50,7 +49,7 @@ impl HashFunction {
         match self {
             Self::Digest(digest) => Ok(digest.compute(password, salt)),
             Self::Md5Crypt(magic) => Ok(crypt::md5(magic, password, salt)),
-            Self::ShaCrypt((mac_fun, rounds)) => crypt::sha(*mac_fun, *rounds, password, salt),
+            Self::ShaCrypt(sha_crypt) => sha_crypt.compute(password, salt),
             Self::Phpass(phpass) => Ok(phpass.compute(password, salt)),
             Self::SpringSha256 => Ok(spring::compute_sha256(password, salt)),
             Self::Pbkdf2(pbkdf2) => Ok(pbkdf2.compute(password, salt)),
@@ -73,7 +72,7 @@ impl HashFunction {
             Self::Pbkdf2(pbkdf2) => pbkdf2.dk_length as usize,
             _ => 32,
         };
-        // Both take the same time. With two dummies, denied logins would compute both.
+        // All variants of bcrypt take the same time, so they share one dummy.
         let function = match self {
             Self::BcryptSha256(bcrypt) | Self::BcryptHmac(bcrypt) => Self::Bcrypt(bcrypt),
             function => function,
@@ -91,7 +90,7 @@ impl HashFunction {
 #[derive(Clone, PartialEq)]
 pub struct StoredHash {
     pub(super) function: HashFunction,
-    /// The hash can belong to any of these. Only some hashes of mosquitto plugins have more than one.
+    /// The hash can belong to any of these salts. Only some hashes of mosquitto plugins have more than one.
     pub(super) salts: Vec<Vec<u8>>,
     pub(super) hash: Vec<u8>,
     /// The hash can also be this HMAC, with the salt as its key. Werkzeug writes that in the form of Django's digests.
@@ -120,7 +119,8 @@ impl StoredHash {
     /// Whether the whole password affects the hash. bcrypt ignores all but the first 72 bytes.
     pub fn covers(&self, password: &[u8]) -> bool {
         let is_bcrypt = matches!(self.function, HashFunction::Bcrypt(_));
-        password.len() <= if is_bcrypt { bcrypt::MAX_PASSWORD } else { MAX_PASSWORD }
+        let limit = if is_bcrypt { bcrypt::MAX_PASSWORD } else { MAX_PASSWORD };
+        password.len() <= limit
     }
 
     /// Whether a check takes less time than a change of threads.

@@ -27,7 +27,7 @@ enum Family {
 /// The properties that determine the cost of a guess.
 struct Strength {
     family: Family,
-    /// Relative to OWASP's advice for the family ([`share`]), so that families can be compared.
+    /// The work is relative to OWASP's advice for the family ([`share`]), so that families can be compared.
     work: u64,
     memory_kib: u32,
     /// Without a salt, one guess tests all users at once.
@@ -45,44 +45,43 @@ fn share(work: u64, advised: u64) -> u64 {
 }
 
 impl HashFunction {
-    fn family_and_work(&self) -> (Family, u64) {
-        let iterated = |rounds: u32, mac_fun: MacFun| {
-            let advised = mac_fun.advised_iterations();
-            (Family::Iterated, share(rounds.into(), advised.into()))
-        };
+    fn family(&self) -> Family {
         match self {
-            Self::Digest(SaltedDigest { digest, .. }) => {
-                let is_plain = *digest == Digest::Plain;
-                // The work only orders the hash functions.
-                (if is_plain { Family::Plain } else { Family::Digest }, *digest as u64)
-            }
+            Self::Digest(function) if function.digest == Digest::Plain => Family::Plain,
+            Self::Digest(_) => Family::Digest,
+            Self::Md5Crypt(_)
+            | Self::ShaCrypt(_)
+            | Self::Phpass(_)
+            | Self::SpringSha256
+            | Self::Pbkdf2(_)
+            | Self::Scram(_) => Family::Iterated,
+            Self::Bcrypt(_) | Self::BcryptSha256(_) | Self::BcryptHmac(_) => Family::Bcrypt,
+            Self::Scrypt(_) | Self::Yescrypt(_) | Self::Argon2(_) => Family::MemoryHard,
+        }
+    }
+
+    fn work(&self) -> u64 {
+        let iterated = |rounds: u32, mac_fun: MacFun| share(rounds.into(), mac_fun.advised_iterations().into());
+        let advised_for_scrypt = scrypt::work(&::scrypt::Params::RECOMMENDED);
+        match self {
+            // This number only orders the digests.
+            Self::Digest(function) => function.digest as u64,
             // OWASP has no advice for MD5. The advice for SHA-1, which is slower, is a lower bound.
             Self::Md5Crypt(_) => iterated(MD5_ROUNDS, MacFun::Sha),
-            Self::ShaCrypt((mac_fun, rounds)) => iterated(*rounds, *mac_fun),
+            Self::ShaCrypt(sha_crypt) => iterated(sha_crypt.rounds, sha_crypt.mac_fun),
             Self::Phpass(phpass) if phpass.digest == Digest::Md5 => iterated(phpass.rounds, MacFun::Sha),
             Self::Phpass(phpass) => iterated(phpass.rounds, MacFun::Sha512),
             Self::SpringSha256 => iterated(spring::SHA256_ROUNDS, MacFun::Sha256),
             Self::Pbkdf2(pbkdf2) => iterated(pbkdf2.iterations, pbkdf2.mac_fun),
             Self::Scram(scram) => iterated(scram.iterations, scram.hash.mac_fun()),
             Self::Bcrypt(bcrypt) | Self::BcryptSha256(bcrypt) | Self::BcryptHmac(bcrypt) => {
-                let advised = Bcrypt::default().salt_rounds;
-                (Family::Bcrypt, share(1 << bcrypt.salt_rounds, 1 << advised))
+                share(1 << bcrypt.salt_rounds, 1 << Bcrypt::default().salt_rounds)
             }
-            Self::Scrypt(params) => {
-                let advised = scrypt::work(&::scrypt::Params::RECOMMENDED);
-                (Family::MemoryHard, share(scrypt::work(params), advised))
-            }
+            Self::Scrypt(params) => share(scrypt::work(params), advised_for_scrypt),
             // OWASP has no advice for yescrypt, which extends scrypt.
-            Self::Yescrypt(params) => {
-                let advised = scrypt::work(&::scrypt::Params::RECOMMENDED);
-                (Family::MemoryHard, share(yescrypt::memory(params), advised))
-            }
+            Self::Yescrypt(params) => share(yescrypt::memory(params), advised_for_scrypt),
             // All variants and versions count as equally strong.
-            Self::Argon2(argon2) => {
-                let work = argon2.parameters.work();
-                let advised = Argon2id::RECOMMENDED.work();
-                (Family::MemoryHard, share(work.into(), advised.into()))
-            }
+            Self::Argon2(argon2) => share(argon2.parameters.work().into(), Argon2id::RECOMMENDED.work().into()),
         }
     }
 
@@ -113,10 +112,10 @@ impl Strength {
 
 impl StoredHash {
     fn strength(&self) -> Strength {
-        let (family, work) = self.function.family_and_work();
+        let family = self.function.family();
         Strength {
             family,
-            work,
+            work: self.function.work(),
             memory_kib: self.memory_kib(),
             is_salted: self.function.uses_salt() && self.salts.iter().all(|salt| !salt.is_empty()),
             bytes: if family == Family::Plain {
@@ -130,7 +129,10 @@ impl StoredHash {
     /// Whether the algorithm creates hashes with the same parameters.
     pub fn is_made_by(&self, algorithm: &Algorithm) -> bool {
         // The usual case needs no dummies.
-        self.function == algorithm.function() && self.salts.len() == 1 || self.dummy() == algorithm.dummy()
+        if self.function == algorithm.function() && self.salts.len() == 1 {
+            return true;
+        }
+        self.dummy() == algorithm.dummy()
     }
 
     /// Whether a new hash by the algorithm is harder to guess. Only then may it replace this one.

@@ -3,13 +3,16 @@
 use super::encoding::{number, split};
 use super::error::HashError;
 use super::pbkdf2::{self, MacFun};
-use super::scrypt;
+use super::scrypt::ScryptCost;
+
+const SCRYPT_BYTES: usize = 64;
 
 /// Converts the text after `pbkdf2:`, such as `sha256:600000$salt$hash`.
 pub(super) fn pbkdf2(fields: &str) -> Result<String, HashError> {
     let malformed =
         || HashError::unusable("Werkzeug's form is `pbkdf2:sha256:iterations$salt$hash`, with SHA-1 or SHA-2");
-    let ([name, iterations], salt, key) = parse(fields).ok_or_else(malformed)?;
+    let parts = parse(fields).ok_or_else(malformed)?;
+    let [name, iterations] = parts.arguments;
     let mac_fun = match name {
         "sha1" => MacFun::Sha,
         "sha224" => MacFun::Sha224,
@@ -18,23 +21,39 @@ pub(super) fn pbkdf2(fields: &str) -> Result<String, HashError> {
         "sha512" => MacFun::Sha512,
         _ => return Err(malformed()),
     };
-    // Its keys are as long as the hash, so a column that was too short shows here.
-    let iterations = number(iterations, &(0..=u32::MAX)).filter(|_| key.len() == mac_fun.len() as usize);
-    pbkdf2::convert(mac_fun, iterations.ok_or_else(malformed)?, salt, &key)
+    // Werkzeug's keys are as long as the hash. A shorter key was cut off, for example by a narrow column.
+    if parts.hash.len() != mac_fun.len() as usize {
+        return Err(malformed());
+    }
+    let iterations = number(iterations, &(0..=u32::MAX)).ok_or_else(malformed)?;
+    pbkdf2::convert(mac_fun, iterations, parts.salt, &parts.hash)
 }
 
 /// Converts the text after `scrypt:`, such as `32768:8:1$salt$hash`.
 pub(super) fn scrypt(fields: &str) -> Result<String, HashError> {
-    let converted = parse(fields).and_then(|(cost, salt, hash)| {
-        let cost = scrypt::cost_with_logarithm(cost).filter(|_| hash.len() == 64)?;
-        Some(scrypt::encode(cost, salt, &hash))
-    });
-    converted.ok_or_else(|| HashError::unusable("Werkzeug's form is `scrypt:N:r:p$salt$hash`, with 128 digits of hash"))
+    let malformed = || HashError::unusable("Werkzeug's form is `scrypt:N:r:p$salt$hash`, with 128 digits of hash");
+    let parts = parse(fields).ok_or_else(malformed)?;
+    let [n, block_size, parallelism] = parts.arguments;
+    let cost = ScryptCost::from_decimals(n, block_size, parallelism).ok_or_else(malformed)?;
+    if parts.hash.len() != SCRYPT_BYTES {
+        return Err(malformed());
+    }
+    Ok(cost.encode(parts.salt, &parts.hash))
 }
 
-/// The `N` arguments of the method, the salt and the hash.
-fn parse<const N: usize>(fields: &str) -> Option<([&str; N], &[u8], Vec<u8>)> {
+/// A hash of a method with `N` arguments.
+struct WerkzeugHash<'a, const N: usize> {
+    arguments: [&'a str; N],
+    salt: &'a [u8],
+    hash: Vec<u8>,
+}
+
+fn parse<const N: usize>(fields: &str) -> Option<WerkzeugHash<'_, N>> {
     let [method, salt, hash] = split(fields)?;
     let arguments: Vec<_> = method.split(':').collect();
-    Some((arguments.try_into().ok()?, salt.as_bytes(), hex::decode(hash).ok()?))
+    Some(WerkzeugHash {
+        arguments: arguments.try_into().ok()?,
+        salt: salt.as_bytes(),
+        hash: hex::decode(hash).ok()?,
+    })
 }

@@ -3,7 +3,7 @@
 use ::yescrypt::Params;
 use base64ct::{Base64ShaCrypt, Encoding};
 
-use super::encoding::{Parsed, split};
+use super::encoding::{HashParts, Parsed, split};
 use super::error::HashError;
 use super::scrypt::MAX_MEMORY;
 
@@ -19,13 +19,16 @@ pub(super) fn parse(fields: &str) -> Parsed<Params> {
         return Err(invalid());
     }
     let params: Params = cost.parse().map_err(|_| invalid())?;
-    let [salt, hash] = [salt, hash].map(|digits| Base64ShaCrypt::decode_vec(digits).map_err(|_| invalid()));
-    let salt = salt?;
-    let hash = hash?;
+    let salt = Base64ShaCrypt::decode_vec(salt).map_err(|_| invalid())?;
+    let hash = Base64ShaCrypt::decode_vec(hash).map_err(|_| invalid())?;
     if params.n() < MIN_BLOCKS || memory(&params) > MAX_MEMORY || hash.len() != HASH_BYTES {
         return Err(invalid());
     }
-    Ok((params, salt, hash))
+    Ok(HashParts {
+        parameters: params,
+        salt,
+        hash,
+    })
 }
 
 pub(super) fn compute(params: &Params, password: &[u8], salt: &[u8]) -> Result<Vec<u8>, HashError> {
@@ -34,7 +37,7 @@ pub(super) fn compute(params: &Params, password: &[u8], salt: &[u8]) -> Result<V
     Ok(hash)
 }
 
-/// In bytes.
+/// The memory that a check needs, in bytes.
 pub(super) fn memory(params: &Params) -> u64 {
     params.n().saturating_mul(128 * u64::from(params.r()))
 }

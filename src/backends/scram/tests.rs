@@ -53,10 +53,10 @@ fn final_message(hash: ScramHash, bare: &str, challenge: &Challenge, password: &
     let without_proof = format!("c={},r={nonce}", STANDARD.encode(gs2));
     let auth_message = format!("{bare},{server_first},{without_proof}");
     let made = Scram { hash, iterations };
-    let (proof, signature) = scram_client_proof(made, &salt, password.as_bytes(), auth_message.as_bytes()).unwrap();
+    let signatures = scram_client_proof(made, &salt, password.as_bytes(), auth_message.as_bytes()).unwrap();
     (
-        format!("{without_proof},p={}", STANDARD.encode(proof)),
-        format!("v={}", STANDARD.encode(signature)),
+        format!("{without_proof},p={}", STANDARD.encode(signatures.client_proof)),
+        format!("v={}", STANDARD.encode(signatures.server_signature)),
     )
 }
 

@@ -14,7 +14,7 @@ use super::{
     Algorithm, Block, HashError, HashStats, Hasher, Lane, Ordering, PasswordCheck, Settings, StoredHash, nanos,
 };
 
-/// With a MiB of memory.
+/// A hasher with one MiB of memory.
 fn pool(threads: usize, queue: usize, queue_timeout_ms: u64) -> Hasher {
     Hasher::new(&Settings {
         threads,
@@ -31,8 +31,8 @@ async fn run<T: Send + 'static>(
     kib: u32,
     hash: impl FnOnce() -> Result<T, HashError> + Send + 'static,
 ) -> Result<T, HashError> {
-    let (result, _) = pool.run(Lane::Known, kib, None, |_: &mut Vec<Block>| hash()).await?;
-    Ok(result)
+    let finished = pool.run(Lane::Known, kib, None, |_: &mut Vec<Block>| hash()).await?;
+    Ok(finished.output)
 }
 
 async fn run_until(
@@ -126,7 +126,7 @@ async fn hashes_that_would_miss_their_deadline_are_refused() {
     let running = hold(&pool, 0).await;
     // As if each job took 20 seconds: three of them take a minute.
     let job = nanos(Duration::from_secs(20));
-    pool.0.average_nanos.store(job, Ordering::Relaxed);
+    pool.pool.average_nanos.store(job, Ordering::Relaxed);
     assert_eq!(pool.capacity(Duration::from_secs(60)), 3);
     let deadline = Instant::now() + Duration::from_secs(60);
     let mut queued = Vec::new();

@@ -36,8 +36,9 @@ fn the_exchange_of_rfc_7677_is_reproduced() {
     let proof = base64("dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=");
     let signature = record.prove(AUTH_MESSAGE.as_bytes(), &proof).unwrap();
     assert_eq!(signature, base64("6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="));
-    let expected = scram_client_proof(SHA_256, &base64(SALT), b"pencil", AUTH_MESSAGE.as_bytes());
-    assert_eq!(expected, Ok((proof, signature)));
+    let expected = scram_client_proof(SHA_256, &base64(SALT), b"pencil", AUTH_MESSAGE.as_bytes()).unwrap();
+    assert_eq!(expected.client_proof, proof);
+    assert_eq!(expected.server_signature, signature);
 }
 
 /// No RFC has a test vector for SHA-512. This one comes from two other implementations.
@@ -53,7 +54,9 @@ fn the_exchange_with_sha_512_is_reproduced() {
 #[test]
 fn wrong_short_and_long_proofs_are_refused() {
     let record = SHA_256.record("pencil", b"salt");
-    let (proof, _) = scram_client_proof(SHA_256, b"salt", b"pencil", b"messages").unwrap();
+    let proof = scram_client_proof(SHA_256, b"salt", b"pencil", b"messages")
+        .unwrap()
+        .client_proof;
     assert!(record.prove(b"messages", &proof).is_some());
     assert!(record.prove(b"other messages", &proof).is_none());
     assert!(record.prove(b"messages", &proof[..31]).is_none());
