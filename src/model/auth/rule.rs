@@ -1,19 +1,21 @@
-//! A permission rule: what it matches, and its text form.
+//! A permission rule, and what it matches.
 
+mod access;
+mod foreign_syntax;
 mod lines;
 mod placeholders;
+mod text;
 mod words;
 
 use std::borrow::Cow;
-use std::fmt;
-use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::access::{Access, Action};
+use self::foreign_syntax::foreign_syntax;
 pub use self::placeholders::{ClientNames, Placeholders};
 pub use self::words::{RuleAction, RulePermission};
 use super::topic;
-use crate::text::parse_yes_no;
 
 /// EMQX's prefix of a topic that is compared as text, without wildcards and placeholders.
 const EXACT: &str = "eq ";
@@ -33,64 +35,6 @@ pub struct AclRule {
     pub qos: Vec<u32>,
     /// Whether it applies to retained messages only, or to others only; `None` for both.
     pub retain: Option<bool>,
-}
-
-/// What a client does with a topic.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Action {
-    Publish,
-    Subscribe,
-    /// The broker delivers a message for a subscription. The rules for subscriptions decide.
-    Receive,
-}
-
-/// An action on a topic that a client asks for.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Access {
-    pub action: Action,
-    pub topic: String,
-    /// `None` if the broker does not send it.
-    pub qos: Option<u32>,
-    /// `None` if the broker does not send it.
-    pub retain: Option<bool>,
-    /// The broker cannot distinguish `a.b` from `a/b`, and `topic` has only slashes.
-    pub dots_are_slashes: bool,
-    /// The name is not from MQTT. It can be empty, and have `+` and `#` anywhere.
-    pub is_free_form: bool,
-}
-
-impl Access {
-    /// An access with unknown QoS and retain flag.
-    pub fn new(action: Action, topic: impl Into<String>) -> Self {
-        Self {
-            action,
-            topic: topic.into(),
-            qos: None,
-            retain: None,
-            dots_are_slashes: false,
-            is_free_form: false,
-        }
-    }
-
-    /// The error is a field and what is wrong with it.
-    pub fn check(&self) -> Result<(), (&'static str, &'static str)> {
-        if self.qos > Some(2) {
-            return Err(("qos", "must be 0, 1 or 2"));
-        }
-        let checked = match self.action {
-            _ if self.is_free_form => topic::check_length(&self.topic),
-            Action::Subscribe => topic::check_filter(self.filter()),
-            Action::Publish | Action::Receive => topic::check_name(&self.topic),
-        };
-        checked.map_err(|why| ("topic", why))
-    }
-
-    fn filter(&self) -> &str {
-        match self.action {
-            Action::Subscribe => topic::without_share(&self.topic),
-            Action::Publish | Action::Receive => &self.topic,
-        }
-    }
 }
 
 /// See [`AclRule::part_of`].
@@ -252,131 +196,6 @@ impl AclRule {
         }
         topic::check_filter(filter).map_err(|why| format!("the topic {why}"))
     }
-}
-
-/// Finds notation of other programs. It would match only itself, so a rule that denies would deny nothing.
-fn foreign_syntax(topic: &str) -> Option<&'static str> {
-    const QUOTES: [char; 7] = ['\'', '"', '`', '‘', '’', '“', '”'];
-    let topic = placeholders::masked(topic);
-    let has_level = |fits: fn(&str) -> bool| topic.split('/').any(fits);
-    if topic.contains(',') {
-        Some("a rule has one topic, so write one rule for each topic of the list")
-    } else if topic.ends_with(QUOTES) || topic.split('/').any(|level| level.starts_with(QUOTES)) {
-        Some("remove the quotes; only a topic with spaces needs them, as double quotes around all of it")
-    } else if topic.ends_with(';') {
-        Some("remove the `;` after the topic")
-    } else if topic.contains(['\u{ad}', '\u{200b}', '\u{2060}', '\u{feff}']) {
-        Some("the topic has an invisible character, so type it again")
-    } else if topic.contains('*') || topic.rsplit(['/', '.']).next() == Some(">") {
-        Some("the only wildcards are `+` for one level and `#` for all further levels")
-    } else if has_level(has_short_placeholder_inside) {
-        Some("`%u` and `%c` must be a whole level; inside a level, write `${username}` or `${clientid}`")
-    } else if has_level(has_foreign_placeholder) {
-        Some("write placeholders as `${username}` and `${clientid}`")
-    } else {
-        None
-    }
-}
-
-fn has_short_placeholder_inside(level: &str) -> bool {
-    // `%c3` is a percent-encoded byte.
-    let is_placeholder = |rest: &str| match rest.as_bytes() {
-        [b'c', next, ..] => !next.is_ascii_hexdigit(),
-        [first, ..] => matches!(first, b'u' | b'c'),
-        [] => false,
-    };
-    level.len() > 2 && level.split('%').skip(1).any(is_placeholder)
-}
-
-/// Such as `$username`, `{clientid}`, `<user>`, `{0}` or `%U`.
-fn has_foreign_placeholder(level: &str) -> bool {
-    const NAMES: [&str; 6] = ["username", "user_name", "user", "clientid", "client_id", "client-id"];
-    let lower = level.to_ascii_lowercase();
-    let starts_with_name = |rest: &str| {
-        let mut ends = NAMES.iter().filter_map(|name| rest.strip_prefix(name));
-        ends.any(|end| !end.starts_with(char::is_alphanumeric))
-    };
-    lower.split(['$', '{', '<']).skip(1).any(starts_with_name)
-        || level.contains("{0}")
-        || matches!(level.as_bytes(), [b'%', letter] if letter.is_ascii_alphabetic() && !b"uc".contains(letter))
-}
-
-/// A topic with spaces is written as a JSON string.
-impl fmt::Display for AclRule {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {} ", self.permission, self.action)?;
-        if self.topic.contains(|c: char| c.is_whitespace() || c == '"') {
-            write!(f, "{}", serde_json::Value::from(self.topic.as_str()))?;
-        } else {
-            f.write_str(&self.topic)?;
-        }
-        for (at, level) in self.qos.iter().enumerate() {
-            write!(f, "{}{level}", if at == 0 { " qos=" } else { "," })?;
-        }
-        self.retain.map_or(Ok(()), |retain| write!(f, " retain={retain}"))
-    }
-}
-
-impl FromStr for AclRule {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let (permission, rest) = first_word(text.trim());
-        let (action, rest) = first_word(rest);
-        let (topic, options) = if rest.starts_with('"') {
-            let mut strings = serde_json::Deserializer::from_str(rest).into_iter::<String>();
-            let topic = strings.next().and_then(Result::ok);
-            let topic = topic.ok_or("the quotes of the topic do not match")?;
-            (topic, rest.split_at(strings.byte_offset()).1)
-        } else {
-            first_word(rest)
-        };
-        if topic.is_empty() {
-            return Err("write permission, action and topic, such as `allow publish sensors/#`".to_owned());
-        }
-        let options = without_comment(options, &topic).to_ascii_lowercase();
-        let mut rule = Self {
-            permission: permission.to_ascii_lowercase().as_str().into(),
-            action: action.to_ascii_lowercase().as_str().into(),
-            topic,
-            ..Self::default()
-        };
-        for option in options.split_whitespace() {
-            match option.split_once('=') {
-                Some(("qos", levels)) => {
-                    let levels: Result<_, _> = levels.split(',').map(str::parse).collect();
-                    rule.qos = levels.map_err(|_| "`qos` must be a list such as `0,1`")?;
-                }
-                Some(("retain", flag)) => {
-                    rule.retain = Some(parse_yes_no(flag).ok_or("`retain` must be true or false")?)
-                }
-                _ => {
-                    return Err("only `qos=` and `retain=` can follow the topic; quote a topic with spaces".to_owned());
-                }
-            }
-        }
-        rule.check().map(|()| rule)
-    }
-}
-
-/// Removes a comment from what follows the topic. A `#` that may be the wildcard of the topic stays, and is refused.
-fn without_comment<'a>(options: &'a str, topic: &str) -> &'a str {
-    let start = [options.find('#'), options.find("//")].into_iter().flatten().min();
-    let (before, comment) = options.split_at(start.unwrap_or(options.len()));
-    let words = comment.trim_start_matches(['#', '/']).trim();
-    let may_be_wildcard = before.trim().is_empty()
-        && comment.starts_with('#')
-        && (topic.ends_with('/') || words.is_empty() || words.starts_with("qos=") || words.starts_with("retain="));
-    if may_be_wildcard || comment.contains(['\r', '\n']) {
-        options
-    } else {
-        before
-    }
-}
-
-fn first_word(text: &str) -> (String, &str) {
-    let (word, rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
-    (word.to_owned(), rest.trim_start())
 }
 
 #[cfg(test)]
