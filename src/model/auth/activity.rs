@@ -14,18 +14,22 @@ const MAX_FIRST_LOGINS: usize = 16;
 /// Logins that were allowed, denied, not found, and that failed.
 pub type LoginCounts = [u64; 4];
 
-/// What release 0.1.0 does not know of a [`LoginActivity`]: the steps of each denial, the first logins, and the namespace of
-/// each denial.
-type LoginDetails = (Vec<Arc<[LoginStep]>>, VecDeque<FirstLogin>, Vec<String>);
+/// The parts of a [`LoginActivity`] that release 0.1.0 does not know.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct LoginDetails {
+    steps_of_denials: Vec<Arc<[LoginStep]>>,
+    first_logins: VecDeque<FirstLogin>,
+    namespaces_of_denials: Vec<String>,
+}
 
-/// Its encoding is that of release 0.1.0. Skipped fields are sent as [`Self::details`].
+/// The logins of a node, in the encoding of release 0.1.0. The skipped fields are sent as [`LoginDetails`].
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct LoginActivity {
-    /// Since the node has started.
+    /// The logins of each chain since the node has started.
     pub chains: BTreeMap<String, LoginCounts>,
-    /// Newest first.
+    /// The newest denial comes first.
     pub denials: VecDeque<Denial>,
-    /// Newest first, one for each broker.
+    /// Each broker has one entry, and the newest comes first.
     #[serde(skip)]
     pub first_logins: VecDeque<FirstLogin>,
 }
@@ -33,7 +37,7 @@ pub struct LoginActivity {
 /// The first login from a broker or proxy that this node has allowed, or until then the last one that it has denied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FirstLogin {
-    /// The id of its API key, or `nats`.
+    /// The id of the broker's API key, or `nats`.
     pub broker: String,
     pub at: Timestamp,
     /// The user name or client ID, as the log shows it.
@@ -45,15 +49,15 @@ pub struct FirstLogin {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Denial {
     pub login: DeniedLogin,
-    /// Of the last one.
+    /// The time of the last denial.
     pub at: Timestamp,
     pub count: u64,
-    /// Of the last one.
+    /// The steps of the last denial.
     #[serde(skip)]
     pub steps: Arc<[LoginStep]>,
 }
 
-/// Names are as the log shows them.
+/// A denied login, with its names as the log shows them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeniedLogin {
     pub username: String,
@@ -70,7 +74,7 @@ pub struct DeniedLogin {
 }
 
 impl LoginActivity {
-    /// `is_decided`: whether an authenticator has ended the login.
+    /// Counts a login. `is_decided` says whether an authenticator has ended the login.
     pub fn count(&mut self, chain: &str, outcome: &LoginOutcome, is_decided: bool) {
         if !self.chains.contains_key(chain) && self.chains.len() < MAX_CHAINS {
             self.chains.insert(chain.to_owned(), LoginCounts::default());
@@ -78,13 +82,14 @@ impl LoginActivity {
         let Some([allowed, denied, not_found, failed]) = self.chains.get_mut(chain) else {
             return;
         };
-        *match outcome {
+        let counter = match outcome {
             LoginOutcome::Allow(_) => allowed,
             LoginOutcome::Deny(reason) if reason.is_failure() => failed,
             LoginOutcome::Deny(_) if is_decided => denied,
             LoginOutcome::Deny(_) => not_found,
             LoginOutcome::Continue(_) => return,
-        } += 1;
+        };
+        *counter += 1;
     }
 
     pub fn add_denial(&mut self, login: DeniedLogin, at: Timestamp, steps: Arc<[LoginStep]>) {
@@ -110,14 +115,21 @@ impl LoginActivity {
     pub fn details(&self) -> LoginDetails {
         let steps = self.denials.iter().map(|denial| Arc::clone(&denial.steps));
         let namespaces = self.denials.iter().map(|denial| denial.login.namespace.clone());
-        (steps.collect(), self.first_logins.clone(), namespaces.collect())
+        LoginDetails {
+            steps_of_denials: steps.collect(),
+            first_logins: self.first_logins.clone(),
+            namespaces_of_denials: namespaces.collect(),
+        }
     }
 
-    pub fn add_details(&mut self, (steps, first_logins, namespaces): LoginDetails) {
-        for ((denial, steps), namespace) in self.denials.iter_mut().zip(steps).zip(namespaces) {
-            (denial.steps, denial.login.namespace) = (steps, namespace);
+    pub fn add_details(&mut self, details: LoginDetails) {
+        for (denial, steps) in self.denials.iter_mut().zip(details.steps_of_denials) {
+            denial.steps = steps;
         }
-        self.first_logins = first_logins;
+        for (denial, namespace) in self.denials.iter_mut().zip(details.namespaces_of_denials) {
+            denial.login.namespace = namespace;
+        }
+        self.first_logins = details.first_logins;
     }
 }
 

@@ -23,7 +23,7 @@ pub fn default_id(mechanism: &str, backend: &str) -> String {
 pub struct AuthenticatorKey {
     /// `global` or a listener's id.
     pub chain: String,
-    /// Unique within the chain.
+    /// The id is unique within the chain.
     pub id: String,
 }
 

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::clock::Timestamp;
 use super::name_kind::NameKind;
 
-/// Whom a ban applies to.
+/// Selects the clients of a ban or a revocation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum BanSubject {
     Username(String),
@@ -19,7 +19,7 @@ pub enum BanSubject {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ban {
-    /// Empty: it applies in every namespace, because a client could otherwise escape into one.
+    /// A ban without a namespace applies in every namespace, because a client could otherwise escape into one.
     pub namespace: String,
     pub subject: BanSubject,
     pub until: Option<Timestamp>,
@@ -73,13 +73,15 @@ pub fn parse_network(text: &str) -> Option<IpNet> {
     let Ok(network) = text.trim().parse::<IpNet>() else {
         return parse_address(text).map(IpNet::from);
     };
-    Some(match (network.addr().to_canonical(), network) {
-        (IpAddr::V4(address), IpNet::V6(mapped)) => Ipv4Net::new(address, mapped.prefix_len().checked_sub(96)?)
-            .ok()?
-            .trunc()
-            .into(),
-        _ => network.trunc(),
-    })
+    // An IPv4 network can be written as IPv6, as in `::ffff:10.0.0.0/104`.
+    if let IpNet::V6(mapped) = network
+        && let IpAddr::V4(address) = network.addr().to_canonical()
+    {
+        let prefix_length = mapped.prefix_len().checked_sub(96)?;
+        let unmapped = Ipv4Net::new(address, prefix_length).ok()?;
+        return Some(unmapped.trunc().into());
+    }
+    Some(network.trunc())
 }
 
 #[cfg(test)]

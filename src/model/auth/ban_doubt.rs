@@ -81,7 +81,7 @@ impl BanSubject {
         text
     }
 
-    /// Such as "user name `ada`".
+    /// Returns a text such as "user name `ada`".
     pub fn with_kind(&self) -> String {
         format!("{} `{}`", self.kind(), self.visible())
     }

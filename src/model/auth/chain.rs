@@ -15,7 +15,7 @@ use super::clock::{Clock, Instant};
 use super::guess::LookupName;
 use super::metrics::{LoginMetrics, LoginResult};
 use super::namespace::UserSource;
-use super::provider::{Challenge, ClientIdentity, Credentials, Provider, ProviderError, Rejection, Verdict};
+use super::provider::{Challenge, ClientIdentity, Credentials, Provider, ProviderError, Verdict};
 use super::reason::Reason;
 use super::settings::NoAuthenticator;
 use super::standing::{GuessRefusal, PassOnly};
@@ -28,9 +28,9 @@ pub struct Link {
     pub id: String,
     /// Whether the authenticator is asked.
     pub enabled: bool,
-    /// Whether it checks passwords. Then it is skipped without a password, and in MQTT 5 enhanced authentication.
+    /// Whether the authenticator checks passwords. Then it is skipped without a password, and in MQTT 5 enhanced authentication.
     pub needs_password: bool,
-    /// Set if the cluster stores its users.
+    /// How the authenticator finds its users, if the cluster stores them.
     pub users: Option<UserSource>,
     pub on_failure: OnFailure,
     pub provider: Arc<dyn Provider>,
@@ -79,20 +79,31 @@ pub struct Decision {
 pub enum StepVerdict {
     Allowed,
     Denied,
-    /// It does not know the client.
+    /// The authenticator does not know the client.
     NotFound,
-    /// It was not asked, or does not apply to the client.
+    /// The authenticator was not asked, or does not apply to the client.
     Skipped,
-    /// It could not decide.
+    /// The authenticator could not decide.
     Failed,
-    /// It sent a challenge.
+    /// The authenticator sent a challenge.
     Continues,
     /// An earlier authenticator decided.
     NotReached,
 }
 
 impl StepVerdict {
-    /// Its name in the public API.
+    fn of(verdict: &Result<Verdict, ProviderError>) -> Self {
+        match verdict {
+            Ok(Verdict::Allow(_)) => Self::Allowed,
+            Ok(Verdict::Continue(_)) => Self::Continues,
+            Ok(Verdict::Deny(_)) => Self::Denied,
+            Ok(Verdict::Ignore(rejection)) if is_skip(rejection.reason) => Self::Skipped,
+            Ok(Verdict::Ignore(_)) => Self::NotFound,
+            Err(_) => Self::Failed,
+        }
+    }
+
+    /// The name in the public API.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Allowed => "ALLOWED",
@@ -117,7 +128,7 @@ pub struct LoginStep {
     pub authenticator: String,
     pub verdict: StepVerdict,
     pub reason: Option<Reason>,
-    /// What the reason leaves open. For operators only; free of secrets.
+    /// What the reason leaves open. Only operators see this text, and it has no secrets.
     pub detail: String,
     pub took: Duration,
     /// What the time was spent on. Only explanations measure it.
@@ -156,24 +167,24 @@ impl Chain {
         for (index, link) in self.links.iter().enumerate() {
             let started = clock.instant();
             let refusal = credentials.standing.refusal.filter(|refusal| refusal.link == index);
-            let (verdict, ended) = match (refusal, link.skip_reason(credentials)) {
-                (Some(refusal), _) => (refusal.verdict(), started),
-                (None, Some(reason)) => (Ok(Verdict::ignore(reason)), started),
-                (None, None) => {
-                    let verdict = match select(link.provider.authenticate(credentials), deadline.as_mut()).await {
-                        Either::Left((verdict, _)) => verdict,
-                        Either::Right(_) => {
-                            let error = "no decision before the caller's deadline";
-                            Err(ProviderError::new(Reason::DeadlineExceeded, error))
-                        }
-                    };
-                    credentials.standing.end_link(index);
-                    (
-                        verdict.and_then(|verdict| pass_only.limit(index, verdict)),
-                        clock.instant(),
-                    )
-                }
+            let mut ended = started;
+            let verdict = if let Some(refusal) = refusal {
+                refusal.verdict()
+            } else if let Some(reason) = link.skip_reason(credentials) {
+                Ok(Verdict::ignore(reason))
+            } else {
+                let verdict = match select(link.provider.authenticate(credentials), deadline.as_mut()).await {
+                    Either::Left((verdict, _)) => verdict,
+                    Either::Right(_) => {
+                        let error = "no decision before the caller's deadline";
+                        Err(ProviderError::new(Reason::DeadlineExceeded, error))
+                    }
+                };
+                ended = clock.instant();
+                credentials.standing.end_link(index);
+                verdict.and_then(|verdict| pass_only.limit(index, verdict))
             };
+
             let took = ended.since(started);
             if !credentials.trace.is_recording() {
                 link.count(credentials, &verdict, took, ended);
@@ -300,39 +311,32 @@ impl Decision {
         took: Duration,
         credentials: &Credentials,
     ) -> Option<LoginOutcome> {
-        let (verdict, rejection, outcome) = match verdict {
-            Ok(Verdict::Allow(identity)) => (StepVerdict::Allowed, None, Some(LoginOutcome::Allow(identity))),
-            Ok(Verdict::Continue(challenge)) => (StepVerdict::Continues, None, Some(LoginOutcome::Continue(challenge))),
+        let mut step = LoginStep::new(link, StepVerdict::of(&verdict));
+        step.took = took;
+        let outcome = match verdict {
+            Ok(Verdict::Allow(identity)) => Some(LoginOutcome::Allow(identity)),
+            Ok(Verdict::Continue(challenge)) => Some(LoginOutcome::Continue(challenge)),
             Ok(Verdict::Deny(rejection)) => {
-                let outcome = LoginOutcome::Deny(rejection.reason);
-                (StepVerdict::Denied, Some(rejection), Some(outcome))
+                step.reason = Some(rejection.reason);
+                step.detail = rejection.detail;
+                self.last_message = rejection.auth_data;
+                Some(LoginOutcome::Deny(rejection.reason))
             }
-            Ok(Verdict::Ignore(rejection)) if is_skip(rejection.reason) => {
-                (StepVerdict::Skipped, Some(rejection), None)
+            Ok(Verdict::Ignore(rejection)) => {
+                step.reason = Some(rejection.reason);
+                step.detail = rejection.detail;
+                None
             }
-            Ok(Verdict::Ignore(rejection)) => (StepVerdict::NotFound, Some(rejection), None),
-            Err(ProviderError { reason, detail, .. }) => {
+            Err(error) => {
+                step.reason = Some(error.reason);
+                step.detail = error.detail;
                 // An overloaded or starting node, or a short deadline, must not get a client past an authenticator.
-                let is_end = link.on_failure == OnFailure::Deny || reason.is_undecided();
-                let outcome = is_end.then_some(LoginOutcome::Deny(reason));
-                (StepVerdict::Failed, Some(Rejection::new(reason, detail)), outcome)
+                let is_end = link.on_failure == OnFailure::Deny || error.reason.is_undecided();
+                is_end.then_some(LoginOutcome::Deny(error.reason))
             }
         };
-        let reason = rejection.as_ref().map(|rejection| rejection.reason);
-        let (detail, last_message) = rejection
-            .map(|rejection| (rejection.detail, rejection.auth_data))
-            .unwrap_or_default();
-        if outcome.is_some() {
-            self.last_message = last_message;
-        }
-        let (detail, times) = credentials.trace.finish_step(detail);
-        self.steps.push(LoginStep {
-            reason,
-            detail,
-            took,
-            times,
-            ..LoginStep::new(link, verdict)
-        });
+        let (detail, times) = credentials.trace.finish_step(step.detail);
+        self.steps.push(LoginStep { detail, times, ..step });
         outcome
     }
 
@@ -350,16 +354,13 @@ impl Decision {
 
     /// Why the login is denied if no authenticator decided.
     fn reason_without_verdict(&self, credentials: &Credentials) -> Reason {
+        let has_reason = |reason| self.steps.iter().any(|step| step.reason == Some(reason));
         if self.steps.iter().any(|step| step.verdict == StepVerdict::Failed) {
             // The authenticator that failed might know the client, so its password may be right.
             Reason::BackendUnavailable
-        } else if self
-            .steps
-            .iter()
-            .any(|step| step.reason == Some(Reason::CertificateUntrusted))
-        {
+        } else if has_reason(Reason::CertificateUntrusted) {
             Reason::CertificateUntrusted
-        } else if self.steps.iter().any(|step| step.reason == Some(Reason::UnknownUser)) {
+        } else if has_reason(Reason::UnknownUser) {
             Reason::UnknownUser
         } else if !credentials.exchange.is_empty() {
             // No authenticator of this chain began the exchange.

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 #[derive(Debug, Default)]
 pub struct Deadline {
     callers: Option<Instant>,
-    /// Behind a lock, because the authenticators of a chain share the credentials.
+    /// The limit is behind a lock, because the authenticators of a chain share the credentials.
     step: Mutex<Option<StepLimit>>,
 }
 

@@ -63,7 +63,7 @@ impl Drop for VersionGuard {
 
 /// Encodes a value so that every node of a cluster with this version can decode it.
 pub fn encode<T: Serialize>(version: u32, value: &T) -> Result<Vec<u8>, EncodingError> {
-    // Enough for most users.
+    // The records of most users fit into this capacity.
     let mut bytes = Vec::with_capacity(256);
     if version < 2 {
         return encode_frame_into(bytes, value);
@@ -81,7 +81,7 @@ pub fn encode_frame<T: Serialize>(value: &T) -> Result<Vec<u8>, EncodingError> {
     encode_frame_into(Vec::with_capacity(256), value)
 }
 
-/// Like [`encode_frame`]. Replaces the content of a buffer, and returns that.
+/// Encodes like [`encode_frame`], but reuses a buffer. Its old content is lost.
 pub fn encode_frame_into<T: Serialize>(mut bytes: Vec<u8>, value: &T) -> Result<Vec<u8>, EncodingError> {
     bytes.clear();
     bytes.push(POSTCARD);
@@ -156,10 +156,12 @@ impl<const N: u32> Since<N> {
         if !is_cbor() {
             return Ok(T::default());
         }
+        let value = T::deserialize(deserializer)?;
         // An unset field is never written. This is `Some(None)`, which CBOR cannot tell from `None`.
-        Some(T::deserialize(deserializer)?)
-            .filter(|value| !is_unset(value))
-            .ok_or_else(|| de::Error::custom("a field has lost its value"))
+        if is_unset(&value) {
+            return Err(de::Error::custom("a field has lost its value"));
+        }
+        Ok(value)
     }
 }
 

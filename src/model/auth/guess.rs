@@ -13,11 +13,11 @@ use super::user::UserDirectory;
 /// How many different wrong passwords are checked. 0 turns a limit off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GuessLimit {
-    /// For one name in 24 hours, from all clients together that have not logged in with it.
+    /// The limit for one name in 24 hours, from all clients together that have not logged in with it.
     pub unknown: u32,
-    /// For one name in 24 hours, from each client that has logged in with it.
+    /// The limit for one name in 24 hours, from each client that has logged in with it.
     pub known: u32,
-    /// From the unknown clients at one address, before it gets only six a minute.
+    /// The limit for the unknown clients at one address. After that the address gets only six a minute.
     pub address: u32,
 }
 
@@ -96,7 +96,10 @@ impl<'a> LookupName<'a> {
     /// `None` if the client has no such name.
     pub fn new(kind: LookupSource, text: impl Into<Cow<'a, str>>) -> Option<Self> {
         let text = text.into();
-        (!text.is_empty()).then_some(Self {
+        if text.is_empty() {
+            return None;
+        }
+        Some(Self {
             kind,
             text,
             namespace: Cow::Borrowed(""),

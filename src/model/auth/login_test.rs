@@ -42,7 +42,11 @@ impl fmt::Debug for LoginTest {
 impl LoginTest {
     /// The credentials that the client would send: without the password if SCRAM proves it.
     pub fn credentials(&self) -> Credentials {
-        let sent = self.password.as_ref().filter(|_| self.mechanism.is_empty());
+        let sent = if self.mechanism.is_empty() {
+            self.password.as_ref()
+        } else {
+            None
+        };
         Credentials {
             listener: self.listener.clone(),
             client_id: self.client_id.clone(),

@@ -4,16 +4,16 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::clock::Instant;
 use super::reason::Reason;
 
 /// Seconds over which the current rate is averaged.
-const SHORT: u64 = 5;
+const SHORT_WINDOW: u64 = 5;
 /// Seconds over which the five-minute rate is averaged.
-const LONG: u64 = 300;
+const LONG_WINDOW: u64 = 300;
 /// Longer times count as this one.
 const MAX_NANOS: u64 = 3600 * 1_000_000_000;
 
@@ -82,23 +82,24 @@ pub struct MetricsSnapshot {
 impl LoginMetrics {
     /// Counts a login that took this long and ended at `now`.
     pub fn record(&self, result: LoginResult, took: Duration, now: Instant) {
-        let mut counters = self.counters();
-        let (counter, reason) = match result {
-            LoginResult::Allowed => (&mut counters.allowed, None),
-            LoginResult::Denied(reason) => (&mut counters.denied, Some(reason)),
-            LoginResult::NotFound => (&mut counters.not_found, None),
-            LoginResult::Failed(reason) => (&mut counters.failed, Some(reason)),
-        };
-        *counter += 1;
-        if let Some(counter) = reason.and_then(|reason| counters.reasons.0.get_mut(reason as usize)) {
-            *counter += 1;
+        let mut counters = self.0.lock();
+        match result {
+            LoginResult::Allowed => counters.allowed += 1,
+            LoginResult::Denied(_) => counters.denied += 1,
+            LoginResult::NotFound => counters.not_found += 1,
+            LoginResult::Failed(_) => counters.failed += 1,
+        }
+        if let LoginResult::Denied(reason) | LoginResult::Failed(reason) = result
+            && let Some(count) = counters.reasons.0.get_mut(reason as usize)
+        {
+            *count += 1;
         }
         counters.rate.record(now.second());
         counters.latency.record(took);
     }
 
     pub fn snapshot(&self, now: Instant) -> MetricsSnapshot {
-        let counters = self.counters();
+        let counters = self.0.lock();
         let Counters {
             allowed,
             denied,
@@ -115,8 +116,8 @@ impl LoginMetrics {
             failed: *denied,
             nomatch: *not_found,
             failures: *failed,
-            rate: rate.average(now.second(), SHORT),
-            rate_last5m: rate.average(now.second(), LONG),
+            rate: rate.average(now.second(), SHORT_WINDOW),
+            rate_last5m: rate.average(now.second(), LONG_WINDOW),
             rate_max: rate.max(),
             p50: latency.quantile(0.5),
             p99: latency.quantile(0.99),
@@ -128,20 +129,16 @@ impl LoginMetrics {
     /// The latency as a cumulative histogram: how many logins took at most each of the bounds, and the sum of all times. Times close to
     /// a bound may fall on either side.
     pub fn latency(&self, bounds: &[Duration]) -> (Vec<u64>, Duration) {
-        let counters = self.counters();
+        let counters = self.0.lock();
         let Latency { histogram, sum, .. } = &counters.latency;
         let within = |bound: &Duration| histogram.count_between(0, nanos(*bound));
         (bounds.iter().map(within).collect(), *sum)
-    }
-
-    fn counters(&self) -> MutexGuard<'_, Counters> {
-        self.0.lock()
     }
 }
 
 #[derive(Debug)]
 struct Latency {
-    /// In nanoseconds, with an error of at most 1/16.
+    /// The times in nanoseconds, with an error of at most 1/16.
     histogram: Histogram<u64>,
     sum: Duration,
     max: Duration,
@@ -180,20 +177,26 @@ struct LoginRate {
     /// The first second with a login.
     first: Option<u64>,
     /// Seconds of the last five minutes with their number of logins, without those that had none.
-    seconds: VecDeque<(u64, u64)>,
+    seconds: VecDeque<LoginsInSecond>,
     /// The highest short average before the latest second.
     max: f64,
+}
+
+#[derive(Debug)]
+struct LoginsInSecond {
+    second: u64,
+    count: u64,
 }
 
 impl LoginRate {
     fn record(&mut self, second: u64) {
         self.first.get_or_insert(second);
         match self.seconds.back_mut() {
-            Some((latest, count)) if *latest >= second => *count += 1,
+            Some(latest) if latest.second >= second => latest.count += 1,
             _ => {
                 self.max = self.max();
-                self.seconds.retain(|(old, _)| old + LONG >= second);
-                self.seconds.push_back((second, 1));
+                self.seconds.retain(|old| old.second + LONG_WINDOW >= second);
+                self.seconds.push_back(LoginsInSecond { second, count: 1 });
             }
         }
     }
@@ -207,8 +210,8 @@ impl LoginRate {
         let seconds = self
             .seconds
             .iter()
-            .filter(|(second, _)| (end - window..end).contains(second));
-        seconds.map(|(_, count)| count).sum::<u64>() as f64 / window as f64
+            .filter(|logins| (end - window..end).contains(&logins.second));
+        seconds.map(|logins| logins.count).sum::<u64>() as f64 / window as f64
     }
 
     /// The highest short average so far. Every peak ends with a login, so no peak is missed.
@@ -216,7 +219,7 @@ impl LoginRate {
         let latest = self
             .seconds
             .back()
-            .map_or(0.0, |(second, _)| self.average(second + 1, SHORT));
+            .map_or(0.0, |logins| self.average(logins.second + 1, SHORT_WINDOW));
         latest.max(self.max)
     }
 }

@@ -9,6 +9,7 @@ mod chain;
 mod clock;
 mod deadline;
 pub mod encoding;
+mod grant;
 mod guess;
 mod login_test;
 mod metrics;
@@ -35,7 +36,7 @@ mod user;
 mod user_fields;
 mod user_history;
 
-pub use self::activity::{Denial, DeniedLogin, FirstLogin, LoginActivity, LoginCounts};
+pub use self::activity::{Denial, DeniedLogin, FirstLogin, LoginActivity, LoginCounts, LoginDetails};
 pub use self::authenticator::{
     AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, GLOBAL_CHAIN, OnFailure, default_id,
 };
@@ -46,6 +47,7 @@ pub use self::chain::{Chain, Decision, Link, LiveChains, LoginOutcome, LoginStep
 pub use self::clock::{Clock, Instant, Moment, SystemClock, Timestamp};
 pub use self::deadline::{Deadline, StepLimit};
 pub use self::encoding::{Since, is_unset};
+pub use self::grant::Grant;
 pub use self::guess::{
     GuessCursor, GuessEvent, GuessLimit, GuessLimitChange, GuessPage, LookupName, LookupSource, UserPresence,
 };
@@ -57,7 +59,7 @@ pub use self::namespace::{
 };
 pub use self::owner::UserOwner;
 pub use self::password_record::{PasswordRecord, SEALED_PREFIX};
-pub use self::permissions::{ChainRules, ClientRules, Grant, Permission, PermissionSource, client_id_prefix_error};
+pub use self::permissions::{ChainRules, ClientRules, Permission, PermissionSource, client_id_prefix_error};
 pub use self::provider::{
     BoxFuture, Challenge, ClientIdentity, Credentials, FailureScope, Provider, ProviderError, Rejection, UserMatch,
     Verdict,

@@ -31,9 +31,9 @@ pub fn namespace_error(name: &str) -> Option<&'static str> {
 /// The namespace that the caller of a login names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequestedNamespace {
-    /// Empty: none. It can be any text.
+    /// The name can be any text, and is empty if the caller names none.
     pub name: String,
-    /// The caller's API key is limited to it, so users outside of it must not be found.
+    /// The caller's API key is limited to this namespace, so other users must not be found.
     pub is_from_key: bool,
 }
 
@@ -65,7 +65,7 @@ pub struct UserName<'a> {
 }
 
 impl UserName<'_> {
-    /// The id of its owner at this authenticator.
+    /// The id of the user's owner at this authenticator.
     pub fn owner<'i>(self, id: &'i str) -> Cow<'i, str> {
         super::owner::stored_id(id, self.namespace)
     }
@@ -78,16 +78,17 @@ impl UserName<'_> {
 impl UserSource {
     /// The user that a client names, whether its namespace exists or not.
     pub fn claimed<'a>(self, requested: &'a RequestedNamespace, name: &'a str) -> UserName<'a> {
-        let parts = self.separator.and_then(|separator| name.split_once(separator));
-        let (namespace, user_id) = match (requested.name.as_str(), parts) {
-            (requested, Some(parts @ (prefix, _)))
-                if !prefix.is_empty() && (requested.is_empty() || requested == prefix) =>
-            {
-                parts
-            }
-            (requested, _) => (requested, name),
-        };
-        UserName { namespace, user_id }
+        if let Some(separator) = self.separator
+            && let Some((namespace, user_id)) = name.split_once(separator)
+            && !namespace.is_empty()
+            && (requested.name.is_empty() || requested.name == namespace)
+        {
+            return UserName { namespace, user_id };
+        }
+        UserName {
+            namespace: &requested.name,
+            user_id: name,
+        }
     }
 
     /// Where the user of a client is looked up. As in EMQX, logins fall back to the users without a namespace if the namespace

@@ -1,4 +1,4 @@
-//! Whom built-in users belong to: an authenticator, and in it a namespace or none.
+//! The owner of built-in users: an authenticator, and in it a namespace or none.
 //!
 //! An owner is stored like the key of an authenticator, with the id `ID/NAMESPACE`. The id of an authenticator has no slash. So all that is
 //! keyed by the owner of a user is keyed by its namespace too. Only this file and `store/key.rs` know the slash.
@@ -46,12 +46,12 @@ impl UserOwner {
         self.0.id.split_once('/').map_or(&self.0.id, |(id, _)| id)
     }
 
-    /// Empty if it has none.
+    /// Returns an empty name for the users without a namespace.
     pub fn namespace(&self) -> &str {
         self.0.id.split_once('/').map_or("", |(_, namespace)| namespace)
     }
 
-    /// Also true if a caller has ended the id of the authenticator with a slash, which names the invalid namespace "".
+    /// The result is also true if a caller has ended the id of the authenticator with a slash, which names the invalid namespace "".
     pub fn names_namespace(&self) -> bool {
         self.0.id.contains('/')
     }

@@ -50,7 +50,7 @@ impl PasswordRecord {
         }
     }
 
-    /// For the store, which encrypts and decrypts it.
+    /// Lets the store encrypt and decrypt the hash in place.
     #[expect(clippy::expect_used, reason = "`expose` has set it")]
     pub fn expose_mut(&mut self) -> &mut String {
         self.expose();
@@ -94,10 +94,12 @@ impl fmt::Debug for PasswordRecord {
 
 impl Serialize for PasswordRecord {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match is_cbor().then(|| self.packed()).flatten() {
-            Some(bytes) => serializer.serialize_bytes(&bytes),
-            None => serializer.serialize_str(self.expose()),
+        if is_cbor()
+            && let Some(bytes) = self.packed()
+        {
+            return serializer.serialize_bytes(&bytes);
         }
+        serializer.serialize_str(self.expose())
     }
 }
 

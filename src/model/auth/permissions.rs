@@ -8,8 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::clock::Timestamp;
 use super::encoding::{Since, is_unset};
 use super::reason::Reason;
-use super::rule::Placeholders;
-use super::rule::{Access, AclRule, Action, ClientNames, RulePart};
+use super::rule::{Access, AclRule, Action, ClientNames, Placeholders, RulePart};
 use super::rule_set::{RuleSetKey, RuleSetKind};
 
 /// The rules for all clients of a chain.
@@ -25,7 +24,7 @@ pub struct ChainRules {
     /// Whether a client is cut off if it has no ticket, and the nodes do not remember its login.
     #[serde(default, skip_serializing_if = "is_unset", with = "Since::<3>")]
     pub denies_forgotten: bool,
-    /// How the client IDs of each namespace must begin, with `${namespace}` for its name. Empty: in any way.
+    /// How the client IDs of each namespace must begin, with `${namespace}` for its name. An empty prefix allows every ID.
     #[serde(default, skip_serializing_if = "is_unset", with = "Since::<3>")]
     pub client_id_prefix: String,
 }
@@ -36,8 +35,10 @@ const MAX_PREFIX_BYTES: usize = 64;
 impl ChainRules {
     /// `None` if the clients of a namespace may have any client ID.
     pub fn client_id_prefix_of(&self, namespace: &str) -> Option<String> {
-        let prefix = &self.client_id_prefix;
-        (!prefix.is_empty()).then(|| prefix.replace(NAMESPACE_PLACEHOLDER, namespace))
+        if self.client_id_prefix.is_empty() {
+            return None;
+        }
+        Some(self.client_id_prefix.replace(NAMESPACE_PLACEHOLDER, namespace))
     }
 }
 
@@ -50,8 +51,9 @@ pub fn client_id_prefix_error(prefix: &str) -> Option<&'static str> {
         return Some("must have at most 64 bytes, and no control characters");
     }
     let parts = prefix.split_once(NAMESPACE_PLACEHOLDER);
-    let Some((_, after)) = parts.filter(|_| prefix.matches("${").count() == 1) else {
-        return Some("must contain `${namespace}` once and no other placeholder, as in `${namespace}:`");
+    let after = match parts {
+        Some((_, after)) if prefix.matches("${").count() == 1 => after,
+        _ => return Some("must contain `${namespace}` once and no other placeholder, as in `${namespace}:`"),
     };
     // Otherwise the IDs of the namespace `acme-2` would also be those of `acme`.
     let ends_name = after.starts_with(|sign: char| !sign.is_ascii_alphanumeric() && !"._-".contains(sign));
@@ -64,13 +66,13 @@ pub struct ClientRules {
     /// Set if the client is banned, its user is disabled, expired or deleted, or its rules have expired. Every access is then denied.
     pub blocked: Option<Reason>,
     pub is_superuser: bool,
-    /// From its user, token or backend.
+    /// The rules from the client's user, token or backend.
     pub own: Vec<AclRule>,
-    /// For its names, its groups and its namespace, in the order in which they are checked.
+    /// The rules for the client's names, groups and namespace, in the order in which they are checked.
     pub shared: Vec<(RuleSetKey, Vec<AclRule>)>,
     pub chain: Arc<ChainRules>,
     pub namespace: String,
-    /// As its authenticator has returned them.
+    /// The attributes that the authenticator has returned.
     pub attributes: BTreeMap<String, String>,
     /// Replaces the user name that the client has sent: the name in its certificate, or its name within its namespace.
     pub username: Option<String>,
@@ -88,6 +90,35 @@ pub struct Permission {
     pub source_name: String,
 }
 
+impl Permission {
+    fn new(is_allowed: bool, source: PermissionSource) -> Self {
+        Self {
+            denial: if is_allowed { None } else { Some(Reason::NotAuthorized) },
+            source,
+            rule: None,
+            source_name: String::new(),
+        }
+    }
+
+    fn by_rule(rule: &AclRule, source: PermissionSource) -> Self {
+        Self {
+            rule: Some(rule.clone()),
+            ..Self::new(rule.allows(), source)
+        }
+    }
+
+    fn blocked(reason: Reason) -> Self {
+        let source = match reason {
+            Reason::Banned => PermissionSource::Ban,
+            _ => PermissionSource::UserStatus,
+        };
+        Self {
+            denial: Some(reason),
+            ..Self::new(false, source)
+        }
+    }
+}
+
 /// What has decided about an access.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PermissionSource {
@@ -102,8 +133,18 @@ pub enum PermissionSource {
     Ban,
 }
 
+impl From<RuleSetKind> for PermissionSource {
+    fn from(kind: RuleSetKind) -> Self {
+        match kind {
+            RuleSetKind::ClientId | RuleSetKind::Username => Self::NameRule,
+            RuleSetKind::Group => Self::GroupRule,
+            RuleSetKind::Namespace => Self::NamespaceRule,
+        }
+    }
+}
+
 impl PermissionSource {
-    /// Its name in the public API.
+    /// The name in the public API.
     pub const fn name(self) -> &'static str {
         match self {
             Self::UserStatus => "USER_STATUS",
@@ -140,43 +181,30 @@ impl ClientRules {
     }
 
     pub fn decide(&self, access: &Access, names: ClientNames<'_>) -> Permission {
-        let values = self.placeholders(names);
-        let first = |rules: &[AclRule]| rules.iter().find(|rule| rule.matches(access, values)).cloned();
-        let mut source_name = String::new();
-        let (is_allowed, source, rule) = if let Some(reason) = self.blocked {
-            (
-                false,
-                if reason == Reason::Banned {
-                    PermissionSource::Ban
-                } else {
-                    PermissionSource::UserStatus
-                },
-                None,
-            )
-        } else if self.is_superuser {
-            (true, PermissionSource::Superuser, None)
-        } else if let Some(rule) = first(&self.own) {
-            (rule.allows(), PermissionSource::ClientRule, Some(rule))
-        } else if let Some((key, rule)) = self.shared.iter().find_map(|(key, acl)| Some((key, first(acl)?))) {
-            key.subject().clone_into(&mut source_name);
-            let source = match key.kind {
-                RuleSetKind::ClientId | RuleSetKind::Username => PermissionSource::NameRule,
-                RuleSetKind::Group => PermissionSource::GroupRule,
-                RuleSetKind::Namespace => PermissionSource::NamespaceRule,
-            };
-            (rule.allows(), source, Some(rule))
-        } else if let Some(rule) = first(&self.chain.acl) {
-            (rule.allows(), PermissionSource::ChainRule, Some(rule))
-        } else {
-            (self.chain.allows_no_match, PermissionSource::NoMatch, None)
-        };
-        let denial = (!is_allowed).then(|| self.blocked.unwrap_or(Reason::NotAuthorized));
-        Permission {
-            denial,
-            source,
-            rule,
-            source_name,
+        if let Some(reason) = self.blocked {
+            return Permission::blocked(reason);
         }
+        if self.is_superuser {
+            return Permission::new(true, PermissionSource::Superuser);
+        }
+
+        let values = self.placeholders(names);
+        let matches = |rule: &&AclRule| rule.matches(access, values);
+        if let Some(rule) = self.own.iter().find(matches) {
+            return Permission::by_rule(rule, PermissionSource::ClientRule);
+        }
+        for (key, acl) in &self.shared {
+            if let Some(rule) = acl.iter().find(matches) {
+                return Permission {
+                    source_name: key.subject().to_owned(),
+                    ..Permission::by_rule(rule, key.kind.into())
+                };
+            }
+        }
+        if let Some(rule) = self.chain.acl.iter().find(matches) {
+            return Permission::by_rule(rule, PermissionSource::ChainRule);
+        }
+        Permission::new(self.chain.allows_no_match, PermissionSource::NoMatch)
     }
 
     /// Whether the client may receive some of the topics of a subscription. That is enough for a broker that asks about each delivery.
@@ -198,29 +226,6 @@ impl ClientRules {
             }
         }
         has_part || self.chain.allows_no_match
-    }
-}
-
-/// What a login has established about a client's permissions. Nodes keep it for brokers that ask later without the password.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Grant {
-    /// The client is this built-in user.
-    User { authenticator: String, user_id: String },
-    /// A token or an external backend has given the client these rules.
-    Rules {
-        is_superuser: bool,
-        acl: Vec<AclRule>,
-        expires_at: Option<Timestamp>,
-    },
-}
-
-impl Grant {
-    /// Its approximate size in memory.
-    pub fn bytes(&self) -> usize {
-        match self {
-            Self::User { authenticator, user_id } => authenticator.len() + user_id.len(),
-            Self::Rules { acl, .. } => acl.iter().map(|rule| size_of::<AclRule>() + rule.topic.len()).sum(),
-        }
     }
 }
 

@@ -41,7 +41,7 @@ pub struct Credentials {
     pub peer_host: String,
     /// `peer_host` is the address of a gateway for many clients, so their guesses do not count for it.
     pub is_behind_gateway: bool,
-    /// 0 if unknown.
+    /// The port is 0 if it is unknown.
     pub peer_port: u16,
     pub cert_common_name: String,
     pub cert_subject: String,
@@ -88,12 +88,12 @@ pub trait Provider: Send + Sync {
         UserPresence::Remote
     }
 
-    /// Whether it finds a client only within the namespace of the login.
+    /// Whether the authenticator finds a client only within the namespace of the login.
     fn looks_up_namespace(&self) -> bool {
         false
     }
 
-    /// Whether it supports this method of MQTT 5 enhanced authentication.
+    /// Whether the authenticator supports this method of MQTT 5 enhanced authentication.
     fn supports(&self, _auth_method: &str) -> bool {
         false
     }
@@ -110,7 +110,7 @@ pub trait Provider: Send + Sync {
         Box::pin(async { Ok(()) })
     }
 
-    /// A number that is equal for all logins of a client, by the values that the backend looks up. `None`: by its names.
+    /// A number that is equal for all logins of a client, by the values that the backend looks up. With `None`, the client's names count.
     fn client_key(&self, _credentials: &Credentials) -> Option<u64> {
         None
     }
@@ -133,7 +133,7 @@ pub trait Provider: Send + Sync {
 #[error("{reason}: {detail}")]
 pub struct ProviderError {
     pub reason: Reason,
-    /// For operators; free of secrets.
+    /// Only operators see this text, and it has no secrets.
     pub detail: String,
     /// Only an optional health check has failed. Logins do not depend on it, so the backend still counts as connected.
     pub is_health_check: bool,
@@ -143,11 +143,11 @@ pub struct ProviderError {
 /// What a failure says about the health of an authenticator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailureScope {
-    /// It may concern every client.
+    /// The failure may concern every client.
     Backend,
     /// The backend has found a record that cannot be used.
     Record,
-    /// Nothing, because any client can cause it.
+    /// The failure says nothing, because any client can cause it.
     Login,
 }
 
@@ -200,7 +200,7 @@ impl Verdict {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rejection {
     pub reason: Reason,
-    /// What the reason leaves open, such as the name of a claim. For operators only; free of secrets, often empty.
+    /// What the reason leaves open, such as the name of a claim. Only operators see this text, and it has no secrets.
     pub detail: String,
     /// The last message of an exchange, for the client; often empty.
     pub auth_data: Vec<u8>,
@@ -290,26 +290,29 @@ impl ClientIdentity {
     }
 
     pub fn groups(&self) -> Vec<String> {
-        self.user
-            .as_ref()
-            .map_or_else(|| groups_in(&self.client_attrs), |user| user.groups.clone())
+        match &self.user {
+            Some(user) => user.groups.clone(),
+            None => groups_in(&self.client_attrs),
+        }
     }
 
-    /// That of its built-in user. For other clients the one that the authenticator has returned, or else the requested one.
+    /// The namespace of a built-in user. Other clients have the one that the authenticator has returned, or else the requested one.
     pub fn namespace<'a>(&'a self, requested: &'a RequestedNamespace) -> &'a str {
-        let returned = self
-            .client_attrs
-            .get(NAMESPACE_ATTRIBUTE)
-            .filter(|_| !requested.is_from_key);
-        self.user
-            .as_ref()
-            .map_or(returned.unwrap_or(&requested.name), |user| &user.namespace)
+        if let Some(user) = &self.user {
+            return &user.namespace;
+        }
+        if requested.is_from_key {
+            return &requested.name;
+        }
+        self.client_attrs.get(NAMESPACE_ATTRIBUTE).unwrap_or(&requested.name)
     }
 
     /// The user name for rules, if a certificate without a user gives it.
     pub fn rule_name(&self) -> Option<&str> {
-        let name = self.name_in_namespace.as_deref().or(self.subject.as_deref());
-        name.filter(|_| self.is_named_by_subject)
+        if !self.is_named_by_subject {
+            return None;
+        }
+        self.name_in_namespace.as_deref().or(self.subject.as_deref())
     }
 
     /// When the rules and the superuser flag end.
@@ -319,9 +322,12 @@ impl ClientIdentity {
 
     /// The name that an exchange or a certificate has proved. A broker can take it as the user name.
     pub fn proven_username(&self) -> Option<&str> {
-        self.subject
-            .as_deref()
-            .filter(|_| self.is_named_by_subject || !self.auth_data.is_empty())
+        let is_exchange = !self.auth_data.is_empty();
+        if self.is_named_by_subject || is_exchange {
+            self.subject.as_deref()
+        } else {
+            None
+        }
     }
 }
 

@@ -14,7 +14,7 @@ macro_rules! reasons {
             /// Every reason, in the order of the public API.
             pub const ALL: &'static [Self] = &[$(Self::$variant),+];
 
-            /// Its name in the public API.
+            /// The name in the public API.
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$variant => $name),+ }
             }

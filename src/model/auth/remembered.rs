@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::clock::Timestamp;
 use super::shared_cache::CacheTag;
 
-/// Its parts are digests.
+/// Identifies a remembered login. Each part is a digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct LoginEntryKey {
     /// The user name, the client ID and the namespace.

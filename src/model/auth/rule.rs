@@ -21,7 +21,7 @@ use super::topic;
 const EXACT: &str = "eq ";
 const USERNAME: &str = "${username}";
 const CLIENT_ID: &str = "${clientid}";
-/// The placeholders of Mosquitto's `acl_file`. They count only as a whole level.
+/// The placeholders of Mosquitto's `acl_file`. A placeholder counts only as a whole level.
 const SHORT_PLACEHOLDERS: [(&str, &str); 2] = [("%u", USERNAME), ("%c", CLIENT_ID)];
 
 /// Allows or denies access to topics. As text: `allow publish sensors/${clientid}/# qos=0,1 retain=false`.
@@ -31,17 +31,17 @@ pub struct AclRule {
     pub action: RuleAction,
     /// Topic filter.
     pub topic: String,
-    /// Empty for all.
+    /// The QoS levels that the rule applies to; empty for all.
     pub qos: Vec<u32>,
-    /// Whether it applies to retained messages only, or to others only; `None` for both.
+    /// Whether the rule applies to retained messages only, or to others only; `None` for both.
     pub retain: Option<bool>,
 }
 
 /// See [`AclRule::part_of`].
 pub(super) enum RulePart {
-    /// It allows some of the topics, or all that earlier rules have left.
+    /// The rule allows some of the topics, or all that earlier rules have left.
     Allows { is_whole: bool },
-    /// It denies all topics that earlier rules have left.
+    /// The rule denies all topics that earlier rules have left.
     DeniesRest,
     /// The subscription must not be made.
     Refuses,
@@ -84,7 +84,7 @@ impl AclRule {
         }
     }
 
-    /// What this rule means for a subscription whose messages the broker checks one by one. `None`: nothing.
+    /// What this rule means for a subscription whose messages the broker checks one by one. Returns `None` if it changes nothing.
     pub(super) fn part_of(&self, subscription: &Access, names: Placeholders<'_>) -> Option<RulePart> {
         if self.action == RuleAction::Publish {
             return None;
@@ -98,13 +98,18 @@ impl AclRule {
         }
         let is_whole = topic::covers(&filter, &subscription.topic);
         let delivery = Access::new(Action::Receive, "");
-        match (self.applies_to(subscription), self.applies_to(&delivery)) {
-            (false, false) => None,
-            (true, true) if self.allows() => Some(RulePart::Allows { is_whole }),
-            (true, true) => is_whole.then_some(RulePart::DeniesRest),
-            // The check of a message cannot enforce a condition on the subscription's QoS.
-            _ => Some(RulePart::Refuses),
+        let is_for_subscription = self.applies_to(subscription);
+        // The check of a message cannot enforce a condition on the subscription's QoS.
+        if is_for_subscription != self.applies_to(&delivery) {
+            return Some(RulePart::Refuses);
         }
+        if !is_for_subscription {
+            return None;
+        }
+        if self.allows() {
+            return Some(RulePart::Allows { is_whole });
+        }
+        is_whole.then_some(RulePart::DeniesRest)
     }
 
     /// Compares action, QoS and retain flag. An unknown value fits the condition of a rule only if the rule denies.
@@ -143,14 +148,18 @@ impl AclRule {
         }
         // Backends can return placeholders that only EMQX knows. A level without a value allows nothing and denies everything.
         let values = names.into();
-        let unknown = || (!self.allows()).then(|| "+".to_owned());
-        let levels = topic
-            .split('/')
-            .map(|level| values.fill(level, self.allows()).or_else(unknown));
-        Some(levels.collect::<Option<Vec<_>>>()?.join("/").into())
+        let mut levels = Vec::new();
+        for level in topic.split('/') {
+            match values.fill(level, self.allows()) {
+                Some(filled) => levels.push(filled),
+                None if self.allows() => return None,
+                None => levels.push("+".to_owned()),
+            }
+        }
+        Some(levels.join("/").into())
     }
 
-    /// Whether it has a placeholder that release 0.1.0 does not fill in.
+    /// Whether the rule has a placeholder that release 0.1.0 does not fill in.
     pub fn needs_version_2(&self) -> bool {
         self.uses_attributes() || !self.topic.starts_with(EXACT) && self.topic.contains(placeholders::NAMESPACE)
     }
@@ -159,7 +168,7 @@ impl AclRule {
         !self.topic.starts_with(EXACT) && self.topic.contains(placeholders::ATTRIBUTE)
     }
 
-    /// Whether its topics begin with the level of the client's namespace, which has this name.
+    /// Whether the rule's topics begin with the level of the client's namespace, which has this name.
     pub fn is_inside(&self, namespace: &str) -> bool {
         let first = self.topic.strip_prefix(EXACT).unwrap_or(&self.topic).split('/').next();
         first == Some(namespace) || first == Some(placeholders::NAMESPACE) && !self.topic.starts_with(EXACT)

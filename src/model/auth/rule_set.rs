@@ -12,7 +12,7 @@ use super::rule::AclRule;
 pub const GROUPS_ATTRIBUTE: &str = "groups";
 const MAX_GROUP_BYTES: usize = 128;
 
-/// In the order in which the sets are checked. Its number is part of stored keys.
+/// The kinds stand in the order in which their sets are checked. Their numbers are part of stored keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum RuleSetKind {
     ClientId = 1,
@@ -45,7 +45,7 @@ pub struct RuleSetKey {
     pub chain: String,
     pub namespace: String,
     pub kind: RuleSetKind,
-    /// Empty for [`RuleSetKind::Namespace`].
+    /// The name is empty for [`RuleSetKind::Namespace`].
     pub name: String,
 }
 

@@ -15,12 +15,12 @@ pub struct KeyScope {
     /// One authenticator of `chain`.
     pub authenticator: Option<String>,
     pub adapter: Option<Adapter>,
-    /// The addresses from which the key works. Empty: all.
+    /// The addresses from which the key works. An empty list allows all.
     pub networks: Vec<IpNet>,
     pub expires_at: Option<Timestamp>,
     #[serde(default, skip_serializing_if = "is_unset", with = "Since::<2>")]
     pub namespace: Option<String>,
-    /// With a namespace: its rules may allow topics that do not begin with the namespace.
+    /// Whether a key that has a namespace may write rules that allow topics that do not begin with the namespace.
     #[serde(default, skip_serializing_if = "is_unset", with = "Since::<2>")]
     pub any_topic: bool,
 }
@@ -82,7 +82,7 @@ impl Adapter {
         Self::VerneMq,
     ];
 
-    /// The start of its paths, and the default listener of its logins.
+    /// The start of the adapter's paths, and the default listener of its logins.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Emqx => "emqx",

@@ -74,7 +74,7 @@ impl fmt::Debug for ClusterKey {
 /// A key that encrypts the state of an exchange.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SealingKey {
-    /// Stored with each ciphertext.
+    /// The id is stored with each ciphertext.
     pub id: u32,
     pub key: ClusterKey,
     pub since: Timestamp,
@@ -83,7 +83,7 @@ pub struct SealingKey {
 /// The keys that all nodes of a cluster share.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedKeys {
-    /// Newest first. The first one encrypts, all of them decrypt.
+    /// The newest key comes first, and encrypts. All keys decrypt.
     pub sealing: Vec<SealingKey>,
     /// Unknown users get salts derived from this key. It never changes, because a changed salt would show that a user does not exist.
     pub decoy: ClusterKey,

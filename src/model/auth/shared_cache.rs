@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 
 use super::clock::Timestamp;
-use super::permissions::Grant;
+use super::grant::Grant;
 
 /// Limit of all values of a cache together.
 const MAX_BYTES: usize = 256 << 20;
@@ -28,8 +28,8 @@ pub struct SharedCache<V> {
 
 struct CacheEntries<V> {
     by_tag: HashMap<CacheTag, CacheSlot<V>>,
-    /// Each tag in the order of insertion, and whether it is a copy from another node.
-    by_position: BTreeMap<u64, (CacheTag, bool)>,
+    /// The tags in the order of insertion.
+    by_position: BTreeMap<u64, Insertion>,
     next_position: u64,
     bytes: usize,
 }
@@ -40,10 +40,28 @@ struct CacheSlot<V> {
     position: u64,
 }
 
+struct Insertion {
+    tag: CacheTag,
+    origin: EntryOrigin,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum EntryOrigin {
+    ThisNode,
+    OtherNode,
+}
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct CacheEntry<V> {
+    tag: CacheTag,
+    value: V,
+    expires_at: Timestamp,
+}
+
 /// Entries for another node.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CachePage<V> {
-    entries: Vec<(CacheTag, V, Timestamp)>,
+    entries: Vec<CacheEntry<V>>,
     /// The position at which the next page begins.
     pub next: u64,
     pub has_more: bool,
@@ -86,11 +104,11 @@ impl<V: Clone> SharedCache<V> {
 
     /// The number of entries, including expired ones that were not removed yet.
     pub fn count(&self) -> usize {
-        self.read().by_tag.len()
+        self.entries.read().by_tag.len()
     }
 
     pub fn get(&self, tag: &CacheTag, now: Timestamp) -> Option<V> {
-        self.read().get(tag, now)
+        self.entries.read().get(tag, now)
     }
 
     /// Like [`Self::get`]. If the entry expires before `due`, it is extended until `expires_at`.
@@ -99,57 +117,74 @@ impl<V: Clone> SharedCache<V> {
             return Some(value);
         }
         self.get(tag, now)?;
-        let mut entries = self.write();
+        let mut entries = self.entries.write();
         let slot = entries.by_tag.get(tag)?;
         let value = slot.value.clone();
         let expires_at = slot.expires_at.max(expires_at);
-        self.add(&mut entries, (*tag, value.clone(), expires_at), false, now);
+        let entry = CacheEntry {
+            tag: *tag,
+            value: value.clone(),
+            expires_at,
+        };
+        self.add(&mut entries, entry, EntryOrigin::ThisNode, now);
         Some(value)
     }
 
     /// Adds or replaces an entry.
     pub fn insert(&self, tag: CacheTag, value: V, expires_at: Timestamp, now: Timestamp) {
-        self.overwrite(&mut self.write(), (tag, value, expires_at), now);
+        self.overwrite(&mut self.entries.write(), CacheEntry { tag, value, expires_at }, now);
     }
 
     /// Gives this value to all entries that fit a condition. Other nodes copy them like new entries.
     pub fn replace_all(&self, fits: impl Fn(&V) -> bool, value: &V, expires_at: Timestamp, now: Timestamp) {
-        let mut entries = self.write();
+        let mut entries = self.entries.write();
         let slots = entries.by_tag.iter();
         let slots = slots.filter(|(_, slot)| now < slot.expires_at && fits(&slot.value));
         for tag in slots.map(|(tag, _)| *tag).collect::<Vec<_>>() {
-            self.overwrite(&mut entries, (tag, value.clone(), expires_at), now);
+            let value = value.clone();
+            self.overwrite(&mut entries, CacheEntry { tag, value, expires_at }, now);
         }
     }
 
     /// Returns the value of an entry. Adds the entry first if it is missing.
     pub fn get_or_insert(&self, tag: CacheTag, value: V, expires_at: Timestamp, now: Timestamp) -> V {
-        let mut entries = self.write();
-        entries.get(&tag, now).unwrap_or_else(|| {
-            self.add(&mut entries, (tag, value.clone(), expires_at), false, now);
-            value
-        })
+        let mut entries = self.entries.write();
+        if let Some(known) = entries.get(&tag, now) {
+            return known;
+        }
+        let entry = CacheEntry {
+            tag,
+            value: value.clone(),
+            expires_at,
+        };
+        self.add(&mut entries, entry, EntryOrigin::ThisNode, now);
+        value
     }
 
     /// The entries from this position on. Entries of other nodes are included only `with_copies`.
     pub fn page(&self, from: u64, with_copies: bool) -> CachePage<V> {
-        let entries = self.read();
+        let entries = self.entries.read();
         let mut page = CachePage {
             entries: Vec::new(),
             next: entries.next_position,
             has_more: false,
         };
         let mut bytes = 0;
-        for (count, (position, (tag, is_copy))) in entries.by_position.range(from..).enumerate() {
+        for (count, (position, Insertion { tag, origin })) in entries.by_position.range(from..).enumerate() {
             if count == PAGE_ENTRIES || bytes >= PAGE_BYTES {
-                (page.next, page.has_more) = (*position, true);
+                page.next = *position;
+                page.has_more = true;
                 break;
             }
-            if (with_copies || !is_copy)
+            if (with_copies || *origin == EntryOrigin::ThisNode)
                 && let Some(slot) = entries.by_tag.get(tag)
             {
                 bytes += (self.bytes_of)(&slot.value);
-                page.entries.push((*tag, slot.value.clone(), slot.expires_at));
+                page.entries.push(CacheEntry {
+                    tag: *tag,
+                    value: slot.value.clone(),
+                    expires_at: slot.expires_at,
+                });
             }
         }
         page
@@ -157,30 +192,31 @@ impl<V: Clone> SharedCache<V> {
 
     /// Adds the entries of another node. Of two entries with the same tag, the one that expires later stays.
     pub fn merge(&self, page: CachePage<V>, now: Timestamp) {
-        for (tag, value, expires_at) in page.entries {
-            let mut entries = self.write();
-            if entries.by_tag.get(&tag).map_or(now, |old| old.expires_at) < expires_at {
-                self.add(&mut entries, (tag, value, expires_at), true, now);
+        for entry in page.entries {
+            let mut entries = self.entries.write();
+            let known_until = entries.by_tag.get(&entry.tag).map_or(now, |old| old.expires_at);
+            if known_until < entry.expires_at {
+                self.add(&mut entries, entry, EntryOrigin::OtherNode, now);
             }
         }
     }
 
-    fn overwrite(&self, entries: &mut CacheEntries<V>, entry: (CacheTag, V, Timestamp), now: Timestamp) {
-        let (tag, value, expires_at) = entry;
+    fn overwrite(&self, entries: &mut CacheEntries<V>, mut entry: CacheEntry<V>, now: Timestamp) {
         // The later expiry wins on other nodes, and the old entry can come from a node with a fast clock.
-        let earliest = entries
-            .by_tag
-            .get(&tag)
-            .map_or(0, |old| old.expires_at.0.saturating_add(1));
-        self.add(entries, (tag, value, expires_at.max(Timestamp(earliest))), false, now);
+        if let Some(old) = entries.by_tag.get(&entry.tag) {
+            let earliest = Timestamp(old.expires_at.0.saturating_add(1));
+            entry.expires_at = entry.expires_at.max(earliest);
+        }
+        self.add(entries, entry, EntryOrigin::ThisNode, now);
     }
 
-    fn add(&self, entries: &mut CacheEntries<V>, entry: (CacheTag, V, Timestamp), is_copy: bool, now: Timestamp) {
-        let ((tag, value, expires_at), position) = (entry, entries.next_position);
+    fn add(&self, entries: &mut CacheEntries<V>, entry: CacheEntry<V>, origin: EntryOrigin, now: Timestamp) {
+        let CacheEntry { tag, value, expires_at } = entry;
+        let position = entries.next_position;
         self.remove(entries, &tag);
         entries.next_position += 1;
         entries.bytes += (self.bytes_of)(&value);
-        entries.by_position.insert(position, (tag, is_copy));
+        entries.by_position.insert(position, Insertion { tag, origin });
         entries.by_tag.insert(
             tag,
             CacheSlot {
@@ -189,8 +225,14 @@ impl<V: Clone> SharedCache<V> {
                 position,
             },
         );
+        self.make_room(entries, now);
+    }
+
+    /// Removes the oldest entries while the cache is full, and a few that have expired.
+    fn make_room(&self, entries: &mut CacheEntries<V>, now: Timestamp) {
         let mut removed = 0;
-        while let Some((_, &(oldest, _))) = entries.by_position.first_key_value() {
+        while let Some((_, first)) = entries.by_position.first_key_value() {
+            let oldest = first.tag;
             let is_full = entries.by_tag.len() > self.max_entries || entries.bytes > MAX_BYTES;
             let is_valid = entries.by_tag.get(&oldest).is_some_and(|slot| now < slot.expires_at);
             if !is_full && (is_valid || removed >= EXPIRED_PER_INSERT) {
@@ -206,14 +248,6 @@ impl<V: Clone> SharedCache<V> {
             entries.by_position.remove(&slot.position);
             entries.bytes -= (self.bytes_of)(&slot.value);
         }
-    }
-
-    fn read(&self) -> RwLockReadGuard<'_, CacheEntries<V>> {
-        self.entries.read()
-    }
-
-    fn write(&self) -> RwLockWriteGuard<'_, CacheEntries<V>> {
-        self.entries.write()
     }
 }
 

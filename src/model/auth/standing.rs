@@ -18,13 +18,13 @@ pub struct GuessRefusal {
 
 impl GuessRefusal {
     pub(super) fn rejection(self) -> Rejection {
-        let of = match self.reason {
+        let scope = match self.reason {
             Reason::Locked => "for this name",
             Reason::RateLimited => "from this address",
             reason => return Rejection::new(reason, "other logins with this name have not ended"),
         };
         let seconds = self.retry_after.as_millis().div_ceil(1000);
-        let detail = format!("too many wrong passwords {of}; the next one is checked in {seconds} s");
+        let detail = format!("too many wrong passwords {scope}; the next one is checked in {seconds} s");
         Rejection::new(self.reason, detail)
     }
 
@@ -43,7 +43,7 @@ impl GuessRefusal {
 pub struct Standing {
     /// The client has logged in with this name before. Its password is hashed before those of unknown clients.
     pub is_known: bool,
-    /// Equal for all logins with the same name; `None` without one.
+    /// A number that is equal for all logins with the same name; `None` without one.
     pub name: Option<u64>,
     /// The login ends at this authenticator, which is not asked.
     pub refusal: Option<GuessRefusal>,
@@ -56,13 +56,13 @@ pub struct Standing {
 }
 
 impl Standing {
-    /// To be called before the password is compared with a hash or looked up in a cache. From then on, even an error tells the
+    /// Authenticators call this before they compare the password with a hash or a cache. From then on, even an error tells the
     /// client that its password is not the remembered one.
     pub fn mark_compared(&self) {
         self.is_compared.store(true, Ordering::Relaxed);
     }
 
-    /// To be called when the authenticator at this position has answered.
+    /// The chain calls this when the authenticator at this position has answered.
     pub(super) fn end_link(&self, link: usize) {
         if self.is_compared.swap(false, Ordering::Relaxed) {
             self.compared_links.fetch_or(bit_of(link), Ordering::Relaxed);

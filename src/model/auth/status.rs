@@ -71,30 +71,44 @@ const FAILING: &str = "logins are failing: ";
 
 /// [`Health`] between nodes. Version 0.1.0 cannot decode `Failing`, so that is sent as `Disconnected` with a marked error.
 #[derive(Serialize, Deserialize)]
-struct SentHealth(ProviderStatus, String, Timestamp, Option<Timestamp>, Option<Timestamp>);
+struct SentHealth {
+    status: ProviderStatus,
+    error: String,
+    since: Timestamp,
+    last_success: Option<Timestamp>,
+    probed_at: Option<Timestamp>,
+}
 
 impl From<Health> for SentHealth {
-    fn from(health: Health) -> Self {
-        let (status, error) = match health.status {
-            ProviderStatus::Failing => (ProviderStatus::Disconnected, format!("{FAILING}{}", health.error)),
-            status => (status, health.error),
-        };
-        Self(status, error, health.since, health.last_success, health.probed_at)
+    fn from(mut health: Health) -> Self {
+        if health.status == ProviderStatus::Failing {
+            health.status = ProviderStatus::Disconnected;
+            health.error.insert_str(0, FAILING);
+        }
+        Self {
+            status: health.status,
+            error: health.error,
+            since: health.since,
+            last_success: health.last_success,
+            probed_at: health.probed_at,
+        }
     }
 }
 
 impl From<SentHealth> for Health {
-    fn from(SentHealth(status, error, since, last_success, probed_at): SentHealth) -> Self {
-        let (status, error) = match (status, error.strip_prefix(FAILING)) {
-            (ProviderStatus::Disconnected, Some(error)) => (ProviderStatus::Failing, error.to_owned()),
-            _ => (status, error),
-        };
+    fn from(mut sent: SentHealth) -> Self {
+        if sent.status == ProviderStatus::Disconnected
+            && let Some(error) = sent.error.strip_prefix(FAILING)
+        {
+            sent.status = ProviderStatus::Failing;
+            sent.error = error.to_owned();
+        }
         Self {
-            status,
-            error,
-            since,
-            last_success,
-            probed_at,
+            status: sent.status,
+            error: sent.error,
+            since: sent.since,
+            last_success: sent.last_success,
+            probed_at: sent.probed_at,
         }
     }
 }

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::clock::{Clock, Instant};
@@ -15,7 +15,13 @@ pub struct LoginTrace(Option<Arc<Recorder>>);
 
 struct Recorder {
     clock: Arc<dyn Clock>,
-    recorded: Mutex<(Vec<String>, StepTimes)>,
+    recorded: Mutex<RecordedStep>,
+}
+
+#[derive(Default)]
+struct RecordedStep {
+    notes: Vec<String>,
+    times: StepTimes,
 }
 
 /// How long an authenticator spent in each phase; zero if it had none.
@@ -56,7 +62,7 @@ impl LoginTrace {
     pub fn note(&self, text: impl FnOnce() -> String) {
         if let Some(recorder) = &self.0 {
             let text = text();
-            recorder.recorded().0.push(text);
+            recorder.recorded.lock().notes.push(text);
         }
     }
 
@@ -75,7 +81,7 @@ impl LoginTrace {
         let Some(recorder) = &self.0 else {
             return (detail, StepTimes::default());
         };
-        let (notes, times) = std::mem::take(&mut *recorder.recorded());
+        let RecordedStep { notes, times } = std::mem::take(&mut *recorder.recorded.lock());
         let texts = std::iter::once(detail).chain(notes).filter(|text| !text.is_empty());
         let sentences: Vec<_> = texts.map(|text| sentence(&text)).collect();
         (sentences.join(" "), times)
@@ -87,12 +93,6 @@ fn sentence(message: &str) -> String {
     let mut rest = message.chars();
     let first = rest.next().into_iter().flat_map(char::to_uppercase);
     first.chain(rest).chain(['.']).collect()
-}
-
-impl Recorder {
-    fn recorded(&self) -> MutexGuard<'_, (Vec<String>, StepTimes)> {
-        self.recorded.lock()
-    }
 }
 
 /// Adds the time until it is dropped to a phase.
@@ -116,7 +116,7 @@ impl Drop for PhaseTimer<'_> {
             return;
         };
         let took = recorder.clock.instant().since(started).saturating_sub(self.queued);
-        let times = &mut recorder.recorded().1;
+        let times = &mut recorder.recorded.lock().times;
         times.queued += self.queued;
         match self.phase {
             Phase::Queued => times.queued += took,

@@ -23,12 +23,12 @@ impl UserRecord {
     /// Why the user may do nothing at this time.
     pub fn blocked(&self, now: Timestamp) -> Option<Reason> {
         if self.disabled {
-            Some(Reason::UserDisabled)
-        } else {
-            self.expires_at
-                .filter(|end| *end <= now)
-                .map(|_| Reason::CredentialExpired)
+            return Some(Reason::UserDisabled);
         }
+        if self.expires_at.is_some_and(|end| end <= now) {
+            return Some(Reason::CredentialExpired);
+        }
+        None
     }
 }
 

@@ -22,9 +22,9 @@ macro_rules! user_types {
             pub disabled: bool,
             /// The user cannot log in from this time on.
             pub expires_at: Option<Timestamp>,
-            /// Returned to the broker as `client_attrs`.
+            /// The broker gets these as `client_attrs`.
             pub attributes: BTreeMap<String, String>,
-            /// Checked before the rules of the chain.
+            /// These rules are checked before those of the chain.
             pub acl: Vec<AclRule>,
             $(
                 $(#[$doc])*
@@ -69,7 +69,7 @@ macro_rules! user_types {
         }
 
         impl UserChange {
-            /// The names of the added fields that it changes.
+            /// The names of the added fields that this change sets.
             pub fn added_fields(&self) -> impl Iterator<Item = &'static str> + use<> {
                 let fields: [Option<&str>; _] = [$(self.$field.is_some().then_some(stringify!($field))),*];
                 fields.into_iter().flatten()
@@ -93,7 +93,7 @@ macro_rules! user_methods {
                 UserRecord { password: self.password, $($field: self.$field,)* revision, updated_at }
             }
 
-            /// Whether storing it would change nothing but the revision.
+            /// Whether storing this user would change nothing but the revision.
             pub fn equals(&self, stored: &UserRecord) -> bool {
                 self.password == stored.password $(&& self.$field == stored.$field)*
             }
@@ -122,16 +122,16 @@ macro_rules! user_methods {
 // A new field is a line at the end, as in the list for the next version. Its type is no `Option`, and its default means "not set".
 #[cfg(not(feature = "next-version"))]
 user_types! {
-    /// The only client ID with which the user can log in; empty: any.
+    /// The only client ID with which the user can log in. If it is empty, every ID works.
     client_id: String, "crate::auth::Since::<2>";
-    /// Their rules are checked in this order, after the user's own.
+    /// The rules of the groups are checked in this order, after the user's own.
     groups: Vec<String>, "crate::auth::Since::<2>";
     old_password: OldPassword, "crate::auth::Since::<2>";
-    /// It changes without a new revision.
+    /// The last login changes without a new revision.
     last_login: LastLogin, "crate::auth::Since::<2>";
-    /// Only the store sets it. See [`UserRecord::logins_valid_from`].
+    /// Only the store sets this field. See [`UserRecord::logins_valid_from`].
     valid_from: Moment, "crate::auth::Since::<3>";
-    /// Only the store sets it: a digest of the hash that a stronger one of the same password has replaced.
+    /// A digest of the hash that a stronger one of the same password has replaced. Only the store sets this field.
     weaker_hash: u64, "crate::auth::Since::<3>";
 }
 

@@ -17,9 +17,9 @@ pub struct OldPassword {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastLogin {
-    /// Days since 1970 in UTC; 0: none is known.
+    /// Days since 1970 in UTC, or 0 if no login is known.
     pub day: u32,
-    /// It used the password from before the last rotation.
+    /// The login used the password from before the last rotation.
     pub is_old_password: bool,
 }
 
@@ -31,7 +31,7 @@ impl LastLogin {
         }
     }
 
-    /// The start of its day.
+    /// The start of the day of the login.
     pub fn time(self) -> Option<Timestamp> {
         (self.day > 0).then(|| Timestamp(u64::from(self.day) * DAY_MS))
     }
@@ -40,7 +40,7 @@ impl LastLogin {
 impl UserRecord {
     /// Clients that have logged in before this moment are cut off.
     ///
-    /// It is the last change of the user, unless that change has kept an earlier moment. So a new user needs no bytes for it.
+    /// The moment is the last change of the user, unless that change has kept an earlier moment. So a new user needs no bytes for it.
     pub fn logins_valid_from(&self) -> Moment {
         if self.valid_from.revision > 0 {
             return self.valid_from;
@@ -53,10 +53,10 @@ impl UserRecord {
 
     /// The old password, while the overlap lasts.
     pub fn old_password_at(&self, now: Timestamp) -> Option<&PasswordRecord> {
-        self.old_password
-            .hash
-            .as_ref()
-            .filter(|_| now < self.old_password.until)
+        if now >= self.old_password.until {
+            return None;
+        }
+        self.old_password.hash.as_ref()
     }
 
     /// Whether an overlap is running, and the last login did not use the new password.
@@ -64,7 +64,7 @@ impl UserRecord {
         self.old_password_at(now).is_some() && (self.last_login.is_old_password || self.last_login.day == 0)
     }
 
-    /// The latest time at which it can have logged in. The cluster records logins from `known_since` on.
+    /// The latest time at which the user can have logged in. The cluster records logins from `known_since` on.
     pub fn used_until(&self, known_since: Timestamp) -> Timestamp {
         let end_of_day = self.last_login.time().map(|day| Timestamp(day.0 + DAY_MS));
         end_of_day.unwrap_or(self.updated_at.max(known_since))
@@ -72,7 +72,7 @@ impl UserRecord {
 }
 
 impl NewUser {
-    /// Whether importing it would change nothing. An import does not take back a login.
+    /// Whether importing this user would change nothing. An import does not take back a login.
     pub fn adds_nothing_to(&self, stored: &UserRecord) -> bool {
         let keeps_last_login = stored.last_login.day >= self.last_login.day;
         let imported = Self {

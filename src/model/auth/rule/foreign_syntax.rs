@@ -36,7 +36,7 @@ fn has_short_placeholder_inside(level: &str) -> bool {
     level.len() > 2 && level.split('%').skip(1).any(is_placeholder)
 }
 
-/// Such as `$username`, `{clientid}`, `<user>`, `{0}` or `%U`.
+/// Finds placeholders such as `$username`, `{clientid}`, `<user>`, `{0}` or `%U`.
 fn has_foreign_placeholder(level: &str) -> bool {
     const NAMES: [&str; 6] = ["username", "user_name", "user", "clientid", "client_id", "client-id"];
     let lower = level.to_ascii_lowercase();

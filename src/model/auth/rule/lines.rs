@@ -10,18 +10,23 @@ impl AclRule {
     /// Skips empty lines and comments. The error names the first invalid line.
     pub fn parse_lines(text: &str) -> Result<Vec<Self>, String> {
         let is_comment = |line: &str| line.starts_with(['#', ';', '%']) || line.starts_with("//");
-        let numbered = (1..).zip(lines(text).map(str::trim));
-        let rules = numbered.filter(|(_, line)| !line.is_empty() && !is_comment(line));
-        let parse = |(number, line): (usize, &str)| {
-            line.parse().map_err(|why: String| {
-                let why = other_format(line).map_or(why, |format| {
-                    format!("this is {format}; write each rule as one line such as `deny subscribe $SYS/#`")
-                });
-                format!("line {number}: {why}")
-            })
-        };
-        rules.map(parse).collect()
+        let mut rules = Vec::new();
+        for (index, line) in lines(text).map(str::trim).enumerate() {
+            if line.is_empty() || is_comment(line) {
+                continue;
+            }
+            let rule = parse_line(line).map_err(|why| format!("line {}: {why}", index + 1))?;
+            rules.push(rule);
+        }
+        Ok(rules)
     }
+}
+
+fn parse_line(line: &str) -> Result<AclRule, String> {
+    line.parse().map_err(|why| match other_format(line) {
+        Some(format) => format!("this is {format}; write each rule as one line such as `deny subscribe $SYS/#`"),
+        None => why,
+    })
 }
 
 fn other_format(line: &str) -> Option<String> {

@@ -19,7 +19,7 @@ pub struct ClientNames<'a> {
 pub struct Placeholders<'a> {
     pub names: ClientNames<'a>,
     pub namespace: &'a str,
-    /// Only those that an authenticator has returned. A client can choose those of its broker.
+    /// The attributes that an authenticator has returned. Those of the broker do not count, because a client can choose them.
     pub attributes: &'a BTreeMap<String, String>,
 }
 
@@ -57,7 +57,7 @@ impl Placeholders<'_> {
             "namespace" => self.namespace,
             _ => self.attributes.get(attribute_name(name)?)?,
         };
-        Some(value).filter(|value| !value.is_empty())
+        if value.is_empty() { None } else { Some(value) }
     }
 }
 

@@ -18,7 +18,10 @@ impl fmt::Display for AclRule {
         for (at, level) in self.qos.iter().enumerate() {
             write!(f, "{}{level}", if at == 0 { " qos=" } else { "," })?;
         }
-        self.retain.map_or(Ok(()), |retain| write!(f, " retain={retain}"))
+        if let Some(retain) = self.retain {
+            write!(f, " retain={retain}")?;
+        }
+        Ok(())
     }
 }
 
@@ -60,7 +63,8 @@ impl FromStr for AclRule {
                 }
             }
         }
-        rule.check().map(|()| rule)
+        rule.check()?;
+        Ok(rule)
     }
 }
 
