@@ -13,13 +13,13 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Client {
-    /// The chain that has allowed it. Its rules apply, also after the listener has got another chain.
+    /// The chain that has allowed the client. Its rules apply, also after the listener has got another chain.
     pub chain: String,
-    /// The id of the authenticator that has allowed it; empty if none has.
+    /// The id of the authenticator that has allowed the client; empty if none has.
     pub authenticator: String,
     pub namespace: String,
     pub(super) login: LoginTime,
-    /// The name that its token, certificate or SCRAM exchange has proved; empty if there is none.
+    /// The name that the client's token, certificate or SCRAM exchange has proved; empty if there is none.
     pub subject: String,
     /// The user name for rules, if that is not the one that the client has sent.
     pub(super) rule_name: Option<String>,
@@ -28,16 +28,16 @@ pub struct Client {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Source {
-    /// Each question reads its rules, groups, attributes and status again.
+    /// Each question reads the user's rules, groups, attributes and status again.
     User {
         user_id: String,
         id_type: NameKind,
-        /// With it, the user also has the name `NAMESPACE` `separator` `USER`.
+        /// If this is set, the user also has the name `NAMESPACE` `separator` `USER`.
         separator: Option<char>,
     },
     /// A token, a backend, or a certificate without a user.
     Backend(BackendRights),
-    /// It has only the rules of the names that it sends, and those of the chain.
+    /// The client has only the rules of the names that it sends, and those of the chain.
     NoLogin,
 }
 
@@ -46,10 +46,10 @@ pub enum Source {
 pub struct BackendRights {
     pub(super) is_superuser: bool,
     pub(super) acl: Vec<AclRule>,
-    /// They include its groups.
+    /// The attributes include the client's groups.
     pub(super) attributes: BTreeMap<String, String>,
     pub(super) expires_at: Option<Timestamp>,
-    /// They come from a token without a subject.
+    /// The rights come from a token without a subject.
     pub(super) is_anonymous: bool,
 }
 
@@ -58,7 +58,7 @@ pub struct BackendRights {
 pub(super) enum LoginTime {
     /// The deciding node had applied this revision.
     Revision(u64),
-    /// By the clock of its broker.
+    /// The time by the clock of the broker.
     Time(Timestamp),
     Unknown,
 }
@@ -151,7 +151,11 @@ impl Client {
             source: Source::User {
                 user_id: name.user_id.to_owned(),
                 id_type: users.id_type,
-                separator: users.separator.filter(|_| !name.namespace.is_empty()),
+                separator: if name.namespace.is_empty() {
+                    None
+                } else {
+                    users.separator
+                },
             },
             ..Self::without_login(chain, name.namespace)
         }
@@ -169,7 +173,7 @@ impl Client {
         }
     }
 
-    /// Its built-in user as it is stored now. `None` for other clients, and if the user was deleted.
+    /// The client's built-in user as it is stored now. `None` for other clients, and if the user was deleted.
     pub(super) fn user(&self, store: &Store) -> Option<UserRecord> {
         let Source::User { user_id, .. } = &self.source else {
             return None;

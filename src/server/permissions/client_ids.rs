@@ -31,7 +31,10 @@ impl Tenant<'_> {
         if let Some(prefix) = self.store.chain_rules(self.chain).client_id_prefix_of(self.namespace) {
             // A token can name any text as its namespace, also one that continues the prefix of another.
             let is_inside = client_id.starts_with(&prefix) && namespace_error(self.namespace).is_none();
-            return (!is_inside).then(|| format!("must begin with `{prefix}`"));
+            if is_inside {
+                return None;
+            }
+            return Some(format!("must begin with `{prefix}`"));
         }
         let is_foreign = separators.any(|separator| self.names_other_namespace(client_id, &separator));
         is_foreign.then(|| "must not begin with the name of another namespace".to_owned())

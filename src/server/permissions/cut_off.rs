@@ -47,7 +47,7 @@ fn backend_reason(client: &Client, rights: &BackendRights, view: StoreView<'_>) 
     if has_got_user(client, view) {
         return Some(Reason::CredentialExpired);
     }
-    // Without them the client would have the rules of the chain, which can allow more.
+    // Without its own rights the client would have the rules of the chain, which can allow more.
     let has_own_rights = !rights.acl.is_empty() || !rights.attributes.is_empty() || client.rule_name.is_some();
     (has_own_rights && rights.has_expired(view.now)).then_some(Reason::TokenExpired)
 }
@@ -64,7 +64,7 @@ fn has_got_user(client: &Client, view: StoreView<'_>) -> bool {
     exists(&client.namespace, rule_name) || exists("", &client.subject)
 }
 
-/// Whether its own namespace, or the one that its broker names, was deleted since its login. A namespace that is still deleted also
+/// Whether the client's namespace, or the one that its broker names, was deleted since its login. A namespace that is still deleted also
 /// refuses new clients, except the users without a namespace that a login falls back to.
 pub(crate) fn is_in_deleted_namespace(client: &Client, view: StoreView<'_>) -> bool {
     let is_user = matches!(client.source, Source::User { .. });
@@ -101,8 +101,11 @@ pub(crate) fn ban_of(client: &Client, view: StoreView<'_>) -> Option<Ban> {
             user_id,
             id_type,
             separator,
-        } => ban_of_proven(user_id, *id_type)
-            .or_else(|| ban_of_proven(&format!("{}{}{user_id}", client.namespace, (*separator)?), *id_type)),
+        } => ban_of_proven(user_id, *id_type).or_else(|| {
+            let separator = separator.as_ref()?;
+            let full_name = format!("{}{separator}{user_id}", client.namespace);
+            ban_of_proven(&full_name, *id_type)
+        }),
         Source::Backend(_) | Source::NoLogin => ban_of_proven(client.rule_name.as_deref()?, NameKind::Username),
     };
     ban_of_names(sent_names(view.sent))

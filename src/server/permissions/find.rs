@@ -20,13 +20,15 @@ impl LoginMemory {
     pub(crate) fn permissions(&self, question: Question<'_>) -> ClientPermissions {
         if !question.past.ticket.is_empty() {
             // A ticket that does not open is no reason to believe the names.
-            let holder = self.holder_of_ticket(question);
-            let candidate = holder.map_or_else(|reason| Candidate::refused(question, reason), Candidate::from);
+            let candidate = match self.holder_of_ticket(question) {
+                Ok(client) => Candidate::from(client),
+                Err(reason) => Candidate::refused(question, reason),
+            };
             return ClientPermissions::new(Basis::Ticket, vec![candidate], question);
         }
         if question.past.requires_ticket {
-            let mut candidates = vec![Candidate::nobody(question)];
-            // It can have logged in before there were tickets, and have rules that deny it something.
+            let mut candidates = vec![Candidate::without_login(question)];
+            // The client can have logged in before there were tickets, and have rules that deny it something.
             if released::is_guess_in_force(question.view) {
                 candidates.push(released::guess(self, question));
             }
@@ -136,9 +138,12 @@ fn drop_superseded(found: &mut Vec<RememberedClient>, question: Question<'_>) {
     let view = question.view;
     let is_valid =
         |found: &RememberedClient| cut_off(&found.client, found.client.user(view.store).as_ref(), view).is_none();
-    let Some(latest) = found.first().filter(|latest| found.len() > 1 && is_valid(latest)) else {
+    let [latest, _, ..] = found.as_slice() else {
         return;
     };
+    if !is_valid(latest) {
+        return;
+    }
     let is_older_connection = match (question.past.time(), latest.client.login) {
         (LoginTime::Revision(own), LoginTime::Revision(latest)) => own < latest,
         (LoginTime::Time(own), _) => own < latest.logged_in_at(),

@@ -11,8 +11,8 @@ use super::removals::RemovedName;
 
 /// Every built-in user that can have these names, and a client without rules of its own if a token or a backend can have admitted it.
 pub(super) fn possible_clients(memory: &LoginMemory, question: Question<'_>) -> Vec<Candidate> {
-    let known = &question.past.authenticator;
-    let is_possible = |id: &str| known.is_empty() || id == known;
+    let known_authenticator = &question.past.authenticator;
+    let is_possible = |id: &str| known_authenticator.is_empty() || id == known_authenticator;
     let links = || question.chain.links.iter().filter(|link| is_possible(&link.id));
     let mut candidates: Vec<_> = links()
         .flat_map(|link| users_at(link, question))
@@ -25,7 +25,7 @@ pub(super) fn possible_clients(memory: &LoginMemory, question: Question<'_>) -> 
         candidates.push(Candidate::refused(question, Reason::UnknownUser));
     }
     let needs_user = |link: &Link| link.users.is_some_and(|users| !users.is_optional);
-    if known.is_empty() {
+    if known_authenticator.is_empty() {
         if !has_users && memory.removals.has_lost_authenticator(question) {
             candidates.push(Candidate::refused(question, Reason::CredentialExpired));
         } else if !has_users
@@ -34,12 +34,12 @@ pub(super) fn possible_clients(memory: &LoginMemory, question: Question<'_>) -> 
                 .removals
                 .has_lately_deleted_authenticator(question.chain, question.view)
         {
-            candidates.push(Candidate::nobody(question));
+            candidates.push(Candidate::without_login(question));
         }
     } else if !has_users && links().any(needs_user) {
         candidates.push(Candidate::refused(question, Reason::UnknownUser));
     } else if !has_users {
-        candidates.push(client_of_backend(known, question));
+        candidates.push(client_of_backend(known_authenticator, question));
     }
     candidates
 }
@@ -59,7 +59,7 @@ pub(super) fn vouched_client(memory: &LoginMemory, question: Question<'_>) -> Ca
             Candidate::refused(question, Reason::UnknownUser)
         }
         Some(user) => user.into(),
-        None if removed.is_empty() => Candidate::nobody(question),
+        None if removed.is_empty() => Candidate::without_login(question),
         None => Candidate::refused(question, Reason::UnknownUser),
     }
 }
@@ -98,7 +98,7 @@ fn users_at(link: &Link, question: Question<'_>) -> Vec<Client> {
     };
     let sent = question.view.sent;
     let past = question.past;
-    // With SCRAM, the proven name can differ from the one that the client has sent.
+    // The name that SCRAM has proved can differ from the one that the client has sent.
     let is_proven = users.kind == UserKind::Scram && !past.subject.is_empty();
     let name = if is_proven {
         &past.subject
@@ -121,7 +121,8 @@ pub(super) fn existing_user(link: &Link, name: UserName<'_>, question: Question<
         subject: question.past.subject.clone(),
         ..Client::of_user(&question.chain.name, &link.id, link.users?, name)
     };
-    client.user(question.view.store).map(|_| client)
+    let exists = client.user(question.view.store).is_some();
+    exists.then_some(client)
 }
 
 /// A broker can have admitted a client by itself, before its users moved here. Creating the user must not disconnect that client, so its
@@ -146,7 +147,7 @@ fn unproven(client: Client) -> Candidate {
 }
 
 fn client_of_backend(authenticator: &str, question: Question<'_>) -> Candidate {
-    let mut candidate = Candidate::nobody(question);
+    let mut candidate = Candidate::without_login(question);
     authenticator.clone_into(&mut candidate.client.authenticator);
     candidate.client.source = Source::Backend(BackendRights::default());
     candidate

@@ -13,7 +13,7 @@ pub(crate) enum Purpose {
 /// All nodes of a cluster have the same key. A restore and a rotation after a compromise each replace it.
 pub(crate) struct LoginKey {
     cipher: LessSafeKey,
-    /// The key of the cluster that it is derived from.
+    /// The key of the cluster that this key is derived from.
     source: ClusterKey,
     /// Tells other nodes whether they have the same key.
     pub(crate) id: String,
@@ -47,7 +47,7 @@ impl LoginKey {
     }
 }
 
-/// With GCM-SIV, a repeated nonce shows only whether two messages are equal (RFC 8452, section 9). That saves each ticket 12 bytes.
+/// A repeated nonce of GCM-SIV shows only whether two messages are equal (RFC 8452, section 9). That saves each ticket 12 bytes.
 fn nonce(purpose: Purpose) -> Nonce {
     Nonce::assume_unique_for_key([purpose as u8; NONCE_LEN])
 }

@@ -21,9 +21,9 @@ pub enum Basis {
 /// A client that a question can be about.
 pub(super) struct Candidate {
     pub(super) client: Client,
-    /// It is cut off for this reason, which the client does not show.
+    /// The candidate is cut off for this reason, which cannot be read from `client`.
     pub(super) refusal: Option<Reason>,
-    /// Nothing proves that it is this client, so it does not get the superuser flag.
+    /// Nothing proves that the question is about this client, so the client does not get the superuser flag.
     pub(super) is_unproven: bool,
 }
 
@@ -48,7 +48,7 @@ impl From<Client> for Candidate {
 
 impl Candidate {
     /// A client of which the node knows only the names in the question.
-    pub(super) fn nobody(question: Question<'_>) -> Self {
+    pub(super) fn without_login(question: Question<'_>) -> Self {
         let mut client = Client::without_login(&question.chain.name, &question.view.sent.namespace.name);
         client.login = question.past.time();
         client.subject.clone_from(&question.past.subject);
@@ -58,13 +58,13 @@ impl Candidate {
     pub(super) fn refused(question: Question<'_>, reason: Reason) -> Self {
         Self {
             refusal: Some(reason),
-            ..Self::nobody(question)
+            ..Self::without_login(question)
         }
     }
 }
 
 impl Basis {
-    /// For logs.
+    /// The name in logs.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Ticket => "ticket",

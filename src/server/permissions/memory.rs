@@ -40,14 +40,14 @@ pub(crate) struct NewLogin<'a> {
 /// What the caller of a login and the other nodes must get.
 #[derive(Default)]
 pub(crate) struct AddedLogin {
-    /// Empty if the caller cannot use one.
+    /// The ticket is empty if the caller cannot use one.
     pub(crate) ticket: String,
-    /// Without these, another node would give the client the rights of an earlier login with its names.
+    /// Without these entries, another node would give the client the rights of an earlier login with its names.
     pub(crate) urgent_entries: Vec<LoginEntry>,
 }
 
 impl LoginMemory {
-    /// To be called before the node is ready.
+    /// The node calls this before it becomes ready.
     pub(crate) fn join_cluster(&self, cluster_id: &str) {
         self.cluster_id.get_or_init(|| cluster_id.to_owned());
     }
@@ -85,7 +85,10 @@ impl LoginMemory {
             added.urgent_entries = self.remember(login, &names, view);
         }
         let takes_ticket = matches!(login.later, LaterQuestions::ByTicket | LaterQuestions::ByTicketOrNames);
-        let Some(key) = key.filter(|_| takes_ticket) else {
+        if !takes_ticket {
+            return added;
+        }
+        let Some(key) = key else {
             return added;
         };
         let tickets = Tickets {
@@ -105,8 +108,12 @@ impl LoginMemory {
             username: &view.sent.username,
             client_id: "",
         };
-        let is_needed = login.later == LaterQuestions::ByUsername && !view.sent.client_id.is_empty();
-        for names in names.iter().copied().chain(is_needed.then_some(without_client_id)) {
+        let asks_by_username = login.later == LaterQuestions::ByUsername && !view.sent.client_id.is_empty();
+        for names in names
+            .iter()
+            .copied()
+            .chain(asks_by_username.then_some(without_client_id))
+        {
             for namespace in later_namespaces(view.sent, login.client) {
                 let place = LoginPlace {
                     names,
@@ -146,7 +153,9 @@ fn later_names<'a>(sent: &'a Credentials, identity: &'a ClientIdentity) -> Vec<C
             ..sent.names()
         });
     }
-    if let Some(username) = identity.proven_username().filter(|_| sent.username.is_empty()) {
+    if sent.username.is_empty()
+        && let Some(username) = identity.proven_username()
+    {
         let with_proven_name: Vec<_> = all.iter().map(|names| ClientNames { username, ..*names }).collect();
         all.extend(with_proven_name);
     }

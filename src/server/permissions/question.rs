@@ -7,7 +7,7 @@ use portcullis_model::auth::{Chain, Timestamp};
 use super::client::{LoginTime, StoreView};
 use super::ticket;
 
-/// Who asks. It decides how far the node believes a name.
+/// The kind of caller decides how far the node believes a name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Asker {
     /// A broker at an adapter. Its clients choose their names, and can be connected without a login.
@@ -22,16 +22,16 @@ pub enum Asker {
 /// How the caller of a login will ask about the client afterwards.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LaterQuestions {
-    /// It asks nothing, as a proxy.
+    /// The caller asks nothing later. Proxies work in this way.
     #[default]
     None,
-    /// With both names.
+    /// The caller sends both names.
     ByNames,
-    /// With both names, or with the user name alone, as go-auth does for the superuser flag.
+    /// The caller sends both names, or the user name alone, as go-auth does for the superuser flag.
     ByUsername,
-    /// With the ticket if it can, and otherwise with both names.
+    /// The caller sends the ticket if it can, and otherwise both names.
     ByTicketOrNames,
-    /// Always with the ticket.
+    /// The caller always sends the ticket.
     ByTicket,
 }
 
@@ -41,11 +41,11 @@ pub struct PastLogin {
     pub ticket: String,
     /// The operator has declared that each client of this broker that has logged in has a ticket.
     pub requires_ticket: bool,
-    /// That the deciding node had applied.
+    /// The revision that the deciding node had applied.
     pub revision: Option<u64>,
     pub at: Option<Timestamp>,
     pub authenticator: String,
-    /// The name that its token or certificate has proved, or else the ID of its user.
+    /// The name that the client's token or certificate has proved, or else the ID of its user.
     pub subject: String,
 }
 

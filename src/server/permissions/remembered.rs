@@ -10,7 +10,7 @@ use super::client::{Client, LoginTime, Source, StoreView};
 use super::cut_off::cut_off;
 use super::table::{LoginTable, digest};
 
-/// After a client's last login or question.
+/// An entry is kept for this time after the client's last login or question.
 pub(super) const KEPT_FOR: Duration = Duration::from_secs(30 * 24 * 3600);
 /// An entry is written again at most this often, so that most logins and questions write nothing.
 const EXTENDED_AFTER: Duration = Duration::from_secs(24 * 3600);
@@ -33,13 +33,13 @@ pub(super) struct RememberedClient {
 pub(super) struct LoginPlace<'a> {
     pub(super) names: ClientNames<'a>,
     pub(super) namespace: &'a str,
-    /// Either this or the chain is enough, because a listener can get another chain while its clients are connected.
+    /// Either the listener or the chain must be equal, because a listener can get another chain while its clients are connected.
     pub(super) listener: &'a str,
     pub(super) chain: &'a str,
 }
 
 impl LoginPlace<'_> {
-    /// A digest, because a user name can be a token.
+    /// The tag is a digest, because a user name can be a token.
     fn tag(self) -> CacheTag {
         digest(&[self.names.username, self.names.client_id, self.namespace].map(str::as_bytes))
     }
@@ -83,7 +83,7 @@ impl RememberedClient {
         self.entry.key.operator == number_of(operator)
     }
 
-    /// Otherwise a client that stays connected would be forgotten.
+    /// Extends the entry. Otherwise a client that stays connected would be forgotten.
     pub(super) fn keep(&self, table: &LoginTable, now: Timestamp) {
         extend(table, &self.entry, now);
     }
@@ -122,9 +122,10 @@ pub(super) fn add(
     let entries = table.find(key.names, None, view.now);
     // The earlier entry can come from a node with a fast clock.
     let latest = entries.iter().map(|entry| entry.written_at).max();
-    let written_at = view
-        .now
-        .max(latest.map_or(view.now, |latest| latest.plus(Duration::from_millis(1))));
+    let written_at = match latest {
+        Some(latest) => view.now.max(latest.plus(Duration::from_millis(1))),
+        None => view.now,
+    };
     let new_entry = |key, bytes| LoginEntry {
         key,
         bytes,
@@ -216,7 +217,7 @@ fn number_of(operator: &str) -> u64 {
     u64::from_le_bytes(digest(&[operator.as_bytes()]))
 }
 
-/// Equal for all logins of one user or subject. The names at the login identify the client of a backend, but prove nothing about the
+/// Returns a number that is equal for all logins of one user or subject. The names at the login identify the client of a backend, but prove nothing about the
 /// holder of a token without a subject. Two such tokens are one client only if they give the same rights.
 pub(super) fn identity_of(client: &Client) -> u64 {
     let proof = match &client.source {
@@ -226,8 +227,9 @@ pub(super) fn identity_of(client: &Client) -> u64 {
         }
         Source::Backend(_) | Source::NoLogin => encode_frame(&("subject", &client.subject)),
     };
-    let owner = [&client.chain, &client.authenticator, &client.namespace].map(String::as_bytes);
-    let [chain, authenticator, namespace] = owner;
+    let chain = client.chain.as_bytes();
+    let authenticator = client.authenticator.as_bytes();
+    let namespace = client.namespace.as_bytes();
     u64::from_le_bytes(digest(&[chain, authenticator, namespace, &proof.unwrap_or_default()]))
 }
 

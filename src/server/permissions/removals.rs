@@ -16,7 +16,7 @@ const FOR_GOOD: Timestamp = Timestamp(u64::MAX);
 /// Beyond this, the index is built again from the records that the store still has.
 const MAX_ENTRIES: usize = 400_000;
 
-/// Its records are replicated, so all nodes agree, also after a restart.
+/// The index is built from replicated records, so all nodes agree, also after a restart.
 #[derive(Default)]
 pub(super) struct Removals(RwLock<RemovalIndex>);
 
@@ -33,17 +33,17 @@ type DenyingOwners = BTreeMap<UserOwner, Timestamp>;
 struct RemovalIndex {
     /// The number of the newest change in the index.
     changes: u64,
-    /// The revision up to which it has all revocations.
+    /// The revision up to which the index has all revocations.
     revoked_until: u64,
     /// The store's count of changes and revocations, which is cheaper to compare.
     count: u64,
-    /// By user ID.
+    /// The key is the user ID.
     users: HashMap<String, DenyingOwners>,
-    /// By namespace, for deletions of too many users to name them.
+    /// Deletions of too many users to name them. The key is the namespace.
     all_users: HashMap<String, DenyingOwners>,
     /// The last revocation of each user.
     revoked_users: HashMap<UserKey, Moment>,
-    /// The last revocation of users that it does not name.
+    /// The last revocation of each owner's users that does not name them.
     revoked_owners: HashMap<UserOwner, Moment>,
     /// The last deletion of each authenticator.
     deleted_authenticators: HashMap<AuthenticatorKey, Moment>,
@@ -103,7 +103,7 @@ impl Removals {
         let (Source::User { user_id, .. }, Some(user)) = (&client.source, client.user(store)) else {
             return false;
         };
-        // Each revocation of a user that exists has changed it.
+        // A revocation changes the user's record, so none is later than the last change.
         let last_change = Moment {
             revision: user.revision,
             at: user.updated_at,
@@ -231,15 +231,21 @@ impl RemovalIndex {
     fn add_revocation(&mut self, revocation: Revocation) {
         let moment = revocation.moment();
         match revocation.revoked {
-            Revoked::User(user) => drop(self.revoked_users.insert(user, moment)),
-            Revoked::Owner(owner) => drop(self.revoked_owners.insert(owner, moment)),
+            Revoked::User(user) => {
+                self.revoked_users.insert(user, moment);
+            }
+            Revoked::Owner(owner) => {
+                self.revoked_owners.insert(owner, moment);
+            }
             Revoked::Ban(..) => {}
         }
     }
 
     fn add_change(&mut self, moment: Moment, change: Version1Change) {
         match change {
-            Version1Change::AuthenticatorDeleted(key) => drop(self.deleted_authenticators.insert(key, moment)),
+            Version1Change::AuthenticatorDeleted(key) => {
+                self.deleted_authenticators.insert(key, moment);
+            }
             Version1Change::UserDisabled(user) => self.deny(&user, FOR_GOOD),
             Version1Change::UserDeleted(user) => self.deny(&user, moment.at.plus(DENIED_FOR)),
             Version1Change::UserEnabled(user) => {

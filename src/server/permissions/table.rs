@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use parking_lot::RwLock;
 use portcullis_model::auth::{CacheTag, LoginEntry, LoginEntryKey, LoginPage, Timestamp};
 use sha2::{Digest as _, Sha256};
 
@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 const MAX_TABLE_BYTES: usize = 512 << 20;
 /// The memory of an entry besides its bytes.
 const ENTRY_OVERHEAD: usize = 270;
-/// Different clients with the same names at one operator.
+/// The limit of different clients with the same names at one operator.
 const MAX_NAMESAKES: usize = 16;
 /// A page ends after this many entries or bytes.
 const PAGE_ENTRIES: usize = 8192;
@@ -27,7 +27,7 @@ pub(crate) struct LoginTable {
 #[derive(Default)]
 struct Entries {
     by_key: BTreeMap<LoginEntryKey, Slot>,
-    /// In the order of writing.
+    /// The keys in the order in which they were written.
     by_position: BTreeMap<u64, LoginEntryKey>,
     next_position: u64,
     bytes: usize,
@@ -38,7 +38,7 @@ struct Slot {
     written_at: Timestamp,
     kept_until: Timestamp,
     position: u64,
-    /// It comes from another node.
+    /// The entry comes from another node.
     is_copy: bool,
 }
 
@@ -68,12 +68,12 @@ impl LoginTable {
 
     /// Includes expired entries that were not removed yet.
     pub(crate) fn count(&self) -> usize {
-        self.read().by_key.len()
+        self.entries.read().by_key.len()
     }
 
     /// The entries with these names, of one operator or of all.
     pub(super) fn find(&self, names: CacheTag, operator: Option<u64>, now: Timestamp) -> Vec<LoginEntry> {
-        let entries = self.read();
+        let entries = self.entries.read();
         let slots = entries.by_key.range(keys_with(names, operator));
         let kept = slots.filter(|(_, slot)| now < slot.kept_until);
         kept.map(|(key, slot)| slot.entry(*key)).collect()
@@ -81,19 +81,19 @@ impl LoginTable {
 
     /// Writes an entry of this node.
     pub(crate) fn put(&self, entry: LoginEntry, now: Timestamp) {
-        self.write().put(entry, false, self.max_bytes, now);
+        self.entries.write().put(entry, false, self.max_bytes, now);
     }
 
     /// Adds the entries of another node. Of two entries with one key, all nodes keep the one that was written later.
     pub(crate) fn merge(&self, entries: Vec<LoginEntry>, now: Timestamp) {
         for entry in entries {
-            self.write().put(entry, true, self.max_bytes, now);
+            self.entries.write().put(entry, true, self.max_bytes, now);
         }
     }
 
     /// The entries from this position on. Those of other nodes are included only `with_copies`.
     pub(crate) fn page(&self, from: u64, with_copies: bool) -> LoginPage {
-        let entries = self.read();
+        let entries = self.entries.read();
         let mut page = LoginPage {
             entries: Vec::new(),
             next: entries.next_position,
@@ -116,19 +116,11 @@ impl LoginTable {
 
     /// Forgets all entries. Positions go on, so that readers miss no later entry.
     pub(super) fn clear(&self) {
-        let mut entries = self.write();
+        let mut entries = self.entries.write();
         *entries = Entries {
             next_position: entries.next_position,
             ..Entries::default()
         };
-    }
-
-    fn read(&self) -> RwLockReadGuard<'_, Entries> {
-        self.entries.read()
-    }
-
-    fn write(&self) -> RwLockWriteGuard<'_, Entries> {
-        self.entries.write()
     }
 }
 

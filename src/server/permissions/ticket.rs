@@ -13,7 +13,7 @@ use super::table::{LoginTable, digest};
 
 /// Names the format. No id of an authenticator has a slash, so the two cannot be confused in a session of Mosquitto.
 const PREFIX: &str = "t1/";
-/// The length of the text.
+/// The limit of a ticket as text.
 const MAX_TICKET_BYTES: usize = 8 << 10;
 
 #[derive(Serialize, Deserialize)]
@@ -86,9 +86,10 @@ impl Tickets<'_> {
     }
 
     fn unseal(self, ticket: &str) -> Option<TicketContent> {
-        let text = ticket
-            .strip_prefix(PREFIX)
-            .filter(|_| ticket.len() <= MAX_TICKET_BYTES)?;
+        if ticket.len() > MAX_TICKET_BYTES {
+            return None;
+        }
+        let text = ticket.strip_prefix(PREFIX)?;
         let mut sealed = URL_SAFE_NO_PAD.decode(text).ok()?;
         let (content, _) = decode_frame(self.key.open(Purpose::Ticket, &mut sealed)?).ok()?;
         Some(content)

@@ -13,7 +13,7 @@ use portcullis_model::auth::{
 use sha2::{Digest as _, Sha256};
 
 const MAX_GRANTS: usize = 100_000;
-/// Of two entries for one client, all nodes keep the one that expires later. So these times also set an order: a login wins over a
+/// If a client has two entries, all nodes keep the one that expires later. So these times also set an order: a login wins over a
 /// revocation, and that wins over a use which another node saw at the same time.
 const AFTER_LOGIN: Duration = Duration::from_secs(26 * 3600);
 const AFTER_REVOCATION: Duration = Duration::from_secs(26 * 3600 - 60);
@@ -62,7 +62,7 @@ pub(super) struct GrantOrigin {
 }
 
 impl GrantedRights {
-    /// Whether the client would get other rules without them.
+    /// Whether the client would get other rules without these rights.
     pub(super) fn has_any(&self) -> bool {
         self.is_superuser || !self.acl.is_empty() || !self.attributes.is_empty() || self.username.is_some()
     }
@@ -104,9 +104,9 @@ impl GrantedRights {
             USERNAME => self.username = Some(rule.topic),
             SUBJECT => self.subject = Some(rule.topic),
             ATTRIBUTE => {
-                let attribute = rule.topic.split_once('\0');
-                self.attributes
-                    .extend(attribute.map(|(name, value)| (name.to_owned(), value.to_owned())));
+                if let Some((name, value)) = rule.topic.split_once('\0') {
+                    self.attributes.insert(name.to_owned(), value.to_owned());
+                }
             }
             _ => self.acl.push(rule),
         }
@@ -172,7 +172,9 @@ impl GrantedClient {
                     expires_at,
                     ..GrantedRights::default()
                 };
-                acl.into_iter().for_each(|rule| rights.add_rule(rule));
+                for rule in acl {
+                    rights.add_rule(rule);
+                }
                 Self::Backend(rights)
             }
         }
@@ -238,7 +240,7 @@ impl Grants {
     }
 }
 
-/// A hash, because a user name can be a token. Without a namespace it is that of release 0.1.0.
+/// The tag is a hash, because a user name can be a token. Without a namespace it is that of release 0.1.0.
 fn tag(listener: &str, names: ClientNames<'_>, namespace: &str) -> CacheTag {
     let namespace = Some(namespace).filter(|name| !name.is_empty());
     let mut hash = Sha256::new();

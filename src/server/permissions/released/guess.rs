@@ -33,7 +33,7 @@ pub(in crate::permissions) fn guess(memory: &LoginMemory, question: Question<'_>
         // The last user of a namespace is deleted, and its name now falls back to a user without one.
         Some(user) => user.namespace.is_empty() && removed.iter().any(|name| !name.owner.namespace().is_empty()),
     };
-    let mut candidate = user.map_or_else(|| Candidate::nobody(question), Candidate::from);
+    let mut candidate = user.map_or_else(|| Candidate::without_login(question), Candidate::from);
     candidate.refusal = is_removed.then_some(Reason::UnknownUser);
     unless_revoked(candidate, memory, question)
 }
@@ -73,7 +73,7 @@ pub(in crate::permissions) fn granted(memory: &LoginMemory, question: Question<'
 }
 
 fn client_with(rights: GrantedRights, question: Question<'_>) -> Client {
-    let mut client = Candidate::nobody(question).client;
+    let mut client = Candidate::without_login(question).client;
     if let Some(namespace) = rights.attributes.get(NAMESPACE_ATTRIBUTE) {
         client.namespace.clone_from(namespace);
     }
@@ -107,6 +107,8 @@ fn unless_revoked(mut candidate: Candidate, memory: &LoginMemory, question: Ques
         Source::User { .. } => memory.removals.has_revoked_user(&candidate.client, question.view.store),
         Source::Backend(_) | Source::NoLogin => memory.removals.has_lost_authenticator(question),
     };
-    candidate.refusal = candidate.refusal.or(is_revoked.then_some(Reason::CredentialExpired));
+    if is_revoked && candidate.refusal.is_none() {
+        candidate.refusal = Some(Reason::CredentialExpired);
+    }
     candidate
 }

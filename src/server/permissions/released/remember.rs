@@ -43,7 +43,9 @@ fn later_names<'a>(login: NewLogin<'a>, sent: &'a Credentials) -> Vec<ClientName
             ..sent.names()
         });
     }
-    if let Some(username) = identity.proven_username().filter(|_| sent.username.is_empty()) {
+    if sent.username.is_empty()
+        && let Some(username) = identity.proven_username()
+    {
         all.push(ClientNames {
             username,
             ..sent.names()
@@ -133,7 +135,10 @@ fn has_needed_attributes(login: NewLogin<'_>, view: StoreView<'_>) -> bool {
 fn is_guessed(memory: &LoginMemory, login: NewLogin<'_>, granted: &GrantedClient, view: StoreView<'_>) -> bool {
     let chain = login.chain;
     let locate = |link: &Link| {
-        let users = link.users.filter(|_| link.enabled)?;
+        if !link.enabled {
+            return None;
+        }
+        let users = link.users?;
         let name = users.id_type.pick(view.sent.names());
         Some(users.locate(view.store, (&chain.name, &link.id), &view.sent.namespace, name))
     };
