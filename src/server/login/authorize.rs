@@ -12,7 +12,7 @@ use crate::permissions::{Asker, Basis, ClientPermissions};
 /// What a broker checks by itself, so that an authorization can allow more.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct BrokerChecks {
-    /// It asks about each delivery, so a subscription needs only some permitted topics.
+    /// The broker asks about each delivery, so a subscription needs only some permitted topics.
     pub filters_deliveries: bool,
     /// The client's connection has ended. The broker asks for its will, or for a queue that it checks again after the next login. So the
     /// rules of an expired token still apply.
@@ -21,7 +21,7 @@ pub struct BrokerChecks {
 
 /// The answer to a question about a client that has logged in earlier.
 pub struct Authorization {
-    /// One for each access of the request.
+    /// Each access of the request has one permission.
     pub permissions: Vec<Permission>,
     pub client: ClientPermissions,
     pub freshness: Freshness,

@@ -5,15 +5,11 @@ use std::time::Duration;
 use portcullis_model::auth::{Ban, Decision, LoginOutcome, LoginStep, Reason, StepVerdict};
 
 pub(super) fn denial(ban: &Ban, steps: Vec<LoginStep>) -> Decision {
-    let reason = Some(&ban.reason)
-        .filter(|reason| !reason.is_empty())
-        .map(|reason| format!(": {reason}"));
-    let detail = format!(
-        "the {} `{}` is banned{}",
-        ban.subject.kind(),
-        ban.subject,
-        reason.unwrap_or_default()
-    );
+    let mut detail = format!("the {} `{}` is banned", ban.subject.kind(), ban.subject);
+    if !ban.reason.is_empty() {
+        detail.push_str(": ");
+        detail.push_str(&ban.reason);
+    }
     refusal("Bans", Reason::Banned, detail, steps)
 }
 

@@ -34,10 +34,17 @@ pub struct LoginCaches {
     pub(super) saved: SavedLogins,
     pub(super) last_logins: LastLogins,
     passwords: Arc<CredentialCache>,
-    /// Random for each start.
+    /// A random number that identifies this process.
     pub(super) run: u64,
     is_filled: AtomicBool,
     pub(super) clock: Arc<dyn Clock>,
+}
+
+/// How far this node has copied the caches of another.
+#[derive(Clone, Copy, Default)]
+struct NodeCursors {
+    caches: CacheCursor,
+    guesses: GuessCursor,
 }
 
 impl LoginCaches {
@@ -79,20 +86,20 @@ impl LoginCaches {
     }
 
     /// The next entries for another node.
-    pub fn pages(&self, cursor: CacheCursor) -> CachePages {
-        let (grants, passwords) = if cursor.run == self.run {
-            (cursor.grants, cursor.passwords)
-        } else {
-            (0, 0)
-        };
+    pub fn pages(&self, mut cursor: CacheCursor) -> CachePages {
+        // Positions begin at 0 again after a restart.
+        if cursor.run != self.run {
+            cursor.grants = 0;
+            cursor.passwords = 0;
+        }
         let with_copies = !cursor.has_copies;
         CachePages {
             run: self.run,
-            grants: self.memory.grants.0.page(grants, with_copies),
+            grants: self.memory.grants.0.page(cursor.grants, with_copies),
             passwords: self
                 .passwords
                 .is_shared
-                .then(|| self.passwords.verified.page(passwords, with_copies)),
+                .then(|| self.passwords.verified.page(cursor.passwords, with_copies)),
         }
     }
 
@@ -101,7 +108,7 @@ impl LoginCaches {
         Box::pin(async move {
             cluster.caught_up().await;
             self.load_when_unsealed(&cluster, &store).await;
-            let mut cursors = BTreeMap::<u64, (CacheCursor, GuessCursor)>::new();
+            let mut cursors = BTreeMap::<u64, NodeCursors>::new();
             let mut ticks = interval(INTERVAL);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
@@ -115,7 +122,7 @@ impl LoginCaches {
                     .map(|id| (id, cursors.get(&id).copied().unwrap_or_default()))
                     .collect();
                 let nodes: Vec<_> = cursors.keys().copied().collect();
-                let copies = cursors.iter_mut().map(|(id, (caches, guesses))| {
+                let copies = cursors.iter_mut().map(|(id, NodeCursors { caches, guesses })| {
                     join(
                         self.copy_from(&cluster, *id, caches),
                         self.copy_guesses(&cluster, *id, guesses),
@@ -155,7 +162,8 @@ impl LoginCaches {
             let Some((_, Ok(page))) = cluster.send_to(Some(node), request, INTERVAL).await.pop() else {
                 return;
             };
-            (*cursor, has_more) = (page.next, page.has_more);
+            *cursor = page.next;
+            has_more = page.has_more;
             self.guesses.merge(page.events);
         }
     }
@@ -171,7 +179,8 @@ impl LoginCaches {
                 return;
             };
             let mut has_more = pages.grants.has_more;
-            (cursor.run, cursor.grants) = (pages.run, pages.grants.next);
+            cursor.run = pages.run;
+            cursor.grants = pages.grants.next;
             self.memory.grants.0.merge(pages.grants, self.clock.now());
             if let Some(page) = pages.passwords {
                 cursor.passwords = page.next;

@@ -54,7 +54,9 @@ impl<'a> Decider<'a> {
                     requested: chain.name.clone(),
                 });
             }
-        } else if let Some(default) = request.default_chain.filter(|_| chain.name != *listener) {
+        } else if chain.name != *listener
+            && let Some(default) = request.default_chain
+        {
             chain = self.authenticators.chain(default);
         }
         Ok(chain)

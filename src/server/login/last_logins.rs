@@ -5,8 +5,8 @@ use std::hash::BuildHasher as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
-use portcullis_model::auth::{BoxFuture, UserMatch, UserOwner};
+use parking_lot::Mutex;
+use portcullis_model::auth::{BoxFuture, LastLogin, UserMatch, UserOwner};
 use portcullis_model::tasks::run_blocking;
 use portcullis_store::WriteOptions;
 use portcullis_store::command::{RecordLogins, RecordedLogin};
@@ -14,92 +14,118 @@ use tokio::sync::Notify;
 
 use super::service::LoginService;
 
-/// So many are written before the interval has passed.
+/// This number of waiting logins starts a write before the interval has passed.
 const ENOUGH: usize = 50_000;
-/// Further ones are dropped. The next login of their user repeats them.
+/// Further logins are dropped. The next login of their user repeats them.
 const MAX_PENDING: usize = 200_000;
-/// Of one log entry.
+/// The limits of one log entry.
 const MAX_BATCH: usize = 10_000;
 const MAX_BATCH_BYTES: usize = 400 << 10;
 
-/// By a hash of the user, so that a repeated login allocates nothing.
-type Pending = HashMap<u64, (Arc<UserOwner>, RecordedLogin)>;
-/// The logins of one log entry, each with its key in [`Pending`].
-type Batch = Vec<(u64, Arc<UserOwner>, RecordedLogin)>;
+/// The size of a login in a log entry, besides its user ID.
+const LOGIN_BYTES: usize = 20;
+
+#[derive(Clone, PartialEq, Eq)]
+struct WaitingLogin {
+    /// A hash of the owner and the user ID. It lets a repeated login find its entry without an allocation.
+    tag: u64,
+    owner: Arc<UserOwner>,
+    user_id: String,
+    /// The revision of the user at the login.
+    revision: u64,
+    login: LastLogin,
+}
+
+#[derive(Default)]
+struct WaitingLogins {
+    by_tag: HashMap<u64, WaitingLogin>,
+    /// Successive logins mostly have the same owner, and share this copy.
+    last_owner: Arc<UserOwner>,
+}
+
+/// The logins of one log entry.
+type Batch = Vec<WaitingLogin>;
 
 #[derive(Default)]
 pub(super) struct LastLogins {
-    pending: Mutex<(Pending, Arc<UserOwner>)>,
+    waiting: Mutex<WaitingLogins>,
     has_enough: Notify,
+}
+
+impl WaitingLogins {
+    fn shared_owner(&mut self, chain: &str, authenticator: &str, namespace: &str) -> Arc<UserOwner> {
+        let last = &self.last_owner;
+        if last.chain() != chain || last.authenticator_id() != authenticator || last.namespace() != namespace {
+            self.last_owner = Arc::new(UserOwner::from_stored(chain, authenticator).in_namespace(namespace));
+        }
+        Arc::clone(&self.last_owner)
+    }
 }
 
 impl LastLogins {
     pub(super) fn add(&self, chain: &str, authenticator: &str, user: &UserMatch) {
         let Some(login) = user.new_login else { return };
-        let (pending, owner) = &mut *self.lock();
-        let tag = pending
-            .hasher()
-            .hash_one((chain, authenticator, &user.namespace, &user.user_id));
-        if let Some((_, known)) = pending.get_mut(&tag) {
-            (known.1, known.2) = (user.revision, login);
-        } else if pending.len() < MAX_PENDING {
-            if (owner.chain(), owner.authenticator_id(), owner.namespace()) != (chain, authenticator, &user.namespace) {
-                *owner = UserOwner::from_stored(chain, authenticator)
-                    .in_namespace(&user.namespace)
-                    .into();
-            }
-            pending.insert(
-                tag,
-                (
-                    Arc::clone(owner),
-                    RecordedLogin(user.user_id.clone(), user.revision, login),
-                ),
-            );
-            if pending.len() == ENOUGH {
-                self.has_enough.notify_one();
-            }
+        let mut waiting = self.waiting.lock();
+        let hasher = waiting.by_tag.hasher();
+        let tag = hasher.hash_one((chain, authenticator, &user.namespace, &user.user_id));
+        if let Some(known) = waiting.by_tag.get_mut(&tag) {
+            known.revision = user.revision;
+            known.login = login;
+            return;
+        }
+        if waiting.by_tag.len() >= MAX_PENDING {
+            return;
+        }
+
+        let new = WaitingLogin {
+            tag,
+            owner: waiting.shared_owner(chain, authenticator, &user.namespace),
+            user_id: user.user_id.clone(),
+            revision: user.revision,
+            login,
+        };
+        waiting.by_tag.insert(tag, new);
+        if waiting.by_tag.len() == ENOUGH {
+            self.has_enough.notify_one();
         }
     }
 
     /// All waiting logins, in the order of the store. So a batch changes neighbours, and each block of users is written once.
     fn batches(&self) -> Vec<Batch> {
-        let copy = |(tag, (owner, login)): (&u64, &(_, RecordedLogin))| (*tag, Arc::clone(owner), login.clone());
-        let mut all: Batch = self.lock().0.iter().map(copy).collect();
-        all.sort_unstable_by(|(_, one, login), (_, other, next)| (one, &login.0).cmp(&(other, &next.0)));
-        let mut batches = Vec::<Batch>::new();
+        let mut all: Batch = self.waiting.lock().by_tag.values().cloned().collect();
+        all.sort_unstable_by(|one, other| (&one.owner, &one.user_id).cmp(&(&other.owner, &other.user_id)));
+
+        let mut batches = Vec::new();
+        let mut batch = Batch::new();
         let mut bytes = 0;
-        for (tag, owner, login) in all {
-            let own_bytes = login.0.len() + 20;
-            let owner_bytes = owner.chain().len() + owner.stored_id().len();
-            match batches.last_mut() {
-                Some(batch) if batch.len() < MAX_BATCH && bytes <= MAX_BATCH_BYTES => {
-                    let has_owner = batch.last().is_some_and(|(_, last, _)| *last == owner);
-                    bytes += own_bytes + if has_owner { 0 } else { owner_bytes };
-                    batch.push((tag, owner, login));
-                }
-                _ => {
-                    bytes = own_bytes + owner_bytes;
-                    batches.push(vec![(tag, owner, login)]);
-                }
+        for login in all {
+            if batch.len() >= MAX_BATCH || bytes > MAX_BATCH_BYTES {
+                batches.push(std::mem::take(&mut batch));
+                bytes = 0;
             }
+            if batch.last().is_none_or(|last| last.owner != login.owner) {
+                bytes += login.owner.chain().len() + login.owner.stored_id().len();
+            }
+            bytes += login.user_id.len() + LOGIN_BYTES;
+            batch.push(login);
+        }
+        if !batch.is_empty() {
+            batches.push(batch);
         }
         batches
     }
 
+    /// Removes the logins of a batch, except those that a newer login has replaced meanwhile.
     fn remove(&self, written: Batch) {
-        let pending = &mut self.lock().0;
-        for (tag, _, login) in written {
-            if pending.get(&tag).is_some_and(|(_, newest)| *newest == login) {
-                pending.remove(&tag);
+        let by_tag = &mut self.waiting.lock().by_tag;
+        for login in written {
+            if by_tag.get(&login.tag) == Some(&login) {
+                by_tag.remove(&login.tag);
             }
         }
-        if pending.is_empty() {
-            pending.shrink_to_fit();
+        if by_tag.is_empty() {
+            by_tag.shrink_to_fit();
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, (Pending, Arc<UserOwner>)> {
-        self.pending.lock()
     }
 }
 
@@ -126,17 +152,19 @@ impl LoginService {
 }
 
 fn command(batch: &Batch) -> RecordLogins {
-    let by_owner = batch.chunk_by(|(_, one, _), (_, other, _)| one == other);
-    let by_owner = by_owner.filter_map(|same| {
-        let logins = same.iter().map(|(.., login)| login.clone()).collect();
-        Some((UserOwner::clone(&same.first()?.1), logins))
-    });
-    RecordLogins(by_owner.collect())
+    let recorded = |waiting: &WaitingLogin| RecordedLogin(waiting.user_id.clone(), waiting.revision, waiting.login);
+    let mut by_owner = Vec::new();
+    for logins in batch.chunk_by(|one, other| one.owner == other.owner) {
+        if let Some(first) = logins.first() {
+            by_owner.push((UserOwner::clone(&first.owner), logins.iter().map(recorded).collect()));
+        }
+    }
+    RecordLogins(by_owner)
 }
 
 #[cfg(test)]
 mod tests {
-    use portcullis_model::auth::{LastLogin, encoding};
+    use portcullis_model::auth::encoding;
 
     use super::*;
 
@@ -185,7 +213,7 @@ mod tests {
         log_in(&logins, "", "ada", 2);
         logins.remove(batch);
         let left = logins.batches().concat();
-        let left: Vec<_> = left.iter().map(|(.., login)| (&*login.0, login.2.day)).collect();
+        let left: Vec<_> = left.iter().map(|left| (&*left.user_id, left.login.day)).collect();
         assert_eq!(left, [("ada", 2)]);
     }
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use aws_lc_rs::hmac::{HMAC_SHA256, Key, sign};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use portcullis_model::auth::{
     Access, AuthenticatorKey, Chain, Clock, Credentials, Decision, DeniedLogin, FirstLogin, Instant, LoginActivity,
     LoginOutcome, LoginStep, Permission, Reason, StepVerdict, Timestamp, namespace_error, without_token,
@@ -18,9 +18,9 @@ use crate::permissions::Basis;
 
 /// Longer topics are cut off in the log.
 const MAX_TOPIC_CHARS: usize = 256;
-/// The same for names in reports to other nodes.
+/// Longer names are cut off in reports to other nodes.
 const MAX_REPORTED_CHARS: usize = 128;
-/// The same for the detail of a step.
+/// A longer detail of a step is cut off.
 const MAX_DETAIL_CHARS: usize = 256;
 /// Steps that a denial keeps.
 const MAX_STEPS: usize = 32;
@@ -35,7 +35,7 @@ const REPORTED_FOR: Duration = Duration::from_secs(10);
 pub enum LoggedNames {
     #[default]
     Plain,
-    /// As a hash that stays the same until the node restarts.
+    /// The log shows a hash that stays the same until the node restarts.
     Hashed,
     Off,
 }
@@ -44,7 +44,7 @@ pub struct LoginLog {
     names: LoggedNames,
     /// The key of the name hashes.
     key: Key,
-    /// 0 for no limit.
+    /// The value 0 turns the limit off.
     max_per_second: u32,
     current: Mutex<CurrentSecond>,
     /// Whether the last login was allowed because no authenticator is enabled.
@@ -55,7 +55,7 @@ pub struct LoginLog {
 #[derive(Default)]
 struct Activity {
     report: LoginActivity,
-    /// Those that have had an allowed login.
+    /// The brokers that have had an allowed login.
     brokers: BTreeSet<String>,
 }
 
@@ -87,7 +87,7 @@ fn claimed_namespace<'a>(chain: &Chain, client: &'a Credentials) -> &'a str {
         .unwrap_or(&client.namespace.name)
 }
 
-/// Of a longer chain, a denial keeps the steps up to the last one that was asked.
+/// If a chain has more than [`MAX_STEPS`], a denial keeps the steps up to the last one that was asked.
 fn recorded_steps(steps: &[LoginStep]) -> Arc<[LoginStep]> {
     let last_asked = steps.iter().rposition(|step| step.verdict.was_asked()).unwrap_or(0);
     let kept = steps
@@ -146,7 +146,7 @@ impl LoginLog {
         clock: &dyn Clock,
     ) {
         let new_broker = {
-            let Activity { report, brokers } = &mut *self.lock_activity();
+            let Activity { report, brokers } = &mut *self.activity.lock();
             report.count(&chain.name, &decision.outcome, !decision.authenticator.is_empty());
             broker.filter(|broker| !brokers.contains(*broker))
         };
@@ -161,7 +161,7 @@ impl LoginLog {
             } else {
                 &client.username
             };
-            self.lock_activity().add_first_login(FirstLogin {
+            self.activity.lock().add_first_login(FirstLogin {
                 broker: broker.to_owned(),
                 at: clock.now(),
                 client: first_chars(&self.name(name), MAX_REPORTED_CHARS),
@@ -170,7 +170,7 @@ impl LoginLog {
         }
         if let Some(login) = denial {
             let steps = recorded_steps(&decision.steps);
-            self.lock_activity().report.add_denial(login, clock.now(), steps);
+            self.activity.lock().report.add_denial(login, clock.now(), steps);
         }
     }
 
@@ -179,15 +179,17 @@ impl LoginLog {
         if let LoginOutcome::Deny(reason) = decision.outcome {
             let login = self.denied_login(chain, client, decision, reason);
             let steps = recorded_steps(&decision.steps);
-            self.lock_activity().report.add_denial(login, now, steps);
+            self.activity.lock().report.add_denial(login, now, steps);
         }
     }
 
     fn denied_login(&self, chain: &Chain, client: &Credentials, decision: &Decision, reason: Reason) -> DeniedLogin {
         let short = |text: &str| first_chars(text, MAX_REPORTED_CHARS);
-        let in_certificate = (client.username.is_empty() && !client.cert_pem.is_empty())
-            .then(|| portcullis_backends::claimed_name(&client.cert_pem))
-            .flatten();
+        let in_certificate = if client.username.is_empty() && !client.cert_pem.is_empty() {
+            portcullis_backends::claimed_name(&client.cert_pem)
+        } else {
+            None
+        };
         let sent_name = in_certificate.as_ref().unwrap_or(&client.username);
         let username = short(&self.name(sent_name));
         let client_id = short(&self.name(&client.client_id));
@@ -210,9 +212,9 @@ impl LoginLog {
         }
     }
 
-    /// For the report of this node.
+    /// The activity for the report of this node.
     pub fn activity(&self, now: Timestamp) -> LoginActivity {
-        let activity = &self.lock_activity().report;
+        let activity = &self.activity.lock().report;
         let recent = activity
             .denials
             .iter()
@@ -222,10 +224,6 @@ impl LoginLog {
             denials: recent.cloned().collect(),
             first_logins: activity.first_logins.clone(),
         }
-    }
-
-    fn lock_activity(&self) -> MutexGuard<'_, Activity> {
-        self.activity.lock()
     }
 
     /// Warns once, and again after an authenticator has allowed a login.

@@ -25,7 +25,7 @@ pub(super) struct LoginSources(Mutex<BTreeMap<u64, Arc<LoginSource>>>);
 struct LoginSource {
     /// Locked during a round, so that the questions which arrive meanwhile share the next one.
     progress: tokio::sync::Mutex<CopyProgress>,
-    /// Whether its last round has ended in time. Questions wait only for such nodes.
+    /// Whether the node's last round has ended in time. Questions wait only for such nodes.
     is_responsive: AtomicBool,
 }
 
@@ -59,7 +59,7 @@ impl LoginCaches {
         Ok((self.run, self.memory.table.page(position, !cursor.has_copies)))
     }
 
-    /// One round with each of these nodes.
+    /// Copies the new logins of each of these nodes.
     pub(super) async fn copy_logins(&self, cluster: &Cluster, store: &Store, nodes: &[u64]) {
         if store.cluster_version() < TICKETS_VERSION {
             return;

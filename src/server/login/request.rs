@@ -15,13 +15,13 @@ pub(super) const MAX_NAME_BYTES: usize = 1024;
 pub(super) const MAX_TOKEN_BYTES: usize = 16 << 10;
 const MAX_EXCHANGE_BYTES: usize = 8 << 10;
 const MAX_SUBJECT_BYTES: usize = 4 << 10;
-/// A certificate with its chain.
+/// The limit of a certificate with its chain.
 const MAX_CERTIFICATE_BYTES: usize = 64 << 10;
 pub(super) const MAX_ATTRIBUTES: usize = 64;
-/// Names and values together.
+/// The limit of all names and values together.
 const MAX_ATTRIBUTE_BYTES: usize = 16 << 10;
 
-/// Topics in one request.
+/// The limit of topics in one request.
 const MAX_ACCESSES: usize = 1000;
 
 /// A login or an authorization to decide.
@@ -31,15 +31,15 @@ pub struct LoginRequest {
     pub accesses: Vec<Access>,
     /// The only chain that the caller's API key may use.
     pub only_chain: Option<String>,
-    /// The only namespace that it may use.
+    /// The only namespace that the key may use.
     pub only_namespace: Option<String>,
-    /// For an authorization: what the broker has kept of the login.
+    /// What the broker has kept of the login. Only an authorization has this.
     pub login: PastLogin,
     /// The chain that comes before `global` if the listener has none: that of the caller's adapter.
     pub default_chain: Option<&'static str>,
-    /// For a login: how its caller will ask about the client.
+    /// How the caller of a login will ask about the client.
     pub later: LaterQuestions,
-    /// For a login: the caller cannot give the client the ID that a token or a backend returns.
+    /// The caller of a login cannot give the client the ID that a token or a backend returns.
     pub keeps_client_id: bool,
     pub asker: Asker,
     /// The id of the caller's API key, or `nats`.
@@ -83,7 +83,7 @@ impl LoginRequest {
                     is_from_key: true,
                 }
             }
-            // It is part of stored keys, whose parts end with NUL. No namespace has such a name either way.
+            // The name is part of stored keys, whose parts end with NUL. No namespace has such a name either way.
             None if namespace.name.contains('\0') => namespace.name = namespace.name.replace('\0', "\u{fffd}"),
             None => {}
         }

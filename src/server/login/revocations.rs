@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use portcullis_cluster::{Freshness, ReadRequirement};
-use portcullis_model::auth::{BanSubject, NameKind, Timestamp, UserKey, UserOwner};
+use portcullis_model::auth::{BanSubject, Timestamp, UserKey, UserOwner};
 use portcullis_store::{Revocation, RevocationCause, Revoked};
 
 use super::service::{LoginError, LoginService};
@@ -15,7 +15,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// The position of a reader. It is all that a node keeps for it, so a slow reader costs nothing.
 #[derive(Clone, Debug, Default)]
 pub struct RevocationFeed {
-    /// `None`: it begins now.
+    /// The revision that the reader has seen. Without one, the feed begins now.
     pub after: Option<u64>,
     pub only_chain: Option<String>,
     pub only_namespace: Option<String>,
@@ -27,21 +27,28 @@ pub struct ClientRevocation {
     pub revision: u64,
     pub at: Timestamp,
     pub cause: RevocationCause,
-    /// Its parts are empty if the revocation has none.
+    /// The parts of the key that do not apply to the revocation are empty.
     pub user: UserKey,
     pub namespace: String,
-    /// `None`: any client can be meant.
+    /// Without a selector, any client can be meant.
     pub clients: Option<BanSubject>,
 }
 
 #[derive(Clone, Debug)]
 pub struct RevocationNews {
     pub revocations: Vec<ClientRevocation>,
-    /// The next call continues after it.
+    /// The next call continues after this revision.
     pub revision: u64,
     pub check_everybody: bool,
     pub has_more: bool,
     pub freshness: Freshness,
+}
+
+/// What one stored revocation means. Each of its `clients` becomes a [`ClientRevocation`].
+struct AffectedClients {
+    user: UserKey,
+    namespace: String,
+    clients: Vec<Option<BanSubject>>,
 }
 
 impl LoginService {
@@ -49,20 +56,11 @@ impl LoginService {
     pub async fn read_revocations(&self, feed: &mut RevocationFeed) -> Result<RevocationNews, LoginError> {
         // This node lags, or the cluster was restored from a backup and counts its revisions again. A quorum tells which.
         let linearizable = feed.after > Some(self.cluster.freshness().revision);
-        let fresh = self
-            .cluster
-            .before_read(
-                ReadRequirement {
-                    linearizable,
-                    min_revision: 0,
-                },
-                READ_TIMEOUT,
-            )
-            .await;
-        let freshness = fresh.map_err(|error| LoginError::Undecided {
-            reason: error.reason,
-            message: error.why,
-        })?;
+        let requirement = ReadRequirement {
+            linearizable,
+            min_revision: 0,
+        };
+        let freshness = self.wait_until_fresh(requirement, READ_TIMEOUT).await?;
         let after = feed.after.filter(|after| *after <= freshness.revision);
         let page = self.store.revocations_after(after.unwrap_or(freshness.revision), PAGE);
         feed.after = Some(page.revision);
@@ -79,23 +77,23 @@ impl LoginService {
         Ok(news)
     }
 
-    fn add_revocation(
-        &self,
-        feed: &RevocationFeed,
-        Revocation {
+    fn add_revocation(&self, feed: &RevocationFeed, revocation: Revocation, news: &mut RevocationNews) {
+        let Revocation {
             revision,
             at,
             cause,
             revoked,
-        }: Revocation,
-        news: &mut RevocationNews,
-    ) {
+        } = revocation;
         // Released readers do not know this cause.
         if cause == RevocationCause::LoginsEnded {
             news.check_everybody = true;
             return;
         }
-        let (user, namespace, clients) = match revoked {
+        let AffectedClients {
+            user,
+            namespace,
+            clients,
+        } = match revoked {
             // The next revocation covers them all.
             Revoked::User(_)
                 if matches!(
@@ -105,19 +103,27 @@ impl LoginService {
             {
                 return;
             }
-            Revoked::User(user) => (
-                user.clone(),
-                user.owner().namespace().to_owned(),
-                self.sent_names(&user),
-            ),
-            Revoked::Owner(owner) => (owner.user(""), owner.namespace().to_owned(), vec![None]),
+            Revoked::User(user) => AffectedClients {
+                namespace: user.owner().namespace().to_owned(),
+                clients: self.sent_names(&user),
+                user,
+            },
+            Revoked::Owner(owner) => AffectedClients {
+                user: owner.user(""),
+                namespace: owner.namespace().to_owned(),
+                clients: vec![None],
+            },
             Revoked::Ban(namespace, subject) => {
                 let separators = self.authenticators.namespace_separators();
                 let is_name = !matches!(subject, BanSubject::Network(_));
                 // The name can stand behind that of any namespace.
                 news.check_everybody |= is_name && namespace.is_empty() && !separators.is_empty();
                 let clients = banned_names(&namespace, subject, &separators);
-                (UserOwner::default().user(""), namespace, clients)
+                AffectedClients {
+                    user: UserOwner::default().user(""),
+                    namespace,
+                    clients,
+                }
             }
         };
         if feed
@@ -128,7 +134,7 @@ impl LoginService {
             return;
         }
         if feed.only_namespace.as_ref().is_some_and(|own| *own != namespace) {
-            // It applies in every namespace, but its names are not this caller's business.
+            // The revocation applies in every namespace, but its names are not this caller's business.
             news.check_everybody |= namespace.is_empty() && user.user_id.is_empty();
             return;
         }
@@ -150,20 +156,15 @@ impl LoginService {
         let owner = user.owner();
         let link = chain.links.iter().find(|link| link.id == owner.authenticator_id());
         let source = link.and_then(|link| link.users).unwrap_or_default();
-        let with_prefix = source
-            .separator
-            .filter(|_| !owner.namespace().is_empty())
-            .map(|separator| format!("{}{separator}{}", owner.namespace(), user.user_id));
-        let subject = match source.id_type {
-            NameKind::Username => BanSubject::Username,
-            NameKind::ClientId => BanSubject::ClientId,
-        };
-        with_prefix
-            .into_iter()
-            .chain([user.user_id.clone()])
-            .map(subject)
-            .map(Some)
-            .collect()
+        let mut names = Vec::new();
+        if let Some(separator) = source.separator
+            && !owner.namespace().is_empty()
+        {
+            let full_name = format!("{}{separator}{}", owner.namespace(), user.user_id);
+            names.push(Some(source.id_type.select(full_name)));
+        }
+        names.push(Some(source.id_type.select(user.user_id.clone())));
+        names
     }
 }
 

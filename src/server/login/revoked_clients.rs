@@ -6,7 +6,7 @@ use super::authorize::BrokerChecks;
 use super::request::LoginRequest;
 use super::service::{LoginError, LoginService};
 
-/// In one request.
+/// The limit of clients in one request.
 pub const MAX_CHECKED_CLIENTS: usize = 1000;
 
 impl LoginService {
@@ -21,7 +21,8 @@ impl LoginService {
         let mut revoked = Vec::new();
         for (position, mut client) in (0..).zip(clients) {
             match self.answer(&mut client, BrokerChecks::default()).await {
-                Ok(answer) => revoked.extend(answer.client.cut_off().map(|_| position)),
+                Ok(answer) if answer.client.cut_off().is_some() => revoked.push(position),
+                Ok(_) => {}
                 Err(error @ LoginError::Undecided { .. }) => return Err(error),
                 // This caller cannot have admitted such a client, and it must not keep the others from being checked.
                 Err(LoginError::Invalid(_) | LoginError::OtherChain { .. } | LoginError::OtherNamespace(_)) => {}

@@ -1,7 +1,7 @@
 //! Saves the remembered logins and the known clients of the guess limits in a file, so that they outlast a restart of all nodes.
 //!
 //! The file is a series of parts, each with its length and sealed with the key of the tickets. New entries are appended. When that has
-//! doubled the file, and once after each start, it is written anew. It is only a cache: without it, clients count as forgotten.
+//! doubled the file, and once after each start, it is rewritten. The file is only a cache: without it, clients count as forgotten.
 
 use std::fs::File;
 use std::io::{BufReader, ErrorKind, Read as _, Write as _};
@@ -27,7 +27,7 @@ const FILE_NAME: &str = "logins-1";
 const NEW_FILE_NAME: &str = "logins-1.new";
 const INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
-/// A smaller file is not worth writing anew.
+/// A smaller file is not worth rewriting.
 const MIN_REWRITTEN_BYTES: u64 = 4 << 20;
 /// A longer part can only be a damaged length.
 const MAX_PART_BYTES: usize = 16 << 20;
@@ -47,7 +47,7 @@ pub struct SavedLogins {
 }
 
 enum FileState {
-    /// The next save writes it anew.
+    /// The next save rewrites the file.
     Outdated,
     Open(OpenFile),
 }
@@ -56,7 +56,7 @@ struct OpenFile {
     file: File,
     key: Arc<LoginKey>,
     bytes: u64,
-    /// Its size when it was written anew.
+    /// The size of the file after the last rewrite.
     first_bytes: u64,
     next_login: u64,
     next_guess: GuessCursor,
@@ -81,9 +81,9 @@ impl SavedLogins {
             match part {
                 SavedPart::Logins(entries) => {
                     let now = caches.clock.now();
-                    entries
-                        .into_iter()
-                        .for_each(|entry| caches.memory.table.put(entry, now));
+                    for entry in entries {
+                        caches.memory.table.put(entry, now);
+                    }
                 }
                 SavedPart::KnownClients(events) => caches.guesses.merge(events),
             }
@@ -106,13 +106,13 @@ impl SavedLogins {
                 open.append_news(caches)?;
                 open
             }
-            FileState::Open(_) | FileState::Outdated => self.write_anew(caches, key)?,
+            FileState::Open(_) | FileState::Outdated => self.rewrite(caches, key)?,
         };
         *state = FileState::Open(open);
         Ok(())
     }
 
-    fn write_anew(&self, caches: &LoginCaches, key: &Arc<LoginKey>) -> io::Result<OpenFile> {
+    fn rewrite(&self, caches: &LoginCaches, key: &Arc<LoginKey>) -> io::Result<OpenFile> {
         let path = self.folder.join(NEW_FILE_NAME);
         let mut open = OpenFile {
             file: File::create(&path)?,

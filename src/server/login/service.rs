@@ -58,7 +58,7 @@ pub struct LoginResponse {
 pub struct Explanation {
     pub response: Result<LoginResponse, LoginError>,
     pub steps: Vec<LoginStep>,
-    /// One for each access of the request, if the login is allowed.
+    /// Each access of the request has one permission, if the login is allowed.
     pub permissions: Vec<Permission>,
 }
 
@@ -77,7 +77,7 @@ pub enum LoginError {
 }
 
 /// A decision with its exact reason, before it is prepared for the client.
-struct Decided {
+struct DecidedLogin {
     response: LoginResponse,
     detailed_reasons: bool,
     chain_started: auth::Instant,
@@ -86,13 +86,17 @@ struct Decided {
 impl LoginService {
     /// Decides a login. Unless the cluster setting `detailed_reasons` is on, the response does not reveal whether a user exists.
     pub async fn authenticate(&self, request: &mut LoginRequest) -> Result<LoginResponse, LoginError> {
-        let traces = self.traces.as_ref();
-        let traces = traces.map(|traces| (traces, (self.clock.since_epoch(), self.clock.instant())));
+        let started = self.traces.is_some().then(|| SpanStart {
+            since_epoch: self.clock.since_epoch(),
+            instant: self.clock.instant(),
+        });
         let decided = self.decide(request).await;
-        if let Some((traces, started)) = traces {
+        if let Some(traces) = &self.traces
+            && let Some(started) = started
+        {
             traces.record(&span(&request.call, started, self.clock.instant(), &decided));
         }
-        let Decided {
+        let DecidedLogin {
             response,
             detailed_reasons,
             ..
@@ -164,7 +168,7 @@ impl LoginService {
         rules_at_login(login, self.decider().view(sent))
     }
 
-    async fn decide(&self, request: &mut LoginRequest) -> Result<Decided, LoginError> {
+    async fn decide(&self, request: &mut LoginRequest) -> Result<DecidedLogin, LoginError> {
         let deadline = Instant::now() + request.timeout.min(MAX_TIMEOUT);
         let admitted = self.admit(request).await;
         let (chain, freshness) = admitted.inspect_err(|error| self.list_error(request, error))?;
@@ -197,7 +201,7 @@ impl LoginService {
                     .add(&start.chain.name, &decision.authenticator, user);
             }
         }
-        Ok(Decided {
+        Ok(DecidedLogin {
             response: LoginResponse {
                 retry_after: retry_after(credentials, &decision),
                 decision,
@@ -269,17 +273,24 @@ impl LoginResponse {
     }
 }
 
+/// When a login began, by both clocks.
+#[derive(Clone, Copy)]
+struct SpanStart {
+    since_epoch: Duration,
+    instant: auth::Instant,
+}
+
 fn span<'a>(
     call: &'a CallSpan,
-    (since_epoch, started): (Duration, auth::Instant),
+    started: SpanStart,
     ended: auth::Instant,
-    decided: &'a Result<Decided, LoginError>,
+    decided: &'a Result<DecidedLogin, LoginError>,
 ) -> LoginSpan<'a> {
     let mut span = LoginSpan {
         method: call.method,
         traceparent: &call.traceparent,
-        started: since_epoch,
-        took: ended.since(started),
+        started: started.since_epoch,
+        took: ended.since(started.instant),
         before_chain: Duration::ZERO,
         decision: "UNDECIDED",
         reason: None,
@@ -289,14 +300,17 @@ fn span<'a>(
     match decided {
         Ok(decided) => {
             let decision = &decided.response.decision;
-            span.before_chain = decided.chain_started.since(started);
+            span.before_chain = decided.chain_started.since(started.instant);
             span.authenticator = &decision.authenticator;
             span.steps = &decision.steps;
-            (span.decision, span.reason) = match decision.outcome {
-                LoginOutcome::Allow(_) => ("ALLOW", None),
-                LoginOutcome::Continue(_) => ("CONTINUE", None),
-                LoginOutcome::Deny(reason) if reason.is_undecided() => ("UNDECIDED", Some(reason)),
-                LoginOutcome::Deny(reason) => ("DENY", Some(reason)),
+            if let LoginOutcome::Deny(reason) = decision.outcome {
+                span.reason = Some(reason);
+            }
+            span.decision = match decision.outcome {
+                LoginOutcome::Allow(_) => "ALLOW",
+                LoginOutcome::Continue(_) => "CONTINUE",
+                LoginOutcome::Deny(reason) if reason.is_undecided() => "UNDECIDED",
+                LoginOutcome::Deny(_) => "DENY",
             };
         }
         Err(LoginError::Undecided { reason, .. }) => span.reason = Some(*reason),
@@ -391,7 +405,10 @@ mod tests {
     fn an_undecided_login_has_a_span_with_its_time_and_reason() {
         let clock = TestClock::at(5000);
         let call = CallSpan::default();
-        let started = (clock.since_epoch(), clock.instant());
+        let started = SpanStart {
+            since_epoch: clock.since_epoch(),
+            instant: clock.instant(),
+        };
         clock.advance(Duration::from_millis(7));
         let undecided = LoginError::Undecided {
             reason: Reason::Stale,
