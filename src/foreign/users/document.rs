@@ -5,15 +5,17 @@ use std::io::BufRead;
 
 use portcullis_model::text::{MAX_SETTINGS_BYTES, lines, parse_json, read_limited};
 use serde::Deserialize;
+use serde_json::Value;
 use serde_json::value::RawValue;
 
+use super::entry::ForeignEntry;
 use super::error::ForeignFileError;
 
 /// The limit for a file that is read at once. Such a file holds about a million users.
 pub(crate) const MAX_DOCUMENT_BYTES: usize = 256 << 20;
 
 /// The members of a JSON object, parsed on demand. No error quotes them.
-pub(super) struct Document<'a> {
+pub(super) struct JsonDocument<'a> {
     /// The name of its format.
     format: &'static str,
     members: HashMap<String, &'a RawValue>,
@@ -23,7 +25,7 @@ pub(super) fn read_document<E: From<ForeignFileError>>(
     format: &'static str,
     file: &mut dyn BufRead,
     limit: usize,
-    read: impl FnOnce(&Document<'_>) -> Result<(), E>,
+    read: impl FnOnce(&JsonDocument<'_>) -> Result<(), E>,
 ) -> Result<(), E> {
     let bytes = read_limited(file, limit).map_err(ForeignFileError::from)?;
     let without_comments;
@@ -46,14 +48,14 @@ pub(super) fn read_document<E: From<ForeignFileError>>(
             return Err(invalid(format, &why).into());
         }
     };
-    read(&Document { format, members })
+    read(&JsonDocument { format, members })
 }
 
 fn invalid(format: &str, why: &str) -> ForeignFileError {
     ForeignFileError::new(format!("looks like the {format}, but {why}"))
 }
 
-impl<'a> Document<'a> {
+impl<'a> JsonDocument<'a> {
     pub(super) fn has(&self, key: &str) -> bool {
         self.members.contains_key(key)
     }
@@ -90,12 +92,29 @@ impl<'a> Document<'a> {
     }
 }
 
-/// Parses a user. The error has its name, if one of these keys holds it, and the reason.
-pub(super) fn parse_user<'a, T: Deserialize<'a>>(item: &'a RawValue, keys: &[&str]) -> Result<T, (String, String)> {
+/// A user with a field that is missing or of another type.
+pub(super) struct MalformedUser {
+    /// The name is empty if it cannot be read either.
+    pub(super) name: String,
+}
+
+impl MalformedUser {
+    pub(super) fn refusal(self, number: u64) -> ForeignEntry {
+        ForeignEntry::Refused {
+            line: number,
+            user_id: self.name,
+            why: "has a field that is missing or of another type".to_owned(),
+        }
+    }
+}
+
+/// Parses a user, whose name has one of these keys.
+pub(super) fn parse_user<'a, T: Deserialize<'a>>(item: &'a RawValue, name_keys: &[&str]) -> Result<T, MalformedUser> {
     serde_json::from_str(item.get()).map_err(|_| {
-        let fields: serde_json::Value = serde_json::from_str(item.get()).unwrap_or_default();
-        let name = keys.iter().find_map(|key| fields.get(*key)?.as_str());
-        let why = "has a field that is missing or of another type";
-        (name.unwrap_or_default().to_owned(), why.to_owned())
+        let fields: Value = serde_json::from_str(item.get()).unwrap_or_default();
+        let name = name_keys.iter().find_map(|key| fields.get(*key)?.as_str());
+        MalformedUser {
+            name: name.unwrap_or_default().to_owned(),
+        }
     })
 }

@@ -7,8 +7,8 @@ use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::document::Document;
-use super::entry::{EntrySink, ForeignEntry, ForeignUser, note};
+use super::document::{JsonDocument, MalformedUser};
+use super::entry::{EntrySink, ForeignEntry, ForeignUser, counted, note};
 use super::error::ForeignFileError;
 use super::letter_case::parse_ignoring_case;
 use super::roles::{MAX_ACLS, MosquittoRole, RoleRules, is_placeholder, too_many};
@@ -19,7 +19,7 @@ struct MosquittoClient {
     #[serde(default)]
     disabled: bool,
     clientid: Option<String>,
-    /// Since 2.1.
+    /// Version 2.1 writes this field in place of the next three.
     encoded_password: Option<String>,
     password: Option<String>,
     salt: Option<String>,
@@ -55,10 +55,15 @@ impl MosquittoLink {
     }
 }
 
+struct Membership<'a> {
+    rank: Reverse<i64>,
+    group: &'a MosquittoGroup,
+}
+
 /// Roles by their name, and the groups of each client in their order.
 struct RoleIndex<'a> {
     roles: HashMap<&'a str, &'a MosquittoRole>,
-    groups_of: HashMap<&'a str, Vec<(Reverse<i64>, &'a MosquittoGroup)>>,
+    groups_of: HashMap<&'a str, Vec<Membership<'a>>>,
     receives_by_default: bool,
 }
 
@@ -67,14 +72,14 @@ impl<'a> RoleIndex<'a> {
         let mut groups_of: HashMap<_, Vec<_>> = HashMap::new();
         for group in groups {
             for member in &group.clients {
-                groups_of
-                    .entry(member.name.as_str())
-                    .or_default()
-                    .push((member.rank(), group));
+                groups_of.entry(member.name.as_str()).or_default().push(Membership {
+                    rank: member.rank(),
+                    group,
+                });
             }
         }
         for groups in groups_of.values_mut() {
-            groups.sort_by_key(|&(rank, group)| (rank, &group.groupname));
+            groups.sort_by_key(|&Membership { rank, group }| (rank, &group.groupname));
         }
         Self {
             // Of two roles with the same name, Mosquitto takes the first.
@@ -84,7 +89,7 @@ impl<'a> RoleIndex<'a> {
         }
     }
 
-    /// How many of these name no role. Mosquitto ignores them too.
+    /// Counts the links that name no role. Mosquitto ignores them too.
     fn count_undefined(&self, links: &[MosquittoLink]) -> usize {
         links
             .iter()
@@ -92,17 +97,30 @@ impl<'a> RoleIndex<'a> {
             .count()
     }
 
+    fn user(&self, client: &MosquittoClient) -> Result<ForeignUser, String> {
+        let hash = hash(client)?;
+        let converted = self.rules(client)?;
+        Ok(ForeignUser {
+            disabled: client.disabled,
+            acl: converted.rules,
+            is_stricter: converted.is_stricter,
+            client_id: client.clientid.clone().unwrap_or_default(),
+            ..ForeignUser::with_hash(hash)
+        })
+    }
+
     /// The client's own roles come first, then those of its groups.
     fn rules(&self, client: &MosquittoClient) -> Result<RoleRules, String> {
-        let groups = self.groups_of.get(client.username.as_str()).into_iter().flatten();
-        if let Some((_, group)) = groups.clone().find(|(_, group)| group.is_unreadable) {
+        let memberships = self.groups_of.get(client.username.as_str()).into_iter().flatten();
+        let groups = memberships.map(|membership| membership.group);
+        if let Some(group) = groups.clone().find(|group| group.is_unreadable) {
             return Err(format!(
                 "is in the group `{}`, which is repeated or has a malformed field: correct that group",
                 group.groupname
             ));
         }
         let mut roles: Vec<&MosquittoRole> = Vec::new();
-        for links in [&client.roles].into_iter().chain(groups.map(|(_, group)| &group.roles)) {
+        for links in [&client.roles].into_iter().chain(groups.map(|group| &group.roles)) {
             if roles.len() + links.len() > MAX_ACLS {
                 return Err(too_many());
             }
@@ -118,7 +136,10 @@ impl<'a> RoleIndex<'a> {
     }
 }
 
-pub(super) fn read<E: From<ForeignFileError>>(document: &Document<'_>, sink: &mut EntrySink<'_, E>) -> Result<(), E> {
+pub(super) fn read<E: From<ForeignFileError>>(
+    document: &JsonDocument<'_>,
+    sink: &mut EntrySink<'_, E>,
+) -> Result<(), E> {
     let clients: Vec<&RawValue> = document.get_ignoring_case("clients")?;
     if clients.is_empty() {
         return Err(document.invalid("has no `clients`").into());
@@ -133,44 +154,37 @@ pub(super) fn read<E: From<ForeignFileError>>(document: &Document<'_>, sink: &mu
     let mut stricter = 0;
     let mut undefined: usize = groups.iter().map(|group| index.count_undefined(&group.roles)).sum();
     for (number, item) in (1..).zip(clients) {
-        let (name, user) = match parse_ignoring_case::<MosquittoClient>(item) {
-            Ok(client) if !names.insert(client.username.clone()) => (
-                client.username,
-                Err("is repeated, and Mosquitto uses only the first".to_owned()),
-            ),
-            Ok(client) => {
-                undefined += index.count_undefined(&client.roles);
-                let user = hash(&client).and_then(|hash| {
-                    let RoleRules { rules, is_stricter, .. } = index.rules(&client)?;
-                    stricter += usize::from(is_stricter);
-                    Ok(ForeignUser {
-                        disabled: client.disabled,
-                        acl: rules,
-                        is_stricter,
-                        client_id: client.clientid.clone().unwrap_or_default(),
-                        ..ForeignUser::with_hash(hash)
-                    })
-                });
-                (client.username, user)
-            }
+        let client = match parse_ignoring_case::<MosquittoClient>(item) {
+            Ok(client) => client,
             Err(fields) => {
                 let name = text_of(&fields, "username");
                 // Mosquitto uses this client, so a later one with its name must not take its place.
                 names.insert(name.clone());
-                (name, Err("has a field that is missing or of another type".to_owned()))
+                sink(MalformedUser { name }.refusal(number))?;
+                continue;
             }
         };
-        sink(ForeignEntry::new(number, name, user))?;
+        let user = if names.insert(client.username.clone()) {
+            undefined += index.count_undefined(&client.roles);
+            index.user(&client)
+        } else {
+            Err("is repeated, and Mosquitto uses only the first".to_owned())
+        };
+        if user.as_ref().is_ok_and(|user| user.is_stricter) {
+            stricter += 1;
+        }
+        sink(ForeignEntry::new(number, client.username, user))?;
     }
+
     undefined += index
         .groups_of
         .keys()
         .filter(|member| !names.contains(**member))
         .count();
-    note(sink, undefined, ["reference", "references"], |references| {
+    note(sink, undefined, "reference", |references| {
         format!("left out: {references} to roles or clients that the file does not define; check their spelling")
     })?;
-    note(sink, stricter, ["user", "users"], |users| {
+    note(sink, stricter, "user", |users| {
         format!(
             "the rules of {users} can allow less than in Mosquitto, mostly because one rule here decides about both \
              subscribing and receiving"
@@ -179,7 +193,7 @@ pub(super) fn read<E: From<ForeignFileError>>(document: &Document<'_>, sink: &mu
     note_left_out(document, &roles, sink)
 }
 
-fn read_roles(document: &Document<'_>) -> Result<Vec<MosquittoRole>, ForeignFileError> {
+fn read_roles(document: &JsonDocument<'_>) -> Result<Vec<MosquittoRole>, ForeignFileError> {
     let mut roles = Vec::new();
     for item in document.get_ignoring_case::<Vec<&RawValue>>("roles")? {
         let mut role = match parse_ignoring_case(item) {
@@ -193,7 +207,7 @@ fn read_roles(document: &Document<'_>) -> Result<Vec<MosquittoRole>, ForeignFile
     Ok(roles)
 }
 
-fn read_groups(document: &Document<'_>) -> Result<Vec<MosquittoGroup>, ForeignFileError> {
+fn read_groups(document: &JsonDocument<'_>) -> Result<Vec<MosquittoGroup>, ForeignFileError> {
     let mut groups = Vec::new();
     let mut names = HashSet::new();
     for item in document.get_ignoring_case::<Vec<&RawValue>>("groups")? {
@@ -227,17 +241,22 @@ fn text_of(fields: &Value, key: &str) -> String {
     fields.get(key).and_then(Value::as_str).unwrap_or_default().to_owned()
 }
 
-fn note_left_out<E>(document: &Document<'_>, roles: &[MosquittoRole], sink: &mut EntrySink<'_, E>) -> Result<(), E> {
+fn note_left_out<E>(
+    document: &JsonDocument<'_>,
+    roles: &[MosquittoRole],
+    sink: &mut EntrySink<'_, E>,
+) -> Result<(), E> {
     let acls = || roles.iter().flat_map(|role| &role.acls);
     let placeholders = acls().filter(|acl| acl.topic.split('/').any(is_placeholder)).count();
-    // Only 2.1 writes this key.
-    if !document.has("changeIndex") {
-        note(sink, placeholders, ["ACL", "ACLs"], |acls| {
-            format!("`%u` and `%c` in {acls} stand for user name and client ID here; Mosquitto 2.0 took them as text")
-        })?;
+    // Versions before 2.1 do not write this key.
+    if placeholders > 0 && !document.has("changeIndex") {
+        sink(ForeignEntry::PlaceholderNote(format!(
+            "`%u` and `%c` in {} stand for user name and client ID here; Mosquitto 2.0 took them as text",
+            counted(placeholders, "ACL")
+        )))?;
     }
     let denials = acls().filter(|acl| !acl.allow && !acl.is_converted());
-    note(sink, denials.count(), ["ACL", "ACLs"], |acls| {
+    note(sink, denials.count(), "ACL", |acls| {
         format!("left out: {acls} against unsubscribing, which is always allowed here, or with an unknown `acltype`")
     })?;
     if document.has("anonymousGroup") {
@@ -250,15 +269,12 @@ fn note_left_out<E>(document: &Document<'_>, roles: &[MosquittoRole], sink: &mut
 }
 
 fn hash(client: &MosquittoClient) -> Result<String, String> {
-    match (
-        &client.encoded_password,
-        client.iterations,
-        &client.salt,
-        &client.password,
-    ) {
-        (Some(hash), ..) => Ok(hash.clone()),
-        (None, Some(iterations), Some(salt), Some(key)) => Ok(format!("$7${iterations}${salt}${key}")),
-        (None, _, _, Some(_)) => Err("has a `password` without `salt` and `iterations`".to_owned()),
-        (None, ..) => Err("has no password".to_owned()),
+    if let Some(hash) = &client.encoded_password {
+        return Ok(hash.clone());
     }
+    let key = client.password.as_ref().ok_or("has no password")?;
+    let incomplete = "has a `password` without `salt` and `iterations`";
+    let salt = client.salt.as_ref().ok_or(incomplete)?;
+    let iterations = client.iterations.ok_or(incomplete)?;
+    Ok(format!("$7${iterations}${salt}${key}"))
 }

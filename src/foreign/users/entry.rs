@@ -13,8 +13,10 @@ pub enum ForeignEntry {
     User { line: u64, user: ForeignUser },
     /// A user that cannot be imported. `why` never quotes a password or a hash.
     Refused { line: u64, user_id: String, why: String },
-    /// A warning for the operator, such as what was left out. One for each kind, with its count.
+    /// A warning for the operator, such as what was left out. Each kind of warning comes once, with its count.
     Note(String),
+    /// The warning that `%u` and `%c` become placeholders. A migration decides that itself, and drops this note.
+    PlaceholderNote(String),
 }
 
 /// A user of another program.
@@ -30,7 +32,7 @@ pub struct ForeignUser {
     pub attributes: BTreeMap<String, String>,
     pub acl: Vec<AclRule>,
     pub client_id: String,
-    /// Its rules can allow less than in its program.
+    /// The rules of the user can allow less than in the other program.
     pub is_stricter: bool,
 }
 
@@ -63,37 +65,30 @@ impl ForeignUser {
     }
 }
 
-/// Passes on a note such as "left out: 3 bans", unless the count is 0. The nouns are singular and plural.
+/// Passes on a note such as "left out: 3 bans", unless the count is 0. `text` gets the count with its noun.
 pub(super) fn note<E>(
     sink: &mut EntrySink<'_, E>,
     count: usize,
-    [one, many]: [&str; 2],
+    noun: &str,
     text: impl FnOnce(String) -> String,
 ) -> Result<(), E> {
-    match count {
-        0 => Ok(()),
-        1 => sink(ForeignEntry::Note(text(format!("1 {one}")))),
-        _ => sink(ForeignEntry::Note(text(format!("{count} {many}")))),
+    if count == 0 {
+        return Ok(());
     }
+    sink(ForeignEntry::Note(text(counted(count, noun))))
 }
 
-/// A rule without conditions.
-pub(super) fn rule(allows: bool, action: &str, topic: impl Into<String>) -> AclRule {
-    AclRule {
-        permission: if allows { "allow" } else { "deny" }.into(),
-        action: action.into(),
-        topic: topic.into(),
-        ..AclRule::default()
-    }
+pub(super) fn counted(count: usize, noun: &str) -> String {
+    let ending = if count == 1 { "" } else { "s" };
+    format!("{count} {noun}{ending}")
 }
 
-/// A rule for a topic filter of another program. `None` if the text would mean something else here, or is refused.
-pub(super) fn filter_rule(allows: bool, action: &str, filter: &str) -> Option<AclRule> {
-    let rule = rule(allows, action, filter);
-    (!filter.starts_with("eq ") && !filter.contains("${") && rule.check().is_ok()).then_some(rule)
+/// Whether a rule is valid here, and its topic filter means the same as in the other program.
+pub(super) fn keeps_meaning(rule: &AclRule) -> bool {
+    !rule.topic.starts_with("eq ") && !rule.topic.contains("${") && rule.check().is_ok()
 }
 
-/// Without this rule, the user would be allowed more than before.
+/// Why a user is refused if one of its denials cannot be converted. The user would be allowed more than before.
 pub(super) fn unwritable_denial() -> String {
     "has a rule that denies a topic with `*`, a comma, quotes or `$share/`, which rules here cannot express: \
      change that rule in the file"

@@ -9,12 +9,14 @@ mod letter_case;
 mod password_file;
 mod programs;
 mod rabbitmq;
+mod rabbitmq_rows;
 mod roles;
 
 pub(crate) use self::document::MAX_DOCUMENT_BYTES;
 pub use self::entry::{ForeignEntry, ForeignUser};
 pub use self::error::ForeignFileError;
 pub use self::programs::{ForeignFormat, recognise, refuse_binary};
+pub(crate) use self::rabbitmq_rows::{RabbitPermission, RabbitUser};
 
 #[cfg(test)]
 mod tests;

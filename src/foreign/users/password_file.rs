@@ -10,6 +10,7 @@ use super::entry::{EntrySink, ForeignEntry, ForeignUser, note};
 use super::error::ForeignFileError;
 
 const MAX_LINE_BYTES: usize = 64 << 10;
+const DES_HASH_BYTES: usize = 13;
 
 /// Whether these lines, without comments, are those of a password file.
 pub(super) fn has_hashes(lines: &[&str]) -> bool {
@@ -20,12 +21,12 @@ pub(super) fn has_hashes(lines: &[&str]) -> bool {
 
 /// Whether all these lines are `NAME:TEXT`.
 pub(super) fn has_only_pairs(lines: &[&str]) -> bool {
-    let is_pair = |line: &&str| split(line).is_some_and(|(_, hash, _)| is_plausible(line) && !hash.is_empty());
+    let is_pair = |line: &&str| split(line).is_some_and(|fields| is_plausible(line) && !fields.hash.is_empty());
     !lines.is_empty() && lines.iter().all(is_pair)
 }
 
 fn has_hash(line: &str) -> bool {
-    is_plausible(line) && split(line).is_some_and(|(_, hash, _)| is_hash(hash.trim_start_matches('!')))
+    is_plausible(line) && split(line).is_some_and(|fields| is_hash(fields.hash.trim_start_matches('!')))
 }
 
 /// Lines of JSON and of tables have colons too.
@@ -34,17 +35,29 @@ fn is_plausible(line: &str) -> bool {
     !name.is_empty() && !name.contains(['"', '{', '[', ',', ';', '\t'])
 }
 
-/// Name, hash, and further fields, which Apache and nginx ignore.
-fn split(line: &str) -> Option<(&str, &str, &str)> {
+struct PasswordLine<'a> {
+    name: &'a str,
+    hash: &'a str,
+    /// Further fields, which Apache and nginx ignore.
+    more: &'a str,
+}
+
+fn split(line: &str) -> Option<PasswordLine<'_>> {
     let (name, rest) = line.split_once(':')?;
     let name = name.trim();
     let rest = rest.trim();
     Some(match rest.split_once(':') {
         // Werkzeug's hashes and SCRAM keys contain colons.
-        Some((hash, more)) if !hash.starts_with("SCRAM-") && !["pbkdf2", "scrypt"].contains(&hash) => {
-            (name, hash.trim(), more)
-        }
-        _ => (name, rest, ""),
+        Some((hash, more)) if !hash.starts_with("SCRAM-") && !["pbkdf2", "scrypt"].contains(&hash) => PasswordLine {
+            name,
+            hash: hash.trim(),
+            more,
+        },
+        _ => PasswordLine {
+            name,
+            hash: rest,
+            more: "",
+        },
     })
 }
 
@@ -58,14 +71,14 @@ pub(super) fn read<E: From<ForeignFileError>>(file: &mut dyn BufRead, sink: &mut
         let line = line.trim_start_matches('\u{feff}').trim();
         if let Some(comment) = line.strip_prefix('#') {
             commented += usize::from(has_hash(comment));
-        } else if let Some((name, hash, more)) = split(line) {
+        } else if let Some(PasswordLine { name, hash, more }) = split(line) {
             sink(ForeignEntry::new(number, name.to_owned(), user(hash, more)))?;
         } else if !line.is_empty() {
             let why = "is not a line `NAME:HASH`".to_owned();
             sink(ForeignEntry::new(number, String::new(), Err(why)))?;
         }
     }
-    note(sink, commented, ["user", "users"], |users| {
+    note(sink, commented, "user", |users| {
         format!("left out: {users} in lines that begin with `#`")
     })
 }
@@ -83,16 +96,19 @@ fn user(marked_hash: &str, more: &str) -> Result<ForeignUser, String> {
         });
     } else if ["", "*", "x"].contains(&hash) {
         "has no password"
-    } else if hash.len() == 13
-        && hash
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || b"./".contains(&byte))
-    {
+    } else if looks_like_des(hash) {
         "has a plain password or a DES hash (`htpasswd -d`), which is not supported: set the password again"
     } else {
         "has a plain password or a hash without a scheme: set the password again with the program that wrote the file"
     };
     Err(why.to_owned())
+}
+
+fn looks_like_des(hash: &str) -> bool {
+    hash.len() == DES_HASH_BYTES
+        && hash
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"./".contains(&byte))
 }
 
 /// Reads a line that ends with LF, CRLF or CR. Returns false at the end of the file.

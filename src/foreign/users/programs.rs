@@ -10,14 +10,45 @@ use super::error::ForeignFileError;
 use super::{dynamic_security, emqx_4, password_file, rabbitmq};
 
 const EMQX_5_WAY_OUT: &str = "give the whole archive to `portcullis migrate emqx`";
-/// Offset, first bytes, and the name of a file that is no text.
-const BINARY_FILES: [(usize, &[u8], &str); 6] = [
-    (0, b"\x1f\x8b", "a gzip archive"),
-    (257, b"ustar\0", "a tar archive"),
-    (257, b"ustar  \0", "a tar archive"),
-    (0, b"\x28\xb5\x2f\xfd", "a zstd archive"),
-    (0, b"\xfd7zXZ\0", "an xz archive"),
-    (0, b"7z\xbc\xaf\x27\x1c", "a 7z archive"),
+
+/// A kind of file that is no text, and the bytes by which it is recognised.
+struct BinaryFile {
+    offset: usize,
+    mark: &'static [u8],
+    name: &'static str,
+}
+
+const BINARY_FILES: [BinaryFile; 6] = [
+    BinaryFile {
+        offset: 0,
+        mark: b"\x1f\x8b",
+        name: "a gzip archive",
+    },
+    BinaryFile {
+        offset: 257,
+        mark: b"ustar\0",
+        name: "a tar archive",
+    },
+    BinaryFile {
+        offset: 257,
+        mark: b"ustar  \0",
+        name: "a tar archive",
+    },
+    BinaryFile {
+        offset: 0,
+        mark: b"\x28\xb5\x2f\xfd",
+        name: "a zstd archive",
+    },
+    BinaryFile {
+        offset: 0,
+        mark: b"\xfd7zXZ\0",
+        name: "an xz archive",
+    },
+    BinaryFile {
+        offset: 0,
+        mark: b"7z\xbc\xaf\x27\x1c",
+        name: "a 7z archive",
+    },
 ];
 const MNESIA_TABLE: &[u8] = b"\x01\x02\x03\x04cXM\x0b";
 
@@ -33,8 +64,8 @@ pub enum ForeignFormat {
 /// Refuses archives and other files that are no text. `start` is the first 512 bytes, as they arrived.
 pub fn refuse_binary(start: &[u8]) -> Result<(), ForeignFileError> {
     let has = |offset: usize, bytes: &[u8]| start.get(offset..).is_some_and(|rest| rest.starts_with(bytes));
-    let why = match BINARY_FILES.into_iter().find(|(offset, bytes, _)| has(*offset, bytes)) {
-        Some((.., name)) => format!(
+    let why = match BINARY_FILES.into_iter().find(|file| has(file.offset, file.mark)) {
+        Some(BinaryFile { name, .. }) => format!(
             "is {name}: unpack it, and import the file inside. If it is the export of EMQX 5 or later \
              (`emqx-export-….tar.gz`), {EMQX_5_WAY_OUT}"
         ),
@@ -46,7 +77,7 @@ pub fn refuse_binary(start: &[u8]) -> Result<(), ForeignFileError> {
     Err(ForeignFileError::new(why))
 }
 
-/// The format of a text by its first 64 KiB; `None`: it is no file of another program.
+/// The format of a text by its first 64 KiB. Returns `None` if it is no file of another program.
 pub fn recognise(start: &str) -> Result<Option<ForeignFormat>, ForeignFileError> {
     let is_content = |line: &&str| !line.is_empty() && !line.starts_with('#');
     let content: Vec<_> = lines(start).map(str::trim).filter(is_content).collect();
@@ -90,6 +121,37 @@ fn is_acl_file(content: &[&str]) -> bool {
     content.iter().any(is_rule) && complete.iter().all(|line| is_rule(line) || line.starts_with("user "))
 }
 
+/// The keys by which the JSON file of a program is recognised. Either list is enough.
+struct JsonSigns {
+    format: ForeignFormat,
+    any_of: &'static [&'static str],
+    all_of: &'static [&'static str],
+}
+
+const JSON_SIGNS: [JsonSigns; 3] = [
+    JsonSigns {
+        format: ForeignFormat::Emqx4,
+        any_of: &["auth_mnesia", "auth_username", "auth_clientid"],
+        all_of: &["version", "rules", "rawsql"],
+    },
+    JsonSigns {
+        format: ForeignFormat::RabbitMq,
+        any_of: &[
+            "rabbit_version",
+            "rabbitmq_version",
+            "hashing_algorithm",
+            "vhosts",
+            "bindings",
+        ],
+        all_of: &["users", "name", "tags", "password_hash"],
+    },
+    JsonSigns {
+        format: ForeignFormat::DynamicSecurity,
+        any_of: &["defaultACLAccess", "changeIndex", "rolename", "encoded_password"],
+        all_of: &["clients", "username", "salt", "iterations"],
+    },
+];
+
 /// The start of a large document is no valid JSON, and may end before the users. So any of the program's keys counts.
 fn json_format(start: &str) -> Option<ForeignFormat> {
     let has = |key: &&str| {
@@ -97,31 +159,10 @@ fn json_format(start: &str) -> Option<ForeignFormat> {
         let mut after_key = start.split(key.as_str()).skip(1);
         after_key.any(|rest| rest.trim_start().starts_with(':'))
     };
-    let signs: [(ForeignFormat, &[&str], &[&str]); 3] = [
-        (
-            ForeignFormat::Emqx4,
-            &["auth_mnesia", "auth_username", "auth_clientid"],
-            &["version", "rules", "rawsql"],
-        ),
-        (
-            ForeignFormat::RabbitMq,
-            &[
-                "rabbit_version",
-                "rabbitmq_version",
-                "hashing_algorithm",
-                "vhosts",
-                "bindings",
-            ],
-            &["users", "name", "tags", "password_hash"],
-        ),
-        (
-            ForeignFormat::DynamicSecurity,
-            &["defaultACLAccess", "changeIndex", "rolename", "encoded_password"],
-            &["clients", "username", "salt", "iterations"],
-        ),
-    ];
-    let mut formats = signs.into_iter();
-    formats.find_map(|(format, any, all)| (any.iter().any(has) || all.iter().all(has)).then_some(format))
+    let signs = JSON_SIGNS
+        .iter()
+        .find(|signs| signs.any_of.iter().any(has) || signs.all_of.iter().all(has))?;
+    Some(signs.format)
 }
 
 impl ForeignFormat {
@@ -139,7 +180,7 @@ impl ForeignFormat {
         }
     }
 
-    /// Reads the whole file, as UTF-8 without a mark. Blocking.
+    /// Reads the whole file, as UTF-8 without a mark. This function blocks.
     pub fn read<E: From<ForeignFileError>>(self, file: &mut dyn BufRead, sink: &mut EntrySink<'_, E>) -> Result<(), E> {
         let read = match self {
             Self::PasswordFile => return password_file::read(file, sink),

@@ -3,39 +3,25 @@
 use std::collections::HashSet;
 
 use portcullis_hash::{Algorithm, Digest, SaltedDigest};
-use serde::Deserialize;
 use serde_json::Value;
 
-use super::document::{Document, parse_user};
+use super::document::{JsonDocument, MalformedUser, parse_user};
 use super::entry::{EntrySink, ForeignEntry, ForeignUser, note};
 use super::error::ForeignFileError;
+use super::rabbitmq_rows::{RabbitPermission, RabbitUser};
 
 const MODULES: [(&str, Digest); 3] = [
     ("rabbit_password_hashing_sha256", Digest::Sha256),
     ("rabbit_password_hashing_sha512", Digest::Sha512),
     ("rabbit_password_hashing_md5", Digest::Md5),
 ];
-/// Its password is public, and RabbitMQ accepts it only from the same machine.
+/// The password of this user is public, and RabbitMQ accepts it only from the same machine.
 const GUEST: &str = "guest";
 
-#[derive(Deserialize)]
-struct RabbitUser {
-    name: String,
-    password_hash: Option<String>,
-    hashing_algorithm: Option<String>,
-    /// Only in files that people write.
-    password: Option<String>,
-    /// A list, or in old files a text.
-    #[serde(default)]
-    tags: Value,
-}
-
-#[derive(Deserialize)]
-struct RabbitPermission {
-    user: String,
-}
-
-pub(super) fn read<E: From<ForeignFileError>>(document: &Document<'_>, sink: &mut EntrySink<'_, E>) -> Result<(), E> {
+pub(super) fn read<E: From<ForeignFileError>>(
+    document: &JsonDocument<'_>,
+    sink: &mut EntrySink<'_, E>,
+) -> Result<(), E> {
     let users = document.list("users")?;
     if users.is_empty() {
         return Err(document
@@ -45,54 +31,62 @@ pub(super) fn read<E: From<ForeignFileError>>(document: &Document<'_>, sink: &mu
     let permissions = document.list("permissions")?;
     let mut permitted = HashSet::new();
     for item in &permissions {
-        if let Ok(permission) = serde_json::from_str::<RabbitPermission>(item.get()) {
-            permitted.insert(permission.user);
+        if let Ok(permission) = serde_json::from_str::<RabbitPermission>(item.get())
+            && let Value::String(user) = permission.user
+        {
+            permitted.insert(user);
         }
     }
     let mut tagged = 0;
     let mut without_permission = 0;
     let mut guests = 0;
     for (number, item) in (1..).zip(users) {
-        let (name, user) = match parse_user::<RabbitUser>(item, &["name"]) {
-            Ok(given) => {
-                let disabled = given.name == GUEST;
-                let user = password(&given).map(|user| ForeignUser { disabled, ..user });
-                if user.is_ok() {
-                    guests += usize::from(disabled);
-                    tagged +=
-                        usize::from(given.tags.to_string().contains(char::is_alphanumeric) && !given.tags.is_null());
-                    without_permission += usize::from(!permitted.is_empty() && !permitted.contains(&*given.name));
-                }
-                (given.name, user)
+        let given = match parse_user::<RabbitUser>(item, &["name"]) {
+            Ok(given) => given,
+            Err(malformed) => {
+                sink(malformed.refusal(number))?;
+                continue;
             }
-            Err((name, why)) => (name, Err(why)),
         };
+        let name = given.name.as_str().unwrap_or_default().to_owned();
+        if !given.is_well_formed() {
+            sink(MalformedUser { name }.refusal(number))?;
+            continue;
+        }
+
+        let disabled = name == GUEST;
+        let user = password(&given).map(|user| ForeignUser { disabled, ..user });
+        if user.is_ok() {
+            guests += usize::from(disabled);
+            tagged += usize::from(given.has_tags());
+            without_permission += usize::from(!permitted.is_empty() && !permitted.contains(&name));
+        }
         sink(ForeignEntry::new(number, name, user))?;
     }
     let permissions = permissions.len() + document.list("topic_permissions")?.len();
-    note(sink, permissions, ["permission", "permissions"], |permissions| {
+    note(sink, permissions, "permission", |permissions| {
         format!("left out: {permissions} for virtual hosts and topics; the rules of the chain decide instead")
     })?;
-    note(sink, without_permission, ["user", "users"], |users| {
+    note(sink, without_permission, "user", |users| {
         format!("{users} had no permission for any virtual host, and can log in now: disable those that must not")
     })?;
-    note(sink, tagged, ["user", "users"], |users| {
+    note(sink, tagged, "user", |users| {
         format!("left out: the tags of {users}; `administrator` does not make a superuser")
     })?;
-    note(sink, guests, ["user", "users"], |_| {
+    note(sink, guests, "user", |_| {
         format!("the user `{GUEST}` is disabled, because RabbitMQ accepts it only from its own machine")
     })
 }
 
 fn password(user: &RabbitUser) -> Result<ForeignUser, String> {
-    let given = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
+    let given = |text: &Value| text.as_str().filter(|text| !text.is_empty()).map(str::to_owned);
     let Some(hash) = given(&user.password_hash) else {
         let why = "has no password: in RabbitMQ it logs in with a certificate, or not at all";
         let password = given(&user.password).ok_or(why)?;
         return Ok(ForeignUser::with_plain_password(password));
     };
     // Files before RabbitMQ 3.6 name no algorithm. Only one fits the length of a hash.
-    let named = user.hashing_algorithm.as_deref();
+    let named = user.hashing_algorithm.as_str();
     let mut digests = MODULES
         .into_iter()
         .filter(|(module, _)| named.is_none_or(|named| named == *module));

@@ -5,14 +5,13 @@
 use std::cmp::Reverse;
 use std::collections::HashSet;
 
-use portcullis_model::auth::{AclRule, covers, overlaps};
+use portcullis_model::auth::{AclRule, RuleAction, RulePermission, covers, overlaps};
 use serde::Deserialize;
 
-use super::entry::{filter_rule, rule, unwritable_denial};
+use super::entry::{keeps_meaning, unwritable_denial};
 
-/// ACLs of one client in all its roles, and the rules made of them. Fewer fit into a stored user.
+/// The limit for the ACLs of one client in all its roles, and for the rules made of them. Fewer fit into a stored user.
 pub(super) const MAX_ACLS: usize = 1000;
-const SUBSCRIBE: &str = "subscribe";
 const SEND: &str = "publishClientSend";
 const RECEIVE: &str = "publishClientReceive";
 const LITERAL: &str = "subscribeLiteral";
@@ -83,11 +82,17 @@ impl MosquittoRole {
     }
 }
 
+/// What decides whether a client receives a message.
+struct ReceiveRights<'a> {
+    acls: Vec<&'a MosquittoAcl>,
+    by_default: bool,
+}
+
 /// The rules of one client.
 #[derive(Default)]
 pub(super) struct RoleRules {
     pub(super) rules: Vec<AclRule>,
-    /// They can allow less than the roles did.
+    /// The rules can allow less than the roles did.
     pub(super) is_stricter: bool,
     /// The denied patterns so far that begin with a wildcard.
     wildcard_denials: Vec<String>,
@@ -115,31 +120,33 @@ impl RoleRules {
             ..Self::default()
         };
         for acl in roles.iter().flat_map(|role| role.acls_of(SEND)) {
-            converted.add_filter(acl.allow, "publish", &acl.topic)?;
+            converted.add_filter(RulePermission::allow_if(acl.allow), RuleAction::Publish, &acl.topic)?;
         }
-        let receive = roles.iter().flat_map(|role| role.acls_of(RECEIVE));
-        let receive: Vec<_> = receive.collect();
+        let receive = ReceiveRights {
+            acls: roles.iter().flat_map(|role| role.acls_of(RECEIVE)).collect(),
+            by_default: receives_by_default,
+        };
         for role in roles {
             for acl in role.acls_of(LITERAL) {
-                converted.add_literal(acl, &receive, receives_by_default)?;
+                converted.add_literal(acl, &receive)?;
             }
             for acl in role.acls_of(PATTERN) {
-                converted.add_pattern(acl, &receive, receives_by_default)?;
+                converted.add_pattern(acl, &receive)?;
             }
         }
-        // These must also hold for subscriptions that the chain allows.
-        for acl in receive.iter().filter(|acl| !acl.allow) {
+        // Denials of receiving must also hold for subscriptions that the chain allows.
+        for acl in receive.acls.iter().filter(|acl| !acl.allow) {
             converted.is_stricter = true;
-            converted.add_filter(false, SUBSCRIBE, &acl.topic)?;
+            converted.add_filter(RulePermission::Deny, RuleAction::Subscribe, &acl.topic)?;
         }
         Ok(converted)
     }
 
     /// A literal allows one subscription and none inside it. Its rule also allows all messages of that subscription, so a client
     /// that received only some messages gets no rule.
-    fn add_literal(&mut self, acl: &MosquittoAcl, receive: &[&MosquittoAcl], by_default: bool) -> Result<(), String> {
+    fn add_literal(&mut self, acl: &MosquittoAcl, receive: &ReceiveRights<'_>) -> Result<(), String> {
         if acl.allow {
-            if self.is_denied_by_wildcard(&acl.topic) || !self.limit_literal(&acl.topic, receive, by_default)? {
+            if self.is_denied_by_wildcard(&acl.topic) || !self.limit_literal(&acl.topic, receive)? {
                 self.is_stricter = true;
                 return Ok(());
             }
@@ -147,35 +154,42 @@ impl RoleRules {
             // Mosquitto still delivers this topic to a wider subscription.
             self.is_stricter = true;
         }
-        let exact = rule(acl.allow, SUBSCRIBE, format!("eq {}", acl.topic));
-        self.add(acl.allow, exact.check().is_ok().then_some(exact))
+        let exact = AclRule::new(
+            RulePermission::allow_if(acl.allow),
+            RuleAction::Subscribe,
+            format!("eq {}", acl.topic),
+        );
+        if exact.check().is_err() {
+            return self.leave_out(&exact);
+        }
+        self.add(exact)
     }
 
     /// Adds the denials of receiving that concern a literal. Returns whether the client receives the rest.
-    fn limit_literal(&mut self, literal: &str, receive: &[&MosquittoAcl], by_default: bool) -> Result<bool, String> {
-        for acl in receive {
+    fn limit_literal(&mut self, literal: &str, receive: &ReceiveRights<'_>) -> Result<bool, String> {
+        for acl in &receive.acls {
             if !acl.allow && overlaps(literal, &with_wildcards(&acl.topic)) {
-                self.add_filter(false, SUBSCRIBE, &acl.topic)?;
+                self.add_filter(RulePermission::Deny, RuleAction::Subscribe, &acl.topic)?;
             }
             let has_placeholder = acl.topic.split('/').any(is_placeholder);
             if !has_placeholder && covers(&acl.topic, literal) {
                 return Ok(acl.allow);
             }
         }
-        Ok(by_default)
+        Ok(receive.by_default)
     }
 
-    fn add_pattern(&mut self, acl: &MosquittoAcl, receive: &[&MosquittoAcl], by_default: bool) -> Result<(), String> {
+    fn add_pattern(&mut self, acl: &MosquittoAcl, receive: &ReceiveRights<'_>) -> Result<(), String> {
         if !acl.allow {
             // Mosquitto denies only the subscriptions inside the pattern, not all that overlap with it.
             self.is_stricter = true;
             if acl.topic.starts_with(['+', '#']) {
                 self.wildcard_denials.push(with_wildcards(&acl.topic));
             }
-            return self.add_filter(false, SUBSCRIBE, &acl.topic);
+            return self.add_filter(RulePermission::Deny, RuleAction::Subscribe, &acl.topic);
         }
-        if !self.is_denied_by_wildcard(&acl.topic) && self.limit_to_received(&acl.topic, receive, by_default)? {
-            self.add_filter(true, SUBSCRIBE, &acl.topic)?;
+        if !self.is_denied_by_wildcard(&acl.topic) && self.limit_to_received(&acl.topic, receive)? {
+            self.add_filter(RulePermission::Allow, RuleAction::Subscribe, &acl.topic)?;
         }
         Ok(())
     }
@@ -190,37 +204,49 @@ impl RoleRules {
     }
 
     /// Adds rules for the parts of a filter that the ACLs for receiving treat differently. Returns whether the client receives the rest.
-    fn limit_to_received(&mut self, filter: &str, receive: &[&MosquittoAcl], by_default: bool) -> Result<bool, String> {
-        for acl in receive {
+    fn limit_to_received(&mut self, filter: &str, receive: &ReceiveRights<'_>) -> Result<bool, String> {
+        for acl in &receive.acls {
             if covers(&acl.topic, filter) {
                 if !acl.allow {
-                    self.add_filter(false, SUBSCRIBE, filter)?;
+                    self.add_filter(RulePermission::Deny, RuleAction::Subscribe, filter)?;
                 }
                 return Ok(acl.allow);
             }
             if acl.allow && covers(filter, &acl.topic) {
-                self.add_filter(true, SUBSCRIBE, &acl.topic)?;
+                self.add_filter(RulePermission::Allow, RuleAction::Subscribe, &acl.topic)?;
             } else if !acl.allow && overlaps(&with_wildcards(filter), &with_wildcards(&acl.topic)) {
-                self.add_filter(false, SUBSCRIBE, &acl.topic)?;
+                self.add_filter(RulePermission::Deny, RuleAction::Subscribe, &acl.topic)?;
             }
         }
-        self.is_stricter |= !by_default;
-        Ok(by_default)
+        self.is_stricter |= !receive.by_default;
+        Ok(receive.by_default)
     }
 
-    fn add_filter(&mut self, allows: bool, action: &str, filter: &str) -> Result<(), String> {
-        self.add(allows, filter_rule(allows, action, filter))
-    }
-
-    /// `None` is a rule that cannot be written here.
-    fn add(&mut self, allows: bool, rule: Option<AclRule>) -> Result<(), String> {
-        match rule {
-            Some(rule) if self.rules.contains(&rule) => {}
-            Some(_) if self.rules.len() >= MAX_ACLS => return Err(too_many()),
-            Some(rule) => self.rules.push(rule),
-            None if allows => self.is_stricter = true,
-            None => return Err(unwritable_denial()),
+    fn add_filter(&mut self, permission: RulePermission, action: RuleAction, filter: &str) -> Result<(), String> {
+        let rule = AclRule::new(permission, action, filter);
+        if !keeps_meaning(&rule) {
+            return self.leave_out(&rule);
         }
+        self.add(rule)
+    }
+
+    fn add(&mut self, rule: AclRule) -> Result<(), String> {
+        if self.rules.contains(&rule) {
+            return Ok(());
+        }
+        if self.rules.len() >= MAX_ACLS {
+            return Err(too_many());
+        }
+        self.rules.push(rule);
+        Ok(())
+    }
+
+    /// Handles a rule that cannot be written here. Leaving out a denial would allow more, so that fails.
+    fn leave_out(&mut self, rule: &AclRule) -> Result<(), String> {
+        if !rule.allows() {
+            return Err(unwritable_denial());
+        }
+        self.is_stricter = true;
         Ok(())
     }
 }

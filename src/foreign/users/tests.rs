@@ -37,7 +37,7 @@ fn try_read(text: &str) -> Result<Entries, String> {
         match entry {
             ForeignEntry::User { line, user } => entries.users.push((line, user)),
             ForeignEntry::Refused { line, user_id, why } => entries.refused.push(format!("{line} {user_id}: {why}")),
-            ForeignEntry::Note(note) => entries.notes.push(note),
+            ForeignEntry::Note(note) | ForeignEntry::PlaceholderNote(note) => entries.notes.push(note),
         }
         Ok(())
     };

@@ -83,35 +83,45 @@ pub(super) fn dynamic_security(path: &Path, draft: &mut ChainDraft, output: &mut
         draft.chain.rules.append(&mut defaults);
     }
     for mut entry in entries {
-        match &mut entry {
-            ForeignEntry::Note(text) if text.starts_with("`%u`") => continue,
-            ForeignEntry::User { user, .. } => {
-                if user.is_stricter {
-                    output.loss(format!("The user `{}` can be refused subscriptions that overlap with a denial, or of which it would receive only a part.", user.user_id))?;
-                }
-                for own in std::mem::take(&mut user.acl) {
-                    let has_one = own.with_long_placeholders() != own.topic;
-                    if has_one && knows_placeholders {
-                        draft.refused_characters = "+#";
-                    }
-                    if has_one && !knows_placeholders {
-                        output.loss(format!(
-                            "`{own}`: Mosquitto 2.0 took `%u` and `%c` as text, so they do not become placeholders."
-                        ))?;
-                        user.acl.extend(convert(own, false).rule);
-                    } else {
-                        user.acl.push(own);
-                    }
-                }
-                user.acl.extend_from_slice(&defaults);
+        if let ForeignEntry::User { user, .. } = &mut entry {
+            if user.is_stricter {
+                output.loss(format!(
+                    "The user `{}` can be refused subscriptions that overlap with a denial, or of which it would \
+                     receive only a part.",
+                    user.user_id
+                ))?;
             }
-            _ => {}
+            if !knows_placeholders {
+                keep_placeholders_as_text(&mut user.acl, output)?;
+            } else if user.acl.iter().any(has_short_placeholder) {
+                draft.refused_characters = "+#";
+            }
+            user.acl.extend_from_slice(&defaults);
         }
         write(entry, path, draft, output)?;
     }
     output.loss(
         "A `subscribePattern` that begins with a wildcard allows no topics that begin with `$`, such as `$SYS/#`.",
     )
+}
+
+/// Whether a level of the topic is `%u` or `%c`.
+fn has_short_placeholder(rule: &AclRule) -> bool {
+    rule.with_long_placeholders() != rule.topic
+}
+
+fn keep_placeholders_as_text(rules: &mut Vec<AclRule>, output: &mut Output) -> anyhow::Result<()> {
+    for own in std::mem::take(rules) {
+        if has_short_placeholder(&own) {
+            output.loss(format!(
+                "`{own}`: Mosquitto 2.0 took `%u` and `%c` as text, so they do not become placeholders."
+            ))?;
+            rules.extend(convert(own, false).rule);
+        } else {
+            rules.push(own);
+        }
+    }
+    Ok(())
 }
 
 fn default_rules(document: &Value, output: &mut Output) -> anyhow::Result<Vec<AclRule>> {
@@ -149,6 +159,7 @@ fn write(entry: ForeignEntry, path: &Path, draft: &mut ChainDraft, output: &mut 
             return output.loss(format!("{}:{line} {why}.", shown_path(path)));
         }
         ForeignEntry::Refused { user_id, why, .. } => (user_id, why),
+        ForeignEntry::PlaceholderNote(_) => return Ok(()),
         ForeignEntry::Note(text) => return output.loss(format!("{}: {text}.", shown_path(path))),
     };
     output.loss(format!(

@@ -8,8 +8,7 @@ use portcullis_model::text;
 use portcullis_model::text::shown_path;
 use serde_json::json;
 
-use super::definitions;
-use super::definitions::Account;
+use super::accounts::{HostAccess, RabbitAccount, read_accounts};
 use crate::migrate::file_kind::FileKind;
 use crate::migrate::input::{read_entries, read_text};
 use crate::migrate::output::{BROKER_FILE, Chain, Output, can_log_in, shortened};
@@ -65,7 +64,7 @@ fn convert_users(path: &Path, output: &mut Output) -> anyhow::Result<()> {
         DEFINITIONS.refuse_other(path)?;
     }
     let file = text::parse_json(&content).map_err(|error| anyhow!("`{}` {error}", shown_path(path)))?;
-    let mut accounts = definitions::accounts(&file, output)?;
+    let mut accounts = read_accounts(&file, output)?;
     let mut has_login = false;
     let mut has_rules = false;
     for entry in entries {
@@ -90,7 +89,7 @@ fn convert_users(path: &Path, output: &mut Output) -> anyhow::Result<()> {
                 output.loss(format!("The user `{user_id}` is left out: it {why}."))?;
             }
             // The notes describe an import, which takes no permissions or tags.
-            ForeignEntry::Note(_) => {}
+            ForeignEntry::Note(_) | ForeignEntry::PlaceholderNote(_) => {}
         }
     }
     if !has_login {
@@ -126,21 +125,21 @@ fn write_broker_lines(output: &mut Output) -> anyhow::Result<()> {
     )
 }
 
-fn add_details(user: &mut ForeignUser, account: &Account<'_>, output: &mut Output) -> anyhow::Result<()> {
+fn add_details(user: &mut ForeignUser, account: &RabbitAccount, output: &mut Output) -> anyhow::Result<()> {
     let name = &user.user_id;
     if account.rows > 1 {
         user.disabled = true;
         output.loss(format!("The user `{name}` is disabled, because it is there twice."))?;
     }
     let mut tags = Vec::new();
-    for tag in &account.tags {
-        if !TAGS.contains(tag) {
+    for tag in account.tags.iter().map(String::as_str) {
+        if !TAGS.contains(&tag) {
             output.loss(format!(
                 "The tag `{}` is left out: only RabbitMQ's own five tags reach the broker.",
                 shortened(tag)
             ))?;
-        } else if !tags.contains(tag) {
-            tags.push(*tag);
+        } else if !tags.contains(&tag) {
+            tags.push(tag);
         }
     }
     if !tags.is_empty() {
@@ -156,7 +155,7 @@ fn add_details(user: &mut ForeignUser, account: &Account<'_>, output: &mut Outpu
 }
 
 /// Rules hold for all virtual hosts alike, and every user may connect to `/`.
-fn permit(user: &mut ForeignUser, account: &Account<'_>, output: &mut Output) -> anyhow::Result<()> {
+fn permit(user: &mut ForeignUser, account: &RabbitAccount, output: &mut Output) -> anyhow::Result<()> {
     let name = &user.user_id;
     if user.disabled {
         output.loss(format!(
@@ -167,9 +166,12 @@ fn permit(user: &mut ForeignUser, account: &Account<'_>, output: &mut Output) ->
     match account.hosts.get("/") {
         None => {
             user.disabled = true;
-            output.loss(format!("The user `{name}` is disabled: it had no permission for the virtual host `/`, which is open to every user here. Give it rules and enable it."))
+            output.loss(format!(
+                "The user `{name}` is disabled: it had no permission for the virtual host `/`, which is open \
+                 to every user here. Give it rules and enable it."
+            ))
         }
-        Some(false) => {
+        Some(HostAccess::Limited) => {
             output.loss(
                 "Every user that can log in may use the MQTT queues of its client ID and declare queues that the \
                  server names, even if its regular expressions did not allow that.",
@@ -179,22 +181,31 @@ fn permit(user: &mut ForeignUser, account: &Account<'_>, output: &mut Output) ->
                  expressions do not translate."
             ))
         }
-        Some(true) => {
-            user.acl = ["#", "$queue/#", "$exchange/#"]
-                .map(|topic| rule(true, "all", topic))
-                .into();
-            for (host, is_open) in account.hosts.iter().filter(|(host, _)| **host != "/") {
-                match convert(rule(true, "all", &format!("$vhost/{host}")), false)
-                    .rule
-                    .filter(|_| *is_open && !host.contains(['+', '#']))
-                {
-                    Some(rule) => user.acl.push(rule),
-                    None => output.loss(format!(
-                        "The user `{name}` loses the virtual host `{host}`: its regular expressions do not translate."
-                    ))?,
-                }
-            }
-            Ok(())
+        Some(HostAccess::Everything) => allow_everything(user, account, output),
+    }
+}
+
+/// Allows all topics, queues and exchanges, and each virtual host in which the user had no limit.
+fn allow_everything(user: &mut ForeignUser, account: &RabbitAccount, output: &mut Output) -> anyhow::Result<()> {
+    user.acl = ["#", "$queue/#", "$exchange/#"]
+        .map(|topic| rule(true, "all", topic))
+        .into();
+    for (host, access) in &account.hosts {
+        if host == "/" {
+            continue;
+        }
+        let wanted = rule(true, "all", &format!("$vhost/{host}"));
+        if *access == HostAccess::Everything
+            && !host.contains(['+', '#'])
+            && let Some(rule) = convert(wanted, false).rule
+        {
+            user.acl.push(rule);
+        } else {
+            output.loss(format!(
+                "The user `{}` loses the virtual host `{host}`: its regular expressions do not translate.",
+                user.user_id
+            ))?;
         }
     }
+    Ok(())
 }

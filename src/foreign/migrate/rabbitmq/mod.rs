@@ -1,7 +1,7 @@
 //! RabbitMQ's `definitions.json`: users with their tags, and permissions that allow everything.
 
+mod accounts;
 mod convert;
-mod definitions;
 #[cfg(test)]
 mod tests;
 
