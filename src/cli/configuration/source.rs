@@ -52,10 +52,14 @@ impl Place {
     pub(super) fn line(&self) -> String {
         let (file, document) = &*self.source;
         // Settings can also stand beside the other fields of their authenticator.
-        let flat = document.line_of(&self.path.replacen("].settings.", "].", 1));
+        let flat_path = self.path.replacen("].settings.", "].", 1);
         let nested = document.line_of(&self.path);
-        let is_flat = !self.path.get(..nested.1).unwrap_or_default().contains("].settings");
-        format!("{}:{}", shown_path(file), if is_flat { flat.0 } else { nested.0 })
+        let found = if nested.path.contains("].settings") {
+            nested
+        } else {
+            document.line_of(&flat_path)
+        };
+        format!("{}:{}", shown_path(file), found.number)
     }
 
     pub(super) fn mistake(&self, why: &str) -> String {

@@ -6,5 +6,5 @@ mod tabs;
 mod tests;
 mod write;
 
-pub use self::read::{Document, YamlError, read};
+pub use self::read::{Document, FoundLine, YamlError, read};
 pub use self::write::write;

@@ -11,6 +11,12 @@ use yaml_rust2::scanner::TScalarStyle;
 use super::tabs::without_tabs_after_keys;
 
 const NEEDS_QUOTES: &str = "aliases and tags are not supported: put a value that begins with `*`, `&` or `!` in quotes";
+const KEY_IS_NO_TEXT: &str =
+    "a key must be text; fill in a `{{ … }}`, and put another value that begins with `{` in quotes";
+const KEY_WITHOUT_VALUE: &str =
+    "a key has no value: write `[]` for an empty list, and put a value with a comma or a `#` in quotes";
+/// The parser numbers anchors from 1.
+const NO_ANCHOR: usize = 0;
 const MAX_DEPTH: usize = 24;
 /// Each value keeps its path, which contains the keys above it.
 const MAX_PATH_BYTES: usize = 1024;
@@ -25,7 +31,7 @@ pub struct YamlError {
 #[derive(Debug, Default)]
 pub struct Document {
     pub value: Value,
-    /// By paths such as `authenticators[0].settings.server`.
+    /// The line of each value, by paths such as `authenticators[0].settings.server`.
     lines: HashMap<String, usize>,
     /// The key is the number of the line.
     comments: HashMap<usize, CommentedLine>,
@@ -38,6 +44,13 @@ struct CommentedLine {
     comment: String,
 }
 
+/// The answer of [`Document::line_of`].
+pub struct FoundLine<'a> {
+    pub number: usize,
+    /// The longest beginning of the wanted path that exists in the document.
+    pub path: &'a str,
+}
+
 impl Document {
     /// The comment that directly follows the unquoted `value` at a path. Its author may have meant it as a part of the value.
     pub fn comment_after(&self, path: &str, value: &str) -> Option<&str> {
@@ -45,12 +58,17 @@ impl Document {
         line.content.ends_with(value).then_some(&line.comment)
     }
 
-    /// The line of the value at a path, or else of the nearest one around it, with the length of that one's path.
-    pub fn line_of(&self, path: &str) -> (usize, usize) {
+    /// The line of the value at a path, or else of the nearest one around it.
+    pub fn line_of<'a>(&self, path: &'a str) -> FoundLine<'a> {
         let ends = path.match_indices(['.', '[']).map(|(at, _)| at).chain([path.len()]);
-        ends.rev()
-            .find_map(|end| Some((*self.lines.get(path.get(..end)?)?, end)))
-            .unwrap_or((1, 0))
+        for end in ends.rev() {
+            if let Some(path) = path.get(..end)
+                && let Some(&number) = self.lines.get(path)
+            {
+                return FoundLine { number, path };
+            }
+        }
+        FoundLine { number: 1, path: "" }
     }
 }
 
@@ -115,7 +133,7 @@ fn explain(error: &str) -> String {
 struct Reader<'a> {
     parser: Parser<Chars<'a>>,
     lines: HashMap<String, usize>,
-    /// Of the last event.
+    /// The line of the last event.
     line: usize,
 }
 
@@ -144,7 +162,9 @@ impl Reader<'_> {
         }
         self.lines.entry(path.to_owned()).or_insert(self.line);
         match event {
-            Event::Scalar(text, TScalarStyle::Plain, 1.., _) if text.is_empty() => Err(self.error(NEEDS_QUOTES)),
+            Event::Scalar(text, TScalarStyle::Plain, anchor, _) if text.is_empty() && anchor != NO_ANCHOR => {
+                Err(self.error(NEEDS_QUOTES))
+            }
             Event::Scalar(text, TScalarStyle::Plain, _, None) => Ok(plain(text)),
             Event::Scalar(text, _, _, None) => Ok(text.into()),
             Event::SequenceStart(_, None) => self.list(path, depth),
@@ -166,17 +186,14 @@ impl Reader<'_> {
     fn map(&mut self, path: &str, depth: usize) -> Result<Value, YamlError> {
         let mut fields = Map::new();
         loop {
-            let key =
-                match self.next()? {
-                    Event::MappingEnd => return Ok(fields.into()),
-                    Event::Scalar(key, ..) if fields.contains_key(&key) => {
-                        return Err(self.error(format!("`{key}` is there twice")));
-                    }
-                    Event::Scalar(key, ..) => key,
-                    _ => return Err(self.error(
-                        "a key must be text; fill in a `{{ … }}`, and put another value that begins with `{` in quotes",
-                    )),
-                };
+            let key = match self.next()? {
+                Event::MappingEnd => return Ok(fields.into()),
+                Event::Scalar(key, ..) if fields.contains_key(&key) => {
+                    return Err(self.error(format!("`{key}` is there twice")));
+                }
+                Event::Scalar(key, ..) => key,
+                _ => return Err(self.error(KEY_IS_NO_TEXT)),
+            };
             let path = if path.is_empty() {
                 key.clone()
             } else {
@@ -190,8 +207,8 @@ impl Reader<'_> {
                 self.line = line;
             }
             // In `{secret: a,b}`, the end of the secret would be such a key. So the error does not name it.
-            if matches!(&event, Event::Scalar(text, TScalarStyle::Plain, 0, None) if text.is_empty()) {
-                return Err(YamlError { line, why: "a key has no value: write `[]` for an empty list, and put a value with a comma or a `#` in quotes".into() });
+            if matches!(&event, Event::Scalar(text, TScalarStyle::Plain, NO_ANCHOR, None) if text.is_empty()) {
+                return Err(self.error(KEY_WITHOUT_VALUE));
             }
             fields.insert(key, self.value(event, &path, depth + 1)?);
         }
@@ -204,10 +221,9 @@ pub(super) fn plain(text: String) -> Value {
         "" | "~" | "null" | "Null" | "NULL" => Value::Null,
         "true" | "True" | "TRUE" => true.into(),
         "false" | "False" | "FALSE" => false.into(),
-        _ => text
-            .parse::<serde_json::Number>()
-            .ok()
-            .filter(|number| number.to_string() == text)
-            .map_or_else(|| text.into(), Value::Number),
+        _ => match text.parse::<serde_json::Number>() {
+            Ok(number) if number.to_string() == text => Value::Number(number),
+            _ => Value::String(text),
+        },
     }
 }

@@ -25,7 +25,7 @@ fn every_text_is_read_as_it_was_written() {
 fn values_know_their_lines_and_passwords_stay_text() {
     let document = read("# note\r\nlist:\r\n  - a: 007\r\n    b:\r\n      c: 1e3\r\n  - no\r\n").unwrap();
     assert_eq!(document.value, json!({"list": [{"a": "007", "b": {"c": "1e3"}}, "no"]}));
-    let lines = ["list[0].b.c", "list[0].b.absent", "list[1]", "other"].map(|path| document.line_of(path).0);
+    let lines = ["list[0].b.c", "list[0].b.absent", "list[1]", "other"].map(|path| document.line_of(path).number);
     assert_eq!(lines, [5, 4, 6, 1]);
 }
 

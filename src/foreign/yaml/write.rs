@@ -12,33 +12,11 @@ pub fn write(value: &Value) -> String {
 }
 
 fn lines(value: &Value) -> Vec<String> {
-    let indented = |line: String| if line.is_empty() { line } else { format!("  {line}") };
     match value {
-        Value::Array(items) if !items.is_empty() => items
-            .iter()
-            .flat_map(|item| {
-                let mut lines = lines(item).into_iter();
-                lines
-                    .next()
-                    .map(|first| format!("- {first}"))
-                    .into_iter()
-                    .chain(lines.map(indented))
-            })
-            .collect(),
-        Value::Object(fields) if !fields.is_empty() => fields
-            .iter()
-            .flat_map(|(key, field)| {
-                let mut lines = lines(field).into_iter();
-                let is_block = field.as_array().is_some_and(|items| !items.is_empty())
-                    || field.as_object().is_some_and(|fields| !fields.is_empty());
-                let first = if is_block {
-                    format!("{}:", scalar(key))
-                } else {
-                    format!("{}: {}", scalar(key), lines.next().unwrap_or_default())
-                };
-                [first].into_iter().chain(lines.map(indented))
-            })
-            .collect(),
+        Value::Array(items) if !items.is_empty() => items.iter().flat_map(|item| lines_after("-", item)).collect(),
+        Value::Object(fields) if !fields.is_empty() => {
+            fields.iter().flat_map(|(key, field)| field_lines(key, field)).collect()
+        }
         Value::String(text) if fits_a_block(text) => {
             let head = if text.ends_with('\n') { "|" } else { "|-" };
             [head].into_iter().chain(text.lines()).map(str::to_owned).collect()
@@ -48,7 +26,34 @@ fn lines(value: &Value) -> Vec<String> {
     }
 }
 
-/// Such as PEM text.
+fn field_lines(key: &str, value: &Value) -> Vec<String> {
+    let label = format!("{}:", scalar(key));
+    let begins_on_next_line = match value {
+        Value::Array(items) => !items.is_empty(),
+        Value::Object(fields) => !fields.is_empty(),
+        _ => false,
+    };
+    if !begins_on_next_line {
+        return lines_after(&label, value);
+    }
+    let mut all = vec![label];
+    all.extend(lines(value).into_iter().map(indented));
+    all
+}
+
+/// Writes a value that begins on the line of its key or dash.
+fn lines_after(label: &str, value: &Value) -> Vec<String> {
+    let mut own = lines(value).into_iter();
+    let mut all = vec![format!("{label} {}", own.next().unwrap_or_default())];
+    all.extend(own.map(indented));
+    all
+}
+
+fn indented(line: String) -> String {
+    if line.is_empty() { line } else { format!("  {line}") }
+}
+
+/// Whether a text of several lines, such as PEM, can be written as a literal block.
 fn fits_a_block(text: &str) -> bool {
     let is_plain =
         |line: &str| !line.ends_with(' ') && line.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic());
