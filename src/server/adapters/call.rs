@@ -18,7 +18,7 @@ use crate::permissions::{Asker, LaterQuestions, PastLogin};
 pub(super) enum CallError {
     Denied,
     /// A denial by the limits on guesses.
-    Limited(Limit),
+    Limited(GuessDenial),
     /// The program gets a denial, and operators get this text.
     Malformed(String),
     /// The login service has refused the request, and has listed it among the denials. The log gets this text.
@@ -29,12 +29,12 @@ pub(super) enum CallError {
 
 /// Why a password was not checked, and when the next one will be.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Limit {
+pub(super) struct GuessDenial {
     pub(super) reason: Reason,
     retry_after: Duration,
 }
 
-impl Limit {
+impl GuessDenial {
     pub(super) const fn of<T>(result: &CallResult<T>) -> Option<Self> {
         match result {
             Err(CallError::Limited(limit)) => Some(*limit),
@@ -42,18 +42,18 @@ impl Limit {
         }
     }
 
-    /// For the header `Retry-After`.
+    /// The value of the header `Retry-After`.
     pub(super) fn seconds(self) -> String {
         self.retry_after.as_millis().div_ceil(1000).to_string()
     }
 }
 
 /// The text of a denial, for programs that log one.
-pub(super) fn denial_text(limit: Option<Limit>) -> String {
-    limit.map_or_else(
-        || "denied".to_owned(),
-        |limit| format!("{}: retry in {} s", limit.reason, limit.seconds()),
-    )
+pub(super) fn denial_text(limit: Option<GuessDenial>) -> String {
+    match limit {
+        Some(limit) => format!("{}: retry in {} s", limit.reason, limit.seconds()),
+        None => "denied".to_owned(),
+    }
 }
 
 pub(super) type CallResult<T = ()> = Result<T, CallError>;
@@ -82,7 +82,7 @@ pub(super) struct NoDecision(pub(super) Reason);
 
 pub(super) type HttpResult = Result<Response, NoDecision>;
 
-/// It has no `Retry-After`, because the HTTP client of RabbitMQ would then repeat the request forever.
+/// The response has no `Retry-After`, because the HTTP client of RabbitMQ would then repeat the request forever.
 impl IntoResponse for NoDecision {
     fn into_response(self) -> Response {
         (StatusCode::SERVICE_UNAVAILABLE, format!("{self}\n")).into_response()
@@ -104,7 +104,7 @@ pub(super) struct AdapterCall<'a> {
     pub(super) broker: Arc<str>,
     /// The chain that the caller's key is limited to.
     pub(super) only_chain: Option<String>,
-    /// The same for its namespace.
+    /// The namespace that the caller's key is limited to.
     pub(super) only_namespace: Option<String>,
     /// What the broker has kept of the login of the client.
     pub(super) past_login: PastLogin,
@@ -124,11 +124,15 @@ impl AdapterCall<'_> {
         let mut request = self.request(credentials);
         // Boxed, because otherwise the large future would be part of every request.
         let response = Box::pin(self.login.authenticate(&mut request)).await?;
-        match (&response.decision.outcome, response.retry_after) {
-            (&LoginOutcome::Deny(reason), _) if reason.is_failure() => Err(CallError::Undecided(reason)),
-            (&LoginOutcome::Deny(reason), Some(retry_after)) => Err(CallError::Limited(Limit { reason, retry_after })),
-            _ => Ok(response),
+        if let LoginOutcome::Deny(reason) = response.decision.outcome {
+            if reason.is_failure() {
+                return Err(CallError::Undecided(reason));
+            }
+            if let Some(retry_after) = response.retry_after {
+                return Err(CallError::Limited(GuessDenial { reason, retry_after }));
+            }
         }
+        Ok(response)
     }
 
     pub(super) async fn log_in(&self, credentials: Credentials) -> CallResult<Box<ClientIdentity>> {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::extract::Request;
 use portcullis_model::auth::{Action, Credentials, LoginOutcome};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::call::{AdapterCall, CallError, CallResult, HttpResult};
 use super::emqx_placeholders::{EmqxRequest, remove_unfilled};
@@ -46,26 +46,24 @@ async fn authenticate(call: &mut AdapterCall<'_>, request: Request) -> CallResul
             .client_attrs
             .insert(TICKET_ATTRIBUTE.to_owned(), response.ticket);
     }
-    let expiry = identity
-        .expire_at
-        .filter(|end| *end <= call.login.clock.now().plus(FARTHEST_EXPIRY));
-    let new_id = Some(&identity.client_id_override).filter(|id| !id.is_empty());
-    let fields = [
-        ("result", Some(json!("allow"))),
-        // `authorize` applies the flag and the client's rules. EMQX would keep both for the whole connection, and there a rule for
-        // `status/+` also allows a subscription to `status/#`.
-        ("is_superuser", Some(json!(false))),
-        (
-            "client_attrs",
-            (!identity.client_attrs.is_empty()).then(|| json!(identity.client_attrs)),
-        ),
-        ("expire_at", expiry.map(|end| json!(end.0.div_ceil(1000)))),
-        ("clientid_override", new_id.map(|id| json!(id))),
-    ];
-    Ok(fields
-        .into_iter()
-        .filter_map(|(name, value)| Some((name, value?)))
-        .collect())
+
+    let mut fields = Map::new();
+    fields.insert("result".to_owned(), json!("allow"));
+    // `authorize` applies the flag and the client's rules. EMQX would keep both for the whole connection, and there a rule for
+    // `status/+` also allows a subscription to `status/#`.
+    fields.insert("is_superuser".to_owned(), json!(false));
+    if !identity.client_attrs.is_empty() {
+        fields.insert("client_attrs".to_owned(), json!(identity.client_attrs));
+    }
+    if let Some(end) = identity.expire_at
+        && end <= call.login.clock.now().plus(FARTHEST_EXPIRY)
+    {
+        fields.insert("expire_at".to_owned(), json!(end.0.div_ceil(1000)));
+    }
+    if !identity.client_id_override.is_empty() {
+        fields.insert("clientid_override".to_owned(), json!(identity.client_id_override));
+    }
+    Ok(fields.into())
 }
 
 async fn authorize(call: &mut AdapterCall<'_>, request: Request) -> CallResult<Value> {
@@ -86,7 +84,7 @@ async fn authorize(call: &mut AdapterCall<'_>, request: Request) -> CallResult<V
     Ok(json!({"result": "allow"}))
 }
 
-/// With this line in both bodies, the operator declares that every client that has logged in at this broker has a ticket.
+/// The operator puts this field into both bodies to declare that every client that has logged in at this broker has a ticket.
 fn requires_ticket(fields: &RequestFields) -> CallResult<bool> {
     Ok(fields.parsed("require_ticket")?.unwrap_or_default())
 }

@@ -7,7 +7,7 @@ use axum::response::Response;
 use portcullis_model::auth::Credentials;
 use tonic::{Code, Status};
 
-use super::call::{AdapterCall, Limit};
+use super::call::{AdapterCall, GuessDenial};
 use super::forward_auth::{CHALLENGE, USER_HEADER, log_in};
 use super::messages::unary;
 
@@ -27,12 +27,12 @@ async fn check(call: &AdapterCall<'_>, mut sent: AttributeContext) -> Result<Che
     let visitor = Credentials {
         listener: sent.extensions.remove("listener").unwrap_or_default(),
         peer_host: source.address,
-        // Envoy takes it from the TLS connection, with `include_peer_certificate`.
+        // Envoy takes the certificate from the TLS connection, with `include_peer_certificate`.
         cert_pem: percent_encoding::percent_decode_str(&sent.source.certificate).collect(),
         peer_port: source.port.try_into().unwrap_or_default(),
         ..Credentials::default()
     };
-    // With `encode_raw_headers`, Envoy sends a list instead of the map.
+    // Envoy sends a list instead of the map if `encode_raw_headers` is set.
     let raw = http
         .header_list
         .headers
@@ -42,7 +42,7 @@ async fn check(call: &AdapterCall<'_>, mut sent: AttributeContext) -> Result<Che
     let authorization = http.headers.remove("authorization").or(raw).unwrap_or_default();
     let mut response = CheckResponse::default();
     let result = log_in(call, &authorization, visitor).await;
-    if let Some(limit) = Limit::of(&result) {
+    if let Some(limit) = GuessDenial::of(&result) {
         response.status.code = Code::ResourceExhausted as i32;
         response.denied = Some(DeniedHttpResponse {
             status: EnvoyStatus { code: 429 },

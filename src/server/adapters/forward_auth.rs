@@ -6,7 +6,7 @@ use http::{HeaderMap, StatusCode};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use portcullis_model::auth::Credentials;
 
-use super::call::{AdapterCall, CallError, CallResult, HttpResult, Limit};
+use super::call::{AdapterCall, CallError, CallResult, GuessDenial, HttpResult};
 use super::messages::{authorization, header};
 
 pub(super) const USER_HEADER: &str = "remote-user";
@@ -27,7 +27,7 @@ pub(super) async fn serve(call: &AdapterCall<'_>, headers: &HeaderMap) -> HttpRe
     };
     let result = log_in(call, header(headers, "authorization"), visitor).await;
     // nginx would turn status 429 into 500.
-    let retry_after = Limit::of(&result).map(|limit| [(RETRY_AFTER, limit.seconds())]);
+    let retry_after = GuessDenial::of(&result).map(|limit| [(RETRY_AFTER, limit.seconds())]);
     Ok(match call.outcome(result)? {
         // Envoy takes 204 for a denial.
         Some(user) => (StatusCode::OK, [(USER_HEADER, user)]).into_response(),
@@ -37,16 +37,16 @@ pub(super) async fn serve(call: &AdapterCall<'_>, headers: &HeaderMap) -> HttpRe
 
 /// Decides about a visitor with this `Authorization` header. Returns the value of [`USER_HEADER`].
 pub(super) async fn log_in(call: &AdapterCall<'_>, header: &str, mut visitor: Credentials) -> CallResult<String> {
-    (visitor.username, visitor.password) = match authorization(header) {
+    let sent = match authorization(header) {
         Err(CallError::Malformed(why)) => {
             call.refuse(visitor, why);
             return Err(CallError::Denied);
         }
         read => read?,
     };
-    visitor.is_bearer = header
-        .get(..7)
-        .is_some_and(|scheme| scheme.eq_ignore_ascii_case("bearer "));
+    visitor.username = sent.username;
+    visitor.password = sent.password;
+    visitor.is_bearer = sent.is_bearer;
     let username = visitor.username.clone();
     // A token proves its subject, but not the user name beside it.
     let user = call.log_in(visitor).await?.subject.unwrap_or(username);

@@ -6,7 +6,7 @@ use http::StatusCode;
 use portcullis_model::auth::Credentials;
 use serde_json::{Value, json};
 
-use super::call::{AdapterCall, CallResult, HttpResult, Limit};
+use super::call::{AdapterCall, CallResult, GuessDenial, HttpResult};
 use super::messages::{RequestFields, json_response, password};
 
 /// Both endpoints check the password. `authorize` also tells FreeRADIUS to accept the request without a further check.
@@ -15,7 +15,7 @@ pub(super) async fn serve(call: &AdapterCall<'_>, endpoint: &str, request: Reque
         return Ok(call.refuse_path());
     }
     let result = match credentials(call, request).await {
-        // Another module must handle it, such as EAP.
+        // Another module must handle the request, such as EAP.
         Ok(client) if client.password.is_none() && endpoint == "authorize" => {
             return Ok(StatusCode::NOT_FOUND.into_response());
         }
@@ -23,7 +23,7 @@ pub(super) async fn serve(call: &AdapterCall<'_>, endpoint: &str, request: Reque
         Err(error) => Err(error),
     };
     // `rlm_rest` returns `userlock` for this status.
-    if Limit::of(&result).is_some() {
+    if GuessDenial::of(&result).is_some() {
         return Ok(StatusCode::FORBIDDEN.into_response());
     }
     let Some(identity) = call.outcome(result)? else {
@@ -49,10 +49,10 @@ async fn credentials(call: &AdapterCall<'_>, request: Request) -> CallResult<Cre
     // Each attribute is `{"type": …, "value": […]}`.
     for attribute in fields.0.values_mut() {
         if let Some(value) = attribute.pointer_mut("/value/0") {
-            *attribute = value
-                .as_str()
-                .and_then(from_escaped_bytes)
-                .map_or_else(|| value.take(), Value::from);
+            *attribute = match value.as_str().and_then(from_escaped_bytes) {
+                Some(text) => Value::from(text),
+                None => value.take(),
+            };
         }
     }
     Ok(Credentials {

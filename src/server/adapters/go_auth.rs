@@ -8,7 +8,7 @@ use http::StatusCode;
 use portcullis_model::auth::{Access, Action, Credentials};
 use serde_json::json;
 
-use super::call::{AdapterCall, CallError, CallResult, HttpResult, Limit, denial_text};
+use super::call::{AdapterCall, CallError, CallResult, GuessDenial, HttpResult, denial_text};
 use super::messages::{RequestFields, json_response, password, unary};
 
 /// The plugin sets no deadline for gRPC, and it blocks the broker's only thread.
@@ -16,44 +16,43 @@ const GRPC_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The response fits the modes `status` and `json`. For the mode `text`, the path ends with `/text`.
 pub(super) async fn serve(call: &AdapterCall<'_>, endpoint: &str, request: Request) -> HttpResult {
-    let (check, is_text) = endpoint
-        .strip_suffix("/text")
-        .map_or((endpoint, false), |check| (check, true));
+    let is_text = endpoint.ends_with("/text");
+    let check = endpoint.strip_suffix("/text").unwrap_or(endpoint);
     if !matches!(check, "user" | "superuser" | "acl") {
         return Ok(call.refuse_path());
     }
-    let result = async {
-        let fields = RequestFields::read(call, request).await?;
-        let client = fields.client()?;
-        match check {
-            "user" => call.log_in(client).await.map(drop),
-            "superuser" => call.require_superuser(client).await,
-            _ => {
-                authorize(
-                    call,
-                    client,
-                    fields.text(&["topic"])?,
-                    fields.parsed("acc")?.unwrap_or_default(),
-                )
-                .await
-            }
-        }
+    let result = decide(call, check, request).await;
+    let limit = GuessDenial::of(&result);
+    let is_allowed = call.outcome(result)?.is_some();
+    if is_allowed && is_text {
+        return Ok("ok".into_response());
+    }
+    if is_allowed {
+        return Ok(json_response(&json!({"ok": true, "error": ""})));
+    }
+    let body = if is_text {
+        denial_text(limit).into_response()
+    } else {
+        json_response(&json!({"ok": false, "error": denial_text(limit)}))
     };
-    let result = result.await;
-    let limit = Limit::of(&result);
-    Ok(match (call.outcome(result)?, is_text) {
-        (Some(()), true) => "ok".into_response(),
-        (Some(()), false) => json_response(&json!({"ok": true, "error": ""})),
-        (None, true) => (StatusCode::FORBIDDEN, denial_text(limit)).into_response(),
-        (None, false) => (
-            StatusCode::FORBIDDEN,
-            json_response(&json!({"ok": false, "error": denial_text(limit)})),
-        )
-            .into_response(),
-    })
+    Ok((StatusCode::FORBIDDEN, body).into_response())
 }
 
-/// Its messages with a single field have the encoding of protobuf's wrapper types, for which prost uses `bool` and `String`.
+async fn decide(call: &AdapterCall<'_>, check: &str, request: Request) -> CallResult {
+    let fields = RequestFields::read(call, request).await?;
+    let client = fields.client()?;
+    match check {
+        "user" => call.log_in(client).await.map(drop),
+        "superuser" => call.require_superuser(client).await,
+        _ => {
+            let topic = fields.text(&["topic"])?;
+            let access_code = fields.parsed("acc")?.unwrap_or_default();
+            authorize(call, client, topic, access_code).await
+        }
+    }
+}
+
+/// The plugin's messages with a single field have the encoding of protobuf's wrapper types, for which prost uses `bool` and `String`.
 pub(super) async fn serve_grpc(call: AdapterCall<'_>, method: &str, request: Request) -> Response {
     let call = &AdapterCall {
         timeout: call.timeout.min(GRPC_TIMEOUT),

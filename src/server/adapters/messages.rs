@@ -17,7 +17,7 @@ use tonic_prost::ProstCodec;
 
 use super::call::{AdapterCall, CallError, CallResult};
 
-/// Enough for the longest topic or certificate in any encoding.
+/// The limit is enough for the longest topic or certificate in any encoding.
 const MAX_BODY_BYTES: usize = 1 << 20;
 
 /// The named values of a request. A missing field, `null` and empty text are the same.
@@ -134,33 +134,46 @@ pub(super) fn header<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
     last.and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
-/// User name and password of an `Authorization` header. A bearer token is a password without a user name.
-pub(super) fn authorization(value: &str) -> CallResult<(String, Option<Secret>)> {
-    let read = || {
-        let (scheme, data) = value.split_once(' ')?;
-        if scheme.eq_ignore_ascii_case("bearer") {
-            return Some((String::new(), password(data.trim())));
-        }
-        let pair = Secret::new(
-            STANDARD
-                .decode(data.trim())
-                .ok()
-                .filter(|_| scheme.eq_ignore_ascii_case("basic"))?,
-        );
-        let mut parts = pair.expose().splitn(2, |byte| *byte == b':');
-        Some((
-            str::from_utf8(parts.next()?).ok()?.to_owned(),
-            Some(Secret::new(parts.next()?)),
-        ))
-    };
+/// The content of an `Authorization` header. A bearer token is a password without a user name.
+#[derive(Default)]
+pub(super) struct HttpCredentials {
+    pub(super) username: String,
+    pub(super) password: Option<Secret>,
+    pub(super) is_bearer: bool,
+}
+
+pub(super) fn authorization(value: &str) -> CallResult<HttpCredentials> {
     if value.is_empty() {
-        return Ok((String::new(), None));
+        return Ok(HttpCredentials::default());
     }
-    read().ok_or_else(|| CallError::malformed(AUTHORIZATION.as_str(), "must be Basic or Bearer"))
+    parse_authorization(value).ok_or_else(|| CallError::malformed(AUTHORIZATION.as_str(), "must be Basic or Bearer"))
+}
+
+fn parse_authorization(value: &str) -> Option<HttpCredentials> {
+    let (scheme, data) = value.split_once(' ')?;
+    if scheme.eq_ignore_ascii_case("bearer") {
+        return Some(HttpCredentials {
+            username: String::new(),
+            password: password(data.trim()),
+            is_bearer: true,
+        });
+    }
+    if !scheme.eq_ignore_ascii_case("basic") {
+        return None;
+    }
+    let pair = Secret::new(STANDARD.decode(data.trim()).ok()?);
+    let mut parts = pair.expose().splitn(2, |byte| *byte == b':');
+    let username = str::from_utf8(parts.next()?).ok()?.to_owned();
+    let password = Secret::new(parts.next()?);
+    Some(HttpCredentials {
+        username,
+        password: Some(password),
+        is_bearer: false,
+    })
 }
 
 pub(super) fn json_response(body: &Value) -> Response {
-    // Faster than `to_string`. A `Value` can always be written.
+    // This is faster than `to_string`. A `Value` can always be written.
     let mut response = Response::new(serde_json::to_vec(body).unwrap_or_default().into());
     response
         .headers_mut()

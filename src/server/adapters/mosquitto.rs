@@ -11,7 +11,7 @@ use portcullis_model::auth::{Action, BanSubject, Credentials, LoginOutcome, Reas
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::call::{AdapterCall, CallError, CallResult, HttpResult, Limit, allow_if};
+use super::call::{AdapterCall, CallError, CallResult, GuessDenial, HttpResult, allow_if};
 use super::messages::{RequestFields, json_response, not_found, read_body};
 use crate::login::{BrokerChecks, LoginRequest, LoginResponse, RevocationFeed};
 use crate::permissions::PastLogin;
@@ -28,7 +28,7 @@ pub(super) async fn serve(mut call: AdapterCall<'_>, endpoint: &str, request: Re
         "probe" => return Ok(not_found()),
         _ => return Ok(call.refuse_path()),
     };
-    if let Some(limit) = Limit::of(&result) {
+    if let Some(limit) = GuessDenial::of(&result) {
         return Ok(json_response(&json!({"result": "deny", "reason": limit.reason.name()})));
     }
     Ok(json_response(
@@ -99,7 +99,7 @@ async fn log_in(call: &mut AdapterCall<'_>, request: Request) -> CallResult<Valu
                 ("username", json!(identity.proven_username())),
                 ("session", json!(session.to_string())),
             ];
-            // A duration, because the broker's clock can differ.
+            // The expiry is a duration, because the broker's clock can differ.
             let time_left = identity
                 .expire_at
                 .map(|end| end.0.saturating_sub(call.login.clock.now().0));
@@ -150,29 +150,39 @@ async fn revocations(call: &AdapterCall<'_>, request: Request) -> CallResult<Val
     let mut everybody = news.check_everybody;
     for revocation in news.revocations {
         match revocation.clients {
-            Some(BanSubject::Username(name) | BanSubject::ClientId(name)) => drop(names.insert(name)),
+            Some(BanSubject::Username(name) | BanSubject::ClientId(name)) => {
+                names.insert(name);
+            }
             Some(BanSubject::Network(_)) | None => everybody = true,
         }
     }
     if everybody || json!(names).to_string().len() > MAX_NAME_BYTES {
-        (names, everybody) = (BTreeSet::new(), true);
+        names.clear();
+        everybody = true;
     }
-    let clients = serde_json::from_value::<Option<Vec<_>>>(fields.0.remove("clients").unwrap_or_default());
-    let clients = clients
-        .map_err(|_| CallError::malformed("clients", "must be a list of objects"))?
-        .into_iter()
-        .flatten()
-        .map(RequestFields);
-    let clients = clients.map(|sent| {
-        Ok(LoginRequest {
+    let revoked = call.login.revoked_clients(listed_clients(call, &mut fields)?).await?;
+    Ok(json!({
+        "revision": news.revision,
+        "names": names,
+        "everybody": everybody,
+        "has_more": news.has_more,
+        "revoked": revoked,
+    }))
+}
+
+/// The connected clients that the plugin wants to have checked.
+fn listed_clients(call: &AdapterCall<'_>, fields: &mut RequestFields) -> CallResult<Vec<LoginRequest>> {
+    let list = fields.0.remove("clients").unwrap_or_default();
+    let list: Option<Vec<_>> =
+        serde_json::from_value(list).map_err(|_| CallError::malformed("clients", "must be a list of objects"))?;
+    let mut requests = Vec::new();
+    for sent in list.into_iter().flatten().map(RequestFields) {
+        requests.push(LoginRequest {
             login: PastLogin::parse(sent.text(&["session"])?),
             ..call.request(client(&sent)?)
-        })
-    });
-    let revoked = call.login.revoked_clients(clients.collect::<CallResult<_>>()?).await?;
-    Ok(
-        json!({"revision": news.revision, "names": names, "everybody": everybody, "has_more": news.has_more, "revoked": revoked}),
-    )
+        });
+    }
+    Ok(requests)
 }
 
 fn client(fields: &RequestFields) -> CallResult<Credentials> {

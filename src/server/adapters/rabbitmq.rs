@@ -130,11 +130,10 @@ fn resource(fields: &RequestFields) -> CallResult<Vec<Access>> {
 }
 
 fn is_own_mqtt_queue(name: &str, client_id: &str) -> bool {
-    let after = |prefix| {
-        name.strip_prefix(prefix)?
-            .strip_prefix(client_id)
-            .filter(|_| !client_id.is_empty())
-    };
+    if client_id.is_empty() {
+        return false;
+    }
+    let after = |prefix| name.strip_prefix(prefix)?.strip_prefix(client_id);
     matches!(after("mqtt-subscription-"), Some("qos0" | "qos1")) || after("mqtt-will-") == Some("")
 }
 

@@ -65,6 +65,7 @@ impl Adapters {
         };
         let (name, endpoint) = first_segment(path);
         let grpc = GRPC_SERVICES.iter().find(|(service, _)| *service == name);
+        let is_grpc = grpc.is_some();
         let Some(adapter) = grpc.map(|(_, adapter)| *adapter).or_else(|| Adapter::named(name)) else {
             // A request without a key can come from a port scan or a health check. This adapter accepts a key in every place.
             if let Some(caller) = self.caller(Adapter::GoAuth, key, &request) {
@@ -74,7 +75,7 @@ impl Adapters {
         };
         let caller = match self.caller(adapter, key, &request) {
             Some(caller) if may_use(&caller, adapter) => caller,
-            caller => return self.refuse(adapter, caller.as_ref(), &request, grpc.is_some()),
+            caller => return self.refuse(adapter, caller.as_ref(), &request, is_grpc),
         };
         let call = AdapterCall {
             login: &self.login,
@@ -83,25 +84,25 @@ impl Adapters {
             only_chain: caller.scope.chain,
             only_namespace: caller.scope.namespace,
             past_login: PastLogin::default(),
-            later: later_questions(adapter, grpc.is_some()),
-            replaces_client_ids: adapter == Adapter::Emqx && grpc.is_none(),
+            later: later_questions(adapter, is_grpc),
+            replaces_client_ids: adapter == Adapter::Emqx && !is_grpc,
             checks: BrokerChecks::default(),
             timeout: self.timeout,
             traceparent: header(request.headers(), "traceparent").into(),
             body: OnceLock::new(),
         };
-        let response = match (adapter, grpc.is_some()) {
-            (Adapter::Emqx, true) => return exhook::serve(&call, endpoint, request).boxed().await,
-            (Adapter::Envoy, true) => return envoy::serve(&call, endpoint, request).boxed().await,
-            (Adapter::GoAuth, true) => return go_auth::serve_grpc(call, endpoint, request).boxed().await,
-            (Adapter::Envoy, false) => return call.refuse_path(),
-            (Adapter::Emqx, _) => emqx::serve(call, endpoint, request).boxed(),
-            (Adapter::ForwardAuth, _) => forward_auth::serve(&call, request.headers()).boxed(),
-            (Adapter::FreeRadius, _) => freeradius::serve(&call, endpoint, request).boxed(),
-            (Adapter::GoAuth, _) => go_auth::serve(&call, endpoint, request).boxed(),
-            (Adapter::Mosquitto, _) => mosquitto::serve(call, endpoint, request).boxed(),
-            (Adapter::RabbitMq, _) => rabbitmq::serve(&call, endpoint, request).boxed(),
-            (Adapter::VerneMq, _) => vernemq::serve(&call, request).boxed(),
+        let response = match adapter {
+            Adapter::Emqx if is_grpc => return exhook::serve(&call, endpoint, request).boxed().await,
+            Adapter::Envoy if is_grpc => return envoy::serve(&call, endpoint, request).boxed().await,
+            Adapter::GoAuth if is_grpc => return go_auth::serve_grpc(call, endpoint, request).boxed().await,
+            Adapter::Envoy => return call.refuse_path(),
+            Adapter::Emqx => emqx::serve(call, endpoint, request).boxed(),
+            Adapter::ForwardAuth => forward_auth::serve(&call, request.headers()).boxed(),
+            Adapter::FreeRadius => freeradius::serve(&call, endpoint, request).boxed(),
+            Adapter::GoAuth => go_auth::serve(&call, endpoint, request).boxed(),
+            Adapter::Mosquitto => mosquitto::serve(call, endpoint, request).boxed(),
+            Adapter::RabbitMq => rabbitmq::serve(&call, endpoint, request).boxed(),
+            Adapter::VerneMq => vernemq::serve(&call, request).boxed(),
         };
         response.await.into_response()
     }
@@ -120,10 +121,10 @@ impl Adapters {
         if caller.is_some() || adapter == Adapter::ForwardAuth {
             return caller;
         }
-        match authorization(header(request.headers(), "authorization")).ok()? {
-            (_, Some(key)) => self.admin.authenticate(str::from_utf8(key.expose()).ok()?, address),
-            // The only header that go-auth lets operators set.
-            (_, None) => in_header("user-agent"),
+        match authorization(header(request.headers(), "authorization")).ok()?.password {
+            Some(key) => self.admin.authenticate(str::from_utf8(key.expose()).ok()?, address),
+            // This is the only header that go-auth lets operators set.
+            None => in_header("user-agent"),
         }
     }
 

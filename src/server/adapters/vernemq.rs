@@ -27,7 +27,9 @@ async fn decide(call: &AdapterCall<'_>, request: Request) -> CallResult<Value> {
         ..fields.client()?
     };
     match hook.trim_end_matches("_m5") {
-        "auth_on_register" => drop(call.log_in(client).await?),
+        "auth_on_register" => {
+            call.log_in(client).await?;
+        }
         "auth_on_publish" => call.authorize(client, vec![fields.access(Action::Publish)?]).await?,
         "auth_on_subscribe" => return subscribe(call, client, fields, hook.ends_with("_m5")).await,
         _ => {
@@ -40,7 +42,7 @@ async fn decide(call: &AdapterCall<'_>, request: Request) -> CallResult<Value> {
     Ok(json!({"result": "ok"}))
 }
 
-/// In MQTT 3, refuses single topics by replacing their QoS.
+/// Refuses single topics of MQTT 3 by replacing their QoS.
 async fn subscribe(
     call: &AdapterCall<'_>,
     client: Credentials,
