@@ -157,6 +157,12 @@ impl FromRequestParts<Arc<AppState>> for KeyId {
     }
 }
 
+/// Whether a browser stays on this site when it opens `url`. Browsers read a backslash as a slash, and skip tabs and
+/// line breaks, so both can hide the `//` before another host.
+pub(crate) fn is_local(url: &str) -> bool {
+    url.starts_with('/') && !url.starts_with("//") && !url.contains('\\') && !url.contains(char::is_control)
+}
+
 /// Percent-encodes a path segment or a query value.
 pub(crate) fn encode(text: &str) -> String {
     utf8_percent_encode(text, UNRESERVED).to_string()

@@ -18,6 +18,7 @@ use crate::app_state::AppState;
 use crate::form::FormData;
 use crate::ui::page::page_without_navigation;
 use crate::ui::{Button, Field, FormErrors, Tone, banner, hidden, node_name, password, text, with_code};
+use crate::urls;
 use crate::web::flash;
 use crate::web::flash::{Flash, redirect};
 use crate::web::request::{RequestContext, SESSION_COOKIE, Session, cookie};
@@ -196,14 +197,14 @@ fn start_session(secret: &SecretToken, browser: BrowserInfo, next: &str) -> Resp
     (headers, redirect(local_page(next))).into_response()
 }
 
-/// Accepts only local paths: `//host` and `/\host` lead to other sites.
+/// The page to open after signing in: `next`, unless it is on another site or itself signs in or out.
 fn local_page(next: &str) -> &str {
-    let is_refused = !next.starts_with('/')
-        || next.starts_with("//")
-        || next.contains('\\')
-        || next.chars().any(char::is_control)
-        || ["/login", "/logout", "/setup"].contains(&next);
-    if is_refused { HOME } else { next }
+    let signs_in_or_out = ["/login", "/logout", "/setup"].contains(&next);
+    if urls::is_local(next) && !signs_in_or_out {
+        next
+    } else {
+        HOME
+    }
 }
 
 /// For the list of sessions and the limits on guesses.

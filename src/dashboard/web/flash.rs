@@ -9,6 +9,8 @@ use cookie::time::Duration;
 use cookie::{Cookie, SameSite};
 use serde::{Deserialize, Serialize};
 
+use crate::urls;
+
 pub(crate) const COOKIE: &str = "__Host-flash";
 /// Browsers accept up to 4 KiB with name and attributes.
 const MAX_COOKIE_BYTES: usize = 3000;
@@ -61,9 +63,7 @@ impl Flash {
     pub(crate) fn decode(text: &str) -> Option<Self> {
         let bytes = URL_SAFE_NO_PAD.decode(text).ok()?;
         let mut flash: Self = serde_json::from_slice(&bytes).ok()?;
-        flash.undo = flash
-            .undo
-            .filter(|undo| undo.action.starts_with('/') && !undo.action.starts_with("//"));
+        flash.undo = flash.undo.filter(|undo| urls::is_local(&undo.action));
         Some(flash)
     }
 
@@ -137,7 +137,14 @@ mod tests {
 
     #[test]
     fn an_undo_form_cannot_lead_to_another_site() {
-        for action in ["https://evil.example/", "//evil.example/", "javascript:1"] {
+        for action in [
+            "https://evil.example/",
+            "//evil.example/",
+            "javascript:1",
+            "/\\evil.example/",
+            "/\t/evil.example/",
+            "/\n/evil.example/",
+        ] {
             let undo = Some(Undo {
                 action: action.into(),
                 fields: vec![],
