@@ -73,7 +73,7 @@ pub(crate) async fn list(session: Session, Query(query): Query<FormData>) -> Res
             } @else if contains.is_empty() {
                 (empty_state("No bans", "A ban also stops the holder of a valid token or certificate.", &html! {}))
             } @else { (empty_state("No matching bans", "Change or clear the filter.", &html! {})) }
-            @if !bans.next_page_token.is_empty() { p { (link(&urls::with("/bans", &[("contains", contains), ("after", &bans.next_page_token)]), "Next")) } }
+            @if !bans.next_page_token.is_empty() { p { (link(&next_page_url(&query, &bans.next_page_token), "Next")) } }
         }
     };
     let add = primary_link("/bans/new", "Add ban", session.why_disabled(op::ChangeBans));
@@ -82,6 +82,16 @@ pub(crate) async fn list(session: Session, Query(query): Query<FormData>) -> Res
             .lead(html! { "Banned clients can neither log in nor use a topic." })
             .actions(add),
     ))
+}
+
+/// The address of the next page, with the filter of this one.
+fn next_page_url(query: &FormData, page_token: &str) -> String {
+    let parameters = [
+        ("namespace", query.text("namespace")),
+        ("contains", query.text("contains")),
+        ("after", page_token),
+    ];
+    urls::with("/bans", &parameters)
 }
 
 fn row(session: &Session, ban: &Ban) -> Markup {
@@ -223,4 +233,19 @@ pub(crate) async fn remove(session: Session, input: FormData) -> Result<Response
         described(&subject, input.text("namespace"))
     ))
     .redirect("/bans"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{FormData, next_page_url};
+
+    #[test]
+    fn the_next_page_stays_in_the_namespace() {
+        let query = FormData::new(&[("namespace", "acme"), ("contains", "car"), ("after", "one")]);
+        assert_eq!(
+            next_page_url(&query, "two"),
+            "/bans?namespace=acme&contains=car&after=two"
+        );
+        assert_eq!(next_page_url(&FormData::default(), "two"), "/bans?after=two");
+    }
 }
