@@ -7,7 +7,7 @@ use axum::extract::{FromRequestParts, Path, Query};
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use portcullis_model::auth::{AuthenticatorKey, GLOBAL_CHAIN, UserOwner};
+use portcullis_model::auth::{AuthenticatorKey, GLOBAL_CHAIN, NAMESPACE_ATTRIBUTE, UserOwner, namespace_error};
 use serde::Deserialize;
 
 use crate::app_state::AppState;
@@ -224,6 +224,19 @@ pub(crate) fn api_key(id: &str, page: &str) -> String {
 
 pub(crate) fn groups(chain: &str, namespace: &str) -> String {
     with(&with_chain("/groups", chain), &[("namespace", namespace)])
+}
+
+/// The page *Try a login* with these fields filled in. The form takes the namespace as an attribute of the client.
+pub(crate) fn try_login(chain: &str, namespace: &str, fields: &[(&str, &str)]) -> String {
+    let url = with(&with_chain("/try", chain), fields);
+    // A denied client can have sent any text as its namespace.
+    if namespace.is_empty() || namespace_error(namespace).is_some() {
+        return url;
+    }
+    with(
+        &url,
+        &[("client_attrs", &format!("{NAMESPACE_ATTRIBUTE}: {namespace}"))],
+    )
 }
 
 pub(crate) fn denial(id: &str) -> String {

@@ -104,5 +104,33 @@ fn try_url(login: &DeniedLogin) -> String {
         ("listener", &login.listener),
         ("peer_host", &login.peer_host),
     ];
-    urls::with(&urls::with_chain("/try", &login.step.chain), &query)
+    urls::try_login(&login.step.chain, &login.namespace, &query)
+}
+
+#[cfg(test)]
+mod tests {
+    use portcullis_model::auth::{AuthenticatorKey, DeniedLogin, Reason};
+
+    use super::try_url;
+
+    #[test]
+    fn a_denied_login_is_tried_in_its_namespace() {
+        for (namespace, expected) in [
+            ("acme", "/try?username=ann&client_attrs=tns:%20acme"),
+            ("", "/try?username=ann"),
+            ("acme\nlevel: 3", "/try?username=ann"),
+        ] {
+            let login = DeniedLogin {
+                username: "ann".into(),
+                client_id: String::new(),
+                has_real_names: true,
+                listener: String::new(),
+                peer_host: String::new(),
+                reason: Reason::BadUsernameOrPassword,
+                step: AuthenticatorKey::default(),
+                namespace: namespace.into(),
+            };
+            assert_eq!(try_url(&login), expected);
+        }
+    }
 }

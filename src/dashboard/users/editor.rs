@@ -329,13 +329,7 @@ fn edit_page(
 }
 
 pub(crate) fn try_url(owner: &UserOwner, name: &str) -> String {
-    let attribute = Some(owner.namespace())
-        .filter(|name| !name.is_empty())
-        .map(|name| format!("tns: {name}"));
-    urls::with(
-        &urls::with_chain("/try", owner.chain()),
-        &[("username", name), ("client_attrs", &attribute.unwrap_or_default())],
-    )
+    urls::try_login(owner.chain(), owner.namespace(), &[("username", name)])
 }
 
 /// `POST /authenticators/{id}/users/{user}`.
