@@ -12,10 +12,10 @@ use crate::nodes::cluster_health::HealthWords as _;
 use crate::ui::page::{DashboardPage, Section};
 use crate::ui::{Button, Field, FormErrors, checkbox, format, hidden, password, radio_buttons, table};
 use crate::web::confirmation::password_errors;
-use crate::web::flash;
 use crate::web::flash::Flash;
 use crate::web::page_error::PageError;
 use crate::web::request::{OFF, SHORTCUTS_COOKIE, Session, THEME_COOKIE, Theme, role_name};
+use crate::web::{cookies, flash};
 
 const YEAR: Duration = Duration::days(365);
 
@@ -97,7 +97,7 @@ pub(crate) async fn save_appearance(_: Session, input: FormData) -> Response {
             .http_only(true)
             .same_site(SameSite::Lax)
             .max_age(YEAR);
-        flash::set_cookie(&mut headers, cookie.build());
+        cookies::set(&mut headers, cookie.build());
     }
     (headers, flash::redirect("/account")).into_response()
 }

@@ -19,9 +19,9 @@ use crate::form::FormData;
 use crate::ui::page::page_without_navigation;
 use crate::ui::{Button, Field, FormErrors, Tone, banner, hidden, node_name, password, text, with_code};
 use crate::urls;
-use crate::web::flash;
+use crate::web::cookies;
 use crate::web::flash::{Flash, redirect};
-use crate::web::request::{RequestContext, SESSION_COOKIE, Session, cookie};
+use crate::web::request::{RequestContext, SESSION_COOKIE, Session};
 
 const HOME: &str = "/";
 /// Tells the limits on guesses that this browser has signed in before. It gives no access.
@@ -182,17 +182,17 @@ pub(crate) async fn sign_out(session: Session) -> Response {
         ))
         .redirect("/login"),
     };
-    flash::delete_cookie(response.headers_mut(), SESSION_COOKIE);
+    cookies::delete(response.headers_mut(), SESSION_COOKIE);
     response
 }
 
 fn start_session(secret: &SecretToken, browser: BrowserInfo, next: &str) -> Response {
     let mut headers = HeaderMap::new();
-    let cookie = flash::cookie(SESSION_COOKIE, secret.reveal().to_owned(), None);
-    flash::set_cookie(&mut headers, cookie);
-    flash::set_cookie(
+    let cookie = cookies::host_only(SESSION_COOKIE, secret.reveal().to_owned(), None);
+    cookies::set(&mut headers, cookie);
+    cookies::set(
         &mut headers,
-        flash::cookie(BROWSER_COOKIE, browser.id, Some(BROWSER_KNOWN_FOR)),
+        cookies::host_only(BROWSER_COOKIE, browser.id, Some(BROWSER_KNOWN_FOR)),
     );
     (headers, redirect(local_page(next))).into_response()
 }
@@ -216,7 +216,7 @@ impl FromRequestParts<Arc<AppState>> for Browser {
     async fn from_request_parts(parts: &mut Parts, _: &Arc<AppState>) -> Result<Self, Infallible> {
         let peer = parts.extensions.get::<ConnectInfo<SocketAddr>>();
         let agent = parts.headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok());
-        let id = cookie(&parts.headers, BROWSER_COOKIE).and_then(|id| uuid::Uuid::try_parse(&id).ok());
+        let id = cookies::read(&parts.headers, BROWSER_COOKIE).and_then(|id| uuid::Uuid::try_parse(&id).ok());
         Ok(Self(BrowserInfo {
             id: id.unwrap_or_else(uuid::Uuid::new_v4).simple().to_string(),
             address: peer.map_or_else(String::new, |peer| peer.0.ip().to_string()),

@@ -13,7 +13,7 @@ use crate::nodes::cluster_health;
 use crate::nodes::cluster_health::HealthWords as _;
 use crate::web::flash::Flash;
 use crate::web::request::{OFF, RequestContext, Session, role_name};
-use crate::web::{flash, time_zone};
+use crate::web::{cookies, flash, time_zone};
 
 /// An entry of the navigation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -214,7 +214,7 @@ fn document(context: &RequestContext, title: &str, live: Option<LiveData<'_>>, b
     };
     let mut headers = HeaderMap::new();
     if context.flash.is_some() {
-        flash::delete_cookie(&mut headers, flash::COOKIE);
+        cookies::delete(&mut headers, flash::COOKIE);
     }
     let content_type = [(CONTENT_TYPE, "text/html; charset=utf-8")];
     (headers, content_type, isolate_controls(page.into_string())).into_response()

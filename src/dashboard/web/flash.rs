@@ -1,14 +1,14 @@
 //! Flash messages: a cookie carries a message with an optional undo form over a redirect.
 
-use axum::http::header::{LOCATION, SET_COOKIE};
-use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::http::header::LOCATION;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use cookie::time::Duration;
-use cookie::{Cookie, SameSite};
 use serde::{Deserialize, Serialize};
 
+use super::cookies;
 use crate::urls;
 
 pub(crate) const COOKIE: &str = "__Host-flash";
@@ -88,7 +88,7 @@ impl Flash {
     pub(crate) fn redirect(self, url: &str) -> Response {
         let mut headers = HeaderMap::new();
         if let Some(text) = self.encode() {
-            set_cookie(&mut headers, cookie(COOKIE, text, Some(LIFETIME)));
+            cookies::set(&mut headers, cookies::host_only(COOKIE, text, Some(LIFETIME)));
         }
         (headers, redirect(url)).into_response()
     }
@@ -97,29 +97,6 @@ impl Flash {
 /// Redirects to a page.
 pub(crate) fn redirect(url: &str) -> Response {
     (StatusCode::SEE_OTHER, [(LOCATION, url.to_owned())]).into_response()
-}
-
-/// A host-only cookie that scripts cannot read. Without a lifetime, it lasts until the browser closes.
-pub(crate) fn cookie(name: &'static str, value: String, lifetime: Option<Duration>) -> Cookie<'static> {
-    let cookie = Cookie::build((name, value))
-        .path("/")
-        .secure(true)
-        .http_only(true)
-        .same_site(SameSite::Lax);
-    match lifetime {
-        Some(lifetime) => cookie.max_age(lifetime).build(),
-        None => cookie.build(),
-    }
-}
-
-pub(crate) fn delete_cookie(headers: &mut HeaderMap, name: &'static str) {
-    set_cookie(headers, cookie(name, String::new(), Some(Duration::ZERO)));
-}
-
-pub(crate) fn set_cookie(headers: &mut HeaderMap, cookie: Cookie<'_>) {
-    if let Ok(value) = HeaderValue::from_str(&cookie.to_string()) {
-        headers.append(SET_COOKIE, value);
-    }
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! What every request passes through: session, guards, cookies, error pages and live updates.
 
 pub(crate) mod confirmation;
+pub(crate) mod cookies;
 pub(crate) mod flash;
 pub(crate) mod live;
 pub(crate) mod origin;

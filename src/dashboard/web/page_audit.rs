@@ -10,9 +10,10 @@ use portcullis_cluster::net::client_address;
 use portcullis_server::audit;
 use portcullis_server::audit::{AuditClass, AuditEvent, AuditOutcome};
 
+use super::cookies;
 use super::origin::is_write;
 use super::page_error::PageError;
-use super::request::{SESSION_COOKIE, cookie};
+use super::request::SESSION_COOKIE;
 use crate::app_state::AppState;
 
 pub(crate) async fn record(State(app): State<Arc<AppState>>, request: Request, next: Next) -> Response {
@@ -24,7 +25,7 @@ pub(crate) async fn record(State(app): State<Arc<AppState>>, request: Request, n
         false if path == "/changes/events" => AuditClass::Read,
         false => AuditClass::Unrecorded,
     };
-    let session = cookie(request.headers(), SESSION_COOKIE).and_then(|secret| admin.session(&secret));
+    let session = cookies::read(request.headers(), SESSION_COOKIE).and_then(|secret| admin.session(&secret));
     let event = AuditEvent {
         method: format!("{} {path}", request.method()),
         address: client_address(request.extensions())

@@ -8,9 +8,8 @@ use axum::middleware::Next;
 use axum::response::Response;
 use cookie::time;
 
-use super::flash;
+use super::cookies;
 use super::origin::is_write;
-use super::request::cookie;
 use crate::app_state::AppState;
 
 /// Holds the revision of the browser's last write.
@@ -22,7 +21,7 @@ const MAX_WAIT: Duration = Duration::from_secs(2);
 
 /// Waits until this node has applied the revision in the cookie. Updates the cookie after a write.
 pub(crate) async fn wait_for_last_write(State(app): State<Arc<AppState>>, request: Request, next: Next) -> Response {
-    let revision = cookie(request.headers(), COOKIE).and_then(|revision| revision.parse().ok());
+    let revision = cookies::read(request.headers(), COOKIE).and_then(|revision| revision.parse().ok());
     let is_asset = request.uri().path().starts_with("/assets/");
     if let Some(revision) = revision.filter(|_| !is_asset) {
         app.admin.catch_up(revision, MAX_WAIT).await;
@@ -31,8 +30,8 @@ pub(crate) async fn wait_for_last_write(State(app): State<Arc<AppState>>, reques
     let mut response = next.run(request).await;
     if is_write {
         let revision = app.admin.revision().to_string();
-        let cookie = flash::cookie(COOKIE, revision, Some(COOKIE_LIFETIME));
-        flash::set_cookie(response.headers_mut(), cookie);
+        let cookie = cookies::host_only(COOKIE, revision, Some(COOKIE_LIFETIME));
+        cookies::set(response.headers_mut(), cookie);
     }
     response
 }

@@ -4,21 +4,20 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
-use axum::http::header::{ACCEPT, COOKIE, REFERER};
+use axum::http::header::{ACCEPT, REFERER};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, StatusCode, Uri};
+use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
-use cookie::Cookie;
 use portcullis_model::auth::Timestamp;
 use portcullis_server::admin::{
     AccessError, AdminError, Call, ClusterHealth, ClusterView, Operation, OperatorSession, Policy,
 };
 use portcullis_store::Role;
 
-use super::flash;
 use super::flash::{Flash, redirect};
 use super::origin::{is_plain_http, is_write};
 use super::page_error::PageError;
+use super::{cookies, flash};
 use crate::app_state::AppState;
 use crate::nodes::cluster_health::HealthWords as _;
 use crate::urls;
@@ -77,9 +76,9 @@ impl FromRequestParts<Arc<AppState>> for RequestContext {
     async fn from_request_parts(parts: &mut Parts, app: &Arc<AppState>) -> Result<Self, Infallible> {
         Ok(Self {
             app: Arc::clone(app),
-            theme: cookie(&parts.headers, THEME_COOKIE).map_or_else(Theme::default, |name| Theme::parse(&name)),
-            has_shortcuts: cookie(&parts.headers, SHORTCUTS_COOKIE).is_none_or(|value| value != OFF),
-            flash: cookie(&parts.headers, flash::COOKIE).and_then(|text| Flash::decode(&text)),
+            theme: cookies::read(&parts.headers, THEME_COOKIE).map_or_else(Theme::default, |name| Theme::parse(&name)),
+            has_shortcuts: cookies::read(&parts.headers, SHORTCUTS_COOKIE).is_none_or(|value| value != OFF),
+            flash: cookies::read(&parts.headers, flash::COOKIE).and_then(|text| Flash::decode(&text)),
             is_plain_http: is_plain_http(parts),
             page_url: page_url(parts),
             is_form_submission: is_write(&parts.method),
@@ -108,7 +107,7 @@ impl FromRequestParts<Arc<AppState>> for Session {
 
     async fn from_request_parts(parts: &mut Parts, app: &Arc<AppState>) -> Result<Self, Response> {
         let Ok(context) = RequestContext::from_request_parts(parts, app).await;
-        let secret = cookie(&parts.headers, SESSION_COOKIE).unwrap_or_default();
+        let secret = cookies::read(&parts.headers, SESSION_COOKIE).unwrap_or_default();
         let Some(operator) = app.admin.session(&secret) else {
             return Err(redirect_to_sign_in(parts));
         };
@@ -214,30 +213,11 @@ fn redirect_to_sign_in(parts: &Parts) -> Response {
     redirect(&urls::with("/login", &[("next", &page_url(parts))]))
 }
 
-/// Value of a request cookie.
-pub(crate) fn cookie(headers: &HeaderMap, name: &str) -> Option<String> {
-    let headers = headers.get_all(COOKIE).into_iter();
-    headers
-        .filter_map(|value| value.to_str().ok())
-        .flat_map(Cookie::split_parse)
-        .filter_map(Result::ok)
-        .find(|cookie| cookie.name() == name)
-        .map(|cookie| cookie.value().to_owned())
-}
-
 #[cfg(test)]
 mod tests {
     use axum::extract::Request;
 
-    use super::{COOKIE, HeaderMap, Theme, cookie, page_url};
-
-    #[test]
-    fn a_cookie_is_found_among_others() {
-        let mut headers = HeaderMap::new();
-        headers.insert(COOKIE, "a=1; theme=dark; b=2".parse().unwrap());
-        assert_eq!(cookie(&headers, "theme").as_deref(), Some("dark"));
-        assert_eq!(cookie(&headers, "session"), None);
-    }
+    use super::{Theme, page_url};
 
     #[test]
     fn an_unknown_theme_is_ignored() {

@@ -9,7 +9,7 @@ use jiff::tz::{TimeZone, TimeZoneDatabase};
 use portcullis_model::auth::Timestamp;
 use portcullis_model::text::{TimeError, parse_time};
 
-use super::request::cookie;
+use super::cookies;
 
 /// The page's script sets it to a name such as `Europe/Berlin`.
 const COOKIE: &str = "zone";
@@ -23,7 +23,7 @@ tokio::task_local! {
 
 /// Handles a request in the zone of its browser.
 pub(crate) async fn use_browser_zone(request: Request, next: Next) -> Response {
-    let zone = cookie(request.headers(), COOKIE).and_then(|name| ZONES.get(&name).ok());
+    let zone = cookies::read(request.headers(), COOKIE).and_then(|name| ZONES.get(&name).ok());
     ZONE.scope(zone.unwrap_or(TimeZone::UTC), next.run(request)).await
 }
 
