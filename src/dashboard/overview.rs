@@ -18,7 +18,7 @@ use crate::logins::{addresses, chart, denials};
 use crate::nodes::cluster_health::HealthWords as _;
 use crate::ui::page::{DashboardPage, Section};
 use crate::ui::{Tone, format, icon_link, link_unless, node_name, pill, section_head};
-use crate::web::live::LiveParts;
+use crate::web::live::{Gone, LiveParts};
 use crate::web::request::Session;
 use crate::{connect, urls};
 
@@ -69,14 +69,14 @@ fn state_hash(backends: &[AuthenticatorDetails]) -> u64 {
     hash.finish()
 }
 
-pub(crate) fn live(app: &AppState, topic: &str) -> LiveParts {
+pub(crate) fn live(app: &AppState, topic: &str) -> Result<LiveParts, Gone> {
     let backends = AuthenticatorDetails::of_chain(&app.admin, "");
-    let rows = backends.iter().map(|backend| backend_row(app, backend));
-    Ok((
-        rows.chain(parts(app, &ChartQuery::from_topic(topic), &backends))
-            .collect(),
-        state_hash(&backends),
-    ))
+    let mut fragments: Vec<_> = backends.iter().map(|backend| backend_row(app, backend)).collect();
+    fragments.extend(parts(app, &ChartQuery::from_topic(topic), &backends));
+    Ok(LiveParts {
+        fragments,
+        state_hash: state_hash(&backends),
+    })
 }
 
 fn parts(app: &AppState, query: &ChartQuery, backends: &[AuthenticatorDetails]) -> [Markup; 7] {

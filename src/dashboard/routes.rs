@@ -27,7 +27,7 @@ use crate::{assets, authenticators, chains, changes, connect, help, imports, ope
 type Routes = Router<Arc<AppState>>;
 
 const LIVE_PAGES: live::LivePages = &[
-    ("health", |_, _| Ok((Vec::new(), 0))),
+    ("health", |_, _| Ok(live::LiveParts::default())),
     ("overview", overview::live),
     ("chain", chains::steps::live),
     ("authenticator", authenticators::overview::live),

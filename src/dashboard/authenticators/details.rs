@@ -11,7 +11,7 @@ pub(crate) use crate::authenticators::backend_status::AuthenticatorDetails;
 use crate::ui::page::{DashboardPage, Section};
 use crate::ui::{Button, Tone, banner, format, link_unless, menu, table, with_code};
 use crate::urls;
-use crate::web::live::LiveParts;
+use crate::web::live::{Gone, LiveParts};
 use crate::web::request::Session;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,9 +61,12 @@ impl Session {
     }
 }
 
-pub(crate) fn live(app: &AppState, topic: &str) -> LiveParts {
+pub(crate) fn live(app: &AppState, topic: &str) -> Result<LiveParts, Gone> {
     let authenticator = AuthenticatorDetails::from_topic(app, topic)?;
-    Ok((authenticator.head_parts(app).into(), authenticator.view.record.revision))
+    Ok(LiveParts {
+        fragments: authenticator.head_parts(app).into(),
+        state_hash: authenticator.view.record.revision,
+    })
 }
 
 impl AuthenticatorDetails {
@@ -81,13 +84,15 @@ impl AuthenticatorDetails {
         [self.status_popover(app.clock.now()), about]
     }
 
-    pub(crate) fn from_topic(app: &AppState, topic: &str) -> Result<Self, String> {
+    pub(crate) fn from_topic(app: &AppState, topic: &str) -> Result<Self, Gone> {
         let (chain, id) = topic.split_once('/').unwrap_or_default();
         let key = AuthenticatorKey {
             chain: chain.to_owned(),
             id: id.to_owned(),
         };
-        load(&app.admin, &key).map_err(|_| "This authenticator has been deleted.".to_owned())
+        load(&app.admin, &key).map_err(|_| Gone {
+            message: "This authenticator has been deleted.",
+        })
     }
 
     pub(crate) fn tabs(&self, current: Tab) -> Markup {

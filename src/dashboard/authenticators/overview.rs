@@ -18,7 +18,7 @@ use crate::ui::{Tone, banner, format, node_name, node_names, pill, table, with_c
 use crate::urls;
 use crate::urls::KeyInUrl;
 use crate::web::flash::Flash;
-use crate::web::live::LiveParts;
+use crate::web::live::{Gone, LiveParts};
 use crate::web::page_error::PageError;
 use crate::web::request::Session;
 
@@ -52,7 +52,7 @@ pub(crate) async fn page(
     ))
 }
 
-pub(crate) fn live(app: &AppState, topic: &str) -> LiveParts {
+pub(crate) fn live(app: &AppState, topic: &str) -> Result<LiveParts, Gone> {
     let (query, key) = topic.split_once('/').unwrap_or_default();
     let query = ChartQuery::from_topic(query);
     let step = AuthenticatorDetails::from_topic(app, key)?;
@@ -63,7 +63,10 @@ pub(crate) fn live(app: &AppState, topic: &str) -> LiveParts {
         query.render(app, step.key()),
         reasons(app, step.key(), &query),
     ]);
-    Ok((parts, step.view.record.revision))
+    Ok(LiveParts {
+        fragments: parts,
+        state_hash: step.view.record.revision,
+    })
 }
 
 fn figures(app: &AppState, step: &AuthenticatorDetails) -> Markup {

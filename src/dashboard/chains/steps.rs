@@ -19,7 +19,7 @@ use crate::ui::page::{DashboardPage, Section};
 use crate::ui::{empty_state, format, icon, icon_link, link, link_unless, menu, picker, primary_link};
 use crate::urls;
 use crate::urls::ChainQuery;
-use crate::web::live::LiveParts;
+use crate::web::live::{Gone, LiveParts};
 use crate::web::request::Session;
 
 const SHARE_MS: u64 = 5 * 60_000;
@@ -104,17 +104,19 @@ fn share(id: &str, start: u64, counts @ [allowed, denied, _]: Share) -> Markup {
     }
 }
 
-pub(crate) fn live(app: &AppState, chain: &str) -> LiveParts {
+pub(crate) fn live(app: &AppState, chain: &str) -> Result<LiveParts, Gone> {
     let steps = AuthenticatorDetails::of_chain(&app.admin, chain);
-    let ChainParts {
-        rate,
-        steps: parts,
-        rest,
-    } = ChainParts::new(app, chain, &steps);
-    Ok((
-        parts.into_iter().flatten().chain([rate, rest]).collect(),
-        state_hash(&app.admin, &steps),
-    ))
+    let parts = ChainParts::new(app, chain, &steps);
+
+    let mut fragments = Vec::new();
+    for step in parts.steps {
+        fragments.extend(step);
+    }
+    fragments.extend([parts.rate, parts.rest]);
+    Ok(LiveParts {
+        fragments,
+        state_hash: state_hash(&app.admin, &steps),
+    })
 }
 
 /// Hash of the data that the controls depend on. It is equal on all nodes and after a restart.

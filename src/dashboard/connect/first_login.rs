@@ -7,11 +7,14 @@ use portcullis_server::words;
 use crate::app_state::AppState;
 use crate::ui::{Tone, format, node_name, pill};
 use crate::urls;
-use crate::web::live::LiveParts;
+use crate::web::live::{Gone, LiveParts};
 
 /// `broker` is the id of its API key, or `nats`.
-pub(crate) fn live(app: &AppState, broker: &str) -> LiveParts {
-    Ok((vec![status(app, broker)], 0))
+pub(crate) fn live(app: &AppState, broker: &str) -> Result<LiveParts, Gone> {
+    Ok(LiveParts {
+        fragments: vec![status(app, broker)],
+        ..LiveParts::default()
+    })
 }
 
 /// The first allowed login on any node, or else the last denied one.

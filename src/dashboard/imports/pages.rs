@@ -28,7 +28,7 @@ use crate::ui::{Button, FormErrors, Tone, banner, folded, link, node_name, table
 use crate::urls;
 use crate::urls::DatabaseInUrl;
 use crate::web::flash::{Flash, redirect};
-use crate::web::live::LiveParts;
+use crate::web::live::{Gone, LiveParts};
 use crate::web::page_error::PageError;
 use crate::web::request::Session;
 
@@ -360,9 +360,12 @@ async fn result_page(
 }
 
 /// Live updates, and the state of the import. When the state changes, the page is reloaded.
-pub(crate) fn live(app: &AppState, id: &str) -> LiveParts {
-    let import = app.admin.find_import(id).ok_or_else(|| EXPIRED.to_owned())?;
-    Ok((vec![progress(&import)], import.report.state.unsigned_abs().into()))
+pub(crate) fn live(app: &AppState, id: &str) -> Result<LiveParts, Gone> {
+    let import = app.admin.find_import(id).ok_or(Gone { message: EXPIRED })?;
+    Ok(LiveParts {
+        fragments: vec![progress(&import)],
+        state_hash: import.report.state.unsigned_abs().into(),
+    })
 }
 
 fn progress(import: &NodeImport) -> Markup {

@@ -25,7 +25,7 @@ use crate::ui::{
 };
 use crate::urls;
 use crate::web::flash::Flash;
-use crate::web::live::LiveParts;
+use crate::web::live::{Gone, LiveParts};
 use crate::web::page_error::PageError;
 use crate::web::request::Session;
 
@@ -68,7 +68,7 @@ fn state_hash(list: &NodeList, rows: &[AuthenticatorRow]) -> u64 {
 }
 
 /// Live updates of the page, and the hash of its state.
-pub(crate) fn live(app: &AppState, _: &str) -> LiveParts {
+pub(crate) fn live(app: &AppState, _: &str) -> Result<LiveParts, Gone> {
     let admin = &app.admin;
     let list = admin.list_nodes();
     let rows = admin.chain_status("");
@@ -77,7 +77,10 @@ pub(crate) fn live(app: &AppState, _: &str) -> LiveParts {
     fragments.extend(list.nodes.iter().map(|node| node_row(node, &list, max_staleness)));
     fragments.push(backend_problems(&rows));
     fragments.extend(rows.iter().map(backend_row));
-    Ok((fragments, state_hash(&list, &rows)))
+    Ok(LiveParts {
+        fragments,
+        state_hash: state_hash(&list, &rows),
+    })
 }
 
 fn summary(health: &ClusterHealth) -> Markup {

@@ -5,7 +5,7 @@ use portcullis_model::auth::Secret;
 use portcullis_server::admin::SignInError;
 
 use super::request::Session;
-use crate::ui::{Field, FormErrors, password};
+use crate::ui::{Field, FormErrors, format, password};
 
 impl Session {
     /// The password field, if a confirmation is needed.
@@ -37,7 +37,7 @@ pub(crate) fn password_errors(error: &SignInError) -> FormErrors {
     match error {
         SignInError::Wrong => FormErrors::new("password", "is wrong"),
         SignInError::TooMany { retry_after } => {
-            let wait = crate::ui::format::wait(*retry_after);
+            let wait = format::wait(*retry_after);
             FormErrors::new("password", format!("has too many attempts. Try again in {wait}"))
         }
         SignInError::Unavailable(error) => FormErrors::from(error),

@@ -16,7 +16,7 @@ pub(crate) const COOKIE: &str = "__Host-flash";
 const MAX_COOKIE_BYTES: usize = 3000;
 /// A text of this length always fits after encoding.
 const MAX_TEXT_CHARS: usize = 360;
-/// Longer than any redirect takes.
+/// The cookie lives longer than any redirect takes.
 const LIFETIME: Duration = Duration::seconds(30);
 
 /// A message with an optional undo form.
@@ -59,6 +59,13 @@ impl Flash {
         self
     }
 
+    /// Appends a sentence, and makes the whole message a warning.
+    pub(crate) fn add_warning(&mut self, sentence: &str) {
+        self.is_warning = true;
+        self.text.push(' ');
+        self.text.push_str(sentence);
+    }
+
     /// Reads the cookie. An undo form that leads to another site is dropped.
     pub(crate) fn decode(text: &str) -> Option<Self> {
         let bytes = URL_SAFE_NO_PAD.decode(text).ok()?;
@@ -69,14 +76,22 @@ impl Flash {
 
     /// Encodes the cookie. If it is too long, drops the undo form, then shortens the text.
     fn encode(&self) -> Option<String> {
-        let beginning: String = self.text.chars().take(MAX_TEXT_CHARS).collect();
-        let without_undo = [self.text.clone(), format!("{beginning}…")].map(|text| Self {
-            text,
+        if let Some(encoded) = self.encode_whole() {
+            return Some(encoded);
+        }
+
+        let mut shorter = Self {
+            text: self.text.clone(),
             undo: None,
             is_warning: self.is_warning,
-        });
-        self.encode_whole()
-            .or_else(|| without_undo.iter().find_map(Self::encode_whole))
+        };
+        if let Some(encoded) = shorter.encode_whole() {
+            return Some(encoded);
+        }
+
+        shorter.text = self.text.chars().take(MAX_TEXT_CHARS).collect();
+        shorter.text.push('…');
+        shorter.encode_whole()
     }
 
     fn encode_whole(&self) -> Option<String> {

@@ -31,11 +31,22 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 const MAX_TOPICS: usize = 512;
 const MAX_PAGES_PER_ACCOUNT: usize = 64;
 
-/// The live parts of a page, and a hash of the data that its controls depend on. The error says what no longer exists.
-pub(crate) type LiveParts = Result<(Vec<Markup>, u64), String>;
+/// The parts of a page that update while it is open.
+#[derive(Default)]
+pub(crate) struct LiveParts {
+    /// Each fragment replaces the element with the same id.
+    pub(crate) fragments: Vec<Markup>,
+    /// A hash of the data that the controls of the page depend on.
+    pub(crate) state_hash: u64,
+}
 
-/// Renders from memory, for all roles alike. The text is what follows the name of the page in the topic.
-type LivePage = fn(&AppState, &str) -> LiveParts;
+/// The object that a page shows no longer exists.
+pub(crate) struct Gone {
+    pub(crate) message: &'static str,
+}
+
+/// Renders the live parts from memory, for all roles alike. The text is the argument of the topic.
+type LivePage = fn(&AppState, &str) -> Result<LiveParts, Gone>;
 
 /// The pages with live parts, by their name in topics.
 pub(crate) type LivePages = &'static [(&'static str, LivePage)];
@@ -43,29 +54,33 @@ pub(crate) type LivePages = &'static [(&'static str, LivePage)];
 /// `PAGE` or `PAGE:ARGUMENT`.
 type Topic = String;
 
+/// Splits a topic into the name of the page and its argument.
 fn split_topic(topic: &str) -> (&str, &str) {
     topic.split_once(':').unwrap_or((topic, ""))
 }
 
 fn render(page: LivePage, topic: &str, app: &AppState) -> Fragments {
-    let ((_, argument), health) = (split_topic(topic), app.admin.cluster_health());
-    let (fragments, state_hash, deleted) = match page(app, argument) {
-        Ok((fragments, state_hash)) => (fragments, Some(state_hash), None),
-        Err(deleted) => (Vec::new(), None, Some(deleted)),
-    };
-    let frame = [
+    let (_, argument) = split_topic(topic);
+    let health = app.admin.cluster_health();
+    let parts = page(app, argument);
+    let state_hash = parts.as_ref().ok().map(|parts| parts.state_hash);
+    let why_gone = parts.as_ref().err().map(|gone| gone.message);
+
+    let mut fragments = vec![
         cluster_health::banners(&health),
-        cluster_health::deleted_banner(deleted.as_deref()),
+        cluster_health::deleted_banner(why_gone),
         cluster_health::backends_down(app),
         cluster_health::nodes_down(app),
     ];
-    let html = frame
-        .into_iter()
-        .chain(fragments)
-        .map(|fragment| isolate_controls(fragment.into_string()))
-        .collect();
+    if let Ok(parts) = parts {
+        fragments.extend(parts.fragments);
+    }
+
     Fragments {
-        html,
+        html: fragments
+            .into_iter()
+            .map(|fragment| isolate_controls(fragment.into_string()))
+            .collect(),
         state_hash,
         is_writable: health.why_read_only().is_none(),
     }
@@ -81,9 +96,16 @@ struct Fragments {
     is_writable: bool,
 }
 
-/// Topics with open pages, each with the name of a time zone.
+/// Pages share a rendering if they show the same topic in the same time zone.
+#[derive(PartialEq, Eq, Hash)]
+struct SubscriptionKey {
+    topic: Topic,
+    time_zone: String,
+}
+
+/// The topics that have open pages, and the limits on these pages.
 pub(crate) struct Hub {
-    topics: Mutex<HashMap<(Topic, String), Subscription>>,
+    topics: Mutex<HashMap<SubscriptionKey, Subscription>>,
     pages: Arc<Semaphore>,
     pages_by_account: Mutex<HashMap<String, Arc<Semaphore>>>,
 }
@@ -129,13 +151,17 @@ impl Hub {
     fn subscribe(&self, app: &Arc<AppState>, page: LivePage, topic: &Topic) -> Option<watch::Receiver<Arc<Fragments>>> {
         let mut topics = self.topics.lock();
         topics.retain(|_, subscription| subscription.fragments.has_changed().is_ok());
-        let key = (topic.clone(), time_zone::name());
+        let key = SubscriptionKey {
+            topic: topic.clone(),
+            time_zone: time_zone::name(),
+        };
         if let Some(subscription) = topics.get(&key) {
             return Some(subscription.subscribe());
         }
         if topics.len() >= MAX_TOPICS {
             return None;
         }
+
         let (sender, fragments) = watch::channel(Arc::default());
         let subscribed = Arc::new(Notify::new());
         let subscription = Subscription {
@@ -191,12 +217,15 @@ pub(crate) async fn events(
 ) -> Result<Response, PageError> {
     let app = Arc::clone(&session.context.app);
     let topic = query.topic;
-    let page = pages.iter().find(|(name, _)| *name == split_topic(&topic).0);
+    let (page_name, _) = split_topic(&topic);
+    let page = pages.iter().find(|(name, _)| *name == page_name);
     let (_, page) = page.ok_or_else(PageError::no_such_page)?;
+
     let permits = app.hub.acquire_page(&session.operator.account.name);
     let permits = permits.ok_or_else(|| PageError::too_many("Too many pages with live updates are open."))?;
     let fragments = app.hub.subscribe(&app, *page, &topic);
     let fragments = fragments.ok_or_else(|| PageError::too_many("Too many different pages are open on this node."))?;
+
     let build = Event::default().event("build").data(app.assets.build());
     let events = stream::iter([Ok(build)])
         .chain(with_keep_alive(changes(fragments, permits)))

@@ -14,11 +14,11 @@ const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
 const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
     form-action 'self'; base-uri 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types fragments";
 
 static HEADERS: &[(&str, &str)] = &[
-    ("content-security-policy", POLICY),
+    ("content-security-policy", CONTENT_SECURITY_POLICY),
     ("x-content-type-options", "nosniff"),
     ("referrer-policy", "same-origin"),
     ("cross-origin-opener-policy", "same-origin"),
@@ -38,13 +38,13 @@ pub(crate) async fn refuse_cross_site(request: Request, next: Next) -> Response 
 
 pub(crate) async fn add_security_headers(request: Request, next: Next) -> Response {
     let is_secure = request.extensions().get::<IsTls>() == Some(&IsTls(true));
-    let has_token = request.uri().path() == "/setup" && request.uri().query().is_some();
+    let has_setup_token = request.uri().path() == "/setup" && request.uri().query().is_some();
     let mut response = next.run(request).await;
     let headers = response.headers_mut();
     for (name, value) in HEADERS {
         headers.insert(HeaderName::from_static(name), HeaderValue::from_static(value));
     }
-    if has_token {
+    if has_setup_token {
         headers.insert(REFERRER_POLICY, HeaderValue::from_static("strict-origin"));
     }
     if is_secure {

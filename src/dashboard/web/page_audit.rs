@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
-use axum::http::StatusCode;
+use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use portcullis_cluster::net::client_address;
@@ -19,12 +19,7 @@ use crate::app_state::AppState;
 pub(crate) async fn record(State(app): State<Arc<AppState>>, request: Request, next: Next) -> Response {
     let admin = &app.admin;
     let path = request.uri().path();
-    let class = match is_write(request.method()) {
-        true => AuditClass::Change,
-        false if path.starts_with("/operators") => AuditClass::Sensitive,
-        false if path == "/changes/events" => AuditClass::Read,
-        false => AuditClass::Unrecorded,
-    };
+    let class = audit_class(request.method(), path);
     let session = cookies::read(request.headers(), SESSION_COOKIE).and_then(|secret| admin.session(&secret));
     let event = AuditEvent {
         method: format!("{} {path}", request.method()),
@@ -36,6 +31,7 @@ pub(crate) async fn record(State(app): State<Arc<AppState>>, request: Request, n
             .map(|session| admin.event_by(&session.account.name))
             .unwrap_or_default()
     };
+
     let call = async {
         let response = match admin.require_audit(class) {
             Ok(()) => next.run(request).await,
@@ -47,15 +43,34 @@ pub(crate) async fn record(State(app): State<Arc<AppState>>, request: Request, n
     admin.audit.record_call(class, event, call).await
 }
 
+fn audit_class(method: &Method, path: &str) -> AuditClass {
+    if is_write(method) {
+        AuditClass::Change
+    } else if path.starts_with("/operators") {
+        AuditClass::Sensitive
+    } else if path == "/changes/events" {
+        AuditClass::Read
+    } else {
+        AuditClass::Unrecorded
+    }
+}
+
 /// An operation may have set the outcome already, because a form that fails can still redirect.
 fn set_outcome(event: &mut AuditEvent, class: AuditClass, status: StatusCode) {
+    if !event.outcome.is_empty() {
+        return;
+    }
+
     let is_anonymous = event.actor.is_empty() && event.action.is_empty() && class != AuditClass::Unrecorded;
-    let (outcome, reason) = match status.as_u16() {
-        _ if !event.outcome.is_empty() => return,
-        403 => (AuditOutcome::Denied, "PERMISSION_DENIED".to_owned()),
-        _ if is_anonymous => (AuditOutcome::Denied, "UNAUTHENTICATED".to_owned()),
-        400.. => (AuditOutcome::Failed, status.to_string()),
-        _ => (AuditOutcome::Ok, String::new()),
+    let (outcome, reason) = if status == StatusCode::FORBIDDEN {
+        (AuditOutcome::Denied, "PERMISSION_DENIED".to_owned())
+    } else if is_anonymous {
+        (AuditOutcome::Denied, "UNAUTHENTICATED".to_owned())
+    } else if status >= StatusCode::BAD_REQUEST {
+        (AuditOutcome::Failed, status.to_string())
+    } else {
+        (AuditOutcome::Ok, String::new())
     };
-    (event.outcome, event.reason) = (outcome.into(), reason);
+    event.outcome = outcome.into();
+    event.reason = reason;
 }

@@ -75,38 +75,46 @@ impl PageError {
 
 impl From<AdminError> for PageError {
     fn from(error: AdminError) -> Self {
-        use StatusCode as S;
         let (status, title, advice) = match &error {
-            AdminError::NotFound { .. } => (S::NOT_FOUND, "Not found", "It may have been deleted. Reload the list."),
+            AdminError::NotFound { .. } => (
+                StatusCode::NOT_FOUND,
+                "Not found",
+                "It may have been deleted. Reload the list.",
+            ),
             AdminError::AlreadyExists { .. } | AdminError::UserExists { .. } => (
-                S::CONFLICT,
+                StatusCode::CONFLICT,
                 "Already exists",
                 "Choose another name, or edit the existing one.",
             ),
             AdminError::RevisionMismatch { .. } => (
-                S::PRECONDITION_FAILED,
+                StatusCode::PRECONDITION_FAILED,
                 "Changed by another editor",
                 "Reload the page to see the current state, and try again.",
             ),
-            AdminError::Invalid(_) => (S::UNPROCESSABLE_ENTITY, "Not saved", "Go back and correct it."),
-            AdminError::Forbidden(_) => (S::FORBIDDEN, "Not allowed", "Ask an admin for the role."),
-            AdminError::Precondition(_) => (S::CONFLICT, "Not possible now", "See the cluster page."),
+            AdminError::Invalid(_) => (StatusCode::UNPROCESSABLE_ENTITY, "Not saved", "Go back and correct it."),
+            AdminError::Forbidden(_) => (StatusCode::FORBIDDEN, "Not allowed", "Ask an admin for the role."),
+            AdminError::Precondition(_) => (StatusCode::CONFLICT, "Not possible now", "See the cluster page."),
             AdminError::Unavailable { unknown: true, .. } => (
-                S::SERVICE_UNAVAILABLE,
+                StatusCode::SERVICE_UNAVAILABLE,
                 "Possibly saved",
                 "The change may have been saved. Check the current state before you try again.",
             ),
             AdminError::Unavailable { .. } => (
-                S::SERVICE_UNAVAILABLE,
+                StatusCode::SERVICE_UNAVAILABLE,
                 "Not saved",
                 "Nothing can be changed until the cluster has a leader. Try again in a moment.",
             ),
-            AdminError::TooLarge { .. } => (S::PAYLOAD_TOO_LARGE, "Too large", "Send less at once."),
-            AdminError::Deadline(_) => (S::GATEWAY_TIMEOUT, "Timeout", "Try again in a moment."),
+            AdminError::TooLarge { .. } => (StatusCode::PAYLOAD_TOO_LARGE, "Too large", "Send less at once."),
+            AdminError::Deadline(_) => (StatusCode::GATEWAY_TIMEOUT, "Timeout", "Try again in a moment."),
             AdminError::Internal(why) => {
                 tracing::error!(%why, "request of the dashboard failed");
                 let message = "This node could not process the request. See its log.";
-                return Self::new(S::INTERNAL_SERVER_ERROR, "Internal error", message, "Try another node.");
+                return Self::new(
+                    StatusCode::INTERNAL_SERVER_ERROR,
+                    "Internal error",
+                    message,
+                    "Try another node.",
+                );
             }
         };
         Self::new(status, title, capitalized(&format!("{error}.")), advice)

@@ -16,16 +16,19 @@ use crate::app_state::AppState;
 const COOKIE: &str = "__Host-revision";
 /// A node that lags longer shows a warning anyway.
 const COOKIE_LIFETIME: time::Duration = time::Duration::seconds(30);
-/// After that, the page is shown with the older data.
+/// After this time, the page is shown with the older data.
 const MAX_WAIT: Duration = Duration::from_secs(2);
 
 /// Waits until this node has applied the revision in the cookie. Updates the cookie after a write.
 pub(crate) async fn wait_for_last_write(State(app): State<Arc<AppState>>, request: Request, next: Next) -> Response {
     let revision = cookies::read(request.headers(), COOKIE).and_then(|revision| revision.parse().ok());
     let is_asset = request.uri().path().starts_with("/assets/");
-    if let Some(revision) = revision.filter(|_| !is_asset) {
+    if let Some(revision) = revision
+        && !is_asset
+    {
         app.admin.catch_up(revision, MAX_WAIT).await;
     }
+
     let is_write = is_write(request.method());
     let mut response = next.run(request).await;
     if is_write {

@@ -29,7 +29,7 @@ pub(crate) const THEME_COOKIE: &str = "theme";
 pub(crate) const SHORTCUTS_COOKIE: &str = "keys";
 pub(crate) const OFF: &str = "off";
 
-/// Light, dark, or as the system.
+/// The colours of the pages. `Auto` follows the setting of the system.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Theme {
     #[default]
@@ -111,13 +111,18 @@ impl FromRequestParts<Arc<AppState>> for Session {
         let Some(operator) = app.admin.session(&secret) else {
             return Err(redirect_to_sign_in(parts));
         };
-        let view = match (&operator.account.namespace, parts.extensions.get::<ForNamespaces>()) {
-            (None, _) => ClusterView::new(&app.admin, operator.caller()),
-            (Some(_), Some(_)) => ClusterView::of_namespace(&app.admin, operator.caller()),
-            (Some(_), None) if parts.uri.path() == "/" => return Err(redirect("/users")),
-            (Some(_), None) => return Err(PageError::forbidden(ONLY_NAMESPACE).into_response()),
+
+        let view = if operator.account.namespace.is_none() {
+            ClusterView::new(&app.admin, operator.caller())
+        } else if parts.extensions.get::<ForNamespaces>().is_some() {
+            ClusterView::of_namespace(&app.admin, operator.caller())
+        } else if parts.uri.path() == "/" {
+            return Err(redirect("/users"));
+        } else {
+            return Err(PageError::forbidden(ONLY_NAMESPACE).into_response());
         };
         let view = view.map_err(|error| PageError::from(error).into_response())?;
+
         app.admin.renew(&secret);
         Ok(Self {
             context,
@@ -134,7 +139,7 @@ impl Session {
         &self.view
     }
 
-    /// Set if the account is limited to one.
+    /// The namespace to which the account is limited.
     pub(crate) fn namespace(&self) -> Option<&str> {
         self.operator.account.namespace.as_deref()
     }
@@ -149,15 +154,17 @@ impl Session {
         Ok(self.form_call(operation, target)?)
     }
 
-    /// The same for a form that shows the error itself.
+    /// The checked call of an operation, for a form that shows the error itself.
     pub(crate) fn form_call<O: Operation>(&self, operation: O, target: O::Target) -> Result<Call<O>, AdminError> {
         self.view.call(operation, self.operator.caller(), target)
     }
 
     /// Refuses a page that only leads to an operation which this account may not call.
     pub(crate) fn require(&self, operation: impl Into<Policy>) -> Result<(), PageError> {
-        self.missing_role(operation)
-            .map_or(Ok(()), |why| Err(PageError::forbidden(why)))
+        match self.missing_role(operation) {
+            Some(why) => Err(PageError::forbidden(why)),
+            None => Ok(()),
+        }
     }
 
     pub(crate) fn may(&self, operation: impl Into<Policy>) -> bool {
@@ -171,7 +178,8 @@ impl Session {
 
     /// Why the role is not sufficient.
     pub(crate) fn missing_role(&self, operation: impl Into<Policy>) -> Option<&'static str> {
-        Some(match operation.into().check(&self.operator.caller()).err()? {
+        let error = operation.into().check(&self.operator.caller()).err()?;
+        Some(match error {
             AccessError::Role { needs: Role::Admin, .. } => "Only admins can do this.",
             AccessError::Role {
                 needs: Role::Editor, ..

@@ -11,7 +11,7 @@ use portcullis_model::text::{TimeError, parse_time};
 
 use super::cookies;
 
-/// The page's script sets it to a name such as `Europe/Berlin`.
+/// The page's script sets this cookie to a name such as `Europe/Berlin`.
 const COOKIE: &str = "zone";
 
 /// The container image has no database of zones.
@@ -42,18 +42,25 @@ pub(crate) fn name() -> String {
 
 /// Reads a time that an operator has typed. Unless it names a zone or counts from 1970, it is in the browser's zone.
 pub(crate) fn read_time(text: &str) -> Result<Timestamp, TimeError> {
-    let time = parse_time(text)?;
+    let mut time = parse_time(text)?;
+    if !is_absolute(text) {
+        let as_typed = TimeZone::UTC.to_datetime(time);
+        time = current().to_timestamp(as_typed).unwrap_or(time);
+    }
+    u64::try_from(time.as_millisecond())
+        .map(Timestamp)
+        .map_err(|_| TimeError::Range)
+}
+
+/// Whether a text means the same time in every zone.
+fn is_absolute(text: &str) -> bool {
     let text = text.trim().to_lowercase();
     let after_hour = text.split_once(':').map_or("", |(_, rest)| rest);
     let has_zone = ["z", "+", "-", "utc", "gmt"]
         .iter()
         .any(|zone| after_hour.contains(zone));
     let counts_from_1970 = text.len() > "yyyymmdd".len() && text.parse::<f64>().is_ok();
-    let local = current().to_timestamp(TimeZone::UTC.to_datetime(time)).ok();
-    let time = local.filter(|_| !has_zone && !counts_from_1970).unwrap_or(time);
-    u64::try_from(time.as_millisecond())
-        .map(Timestamp)
-        .map_err(|_| TimeError::Range)
+    has_zone || counts_from_1970
 }
 
 #[cfg(test)]
