@@ -13,8 +13,9 @@ use portcullis_store::VersionedObject;
 use serde::Deserialize;
 
 use crate::authenticators::details::Tab;
-use crate::ui::page::{DashboardPage, Section};
-use crate::ui::time_range::TimeRange;
+use crate::ui::navigation::Section;
+use crate::ui::page::DashboardPage;
+use crate::ui::time_range::{TimeLimits, TimeRange};
 use crate::ui::{
     Button, Field, FormErrors, Tone, banner, empty_state, format, link, node_name, pill, select, table, text,
 };
@@ -200,7 +201,7 @@ pub(crate) async fn list(
 fn change_table(
     session: &Session,
     query: &ChangeQuery,
-    (since, until): (Option<Timestamp>, Option<Timestamp>),
+    TimeLimits { since, until }: TimeLimits,
 ) -> (Markup, Option<u64>) {
     let admin = session.admin();
     let name = query.object.trim();
@@ -254,7 +255,7 @@ async fn event_table(
     session: &Session,
     call: &Call<op::ReadAudit>,
     query: &ChangeQuery,
-    (since, until): (Option<Timestamp>, Option<Timestamp>),
+    TimeLimits { since, until }: TimeLimits,
 ) -> (Markup, Option<u64>) {
     let admin = session.admin();
     let filter = AuditFilter {

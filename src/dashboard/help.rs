@@ -9,7 +9,8 @@ use serde_json::Value;
 
 use crate::authenticators::types::summary;
 use crate::form::{FieldKind, FormField, form_fields, shown_text};
-use crate::ui::page::{DashboardPage, Section};
+use crate::ui::navigation::Section;
+use crate::ui::page::DashboardPage;
 use crate::ui::{backend_icon, icon, with_code};
 use crate::web::page_error::PageError;
 use crate::web::request::Session;
@@ -174,7 +175,7 @@ pub(crate) async fn kind(session: Session, Path(name): Path<String>) -> Result<R
         }
     };
     let page = DashboardPage::new(Section::Help, kind.title, body)
-        .around_title(backend_icon(kind.mechanism, kind.backend), html! {})
+        .title_icon(backend_icon(kind.mechanism, kind.backend))
         .lead(html! { span { (with_code(description(kind))) } });
     Ok(session.page(page.breadcrumbs([("/help", "Help")])))
 }

@@ -3,11 +3,12 @@
 use axum::extract::Query;
 use axum::response::{Html, IntoResponse, Response};
 use maud::{Markup, html};
+use portcullis_model::auth::UserOwner;
 use portcullis_server::admin::{Operation, Policy, UserListRequest, op};
-use portcullis_server::words;
 use serde::Deserialize;
 
-use crate::ui::page::NAVIGATION;
+use crate::authenticators::backend_status::AuthenticatorDetails;
+use crate::ui::navigation::NAVIGATION;
 use crate::ui::text_direction::isolate_controls;
 use crate::urls;
 use crate::web::page_error::PageError;
@@ -54,48 +55,65 @@ pub(crate) struct SearchQuery {
 /// `GET /ui/palette?q=…`: returns results as an HTML fragment.
 pub(crate) async fn search(session: Session, Query(query): Query<SearchQuery>) -> Result<Response, PageError> {
     let text = query.q.trim();
-    let matches = |name: &str| name.to_lowercase().contains(&text.to_lowercase());
     let admin = session.admin();
-    let pages = NAVIGATION
-        .map(|(url, name, _, section)| (url, name, section.operation()))
-        .into_iter()
-        .chain(MORE_PAGES)
-        .filter(|(_, name, _)| matches(name));
-    let mut results: Vec<_> = pages
-        .map(|(url, name, operation)| SearchResult {
-            why_disabled: session.missing_role(operation),
-            ..SearchResult::new(url.to_owned(), name.to_owned(), "page")
-        })
-        .collect();
-    let rows = admin.chains().into_iter().flat_map(|chain| admin.chain_status(&chain));
+    let mut results = matching_pages(&session, text);
     let mut users = Vec::new();
-    for (view, _) in rows {
-        let key = view.record.key;
-        if matches(&key.id) || matches(words::authenticator(&key.id)) {
-            let url = urls::authenticator(&key, "");
-            results.push(SearchResult::new(
-                url,
-                words::authenticator(&key.id).to_owned(),
-                "authenticator",
-            ));
-        }
-        if view.keeps_users && !text.is_empty() {
-            let request = UserListRequest {
-                owner: key.into(),
-                prefix: text.to_owned(),
-                page_size: MAX_USERS,
-                ..UserListRequest::default()
-            };
-            let found = admin.local_users(request, false).await?.users.into_iter();
-            users.extend(found.map(|user| {
-                let url = urls::user(&user.key.owner(), &user.key.user_id, "");
-                SearchResult::new(url, user.key.user_id, "user")
-            }));
+    for chain in admin.chains() {
+        for authenticator in AuthenticatorDetails::of_chain(admin, &chain) {
+            let key = authenticator.key();
+            let name = authenticator.name();
+            if contains_in_any_case(&key.id, text) || contains_in_any_case(name, text) {
+                results.push(SearchResult::new(
+                    urls::authenticator(key, ""),
+                    name.to_owned(),
+                    "authenticator",
+                ));
+            }
+            if authenticator.view.keeps_users && !text.is_empty() {
+                users.extend(matching_users(&session, authenticator.owner(), text).await?);
+            }
         }
     }
+
     results.append(&mut users);
     results.truncate(MAX_RESULTS);
     Ok(Html(isolate_controls(render_results(&results).into_string())).into_response())
+}
+
+fn contains_in_any_case(name: &str, text: &str) -> bool {
+    name.to_lowercase().contains(&text.to_lowercase())
+}
+
+fn matching_pages(session: &Session, text: &str) -> Vec<SearchResult> {
+    let in_menu = NAVIGATION
+        .iter()
+        .map(|entry| (entry.url, entry.name, entry.section.operation()));
+    let mut results = Vec::new();
+    for (url, name, operation) in in_menu.chain(MORE_PAGES) {
+        if contains_in_any_case(name, text) {
+            results.push(SearchResult {
+                why_disabled: session.missing_role(operation),
+                ..SearchResult::new(url.to_owned(), name.to_owned(), "page")
+            });
+        }
+    }
+    results
+}
+
+async fn matching_users(session: &Session, owner: UserOwner, prefix: &str) -> Result<Vec<SearchResult>, PageError> {
+    let request = UserListRequest {
+        owner,
+        prefix: prefix.to_owned(),
+        page_size: MAX_USERS,
+        ..UserListRequest::default()
+    };
+    let with_total = false;
+    let found = session.admin().local_users(request, with_total).await?;
+    let results = found.users.into_iter().map(|user| {
+        let url = urls::user(&user.key.owner(), &user.key.user_id, "");
+        SearchResult::new(url, user.key.user_id, "user")
+    });
+    Ok(results.collect())
 }
 
 fn render_results(results: &[SearchResult]) -> Markup {

@@ -157,7 +157,7 @@ impl AuthenticatorDetails {
     /// Where, since when and why it fails.
     pub(crate) fn problem(&self) -> Option<String> {
         let (_, first) = self.failures().min_by_key(|(_, health)| health.since)?;
-        let nodes = node_names(&self.failures().map(|(node, _)| node).collect::<Vec<_>>());
+        let nodes = node_names(self.failures().map(|(node, _)| node));
         let place = match self.state() {
             BackendState::Down | BackendState::Failing => format!("Since {}", format::time(first.since, "%R %Z")),
             _ if first.status == ProviderStatus::Failing => format!("Failing on {nodes}"),

@@ -8,7 +8,8 @@ use portcullis_server::words;
 use super::switches::switch;
 use crate::app_state::AppState;
 pub(crate) use crate::authenticators::backend_status::AuthenticatorDetails;
-use crate::ui::page::{DashboardPage, Section};
+use crate::ui::navigation::Section;
+use crate::ui::page::DashboardPage;
 use crate::ui::{Button, Tone, banner, format, link_unless, menu, table, with_code};
 use crate::urls;
 use crate::web::live::{Gone, LiveParts};
@@ -164,7 +165,7 @@ impl AuthenticatorDetails {
             (link_unless(&url("/delete"), "Delete…", why_disabled))
         };
         live(DashboardPage::new(Section::Authenticators, title, body))
-            .around_title(self.icon(), html! {})
+            .title_icon(self.icon())
             .breadcrumbs([(urls::chain(&record.key.chain), "Authenticators")])
             .lead(html! {
                 @let [status, about] = self.head_parts(&session.context.app);

@@ -24,7 +24,8 @@ use crate::app_state::AppState;
 use crate::changes::difference_table;
 use crate::form::FormData;
 use crate::logins::try_login;
-use crate::ui::page::{DashboardPage, Section};
+use crate::ui::navigation::Section;
+use crate::ui::page::DashboardPage;
 use crate::ui::{Button, FormErrors, Tone, backend_icon, banner, format, hidden, link, node_names, with_code};
 use crate::urls;
 use crate::urls::ChainQuery;
@@ -298,7 +299,7 @@ impl Editor {
             };
             warnings.push(format!(
                 "The test failed on {}. Until it works, {effect}.",
-                node_names(&failed)
+                node_names(failed)
             ));
         }
         let Some(stored) = &self.stored else { return warnings };
@@ -389,7 +390,7 @@ impl Editor {
         let page = match &self.stored {
             Some(stored) => stored.page(session, Tab::Settings, stored.name(), &body),
             None => DashboardPage::new(Section::Authenticators, &title, body)
-                .around_title(backend_icon(self.kind.mechanism, self.kind.backend), html! {})
+                .title_icon(backend_icon(self.kind.mechanism, self.kind.backend))
                 .lead(chain_lead(session.admin(), &self.chain))
                 .breadcrumbs([
                     (urls::chain(&self.chain), "Authenticators"),

@@ -142,7 +142,7 @@ pub(crate) async fn check_again(session: Session, KeyInUrl(key): KeyInUrl) -> Re
         .iter()
         .filter(|test| test.result.is_ok())
         .partition(|test| test.has_failed());
-    let nodes = |tests: &[&NodeTest]| node_names(&tests.iter().map(|test| test.node).collect::<Vec<_>>());
+    let nodes = |tests: &[&NodeTest]| node_names(tests.iter().map(|test| test.node));
     let flash = match failed.first().and_then(|test| test.result.as_ref().ok()) {
         Some((health, _)) => Flash::warning(format!(
             "{} still fails on {}. {}.",

@@ -8,7 +8,8 @@ use portcullis_server::words;
 
 use super::backend_status::AuthenticatorDetails;
 use crate::form::FormData;
-use crate::ui::page::{DashboardPage, Section};
+use crate::ui::navigation::Section;
+use crate::ui::page::DashboardPage;
 use crate::ui::{Button, Tone, banner, hidden, link};
 use crate::urls;
 use crate::urls::KeyInUrl;

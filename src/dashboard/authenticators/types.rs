@@ -10,7 +10,8 @@ use portcullis_server::words;
 use serde_json::Value;
 
 use crate::form::FormData;
-use crate::ui::page::{DashboardPage, Section};
+use crate::ui::navigation::Section;
+use crate::ui::page::DashboardPage;
 use crate::ui::{Button, Field, FormErrors, backend_icon, icon, link, text};
 use crate::urls;
 use crate::urls::ChainQuery;

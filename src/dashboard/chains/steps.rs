@@ -15,8 +15,9 @@ use crate::authenticators::backend_status::{AuthenticatorDetails, BackendState};
 use crate::authenticators::switches::switch;
 use crate::authenticators::types::NEW_CHAIN;
 use crate::logins::history::whole_chain;
-use crate::ui::page::{DashboardPage, Section};
-use crate::ui::{empty_state, format, icon, icon_link, link, link_unless, menu, picker, primary_link};
+use crate::ui::navigation::Section;
+use crate::ui::page::DashboardPage;
+use crate::ui::{NamedUrl, empty_state, format, icon, icon_link, link, link_unless, menu, picker, primary_link};
 use crate::urls;
 use crate::urls::ChainQuery;
 use crate::web::live::{Gone, LiveParts};
@@ -133,12 +134,15 @@ pub(crate) fn chain_picker(session: &Session, chain: &str, url: fn(&str) -> Stri
         .admin()
         .chains()
         .into_iter()
-        .map(|name| (url(&name), name))
+        .map(|name| NamedUrl { url: url(&name), name })
         .collect();
     if session.may(op::CreateAuthenticator) {
-        choices.push((NEW_CHAIN.to_owned(), "New chain…".to_owned()));
+        choices.push(NamedUrl {
+            url: NEW_CHAIN.to_owned(),
+            name: "New chain…".to_owned(),
+        });
     }
-    html! { @if choices.iter().any(|(_, name)| name != chain) { (picker(&format!("Chain {chain}"), &choices)) } }
+    html! { @if choices.iter().any(|choice| choice.name != chain) { (picker(&format!("Chain {chain}"), &choices)) } }
 }
 
 /// `GET /authenticators`.
@@ -183,7 +187,7 @@ pub(crate) fn list_page(session: &Session, chain: &str, notice: Markup) -> Respo
     };
     session.page(
         DashboardPage::new(Section::Authenticators, "Authenticators", body)
-            .around_title(html! {}, chain_picker(session, chain, urls::chain))
+            .title_menu(chain_picker(session, chain, urls::chain))
             .lead(html! { "Each login goes down the list until a step allows or denies it." })
             .actions(actions)
             .notice(notice)

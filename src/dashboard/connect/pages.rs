@@ -13,7 +13,8 @@ use super::address::{AdapterAddress, AdapterPorts};
 use super::first_login;
 use super::programs::{KEY_PLACEHOLDER, PROGRAMS, Program};
 use crate::form::FormData;
-use crate::ui::page::{DashboardPage, Section};
+use crate::ui::navigation::Section;
+use crate::ui::page::DashboardPage;
 use crate::ui::{
     Button, Field, FormErrors, Tone, banner, checkbox, copyable, format, icon, pill, select, text, with_code,
 };

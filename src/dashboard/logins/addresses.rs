@@ -11,7 +11,8 @@ use portcullis_server::cluster_settings::read_exempt_networks;
 use portcullis_store::SettingsChange;
 
 use crate::form::FormData;
-use crate::ui::page::{DashboardPage, Section};
+use crate::ui::navigation::Section;
+use crate::ui::page::DashboardPage;
 use crate::ui::{Button, Tone, banner, empty_state, format, hidden, link, pill, table};
 use crate::urls;
 use crate::web::flash::Flash;

@@ -10,7 +10,8 @@ use portcullis_server::words;
 use super::denials::client_name;
 use super::login_result;
 use crate::rules::bans;
-use crate::ui::page::{DashboardPage, Section};
+use crate::ui::navigation::Section;
+use crate::ui::page::DashboardPage;
 use crate::ui::{format, icon_link, node_name, node_names};
 use crate::urls;
 use crate::web::page_error::PageError;
@@ -59,7 +60,7 @@ pub(crate) async fn page(session: Session, Path(id): Path<String>) -> Result<Res
                 @for (name, value) in [
                     ("Username", &login.username), ("Namespace", &login.namespace),
                     ("Client ID", &login.client_id), ("Address", &login.peer_host), ("Listener", &login.listener),
-                    ("Chain", &login.step.chain), ("Nodes", &node_names(&denial.nodes().collect::<Vec<_>>())),
+                    ("Chain", &login.step.chain), ("Nodes", &node_names(denial.nodes())),
                 ] {
                     @if !value.is_empty() { dt { (name) } dd { (value) } }
                 }

@@ -13,8 +13,9 @@ use serde::Deserialize;
 use super::addresses;
 use crate::app_state::AppState;
 use crate::rules::bans;
-use crate::ui::page::{DashboardPage, Section};
-use crate::ui::time_range::TimeRange;
+use crate::ui::navigation::Section;
+use crate::ui::page::DashboardPage;
+use crate::ui::time_range::{TimeLimits, TimeRange};
 use crate::ui::{Button, Field, FormErrors, empty_state, format, hidden, link, node_names, select, table, text};
 use crate::urls;
 use crate::web::page_error::PageError;
@@ -103,7 +104,7 @@ fn times(count: u64) -> Markup {
 }
 
 fn nodes(denial: &ClusterDenial) -> String {
-    node_names(&denial.nodes().collect::<Vec<_>>())
+    node_names(denial.nodes())
 }
 
 /// The newest denials, for the overview.
@@ -166,7 +167,7 @@ pub(crate) async fn page(
     let url = urls::with(&urls::with("/denials", &own), &range.query());
     let is_filtered = url != "/denials";
     let (list, errors) = match range.read(now) {
-        Ok((since, until)) => {
+        Ok(TimeLimits { since, until }) => {
             let filter = DenialFilter {
                 since,
                 until,

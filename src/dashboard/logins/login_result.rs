@@ -31,7 +31,7 @@ pub(crate) fn render(tests: &[NodeLoginTest], chain: &[AuthenticatorView]) -> Ma
     let Some(usual) = usual.copied().or(tests.first()) else {
         return html! {};
     };
-    let names = |tests: &[&NodeLoginTest]| node_names(&tests.iter().map(|test| test.node).collect::<Vec<_>>());
+    let names = |tests: &[&NodeLoginTest]| node_names(tests.iter().map(|test| test.node));
     let differing: Vec<_> = answered
         .iter()
         .copied()

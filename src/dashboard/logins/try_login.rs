@@ -15,7 +15,8 @@ use super::login_result;
 use crate::authenticators::drafts;
 use crate::authenticators::drafts::{Draft, back_to_form};
 use crate::form::{FormData, read_named_lines};
-use crate::ui::page::{DashboardPage, Section};
+use crate::ui::navigation::Section;
+use crate::ui::page::DashboardPage;
 use crate::ui::{
     Button, Field, FormErrors, Tone, banner, folded, hidden, node_name, password, pill, select, text, textarea,
 };

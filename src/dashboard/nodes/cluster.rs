@@ -18,7 +18,8 @@ use portcullis_server::words;
 use super::cluster_health::HealthWords as _;
 use crate::app_state::AppState;
 use crate::form::FormData;
-use crate::ui::page::{DashboardPage, Section};
+use crate::ui::navigation::Section;
+use crate::ui::page::DashboardPage;
 use crate::ui::{
     Button, FormErrors, Tone, banner, format, hidden, link, link_unless, menu, node_name, pill, provider_pill, table,
     with_code,

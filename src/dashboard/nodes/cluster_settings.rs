@@ -11,7 +11,8 @@ use portcullis_server::cluster_settings::{
 use portcullis_store::SettingsChange;
 
 use crate::form::FormData;
-use crate::ui::page::{DashboardPage, Section};
+use crate::ui::navigation::Section;
+use crate::ui::page::DashboardPage;
 use crate::ui::{Button, Field, FormErrors, Tone, banner, checkbox, format, hidden, radio_buttons, text};
 use crate::web::flash::Flash;
 use crate::web::page_error::PageError;

@@ -10,7 +10,8 @@ use portcullis_store::Role;
 
 use super::api_keys;
 use crate::form::FormData;
-use crate::ui::page::{DashboardPage, Section};
+use crate::ui::navigation::Section;
+use crate::ui::page::DashboardPage;
 use crate::ui::{
     Button, Field, FormErrors, Tone, banner, format, hidden, link, link_unless, password, select, table, text,
 };

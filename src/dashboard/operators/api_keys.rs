@@ -15,7 +15,8 @@ use portcullis_store::{OperatorRecord, Role};
 
 use super::accounts::{ROLES, operators_page, parse_role, unknown_role};
 use crate::form::FormData;
-use crate::ui::page::{DashboardPage, Section};
+use crate::ui::navigation::Section;
+use crate::ui::page::DashboardPage;
 use crate::ui::{
     Button, Field, FormErrors, Tone, banner, copyable, format, link, link_unless, pill, select, table, text,
 };

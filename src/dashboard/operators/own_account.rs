@@ -9,7 +9,8 @@ use portcullis_model::auth::Secret;
 
 use crate::form::FormData;
 use crate::nodes::cluster_health::HealthWords as _;
-use crate::ui::page::{DashboardPage, Section};
+use crate::ui::navigation::Section;
+use crate::ui::page::DashboardPage;
 use crate::ui::{Button, Field, FormErrors, checkbox, format, hidden, password, radio_buttons, table};
 use crate::web::confirmation::password_errors;
 use crate::web::flash::Flash;

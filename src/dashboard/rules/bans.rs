@@ -8,7 +8,8 @@ use portcullis_model::fields::{Violation, parse_duration};
 use portcullis_server::admin::{AdminError, BanFilter, BanKind, WholeCluster, ban_kind, ban_subject, op};
 
 use crate::form::FormData;
-use crate::ui::page::{DashboardPage, Section};
+use crate::ui::navigation::Section;
+use crate::ui::page::DashboardPage;
 use crate::ui::{
     Button, Field, FormErrors, Tone, banner, empty_state, folded, format, hidden, link, primary_link, radio_buttons,
     select, table, text,

@@ -9,7 +9,8 @@ use serde::Deserialize;
 
 use super::permissions::{read_rules, rule_lines, rules_field};
 use crate::form::FormData;
-use crate::ui::page::{DashboardPage, Section};
+use crate::ui::navigation::Section;
+use crate::ui::page::DashboardPage;
 use crate::ui::{Button, Field, FormErrors, empty_state, format, hidden, link, primary_link, table, text};
 use crate::urls;
 use crate::web::flash::Flash;

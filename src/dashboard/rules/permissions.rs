@@ -8,7 +8,8 @@ use portcullis_server::admin::{AdminError, ChainName, ChainRulesPatch, op};
 
 use crate::chains::steps::chain_picker;
 use crate::form::FormData;
-use crate::ui::page::{DashboardPage, Section};
+use crate::ui::navigation::Section;
+use crate::ui::page::DashboardPage;
 use crate::ui::{Button, Field, FormErrors, hidden, link, radio_buttons, text, textarea};
 use crate::urls;
 use crate::urls::ChainQuery;
@@ -77,7 +78,7 @@ fn rules_page(session: &Session, chain: &str, revision: u64, form: &FormData, er
 
     session.page(
         DashboardPage::new(Section::Authenticators, "Permissions", body)
-            .around_title(html! {}, chain_picker(session, chain, urls::permissions))
+            .title_menu(chain_picker(session, chain, urls::permissions))
             .breadcrumbs([(urls::chain(chain), "Authenticators")])
             .lead(html! { "For all clients of this chain. Their own rules come first." })
             .actions(link(&urls::groups(chain, ""), "Groups"))

@@ -69,7 +69,7 @@ pub(crate) fn link(url: &str, label: &str) -> Markup {
     html! { a.button href=(url) { (label) } }
 }
 
-/// Like `link`, or disabled with a reason.
+/// A link that looks like a button, and is disabled if there is a reason.
 pub(crate) fn link_unless(url: &str, label: &str, why_disabled: Option<&str>) -> Markup {
     match why_disabled {
         None => link(url, label),
@@ -77,7 +77,7 @@ pub(crate) fn link_unless(url: &str, label: &str, why_disabled: Option<&str>) ->
     }
 }
 
-/// The main action of a page, or disabled with a reason.
+/// The link to the main action of a page. It is disabled if there is a reason.
 pub(crate) fn primary_link(url: &str, label: &str, why_disabled: Option<&str>) -> Markup {
     match why_disabled {
         None => html! { a.button.primary href=(url) { (icon("add")) (label) } },
@@ -86,10 +86,10 @@ pub(crate) fn primary_link(url: &str, label: &str, why_disabled: Option<&str>) -
 }
 
 pub(crate) fn icon_link(url: &str, image: &str, label: &str, why_disabled: Option<&str>) -> Markup {
-    why_disabled.map_or_else(
-        || html! { a.button href=(url) { (icon(image)) (label) } },
-        |why| disabled_link(label, why),
-    )
+    match why_disabled {
+        None => html! { a.button href=(url) { (icon(image)) (label) } },
+        Some(why) => disabled_link(label, why),
+    }
 }
 
 /// More actions for the thing with this name.
@@ -97,13 +97,19 @@ pub(crate) fn menu(name: &str, items: &Markup) -> Markup {
     html! { details.menu { summary.button.plain.square aria-label={ "More about " (name) } { (icon("more")) } div.popover.items { (items) } } }
 }
 
-/// A name that becomes a menu if there are several choices, each with URL and name.
-pub(crate) fn picker(current: &str, choices: &[(String, String)]) -> Markup {
+/// An entry of a menu or of the breadcrumbs.
+pub(crate) struct NamedUrl {
+    pub(crate) url: String,
+    pub(crate) name: String,
+}
+
+/// A name that becomes a menu if there are several choices.
+pub(crate) fn picker(current: &str, choices: &[NamedUrl]) -> Markup {
     html! {
         @if choices.len() < 2 { strong { (current) } } @else {
             details.menu.picker {
                 summary { (current) (icon("down")) }
-                div.popover.items { @for (url, name) in choices { a href=(url) { (name) } } }
+                div.popover.items { @for NamedUrl { url, name } in choices { a href=(url) { (name) } } }
             }
         }
     }

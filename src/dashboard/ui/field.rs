@@ -1,6 +1,7 @@
 //! Form fields with label, help and error, linked for screen readers.
 
 use maud::{Markup, html};
+use portcullis_model::text::non_empty;
 
 use super::form_errors::{FormErrors, id_of, sentence};
 use super::icon::icon;
@@ -79,7 +80,7 @@ impl<'a> Field<'a> {
         id_of(self.name)
     }
 
-    /// `aria-describedby`: help and error.
+    /// The ids of the help and the error, for `aria-describedby`.
     fn described_by(&self) -> Option<String> {
         let id = self.id();
         let mut ids = Vec::new();
@@ -113,10 +114,6 @@ impl<'a> Field<'a> {
             }
         }
     }
-}
-
-fn non_empty(text: &str) -> Option<&str> {
-    Some(text).filter(|text| !text.is_empty())
 }
 
 fn input(field: &Field<'_>, kind: &str) -> Markup {
@@ -155,7 +152,7 @@ pub(crate) fn textarea(field: Field<'_>) -> Markup {
     })
 }
 
-/// A select box. Options: value and label.
+/// A select box. Each choice is a value with its label.
 pub(crate) fn select(field: Field<'_>, choices: &[(&str, &str)]) -> Markup {
     field.labelled(&html! {
         select id=(field.id()) name=(field.name) disabled[field.disabled] aria-invalid=[field.invalid()]
@@ -165,7 +162,7 @@ pub(crate) fn select(field: Field<'_>, choices: &[(&str, &str)]) -> Markup {
     })
 }
 
-/// Radio buttons.
+/// A group of radio buttons. Each choice is a value with its label.
 pub(crate) fn radio_buttons(field: Field<'_>, choices: &[(&str, &str)]) -> Markup {
     let id = field.id();
     html! {

@@ -6,14 +6,21 @@ use portcullis_server::words;
 
 use super::text::with_code;
 
+/// A text that belongs to the field with this name.
+#[derive(Clone, Debug)]
+struct FieldText {
+    field: String,
+    text: String,
+}
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FormErrors {
-    /// Field name and error.
-    fields: Vec<(String, String)>,
+    /// The errors of single fields.
+    fields: Vec<FieldText>,
     /// Errors without a field.
     general: Vec<String>,
-    /// Field name and its invalid text, which is shown again.
-    inputs: Vec<(String, String)>,
+    /// The invalid texts that the form shows again.
+    inputs: Vec<FieldText>,
 }
 
 impl FormErrors {
@@ -33,12 +40,18 @@ impl FormErrors {
     }
 
     pub(crate) fn add(&mut self, field: impl Into<String>, why: impl Into<String>) {
-        self.fields.push((field.into(), why.into()));
+        self.fields.push(FieldText {
+            field: field.into(),
+            text: why.into(),
+        });
     }
 
     pub(crate) fn add_with_input(&mut self, field: &str, why: impl Into<String>, input: &str) {
         self.add(field, why);
-        self.inputs.push((field.to_owned(), input.to_owned()));
+        self.inputs.push(FieldText {
+            field: field.to_owned(),
+            text: input.to_owned(),
+        });
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -58,7 +71,9 @@ impl FormErrors {
     /// Whether a field or a nested one has an error.
     pub(crate) fn affects(&self, name: &str) -> bool {
         let is_inside = |field: &str| field.strip_prefix(name).is_some_and(|rest| rest.starts_with('.'));
-        self.fields.iter().any(|(field, _)| field == name || is_inside(field))
+        self.fields
+            .iter()
+            .any(|error| error.field == name || is_inside(&error.field))
     }
 
     /// Moves errors to the controls of a form. `controls` contains API field names with control names. Errors of nested fields go to their
@@ -68,7 +83,7 @@ impl FormErrors {
             fields: Vec::new(),
             ..self.clone()
         };
-        for (field, why) in &self.fields {
+        for FieldText { field, text: why } in &self.fields {
             match nearest_control(field, controls) {
                 Some((control, "")) => moved.append(control, why),
                 Some((control, nested)) => moved.append(control, &format!("`{nested}` {why}")),
@@ -80,10 +95,10 @@ impl FormErrors {
 
     /// Adds an error to a field that can have one already.
     fn append(&mut self, field: &str, why: &str) {
-        match self.fields.iter_mut().find(|(name, _)| name == field) {
-            Some((_, errors)) => {
-                errors.push_str("; ");
-                errors.push_str(why);
+        match self.fields.iter_mut().find(|error| error.field == field) {
+            Some(error) => {
+                error.text.push_str("; ");
+                error.text.push_str(why);
             }
             None => self.add(field, why),
         }
@@ -98,7 +113,7 @@ impl FormErrors {
             div.summary role="alert" tabindex="-1" data-focus {
                 h2 { "There is a problem" }
                 ul {
-                    @for (field, why) in &self.fields {
+                    @for FieldText { field, text: why } in &self.fields {
                         li { a href={ "#" (id_of(field)) } { (with_code(&sentence(&words::field(field), why))) } }
                     }
                     @for why in &self.general { li { (with_code(why)) } }
@@ -113,11 +128,11 @@ impl From<&AdminError> for FormErrors {
     fn from(error: &AdminError) -> Self {
         match error {
             AdminError::Invalid(violations) => {
-                let fields = violations.iter();
-                Self {
-                    fields: fields.map(|one| (one.field.clone(), one.why.clone())).collect(),
-                    ..Self::default()
+                let mut errors = Self::default();
+                for violation in violations {
+                    errors.add(&violation.field, &violation.why);
                 }
+                errors
             }
             AdminError::Unavailable { why, unknown: true, .. } => Self::general(format!(
                 "The change may have been saved: {why}. Check the current state before you try again."
@@ -128,9 +143,9 @@ impl From<&AdminError> for FormErrors {
     }
 }
 
-fn find<'a>(texts: &'a [(String, String)], name: &str) -> Option<&'a str> {
-    let found = texts.iter().find(|(field, _)| field == name);
-    found.map(|(_, text)| text.as_str())
+fn find<'a>(texts: &'a [FieldText], name: &str) -> Option<&'a str> {
+    let found = texts.iter().find(|entry| entry.field == name);
+    found.map(|entry| entry.text.as_str())
 }
 
 /// The control of an API field or of its nearest parent, with the remaining path.

@@ -8,10 +8,16 @@ pub(crate) use portcullis_server::words::{count, count_of};
 
 use crate::web::time_zone;
 
+// Lengths in seconds.
+const MINUTE: u64 = 60;
+const HOUR: u64 = 60 * MINUTE;
+const DAY: u64 = 24 * HOUR;
+const WEEK: u64 = 7 * DAY;
+
 /// Older metrics show their age.
 const OUTDATED: Duration = Duration::from_secs(3);
 
-/// `0`, `0.4`, `1,251`.
+/// A number that has a decimal only below 10: `0`, `0.4`, `1,251`.
 pub(crate) fn number(value: f64) -> String {
     if value < 10.0 {
         ((value * 10.0).round() / 10.0).to_string()
@@ -20,52 +26,69 @@ pub(crate) fn number(value: f64) -> String {
     }
 }
 
-/// `34.4%`. It rounds to neither 0% nor 100%.
+/// A share such as `34.4%`. Rounding never makes it 0% or 100%.
 pub(crate) fn percent(part: f64, whole: f64) -> String {
-    match part * 100.0 / whole {
-        100.0.. => "100%".to_owned(),
-        share if share > 0.0 => format!("{:.1}%", share.clamp(0.1, 99.9)),
-        _ => "0%".to_owned(),
+    let share = part * 100.0 / whole;
+    if share >= 100.0 {
+        "100%".to_owned()
+    } else if share > 0.0 {
+        format!("{:.1}%", share.clamp(0.1, 99.9))
+    } else {
+        "0%".to_owned()
     }
 }
 
 /// Short duration: `0.31 ms`, `12 ms`, `1.2 s`.
 pub(crate) fn latency(time: Duration) -> String {
     let millis = time.as_secs_f64() * 1e3;
-    match millis {
-        0.0 => String::new(),
-        m if m < 10.0 => format!("{m:.2} ms"),
-        m if m < 1000.0 => format!("{m:.0} ms"),
-        m => format!("{:.1} s", m / 1e3),
+    if time.is_zero() {
+        String::new()
+    } else if millis < 10.0 {
+        format!("{millis:.2} ms")
+    } else if millis < 1000.0 {
+        format!("{millis:.0} ms")
+    } else {
+        format!("{:.1} s", millis / 1e3)
     }
 }
 
 /// Long duration: `9 s`, `4 min`, `3 h`, `2 d`.
 pub(crate) fn rounded(time: Duration) -> String {
-    match time.as_secs() {
-        s if s < 60 => format!("{s} s"),
-        s if s < 3600 => format!("{} min", s / 60),
-        s if s < 48 * 3600 => format!("{} h", s / 3600),
-        s => format!("{} d", s / 86_400),
+    let seconds = time.as_secs();
+    if seconds < MINUTE {
+        format!("{seconds} s")
+    } else if seconds < HOUR {
+        format!("{} min", seconds / MINUTE)
+    } else if seconds < 2 * DAY {
+        format!("{} h", seconds / HOUR)
+    } else {
+        format!("{} d", seconds / DAY)
     }
 }
 
 /// A time to wait, rounded up: `1 second`, `32 seconds`, `24 hours`.
 pub(crate) fn wait(time: Duration) -> String {
-    match time.as_millis().div_ceil(1000).max(1) as u64 {
-        seconds @ ..=90 => count_of(seconds, "second"),
-        seconds @ ..=5400 => count_of(seconds.div_ceil(60), "minute"),
-        seconds => count_of(seconds.div_ceil(3600), "hour"),
+    let seconds = time.as_millis().div_ceil(1000).max(1) as u64;
+    if seconds <= 90 {
+        count_of(seconds, "second")
+    } else if seconds <= 90 * MINUTE {
+        count_of(seconds.div_ceil(MINUTE), "minute")
+    } else {
+        count_of(seconds.div_ceil(HOUR), "hour")
     }
 }
 
 /// Duration as forms accept it: `500ms`, `90s`, `5m`, `12h`.
 pub(crate) fn duration(time: Duration) -> String {
-    match (time.as_secs(), time.subsec_millis()) {
-        (secs, 0) if secs >= 3600 && secs % 3600 == 0 => format!("{}h", secs / 3600),
-        (secs, 0) if secs >= 60 && secs % 60 == 0 => format!("{}m", secs / 60),
-        (secs, 0) => format!("{secs}s"),
-        _ => format!("{}ms", time.as_millis()),
+    let seconds = time.as_secs();
+    if time.subsec_millis() != 0 {
+        format!("{}ms", time.as_millis())
+    } else if seconds >= HOUR && seconds.is_multiple_of(HOUR) {
+        format!("{}h", seconds / HOUR)
+    } else if seconds >= MINUTE && seconds.is_multiple_of(MINUTE) {
+        format!("{}m", seconds / MINUTE)
+    } else {
+        format!("{seconds}s")
     }
 }
 
@@ -89,7 +112,7 @@ pub(crate) fn bytes(number: u64) -> String {
     text
 }
 
-/// `2027-01-31 12:00:00 UTC`.
+/// A whole time: `2027-01-31 12:00:00 UTC`.
 pub(crate) fn date_time(at: Timestamp) -> String {
     time(at, "%F %T %Z")
 }
@@ -111,18 +134,23 @@ fn jiff_timestamp(time: Timestamp) -> Option<jiff::Timestamp> {
     jiff::Timestamp::from_millisecond(i64::try_from(time.0).ok()?).ok()
 }
 
-/// `Just now`, `7 min ago`, `12 Nov 2026`, with the exact time as tooltip.
+/// The time from `start` to `end`; zero if `end` is earlier.
+pub(crate) fn time_between(start: Timestamp, end: Timestamp) -> Duration {
+    Duration::from_millis(end.0.saturating_sub(start.0))
+}
+
+/// A past time such as `just now`, `7 min ago`, `12 Nov 2026`, with the exact time as tooltip.
 pub(crate) fn ago(now: Timestamp, at: Timestamp) -> Markup {
-    let age = Duration::from_millis(now.0.saturating_sub(at.0));
-    let text = match age.as_secs() / 60 {
-        0 => "just now".to_owned(),
-        1..10_080 => format!("{} ago", rounded(age)),
+    let age = time_between(at, now);
+    let text = match age.as_secs() {
+        ..MINUTE => "just now".to_owned(),
+        MINUTE..WEEK => format!("{} ago", rounded(age)),
         _ => time(at, "%-d %b %Y"),
     };
     with_exact_time(at, &text)
 }
 
-/// `12 Nov 18:03:41`, with the year if it is another one.
+/// A time such as `12 Nov 18:03:41`. The year is shown unless it is the current one.
 pub(crate) fn moment(now: Timestamp, at: Timestamp) -> Markup {
     let is_this_year = time(now, "%Y") == time(at, "%Y");
     with_exact_time(at, &time(at, if is_this_year { "%-d %b %T" } else { "%-d %b %Y %T" }))
@@ -132,7 +160,7 @@ fn with_exact_time(at: Timestamp, text: &str) -> Markup {
     html! { time datetime=(rfc3339(at)) title=(date_time(at)) { (text) } }
 }
 
-/// Rounded to minutes, so that live updates do not change the text every second.
+/// A duration without seconds, so that live updates do not change the text every second.
 pub(crate) fn minutes(time: Duration) -> String {
     if time < Duration::from_secs(60) {
         "< 1 min".to_owned()
@@ -148,11 +176,7 @@ pub(crate) fn age(age: Duration) -> String {
 
 /// A day in UTC, whatever the zone of the browser: `3 Jan 2027`.
 pub(crate) fn day(start: Timestamp) -> String {
-    let time = i64::try_from(start.0)
-        .ok()
-        .and_then(|millis| jiff::Timestamp::from_millisecond(millis).ok());
-    time.map(|time| time.strftime("%-d %b %Y").to_string())
-        .unwrap_or_default()
+    jiff_timestamp(start).map_or_else(String::new, |time| time.strftime("%-d %b %Y").to_string())
 }
 
 #[cfg(test)]

@@ -6,13 +6,14 @@ mod field;
 mod form_errors;
 pub(crate) mod format;
 mod icon;
+pub(crate) mod navigation;
 pub(crate) mod page;
 mod status;
 mod text;
 pub(crate) mod text_direction;
 pub(crate) mod time_range;
 
-pub(super) use self::button::{Button, hidden, icon_link, link, link_unless, menu, picker, primary_link};
+pub(super) use self::button::{Button, NamedUrl, hidden, icon_link, link, link_unless, menu, picker, primary_link};
 pub(super) use self::copyable::copyable;
 pub(super) use self::field::{Field, checkbox, password, radio_buttons, select, text, textarea};
 pub(super) use self::form_errors::{FormErrors, id_of};

@@ -4,47 +4,16 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use maud::{DOCTYPE, Markup, html};
-use portcullis_server::admin::{Operation, Policy, op};
-use portcullis_server::words::capitalized;
+use portcullis_server::admin::op;
 
+use super::navigation::{Section, sidebar};
 use super::text_direction::isolate_controls;
-use super::{Button, Tone, banner, hidden, icon, link, node_name};
+use super::{Button, NamedUrl, Tone, banner, hidden, icon, link};
 use crate::nodes::cluster_health;
 use crate::nodes::cluster_health::HealthWords as _;
 use crate::web::flash::Flash;
-use crate::web::request::{OFF, RequestContext, Session, role_name};
+use crate::web::request::{OFF, RequestContext, Session};
 use crate::web::{cookies, flash, time_zone};
-
-/// An entry of the navigation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Section {
-    Overview,
-    Authenticators,
-    Users,
-    Try,
-    Denials,
-    Bans,
-    Cluster,
-    Changes,
-    Operators,
-    Settings,
-    Connect,
-    Account,
-    Help,
-}
-
-impl Section {
-    /// The operation that its first page shows.
-    pub(crate) const fn operation(self) -> Policy {
-        match self {
-            Self::Operators => op::ListAccounts::POLICY,
-            Self::Users => op::ListUsers::POLICY,
-            Self::Denials => op::ListDenials::POLICY,
-            Self::Bans => op::ListBans::POLICY,
-            _ => op::ViewCluster::POLICY,
-        }
-    }
-}
 
 /// Content of a page.
 pub(crate) struct DashboardPage<'a> {
@@ -52,18 +21,19 @@ pub(crate) struct DashboardPage<'a> {
     title: &'a str,
     /// One sentence under the title.
     lead: Markup,
-    /// An icon before the title, and a menu behind it.
-    around_title: [Markup; 2],
-    /// URL and name.
-    breadcrumbs: Vec<(String, String)>,
+    /// An icon before the title.
+    title_icon: Markup,
+    /// A menu behind the title.
+    title_menu: Markup,
+    breadcrumbs: Vec<NamedUrl>,
     /// Buttons next to the title.
     actions: Markup,
     /// A message about the last request. It takes no space, so that no control moves.
     notice: Markup,
     body: Markup,
-    /// Topic of its live updates.
+    /// The topic of the live updates.
     topic: String,
-    /// Hash of the data that its controls depend on, as in live updates.
+    /// A hash of the data that the controls depend on. The script compares it with that of each live update.
     state_hash: u64,
     /// Whether a form was refused.
     is_refused: bool,
@@ -75,7 +45,8 @@ impl<'a> DashboardPage<'a> {
             section,
             title,
             lead: html! {},
-            around_title: Default::default(),
+            title_icon: html! {},
+            title_menu: html! {},
             breadcrumbs: Vec::new(),
             actions: html! {},
             notice: html! {},
@@ -96,12 +67,22 @@ impl<'a> DashboardPage<'a> {
         breadcrumbs: impl IntoIterator<Item = (U, N)>,
     ) -> Self {
         let breadcrumbs = breadcrumbs.into_iter();
-        self.breadcrumbs = breadcrumbs.map(|(url, name)| (url.into(), name.into())).collect();
+        self.breadcrumbs = breadcrumbs
+            .map(|(url, name)| NamedUrl {
+                url: url.into(),
+                name: name.into(),
+            })
+            .collect();
         self
     }
 
-    pub(crate) fn around_title(mut self, before: Markup, behind: Markup) -> Self {
-        self.around_title = [before, behind];
+    pub(crate) fn title_icon(mut self, icon: Markup) -> Self {
+        self.title_icon = icon;
+        self
+    }
+
+    pub(crate) fn title_menu(mut self, menu: Markup) -> Self {
+        self.title_menu = menu;
         self
     }
 
@@ -146,7 +127,7 @@ impl Session {
                         (outdated_banner(&self.context.page_url))
                     }
                     div.head {
-                        div.tight { div.title { (page.around_title[0]) h1 tabindex="-1" { (page.title) } (page.around_title[1]) } div.lead { (page.lead) } }
+                        div.tight { div.title { (page.title_icon) h1 tabindex="-1" { (page.title) } (page.title_menu) } div.lead { (page.lead) } }
                         div.actions { (page.actions) }
                     }
                     (page.body)
@@ -154,6 +135,7 @@ impl Session {
             }
             div.unseen id="spoken" role="status" {}
         };
+
         let error = if page.is_refused { "Error: " } else { "" };
         let title = format!(
             "{error}{} – {}",
@@ -174,7 +156,7 @@ impl Session {
     }
 }
 
-/// Sign-in and error pages.
+/// Renders a sign-in page or an error page.
 pub(crate) fn page_without_navigation(context: &RequestContext, title: &str, body: Markup) -> Response {
     let body = html! {
         main.alone id="main" {
@@ -220,65 +202,11 @@ fn document(context: &RequestContext, title: &str, live: Option<LiveData<'_>>, b
     (headers, content_type, isolate_controls(page.into_string())).into_response()
 }
 
-/// URL, name, icon, section.
-pub(crate) static NAVIGATION: [(&str, &str, &str, Section); 12] = [
-    ("/", "Overview", "overview", Section::Overview),
-    ("/authenticators", "Authenticators", "shield", Section::Authenticators),
-    ("/users", "Users", "user", Section::Users),
-    ("/try", "Try a login", "login", Section::Try),
-    ("/denials", "Denials", "denied", Section::Denials),
-    ("/bans", "Bans", "ban", Section::Bans),
-    ("/cluster", "Cluster", "cluster", Section::Cluster),
-    ("/changes", "Changes", "changes", Section::Changes),
-    ("/operators", "Operators", "key", Section::Operators),
-    ("/settings", "Settings", "settings", Section::Settings),
-    ("/connect", "Connect a broker", "plug", Section::Connect),
-    ("/help", "Help", "help", Section::Help),
-];
-
-/// In a narrow window the menu is a popover, which needs no script.
-fn sidebar(session: &Session, current: Section) -> Markup {
-    let app = &session.context.app;
-    let account = &session.operator.account;
-    let is_shown = |section: Section| match session.namespace() {
-        Some(_) => session.may(section.operation()),
-        None => section != Section::Bans || section == current || session.admin().has_bans(),
-    };
-    html! {
-        header.bar {
-            a.brand href="/" { (icon("logo")) strong { "Portcullis" } " " span.small.muted { (session.namespace().unwrap_or(app.cluster_name(&session.health.cluster_id))) } }
-            @if session.may(op::ViewCluster) {
-                button.reserved id="search" hidden type="button" aria-label="Search Ctrl K" { (icon("search")) span { "Search " } kbd { "Ctrl K" } }
-            }
-            button.plain.square popovertarget="menu" aria-label="Menu" { (icon("menu")) }
-            nav.main id="menu" popover aria-label="Main" {
-                @for (url, name, image, section) in NAVIGATION.into_iter().filter(|(.., section)| is_shown(*section)) {
-                    @match session.missing_role(section.operation()) {
-                        None => a href=(url) aria-current=[(section == current).then_some("page")] {
-                            (icon(image)) (name) @if section == Section::Authenticators { (cluster_health::backends_down(app)) }
-                            @if section == Section::Cluster { (cluster_health::nodes_down(app)) }
-                        },
-                        Some(why) => a role="link" aria-disabled="true" title=(why) { (icon(image)) (name) },
-                    }
-                }
-                details.menu {
-                    summary { (icon("user")) span.cut { (account.name) } " " span.small { (capitalized(role_name(account.role))) } }
-                    div.popover.items {
-                        a href="/account" { "Your account" }
-                        form method="post" action="/logout" { (Button::new("Sign out")) }
-                    }
-                }
-                p.small.muted.cut { (node_name(session.health.node)) " " span id="live" hidden {} }
-            }
-        }
-    }
+fn breadcrumbs(parents: &[NamedUrl]) -> Markup {
+    html! { @if !parents.is_empty() { nav.crumbs aria-label="Breadcrumb" { @for NamedUrl { url, name } in parents { a href=(url) { (name) } } } } }
 }
 
-fn breadcrumbs(parents: &[(String, String)]) -> Markup {
-    html! { @if !parents.is_empty() { nav.crumbs aria-label="Breadcrumb" { @for (url, name) in parents { a href=(url) { (name) } } } } }
-}
-
-/// The script shows it if it must not reload the page.
+/// The page's script shows this banner if it must not reload the page.
 fn outdated_banner(page_url: &str) -> Markup {
     let text = html! { "This page is out of date." };
     html! { div id="changed" hidden { (banner(Tone::Warn, &text, Some(link(page_url, "Reload")))) } }

@@ -40,13 +40,13 @@ pub(crate) fn node_name(id: u64) -> String {
     format!("n{id}")
 }
 
-/// `n1, n2`.
-pub(crate) fn node_names(ids: &[u64]) -> String {
-    let names: Vec<_> = ids.iter().map(|id| node_name(*id)).collect();
+/// A list of nodes: `n1, n2`.
+pub(crate) fn node_names(ids: impl IntoIterator<Item = u64>) -> String {
+    let names: Vec<_> = ids.into_iter().map(node_name).collect();
     names.join(", ")
 }
 
-/// `2 of 3 nodes`.
+/// A part of all nodes: `2 of 3 nodes`.
 pub(crate) fn node_count(some: usize, all: usize) -> String {
     let plural = if all == 1 { "" } else { "s" };
     format!("{some} of {all} node{plural}")

@@ -11,7 +11,20 @@ use serde::Deserialize;
 use super::{Field, FormErrors, format, text};
 use crate::web::time_zone;
 
-const HOUR_MS: u64 = 3_600_000;
+const DAY_MS: i64 = 24 * 3_600_000;
+
+/// The first and the last time that a list shows. `None` sets no limit.
+#[derive(Clone, Copy)]
+pub(crate) struct TimeLimits {
+    pub(crate) since: Option<Timestamp>,
+    pub(crate) until: Option<Timestamp>,
+}
+
+/// The first and the last millisecond that a text such as `yesterday` means.
+struct Period {
+    first: Timestamp,
+    last: Timestamp,
+}
 
 /// The texts of the fields. An empty one sets no limit.
 #[derive(Default, Deserialize)]
@@ -26,28 +39,16 @@ impl TimeRange {
         [("from", &self.from), ("to", &self.to)]
     }
 
-    /// The first and the last time. *To* includes all of its day, minute or second.
-    pub(crate) fn read(&self, now: Timestamp) -> Result<(Option<Timestamp>, Option<Timestamp>), FormErrors> {
+    /// Reads both fields. *To* includes all of its day, minute or second.
+    pub(crate) fn read(&self, now: Timestamp) -> Result<TimeLimits, FormErrors> {
         let mut errors = FormErrors::default();
-        let mut field = |name, text: &str, after: Option<Timestamp>| {
-            let text = Some(text.trim().to_lowercase()).filter(|text| !text.is_empty())?;
-            let why = |error: TimeError| match error {
-                TimeError::Unknown | TimeError::Number => {
-                    "must be a time such as `22:00`, `2027-01-31 18:00` or `12h`".to_owned()
-                }
-                other => other.to_string(),
-            };
-            period(&text, now, after)
-                .map_err(|error| errors.add(name, why(error)))
-                .ok()
-        };
-        let since = field("from", &self.from, None).map(|(first, _)| first);
-        let until = field("to", &self.to, since).map(|(_, last)| last);
+        let since = read_field("from", &self.from, now, None, &mut errors).map(|period| period.first);
+        let until = read_field("to", &self.to, now, since, &mut errors).map(|period| period.last);
         if until.is_some() && until < since {
             errors.add("to", "must be later than From");
         }
         if errors.is_empty() {
-            Ok((since, until))
+            Ok(TimeLimits { since, until })
         } else {
             Err(errors)
         }
@@ -70,36 +71,75 @@ impl TimeRange {
     }
 }
 
-/// The first and last millisecond that a text means. A time of day is the first one from `after` on, or else the last one until now.
-fn period(text: &str, now: Timestamp, after: Option<Timestamp>) -> Result<(Timestamp, Timestamp), TimeError> {
-    // From noon, because a day can have 23 or 25 hours.
-    let day = |near: Timestamp, days: i64| {
-        let noon = time_zone::read_time(&format::time(near, "%F 12:00")).unwrap_or(near);
-        format::time(
-            Timestamp(noon.0.saturating_add_signed(days * 24 * HOUR_MS.cast_signed())),
-            "%F",
-        )
-    };
-    let first = if text.split_once(':').is_some_and(|(hour, _)| hour.len() <= 2) {
-        let on = |days| time_zone::read_time(&format!("{} {text}", day(after.unwrap_or(now), days)));
-        match (on(0)?, after) {
-            (time, Some(after)) if time < after => on(1)?,
-            (time, None) if time > now => on(-1)?,
-            (time, _) => time,
+/// Returns `None` if the field is empty or invalid.
+fn read_field(
+    name: &str,
+    text: &str,
+    now: Timestamp,
+    after: Option<Timestamp>,
+    errors: &mut FormErrors,
+) -> Option<Period> {
+    let text = text.trim().to_lowercase();
+    if text.is_empty() {
+        return None;
+    }
+    match read_period(&text, now, after) {
+        Ok(period) => return Some(period),
+        Err(TimeError::Unknown | TimeError::Number) => {
+            errors.add(name, "must be a time such as `22:00`, `2027-01-31 18:00` or `12h`");
         }
+        Err(other) => errors.add(name, other.to_string()),
+    }
+    None
+}
+
+/// Reads a time of day, an age or a date.
+fn read_period(text: &str, now: Timestamp, after: Option<Timestamp>) -> Result<Period, TimeError> {
+    let is_time_of_day = text.split_once(':').is_some_and(|(hour, _)| hour.len() <= 2);
+    let first = if is_time_of_day {
+        read_time_of_day(text, now, after)?
     } else if let Ok(age) = parse_duration(text.trim_end_matches(" ago")) {
         let time = Timestamp(now.0.saturating_sub(u64::try_from(age.as_millis()).unwrap_or(u64::MAX)));
-        return Ok((time, time));
+        return Ok(Period {
+            first: time,
+            last: time,
+        });
     } else {
-        let text = with_year(text, now);
-        time_zone::read_time(&text.replace("today", &day(now, 0)).replace("yesterday", &day(now, -1)))?
+        let text = with_year(text, now)
+            .replace("today", &date_after(now, 0))
+            .replace("yesterday", &date_after(now, -1));
+        time_zone::read_time(&text)?
     };
+
+    // The period is as long as the smallest unit in the text: a day, a minute or a second.
     let next = match text.matches(':').count() {
-        0 if format::time(first, "%T") == "00:00:00" => time_zone::read_time(&day(first, 1))?,
+        0 if format::time(first, "%T") == "00:00:00" => time_zone::read_time(&date_after(first, 1))?,
         1 => first.plus(Duration::from_secs(60)),
         _ => first.plus(Duration::from_secs(1)),
     };
-    Ok((first, Timestamp(next.0.saturating_sub(1))))
+    Ok(Period {
+        first,
+        last: Timestamp(next.0.saturating_sub(1)),
+    })
+}
+
+/// Finds the first such time of day from `after` on, or else the last one until now.
+fn read_time_of_day(text: &str, now: Timestamp, after: Option<Timestamp>) -> Result<Timestamp, TimeError> {
+    let reference = after.unwrap_or(now);
+    let days_later = |days| time_zone::read_time(&format!("{} {text}", date_after(reference, days)));
+    let same_day = days_later(0)?;
+    match after {
+        Some(after) if same_day < after => days_later(1),
+        None if same_day > now => days_later(-1),
+        _ => Ok(same_day),
+    }
+}
+
+/// The date so many days after `time`, such as `2027-01-31`.
+fn date_after(time: Timestamp, days: i64) -> String {
+    // The days count from noon, because a day can have 23 or 25 hours.
+    let noon = time_zone::read_time(&format::time(time, "%F 12:00")).unwrap_or(time);
+    format::time(Timestamp(noon.0.saturating_add_signed(days * DAY_MS)), "%F")
 }
 
 /// Completes a time as lists show it in this year: `12 Nov 18:03:41`.
@@ -125,7 +165,7 @@ mod tests {
                 to: to.into(),
             };
             // Summer time began that night.
-            let (since, until) = range.read(time_zone::read_time("2031-03-30 09:30").unwrap())?;
+            let TimeLimits { since, until } = range.read(time_zone::read_time("2031-03-30 09:30").unwrap())?;
             let shown = [since, until].map(|time| time.map_or_else(String::new, |time| format::time(time, "%d. %T")));
             Ok(shown.join("|"))
         })

@@ -14,10 +14,11 @@ use super::editor;
 use super::status::status_pill;
 use crate::authenticators::details::Tab;
 use crate::form::FormData;
-use crate::ui::page::{DashboardPage, Section};
+use crate::ui::navigation::Section;
+use crate::ui::page::DashboardPage;
 use crate::ui::{
-    Button, Field, Tone, banner, checkbox, empty_state, format, hidden, icon, icon_link, link, link_unless, menu,
-    picker, pill, primary_link, text,
+    Button, Field, NamedUrl, Tone, banner, checkbox, empty_state, format, hidden, icon, icon_link, link, link_unless,
+    menu, picker, pill, primary_link, text,
 };
 use crate::urls;
 use crate::urls::OwnerInUrl;
@@ -216,11 +217,9 @@ pub(crate) async fn list(
         }
     };
     let choices: Vec<_> = databases(&session)
-        .map(|key| {
-            (
-                urls::of_owner(&key.in_namespace(owner.namespace()), "/users"),
-                database_name(&key),
-            )
+        .map(|database| NamedUrl {
+            url: urls::of_owner(&database.in_namespace(owner.namespace()), "/users"),
+            name: database_name(&database),
         })
         .collect();
     let lead = html! {

@@ -6,7 +6,8 @@ use maud::html;
 use portcullis_server::admin::{ListPage, WholeCluster, op, user_database};
 
 use crate::form::FormData;
-use crate::ui::page::{DashboardPage, Section};
+use crate::ui::navigation::Section;
+use crate::ui::page::DashboardPage;
 use crate::ui::{Button, Field, FormErrors, Tone, banner, empty_state, format, hidden, link, link_unless, table, text};
 use crate::urls;
 use crate::web::page_error::PageError;
