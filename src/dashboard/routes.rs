@@ -158,7 +158,7 @@ fn authenticator_routes() -> Routes {
             "/authenticators/{id}/skip",
             get(authenticators::switches::confirm_skipping).post(authenticators::switches::skip),
         )
-        .route("/authenticators/{id}/changes", get(changes::of_authenticator))
+        .route("/authenticators/{id}/changes", get(changes::versions::of_authenticator))
         .route(
             "/authenticators/{id}/settings",
             get(authenticators::editor::form).post(authenticators::editor::submit),
@@ -220,10 +220,13 @@ fn system_routes() -> Routes {
         .route("/cluster/snapshot", post(cluster::take_snapshot))
         .route("/cluster/nodes/{id}/hand-over", leadership)
         .route("/cluster/nodes/{id}/remove", one_node)
-        .route("/changes", get(changes::list))
-        .route("/changes/events", get(changes::events))
-        .route("/changes/{revision}", get(changes::show))
-        .route("/changes/{revision}/restore/{version}", post(changes::restore))
+        .route("/changes", get(changes::lists::changes))
+        .route("/changes/events", get(changes::lists::events))
+        .route("/changes/{revision}", get(changes::versions::show))
+        .route(
+            "/changes/{revision}/restore/{version}",
+            post(changes::versions::restore),
+        )
         .route("/operators", get(operators::accounts::page))
         .route("/operators/accounts", post(operators::accounts::add_account))
         .route("/operators/accounts/{name}", one_account)

@@ -21,7 +21,7 @@ use super::drafts::Draft;
 use super::settings_form::{AuthenticatorForm, draft_patch, read_draft, stored_draft};
 use super::types::{chain_lead, is_in_use};
 use crate::app_state::AppState;
-use crate::changes::difference_table;
+use crate::changes::versions::difference_table;
 use crate::form::FormData;
 use crate::logins::try_login;
 use crate::ui::navigation::Section;
