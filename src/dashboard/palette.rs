@@ -8,6 +8,7 @@ use portcullis_server::admin::{Operation, Policy, UserListRequest, op};
 use serde::Deserialize;
 
 use crate::authenticators::backend_status::AuthenticatorDetails;
+use crate::ui::contains_in_any_case;
 use crate::ui::navigation::NAVIGATION;
 use crate::ui::text_direction::isolate_controls;
 use crate::urls;
@@ -78,10 +79,6 @@ pub(crate) async fn search(session: Session, Query(query): Query<SearchQuery>) -
     results.append(&mut users);
     results.truncate(MAX_RESULTS);
     Ok(Html(isolate_controls(render_results(&results).into_string())).into_response())
-}
-
-fn contains_in_any_case(name: &str, text: &str) -> bool {
-    name.to_lowercase().contains(&text.to_lowercase())
 }
 
 fn matching_pages(session: &Session, text: &str) -> Vec<SearchResult> {

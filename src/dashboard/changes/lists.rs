@@ -14,7 +14,8 @@ use crate::ui::navigation::Section;
 use crate::ui::page::DashboardPage;
 use crate::ui::time_range::{TimeLimits, TimeRange};
 use crate::ui::{
-    Button, Field, FormErrors, Tone, banner, empty_state, format, link, node_name, pill, select, table, text,
+    Button, Field, FormErrors, Tone, banner, contains_in_any_case, empty_state, format, link, node_name, pill, select,
+    table, text,
 };
 use crate::urls;
 use crate::web::page_error::PageError;
@@ -32,71 +33,56 @@ pub(crate) struct ChangeQuery {
     until: Option<u64>,
 }
 
+/// One page of changes or events.
+#[derive(Default)]
+struct Listing {
+    list: Markup,
+    /// The `until` of the next page, if there is one.
+    next_until: Option<u64>,
+}
+
 impl ChangeQuery {
-    /// Whether the names that the list shows for a change, or its ids, contain the texts of the filter.
-    fn matches(&self, admin: &ClusterView, event: &AuditEvent) -> bool {
-        let is_among = |wanted: &str, names: &[&str]| {
-            let wanted = wanted.trim().to_lowercase();
-            names.iter().any(|name| name.to_lowercase().contains(&wanted))
-        };
-        let name = object_name(admin, event);
-        let authenticator = words::authenticator(&event.authenticator);
-        // Only these details have names.
-        let detail = if ["created API key", "deleted users"].contains(&&*event.action) {
-            &*event.detail
-        } else {
-            ""
-        };
-        let is_object = is_among(&self.object, &[&name, &event.name, authenticator, detail])
-            || event
-                .objects
-                .iter()
-                .any(|id| is_among(&self.object, &[words::authenticator(id)]))
-            || [&event.authenticator, &event.chain]
-                .into_iter()
-                .chain(&event.objects)
-                .any(|id| id.eq_ignore_ascii_case(self.object.trim()));
-        is_object && (is_among(&self.actor, &[&event.actor]) || self.actor.trim() == event.key_id)
+    /// Whether the name of the author contains the text of the filter, or its API key has that id.
+    fn matches_actor(&self, event: &AuditEvent) -> bool {
+        let wanted = self.actor.trim();
+        contains_in_any_case(&event.actor, wanted) || wanted == event.key_id
+    }
+
+    /// Whether a name that the list shows for a change contains the text of the filter, or one of its ids equals that text.
+    fn matches_object(&self, admin: &ClusterView, event: &AuditEvent) -> bool {
+        let wanted = self.object.trim();
+        let shown_name = object_name(admin, event);
+        let mut names = vec![
+            shown_name.as_str(),
+            event.name.as_str(),
+            words::authenticator(&event.authenticator),
+        ];
+        names.extend(event.objects.iter().map(|id| words::authenticator(id)));
+        let has_names_in_detail = ["created API key", "deleted users"].contains(&event.action.as_str());
+        if has_names_in_detail {
+            names.push(&event.detail);
+        }
+        if names.iter().any(|name| contains_in_any_case(name, wanted)) {
+            return true;
+        }
+
+        let mut ids = [&event.authenticator, &event.chain].into_iter().chain(&event.objects);
+        ids.any(|id| id.eq_ignore_ascii_case(wanted))
     }
 
     /// The nodes compare whole ids and names, so this replaces the names that pages show.
     fn audit_filter(&self, admin: &ClusterView) -> AuditFilter {
-        let actor = self.actor.trim();
-        let object = self.object.trim();
-        let keys = admin.operators();
-        let accounts = admin.accounts();
-        let mut actors = accounts
-            .iter()
-            .map(|account| &*account.name)
-            .chain(keys.iter().map(|key| &*key.name));
-        let stored = admin.authenticators("").into_iter().map(|view| view.record.key.id);
-        let mut ids = stored.chain(
-            portcullis_backends::kinds()
-                .iter()
-                .map(|kind| default_id(kind.mechanism, kind.backend)),
-        );
-        let id = ids.find(|id| words::authenticator(id).eq_ignore_ascii_case(object));
-        let id = id.or_else(|| Some(keys.iter().find(|key| key.name == object)?.id.clone()));
         AuditFilter {
-            actor: actors
-                .find(|name| name.eq_ignore_ascii_case(actor))
-                .unwrap_or(actor)
-                .to_owned(),
-            object: id.unwrap_or_else(|| object.to_owned()),
+            actor: stored_actor(admin, self.actor.trim()),
+            object: stored_object(admin, self.object.trim()),
             outcome: self.outcome.clone(),
             limit: PAGE_SIZE + 1,
             ..AuditFilter::default()
         }
     }
 
-    /// `found`: the list, and the `until` of the next page.
-    fn page(
-        &self,
-        session: &Session,
-        url: &str,
-        range: &TimeRange,
-        found: Result<(Markup, Option<u64>), FormErrors>,
-    ) -> Response {
+    /// Renders the filter, and the list unless the filter is invalid.
+    fn page(&self, session: &Session, url: &str, range: &TimeRange, found: Result<Listing, FormErrors>) -> Response {
         let query = [
             ("actor", &*self.actor),
             ("object", &self.object),
@@ -104,7 +90,7 @@ impl ChangeQuery {
         ];
         let filtered = urls::with(&urls::with(url, &query), &range.query());
         let errors = found.as_ref().err().cloned().unwrap_or_default();
-        let (list, next) = found.unwrap_or_default();
+        let Listing { list, next_until } = found.unwrap_or_default();
         let body = html! {
             @if session.may(op::ReadAudit) {
                 nav.tabs aria-label="Lists" {
@@ -125,18 +111,53 @@ impl ChangeQuery {
                 (TimeRange::help())
             }
             div.stack.folding { (list) }
-            @if let Some(until) = next { p { (link(&urls::with(&filtered, &[("until", &until.to_string())]), "Older")) } }
+            @if let Some(until) = next_until { p { (link(&urls::with(&filtered, &[("until", &until.to_string())]), "Older")) } }
         };
         let page = DashboardPage::new(Section::Changes, "Changes", body).lead(html! { "Who did what, newest first." });
         session.page(page.refused(!errors.is_empty()))
     }
 }
 
-/// Imports record no names. This finds those that can have stored a user, if it sees all changes, newest first.
+/// The name of an account or API key in its stored letter case. An unknown name stays as it was typed.
+fn stored_actor(admin: &ClusterView, typed: &str) -> String {
+    let accounts = admin.accounts();
+    let keys = admin.operators();
+    let account_names = accounts.iter().map(|account| account.name.as_str());
+    let key_names = keys.iter().map(|key| key.name.as_str());
+    let found = account_names
+        .chain(key_names)
+        .find(|name| name.eq_ignore_ascii_case(typed));
+    found.unwrap_or(typed).to_owned()
+}
+
+/// The id of the authenticator or API key that pages show with this name. Any other name stays as it was typed.
+fn stored_object(admin: &ClusterView, typed: &str) -> String {
+    let stored_ids = admin.authenticators("").into_iter().map(|view| view.record.key.id);
+    let default_ids = portcullis_backends::kinds()
+        .iter()
+        .map(|kind| default_id(kind.mechanism, kind.backend));
+    for id in stored_ids.chain(default_ids) {
+        if words::authenticator(&id).eq_ignore_ascii_case(typed) {
+            return id;
+        }
+    }
+    match admin.operators().iter().find(|key| key.name == typed) {
+        Some(key) => key.id.clone(),
+        None => typed.to_owned(),
+    }
+}
+
+/// A database that has the user.
+struct UserDatabase {
+    key: AuthenticatorKey,
+    /// The revision of the user's last change.
+    user_revision: u64,
+}
+
+/// Finds the imports that can have stored a user, because imports record no names.
 struct ImportsOfUser<'a> {
     name: &'a str,
-    /// Its databases, each with the revision of the user's last change.
-    databases: Vec<(AuthenticatorKey, u64)>,
+    databases: Vec<UserDatabase>,
 }
 
 impl<'a> ImportsOfUser<'a> {
@@ -144,7 +165,10 @@ impl<'a> ImportsOfUser<'a> {
         let views = admin.authenticators("").into_iter().filter(|view| view.keeps_users);
         let databases = views.filter_map(|view| {
             let revision = admin.local_user(&view.record.key.clone().into(), name).ok()?.revision;
-            Some((view.record.key, revision))
+            Some(UserDatabase {
+                key: view.record.key,
+                user_revision: revision,
+            })
         });
         Self {
             name,
@@ -152,16 +176,19 @@ impl<'a> ImportsOfUser<'a> {
         }
     }
 
+    /// The caller must pass every change, newest first.
     fn includes(&mut self, event: &AuditEvent) -> bool {
         let is_about = |key: &AuthenticatorKey| key.chain == event.chain && key.id == event.authenticator;
-        if event.action == "created authenticator" || event.action == "created user" && event.name == self.name {
-            self.databases.retain(|(key, _)| !is_about(key));
+        let created_the_user = event.action == "created user" && event.name == self.name;
+        if created_the_user || event.action == "created authenticator" {
+            // No earlier import can have stored this user.
+            self.databases.retain(|database| !is_about(&database.key));
         }
         event.action == "imported users"
             && self
                 .databases
                 .iter()
-                .any(|(key, last)| is_about(key) && event.revision <= *last)
+                .any(|database| is_about(&database.key) && event.revision <= database.user_revision)
     }
 }
 
@@ -177,25 +204,19 @@ pub(crate) async fn changes(
     query.page(&session, "/changes", &range, found)
 }
 
-fn change_table(
-    session: &Session,
-    query: &ChangeQuery,
-    TimeLimits { since, until }: TimeLimits,
-) -> (Markup, Option<u64>) {
+fn change_table(session: &Session, query: &ChangeQuery, TimeLimits { since, until }: TimeLimits) -> Listing {
     let admin = session.admin();
     let name = query.object.trim();
     let mut imports = ImportsOfUser::new(admin, name);
-    let any_object = ChangeQuery {
-        actor: query.actor.clone(),
-        ..ChangeQuery::default()
-    };
     let mut events = admin.change_events().filter_map(|event| {
         let is_import = imports.includes(&event);
-        let is_shown = query.until.is_none_or(|until| event.revision <= until)
-            && since <= Some(event.at())
-            && until.is_none_or(|until| event.at() <= until)
-            && if is_import { &any_object } else { query }.matches(admin, &event)
-            && !admin.changed_nothing(event.revision);
+        let is_on_earlier_page = query.until.is_some_and(|newest| event.revision > newest);
+        let is_in_range =
+            since.is_none_or(|since| since <= event.at()) && until.is_none_or(|until| event.at() <= until);
+        if is_on_earlier_page || !is_in_range || !query.matches_actor(&event) {
+            return None;
+        }
+        let is_shown = (is_import || query.matches_object(admin, &event)) && !admin.changed_nothing(event.revision);
         is_shown.then_some((event, is_import))
     });
     let rows = html! {
@@ -213,7 +234,8 @@ fn change_table(
     } else {
         table("Changes", &["When", "Operator", "Change", "Details"], &rows)
     };
-    (list, events.next().map(|(event, _)| event.revision))
+    let next_until = events.next().map(|(event, _)| event.revision);
+    Listing { list, next_until }
 }
 
 /// `GET /changes/events`.
@@ -235,7 +257,7 @@ async fn event_table(
     call: &Call<op::ReadAudit>,
     query: &ChangeQuery,
     TimeLimits { since, until }: TimeLimits,
-) -> (Markup, Option<u64>) {
+) -> Listing {
     let admin = session.admin();
     let filter = AuditFilter {
         since: since.map(audit::timestamp),
@@ -245,26 +267,7 @@ async fn event_table(
     let found = admin.audit_events(call, &filter).await;
     let rows = html! {
         @for event in found.events.iter().take(PAGE_SIZE as usize) {
-            tr {
-                td.muted { (format::moment(session.now(), event.at())) }
-                td { @if event.actor.is_empty() { span.muted { "Unknown" } } @else { (event.actor) } }
-                th scope="row" title=(event.method) {
-                    (describe(admin, event))
-                    @if event.count > 0 && event.action.is_empty() {
-                        " (" (format::count_of(event.count, if event.actor.is_empty() { "more time" } else { "time" })) ")"
-                    }
-                }
-                td title=(event.reason) {
-                    @match AuditOutcome::of(event) {
-                        Some(AuditOutcome::Ok) => (pill(Tone::Ok, "Done")),
-                        Some(AuditOutcome::Denied) => (pill(Tone::Warn, "Denied")),
-                        Some(AuditOutcome::Cancelled) => (pill(Tone::Off, "Cancelled")),
-                        _ => (pill(Tone::Error, "Failed")),
-                    }
-                }
-                td { (event.address) " " span.muted { (event.interface) } }
-                td { (node_name(event.node)) }
-            }
+            (event_row(session, event))
         }
     };
     let list = html! {
@@ -276,11 +279,34 @@ async fn event_table(
     };
     // The next page must begin earlier, even if a whole page has the same millisecond.
     let latest = query.until.map_or(u64::MAX, |until| until.saturating_sub(1));
-    (
+    let first_of_next_page = found.events.get(PAGE_SIZE as usize);
+    Listing {
         list,
-        found
-            .events
-            .get(PAGE_SIZE as usize)
-            .map(|event| event.at().0.min(latest)),
-    )
+        next_until: first_of_next_page.map(|event| event.at().0.min(latest)),
+    }
+}
+
+fn event_row(session: &Session, event: &AuditEvent) -> Markup {
+    html! {
+        tr {
+            td.muted { (format::moment(session.now(), event.at())) }
+            td { @if event.actor.is_empty() { span.muted { "Unknown" } } @else { (event.actor) } }
+            th scope="row" title=(event.method) {
+                (describe(session.admin(), event))
+                @if event.count > 0 && event.action.is_empty() {
+                    " (" (format::count_of(event.count, if event.actor.is_empty() { "more time" } else { "time" })) ")"
+                }
+            }
+            td title=(event.reason) {
+                @match AuditOutcome::of(event) {
+                    Some(AuditOutcome::Ok) => (pill(Tone::Ok, "Done")),
+                    Some(AuditOutcome::Denied) => (pill(Tone::Warn, "Denied")),
+                    Some(AuditOutcome::Cancelled) => (pill(Tone::Off, "Cancelled")),
+                    _ => (pill(Tone::Error, "Failed")),
+                }
+            }
+            td { (event.address) " " span.muted { (event.interface) } }
+            td { (node_name(event.node)) }
+        }
+    }
 }

@@ -4,7 +4,6 @@ use axum::extract::{Path, Query};
 use axum::response::Response;
 use maud::{Markup, html};
 use portcullis_client::pb::v1::ChainPart;
-use portcullis_model::auth::AuthenticatorKey;
 use portcullis_server::admin::{Policy, WholeCluster, op};
 use portcullis_server::audit::Difference;
 use portcullis_server::words::changes::{describe, details, field_names, object_title};
@@ -13,6 +12,7 @@ use portcullis_store::VersionedObject;
 use serde::Deserialize;
 
 use crate::authenticators::details::Tab;
+use crate::logins::history::whole_chain;
 use crate::ui::navigation::Section;
 use crate::ui::page::DashboardPage;
 use crate::ui::{Button, format, table};
@@ -42,7 +42,7 @@ pub(crate) async fn of_authenticator(session: Session, KeyInUrl(key): KeyInUrl) 
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct PartQuery {
-    /// Empty: the first object.
+    /// An empty name chooses the first object.
     part: String,
 }
 
@@ -67,7 +67,7 @@ fn part_url(path: &str, object: &VersionedObject) -> String {
     urls::with(path, &[("part", &part_name(object))])
 }
 
-fn restoring(object: &VersionedObject) -> Policy {
+fn restore_operation(object: &VersionedObject) -> Policy {
     match object {
         VersionedObject::Settings => op::UpdateSettings.into(),
         _ => op::RestoreVersion.into(),
@@ -88,10 +88,10 @@ pub(crate) async fn show(
     let objects = admin.changed_objects(revision);
     let object = query.choose(&objects);
     let is_apply = event.as_ref().is_some_and(|event| !event.objects.is_empty());
-    let title = match (&event, &object) {
-        (Some(event), _) => format!("{} {}", event.actor, describe(admin, event)),
-        (None, Some(_)) => format!("Revision {revision}"),
-        (None, None) => return Err(PageError::expired("This change is no longer kept.")),
+    let title = match &event {
+        Some(event) => format!("{} {}", event.actor, describe(admin, event)),
+        None if object.is_some() => format!("Revision {revision}"),
+        None => return Err(PageError::expired("This change is no longer kept.")),
     };
     let body = html! {
         @if let Some(event) = &event {
@@ -137,7 +137,7 @@ fn versions(session: &Session, object: &VersionedObject, shown: Option<u64>) -> 
                     @if version.deleted { "Deleted" } @else if index == 0 { "Current" } @else {
                         @let path = format!("/changes/{}/restore/{}", shown.unwrap_or(version.revision), version.revision);
                         form method="post" action=(part_url(&path, object)) {
-                            (Button::new("Restore this version").disabled(session.why_disabled(restoring(object))))
+                            (Button::new("Restore this version").disabled(session.why_disabled(restore_operation(object))))
                         }
                     }
                 }
@@ -162,22 +162,22 @@ pub(crate) async fn restore(
 ) -> Result<Response, PageError> {
     let objects = session.admin().changed_objects(change);
     let object = query.choose(&objects).cloned().ok_or_else(PageError::no_such_page)?;
-    let of_chain = |chain| AuthenticatorKey {
-        chain,
-        id: String::new(),
+    let (key, part) = match object {
+        VersionedObject::Authenticator(key) => (key, ChainPart::Authenticator),
+        VersionedObject::Order(chain) => (whole_chain(&chain), ChainPart::Order),
+        VersionedObject::Rules(chain) => (whole_chain(&chain), ChainPart::Rules),
+        VersionedObject::Settings => {
+            let call = session.call(op::UpdateSettings, WholeCluster)?;
+            let restored = session.admin().restore_settings(&call, version).await?;
+            return Ok(show_restored(version, restored.revision));
+        }
     };
-    let in_chain = match object {
-        VersionedObject::Authenticator(key) => Some((key, ChainPart::Authenticator)),
-        VersionedObject::Order(chain) => Some((of_chain(chain), ChainPart::Order)),
-        VersionedObject::Rules(chain) => Some((of_chain(chain), ChainPart::Rules)),
-        VersionedObject::Settings => None,
-    };
-    let restored = if let Some((key, part)) = in_chain {
-        let call = session.call(op::RestoreVersion, key)?;
-        session.admin().restore_version(&call, part, version).await?
-    } else {
-        let call = session.call(op::UpdateSettings, WholeCluster)?;
-        session.admin().restore_settings(&call, version).await?
-    };
-    Ok(Flash::new(format!("Revision {version} is restored.")).redirect(&format!("/changes/{}", restored.revision)))
+    let call = session.call(op::RestoreVersion, key)?;
+    let restored = session.admin().restore_version(&call, part, version).await?;
+    Ok(show_restored(version, restored.revision))
+}
+
+/// Redirects to the change that has restored a version.
+fn show_restored(version: u64, change: u64) -> Response {
+    Flash::new(format!("Revision {version} is restored.")).redirect(&format!("/changes/{change}"))
 }

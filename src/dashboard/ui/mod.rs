@@ -19,7 +19,9 @@ pub(super) use self::field::{Field, checkbox, password, radio_buttons, select, t
 pub(super) use self::form_errors::{FormErrors, id_of};
 pub(super) use self::icon::{backend_icon, icon};
 pub(super) use self::status::{Tone, banner, pill, provider_pill};
-pub(super) use self::text::{empty_state, folded, node_count, node_name, node_names, section_head, table, with_code};
+pub(super) use self::text::{
+    contains_in_any_case, empty_state, folded, node_count, node_name, node_names, section_head, table, with_code,
+};
 
 #[cfg(test)]
 mod tests;

@@ -35,6 +35,11 @@ pub(crate) fn folded(title: &str, hint: &str, is_open: bool, fields: &Markup) ->
     html! { details.folded open[is_open] { summary { (title) " " span.muted { (hint) } } div.fields { (fields) } } }
 }
 
+/// Whether a search for `text` finds `name`.
+pub(crate) fn contains_in_any_case(name: &str, text: &str) -> bool {
+    name.to_lowercase().contains(&text.to_lowercase())
+}
+
 /// Name of a node.
 pub(crate) fn node_name(id: u64) -> String {
     format!("n{id}")
