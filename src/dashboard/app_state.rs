@@ -12,9 +12,12 @@ use crate::logins::history::History;
 use crate::settings::Settings;
 use crate::web::live::Hub;
 
+/// Pages call a cluster without a name by the start of its id.
+const SHORT_ID_CHARS: usize = 8;
+
 /// Shared state of all pages.
 pub struct AppState {
-    /// For content that all sessions share. Everything else uses the view of its session.
+    /// The view for content that all sessions share. Everything else uses the view of its session.
     pub(crate) admin: ClusterView,
     pub(crate) clock: Arc<dyn Clock>,
     /// Ends event streams.
@@ -32,7 +35,7 @@ impl AppState {
 
     pub(crate) fn cluster_name<'a>(&'a self, cluster_id: &'a str) -> &'a str {
         match self.settings.cluster_name.as_str() {
-            "" => cluster_id.get(..8).unwrap_or("Portcullis"),
+            "" => cluster_id.get(..SHORT_ID_CHARS).unwrap_or("Portcullis"),
             name => name,
         }
     }

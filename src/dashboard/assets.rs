@@ -19,6 +19,10 @@ const CSS: &str = "text/css; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 const SVG: &str = "image/svg+xml";
 
+/// So much of the hash of all files is in their URLs.
+const BUILD_HASH_BYTES: usize = 6;
+
+/// The name, the media type and the content of each file.
 static FILES: &[(&str, &str, &[u8])] = &[
     ("portcullis.css", CSS, include_bytes!("assets/portcullis.css")),
     ("page.mjs", SCRIPT, include_bytes!("assets/page.mjs")),
@@ -54,7 +58,7 @@ impl Assets {
             files.insert(*name, asset);
         }
         let hash: [u8; 32] = hash.finalize().into();
-        let build = hex::encode(hash.get(..6).unwrap_or_default());
+        let build = hex::encode(hash.get(..BUILD_HASH_BYTES).unwrap_or_default());
         Self { build, files }
     }
 
@@ -70,7 +74,11 @@ impl Assets {
 }
 
 fn compress(bytes: &[u8]) -> Option<Bytes> {
-    let mut writer = brotli::CompressorWriter::new(Vec::new(), 4096, 9, 20);
+    const BUFFER_BYTES: usize = 4096;
+    const QUALITY: u32 = 9;
+    const WINDOW_BITS: u32 = 20;
+
+    let mut writer = brotli::CompressorWriter::new(Vec::new(), BUFFER_BYTES, QUALITY, WINDOW_BITS);
     writer.write_all(bytes).ok()?;
     Some(writer.into_inner().into())
 }
@@ -82,7 +90,10 @@ pub(crate) async fn get(
     headers: HeaderMap,
 ) -> Response {
     let assets = &app.assets;
-    let Some(asset) = assets.files.get(name.as_str()).filter(|_| build == assets.build) else {
+    if build != assets.build {
+        return StatusCode::NOT_FOUND.into_response();
+    }
+    let Some(asset) = assets.files.get(name.as_str()) else {
         return StatusCode::NOT_FOUND.into_response();
     };
     let head = [
@@ -90,19 +101,18 @@ pub(crate) async fn get(
         (CACHE_CONTROL, CACHE_FOREVER),
         (VARY, "accept-encoding"),
     ];
-    match asset.brotli.clone().filter(|_| accepts_brotli(&headers)) {
-        Some(body) => (head, [(CONTENT_ENCODING, "br")], body).into_response(),
-        None => (head, asset.plain.clone()).into_response(),
+    if let Some(compressed) = &asset.brotli
+        && accepts_brotli(&headers)
+    {
+        return (head, [(CONTENT_ENCODING, "br")], compressed.clone()).into_response();
     }
+    (head, asset.plain.clone()).into_response()
 }
 
 fn accepts_brotli(headers: &HeaderMap) -> bool {
     let accepted = headers.get(ACCEPT_ENCODING).and_then(|value| value.to_str().ok());
-    accepted.is_some_and(|accepted| {
-        accepted
-            .split(',')
-            .any(|one| matches!(one.trim().split_once(';').map_or(one.trim(), |(name, _)| name), "br"))
-    })
+    let mut encodings = accepted.unwrap_or_default().split(',').map(str::trim);
+    encodings.any(|encoding| encoding == "br" || encoding.starts_with("br;"))
 }
 
 #[cfg(test)]
@@ -119,7 +129,8 @@ mod tests {
                 (plain + bytes.len(), packed + brotli)
             })
         };
-        let ((css, css_packed), (scripts, scripts_packed)) = (size(".css"), size(".mjs"));
+        let (css, css_packed) = size(".css");
+        let (scripts, scripts_packed) = size(".mjs");
         assert!(
             css <= 32 * 1024 && css_packed <= 8 * 1024,
             "CSS: {css} B, {css_packed} B packed"

@@ -171,7 +171,7 @@ pub(crate) async fn kind(session: Session, Path(name): Path<String>) -> Result<R
                 section.topic { div { h2 { "Example" } p.small.muted { "The settings for the command line and the API." } } pre { code { (example) } } }
             }
             (expected(kind))
-            section.topic { h2 { "Settings" } dl.settings { @for field in form_fields(&kind.schema) { (setting_help(&field, true)) } } }
+            section.topic { h2 { "Settings" } dl.settings { @for field in form_fields(&kind.schema) { (setting_help(&field, HelpEntry::Setting)) } } }
         }
     };
     let page = DashboardPage::new(Section::Help, kind.title, body)
@@ -193,24 +193,39 @@ fn facts(field: &FormField) -> String {
         _ => "",
     };
     let default = shown_text(&field.default, &field.kind);
-    let facts = [
-        field.is_required.then(|| "required".to_owned()),
-        (!kind.is_empty()).then(|| kind.to_owned()),
-        field.bounds.clone(),
-        (!default.is_empty()).then(|| format!("default `{default}`")),
-    ];
-    words::capitalized(&facts.into_iter().flatten().collect::<Vec<_>>().join(" · "))
+
+    let mut facts = Vec::new();
+    if field.is_required {
+        facts.push("required".to_owned());
+    }
+    if !kind.is_empty() {
+        facts.push(kind.to_owned());
+    }
+    if let Some(bounds) = &field.bounds {
+        facts.push(bounds.clone());
+    }
+    if !default.is_empty() {
+        facts.push(format!("default `{default}`"));
+    }
+    words::capitalized(&facts.join(" · "))
 }
 
-/// A setting with its values and its nested settings. A parameter of an alternative is not `shown_with_path`.
-fn setting_help(field: &FormField, shown_with_path: bool) -> Markup {
-    let path = field
-        .path
-        .strip_prefix("settings.")
-        .filter(|_| shown_with_path)
-        .unwrap_or(&field.name);
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum HelpEntry {
+    /// A setting is shown with its whole path.
+    Setting,
+    /// A parameter of an alternative is shown with its name alone.
+    Parameter,
+}
+
+/// A setting with its values and its nested settings.
+fn setting_help(field: &FormField, entry: HelpEntry) -> Markup {
+    let path = match entry {
+        HelpEntry::Setting => field.path.strip_prefix("settings.").unwrap_or(&field.name),
+        HelpEntry::Parameter => field.name.as_str(),
+    };
     html! {
-        div.parameter[!shown_with_path] {
+        div.parameter[entry == HelpEntry::Parameter] {
             dt { strong { (field.title) } " " code.muted { (path) } }
             dd {
                 p { (with_code(&field.help)) }
@@ -221,14 +236,14 @@ fn setting_help(field: &FormField, shown_with_path: bool) -> Markup {
             }
         }
         @match &field.kind {
-            FieldKind::Group(fields) => { @for field in fields { (setting_help(field, true)) } }
+            FieldKind::Group(fields) => { @for field in fields { (setting_help(field, HelpEntry::Setting)) } }
             FieldKind::OneOf(alternatives) => {
                 // Neighbours with the same parameters list them once.
                 @for same in alternatives.chunk_by(|one, other| one.fields == other.fields) {
                     @for alternative in same {
                         div { dt { (alternative.label) " " code.muted { r#""name": ""# (alternative.name) "\"" } } dd { (with_code(&alternative.help)) } }
                     }
-                    @for field in same.iter().take(1).flat_map(|alternative| &alternative.fields) { (setting_help(field, false)) }
+                    @for field in same.iter().take(1).flat_map(|alternative| &alternative.fields) { (setting_help(field, HelpEntry::Parameter)) }
                 }
             }
             _ => {}

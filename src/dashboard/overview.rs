@@ -8,17 +8,18 @@ use maud::{Markup, html};
 use portcullis_cluster::NodeStatus;
 use portcullis_model::auth::{GLOBAL_CHAIN, ProviderStatus};
 use portcullis_server::admin::{ClusterHealth, op};
+use portcullis_server::audit::AuditEvent;
 use portcullis_server::words;
 
 use crate::app_state::AppState;
 use crate::authenticators::backend_status::{AuthenticatorDetails, BackendState};
 use crate::logins::chart::ChartQuery;
-use crate::logins::history::whole_chain;
+use crate::logins::history::{LoginRates, whole_chain};
 use crate::logins::{addresses, chart, denials};
 use crate::nodes::cluster_health::HealthWords as _;
 use crate::ui::navigation::Section;
 use crate::ui::page::DashboardPage;
-use crate::ui::{Tone, format, icon_link, link_unless, node_name, pill, section_head};
+use crate::ui::{StatusText, Tone, format, icon_link, link_unless, node_name, pill, section_head};
 use crate::web::live::{Gone, LiveParts};
 use crate::web::request::Session;
 use crate::{connect, urls};
@@ -33,30 +34,33 @@ pub(crate) async fn page(session: Session, Query(query): Query<ChartQuery>) -> R
     let app = &session.context.app;
     let mut backends = AuthenticatorDetails::of_chain(&app.admin, "");
     let state_hash = state_hash(&backends);
-    let [headline, nodes, updated, figures, chart, denials, changes] = parts(app, &query, &backends);
-    // Only when the page loads, so that no row moves later.
+    let parts = OverviewParts::new(app, &query, &backends);
+    // The rows are sorted only when the page loads, so that no row moves later.
     backends.sort_by_key(AuthenticatorDetails::state);
+    let all_backends = if backends.len() > MAX_BACKENDS {
+        format!("All {}", backends.len())
+    } else {
+        "Authenticators".to_owned()
+    };
+
     let body = html! {
         (connect::offer(&session))
         (addresses::warning(&session))
-        div.strip { (nodes) (updated) }
+        div.strip { (parts.nodes) (parts.updated) }
         div.columns {
-            section.logins { (figures) (query.controls("/")) (chart) }
+            section.logins { (parts.figures) (query.controls("/")) (parts.chart) }
             section.backends {
-                (section_head("Backends", "/authenticators", &match backends.len() {
-                    ..=MAX_BACKENDS => "Authenticators".to_owned(),
-                    count => format!("All {count}"),
-                }))
+                (section_head("Backends", "/authenticators", &all_backends))
                 ul.rows role="list" {
                     @for backend in backends.iter().take(MAX_BACKENDS) { (backend_row(app, backend)) }
                     @if backends.is_empty() { li { (link_unless("/authenticators/new", "Add the first authenticator", session.why_disabled(op::CreateAuthenticator))) } }
                 }
             }
-            section.recent { (section_head("Recent denials", "/denials", "All denials")) (denials) }
-            section { (section_head("Last changes", "/changes", "All changes")) (changes) }
+            section.recent { (section_head("Recent denials", "/denials", "All denials")) (parts.denials) }
+            section { (section_head("Last changes", "/changes", "All changes")) (parts.changes) }
         }
     };
-    let page = DashboardPage::new(Section::Overview, "Overview", body).lead(headline);
+    let page = DashboardPage::new(Section::Overview, "Overview", body).lead(parts.headline);
     session.page(
         page.actions(icon_link("/try", "login", "Try a login", None))
             .live(format!("overview:{}", query.topic()), state_hash),
@@ -66,43 +70,76 @@ pub(crate) async fn page(session: Session, Query(query): Query<ChartQuery>) -> R
 /// Live updates change the rows of backends, but add and remove none.
 fn state_hash(backends: &[AuthenticatorDetails]) -> u64 {
     let mut hash = DefaultHasher::new();
-    backends.iter().for_each(|backend| backend.key().hash(&mut hash));
+    for backend in backends {
+        backend.key().hash(&mut hash);
+    }
     hash.finish()
 }
 
 pub(crate) fn live(app: &AppState, topic: &str) -> Result<LiveParts, Gone> {
     let backends = AuthenticatorDetails::of_chain(&app.admin, "");
     let mut fragments: Vec<_> = backends.iter().map(|backend| backend_row(app, backend)).collect();
-    fragments.extend(parts(app, &ChartQuery::from_topic(topic), &backends));
+    let parts = OverviewParts::new(app, &ChartQuery::from_topic(topic), &backends);
+    fragments.extend([
+        parts.headline,
+        parts.nodes,
+        parts.updated,
+        parts.figures,
+        parts.chart,
+        parts.denials,
+        parts.changes,
+    ]);
     Ok(LiveParts {
         fragments,
         state_hash: state_hash(&backends),
     })
 }
 
-fn parts(app: &AppState, query: &ChartQuery, backends: &[AuthenticatorDetails]) -> [Markup; 7] {
-    let health = app.admin.cluster_health();
-    let nodes = app.admin.list_nodes().nodes;
-    let cluster = whole_chain("");
-    let rates @ [allowed, .., errors] = app.history().of(&cluster).rates(None);
-    let (total, (tone, problem)) = (rates.iter().sum(), worst_problem(&health, &nodes, backends));
-    let (tone, logins) = match total {
-        0.0 => (tone, "No logins right now.".to_owned()),
-        _ if errors > 0.0 => (
-            if tone == Tone::Ok { Tone::Warn } else { tone },
-            format!("{} of logins fail.", format::percent(errors, total)),
-        ),
-        _ => (tone, format!("{} of logins allowed.", format::percent(allowed, total))),
+/// The parts of the page that update, except the rows of backends.
+struct OverviewParts {
+    headline: Markup,
+    nodes: Markup,
+    updated: Markup,
+    figures: Markup,
+    chart: Markup,
+    denials: Markup,
+    changes: Markup,
+}
+
+impl OverviewParts {
+    fn new(app: &AppState, query: &ChartQuery, backends: &[AuthenticatorDetails]) -> Self {
+        let health = app.admin.cluster_health();
+        let nodes = app.admin.list_nodes().nodes;
+        let cluster = whole_chain("");
+        let rates = app.history().of(&cluster).rates(None);
+        Self {
+            headline: headline(&worst_problem(&health, &nodes, backends), rates),
+            nodes: node_strip(app, &health, &nodes),
+            updated: html! { span.muted id="updated" { "Updated " (format::time(app.clock.now(), "%T %Z")) } },
+            figures: chart::figures(rates, &html! {}),
+            chart: query.render(app, &cluster),
+            denials: denials::latest(app, MAX_DENIALS),
+            changes: last_changes(app),
+        }
+    }
+}
+
+fn headline(problem: &StatusText, rates: LoginRates) -> Markup {
+    let [allowed, .., errors] = rates;
+    let total: f64 = rates.iter().sum();
+    let logins = if total == 0.0 {
+        "No logins right now.".to_owned()
+    } else if errors > 0.0 {
+        format!("{} of logins fail.", format::percent(errors, total))
+    } else {
+        format!("{} of logins allowed.", format::percent(allowed, total))
     };
-    [
-        html! { p id="headline" data-say=(problem) { (pill(tone, &format!("{problem} {logins}"))) } },
-        node_strip(app, &health, &nodes),
-        html! { span.muted id="updated" { "Updated " (format::time(app.clock.now(), "%T %Z")) } },
-        chart::figures(rates, &html! {}),
-        query.render(app, &cluster),
-        denials::latest(app, MAX_DENIALS),
-        last_changes(app),
-    ]
+    let tone = if errors > 0.0 && problem.tone == Tone::Ok {
+        Tone::Warn
+    } else {
+        problem.tone
+    };
+    html! { p id="headline" data-say=(problem.text) { (pill(tone, &format!("{} {logins}", problem.text))) } }
 }
 
 /// Why a node answers no logins.
@@ -113,50 +150,71 @@ fn node_problem(node: &NodeStatus) -> Option<&'static str> {
     }
 }
 
-fn worst_problem(health: &ClusterHealth, nodes: &[NodeStatus], backends: &[AuthenticatorDetails]) -> (Tone, String) {
+fn worst_problem(health: &ClusterHealth, nodes: &[NodeStatus], backends: &[AuthenticatorDetails]) -> StatusText {
+    if let Some(error) = worst_error(health, backends) {
+        return StatusText::new(Tone::Error, error);
+    }
+    if let Some(warning) = worst_warning(health, nodes, backends) {
+        return StatusText::new(Tone::Warn, warning);
+    }
+    StatusText::new(Tone::Ok, "All backends are ready.")
+}
+
+fn worst_error(health: &ClusterHealth, backends: &[AuthenticatorDetails]) -> Option<String> {
+    if !health.has_quorum() {
+        return Some("The cluster has no quorum.".to_owned());
+    }
+    if !health.open_chains.is_empty() {
+        return Some("A chain allows every client.".to_owned());
+    }
+
     let down: Vec<_> = backends
         .iter()
         .filter(|backend| backend.state() == BackendState::Down)
         .collect();
-    let failing = backends.iter().find(|backend| backend.state() == BackendState::Failing);
-    let partial = backends.iter().find_map(|backend| {
-        let (node, health) = backend.failures().next()?;
-        Some(match health.status {
-            ProviderStatus::Failing => format!("{} is failing on {}.", backend.name(), node_name(node)),
-            _ => format!("{} cannot reach {}.", node_name(node), backend.name()),
-        })
-    });
-    let node = nodes.iter().find_map(|node| Some((node.id, node_problem(node)?)));
-    let full_disk = nodes
+    if down.len() > 1 {
+        return Some(format!("{} backends are down.", down.len()));
+    }
+    if let Some(backend) = down.first() {
+        return Some(format!("{} is down.", backend.name()));
+    }
+
+    let failing = backends
         .iter()
-        .find(|node| node.report.as_ref().is_some_and(|report| report.disk_low));
+        .find(|backend| backend.state() == BackendState::Failing)?;
+    Some(format!("{} is failing.", failing.name()))
+}
+
+fn worst_warning(health: &ClusterHealth, nodes: &[NodeStatus], backends: &[AuthenticatorDetails]) -> Option<String> {
+    for node in nodes {
+        if let Some(problem) = node_problem(node) {
+            return Some(format!("{} {problem}.", node_name(node.id)));
+        }
+    }
+    if let Some(failure) = backends.iter().find_map(failure_on_one_node) {
+        return Some(failure);
+    }
+    for node in nodes {
+        if node.report.as_ref().is_some_and(|report| report.disk_low) {
+            return Some(format!("The disk of {} is almost full.", node_name(node.id)));
+        }
+    }
+    if let Some(chain) = health.closed_chains.first() {
+        return Some(format!("Chain {chain} denies every client."));
+    }
+
     let connecting = backends
         .iter()
-        .find(|backend| backend.state() == BackendState::Connecting);
-    let errors = [
-        (!health.has_quorum()).then(|| "The cluster has no quorum.".to_owned()),
-        health
-            .open_chains
-            .first()
-            .map(|_| "A chain allows every client.".to_owned()),
-        (down.len() > 1).then(|| format!("{} backends are down.", down.len())),
-        down.first().map(|backend| format!("{} is down.", backend.name())),
-        failing.map(|backend| format!("{} is failing.", backend.name())),
-    ];
-    let warnings = [
-        node.map(|(id, problem)| format!("{} {problem}.", node_name(id))),
-        partial,
-        full_disk.map(|node| format!("The disk of {} is almost full.", node_name(node.id))),
-        health
-            .closed_chains
-            .first()
-            .map(|chain| format!("Chain {chain} denies every client.")),
-        connecting.map(|backend| format!("{} is connecting.", backend.name())),
-    ];
-    let error = errors.into_iter().flatten().next().map(|text| (Tone::Error, text));
-    error
-        .or_else(|| Some((Tone::Warn, warnings.into_iter().flatten().next()?)))
-        .unwrap_or((Tone::Ok, "All backends are ready.".into()))
+        .find(|backend| backend.state() == BackendState::Connecting)?;
+    Some(format!("{} is connecting.", connecting.name()))
+}
+
+fn failure_on_one_node(backend: &AuthenticatorDetails) -> Option<String> {
+    let (node, health) = backend.failures().next()?;
+    Some(match health.status {
+        ProviderStatus::Failing => format!("{} is failing on {}.", backend.name(), node_name(node)),
+        _ => format!("{} cannot reach {}.", node_name(node), backend.name()),
+    })
 }
 
 fn node_strip(app: &AppState, health: &ClusterHealth, nodes: &[NodeStatus]) -> Markup {
@@ -178,7 +236,7 @@ fn node_strip(app: &AppState, health: &ClusterHealth, nodes: &[NodeStatus]) -> M
     }
 }
 
-/// It always has two lines, so that an outage moves nothing.
+/// A row always has two lines, so that an outage moves nothing.
 fn backend_row(app: &AppState, backend: &AuthenticatorDetails) -> Markup {
     let chain = &backend.key().chain;
     let note = backend
@@ -199,11 +257,8 @@ fn backend_row(app: &AppState, backend: &AuthenticatorDetails) -> Markup {
 /// A series of equal changes to users takes one row, so that it does not hide changes to the settings.
 fn last_changes(app: &AppState) -> Markup {
     let events: Vec<_> = app.admin.change_events().take(SEARCHED_CHANGES).collect();
-    let series = events.chunk_by(|one, next| {
-        one.action.ends_with(" user")
-            && (&one.action, &one.actor, &one.authenticator) == (&next.action, &next.actor, &next.authenticator)
-    });
-    let series = series
+    let series = events
+        .chunk_by(is_same_series)
         .filter_map(<[_]>::split_first)
         .filter(|(event, _)| !app.admin.changed_nothing(event.revision));
     html! {
@@ -217,4 +272,11 @@ fn last_changes(app: &AppState) -> Markup {
             }
         }
     }
+}
+
+fn is_same_series(one: &AuditEvent, next: &AuditEvent) -> bool {
+    one.action.ends_with(" user")
+        && one.action == next.action
+        && one.actor == next.actor
+        && one.authenticator == next.authenticator
 }

@@ -40,7 +40,7 @@ const LIVE_PAGES: live::LivePages = &[
 /// A form can hold a bundle of certificates, and the encrypted draft with the same bundle. Uploads have their own limit.
 const MAX_FORM_BYTES: usize = 1 << 20;
 
-/// Takes a third of a millisecond per page. Higher levels cost more than they save.
+/// This level takes a third of a millisecond per page. Higher levels cost more than they save.
 const COMPRESSION_LEVEL: i32 = 4;
 
 /// Creates the router with its middleware, and starts sampling metrics.
@@ -245,8 +245,10 @@ async fn no_such_page() -> Result<Response, PageError> {
 
 /// A browser can GET the URL of a form after signing in again.
 async fn redirect_to_parent(method: Method, uri: Uri) -> Result<Response, PageError> {
-    let parent = uri.path().rsplit_once('/').filter(|_| !origin::is_write(&method));
-    let (parent, _) = parent.ok_or_else(PageError::no_such_page)?;
+    if origin::is_write(&method) {
+        return Err(PageError::no_such_page());
+    }
+    let (parent, _) = uri.path().rsplit_once('/').ok_or_else(PageError::no_such_page)?;
     let query = uri.query().map_or_else(String::new, |query| format!("?{query}"));
     Ok(redirect(&format!("/{}{query}", parent.trim_start_matches('/'))))
 }

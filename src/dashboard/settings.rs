@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 pub struct Settings {
     /// Whether the pages are served.
     pub enabled: bool,
-    /// Empty: the start of the cluster id.
+    /// The name in titles. If it is empty, pages show the start of the cluster id.
     pub cluster_name: String,
-    /// The most bytes of a file of users that may be uploaded.
+    /// The size limit of an uploaded file of users.
     pub max_upload_bytes: u64,
-    /// Pages that may be open at once and be kept up to date.
+    /// How many open pages can get live updates at once.
     pub max_live_pages: u32,
 }
 

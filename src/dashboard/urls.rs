@@ -71,32 +71,46 @@ const API_KEY: NameSegment = NameSegment {
 };
 
 impl NameSegment {
-    /// The segment, and the query parameter that belongs to it.
-    fn write<'a>(&self, name: &'a str) -> (String, [(&'static str, &'a str); 1]) {
-        if DOT_SEGMENTS.contains(&name) || self.reserved.contains(&name) {
-            (NAME_IN_QUERY.to_owned(), [(self.query, name)])
+    /// Whether the name would lead to another page if it were a segment.
+    fn needs_query(&self, name: &str) -> bool {
+        DOT_SEGMENTS.contains(&name) || self.reserved.contains(&name)
+    }
+
+    fn segment(&self, name: &str) -> String {
+        if self.needs_query(name) {
+            NAME_IN_QUERY.to_owned()
         } else {
-            (encode(name), [(self.query, "")])
+            encode(name)
+        }
+    }
+
+    /// Adds the name to the query of `url`, if its path cannot hold the name.
+    fn complete(&self, url: String, name: &str) -> String {
+        if self.needs_query(name) {
+            with(&url, &[(self.query, name)])
+        } else {
+            url
         }
     }
 
     async fn read(&self, parts: &mut Parts) -> Result<String, Response> {
         let path = Path::<HashMap<String, String>>::from_request_parts(parts, &()).await;
-        let segment = path
-            .map_err(IntoResponse::into_response)?
-            .0
-            .remove(self.parameter)
-            .unwrap_or_default();
+        let Path(mut parameters) = path.map_err(IntoResponse::into_response)?;
+        let segment = parameters.remove(self.parameter).unwrap_or_default();
+        if segment != NAME_IN_QUERY {
+            return Ok(segment);
+        }
+
         let mut query = form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes());
-        let in_query = query.find(|(name, _)| segment == NAME_IN_QUERY && name == self.query);
+        let in_query = query.find(|(name, _)| name == self.query);
         Ok(in_query.map_or(segment, |(_, value)| value.into_owned()))
     }
 }
 
-/// From a path with `{id}` and the query parameter `chain`.
-pub(crate) struct KeyInUrl(pub AuthenticatorKey);
+/// The authenticator that `{id}` in the path and `chain` in the query name.
+pub(crate) struct AuthenticatorInUrl(pub AuthenticatorKey);
 
-impl FromRequestParts<Arc<AppState>> for KeyInUrl {
+impl FromRequestParts<Arc<AppState>> for AuthenticatorInUrl {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, app: &Arc<AppState>) -> Result<Self, Response> {
@@ -108,7 +122,7 @@ impl FromRequestParts<Arc<AppState>> for KeyInUrl {
     }
 }
 
-/// The same with the query parameter `namespace`: the owner of users.
+/// The owner of users: the authenticator of the URL, with `namespace` from the query.
 pub(crate) struct OwnerInUrl(pub UserOwner);
 
 impl FromRequestParts<Arc<AppState>> for OwnerInUrl {
@@ -118,27 +132,27 @@ impl FromRequestParts<Arc<AppState>> for OwnerInUrl {
         let query = Query::<ChainQuery>::from_request_parts(parts, app)
             .await
             .map_err(IntoResponse::into_response)?;
-        let KeyInUrl(authenticator) = KeyInUrl::from_request_parts(parts, app).await?;
+        let AuthenticatorInUrl(authenticator) = AuthenticatorInUrl::from_request_parts(parts, app).await?;
         Ok(Self(UserOwner::new(&authenticator, &query.namespace)))
     }
 }
 
-/// The same for imports and exports, whose files hold the users of all namespaces.
+/// The authenticator of an import or export. `namespace` is ignored, because these files hold the users of all namespaces.
 pub(crate) struct DatabaseInUrl(pub UserOwner);
 
 impl FromRequestParts<Arc<AppState>> for DatabaseInUrl {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, app: &Arc<AppState>) -> Result<Self, Response> {
-        let KeyInUrl(authenticator) = KeyInUrl::from_request_parts(parts, app).await?;
+        let AuthenticatorInUrl(authenticator) = AuthenticatorInUrl::from_request_parts(parts, app).await?;
         Ok(Self(authenticator.into()))
     }
 }
 
-/// From a path with `{user}`.
-pub(crate) struct UserName(pub(crate) String);
+/// The name of the user that `{user}` in the path stands for.
+pub(crate) struct UserInUrl(pub(crate) String);
 
-impl FromRequestParts<Arc<AppState>> for UserName {
+impl FromRequestParts<Arc<AppState>> for UserInUrl {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, _: &Arc<AppState>) -> Result<Self, Response> {
@@ -146,10 +160,10 @@ impl FromRequestParts<Arc<AppState>> for UserName {
     }
 }
 
-/// From a path with `{id}`.
-pub(crate) struct KeyId(pub(crate) String);
+/// The id of the API key that `{id}` in the path stands for.
+pub(crate) struct ApiKeyInUrl(pub(crate) String);
 
-impl FromRequestParts<Arc<AppState>> for KeyId {
+impl FromRequestParts<Arc<AppState>> for ApiKeyInUrl {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, _: &Arc<AppState>) -> Result<Self, Response> {
@@ -185,10 +199,8 @@ pub(crate) fn new_authenticator(chain: &str, step: &str) -> String {
 pub(crate) const NO_BACKEND: &str = "none";
 
 pub(crate) fn new_of_type(chain: &str, mechanism: &str, backend: &str) -> String {
-    new_authenticator(
-        chain,
-        &format!("/{mechanism}/{}", if backend.is_empty() { NO_BACKEND } else { backend }),
-    )
+    let backend = if backend.is_empty() { NO_BACKEND } else { backend };
+    new_authenticator(chain, &format!("/{mechanism}/{backend}"))
 }
 
 /// A page of an authenticator; `page` is empty or starts with a slash.
@@ -196,19 +208,18 @@ pub(crate) fn authenticator(key: &AuthenticatorKey, page: &str) -> String {
     of_owner(&key.clone().into(), page)
 }
 
-/// The same for a page about users, which stays in their namespace.
+/// A page about users, which stays in their namespace; `page` is empty or starts with a slash.
 pub(crate) fn of_owner(owner: &UserOwner, page: &str) -> String {
-    let (segment, query) = AUTHENTICATOR.write(owner.authenticator_id());
-    with(
-        &with_chain(&format!("/authenticators/{segment}{page}"), owner.chain()),
-        &[query[0], ("namespace", owner.namespace())],
-    )
+    let id = owner.authenticator_id();
+    let path = format!("/authenticators/{}{page}", AUTHENTICATOR.segment(id));
+    let url = AUTHENTICATOR.complete(with_chain(&path, owner.chain()), id);
+    with(&url, &[("namespace", owner.namespace())])
 }
 
 /// A page of a user; `page` is empty or starts with a slash.
 pub(crate) fn user(owner: &UserOwner, user_id: &str, page: &str) -> String {
-    let (segment, query) = USER.write(user_id);
-    with(&of_owner(owner, &format!("/users/{segment}{page}")), &query)
+    let url = of_owner(owner, &format!("/users/{}{page}", USER.segment(user_id)));
+    USER.complete(url, user_id)
 }
 
 /// A page of an account; `page` is empty or starts with a slash.
@@ -218,8 +229,8 @@ pub(crate) fn account(name: &str, page: &str) -> String {
 
 /// A page of an API key; `page` is empty or starts with a slash.
 pub(crate) fn api_key(id: &str, page: &str) -> String {
-    let (segment, query) = API_KEY.write(id);
-    with(&format!("/operators/keys/{segment}{page}"), &query)
+    let path = format!("/operators/keys/{}{page}", API_KEY.segment(id));
+    API_KEY.complete(path, id)
 }
 
 pub(crate) fn groups(chain: &str, namespace: &str) -> String {

@@ -12,13 +12,16 @@ use crate::ui::navigation::Section;
 use crate::ui::page::DashboardPage;
 use crate::ui::{Button, Field, FormErrors, Tone, banner, link, text};
 use crate::urls;
-use crate::urls::KeyInUrl;
+use crate::urls::AuthenticatorInUrl;
 use crate::web::flash::Flash;
 use crate::web::page_error::PageError;
 use crate::web::request::Session;
 
 /// `GET /authenticators/{id}/delete`.
-pub(crate) async fn confirm(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
+pub(crate) async fn confirm(
+    session: Session,
+    AuthenticatorInUrl(key): AuthenticatorInUrl,
+) -> Result<Response, PageError> {
     session.require(op::DeleteAuthenticator)?;
     let authenticator = session.authenticator(&key)?;
     Ok(confirmation_page(&session, &authenticator, &FormErrors::default()))
@@ -78,7 +81,11 @@ fn effect_on_logins(session: &Session, authenticator: &AuthenticatorDetails) -> 
 }
 
 /// `POST /authenticators/{id}/delete`.
-pub(crate) async fn delete(session: Session, KeyInUrl(key): KeyInUrl, input: FormData) -> Result<Response, PageError> {
+pub(crate) async fn delete(
+    session: Session,
+    AuthenticatorInUrl(key): AuthenticatorInUrl,
+    input: FormData,
+) -> Result<Response, PageError> {
     let call = session.call(op::DeleteAuthenticator, key.clone())?;
     let authenticator = session.authenticator(&key)?;
     let key = authenticator.key();

@@ -16,7 +16,7 @@ use crate::logins::chart::ChartQuery;
 use crate::logins::history::counts;
 use crate::ui::{Tone, banner, format, node_name, node_names, pill, table, with_code};
 use crate::urls;
-use crate::urls::KeyInUrl;
+use crate::urls::AuthenticatorInUrl;
 use crate::web::flash::Flash;
 use crate::web::live::{Gone, LiveParts};
 use crate::web::page_error::PageError;
@@ -25,7 +25,7 @@ use crate::web::request::Session;
 /// `GET /authenticators/{id}`.
 pub(crate) async fn page(
     session: Session,
-    KeyInUrl(key): KeyInUrl,
+    AuthenticatorInUrl(key): AuthenticatorInUrl,
     Query(query): Query<ChartQuery>,
 ) -> Result<Response, PageError> {
     let app = &session.context.app;
@@ -133,7 +133,10 @@ fn reasons(app: &AppState, key: &AuthenticatorKey, query: &ChartQuery) -> Markup
 }
 
 /// `POST /authenticators/{id}/check`: tests the stored settings on all nodes.
-pub(crate) async fn check_again(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
+pub(crate) async fn check_again(
+    session: Session,
+    AuthenticatorInUrl(key): AuthenticatorInUrl,
+) -> Result<Response, PageError> {
     let call = session.call(op::TestAuthenticator, key.clone())?;
     let step = session.authenticator(&key)?;
     let draft = stored_draft(&step.view.record);
@@ -157,14 +160,20 @@ pub(crate) async fn check_again(session: Session, KeyInUrl(key): KeyInUrl) -> Re
 }
 
 /// `POST /authenticators/{id}/reset`.
-pub(crate) async fn reset_counters(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
+pub(crate) async fn reset_counters(
+    session: Session,
+    AuthenticatorInUrl(key): AuthenticatorInUrl,
+) -> Result<Response, PageError> {
     let call = session.call(op::ResetMetrics, key.clone())?;
     let outcomes = session.admin().reset_metrics(&call).await?;
     Ok(Flash::new(summarize("Counters reset", &outcomes)).redirect(&urls::authenticator(&key, "")))
 }
 
 /// `POST /authenticators/{id}/purge`.
-pub(crate) async fn clear_cache(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
+pub(crate) async fn clear_cache(
+    session: Session,
+    AuthenticatorInUrl(key): AuthenticatorInUrl,
+) -> Result<Response, PageError> {
     let call = session.call(op::PurgeCache, key.clone())?;
     let outcomes = session.admin().purge_cache(&call).await?;
     Ok(Flash::new(summarize("Cache cleared", &outcomes)).redirect(&urls::authenticator(&key, "")))

@@ -12,7 +12,7 @@ use crate::ui::navigation::Section;
 use crate::ui::page::DashboardPage;
 use crate::ui::{Button, Tone, banner, hidden, link};
 use crate::urls;
-use crate::urls::KeyInUrl;
+use crate::urls::AuthenticatorInUrl;
 use crate::web::flash::Flash;
 use crate::web::page_error::PageError;
 use crate::web::request::Session;
@@ -30,7 +30,7 @@ pub(crate) fn switch(authenticator: &AuthenticatorDetails, why_disabled: Option<
 /// `POST /authenticators/{id}/enabled`: changes no other setting, even from an old page.
 pub(crate) async fn set_enabled(
     session: Session,
-    KeyInUrl(key): KeyInUrl,
+    AuthenticatorInUrl(key): AuthenticatorInUrl,
     input: FormData,
 ) -> Result<Response, PageError> {
     let call = session.call(op::UpdateAuthenticator, key.clone())?;
@@ -93,7 +93,10 @@ fn confirm_disabling(session: &Session, key: &AuthenticatorKey, name: &str, resu
 }
 
 /// `GET /authenticators/{id}/skip`.
-pub(crate) async fn confirm_skipping(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
+pub(crate) async fn confirm_skipping(
+    session: Session,
+    AuthenticatorInUrl(key): AuthenticatorInUrl,
+) -> Result<Response, PageError> {
     session.require(op::UpdateAuthenticator)?;
     let title = format!("Skip {} while it is down?", session.authenticator(&key)?.name());
     let body = html! {
@@ -109,7 +112,10 @@ pub(crate) async fn confirm_skipping(session: Session, KeyInUrl(key): KeyInUrl) 
 }
 
 /// `GET /authenticators/{id}/purge`.
-pub(crate) async fn confirm_clearing_cache(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
+pub(crate) async fn confirm_clearing_cache(
+    session: Session,
+    AuthenticatorInUrl(key): AuthenticatorInUrl,
+) -> Result<Response, PageError> {
     session.require(op::PurgeCache)?;
     let title = format!("Clear the cache of {}?", session.authenticator(&key)?.name());
     let body = html! {
@@ -125,7 +131,7 @@ pub(crate) async fn confirm_clearing_cache(session: Session, KeyInUrl(key): KeyI
 }
 
 /// `POST /authenticators/{id}/skip`.
-pub(crate) async fn skip(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
+pub(crate) async fn skip(session: Session, AuthenticatorInUrl(key): AuthenticatorInUrl) -> Result<Response, PageError> {
     let call = session.call(op::UpdateAuthenticator, key.clone())?;
     let patch = AuthenticatorPatch {
         on_failure: Some(OnFailure::Next),

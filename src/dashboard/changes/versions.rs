@@ -17,7 +17,7 @@ use crate::ui::navigation::Section;
 use crate::ui::page::DashboardPage;
 use crate::ui::{Button, format, table};
 use crate::urls;
-use crate::urls::KeyInUrl;
+use crate::urls::AuthenticatorInUrl;
 use crate::web::flash::Flash;
 use crate::web::page_error::PageError;
 use crate::web::request::Session;
@@ -32,7 +32,10 @@ pub(crate) fn difference_table(differences: &[Difference]) -> Markup {
 }
 
 /// `GET /authenticators/{id}/changes`.
-pub(crate) async fn of_authenticator(session: Session, KeyInUrl(key): KeyInUrl) -> Result<Response, PageError> {
+pub(crate) async fn of_authenticator(
+    session: Session,
+    AuthenticatorInUrl(key): AuthenticatorInUrl,
+) -> Result<Response, PageError> {
     let authenticator = session.authenticator(&key)?;
     let body = versions(&session, &VersionedObject::Authenticator(key), None)?;
     Ok(session.page(authenticator.page(&session, Tab::Changes, authenticator.name(), &body)))

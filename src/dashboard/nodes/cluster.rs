@@ -21,7 +21,7 @@ use crate::form::FormData;
 use crate::ui::navigation::Section;
 use crate::ui::page::DashboardPage;
 use crate::ui::{
-    Button, FormErrors, Tone, banner, format, hidden, link, link_unless, menu, node_name, pill, provider_pill, table,
+    Button, FormErrors, Tone, banner, format, hidden, link, link_unless, menu, node_name, pill, provider_status, table,
     with_code,
 };
 use crate::urls;
@@ -207,7 +207,7 @@ fn backend_row((view, status): &AuthenticatorRow) -> Markup {
 fn backend_cell(node: &NodeAuthenticatorStatus) -> Markup {
     match (&node.health, node.answered) {
         (Some(health), true) => html! {
-            (provider_pill(health.status))
+            (provider_status(health.status).pill())
             @if health.error.is_empty() && !node.figures.p50.is_zero() { " " span.small.muted.num { (format::latency(node.figures.p50)) } }
         },
         _ => pill(Tone::Off, "No answer"),

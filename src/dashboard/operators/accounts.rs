@@ -16,7 +16,7 @@ use crate::ui::{
     Button, Field, FormErrors, Tone, banner, format, hidden, link, link_unless, password, select, table, text,
 };
 use crate::urls;
-use crate::urls::KeyId;
+use crate::urls::ApiKeyInUrl;
 use crate::web::flash::Flash;
 use crate::web::page_error::PageError;
 use crate::web::request::{Session, role_name};
@@ -263,13 +263,20 @@ pub(crate) async fn delete_account(
 }
 
 /// `GET /operators/keys/{id}/delete`.
-pub(crate) async fn confirm_key_deletion(session: Session, KeyId(id): KeyId) -> Result<Response, PageError> {
+pub(crate) async fn confirm_key_deletion(
+    session: Session,
+    ApiKeyInUrl(id): ApiKeyInUrl,
+) -> Result<Response, PageError> {
     session.require(op::DeleteKey)?;
     Ok(Deletion::of_key(&session, &id)?.page(&session, &FormErrors::default()))
 }
 
 /// `POST /operators/keys/{id}/delete`.
-pub(crate) async fn delete_key(session: Session, KeyId(id): KeyId, input: FormData) -> Result<Response, PageError> {
+pub(crate) async fn delete_key(
+    session: Session,
+    ApiKeyInUrl(id): ApiKeyInUrl,
+    input: FormData,
+) -> Result<Response, PageError> {
     let call = session.call(op::DeleteKey, WholeCluster)?;
     let deletion = Deletion::of_key(&session, &id)?;
     let delete = session.admin().delete_operator(&call, &id);

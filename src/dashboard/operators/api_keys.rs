@@ -21,7 +21,7 @@ use crate::ui::{
     Button, Field, FormErrors, Tone, banner, copyable, format, link, link_unless, pill, select, table, text,
 };
 use crate::urls;
-use crate::urls::KeyId;
+use crate::urls::ApiKeyInUrl;
 use crate::web::page_error::PageError;
 use crate::web::request::{Session, role_name};
 use crate::web::time_zone;
@@ -237,7 +237,7 @@ fn find(session: &Session, id: &str) -> Result<Arc<OperatorRecord>, PageError> {
 }
 
 /// `GET /operators/keys/{id}`.
-pub(crate) async fn page(session: Session, KeyId(id): KeyId) -> Result<Response, PageError> {
+pub(crate) async fn page(session: Session, ApiKeyInUrl(id): ApiKeyInUrl) -> Result<Response, PageError> {
     Ok(key_page(
         &session,
         &*find(&session, &id)?,
@@ -273,7 +273,11 @@ fn key_page(session: &Session, key: &OperatorRecord, form: &FormData, errors: &F
 }
 
 /// `POST /operators/keys/{id}`. Only this response shows the new key.
-pub(crate) async fn rotate(session: Session, KeyId(id): KeyId, input: FormData) -> Result<Response, PageError> {
+pub(crate) async fn rotate(
+    session: Session,
+    ApiKeyInUrl(id): ApiKeyInUrl,
+    input: FormData,
+) -> Result<Response, PageError> {
     let call = session.call(op::RotateKey, WholeCluster)?;
     let key = find(&session, &id)?;
     let rotate = async {

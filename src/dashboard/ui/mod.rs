@@ -18,7 +18,7 @@ pub(super) use self::copyable::copyable;
 pub(super) use self::field::{Field, checkbox, password, radio_buttons, select, text, textarea};
 pub(super) use self::form_errors::{FormErrors, id_of};
 pub(super) use self::icon::{backend_icon, icon};
-pub(super) use self::status::{Tone, banner, pill, provider_pill};
+pub(super) use self::status::{StatusText, Tone, banner, pill, provider_status};
 pub(super) use self::text::{
     contains_in_any_case, empty_state, folded, node_count, node_name, node_names, section_head, table, with_code,
 };

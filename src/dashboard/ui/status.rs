@@ -49,13 +49,32 @@ pub(crate) fn pill(tone: Tone, word: &str) -> Markup {
     html! { span class={ "pill " (tone.class()) } { span aria-hidden="true" { (tone.icon()) } " " (word) } }
 }
 
+/// A few words about the state of something, with their severity.
+pub(crate) struct StatusText {
+    pub(crate) tone: Tone,
+    pub(crate) text: String,
+}
+
+impl StatusText {
+    pub(crate) fn new(tone: Tone, text: impl Into<String>) -> Self {
+        Self {
+            tone,
+            text: text.into(),
+        }
+    }
+
+    pub(crate) fn pill(&self) -> Markup {
+        pill(self.tone, &self.text)
+    }
+}
+
 /// Status of an authenticator on one node.
-pub(crate) fn provider_pill(status: ProviderStatus) -> Markup {
+pub(crate) fn provider_status(status: ProviderStatus) -> StatusText {
     match status {
-        ProviderStatus::Connected => pill(Tone::Ok, "Ready"),
-        ProviderStatus::Connecting => pill(Tone::Off, "Connecting"),
-        ProviderStatus::Disconnected => pill(Tone::Error, "Down"),
-        ProviderStatus::Failing => pill(Tone::Error, "Failing"),
-        ProviderStatus::Disabled => pill(Tone::Off, "Off"),
+        ProviderStatus::Connected => StatusText::new(Tone::Ok, "Ready"),
+        ProviderStatus::Connecting => StatusText::new(Tone::Off, "Connecting"),
+        ProviderStatus::Disconnected => StatusText::new(Tone::Error, "Down"),
+        ProviderStatus::Failing => StatusText::new(Tone::Error, "Failing"),
+        ProviderStatus::Disabled => StatusText::new(Tone::Off, "Off"),
     }
 }

@@ -18,7 +18,7 @@ use crate::ui::{
     Button, Field, FormErrors, checkbox, folded, format, hidden, icon_link, link, link_unless, password, text, textarea,
 };
 use crate::urls;
-use crate::urls::{OwnerInUrl, UserName};
+use crate::urls::{OwnerInUrl, UserInUrl};
 use crate::web::flash::Flash;
 use crate::web::page_error::PageError;
 use crate::web::request::Session;
@@ -260,7 +260,7 @@ pub(crate) async fn create(
 pub(crate) async fn edit(
     session: Session,
     OwnerInUrl(key): OwnerInUrl,
-    UserName(user_id): UserName,
+    UserInUrl(user_id): UserInUrl,
 ) -> Result<Response, PageError> {
     let authenticator = session.database(&key)?;
     let admin = session.admin();
@@ -336,7 +336,7 @@ pub(crate) fn try_url(owner: &UserOwner, name: &str) -> String {
 pub(crate) async fn update(
     session: Session,
     OwnerInUrl(key): OwnerInUrl,
-    UserName(user_id): UserName,
+    UserInUrl(user_id): UserInUrl,
     input: FormData,
 ) -> Result<Response, PageError> {
     let call = session.call(op::UpdateUser, key.clone())?;
@@ -390,7 +390,7 @@ pub(crate) async fn update(
 pub(crate) async fn delete(
     session: Session,
     OwnerInUrl(owner): OwnerInUrl,
-    UserName(user_id): UserName,
+    UserInUrl(user_id): UserInUrl,
 ) -> Result<Response, PageError> {
     Ok(delete_with_undo(&session, &owner, &user_id)
         .await?

@@ -13,7 +13,7 @@ use crate::ui::{
     Button, Field, FormErrors, Tone, banner, checkbox, copyable, link, password, radio_buttons, select, text,
 };
 use crate::urls;
-use crate::urls::{OwnerInUrl, UserName};
+use crate::urls::{OwnerInUrl, UserInUrl};
 use crate::web::page_error::PageError;
 use crate::web::request::Session;
 
@@ -77,7 +77,7 @@ pub(crate) fn password_page(
 pub(crate) async fn form(
     session: Session,
     OwnerInUrl(owner): OwnerInUrl,
-    UserName(user_id): UserName,
+    UserInUrl(user_id): UserInUrl,
 ) -> Result<Response, PageError> {
     session.require(op::RotateUser)?;
     page(
@@ -127,7 +127,7 @@ fn page(session: &Session, user: &User, form: &FormData, errors: &FormErrors) ->
 pub(crate) async fn rotate(
     session: Session,
     OwnerInUrl(owner): OwnerInUrl,
-    UserName(user_id): UserName,
+    UserInUrl(user_id): UserInUrl,
     input: FormData,
 ) -> Result<Response, PageError> {
     let call = session.call(op::RotateUser, owner.clone())?;

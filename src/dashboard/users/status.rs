@@ -10,7 +10,7 @@ use portcullis_server::admin::{User, UserStatus, WholeCluster, op};
 use crate::logins::addresses::unlock_receipt;
 use crate::ui::{Button, Tone, banner, format, link, pill};
 use crate::urls;
-use crate::urls::{OwnerInUrl, UserName};
+use crate::urls::{OwnerInUrl, UserInUrl};
 use crate::web::page_error::PageError;
 use crate::web::request::Session;
 
@@ -86,7 +86,7 @@ fn lock_banner(session: &Session, user: &User) -> Markup {
 pub(crate) async fn unlock(
     session: Session,
     OwnerInUrl(owner): OwnerInUrl,
-    UserName(user_id): UserName,
+    UserInUrl(user_id): UserInUrl,
 ) -> Result<Response, PageError> {
     let call = session.call(op::UnlockUser, WholeCluster)?;
     let unlocked = session.admin().unlock_user(&call, owner.namespace(), &user_id).await?;
