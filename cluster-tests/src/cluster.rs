@@ -68,6 +68,12 @@ impl Options {
         self
     }
 
+    /// Keeps the leader although the machine or its disk stalls for seconds. Tests that expect no election can use this.
+    pub fn with_steady_leader(self) -> Self {
+        self.set("raft", "election_min_ms", 5000)
+            .set("raft", "election_max_ms", 7000)
+    }
+
     /// Takes snapshots often and keeps a short log, so that a node that was away needs a snapshot.
     pub fn with_small_snapshots(self) -> Self {
         self.set("raft", "snapshot_entries", 50).set("raft", "keep_entries", 5)

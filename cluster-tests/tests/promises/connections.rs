@@ -2,7 +2,9 @@
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
-use cluster_tests::calls::{create_user, credentials, login, set_algorithm, take_snapshot};
+use cluster_tests::calls::{
+    BUILT_IN, create_user, credentials, login, set_algorithm, take_snapshot, update_authenticator,
+};
 use cluster_tests::{Cluster, Options, TIMEOUT, node_binary, wait_for};
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use portcullis::wire::pb::v1;
@@ -31,7 +33,8 @@ async fn every_request_of_a_burst_is_answered() -> Result<()> {
         .set("hash", "cache_ttl_s", 0)
         .start()
         .await?;
-    let client = cluster.client(1).await?;
+    let client = cluster.patient_client(1).await?;
+    update_authenticator(&client, json!({ "id": BUILT_IN, "timeout": "60s" }), &["timeout"]).await?;
     let algorithm = json!({ "name": "argon2id", "memory_kib": 1024, "iterations": 1 });
     set_algorithm(&client, algorithm).await?;
     create_user(&client, "ada", "lovelace").await?;

@@ -7,7 +7,7 @@ use cluster_tests::calls::{
 };
 use cluster_tests::jwks_server::{JwksResponse, JwksServer};
 use cluster_tests::token_fixtures::TokenFixtures;
-use cluster_tests::{Cluster, node_binary, wait_for};
+use cluster_tests::{Cluster, Options, node_binary, wait_for};
 use portcullis::wire::pb::v1;
 use serde_json::json;
 
@@ -26,24 +26,29 @@ async fn send(cluster: &Cluster, arguments: &[&str], input: &str) -> Result<Opti
 
 async fn versions(cluster: &Cluster, id: &str, part: &str) -> Result<Vec<v1::ObjectVersion>> {
     let request: v1::ListVersionsRequest = message(json!({"id": id, "part": part}))?;
-    let found = cluster.client(1).await?.authenticators().list_versions(request).await?;
+    let found = cluster
+        .patient_client(1)
+        .await?
+        .authenticators()
+        .list_versions(request)
+        .await?;
     Ok(found.into_inner().versions)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_thousand_rules_and_fifty_certificates_work_have_versions_and_survive_a_restart() -> Result<()> {
-    let mut cluster = Cluster::start(node_binary!(), 3).await?;
+    let mut cluster = Options::new(node_binary!(), 3).with_steady_leader().start().await?;
     let (fixtures, authority) = (TokenFixtures::stored()?, Authority::new("the issuer's authority")?);
     let keys = JwksResponse::Set(fixtures.set(&["rsa"])?, "1");
     let issuer = JwksServer::start_with_tls(keys, authority.acceptor("127.0.0.1", None)?).await?;
-    create_user(&cluster.client(1).await?, "ada", "lovelace").await?;
+    create_user(&cluster.patient_client(1).await?, "ada", "lovelace").await?;
     store_rules(&cluster).await?;
     store_certificates(&cluster, &issuer, &authority).await?;
     check_every_node(&cluster, fixtures.token("RS256")?).await?;
     succeed(&cluster, &["audit", "verify"]).await?;
 
     // Node 1 starts from its state, node 2 from a snapshot, and node 3 from the log.
-    take_snapshot(&cluster.client(2).await?).await?;
+    take_snapshot(&cluster.patient_client(2).await?).await?;
     for id in cluster.ids() {
         cluster.node_mut(id)?.kill().await?;
     }
@@ -76,7 +81,7 @@ async fn store_rules(cluster: &Cluster) -> Result<()> {
 }
 
 async fn store_certificates(cluster: &Cluster, issuer: &JwksServer, authority: &Authority) -> Result<()> {
-    let client = cluster.client(cluster.follower().await?).await?;
+    let client = cluster.patient_client(cluster.follower().await?).await?;
     let others = rsa_authorities(50)?;
     let tokens = |pem: &str| {
         let settings = json!({"use_jwks": true, "endpoint": issuer.url(), "ssl": {"cacertfile": pem}});
@@ -109,7 +114,7 @@ async fn check_every_node(cluster: &Cluster, token: &str) -> Result<()> {
     let request: v1::AuthorizeRequest =
         message(json!({"username": "ada", "accesses": [{"action": "PUBLISH", "topic": topic}]}))?;
     for id in cluster.ids() {
-        let client = cluster.client(id).await?;
+        let client = cluster.patient_client(id).await?;
         wait_for("the last rule and the last certificate", async || {
             let permissions = client
                 .login()
