@@ -7,136 +7,77 @@ mod limits;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Which other modules a module may use. Lower modules come first. Every module may use `text` and `tasks`.
-const MODULES: &[(&str, &str)] = &[
-    ("text", ""),
-    ("tasks", ""),
-    ("fields", ""),
-    ("auth", ""),
-    ("disk", ""),
-    ("hash", "fields"),
-    ("net", "disk"),
-    ("store", "auth disk"),
-    ("journal", ""),
-    ("backends", "auth fields hash"),
-    ("client", "auth"),
-    ("wire", "net"),
-    ("audit", "auth store wire"),
-    ("raft", "auth disk net store journal wire"),
-    ("cluster", "auth disk journal net raft store wire"),
-    ("telemetry", "auth backends cluster net store"),
-    ("permissions", "auth store"),
-    (
-        "login",
-        "auth backends cluster disk fields hash permissions store telemetry",
-    ),
-    (
-        "admin",
-        "audit auth backends cluster disk fields hash login permissions store wire",
-    ),
-    (
-        "api",
-        "admin audit auth cluster fields login net permissions store wire",
-    ),
-    ("adapters", "admin auth backends fields login net permissions"),
-    ("words", "admin audit"),
-    ("gateway", "admin api auth net wire"),
-    ("dashboard", "admin audit auth fields net text"),
-    // Only the `Settings` of other modules.
-    (
-        "config",
-        "adapters admin api audit backends cluster dashboard fields hash journal net raft store telemetry",
-    ),
-    // The composition root builds every module.
-    (
-        "node",
-        "adapters admin api audit auth backends cluster config dashboard disk gateway hash journal login net raft store telemetry wire",
-    ),
-    // `serve` starts the log before the node; `login` is the client of a SCRAM exchange.
-    (
-        "cli",
-        "admin auth config dashboard disk fields hash migrate node telemetry wire yaml",
-    ),
-    ("yaml", ""),
-    ("migrate", "admin auth hash yaml"),
-    // Files in `src/`.
-    ("lib", ""),
-    ("main", "cli"),
+/// The layers inside the crates that have several. Cargo enforces the layers between crates.
+///
+/// Each row has a module, as its path below `src`, and the other modules of its crate that it may use.
+const LAYERS: &[(&str, &str)] = &[
+    ("model/text", ""),
+    ("model/tasks", "text"),
+    ("model/fields", "text"),
+    ("model/auth", "text"),
+    ("model/rule_limits", "auth fields text"),
+    ("store/disk", ""),
+    ("store/journal", ""),
+    ("cluster/net", ""),
+    ("cluster/wire", "net"),
+    ("cluster/raft", "net wire"),
+    ("server/audit", ""),
+    ("server/telemetry", ""),
+    ("server/permissions", ""),
+    ("server/login", "permissions telemetry"),
+    ("server/admin", "audit cluster_settings login permissions"),
+    ("server/api", "admin audit cluster_settings login permissions"),
+    ("server/adapters", "admin login permissions"),
+    ("server/cluster_settings", ""),
+    ("server/words", "admin audit"),
+    ("config", ""),
+    ("node", "config"),
+    ("cli", "config node"),
 ];
 
-/// The crates that hold several of these modules.
-const NESTED: &[(&str, &str)] = &[
-    ("model", "auth fields tasks text"),
-    ("store", "disk journal"),
-    ("cluster", "net raft wire"),
-    ("server", "adapters admin api audit login permissions telemetry words"),
+/// A crate has these dependencies, but one of its modules must not use them.
+const FORBIDDEN_CRATES: &[(&str, &str)] = &[
+    // The domain does no I/O.
+    ("model/auth", "tokio"),
+    // A decision about topics needs only the store.
+    ("server/permissions", "portcullis_backends portcullis_cluster"),
+    ("cli", "portcullis_dashboard"),
 ];
 
-/// Crates that only these modules may use, so that engines stay replaceable and the domain does no I/O.
-const CRATES: &[(&str, &str)] = &[
-    ("encoding_rs", "text"),
-    ("json_comments", "text"),
-    ("calamine", "admin"),
-    ("zip", "admin"),
-    ("ciborium_ll", "auth"),
-    ("serde_cbor_2", "auth"),
+/// Only these modules may use a library, although their whole crate depends on it. So the library stays replaceable.
+const LIBRARIES: &[(&str, &str)] = &[
+    ("encoding_rs", "model/text"),
+    ("json_comments", "model/text"),
+    ("ciborium_ll", "model/auth"),
+    ("serde_cbor_2", "model/auth"),
     ("sled", "store"),
     ("zstd", "store"),
-    ("redb", "journal"),
-    ("openraft", "raft"),
-    ("aws_lc_rs", "auth backends dashboard login permissions store"),
-    ("async_nats", "adapters"),
-    ("nkeys", "adapters"),
-    ("rcgen", "net"),
-    ("reqwest", "backends cli"),
-    ("openssl", "backends"),
-    ("openssl_sys", "backends"),
-    ("ldap3", "backends"),
-    ("mysql_async", "backends"),
-    ("tokio_postgres", "backends"),
-    ("tokio_postgres_rustls", "backends"),
-    ("redis", "backends"),
-    ("mongodb", "backends"),
-    ("crc16", "backends"),
-    ("argon2", "hash"),
-    ("bcrypt", "hash"),
-    ("pbkdf2", "hash"),
-    ("scrypt", "hash"),
-    ("sha_crypt", "hash"),
-    ("yescrypt", "hash"),
-    ("cel", "backends"),
-    ("regex", "backends gateway"),
-    ("prost_reflect", "gateway"),
-    ("yaml_rust2", "yaml"),
-    ("tar", "migrate"),
-    ("flate2", "migrate"),
-    // `cli` prints what a `tonic::Status` says.
-    ("tonic", "adapters api cli client cluster gateway net telemetry wire"),
-    ("tonic_types", "api cli client gateway"),
-    ("tonic_health", "api"),
-    ("tonic_reflection", "api"),
+    ("redb", "store/journal"),
+    ("openraft", "cluster/raft"),
+    ("rcgen", "cluster/net"),
+    ("hyper", "cluster/net"),
+    ("hyper_util", "cluster/net"),
+    ("calamine", "server/admin"),
+    ("zip", "server/admin"),
+    ("async_nats", "server/adapters"),
+    ("nkeys", "server/adapters"),
+    ("tonic_health", "server/api"),
+    ("tonic_reflection", "server/api"),
+    ("opentelemetry", "server/telemetry"),
+    ("opentelemetry_otlp", "server/telemetry"),
+    ("opentelemetry_sdk", "server/telemetry"),
+    ("tracing_subscriber", "server/telemetry"),
+    (
+        "tonic",
+        "cli client cluster cluster/net cluster/wire gateway server/adapters server/api server/telemetry",
+    ),
+    (
+        "axum",
+        "cluster cluster/net dashboard gateway server/adapters server/api server/telemetry",
+    ),
+    ("anyhow", "cli foreign"),
     ("clap", "cli"),
-    ("clap_complete", "cli"),
-    ("clap_mangen", "cli"),
     ("sd_notify", "node"),
-    ("comfy_table", "cli"),
-    ("etcetera", "cli"),
-    ("terminal_size", "cli"),
-    ("indicatif", "cli"),
-    ("rpassword", "cli"),
-    ("anyhow", "cli migrate"),
-    ("axum", "adapters api cluster dashboard gateway net telemetry"),
-    ("maud", "dashboard"),
-    ("cookie", "dashboard"),
-    ("brotli", "dashboard"),
-    ("tower_http", "dashboard"),
-    ("hyper", "net"),
-    ("hyper_util", "net"),
-    ("opentelemetry", "telemetry"),
-    ("opentelemetry_otlp", "telemetry"),
-    ("opentelemetry_sdk", "telemetry"),
-    ("mimalloc", "main"),
-    ("tracing_subscriber", "telemetry"),
 ];
 
 /// Parts of file names that do not say what is in the file.
@@ -192,15 +133,7 @@ fn check(path: &str, text: &str) -> Vec<String> {
             );
         }
         for used in line.split(|c: char| !c.is_alphanumeric() && c != '_' && c != ':') {
-            let is_allowed = match used.trim_start_matches("::").split("::").collect::<Vec<_>>()[..] {
-                ["crate" | "portcullis", "text" | "tasks", ..] => true,
-                ["crate" | "portcullis", used, ..] => {
-                    used == module || words(MODULES, module).contains(&used) || is_own_item(module, used)
-                }
-                [used, _, ..] => !CRATES.iter().any(|(name, _)| *name == used) || words(CRATES, used).contains(&module),
-                _ => true,
-            };
-            if !is_allowed {
+            if !may_use(module, used) {
                 report(number, format!("`{module}` may not use `{used}`"));
             }
         }
@@ -208,37 +141,51 @@ fn check(path: &str, text: &str) -> Vec<String> {
     violations
 }
 
-/// The innermost folder or file of the first two that [`MODULES`] lists. Otherwise the crate.
+/// The module of [`LAYERS`] that contains a file, or else the file's crate.
 fn module_of(path: &str) -> &str {
-    let mut parts = path.split(['/', '.']);
-    let first = parts.next().unwrap();
-    let second = parts.next().unwrap();
-    let is_nested = NESTED.iter().any(|(owner, _)| *owner == first) && words(NESTED, first).contains(&second);
-    if is_nested { second } else { first }
+    for (module, _) in LAYERS {
+        if path
+            .strip_prefix(module)
+            .is_some_and(|rest| rest.starts_with(['/', '.']))
+        {
+            return module;
+        }
+    }
+    path.split(['/', '.']).next().unwrap()
 }
 
-/// The files at the top of a crate name each other without a module in between.
-fn is_own_item(module: &str, used: &str) -> bool {
-    ["backends", "client", "cluster", "dashboard", "gateway", "hash", "store"].contains(&module)
-        && !MODULES.iter().any(|(name, _)| *name == used)
+/// Whether a module may contain a path such as `crate::login::LoginService` or `sled::Db`.
+fn may_use(module: &str, path: &str) -> bool {
+    let Some((first, rest)) = path.trim_start_matches("::").split_once("::") else {
+        return true;
+    };
+    if first == "crate" {
+        let used = rest.split("::").next().unwrap();
+        let is_own = module.rsplit('/').next() == Some(used);
+        return is_own || row(LAYERS, module).is_none_or(|lower| lower.contains(&used));
+    }
+    if row(FORBIDDEN_CRATES, module).is_some_and(|crates| crates.contains(&first)) {
+        return false;
+    }
+    row(LIBRARIES, first).is_none_or(|users| users.contains(&module))
 }
 
-/// The second column of a table, for a name in the first one.
-fn words(table: &[(&str, &'static str)], name: &str) -> Vec<&'static str> {
-    let row = table.iter().find(|(first, _)| *first == name);
-    row.map_or_else(Vec::new, |(_, words)| words.split_whitespace().collect())
+/// The words in the second column of a table, for a name in the first one.
+fn row(table: &[(&str, &'static str)], name: &str) -> Option<Vec<&'static str>> {
+    let (_, words) = table.iter().find(|(first, _)| *first == name)?;
+    Some(words.split_whitespace().collect())
 }
 
 #[test]
 fn forbidden_modules_and_crates_are_found() {
     for (path, code, violations) in [
-        ("model/auth/a.rs", "use crate::store::Store;", 1),
-        ("model/auth/a.rs", "use crate::{auth::Reason, store::Store};", 1),
+        ("model/auth/a.rs", "use crate::tasks::supervise;", 1),
+        ("model/auth/a.rs", "use crate::{auth::Reason, tasks::supervise};", 1),
         ("model/auth/a.rs", "fn f(_: crate::auth::Reason, _: ::sled::Db) {}", 1),
-        ("unknown/a.rs", "use crate::auth::Reason;", 1),
+        ("server/permissions/a.rs", "use portcullis_cluster::Cluster;", 1),
         ("store/journal/a.rs", "use crate::key::META;", 1),
         ("store/a.rs", "use crate::key::META;", 0),
-        ("store/a.rs", "use sled::Db; use crate::auth::Reason; // crate::cli", 0),
+        ("store/a.rs", "use sled::Db; // redb::Database", 0),
         (
             "model/auth/a.rs",
             "#[cfg(test)]\nmod tests {\n    use crate::cli::x;\n}",
