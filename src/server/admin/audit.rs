@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use portcullis_client::pb::peer::v1::AuditQuery;
 use portcullis_client::pb::v1::{AuditEvents, AuditVerification};
-use portcullis_cluster::request;
+use portcullis_cluster::{NodeStatus, request};
 use portcullis_model::auth::{AuthenticatorKey, UserOwner};
 use portcullis_store::Actor;
 
@@ -29,8 +29,9 @@ pub fn audit_authenticator(key: &AuthenticatorKey) {
 /// Names the object of the running call in its audit event.
 pub fn audit_object(owner: &UserOwner, name: &str) {
     audit::annotate(|event| {
-        (event.chain, event.authenticator, event.name) =
-            (owner.chain().to_owned(), owner.stored_id().to_owned(), name.to_owned());
+        event.chain = owner.chain().to_owned();
+        event.authenticator = owner.stored_id().to_owned();
+        event.name = name.to_owned();
     });
 }
 
@@ -78,16 +79,16 @@ impl Admin {
             after: cursor.clone(),
         };
         let mut found = AuditEvents::default();
-        for NodeResult { node, result } in self
-            .ask_nodes(None, request::ReadAudit { query: query.into() }, READ_TIMEOUT)
-            .await
-        {
+        let request = request::ReadAudit { query: query.into() };
+        for NodeResult { node, result } in self.ask_nodes(None, request, READ_TIMEOUT).await {
             match result {
                 Ok((lines, end)) => {
                     found.events.extend(lines.iter().filter_map(|line| parse_event(line)));
                     cursor.insert(node, end);
                 }
-                Err(error) => drop(found.silent_nodes.insert(node, error)),
+                Err(error) => {
+                    found.silent_nodes.insert(node, error);
+                }
             }
         }
         found
@@ -110,7 +111,10 @@ impl Admin {
             .ask_nodes(None, request::VerifyAudit { heads }, VERIFY_TIMEOUT)
             .await;
         let verification = |NodeResult { node, result }| {
-            let result = recorded.silent_nodes.get(&node).cloned().map_or(result, Err);
+            let result = match recorded.silent_nodes.get(&node) {
+                Some(error) => Err(error.clone()),
+                None => result,
+            };
             let (events, problems) = result.unwrap_or_else(|error| (0, vec![format!("not checked: {error}")]));
             AuditVerification { node, events, problems }
         };
@@ -141,17 +145,28 @@ impl Admin {
                 if earlier.is_none() && self.cluster.is_leader() {
                     record("Join", node.id, &node.member.peer_address);
                 }
-                let earlier = earlier
-                    .filter(|earlier| earlier.answered)
-                    .and_then(|earlier| earlier.report.as_ref());
-                if let (Some(earlier), Some(report)) = (earlier, &node.report)
-                    && (!node.answered || report.uptime_ms < earlier.uptime_ms || second % CHECKPOINT_SECONDS == 0)
-                    && let Some(status) = &earlier.audit
+                let is_hour_over = second % CHECKPOINT_SECONDS == 0;
+                if let Some(earlier) = earlier
+                    && let Some(head) = head_to_record(earlier, node, is_hour_over)
                 {
-                    record(CHECKPOINT, node.id, &status.head);
+                    record(CHECKPOINT, node.id, head);
                 }
             }
             before = nodes;
         }
     }
+}
+
+/// The end of a node's files in its earlier report, if the node has stopped since or the hour is over.
+fn head_to_record<'a>(earlier: &'a NodeStatus, current: &NodeStatus, is_hour_over: bool) -> Option<&'a str> {
+    if !earlier.answered {
+        return None;
+    }
+    let earlier_report = earlier.report.as_ref()?;
+    let has_restarted = current.report.as_ref()?.uptime_ms < earlier_report.uptime_ms;
+    let has_stopped = !current.answered || has_restarted;
+    if !has_stopped && !is_hour_over {
+        return None;
+    }
+    Some(&earlier_report.audit.as_ref()?.head)
 }

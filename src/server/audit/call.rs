@@ -14,7 +14,7 @@ use super::{AuditEvent, AuditOutcome};
 pub enum AuditClass {
     /// Logins, health checks and views of pages.
     Unrecorded,
-    /// Lists show it only on request.
+    /// Lists of events show successful reads only on request.
     Read,
     Change,
     /// Exports, tests and reads about operators. Raft does not record them, so they can be refused while the files cannot be written.

@@ -9,21 +9,24 @@ use std::{fs, io};
 
 use portcullis_model::auth::ClusterKey;
 
-use super::{AuditEvent, AuditFilter};
+use super::{AuditEvent, AuditFilter, millis};
 
 const MAX_FILES: usize = 8;
 const FILE_BYTES: u64 = if cfg!(test) { 4096 } else { 32 << 20 };
-/// Read at a time.
+/// A search reads this much of a file at a time.
 const CHUNK_BYTES: u64 = FILE_BYTES / 512;
 /// The result of a search must fit a message between nodes.
 const MAX_RESULT_BYTES: usize = 2 << 20;
 const MAX_PROBLEMS: usize = 20;
+const MAC_BYTES: usize = 16;
+/// These texts stand before the two MACs at the end of a line.
 const PREVIOUS: &str = ",\"previous\":\"";
 const MAC: &str = "\",\"mac\":\"";
 
 /// The event in a line of the files.
 pub fn parse_event(line: &str) -> Option<AuditEvent> {
-    serde_json::from_str(&[line.rsplit_once(PREVIOUS)?.0, "}"].concat()).ok()
+    let (fields, _macs) = line.rsplit_once(PREVIOUS)?;
+    serde_json::from_str(&[fields, "}"].concat()).ok()
 }
 
 struct AuditLine<'a> {
@@ -37,9 +40,10 @@ struct AuditLine<'a> {
 impl<'a> AuditLine<'a> {
     fn parse(line: &'a str) -> Option<Self> {
         let (signed, mac) = line.strip_suffix("\"}")?.rsplit_once(MAC)?;
+        let (_, previous) = signed.rsplit_once(PREVIOUS)?;
         Some(Self {
             event: parse_event(line)?,
-            previous: signed.rsplit_once(PREVIOUS)?.1,
+            previous,
             signed,
             mac,
         })
@@ -47,15 +51,48 @@ impl<'a> AuditLine<'a> {
 }
 
 fn mac(key: &ClusterKey, signed: &str) -> String {
-    hex::encode(key.derive(signed.as_bytes()).expose().split_at(16).0)
+    let derived = key.derive(signed.as_bytes());
+    let (mac, _) = derived.expose().split_at(MAC_BYTES);
+    hex::encode(mac)
+}
+
+/// Identifies a line, and through its MAC all lines before it. The default stands before the first line.
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Checkpoint {
+    sequence: u64,
+    mac: String,
+}
+
+impl Checkpoint {
+    fn of(line: &AuditLine<'_>) -> Self {
+        Self {
+            sequence: line.event.sequence,
+            mac: line.mac.to_owned(),
+        }
+    }
+
+    /// Reads a text of [`AuditFiles::head`]. Returns `None` if it is from another node.
+    fn parse(head: &str, node: u64) -> Option<Self> {
+        let (sequence, mac) = head.strip_prefix(&format!("{node}:"))?.split_once(':')?;
+        Some(Self {
+            sequence: sequence.parse().ok()?,
+            mac: mac.to_owned(),
+        })
+    }
+}
+
+/// The line behind the one that a verification is reading.
+struct LaterLine {
+    sequence: u64,
+    previous_mac: String,
 }
 
 #[derive(Clone)]
 pub(super) struct AuditFiles {
     folder: PathBuf,
     node: u64,
-    /// Sequence number and MAC of the last line; `None` until the files were read.
-    last: Option<(u64, String)>,
+    /// The last line; `None` until the files were read.
+    last: Option<Checkpoint>,
 }
 
 impl AuditFiles {
@@ -70,12 +107,12 @@ impl AuditFiles {
     /// Identifies all lines so far. Empty if there are none.
     pub(super) fn head(&self) -> String {
         match &self.last {
-            Some((sequence @ 1.., mac)) => format!("{}:{sequence}:{mac}", self.node),
+            Some(Checkpoint { sequence, mac }) if *sequence > 0 => format!("{}:{sequence}:{mac}", self.node),
             _ => String::new(),
         }
     }
 
-    /// Oldest first.
+    /// Lists the files, the oldest first.
     fn paths(&self) -> io::Result<Vec<PathBuf>> {
         fs::create_dir_all(&self.folder)?;
         let mut paths = fs::read_dir(&self.folder)?
@@ -91,22 +128,21 @@ impl AuditFiles {
         for path in self.paths()?.iter().rev() {
             let file = File::open(path)?;
             let mut start = file.metadata()?.len();
-            let mut rest = Vec::new();
+            // The first line of a chunk can begin in the chunk before it.
+            let mut cut_line = Vec::new();
             while start > 0 {
                 let mut chunk = vec![0; usize::try_from(start.min(CHUNK_BYTES)).unwrap_or(1)];
                 start -= chunk.len() as u64;
                 file.read_exact_at(&mut chunk, start)?;
-                chunk.append(&mut rest);
+                chunk.append(&mut cut_line);
                 let mut lines = chunk.split_inclusive(|byte| *byte == b'\n');
                 if start > 0 {
-                    rest = lines.next().unwrap_or_default().to_vec();
+                    cut_line = lines.next().unwrap_or_default().to_vec();
                 }
-                if !lines
-                    .rev()
-                    .filter_map(|line| line.strip_suffix(b"\n"))
-                    .all(|line| visit(&String::from_utf8_lossy(line)))
-                {
-                    return Ok(());
+                for line in lines.rev().filter_map(|line| line.strip_suffix(b"\n")) {
+                    if !visit(&String::from_utf8_lossy(line)) {
+                        return Ok(());
+                    }
                 }
             }
         }
@@ -114,7 +150,7 @@ impl AuditFiles {
     }
 
     /// Finds the last event, and removes half a line that a crash has left.
-    fn recover(&self) -> io::Result<(u64, String)> {
+    fn recover(&self) -> io::Result<Checkpoint> {
         if let Some(path) = self.paths()?.last() {
             let end = fs::read(path)?
                 .iter()
@@ -124,7 +160,7 @@ impl AuditFiles {
         }
         let mut last = None;
         self.read_backwards(|line| {
-            last = AuditLine::parse(line).map(|line| (line.event.sequence, line.mac.to_owned()));
+            last = AuditLine::parse(line).map(|line| Checkpoint::of(&line));
             last.is_none()
         })?;
         Ok(last.unwrap_or_default())
@@ -132,8 +168,14 @@ impl AuditFiles {
 
     /// Numbers the events and writes all of them durably, or none. Returns their lines.
     pub(super) fn append(&mut self, key: &ClusterKey, events: &mut [AuditEvent]) -> io::Result<String> {
-        let last = self.last.take().map_or_else(|| self.recover(), Ok)?;
-        let (mut sequence, mut previous) = self.last.insert(last).clone();
+        let last = match self.last.take() {
+            Some(last) => last,
+            None => self.recover()?,
+        };
+        let mut sequence = last.sequence;
+        let mut previous = last.mac.clone();
+        self.last = Some(last);
+
         let mut lines = String::new();
         if events.is_empty() {
             return Ok(lines);
@@ -141,18 +183,25 @@ impl AuditFiles {
         let mut file = self.newest_file(sequence.saturating_add(1))?;
         for event in events {
             sequence = sequence.saturating_add(1);
-            (event.node, event.sequence) = (self.node, sequence);
+            event.node = self.node;
+            event.sequence = sequence;
             let mut signed = serde_json::to_string(event)?;
+            // The MACs go before the closing brace.
             signed.pop();
             signed.extend([PREVIOUS, &previous]);
             previous = mac(key, &signed);
             lines.extend([&signed, MAC, &previous, "\"}\n"]);
         }
+
         let length = file.metadata()?.len();
         if let Err(error) = file.write_all(lines.as_bytes()).and_then(|()| file.sync_data()) {
-            return file.set_len(length).and(Err(error));
+            file.set_len(length)?;
+            return Err(error);
         }
-        self.last = Some((sequence, previous));
+        self.last = Some(Checkpoint {
+            sequence,
+            mac: previous,
+        });
         Ok(lines)
     }
 
@@ -169,19 +218,22 @@ impl AuditFiles {
             .append(true)
             .create(true)
             .open(self.folder.join(format!("{sequence:012}.jsonl")))?;
-        File::open(&self.folder)?.sync_all().map(|()| file)
+        File::open(&self.folder)?.sync_all()?;
+        Ok(file)
     }
 
     /// The newest matching lines, or the oldest ones behind `after`. Also returns the `after` of the next search.
     pub(super) fn search(&self, filter: &AuditFilter, after: Option<u64>) -> io::Result<(Vec<String>, u64)> {
-        let mut end = self.last.as_ref().map_or(0, |(sequence, _)| *sequence);
+        let mut end = self.last.as_ref().map_or(0, |last| last.sequence);
         let mut found = VecDeque::new();
         let mut bytes = 0;
         self.read_backwards(|line| {
             let Some(event) = parse_event(line).filter(|event| event.sequence <= end) else {
                 return true;
             };
-            if Some(event.sequence) <= after || Some(event.at()) < filter.since.map(portcullis_client::pb::millis) {
+            let was_seen = after.is_some_and(|after| event.sequence <= after);
+            let is_too_old = filter.since.is_some_and(|since| event.at() < millis(since));
+            if was_seen || is_too_old {
                 return false;
             }
             if filter.matches(&event) {
@@ -191,10 +243,12 @@ impl AuditFiles {
             if after.is_none() {
                 return found.len() < filter.max_events() && bytes < MAX_RESULT_BYTES;
             }
+            // A watch must miss no event, so it leaves the newest ones to its next search.
             while bytes > MAX_RESULT_BYTES
                 && let Some((sequence, line)) = found.pop_front()
             {
-                (end, bytes) = (sequence - 1, bytes - line.len());
+                end = sequence - 1;
+                bytes -= line.len();
             }
             true
         })?;
@@ -203,42 +257,48 @@ impl AuditFiles {
 
     /// Returns the number of events and the problems. `checkpoints` are earlier values of [`Self::head`], of any node.
     pub(super) fn verify(&self, key: &ClusterKey, checkpoints: &[String]) -> io::Result<(u64, Vec<String>)> {
-        let own = format!("{}:", self.node);
         let head = self.head();
-        let checkpoints = checkpoints
-            .iter()
-            .chain([&head])
-            .filter_map(|head| head.strip_prefix(&own)?.split_once(':'));
-        let mut expected: BTreeSet<(u64, String)> = checkpoints
-            .filter_map(|(sequence, mac)| Some((sequence.parse().ok()?, mac.to_owned())))
-            .collect();
+        let heads = checkpoints.iter().chain([&head]);
+        let mut expected: BTreeSet<_> = heads.filter_map(|head| Checkpoint::parse(head, self.node)).collect();
+
         let mut events = 0;
         let mut bytes = 0;
         let mut problems = Vec::new();
-        // The sequence number of the line behind this one, and the MAC that it expects.
-        let mut next: Option<(u64, String)> = None;
+        let mut later_line: Option<LaterLine> = None;
         self.read_backwards(|text| {
             let Some(line) = AuditLine::parse(text) else {
                 problems.push(format!("line {} from the end is not an event", events + 1));
                 return problems.len() < MAX_PROBLEMS;
             };
             let sequence = line.event.sequence;
-            (events, bytes) = (events + 1, bytes + text.len() as u64 + 1);
+            events += 1;
+            bytes += text.len() as u64 + 1;
             if mac(key, line.signed) != line.mac || line.event.node != self.node {
                 problems.push(format!("event {sequence} was edited"));
-            } else if let Some((next, _)) = next.as_ref().filter(|(_, previous)| previous != line.mac) {
+            } else if let Some(later) = &later_line
+                && later.previous_mac != line.mac
+            {
+                let next = later.sequence;
                 problems.push(format!("events are missing or reordered between {sequence} and {next}"));
             }
-            expected.remove(&(sequence, line.mac.to_owned()));
-            next = Some((sequence, line.previous.to_owned()));
+            expected.remove(&Checkpoint::of(&line));
+            later_line = Some(LaterLine {
+                sequence,
+                previous_mac: line.previous.to_owned(),
+            });
             problems.len() < MAX_PROBLEMS
         })?;
-        let first = next.map_or(1, |(sequence, _)| sequence);
-        if first > 1 && bytes < FILE_BYTES * (MAX_FILES as u64 - 1) {
+
+        let first = later_line.map_or(1, |line| line.sequence);
+        let may_have_rotated = bytes >= FILE_BYTES * (MAX_FILES as u64 - 1);
+        if first > 1 && !may_have_rotated {
             problems.push(format!("the events before {first} are missing"));
         }
-        let missing = expected.iter().filter(|(sequence, _)| *sequence >= first);
-        problems.extend(missing.map(|(sequence, _)| format!("event {sequence} is missing or was replaced")));
+        for Checkpoint { sequence, .. } in expected {
+            if sequence >= first {
+                problems.push(format!("event {sequence} is missing or was replaced"));
+            }
+        }
         problems.truncate(MAX_PROBLEMS);
         Ok((events, problems))
     }
@@ -297,7 +357,7 @@ mod tests {
             append(&mut files, 30);
             heads.push(files.head());
             files
-                .newest_file(files.last.as_ref().unwrap().0 + 1)
+                .newest_file(files.last.as_ref().unwrap().sequence + 1)
                 .unwrap()
                 .write_all(b"{\"ha")
                 .unwrap();

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use portcullis_client::pb::peer::v1::{AuditQuery, AuditStatus};
 use portcullis_client::pb::timestamp;
 use portcullis_model::auth::{Clock, ClusterKey, Instant};
@@ -25,7 +25,7 @@ const SUM_INTERVAL: Duration = Duration::from_secs(60);
 const MAX_ADDRESSES: usize = 100;
 /// Each address has a sum for each method and reason, up to this many. Further ones share one sum.
 const MAX_SUMS_OF_ADDRESS: usize = 8;
-/// Of texts that a caller chooses.
+/// Texts that a caller chooses are cut off at this length.
 const MAX_TEXT_BYTES: usize = 300;
 /// Batches that wait for standard output.
 const MAX_EXPORTS: usize = 16;
@@ -78,28 +78,82 @@ pub struct AuditLog {
 #[derive(Default)]
 struct EventQueue {
     events: Vec<AuditEvent>,
-    /// Calls without a valid key by address, since its first one. The first call of each sum is recorded at once, and not counted.
-    sums: BTreeMap<String, (Instant, Vec<AuditEvent>)>,
+    sums: BTreeMap<String, AddressSums>,
     status: AuditStatus,
     /// Lost events that the files already mention.
     recorded_losses: u64,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
+/// The calls without a valid key from one address.
+struct AddressSums {
+    first_call: Instant,
+    /// There is one sum for each method and reason. Its first call is recorded at once, and not counted.
+    sums: Vec<AuditEvent>,
+}
+
+impl EventQueue {
+    /// Adds a call without a valid key to its sum. Returns the event if it starts a new sum, and so must be recorded now.
+    fn add_to_sum(&mut self, mut event: AuditEvent, now: Instant) -> Option<AuditEvent> {
+        if self.sums.len() >= MAX_ADDRESSES && !self.sums.contains_key(&event.address) {
+            event.address = "other addresses".to_owned();
+        }
+        let of_address = self.sums.entry(event.address.clone()).or_insert(AddressSums {
+            first_call: now,
+            sums: Vec::new(),
+        });
+        let sums = &mut of_address.sums;
+
+        if sums.len() >= MAX_SUMS_OF_ADDRESS && !sums.iter().any(|sum| is_alike(sum, &event)) {
+            event.method = "other methods".to_owned();
+            event.reason.clear();
+        }
+        if let Some(sum) = sums.iter_mut().find(|sum| is_alike(sum, &event)) {
+            event.count = sum.count + 1;
+            *sum = event;
+            return None;
+        }
+        sums.push(event.clone());
+        Some(event)
+    }
+}
+
+fn is_alike(sum: &AuditEvent, event: &AuditEvent) -> bool {
+    sum.method == event.method && sum.reason == event.reason
+}
+
+fn cut_long_texts(event: &mut AuditEvent) {
+    let texts = [
+        &mut event.method,
+        &mut event.chain,
+        &mut event.authenticator,
+        &mut event.name,
+        &mut event.request_id,
+    ];
+    for text in texts {
+        if text.len() > MAX_TEXT_BYTES {
+            text.truncate(text.floor_char_boundary(MAX_TEXT_BYTES));
+            text.shrink_to_fit();
+        }
+    }
+}
+
+/// Starts a thread that prints batches of lines, so that a blocked standard output does not delay the files.
+fn start_export() -> mpsc::SyncSender<String> {
+    let (sender, batches) = mpsc::sync_channel::<String>(MAX_EXPORTS);
+    std::thread::spawn(move || {
+        batches
+            .iter()
+            .try_for_each(|lines| io::stdout().write_all(lines.as_bytes()))
+    });
+    sender
 }
 
 impl AuditLog {
     pub fn new(settings: &Settings, folder: PathBuf, node: u64, clock: Arc<dyn Clock>, key: AuditKey) -> Arc<Self> {
-        let export = (settings.export == AuditExport::Stdout).then(|| {
-            let (sender, batches) = mpsc::sync_channel::<String>(MAX_EXPORTS);
-            std::thread::spawn(move || {
-                batches
-                    .iter()
-                    .try_for_each(|lines| io::stdout().write_all(lines.as_bytes()))
-            });
-            sender
-        });
+        let export = match settings.export {
+            AuditExport::None => None,
+            AuditExport::Stdout => Some(start_export()),
+        };
         Arc::new(Self {
             node,
             clock,
@@ -113,45 +167,15 @@ impl AuditLog {
 
     /// Queues an event. Never blocks.
     pub fn record(&self, mut event: AuditEvent) {
-        let AuditEvent {
-            method,
-            chain,
-            authenticator,
-            name,
-            request_id,
-            ..
-        } = &mut event;
-        for text in [method, chain, authenticator, name, request_id]
-            .into_iter()
-            .filter(|text| text.len() > MAX_TEXT_BYTES)
-        {
-            *text = text.split_at(text.floor_char_boundary(MAX_TEXT_BYTES)).0.to_owned();
-        }
-        let mut queue = lock(&self.queue);
+        cut_long_texts(&mut event);
         // Failed sign-ins to an existing account have a name. Their rate is limited.
-        if event.actor.is_empty() && event.name.is_empty() && AuditOutcome::of(&event) != Some(AuditOutcome::Ok) {
-            if queue.sums.len() >= MAX_ADDRESSES && !queue.sums.contains_key(&event.address) {
-                event.address = "other addresses".to_owned();
-            }
-            let (_, sums) = queue
-                .sums
-                .entry(event.address.clone())
-                .or_insert_with(|| (self.clock.instant(), Vec::new()));
-            let is_alike =
-                |sum: &AuditEvent, event: &AuditEvent| sum.method == event.method && sum.reason == event.reason;
-            if sums.len() >= MAX_SUMS_OF_ADDRESS && !sums.iter().any(|sum| is_alike(sum, &event)) {
-                (event.method, event.reason) = ("other methods".to_owned(), String::new());
-            }
-            if let Some(sum) = sums.iter_mut().find(|sum| is_alike(sum, &event)) {
-                *sum = AuditEvent {
-                    count: sum.count + 1,
-                    ..event
-                };
-                return;
-            }
-            sums.push(event.clone());
+        let is_anonymous = event.actor.is_empty() && event.name.is_empty();
+        let mut queue = self.queue.lock();
+        if !is_anonymous || AuditOutcome::of(&event) == Some(AuditOutcome::Ok) {
+            self.push(&mut queue, event);
+        } else if let Some(first_of_sum) = queue.add_to_sum(event, self.clock.instant()) {
+            self.push(&mut queue, first_of_sum);
         }
-        self.push(&mut queue, event);
     }
 
     fn push(&self, queue: &mut EventQueue, mut event: AuditEvent) {
@@ -165,12 +189,12 @@ impl AuditLog {
     }
 
     pub fn status(&self) -> AuditStatus {
-        lock(&self.queue).status.clone()
+        self.queue.lock().status.clone()
     }
 
     /// Whether sensitive calls must be refused, because their events would be lost.
     pub fn refuses_calls(&self) -> bool {
-        self.on_failure == OnAuditFailure::Refuse && lock(&self.queue).status.waiting >= MAX_WAITING as u64
+        self.on_failure == OnAuditFailure::Refuse && self.queue.lock().status.waiting >= MAX_WAITING as u64
     }
 
     pub async fn keep_writing(self: Arc<Self>) {
@@ -186,20 +210,18 @@ impl AuditLog {
     /// Writes the waiting events, and the sums of at least this age. Blocking.
     pub fn flush(&self, age: Duration) {
         let Some(key) = (self.key)() else { return };
-        let mut files = lock(&self.files);
+        let mut files = self.files.lock();
         let mut events = self.take_events(age);
         let written = files.append(&key, &mut events);
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         queue.status.head = files.head();
         match written {
             Ok(lines) => {
                 queue.status.waiting -= events.len() as u64;
                 queue.status.error.clear();
                 if !lines.is_empty()
-                    && self
-                        .export
-                        .as_ref()
-                        .is_some_and(|export| export.try_send(lines).is_err())
+                    && let Some(export) = &self.export
+                    && export.try_send(lines).is_err()
                 {
                     tracing::warn!(
                         events = events.len(),
@@ -209,7 +231,9 @@ impl AuditLog {
             }
             Err(error) => {
                 queue.events.splice(..0, events);
-                if std::mem::replace(&mut queue.status.error, error.to_string()).is_empty() {
+                let is_first_failure = queue.status.error.is_empty();
+                queue.status.error = error.to_string();
+                if is_first_failure {
                     tracing::error!(%error, "audit events not written");
                 }
             }
@@ -217,19 +241,19 @@ impl AuditLog {
     }
 
     fn take_events(&self, age: Duration) -> Vec<AuditEvent> {
-        let queue = &mut *lock(&self.queue);
+        let queue = &mut *self.queue.lock();
         let now = self.clock.instant();
-        let sums: Vec<_> = queue
+        let due: Vec<_> = queue
             .sums
-            .extract_if(.., |_, (first, _)| now.since(*first) >= age)
+            .extract_if(.., |_, of_address| now.since(of_address.first_call) >= age)
+            .flat_map(|(_, of_address)| of_address.sums)
             .collect();
-        for sum in sums
-            .into_iter()
-            .flat_map(|(_, (_, sums))| sums)
-            .filter(|sum| sum.count > 0)
-        {
-            self.push(queue, sum);
+        for sum in due {
+            if sum.count > 0 {
+                self.push(queue, sum);
+            }
         }
+
         let count = queue.status.lost - queue.recorded_losses;
         if count > 0 && queue.events.len() < MAX_WAITING {
             queue.recorded_losses += count;
@@ -262,11 +286,11 @@ impl AuditLog {
         (self.key)().ok_or_else(|| io::Error::other("the node is sealed"))
     }
 
-    /// A copy, so that long reads do not delay writes.
+    /// Writes the waiting events and returns a copy of the handle, so that long reads do not delay writes.
     fn current_files(&self) -> io::Result<AuditFiles> {
         self.require_key()?;
         self.flush(SUM_INTERVAL);
-        Ok(lock(&self.files).clone())
+        Ok(self.files.lock().clone())
     }
 }
 
