@@ -24,12 +24,12 @@ pub fn check_backends(rows: &[(AuthenticatorView, AuthenticatorStatus)]) -> Vec<
 struct BackendCheck<'a> {
     name: String,
     enabled: bool,
-    /// Whether it connects to a server.
+    /// Whether the authenticator connects to a server.
     is_external: bool,
     answering: Vec<&'a NodeAuthenticatorStatus>,
-    /// The nodes that cannot use it.
+    /// The nodes that cannot use the backend.
     failing: Vec<u64>,
-    /// The nodes that reach it, but on which its logins fail.
+    /// The nodes that reach the backend, but on which logins fail.
     failing_logins: Vec<u64>,
     connecting: Vec<u64>,
 }
@@ -64,37 +64,11 @@ impl<'a> BackendCheck<'a> {
         if !self.enabled {
             return vec![Finding::ok("backend", name, "disabled")];
         }
-        let connecting = format!(
-            "{name} is still connecting on {}. Wait a few seconds.",
-            node_list(&self.connecting)
-        );
-        let finding = |node: &&NodeAuthenticatorStatus| {
-            let error = node.health.as_ref().map_or("", |health| &health.error);
-            let about = format!("{name} on node {}", node.node);
-            if self.failing.contains(&node.node) {
-                let advice = self.likely_cause(node.node, all);
-                Some(Finding::new(Severity::Failure, "backend", &about, error, advice))
-            } else if self.connecting.contains(&node.node) {
-                let found = format!("connecting {error}").trim_end().to_owned();
-                Some(Finding::new(Severity::Warning, "backend", &about, found, &*connecting))
-            } else if self.failing_logins.contains(&node.node) {
-                let found = format!("failing: {error}");
-                let nodes = node_list(&self.failing_logins);
-                let advice = format!("Logins with {name} are failing on {nodes}. Check its settings and its backend.");
-                Some(Finding::new(Severity::Failure, "backend", &about, found, advice))
-            } else if !error.is_empty() {
-                let source = if self.is_external {
-                    "its backend"
-                } else {
-                    "its settings and the files that they name"
-                };
-                let advice = format!("{name} works, but reports a problem. Check {source}.");
-                Some(Finding::new(Severity::Warning, "backend", &about, error, advice))
-            } else {
-                None
-            }
-        };
-        let findings: Vec<_> = self.answering.iter().filter_map(finding).collect();
+        let findings: Vec<_> = self
+            .answering
+            .iter()
+            .filter_map(|node| self.problem_on(node, all))
+            .collect();
         if findings.is_empty() {
             let found = format!("connected on {}", node_list(&self.answering_ids()));
             return vec![Finding::ok("backend", name, found)];
@@ -102,7 +76,39 @@ impl<'a> BackendCheck<'a> {
         findings
     }
 
-    /// Why it fails on this node: all nodes fail if the backend is down, and all backends fail if the node's network is.
+    fn problem_on(&self, node: &NodeAuthenticatorStatus, all: &[BackendCheck<'_>]) -> Option<Finding> {
+        let name = &self.name;
+        let error = node.health.as_ref().map_or("", |health| &health.error);
+        let about = format!("{name} on node {}", node.node);
+        if self.failing.contains(&node.node) {
+            let advice = self.likely_cause(node.node, all);
+            return Some(Finding::new(Severity::Failure, "backend", &about, error, advice));
+        }
+        if self.connecting.contains(&node.node) {
+            let found = format!("connecting {error}").trim_end().to_owned();
+            let nodes = node_list(&self.connecting);
+            let advice = format!("{name} is still connecting on {nodes}. Wait a few seconds.");
+            return Some(Finding::new(Severity::Warning, "backend", &about, found, advice));
+        }
+        if self.failing_logins.contains(&node.node) {
+            let found = format!("failing: {error}");
+            let nodes = node_list(&self.failing_logins);
+            let advice = format!("Logins with {name} are failing on {nodes}. Check its settings and its backend.");
+            return Some(Finding::new(Severity::Failure, "backend", &about, found, advice));
+        }
+        if error.is_empty() {
+            return None;
+        }
+        let source = if self.is_external {
+            "its backend"
+        } else {
+            "its settings and the files that they name"
+        };
+        let advice = format!("{name} works, but reports a problem. Check {source}.");
+        Some(Finding::new(Severity::Warning, "backend", &about, error, advice))
+    }
+
+    /// Why the authenticator fails on this node: all nodes fail if the backend is down, and all backends fail if the node's network is.
     fn likely_cause(&self, node: u64, all: &[BackendCheck<'_>]) -> String {
         let name = &self.name;
         if !self.is_external {

@@ -11,7 +11,7 @@ use portcullis_store::Role;
 
 use crate::admin::handle::Admin;
 
-/// Users of each database that are looked at.
+/// The check looks at this many users of each database.
 const SAMPLED_USERS: usize = 32;
 
 impl Admin {
@@ -28,7 +28,7 @@ impl Admin {
         all.iter().filter(|record| record.enabled).filter_map(finding).collect()
     }
 
-    /// The same user name can exist in each namespace.
+    /// Finds rules that give the same topics to equal names in different namespaces.
     pub(super) fn check_shared_topics(&self) -> Vec<Finding> {
         let all = self.store.authenticators();
         let with_namespaces = all
@@ -37,12 +37,7 @@ impl Admin {
         let chains: BTreeSet<_> = with_namespaces.map(|record| &record.key.chain).collect();
         let finding = |chain: &String| {
             let rules = self.store.chain_rules(chain);
-            let rule = rules.acl.iter().find(|rule| {
-                rule.allows()
-                    && rule.topic.contains("${")
-                    && !rule.topic.contains("${namespace}")
-                    && !rule.topic.contains("${client_attrs.tns}")
-            })?;
+            let rule = rules.acl.iter().find(|rule| ignores_namespace(rule))?;
             let advice =
                 "Begin its topic with `${namespace}/`, unless each namespace has a broker or a mountpoint of its own.";
             Some(Finding::new(
@@ -66,11 +61,14 @@ impl Admin {
             let namespaces = namespaces_by_chain.entry(record.key.chain).or_default();
             namespaces.extend(owners.iter().map(|(owner, _)| owner.namespace().to_owned()));
         }
+
         let keys = self.store.operators();
         let brokers: Vec<_> = keys.iter().filter(|key| key.role == Role::Client).collect();
-        if !has_separator && !brokers.is_empty() && brokers.iter().all(|key| key.scope.namespace.is_some()) {
+        let has_separate_brokers = !brokers.is_empty() && brokers.iter().all(|key| key.scope.namespace.is_some());
+        if has_separate_brokers && !has_separator {
             return Vec::new();
         }
+
         namespaces_by_chain.retain(|chain, namespaces| {
             namespaces.len() > 1 && self.store.chain_rules(chain).client_id_prefix.is_empty()
         });
@@ -121,8 +119,17 @@ impl Admin {
         let chain = self.store.chain_rules(&key.chain);
         let mut rules = chain.acl.iter().chain(free_users.iter().flat_map(|user| &user.acl));
         let rule = rules.find(|rule| trusts_client_id(rule))?;
-        (!checks_client_id(record)).then(|| rule.clone())
+        if checks_client_id(record) {
+            return None;
+        }
+        Some(rule.clone())
     }
+}
+
+/// Whether a rule allows topics that depend on the client, but not on its namespace.
+fn ignores_namespace(rule: &AclRule) -> bool {
+    let has = |text| rule.topic.contains(text);
+    rule.allows() && has("${") && !has("${namespace}") && !has("${client_attrs.tns}")
 }
 
 fn trusts_client_id(rule: &AclRule) -> bool {

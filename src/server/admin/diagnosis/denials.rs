@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::MutexGuard;
 use portcullis_backends::kinds;
 use portcullis_model::auth::{Denial, DeniedLogin, LoginStep, Reason, Timestamp, default_id};
 use portcullis_model::fields::Violation;
@@ -17,6 +16,7 @@ use crate::admin::handle::Admin;
 use crate::admin::paging::{ListPage, name_before, page_size, token_after};
 
 const KEPT: Duration = Duration::from_secs(24 * 3600);
+const ID_BYTES: usize = 8;
 const MAX_DENIALS: usize = 1000;
 
 /// Equal denials of one client on all nodes.
@@ -27,10 +27,17 @@ pub struct ClusterDenial {
     pub first_at: Timestamp,
     pub last_at: Timestamp,
     pub count: u64,
-    /// Of the last denial that has any.
+    /// The steps of the last denial that has any.
     pub steps: Arc<[LoginStep]>,
-    /// Time and count in the last report of each node.
-    reported: BTreeMap<u64, (Timestamp, u64)>,
+    /// The last report of each node.
+    reported: BTreeMap<u64, ReportedCount>,
+}
+
+/// A later report of the same node compares as greater.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct ReportedCount {
+    at: Timestamp,
+    count: u64,
 }
 
 impl ClusterDenial {
@@ -42,7 +49,7 @@ impl ClusterDenial {
     pub fn last_node(&self) -> u64 {
         self.reported
             .iter()
-            .max_by_key(|(_, (at, _))| *at)
+            .max_by_key(|(_, report)| report.at)
             .map_or(0, |(node, _)| *node)
     }
 
@@ -52,19 +59,19 @@ impl ClusterDenial {
     }
 }
 
-/// The same on every node.
+/// Every node computes the same ID for a denial.
 pub fn denial_id(login: &DeniedLogin) -> String {
     let hash = Sha256::new_with_prefix(serde_json::to_vec(login).unwrap_or_default())
         .chain_update(&login.namespace)
         .finalize();
-    hex::encode(hash.get(..8).unwrap_or_default())
+    hex::encode(hash.get(..ID_BYTES).unwrap_or_default())
 }
 
 /// Empty fields match every denial.
 #[derive(Clone, Debug, Default)]
 pub struct DenialFilter {
     pub since: Option<Timestamp>,
-    /// Inclusive.
+    /// A denial at exactly this time still matches.
     pub until: Option<Timestamp>,
     /// A part of the user name, client ID or address.
     pub client: String,
@@ -109,9 +116,10 @@ impl DenialFilter {
 
 /// The rest of a name in lower case, if it begins with this namespace and a separator.
 fn behind_namespace<'a>(name: &'a str, namespace: &str) -> Option<&'a str> {
-    let rest = name
-        .strip_prefix(&namespace.to_lowercase())
-        .filter(|_| !namespace.is_empty())?;
+    if namespace.is_empty() {
+        return None;
+    }
+    let rest = name.strip_prefix(&namespace.to_lowercase())?;
     rest.strip_prefix(|sign: char| sign.is_ascii_punctuation())
 }
 
@@ -130,16 +138,13 @@ impl RecentDenials {
     }
 
     /// A node reports a denial several times, and counts from 1 again if it has forgotten the client meanwhile.
-    fn add(
-        &mut self,
-        node: u64,
-        Denial {
+    fn add(&mut self, node: u64, reported: Denial) {
+        let Denial {
             login,
             at,
             count,
             steps,
-        }: Denial,
-    ) {
+        } = reported;
         let denial = self
             .by_id
             .entry(denial_id(&login))
@@ -152,16 +157,24 @@ impl RecentDenials {
                 steps: Arc::default(),
                 reported: BTreeMap::new(),
             });
+
+        let report = ReportedCount { at, count };
         let before = denial.reported.entry(node).or_default();
-        if (at, count) <= *before {
+        if report <= *before {
             return;
         }
-        denial.count += if count > before.1 { count - before.1 } else { count };
-        *before = (at, count);
+        denial.count += if count > before.count {
+            count - before.count
+        } else {
+            count
+        };
+        *before = report;
+
         if !steps.is_empty() && (at >= denial.last_at || denial.steps.is_empty()) {
             denial.steps = steps;
         }
-        (denial.first_at, denial.last_at) = (denial.first_at.min(at), denial.last_at.max(at));
+        denial.first_at = denial.first_at.min(at);
+        denial.last_at = denial.last_at.max(at);
     }
 
     fn newest_first(&self) -> Vec<&ClusterDenial> {
@@ -192,17 +205,17 @@ impl RecentDenials {
             violations.push(Violation::new("page_token", "belongs to another list"));
         }
         AdminError::unless_empty(violations)?;
+
         let matches = filter.matcher();
         let denials = self.newest_first().into_iter();
         let mut found = denials.filter(|denial| after < Some(denial.position()) && matches(denial));
         let items: Vec<_> = found.by_ref().take(size).cloned().collect();
-        let last = found.next().and(items.last());
-        Ok(ListPage {
-            next_page_token: last.map_or_else(String::new, |last| {
-                token_after(&format!("{} {}", last.last_at.0, last.id))
-            }),
-            items,
-        })
+        let has_more = found.next().is_some();
+        let next_page_token = match items.last() {
+            Some(last) if has_more => token_after(&format!("{} {}", last.last_at.0, last.id)),
+            _ => String::new(),
+        };
+        Ok(ListPage { items, next_page_token })
     }
 }
 
@@ -214,21 +227,23 @@ impl Admin {
         size: i32,
         token: &str,
     ) -> Result<ListPage<ClusterDenial>, AdminError> {
-        self.lock_denials().page(filter, size, token)
+        self.recent_denials.lock().page(filter, size, token)
     }
 
     /// This node does not know all denials before this time.
     pub(crate) fn denials_known_since(&self) -> Timestamp {
-        self.lock_denials().known_since
+        self.recent_denials.lock().known_since
     }
 
     /// Adds the denials in the last report of each node.
     pub(crate) fn collect_denials(&self) {
         let nodes = self.cluster.nodes().into_iter().filter(|node| node.answered);
         let reported: Vec<_> = nodes.map(|node| (node.id, node.activity().denials)).collect();
-        let mut recent = self.lock_denials();
+        let mut recent = self.recent_denials.lock();
         for (node, denials) in reported {
-            denials.into_iter().for_each(|denial| recent.add(node, denial));
+            for denial in denials {
+                recent.add(node, denial);
+            }
         }
         recent.drop_old(self.clock.now());
     }
@@ -240,10 +255,6 @@ impl Admin {
             ticks.tick().await;
             self.collect_denials();
         }
-    }
-
-    fn lock_denials(&self) -> MutexGuard<'_, RecentDenials> {
-        self.recent_denials.lock()
     }
 }
 

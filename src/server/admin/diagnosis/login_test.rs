@@ -36,10 +36,12 @@ impl Admin {
             self.require_also(call, op::TestPassword)?;
         }
         let operator = call.options.by.name();
-        check(&login)?;
+        check_lengths(&login)?;
         crate::audit::annotate(|event| {
-            (event.chain, event.name) = (login.listener.clone(), without_token(&login.username).into())
+            event.chain.clone_from(&login.listener);
+            event.name = without_token(&login.username).into();
         });
+
         let admitted = self.login_test_limit.begin(operator, self.clock.instant());
         admitted.map_err(|retry_after| AdminError::Unavailable {
             reason: UnavailableReason::Overloaded,
@@ -53,7 +55,7 @@ impl Admin {
     }
 }
 
-fn check(login: &LoginTest) -> Result<(), AdminError> {
+fn check_lengths(login: &LoginTest) -> Result<(), AdminError> {
     let password = login.password.as_deref().unwrap_or_default();
     let sizes = [
         ("username", login.username.len(), MAX_TOKEN_BYTES),
@@ -71,7 +73,7 @@ fn check(login: &LoginTest) -> Result<(), AdminError> {
 
 #[cfg(test)]
 mod tests {
-    use super::{AdminError, LoginTest, check};
+    use super::{AdminError, LoginTest, check_lengths};
 
     #[test]
     fn fields_that_are_too_long_are_refused() {
@@ -80,11 +82,11 @@ mod tests {
             listener: "l".repeat(2000),
             ..LoginTest::default()
         };
-        let Err(AdminError::Invalid(violations)) = check(&login) else {
+        let Err(AdminError::Invalid(violations)) = check_lengths(&login) else {
             panic!("the login was accepted")
         };
         let fields: Vec<_> = violations.iter().map(|violation| violation.field.as_str()).collect();
         assert_eq!(fields, ["username", "listener"]);
-        assert!(check(&LoginTest::default()).is_ok());
+        assert!(check_lengths(&LoginTest::default()).is_ok());
     }
 }

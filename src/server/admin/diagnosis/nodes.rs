@@ -19,13 +19,13 @@ const MAX_LAG: u64 = 1000;
 const MAX_STALENESS: Duration = Duration::from_secs(5);
 /// Clock difference that is reported. It includes the time that the node's report took to arrive.
 pub const CLOCK_WARNING: Duration = Duration::from_secs(2);
-/// With a larger difference, a SCRAM exchange that begins on one node cannot end on another.
+/// A SCRAM exchange cannot move between two nodes whose clocks differ by more than this.
 const CLOCK_FAILURE: Duration = Duration::from_secs(5);
-/// With less free space the next snapshot may not fit.
+/// The next snapshot may not fit into less free space.
 const DISK_WARNING: u64 = 1 << 30;
-/// With less free space the journal soon does not fit.
+/// The journal soon outgrows less free space.
 const DISK_FAILURE: u64 = 128 << 20;
-/// With a lower limit of open files, the brokers of a large fleet cannot all connect to one node.
+/// A node needs this many open files so that all brokers of a large fleet can connect to it.
 const MIN_FILES: u64 = 4096;
 
 /// Checks the quorum, and whether the nodes agree on leader, version and replicated state.
@@ -44,7 +44,8 @@ pub(crate) fn check_cluster(quorum: Quorum, nodes: &[NodeStatus]) -> Vec<Finding
 pub(crate) fn check_members(voter_groups: &[BTreeSet<u64>], nodes: &[NodeStatus]) -> Vec<Finding> {
     let mut findings = Vec::new();
     if let [old, new] = voter_groups {
-        let [old, new] = [old, new].map(|group| node_list(&Vec::from_iter(group.iter().copied())));
+        let old = node_list(&Vec::from_iter(old.iter().copied()));
+        let new = node_list(&Vec::from_iter(new.iter().copied()));
         let found = format!("the voters are changing from {old} to {new}; both groups need a majority");
         let advice = "Start the silent nodes. The leader then completes the change.";
         findings.push(Finding::new(Severity::Warning, "members", CLUSTER, found, advice));
@@ -53,26 +54,16 @@ pub(crate) fn check_members(voter_groups: &[BTreeSet<u64>], nodes: &[NodeStatus]
     let foreign: BTreeSet<_> = reports().flat_map(|report| &report.foreign_nodes).collect();
     let absent: BTreeSet<_> = reports().flat_map(|report| &report.absent_nodes).collect();
     for address in foreign.union(&absent) {
-        let (severity, found, advice) = if foreign.contains(address) {
-            (
-                Severity::Failure,
-                "belongs to another cluster, which answers logins with other data",
-                "Decide which cluster to keep. Stop all nodes of the other one, and start them with empty data folders.",
-            )
+        let about = format!("initial node {address}");
+        if foreign.contains(address) {
+            let found = "belongs to another cluster, which answers logins with other data";
+            let advice = "Decide which cluster to keep. Stop all nodes of the other one, and start them with empty data folders.";
+            findings.push(Finding::new(Severity::Failure, "members", &about, found, advice));
         } else {
-            (
-                Severity::Warning,
-                "is not a member",
-                "Start it with an empty data folder, or remove it from `cluster.initial_nodes`.",
-            )
-        };
-        findings.push(Finding::new(
-            severity,
-            "members",
-            &format!("initial node {address}"),
-            found,
-            advice,
-        ));
+            let found = "is not a member";
+            let advice = "Start it with an empty data folder, or remove it from `cluster.initial_nodes`.";
+            findings.push(Finding::new(Severity::Warning, "members", &about, found, advice));
+        }
     }
     findings
 }
@@ -80,25 +71,22 @@ pub(crate) fn check_members(voter_groups: &[BTreeSet<u64>], nodes: &[NodeStatus]
 fn check_quorum(quorum: Quorum) -> Finding {
     let Quorum { voters, answering } = quorum;
     let found = format!("{answering} of {voters} voters answer, {} are needed", quorum.needed());
-    let (severity, rest, advice) = match (quorum.is_reached(), quorum.can_lose()) {
-        (false, _) => (
-            Severity::Failure,
-            String::new(),
-            "Start the silent nodes. Without a quorum nothing can be changed.",
-        ),
-        (true, 0) if voters == 1 => (
-            Severity::Warning,
-            ": there is only one node".to_owned(),
-            "Add two nodes with `portcullis cluster join-token`.",
-        ),
-        (true, 0) => (
-            Severity::Warning,
-            ": none may be lost".to_owned(),
-            "Start the silent nodes, or add a node.",
-        ),
-        (true, spare) => (Severity::Ok, format!(": {spare} may be lost"), ""),
-    };
-    Finding::new(severity, "quorum", CLUSTER, found + &rest, advice)
+    if !quorum.is_reached() {
+        let advice = "Start the silent nodes. Without a quorum nothing can be changed.";
+        return Finding::new(Severity::Failure, "quorum", CLUSTER, found, advice);
+    }
+    let spare = quorum.can_lose();
+    if spare > 0 {
+        return Finding::ok("quorum", CLUSTER, format!("{found}: {spare} may be lost"));
+    }
+    if voters == 1 {
+        let found = format!("{found}: there is only one node");
+        let advice = "Add two nodes with `portcullis cluster join-token`.";
+        return Finding::new(Severity::Warning, "quorum", CLUSTER, found, advice);
+    }
+    let found = format!("{found}: none may be lost");
+    let advice = "Start the silent nodes, or add a node.";
+    Finding::new(Severity::Warning, "quorum", CLUSTER, found, advice)
 }
 
 fn check_leader(reports: &[&NodeReport]) -> Finding {
@@ -168,10 +156,13 @@ fn check_state(reports: &[&NodeReport]) -> Finding {
 /// Checks one node. `leader_log_index` is the end of the leader's log; past `max_staleness` a node refuses logins.
 pub fn check_node(node: &NodeStatus, leader_log_index: u64, max_staleness: Duration) -> Vec<Finding> {
     let about = &format!("node {}", node.id);
-    let Some(report) = node.report.as_ref().filter(|_| node.answered) else {
-        let peer = &node.member.peer_address;
-        let advice = format!("Check that it runs and that the other nodes reach its peer port, {peer}.");
-        return vec![Finding::new(Severity::Failure, "node", about, &node.error, advice)];
+    let report = match &node.report {
+        Some(report) if node.answered => report,
+        _ => {
+            let peer = &node.member.peer_address;
+            let advice = format!("Check that it runs and that the other nodes reach its peer port, {peer}.");
+            return vec![Finding::new(Severity::Failure, "node", about, &node.error, advice)];
+        }
     };
     let mut findings = vec![
         check_readiness(report, about),
@@ -251,10 +242,13 @@ fn check_clock(offset_ms: Option<i64>, about: &str) -> Finding {
     let difference = Duration::from_millis(offset_ms.unsigned_abs());
     let direction = if offset_ms < 0 { "behind" } else { "ahead of" };
     let found = format!("{difference:?} {direction} the clock of the node that answers");
-    let severity = match difference {
-        difference if difference > CLOCK_FAILURE => Severity::Failure,
-        difference if difference > CLOCK_WARNING => Severity::Warning,
-        _ => return Finding::ok("clock", about, found),
+    if difference <= CLOCK_WARNING {
+        return Finding::ok("clock", about, found);
+    }
+    let severity = if difference > CLOCK_FAILURE {
+        Severity::Failure
+    } else {
+        Severity::Warning
     };
     Finding::new(severity, "clock", about, found, "Synchronise both clocks with NTP.")
 }
@@ -272,22 +266,19 @@ fn check_disk(report: &NodeReport, about: &str) -> Finding {
         );
     };
     let found = format!("{} MiB used, {} MiB free", used >> 20, free >> 20);
+    if report.disk_low {
+        let advice = "Free some space. New data is refused; logins work.";
+        return Finding::new(Severity::Failure, "disk", about, found, advice);
+    }
     // A snapshot is written next to the state that it copies.
-    let (severity, advice) = if report.disk_low {
-        (Severity::Failure, "Free some space. New data is refused; logins work.")
-    } else if free < DISK_FAILURE.max(used) {
-        (
-            Severity::Failure,
-            "Free some space. Below `node.min_free_bytes` new data is refused.",
-        )
+    let severity = if free < DISK_FAILURE.max(used) {
+        Severity::Failure
     } else if free < DISK_WARNING.max(used.saturating_mul(2)) {
-        (
-            Severity::Warning,
-            "Free some space. Below `node.min_free_bytes` new data is refused.",
-        )
+        Severity::Warning
     } else {
-        (Severity::Ok, "")
+        return Finding::ok("disk", about, found);
     };
+    let advice = "Free some space. Below `node.min_free_bytes` new data is refused.";
     Finding::new(severity, "disk", about, found, advice)
 }
 
