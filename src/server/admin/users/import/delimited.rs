@@ -5,12 +5,11 @@ use std::io::BufRead;
 use portcullis_model::fields::Violation;
 use portcullis_model::text::{byte_size, lines};
 
+use super::cell::{Cell, CellKind};
+use super::header::{HEADER_ROWS, check_title, incomplete_header, layout_of, no_header, unseparated_header};
 use super::lines::LineReader;
 use super::sink::{RowSink, bad_file, bad_row};
-use super::table::{
-    Cell, CellKind, HEADER_ROWS, SEPARATORS, Table, check_title, incomplete_header, layout_of, no_header,
-    unseparated_header,
-};
+use super::table::{SEPARATORS, Table};
 use crate::admin::error::AdminError;
 use crate::admin::users::file::is_comment;
 

@@ -1,10 +1,12 @@
 //! Import of users from tables, workbooks, JSON and files of other programs: recognise, read, validate, hash, write in batches, report.
 
 mod batches;
+mod cell;
 mod columns;
 mod comparison;
 mod delimited;
 mod estimate;
+mod header;
 mod jobs;
 mod json;
 mod kept;

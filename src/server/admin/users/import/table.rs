@@ -1,122 +1,23 @@
-//! Turns the cells of a CSV file or a workbook into rows of users: finds the header, and passes over what is no user.
+//! Turns the cells of a CSV file or a workbook into rows of users: checks each cell, and passes over what is no user.
 
 use portcullis_client::pb::v1::BadRow;
 use portcullis_model::fields::Violation;
 use serde_json::Value;
 
+use super::cell::{Cell, CellKind};
 use super::columns::{Column, Layout, simplified};
-use super::sink::{FileRow, RowSink, Warnings, bad_file, bad_row};
+use super::header::layout_of;
+use super::sink::{FileRow, RowSink, Warnings, bad_row};
 use super::suspects::{is_formula_error, is_null, is_total, may_be_comment};
 use crate::admin::error::AdminError;
 use crate::admin::users::file::{ESCAPED_NAME, EXPORT_HEADER, is_comment, is_formula};
 
-/// Rows at the beginning of a table in which the header is looked for.
-pub(super) const HEADER_ROWS: usize = 50;
 const LIKE_COMMENT: &str = "begins like a comment: delete the row, or put its first value in quotes";
 const FORMULA_ERROR: &str =
     "is the error of a formula: a spreadsheet has changed it. Format the column as text, and enter it again";
 const CONVERTED: &str = "is a date, a truth value or a rounded number: a spreadsheet has changed it. \
     Format the column as text, and enter it again";
 pub(super) const SEPARATORS: [(char, &str); 4] = [(',', "commas"), (';', "semicolons"), ('\t', "tabs"), ('|', "bars")];
-
-#[derive(Clone, Default)]
-pub(super) struct Cell {
-    pub(super) text: String,
-    pub(super) kind: CellKind,
-}
-
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum CellKind {
-    /// Spaces around it may be padding, and `NULL` may mean no value.
-    #[default]
-    Bare,
-    Quoted,
-    /// A number of a workbook.
-    Number,
-    /// A date, a truth value or a rounded number of a workbook. What was typed is lost.
-    Converted,
-}
-
-impl Cell {
-    pub(super) fn is_blank(&self) -> bool {
-        self.text.trim().is_empty()
-    }
-
-    /// Reads `="007"`, which is the usual way to make Excel keep leading zeros.
-    fn unwrap_text_formula(&mut self) {
-        if let Some(text) = self.text.strip_prefix("=\"").and_then(|rest| rest.strip_suffix('"'))
-            && !text.contains('"')
-        {
-            self.text = text.to_owned();
-        }
-    }
-
-    fn is_padded(&self) -> bool {
-        // Most cells begin and end with a visible ASCII character.
-        let is_plain = matches!(
-            self.text.as_bytes(),
-            [] | [b'!'..=b'~'] | [b'!'..=b'~', .., b'!'..=b'~']
-        );
-        !is_plain && self.kind == CellKind::Bare && self.text.trim().len() < self.text.len()
-    }
-}
-
-/// What the cells mean if they are a header.
-pub(super) fn layout_of(cells: &[Cell]) -> Layout {
-    let mut names: Vec<_> = cells.iter().map(|cell| cell.text.as_str()).collect();
-    let layout = Layout::new(&names);
-    // The header itself can be written as a comment.
-    match names.first_mut() {
-        Some(first) if !layout.is_complete() && first.starts_with('#') => *first = first.trim_start_matches('#'),
-        _ => return layout,
-    }
-    Layout::new(&names)
-}
-
-/// The error for a table without a header. `limit` is set if the search has ended before the table did, such as "50 rows".
-pub(super) fn no_header(limit: Option<String>) -> AdminError {
-    let advice = "add a first line that names the columns, such as `user_id,password`";
-    bad_file(match limit {
-        Some(limit) => format!("has no header in its first {limit}: delete the rows above the header, or {advice}"),
-        None => format!("has no header: {advice}"),
-    })
-}
-
-/// The error for a table in which no row is a complete header. It quotes no cell, because the rows may be users.
-pub(super) fn incomplete_header(line: u64, cells: &[Cell]) -> Option<AdminError> {
-    let layout = layout_of(cells);
-    let why = match (layout.name_position(), layout.position(Column::is_password)) {
-        (Some(_), None) => "passwords: name it `password` or `password_hash`",
-        (None, Some(_)) => "user names: name it `user_id`",
-        _ => return None,
-    };
-    Some(bad_file(format!(
-        "has a header in line {line} without a column for {why}"
-    )))
-}
-
-/// The error for a line that names the columns, but cannot be split into cells.
-pub(super) fn unseparated_header(line: u64, text: &str) -> Option<AdminError> {
-    let words = text.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
-    let words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
-    let layout = Layout::new(&words);
-    // A title can have such words too, among others.
-    let is_header = layout.is_complete() && layout.columns.iter().flatten().count() * 3 > words.len() * 2;
-    is_header.then(|| {
-        bad_file(format!(
-            "has a header in line {line} whose names are not in separate cells. Save it as CSV: \
-            only commas, only semicolons or only tabs between the values, and no quotes around a whole line"
-        ))
-    })
-}
-
-/// Warns if a row above the header could be a user.
-pub(super) fn check_title(line: u64, cells: &[Cell], warnings: &mut Warnings) {
-    let is_commented = cells.first().is_some_and(|first| is_comment(&first.text));
-    if !is_commented && cells.iter().filter(|cell| !cell.is_blank()).count() > 1 {
-        warnings.add(line, "rows above the header are left out");
-    }
-}
 
 /// A table whose header is read.
 pub(super) struct Table {

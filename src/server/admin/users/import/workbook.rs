@@ -7,12 +7,12 @@ use calamine::{DataRef, Reader as _, SheetType, SheetVisible, Style, Xlsx};
 use portcullis_model::text::{byte_size, read_limited};
 use zip::ZipArchive;
 
+use super::cell::{Cell, CellKind};
 use super::columns::shown;
+use super::header::{HEADER_ROWS, check_title, incomplete_header, layout_of, no_header, unseparated_header};
 use super::lines::{check_row_size, read_error};
 use super::sink::{RowSink, Warnings, bad_file};
-use super::table::{
-    Cell, CellKind, HEADER_ROWS, Table, check_title, incomplete_header, layout_of, no_header, unseparated_header,
-};
+use super::table::Table;
 use crate::admin::error::AdminError;
 
 /// A workbook is held in memory, because its index is at its end.

@@ -1,0 +1,67 @@
+//! Recognises the header of a table, and explains why a table has none.
+
+use super::cell::Cell;
+use super::columns::{Column, Layout};
+use super::sink::{Warnings, bad_file};
+use crate::admin::error::AdminError;
+use crate::admin::users::file::is_comment;
+
+/// Rows at the beginning of a table in which the header is looked for.
+pub(super) const HEADER_ROWS: usize = 50;
+
+/// What the cells mean if they are a header.
+pub(super) fn layout_of(cells: &[Cell]) -> Layout {
+    let mut names: Vec<_> = cells.iter().map(|cell| cell.text.as_str()).collect();
+    let layout = Layout::new(&names);
+    // The header itself can be written as a comment.
+    match names.first_mut() {
+        Some(first) if !layout.is_complete() && first.starts_with('#') => *first = first.trim_start_matches('#'),
+        _ => return layout,
+    }
+    Layout::new(&names)
+}
+
+/// The error for a table without a header. `limit` is set if the search has ended before the table did, such as "50 rows".
+pub(super) fn no_header(limit: Option<String>) -> AdminError {
+    let advice = "add a first line that names the columns, such as `user_id,password`";
+    bad_file(match limit {
+        Some(limit) => format!("has no header in its first {limit}: delete the rows above the header, or {advice}"),
+        None => format!("has no header: {advice}"),
+    })
+}
+
+/// The error for a table in which no row is a complete header. It quotes no cell, because the rows may be users.
+pub(super) fn incomplete_header(line: u64, cells: &[Cell]) -> Option<AdminError> {
+    let layout = layout_of(cells);
+    let why = match (layout.name_position(), layout.position(Column::is_password)) {
+        (Some(_), None) => "passwords: name it `password` or `password_hash`",
+        (None, Some(_)) => "user names: name it `user_id`",
+        _ => return None,
+    };
+    Some(bad_file(format!(
+        "has a header in line {line} without a column for {why}"
+    )))
+}
+
+/// The error for a line that names the columns, but cannot be split into cells.
+pub(super) fn unseparated_header(line: u64, text: &str) -> Option<AdminError> {
+    let words = text.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
+    let words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
+    let layout = Layout::new(&words);
+    // A title can have such words too, among others.
+    let is_header = layout.is_complete() && layout.columns.iter().flatten().count() * 3 > words.len() * 2;
+    is_header.then(|| {
+        bad_file(format!(
+            "has a header in line {line} whose names are not in separate cells. Save it as CSV: \
+            only commas, only semicolons or only tabs between the values, and no quotes around a whole line"
+        ))
+    })
+}
+
+/// Warns if a row above the header could be a user.
+pub(super) fn check_title(line: u64, cells: &[Cell], warnings: &mut Warnings) {
+    let is_commented = cells.first().is_some_and(|first| is_comment(&first.text));
+    if !is_commented && cells.iter().filter(|cell| !cell.is_blank()).count() > 1 {
+        warnings.add(line, "rows above the header are left out");
+    }
+}
