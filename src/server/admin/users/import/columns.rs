@@ -1,5 +1,8 @@
 //! The columns of a table and the fields of a JSON object: their names and synonyms, and what happens to unknown ones.
 
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
 use portcullis_model::fields::closest;
 use portcullis_model::text::{first_chars, printable};
 use portcullis_store::UserField;
@@ -52,7 +55,7 @@ const COLUMNS: [(Column, &str, &[&str]); 19] = [
     (Column::ExpiresAt, "expires_at", &["expiresat", "expireat", "expires", "expire", "expireson", "expiry", "expirydate", "expiration", "expirationdate", "validuntil", "validto", "rolvaliduntil", "gültigbis"]),
     (Column::Attributes, "attributes", &["attributes", "attrs", "clientattrs"]),
     (Column::Acl, "acl", &["acl", "acls", "rules"]),
-    // `clientid` means it only beside another column with the name.
+    // `clientid` means this column only if another column has the user name.
     (Column::ClientId, "client_id", &[]),
     (Column::Namespace, "namespace", &["namespace"]),
     (Column::Groups, "groups", &["groups"]),
@@ -60,6 +63,14 @@ const COLUMNS: [(Column, &str, &[&str]); 19] = [
     (Column::OverlapEnd, "overlap_end", &["overlapend"]),
     (Column::LastLogin, "last_login", &["lastlogin"]),
 ];
+
+/// The letters with which the names of columns with passwords begin.
+static PASSWORD_INITIALS: LazyLock<Vec<u8>> = LazyLock::new(|| {
+    let columns = COLUMNS.iter().filter(|(column, ..)| column.is_password());
+    let synonyms = columns.flat_map(|(.., synonyms)| synonyms.iter());
+    let initials: BTreeSet<u8> = synonyms.filter_map(|synonym| synonym.bytes().next()).collect();
+    initials.into_iter().collect()
+});
 
 const CLIENT_ID: &str = "clientid";
 /// Columns that name the user if no other does.
@@ -158,10 +169,23 @@ pub(super) fn simplified(name: &str) -> String {
     simple
 }
 
+/// Whether a cell is the name of a column with passwords. An import asks this of every cell.
+pub(super) fn names_password_column(cell: &str) -> bool {
+    // Most cells are ruled out without an allocation.
+    let mut letters = cell.trim_start_matches([' ', '\u{feff}']).bytes();
+    let has_initial = letters
+        .next()
+        .is_some_and(|first| PASSWORD_INITIALS.contains(&first.to_ascii_lowercase()));
+    if !has_initial || letters.any(|letter| letter.is_ascii_digit()) {
+        return false;
+    }
+    Column::of(&simplified(cell)).is_some_and(Column::is_password)
+}
+
 /// What each column of a header means.
 #[derive(Default)]
 pub(super) struct Layout {
-    /// `None`: it is left out.
+    /// `None` stands for a column that is left out.
     pub(super) columns: Vec<Option<Column>>,
     /// Why the rows cannot be read. Each quotes the name of a column.
     pub(super) faults: Vec<String>,
@@ -174,6 +198,7 @@ impl Layout {
         let has_name = simple.iter().any(|name| Column::of(name) == Some(Column::UserId));
         let is_username = |name: &String| name != CLIENT_ID && Column::of(name) == Some(Column::UserId);
         let has_username = simple.iter().any(is_username);
+
         let mut layout = Self::default();
         let mut known = Vec::<(Column, &str)>::new();
         let mut unknown = Vec::new();
@@ -181,16 +206,21 @@ impl Layout {
             let is_other_name = !has_name && OTHER_NAMES.contains(&simple.as_str());
             let column = if has_username && simple == CLIENT_ID {
                 Some(Column::ClientId)
+            } else if is_other_name {
+                Some(Column::UserId)
             } else {
-                Column::of(simple).or(is_other_name.then_some(Column::UserId))
+                Column::of(simple)
             };
             layout.columns.push(column);
             if is_other_name {
                 let warning = format!("the user names are taken from the column {}", shown(name));
                 layout.warn(warning);
             }
+            if layout.faults.len() >= MAX_NAMED {
+                continue;
+            }
+
             match column {
-                _ if layout.faults.len() >= MAX_NAMED => {}
                 Some(column) => match known.iter().find(|(other, _)| *other == column) {
                     Some((_, earlier)) => layout.faults.push(conflict(column, earlier, name)),
                     None => known.push((column, name)),
@@ -209,10 +239,7 @@ impl Layout {
             }
         }
         if !unknown.is_empty() {
-            let named: Vec<_> = unknown.iter().take(MAX_NAMED).map(|name| shown(name)).collect();
-            let more = if unknown.len() > MAX_NAMED { " and more" } else { "" };
-            let warning = format!("unknown columns are left out: {}{more}", named.join(", "));
-            layout.warnings.push(warning);
+            layout.warnings.push(unknown_columns_warning(&unknown));
         }
         layout
     }
@@ -256,14 +283,24 @@ impl Layout {
         self.columns.iter().position(|column| column.is_some_and(&is_wanted))
     }
 
+    pub(super) fn known_columns(&self) -> usize {
+        self.columns.iter().flatten().count()
+    }
+
     pub(super) fn name_position(&self) -> Option<usize> {
         self.position(|column| column == Column::UserId)
     }
 
-    /// Whether it has what every user needs: a name and a password.
+    /// Whether the header has what every user needs: a name and a password.
     pub(super) fn is_complete(&self) -> bool {
         self.name_position().is_some() && self.position(Column::is_password).is_some()
     }
+}
+
+fn unknown_columns_warning(unknown: &[&str]) -> String {
+    let named: Vec<_> = unknown.iter().take(MAX_NAMED).map(|name| shown(name)).collect();
+    let more = if unknown.len() > MAX_NAMED { " and more" } else { "" };
+    format!("unknown columns are left out: {}{more}", named.join(", "))
 }
 
 fn conflict(column: Column, first: &str, second: &str) -> String {
@@ -280,7 +317,11 @@ fn conflict(column: Column, first: &str, second: &str) -> String {
 fn misspelt(simple: &str) -> Option<Column> {
     let names = "userid password passwordhash salt iterations storedkey serverkey issuperuser superuser \
         disabled enabled active expiresat expires expiry attributes acl namespace";
-    let is_as_long = |name: &&str| name.len().abs_diff(simple.len()) <= if name.len() > 4 { 2 } else { 0 };
+    let is_as_long = |name: &&str| {
+        // A short name with a letter more or less is another word.
+        let tolerance = if name.len() > 4 { 2 } else { 0 };
+        name.len().abs_diff(simple.len()) <= tolerance
+    };
     let names: Vec<_> = names.split(' ').filter(is_as_long).collect();
     Column::of(closest(simple, &names)?)
 }

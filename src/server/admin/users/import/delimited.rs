@@ -17,13 +17,13 @@ use crate::admin::users::file::is_comment;
 #[derive(Clone, Copy)]
 pub(super) struct CsvHeader {
     line: u64,
-    dialect: Dialect,
+    dialect: CsvDialect,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Dialect {
+struct CsvDialect {
     separator: char,
-    /// Of the separator.
+    /// The name of the separator, such as "commas".
     name: &'static str,
     quote: char,
 }
@@ -34,7 +34,7 @@ fn candidates(start: &str) -> impl Iterator<Item = (CsvHeader, Vec<Cell>)> {
     filled.take(HEADER_ROWS).flat_map(|(line, text)| {
         let quote = if text.starts_with('\'') { '\'' } else { '"' };
         SEPARATORS.into_iter().map(move |(separator, name)| {
-            let dialect = Dialect { separator, name, quote };
+            let dialect = CsvDialect { separator, name, quote };
             (CsvHeader { line, dialect }, CsvRow::of_line(text, dialect).cells)
         })
     })
@@ -45,11 +45,13 @@ pub(super) fn find_header(start: &str) -> Option<CsvHeader> {
     let mut commented: Option<CsvHeader> = None;
     for (header, cells) in candidates(start).filter(|(_, cells)| cells.len() > 1) {
         let is_commented = cells.first().is_some_and(|first| is_comment(&first.text));
-        match (layout_of(&cells).is_complete(), is_commented) {
-            (true, false) => return Some(header),
-            (true, true) => commented = Some(header),
-            (false, false) if commented.is_some_and(|above| above.dialect == header.dialect) => return commented,
-            (false, _) => {}
+        if layout_of(&cells).is_complete() {
+            if !is_commented {
+                return Some(header);
+            }
+            commented = Some(header);
+        } else if !is_commented && commented.is_some_and(|above| above.dialect == header.dialect) {
+            return commented;
         }
     }
     None
@@ -110,15 +112,18 @@ struct CsvRow {
 
 impl CsvRow {
     /// Reads the next row; `None` at the end of the file.
-    fn read(reader: &mut LineReader<'_>, dialect: Dialect) -> Result<Option<Self>, AdminError> {
+    fn read(reader: &mut LineReader<'_>, dialect: CsvDialect) -> Result<Option<Self>, AdminError> {
         let Some(text) = reader.begin_row()? else {
             return Ok(None);
         };
         let mut row = Self::of_line(text, dialect);
         // A quote in a comment must not swallow the lines below it.
         while row.open.is_some() && !row.is_comment {
-            let has_ended = reader.continue_row()?.map(|text| row.add(text, dialect)).is_none();
-            if has_ended || row.has_misplaced_quote {
+            let next_line = reader.continue_row()?;
+            if let Some(text) = next_line {
+                row.add(text, dialect);
+            }
+            if next_line.is_none() || row.has_misplaced_quote {
                 let line = reader.row_line;
                 let why = format!("has a quote that is not closed, in the row that begins in line {line}");
                 return Err(bad_file(why));
@@ -127,7 +132,7 @@ impl CsvRow {
         Ok(Some(row))
     }
 
-    fn of_line(text: &str, dialect: Dialect) -> Self {
+    fn of_line(text: &str, dialect: CsvDialect) -> Self {
         let mut row = Self {
             cells: Vec::with_capacity(8),
             is_comment: is_comment(text),
@@ -140,12 +145,13 @@ impl CsvRow {
     }
 
     /// Adds the cells of a line, which may have its line end.
-    fn add(&mut self, mut rest: &str, dialect: Dialect) {
+    fn add(&mut self, mut rest: &str, dialect: CsvDialect) {
         loop {
             if self.open.is_none()
                 && let Some(quoted) = rest.trim_start_matches(' ').strip_prefix(dialect.quote)
             {
-                (self.open, rest) = (Some(String::new()), quoted);
+                self.open = Some(String::new());
+                rest = quoted;
             }
             let mut quoted = self.open.take();
             if let Some(text) = &mut quoted {
@@ -160,9 +166,17 @@ impl CsvRow {
                 None => (rest.trim_end_matches(['\r', '\n']), None),
             };
             self.has_misplaced_quote |= quoted.is_some() && !bare.trim().is_empty();
-            let (text, kind) =
-                quoted.map_or_else(|| (bare.to_owned(), CellKind::Bare), |text| (text, CellKind::Quoted));
-            self.cells.push(Cell { text, kind });
+            let cell = match quoted {
+                Some(text) => Cell {
+                    text,
+                    kind: CellKind::Quoted,
+                },
+                None => Cell {
+                    text: bare.to_owned(),
+                    kind: CellKind::Bare,
+                },
+            };
+            self.cells.push(cell);
             match next {
                 Some(next) => rest = next,
                 None => return,

@@ -13,11 +13,14 @@ pub(super) const HEADER_ROWS: usize = 50;
 pub(super) fn layout_of(cells: &[Cell]) -> Layout {
     let mut names: Vec<_> = cells.iter().map(|cell| cell.text.as_str()).collect();
     let layout = Layout::new(&names);
-    // The header itself can be written as a comment.
-    match names.first_mut() {
-        Some(first) if !layout.is_complete() && first.starts_with('#') => *first = first.trim_start_matches('#'),
-        _ => return layout,
+    if layout.is_complete() {
+        return layout;
     }
+    // The header itself can be written as a comment.
+    let Some(first) = names.first_mut().filter(|first| first.starts_with('#')) else {
+        return layout;
+    };
+    *first = first.trim_start_matches('#');
     Layout::new(&names)
 }
 
@@ -49,13 +52,14 @@ pub(super) fn unseparated_header(line: u64, text: &str) -> Option<AdminError> {
     let words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
     let layout = Layout::new(&words);
     // A title can have such words too, among others.
-    let is_header = layout.is_complete() && layout.columns.iter().flatten().count() * 3 > words.len() * 2;
-    is_header.then(|| {
-        bad_file(format!(
-            "has a header in line {line} whose names are not in separate cells. Save it as CSV: \
+    let are_most_known = layout.known_columns() * 3 > words.len() * 2;
+    if !layout.is_complete() || !are_most_known {
+        return None;
+    }
+    Some(bad_file(format!(
+        "has a header in line {line} whose names are not in separate cells. Save it as CSV: \
             only commas, only semicolons or only tabs between the values, and no quotes around a whole line"
-        ))
-    })
+    )))
 }
 
 /// Warns if a row above the header could be a user.

@@ -5,19 +5,31 @@ use portcullis_model::fields::Violation;
 use serde_json::Value;
 
 use super::cell::{Cell, CellKind};
-use super::columns::{Column, Layout, simplified};
+use super::columns::{Column, Layout, names_password_column, simplified};
 use super::header::layout_of;
 use super::sink::{FileRow, RowSink, Warnings, bad_row};
 use super::suspects::{is_formula_error, is_null, is_total, may_be_comment};
 use crate::admin::error::AdminError;
 use crate::admin::users::file::{ESCAPED_NAME, EXPORT_HEADER, is_comment, is_formula};
 
+/// Release 0.1.0 exported only the first eight columns.
+const MIN_EXPORTED_COLUMNS: usize = 8;
 const LIKE_COMMENT: &str = "begins like a comment: delete the row, or put its first value in quotes";
 const FORMULA_ERROR: &str =
     "is the error of a formula: a spreadsheet has changed it. Format the column as text, and enter it again";
 const CONVERTED: &str = "is a date, a truth value or a rounded number: a spreadsheet has changed it. \
     Format the column as text, and enter it again";
 pub(super) const SEPARATORS: [(char, &str); 4] = [(',', "commas"), (';', "semicolons"), ('\t', "tabs"), ('|', "bars")];
+
+/// What a row below the header is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RowKind {
+    User,
+    /// The row is a comment, a decoration or another header.
+    NoUser,
+    /// The row may or may not be a user, so it is refused with this reason.
+    Unclear(&'static str),
+}
 
 /// A table whose header is read.
 pub(super) struct Table {
@@ -27,10 +39,10 @@ pub(super) struct Table {
     /// `None` for a workbook.
     separator: Option<char>,
     is_padded: bool,
-    /// It has the header of an export, whose names are exact and sorted.
+    /// The table has the header of an export, whose names are exact and sorted.
     is_export: bool,
-    /// It had a name that is sorted after the marks of comments.
-    is_past_marks: bool,
+    /// An earlier name sorts after `#` and `//`, so in an export no later name can begin with them.
+    is_past_comment_signs: bool,
 }
 
 impl Table {
@@ -46,15 +58,17 @@ impl Table {
         AdminError::unless_empty(layout.faults.iter().map(in_header).collect())?;
         layout.warnings.iter().for_each(|warning| warnings.note(warning));
         let texts = header.iter().map(|cell| cell.text.as_str());
-        // Release 0.1.0 exported only the first eight columns.
-        let exported = EXPORT_HEADER.trim_end().split(',').take(header.len().max(8));
+        let exported = EXPORT_HEADER
+            .trim_end()
+            .split(',')
+            .take(header.len().max(MIN_EXPORTED_COLUMNS));
         Ok(Self {
             layout,
             names: simplified_names(header),
             separator,
             is_padded: header.iter().any(Cell::is_padded),
             is_export: texts.eq(exported),
-            is_past_marks: false,
+            is_past_comment_signs: false,
         })
     }
 
@@ -66,122 +80,114 @@ impl Table {
 
     /// Passes a row of the table on.
     pub(super) fn push(&mut self, line: u64, cells: Vec<Cell>, sink: &mut dyn RowSink) -> Result<(), AdminError> {
-        if is_decoration(&cells) {
-            return sink.pass_over();
-        }
-        let is_user = match self.check_comment(line, &cells, sink.warnings()) {
-            Ok(true) => self.check_second_header(line, &cells, sink.warnings())?,
-            other => other,
-        };
-        let row = match is_user {
-            Ok(true) => self.read(line, cells, sink.warnings()),
-            Ok(false) => return sink.pass_over(),
-            Err(why) => Err(bad_row(line, "", &[Violation::new("", why)])),
+        let row = match self.kind_of(line, &cells, sink.warnings())? {
+            RowKind::User => self.read(line, cells, sink.warnings()),
+            RowKind::NoUser => return sink.pass_over(),
+            RowKind::Unclear(why) => Err(bad_row(line, "", &[Violation::new("", why)])),
         };
         sink.row(line, row)
     }
 
-    /// Whether the row is a user and no comment, or why that is unclear.
-    fn check_comment(&mut self, line: u64, cells: &[Cell], warnings: &mut Warnings) -> Result<bool, &'static str> {
-        let Some(first) = cells.first() else { return Ok(true) };
+    fn kind_of(&mut self, line: u64, cells: &[Cell], warnings: &mut Warnings) -> Result<RowKind, AdminError> {
+        if is_decoration(cells) {
+            return Ok(RowKind::NoUser);
+        }
+        let kind = self.check_comment(line, cells, warnings);
+        if kind != RowKind::User {
+            return Ok(kind);
+        }
+        self.check_second_header(line, cells, warnings)
+    }
+
+    /// Tells a user from a comment.
+    fn check_comment(&mut self, line: u64, cells: &[Cell], warnings: &mut Warnings) -> RowKind {
+        let Some(first) = cells.first() else {
+            return RowKind::User;
+        };
         let text = first.text.trim_start();
         if first.kind == CellKind::Quoted || !is_comment(text) || is_formula_error(text) {
-            self.is_past_marks |= first.text.as_str() >= "0";
-            return self.check_remark(cells).map(|()| true);
+            self.is_past_comment_signs |= first.text.as_str() >= "0";
+            return self.check_remark(cells);
         }
         if cells.iter().skip(1).all(Cell::is_blank) {
-            return Ok(false);
+            return RowKind::NoUser;
         }
         let fits = self.check_width(cells).is_ok();
         // Release 0.1.0 exported such names without quotes.
-        if fits && self.is_export && !self.is_past_marks {
+        if fits && self.is_export && !self.is_past_comment_signs {
             let why = "a name begins like a comment, and is taken as a name because the file is an export. \
                 If the row was commented out, delete this user";
             warnings.add(line, why);
-            return Ok(true);
+            return RowKind::User;
         }
         if fits && self.layout.name_position() != Some(0) {
-            return Err(LIKE_COMMENT);
+            return RowKind::Unclear(LIKE_COMMENT);
         }
         let why = "a row that begins with `#` or `//` is left out as a comment. If that is its name, put it in quotes";
         warnings.add(line, why);
-        Ok(false)
+        RowKind::NoUser
     }
 
     /// Refuses a row that is more likely a remark or a sum than a user.
-    fn check_remark(&self, cells: &[Cell]) -> Result<(), &'static str> {
+    fn check_remark(&self, cells: &[Cell]) -> RowKind {
         let Some((first, others)) = cells.split_first() else {
-            return Ok(());
+            return RowKind::User;
         };
         let is_password = self.layout.position(Column::is_password) == Some(0);
         let is_count = |cell: &Cell| cell.text.trim().bytes().all(|byte| byte.is_ascii_digit());
         if first.kind == CellKind::Quoted || self.is_export || is_password {
-            Ok(())
+            RowKind::User
         } else if may_be_comment(first.text.trim_start()) {
-            Err(LIKE_COMMENT)
+            RowKind::Unclear(LIKE_COMMENT)
         } else if is_total(first.text.trim()) && others.iter().all(is_count) {
-            Err("looks like a row of totals: delete the row, or put its first value in quotes")
+            RowKind::Unclear("looks like a row of totals: delete the row, or put its first value in quotes")
         } else {
-            Ok(())
+            RowKind::User
         }
     }
 
-    /// Whether the row is a user and not the header of a file that was appended, or why that is unclear.
+    /// Tells a user from the header of a file that was appended. A different header replaces that of the table.
     fn check_second_header(
         &mut self,
         line: u64,
         cells: &[Cell],
         warnings: &mut Warnings,
-    ) -> Result<Result<bool, &'static str>, AdminError> {
-        let names_password = |cell: &Cell| {
-            // Most cells end here, without an allocation.
-            let mut letters = cell.text.trim_start_matches([' ', '\u{feff}']).bytes();
-            let may_be_name = letters.next().is_some_and(|first| b"pPhHsSeErRkK".contains(&first))
-                && letters.all(|letter| !letter.is_ascii_digit());
-            may_be_name && Column::of(&simplified(&cell.text)).is_some_and(Column::is_password)
-        };
-        if !cells.iter().any(names_password) {
-            return Ok(Ok(true));
+    ) -> Result<RowKind, AdminError> {
+        if !cells.iter().any(|cell| names_password_column(&cell.text)) {
+            return Ok(RowKind::User);
         }
         if simplified_names(cells) == self.names {
             warnings.add(line, "the header is repeated, and left out there");
-            self.is_past_marks = false;
-            return Ok(Ok(false));
+            self.is_past_comment_signs = false;
+            return Ok(RowKind::NoUser);
         }
         let other = layout_of(cells);
         if !other.is_complete() {
-            return Ok(Ok(true));
+            return Ok(RowKind::User);
         }
         let places = |layout: &Layout| (layout.name_position(), layout.position(Column::is_password));
         let is_in_place = places(&other) == places(&self.layout) && self.check_width(cells).is_ok();
-        if is_in_place && other.columns.iter().flatten().count() == 2 {
-            // The user `user` with the password `password`.
+        if is_in_place && other.known_columns() == 2 {
+            // The row can be the user `user` with the password `password`.
             let is_quoted = cells.iter().any(|cell| cell.kind == CellKind::Quoted);
             let has_values = cells.iter().filter(|cell| !cell.is_blank()).count() > 2;
             let why = "looks like a second header: delete the row, or put its values in quotes if it is a user";
-            return Ok(if is_quoted || has_values { Ok(true) } else { Err(why) });
+            return Ok(if is_quoted || has_values {
+                RowKind::User
+            } else {
+                RowKind::Unclear(why)
+            });
         }
         *self = Self::new(line, cells, self.separator, warnings)?;
         warnings.add(line, "another header begins here, and holds for the rows below it");
-        Ok(Ok(false))
+        Ok(RowKind::NoUser)
     }
 
     /// A separator in a value without quotes shifts the cells, and a cut file loses some.
     fn check_width(&self, cells: &[Cell]) -> Result<(), String> {
         let columns = &self.layout.columns;
-        // No check would notice the rest of a password in a column that is left out.
-        let may_split_password = || {
-            let next = self
-                .layout
-                .position(|column| column == Column::Password)
-                .map(|at| at + 1);
-            next.is_some_and(|next| match (columns.get(next), cells.get(next)) {
-                (Some(column), Some(cell)) => column.is_none() && !cell.is_blank(),
-                _ => true,
-            })
-        };
         let fits = match cells.get(columns.len()..) {
-            Some(extra) => extra.is_empty() || (!may_split_password() && extra.iter().all(Cell::is_blank)),
+            Some(extra) => extra.is_empty() || (!self.may_split_password(cells) && extra.iter().all(Cell::is_blank)),
             None => columns.iter().skip(cells.len()).all(Option::is_none),
         };
         if fits || self.separator.is_none() {
@@ -199,6 +205,17 @@ impl Table {
         ))
     }
 
+    /// Whether the cell after the password is left out and may hold the rest of it, which no other check would notice.
+    fn may_split_password(&self, cells: &[Cell]) -> bool {
+        let Some(password) = self.layout.position(|column| column == Column::Password) else {
+            return false;
+        };
+        match (self.layout.columns.get(password + 1), cells.get(password + 1)) {
+            (Some(column), Some(cell)) => column.is_none() && !cell.is_blank(),
+            _ => true,
+        }
+    }
+
     fn read(&self, line: u64, mut cells: Vec<Cell>, warnings: &mut Warnings) -> Result<FileRow, BadRow> {
         // Such a cell has the password too, so it must not be reported as the name.
         if let Some((first, others)) = cells.split_first()
@@ -210,6 +227,7 @@ impl Table {
         }
         self.check_width(&cells)
             .map_err(|why| bad_row(line, "", &[Violation::new("", why)]))?;
+
         let columns = &self.layout.columns;
         cells.resize_with(cells.len().max(columns.len()), Cell::default);
         let padded_cells = cells.iter().filter(|cell| cell.is_padded()).count();
@@ -231,15 +249,13 @@ impl Table {
                 Err(why) => faults.push(Violation::new(column.name(), why)),
             }
         }
+
         // A row with a hash needs no password.
         if row.password_hash.as_str().is_some_and(|hash| !hash.is_empty()) {
             faults.retain(|fault| fault.field != "password");
         }
         unescape_name(line, &mut row, warnings);
-        let unescaped = row.client_id.as_str().and_then(|id| id.strip_prefix('\''));
-        if let Some(id) = unescaped.filter(|id| !id.is_empty()) {
-            row.client_id = Value::from(id);
-        }
+        unescape_client_id(&mut row);
         if faults.is_empty() {
             Ok(row)
         } else {
@@ -314,15 +330,12 @@ fn check_membership(line: u64, cell: &mut Cell, warnings: &mut Warnings) -> Resu
     Ok(())
 }
 
-/// Without the empty ones at the end.
+/// The simplified names of a header, without the empty ones at its end.
 fn simplified_names(cells: &[Cell]) -> Vec<String> {
     let mut names: Vec<_> = cells.iter().map(|cell| simplified(&cell.text)).collect();
-    names.truncate(
-        names
-            .iter()
-            .rposition(|name| !name.is_empty())
-            .map_or(0, |last| last + 1),
-    );
+    while names.last().is_some_and(String::is_empty) {
+        names.pop();
+    }
     if let Some(first) = names.first_mut() {
         *first = first.trim_start_matches('#').to_owned();
     }
@@ -377,5 +390,13 @@ fn unescape_name(line: u64, row: &mut FileRow, warnings: &mut Warnings) {
             warnings.add(line, why);
         }
         _ => {}
+    }
+}
+
+/// Removes the apostrophe that an export puts before an unusual client ID.
+fn unescape_client_id(row: &mut FileRow) {
+    let unescaped = row.client_id.as_str().and_then(|id| id.strip_prefix('\''));
+    if let Some(id) = unescaped.filter(|id| !id.is_empty()) {
+        row.client_id = Value::from(id);
     }
 }

@@ -26,7 +26,8 @@ const MAX_PART_BYTES: [(&str, usize); 4] = [
     (".rels", 8 << 20),
 ];
 const MAX_SHEETS: usize = 256;
-/// As in Excel.
+const MAX_NAMED_SHEETS: usize = 8;
+/// Excel has the same limit.
 const MAX_ROWS: u64 = 1 << 20;
 const MAX_COLUMNS: usize = 1024;
 /// A spreadsheet keeps 15 digits of a number.
@@ -57,16 +58,15 @@ pub(super) fn read_workbook(file: impl Read, sink: &mut dyn RowSink) -> Result<(
     })?;
     check_archive(&bytes)?;
     let mut workbook: Workbook<'_> = Xlsx::new(Cursor::new(bytes.as_slice())).map_err(damaged)?;
-    let (sheet, header_line) = find_sheet(&mut workbook, sink)?;
+
+    let UserSheet {
+        name: sheet,
+        header_line,
+    } = find_sheet(&mut workbook, sink)?;
     sink.set_format(format!("xlsx, sheet {}", shown(&sheet)));
-    for area in workbook.merge_cells_by_sheet_name(&sheet).map_err(damaged)? {
-        let line = u64::from(area.start.0) + 1;
-        if line > header_line && area.end.0 > area.start.0 {
-            let why = "cells of several rows are merged, and only the first row has the value. Unmerge and fill them";
-            sink.warnings().add(line, why);
-        }
-    }
+    check_merged_cells(&mut workbook, &sheet, header_line, sink.warnings())?;
     check_formulas(&mut workbook, &sheet, header_line, sink.warnings())?;
+
     let counts_from_1904 = workbook.has_1904_epoch();
     let mut table: Option<Table> = None;
     read_sheet(&mut workbook, &sheet, &mut |line, cells| {
@@ -97,7 +97,7 @@ fn too_large(limit: &str) -> AdminError {
     bad_file(format!("is a workbook beyond the limit of {limit}: save it as CSV"))
 }
 
-/// The errors of the parsers can quote cells.
+/// Drops the error of a parser, because it can quote cells.
 fn damaged<E>(_: E) -> AdminError {
     bad_file(format!("is a damaged or incomplete workbook: open it, and {SAVE_AS}"))
 }
@@ -123,6 +123,7 @@ fn check_archive(bytes: &[u8]) -> Result<(), AdminError> {
             "is a ZIP archive and no workbook: unpack it, and import the file of users".to_owned()
         }));
     }
+
     let mut rest = MAX_UNPACKED_BYTES;
     for (index, name) in names.iter().enumerate() {
         let own = MAX_PART_BYTES.iter().find(|(end, _)| name.ends_with(end));
@@ -141,12 +142,18 @@ fn check_archive(bytes: &[u8]) -> Result<(), AdminError> {
     Ok(())
 }
 
-/// The name of the sheet with users, and the row of its header.
-fn find_sheet(workbook: &mut Workbook<'_>, sink: &mut dyn RowSink) -> Result<(String, u64), AdminError> {
+struct UserSheet {
+    name: String,
+    header_line: u64,
+}
+
+/// Finds the one visible sheet that has a header.
+fn find_sheet(workbook: &mut Workbook<'_>, sink: &mut dyn RowSink) -> Result<UserSheet, AdminError> {
     let sheets = workbook.sheets_metadata().to_vec();
     if sheets.len() > MAX_SHEETS {
         return Err(too_large(&format!("{MAX_SHEETS} sheets")));
     }
+
     let mut found = Vec::new();
     let mut incomplete = None;
     let mut others = Vec::new();
@@ -170,13 +177,21 @@ fn find_sheet(workbook: &mut Workbook<'_>, sink: &mut dyn RowSink) -> Result<(St
             limit = Some(format!("{HEADER_ROWS} rows"));
         }
         match header_line {
-            Some(line) if sheet.visible == SheetVisible::Visible => found.push((sheet.name, line)),
+            Some(line) if sheet.visible == SheetVisible::Visible => found.push(UserSheet {
+                name: sheet.name,
+                header_line: line,
+            }),
             _ if rows > 0 => others.push(shown(&sheet.name)),
             _ => {}
         }
     }
+
     if found.len() > 1 {
-        let names: Vec<_> = found.iter().take(8).map(|(name, _)| shown(name)).collect();
+        let names: Vec<_> = found
+            .iter()
+            .take(MAX_NAMED_SHEETS)
+            .map(|sheet| shown(&sheet.name))
+            .collect();
         let names = names.join(", ");
         let why = format!("has users on several sheets ({names}): hide all but one, and import one after another");
         return Err(bad_file(why));
@@ -193,6 +208,24 @@ fn find_sheet(workbook: &mut Workbook<'_>, sink: &mut dyn RowSink) -> Result<(St
         .ok_or_else(|| incomplete.unwrap_or_else(|| no_header(limit)))
 }
 
+fn check_merged_cells(
+    workbook: &mut Workbook<'_>,
+    name: &str,
+    header_line: u64,
+    warnings: &mut Warnings,
+) -> Result<(), AdminError> {
+    for area in workbook.merge_cells_by_sheet_name(name).map_err(damaged)? {
+        let (first_row, _) = area.start;
+        let (last_row, _) = area.end;
+        let line = u64::from(first_row) + 1;
+        if line > header_line && last_row > first_row {
+            let why = "cells of several rows are merged, and only the first row has the value. Unmerge and fill them";
+            warnings.add(line, why);
+        }
+    }
+    Ok(())
+}
+
 /// Libraries save formulas without their results. An empty cell in their place could enable a user.
 fn check_formulas(
     workbook: &mut Workbook<'_>,
@@ -204,7 +237,8 @@ fn check_formulas(
     let mut has_other_result = false;
     let mut reader = workbook.worksheet_cells_reader(name).map_err(damaged)?;
     while let Some(cell) = reader.next_cell_with_formula_metadata().map_err(damaged)? {
-        let line = u64::from(cell.pos.0) + 1;
+        let (row, _) = cell.pos;
+        let line = u64::from(row) + 1;
         if line <= header_line || cell.formula.is_none() {
             continue;
         }
@@ -249,7 +283,8 @@ fn read_sheet(workbook: &mut Workbook<'_>, name: &str, sink: &mut SheetSink<'_>)
             if !row.is_empty() && !sink(row_line, std::mem::take(&mut row))? {
                 return Ok(());
             }
-            (row_line, row_bytes) = (line, 0);
+            row_line = line;
+            row_bytes = 0;
         }
         row_bytes += cell.text.len();
         check_row_size(line, row_bytes)?;
@@ -282,7 +317,7 @@ fn to_cell(value: &DataRef<'_>, style: Option<&Style>) -> Option<Cell> {
     (!text.is_empty()).then_some(Cell { text, kind })
 }
 
-/// With the leading zeros that a format such as `00000` shows.
+/// Writes a number with the leading zeros that a format such as `00000` shows.
 fn number_text(number: f64, style: Option<&Style>) -> (String, CellKind) {
     let format = style.and_then(|style| style.number_format.as_ref());
     let format = format.map_or("", |format| format.format_code.as_str());
