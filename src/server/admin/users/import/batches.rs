@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use super::lines::MAX_FILE_BYTES;
 use super::options::{Algorithms, ImportFile, ImportOptions};
 use super::recognise::read_file;
-use super::rows::{ImportedUser, RowChecker};
+use super::rows::{ImportedUser, RowChecker, RowError};
 use super::sink::{FileRow, MAX_SHOWN_CHARS, RowSink, Warnings, bad_row};
 use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::users::file::time;
@@ -140,7 +140,11 @@ impl RowSink for BatchReader<'_> {
     fn row(&mut self, line: u64, row: Result<FileRow, BadRow>) -> Result<(), AdminError> {
         // Skipped rows are checked too, to find the duplicates among them.
         let row = match row {
-            Ok(row) => self.checker.check(line, row)?,
+            Ok(row) => match self.checker.check(line, row) {
+                Ok(user) => Ok(user),
+                Err(RowError::Bad(bad)) => Err(bad),
+                Err(RowError::EndsImport(error)) => return Err(error),
+            },
             Err(bad) => Err(bad),
         };
         if let Ok(user) = &row {
@@ -310,8 +314,11 @@ impl<'a> BatchReader<'a> {
         let mut batch = std::mem::take(&mut self.batch);
         batch.preview = self.preview.clone();
         batch.previewed.clone_from(&self.previewed);
-        if let (Some(preview), Some(hash)) = (&mut batch.preview, self.checker.bare_hash) {
-            (preview.bare_hash_length, preview.has_salt) = (hash.length as u32, hash.has_salt);
+        if let Some(preview) = &mut batch.preview
+            && let Some(hash) = self.checker.passwords.bare_hash
+        {
+            preview.bare_hash_length = hash.length as u32;
+            preview.has_salt = hash.has_salt;
         }
         if batch.rows == 0 && batch.withheld == 0 && batch.warnings.is_empty() && batch.preview.is_none() {
             return Ok(());

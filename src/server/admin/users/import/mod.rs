@@ -12,6 +12,7 @@ mod json;
 mod kept;
 mod lines;
 mod options;
+mod passwords;
 mod recognise;
 mod report;
 mod rows;

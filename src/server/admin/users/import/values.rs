@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use portcullis_backends::read_rules;
 use portcullis_model::auth::{AclRule, Timestamp};
+use portcullis_model::fields::Violation;
 use portcullis_model::text::{TimeError, lines, parse_time, parse_yes_no};
 use serde_json::Value;
 
@@ -12,6 +13,14 @@ use super::suspects::is_null;
 
 /// What people and databases write for a user who does not expire.
 const NEVER: [&str; 5] = ["never", "none", "infinity", "0000-00-00", "0000-00-00 00:00:00"];
+
+/// The value of a column, or the default and a violation.
+pub(super) fn or_fault<T: Default>(column: &str, value: Result<T, impl ToString>, faults: &mut Vec<Violation>) -> T {
+    value.unwrap_or_else(|why| {
+        faults.push(Violation::new(column, why.to_string()));
+        T::default()
+    })
+}
 
 /// Whether a cell has no value. Not for names and passwords, which can be any text.
 pub(super) fn is_missing(value: &Value) -> bool {
