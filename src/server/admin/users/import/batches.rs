@@ -22,11 +22,11 @@ use super::sink::{FileRow, MAX_SHOWN_CHARS, RowSink, Warnings, bad_row};
 use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::users::file::time;
 
-/// Rows of a batch, …
+/// A batch has at most this many rows.
 const MAX_ROWS: usize = 1000;
-/// … if each costs the time of a slow hash, so that progress shows, …
+/// Batches are smaller if each row costs a slow hash, so that progress shows.
 const MAX_SLOW_ROWS: usize = 128;
-/// … and their bytes, well below the largest Raft entry.
+/// The size of a batch stays well below the largest Raft entry.
 const MAX_BYTES: usize = 512 << 10;
 /// A row that this node merges can grow to the 16 KiB of a stored user.
 const MAX_MERGED_ROWS: usize = MAX_BYTES / (16 << 10);
@@ -50,12 +50,12 @@ pub(super) struct Batch {
     pub(super) counts: ImportCounts,
     /// Number of users by hash algorithm.
     pub(super) hashes: BTreeMap<String, u64>,
-    /// The same for hashes that are too weak to rely on.
+    /// Number of users by hash algorithm, for hashes that are too weak to rely on.
     pub(super) weak_hashes: BTreeMap<&'static str, u64>,
     pub(super) bytes: usize,
     /// Valid rows of the file that are not written, because others are bad and it is all or nothing.
     pub(super) withheld: u64,
-    /// Of the whole file. The last batch has them.
+    /// The last batch has the warnings of the whole file.
     pub(super) warnings: Vec<String>,
     pub(super) preview: Option<ImportPreview>,
     /// The user of each row of the preview.
@@ -93,13 +93,15 @@ pub(super) fn read_batches(
         let mut saved = save(file)?;
         let mut check = BatchReader::new(options, algorithms, batches.clone());
         check.sends_only_bad_rows = true;
-        if check.read(Box::new(saved.try_clone().map_err(not_saved)?))? {
+        let has_bad_rows = check.read(Box::new(saved.try_clone().map_err(not_saved)?))?;
+        if has_bad_rows {
             return Ok(());
         }
         saved.rewind().map_err(not_saved)?;
         file = Box::new(saved);
     }
-    BatchReader::new(options, algorithms, batches).read(file).map(drop)
+    BatchReader::new(options, algorithms, batches).read(file)?;
+    Ok(())
 }
 
 /// Saves a file that has to be read twice. It has no name, and is deleted when it is closed.
@@ -166,7 +168,8 @@ impl RowSink for BatchReader<'_> {
     }
 
     fn pass_over(&mut self) -> Result<(), AdminError> {
-        self.count_row(false);
+        let is_bad = false;
+        self.count_row(is_bad);
         self.flush_if_full()
     }
 
@@ -290,24 +293,32 @@ impl<'a> BatchReader<'a> {
         }
         batch.replaces_earlier_rows |= user.earlier.is_some() || self.checker.is_full();
         batch.bytes += user.size();
+        self.count_hash(&user);
+        self.batch.users.push(user);
+    }
+
+    fn count_hash(&mut self, user: &ImportedUser) {
+        let batch = &mut self.batch;
         let record = user.record.password.expose();
-        let scheme = record.strip_prefix('$').and_then(|rest| rest.split_once('$'));
-        let name = match scheme {
-            _ if user.plain_password.is_some() => &self.algorithm_name,
-            // Saves two searches among all formats for each row.
-            Some((name, _)) if self.digest_name.as_deref() == Some(name) => name,
-            _ => {
-                if let Some(weak) = portcullis_hash::weakness(record) {
-                    *batch.weak_hashes.entry(weak).or_default() += 1;
-                }
-                portcullis_hash::algorithm_name(record)
+        let name = if user.plain_password.is_some() {
+            self.algorithm_name.as_str()
+        } else if let Some((scheme, _)) = record.strip_prefix('$').and_then(|rest| rest.split_once('$'))
+            && self.digest_name.as_deref() == Some(scheme)
+        {
+            // This shortcut saves two searches among all formats for each row.
+            scheme
+        } else {
+            if let Some(weak) = portcullis_hash::weakness(record) {
+                *batch.weak_hashes.entry(weak).or_default() += 1;
             }
+            portcullis_hash::algorithm_name(record)
         };
         match batch.hashes.get_mut(name) {
             Some(count) => *count += 1,
-            None => batch.hashes.extend([(name.to_owned(), 1)]),
+            None => {
+                batch.hashes.insert(name.to_owned(), 1);
+            }
         }
-        batch.users.push(user);
     }
 
     fn flush(&mut self) -> Result<(), AdminError> {
@@ -362,7 +373,8 @@ pub fn check_user_file(
     options: &ImportOptions,
     algorithm: Algorithm,
 ) -> Result<(u64, Vec<BadRow>), AdminError> {
-    let (algorithms, (sender, mut batches)) = (Algorithms::new(options, algorithm)?, mpsc::channel(1));
+    let algorithms = Algorithms::new(options, algorithm)?;
+    let (sender, mut batches) = mpsc::channel(1);
     std::thread::scope(|threads| {
         let reader = threads.spawn(|| read_batches(Box::new(file), options, &algorithms, sender));
         let mut rows = 0;
@@ -379,111 +391,4 @@ pub fn check_user_file(
 }
 
 #[cfg(test)]
-pub(super) mod tests {
-    use std::io;
-    use std::io::Read;
-
-    use portcullis_hash::Scram;
-    use serde_json::{Value, json};
-
-    use super::{Algorithm, Algorithms, Batch, ImportOptions, mpsc, read_batches};
-
-    /// A file that arrives in pieces of seven bytes, and ends with an error if it is broken.
-    pub(in crate::admin::users::import) struct SlowFile {
-        pub(in crate::admin::users::import) rest: Vec<u8>,
-        pub(in crate::admin::users::import) is_broken: bool,
-    }
-
-    impl Read for SlowFile {
-        fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-            if self.rest.is_empty() && self.is_broken {
-                return Err(io::Error::other("connection reset"));
-            }
-            let piece: Vec<u8> = self.rest.drain(..self.rest.len().min(buffer.len()).min(7)).collect();
-            piece.as_slice().read(buffer)
-        }
-    }
-
-    pub(in crate::admin::users::import) fn batches_of(
-        algorithm: Value,
-        options: &ImportOptions,
-        file: SlowFile,
-    ) -> Result<Vec<Batch>, String> {
-        let algorithm = match algorithm.as_str() {
-            Some("scram") => Algorithm::Scram(Scram::default()),
-            _ => Algorithm::parse(&algorithm).unwrap(),
-        };
-        let (sender, mut batches) = mpsc::channel(1000);
-        let read = read_batches(
-            Box::new(file),
-            options,
-            &Algorithms::new(options, algorithm).unwrap(),
-            sender,
-        );
-        let batches = std::iter::from_fn(|| batches.try_recv().ok()).collect();
-        read.map(|()| batches).map_err(|error| error.to_string())
-    }
-
-    /// First row, number of rows and duplicates of each batch of 2500 rows. Row 1 is repeated in row 2, and row 3 in row 2004.
-    fn batches_after(skip_rows: u64) -> Result<Vec<(u64, u64, usize)>, String> {
-        let name = |row| match row {
-            2 => 1,
-            2004 => 3,
-            row => row,
-        };
-        let rows: String = (1..=2500).map(|row| format!("user-{},x\n", name(row))).collect();
-        let options = ImportOptions {
-            skip_rows,
-            ..ImportOptions::default()
-        };
-        let file = SlowFile {
-            rest: format!("user_id,password\n{rows}").into_bytes(),
-            is_broken: false,
-        };
-        let batches = batches_of(json!("sha256"), &options, file)?;
-        assert!(
-            batches
-                .iter()
-                .all(|batch| batch.replaces_earlier_rows != batch.duplicates.is_empty())
-        );
-        Ok(batches
-            .iter()
-            .map(|batch| (batch.first_row, batch.rows, batch.duplicates.len()))
-            .collect())
-    }
-
-    #[test]
-    fn an_import_that_skips_rows_has_the_same_batches_and_duplicates() {
-        assert_eq!(
-            batches_after(0).unwrap(),
-            [(1, 1000, 1), (1001, 1000, 0), (2001, 500, 1)]
-        );
-        assert_eq!(batches_after(1000).unwrap(), [(1001, 1000, 0), (2001, 500, 1)]);
-        assert_eq!(batches_after(2500).unwrap(), []);
-        assert!(batches_after(2501).unwrap_err().contains("only 2500 rows"));
-    }
-
-    #[test]
-    fn all_or_nothing_passes_on_a_sound_file_or_its_bad_rows_alone() {
-        let options = ImportOptions {
-            all_or_nothing: true,
-            ..ImportOptions::default()
-        };
-        for (last, expected) in [("bob,x", (2, 0, 0)), ("bob,", (0, 1, 1))] {
-            let file = SlowFile {
-                rest: format!("user_id,password\nann,x\n{last}\n").into_bytes(),
-                is_broken: false,
-            };
-            let batches = batches_of(json!("sha256"), &options, file).unwrap();
-            assert_eq!(
-                (
-                    batches[0].users.len(),
-                    batches[0].bad_rows.len(),
-                    batches[0].withheld,
-                    batches.len()
-                ),
-                (expected.0, expected.1, expected.2, 1)
-            );
-        }
-    }
-}
+pub(super) mod tests;

@@ -6,13 +6,13 @@ use std::fs::File;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use portcullis_client::pb::v1::ImportUsersProgress;
 use portcullis_cluster::{ImportRepetition, ImportReport, ImportState, TypedRequest, request};
 use portcullis_model::auth::{BoxFuture, UserOwner};
 use tokio::sync::{Semaphore, oneshot};
 
-use super::kept::WaitingImports;
+use super::kept::{RepeatRequest, WaitingImports};
 use super::options::ImportOptions;
 use super::run::ImportPermit;
 use super::upload::{JobFile, UploadTask};
@@ -33,9 +33,9 @@ const NOT_KEPT: &str = "the file is no longer kept: choose it again";
 
 /// An uploaded file that is imported in the background.
 pub struct Upload {
-    /// Its name on the operator's machine.
+    /// The name of the file on the operator's machine.
     pub name: String,
-    /// About how many rows it has.
+    /// About how many rows the file has.
     pub rows: u64,
     /// The file, at its beginning.
     pub file: File,
@@ -47,9 +47,9 @@ pub struct Upload {
 pub struct ImportJobs {
     /// One permit for each import that may run at once, from whichever interface.
     pub(super) permits: Arc<Semaphore>,
-    /// The oldest first.
+    /// The oldest job is the first.
     jobs: Mutex<VecDeque<ImportJob>>,
-    waiting: Mutex<WaitingImports>,
+    pub(super) waiting: Mutex<WaitingImports>,
 }
 
 struct ImportJob {
@@ -82,35 +82,38 @@ impl Default for ImportJobs {
 impl ImportJobs {
     /// The progress of all remembered imports, for the node report.
     pub fn reports(&self) -> Vec<ImportReport> {
-        let mut reports: Vec<_> = self.lock().iter().map(|job| job.report.clone()).collect();
-        let waiting = self.waiting();
+        let mut reports: Vec<_> = self.jobs.lock().iter().map(|job| job.report.clone()).collect();
+        let waiting = self.waiting.lock();
         for report in &mut reports {
-            report.kept_for = waiting.get(&report.id).map_or("", |(session, _)| session).to_owned();
+            report.kept_for = waiting.get(&report.id).map_or("", |import| &import.session).to_owned();
         }
         reports
     }
 
     /// Imports the kept file of an earlier import, if the same session asks.
     pub async fn repeat(&self, repetition: ImportRepetition) -> Result<(), String> {
-        let requests = match self.waiting().get(&repetition.id) {
-            Some((session, requests)) if session == repetition.session => requests.clone(),
+        let requests = match self.waiting.lock().get(&repetition.id) {
+            Some(import) if import.session == repetition.session => import.requests.clone(),
             _ => return Err(NOT_KEPT.to_owned()),
         };
         let (reply, result) = oneshot::channel();
-        requests.send((repetition, reply)).await.map_err(|_| NOT_KEPT)?;
+        requests
+            .send(RepeatRequest { repetition, reply })
+            .await
+            .map_err(|_| NOT_KEPT)?;
         result.await.map_err(|_| NOT_KEPT)?
     }
 
     /// The bad rows of an import as CSV, without a header: line, user, column, reason.
     pub fn bad_rows(&self, id: &str) -> Vec<u8> {
-        let jobs = self.lock();
+        let jobs = self.jobs.lock();
         let job = jobs.iter().find(|job| job.report.id == id);
         job.map_or_else(Vec::new, |job| job.bad_rows.clone())
     }
 
     /// Stops an import. Batches that are being written may still be stored, without being counted.
     pub fn stop(&self, id: &str) {
-        let mut jobs = self.lock();
+        let mut jobs = self.jobs.lock();
         let mut running = jobs.iter_mut().filter(|job| job.report.state() == ImportState::Running);
         if let Some(job) = running.find(|job| job.report.id == id) {
             job.report.set_state(ImportState::Stopped);
@@ -118,12 +121,12 @@ impl ImportJobs {
     }
 
     pub(super) fn add(&self, report: ImportReport) {
-        let mut jobs = self.lock();
+        let mut jobs = self.jobs.lock();
         if jobs.len() >= MAX_JOBS
             && let Some(oldest) = jobs.iter().position(|job| job.report.state() != ImportState::Running)
             && let Some(forgotten) = jobs.remove(oldest)
         {
-            self.waiting().remove(&forgotten.report.id);
+            self.waiting.lock().remove(&forgotten.report.id);
         }
         let bad_rows = Vec::new();
         jobs.push_back(ImportJob { report, bad_rows });
@@ -131,7 +134,7 @@ impl ImportJobs {
 
     /// Adds progress. Returns whether the import is still running.
     pub(super) fn update(&self, id: &str, message: Result<ImportUsersProgress, AdminError>) -> bool {
-        let mut jobs = self.lock();
+        let mut jobs = self.jobs.lock();
         let Some(job) = jobs.iter_mut().find(|job| job.report.id == id) else {
             return false;
         };
@@ -152,17 +155,9 @@ impl ImportJobs {
         }
         job.report.state() == ImportState::Running
     }
-
-    pub(super) fn waiting(&self) -> MutexGuard<'_, WaitingImports> {
-        self.waiting.lock()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, VecDeque<ImportJob>> {
-        self.jobs.lock()
-    }
 }
 
-/// Without the names of the API's fields.
+/// Describes an error without the names of the API's fields.
 pub(super) fn in_words(error: &AdminError) -> String {
     let AdminError::Invalid(violations) = error else {
         return error.to_string();
@@ -206,7 +201,7 @@ impl NodeImport {
         UserOwner::from_stored(&self.report.chain, &self.report.authenticator)
     }
 
-    /// What the operator has chosen for it. A node of release 0.1.0 does not report that.
+    /// What the operator has chosen for the import. A node of release 0.1.0 does not report that.
     pub fn choices(&self) -> ImportOptions {
         self.report.choices.clone().unwrap_or_default().into()
     }
@@ -268,13 +263,14 @@ impl Admin {
         });
         let request = request::RepeatImport { repetition };
         let mut results = self.ask_nodes(Some(import.node), request, REPEAT_TIMEOUT).await;
-        let result = results
-            .pop()
-            .map_or_else(|| Err(NOT_KEPT.to_owned()), |result| result.result);
-        result.map(|()| id).map_err(AdminError::Precondition)
+        let Some(answer) = results.pop() else {
+            return Err(AdminError::Precondition(NOT_KEPT.to_owned()));
+        };
+        answer.result.map_err(AdminError::Precondition)?;
+        Ok(id)
     }
 
-    /// Finds an import on any node. From memory.
+    /// Finds an import on any node, in the reports that this node has in memory.
     pub(crate) fn find_import(&self, id: &str) -> Option<NodeImport> {
         self.cluster.nodes().into_iter().find_map(|status| {
             let report = status.report?.imports.into_iter().find(|import| import.id == id)?;

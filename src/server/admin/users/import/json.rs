@@ -19,7 +19,7 @@ use crate::admin::users::file::is_comment;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum JsonShape {
     Array,
-    /// Nothing, as `jq` and `mongoexport --pretty` write them.
+    /// The objects follow each other, as `jq` and `mongoexport --pretty` write them.
     Objects,
     /// An array that is a member of an object. It begins after so many bytes.
     Member(usize),
@@ -27,6 +27,12 @@ pub(super) enum JsonShape {
 
 #[derive(Deserialize)]
 struct FieldName<'a>(#[serde(borrow)] Cow<'a, str>);
+
+impl FieldName<'_> {
+    fn as_str(&self) -> &str {
+        &self.0
+    }
+}
 
 type Members<'a> = Vec<(FieldName<'a>, Value)>;
 
@@ -48,6 +54,7 @@ impl<'a> Visitor<'a> for MemberVisitor<'_, 'a> {
     }
 }
 
+/// Returns the members before the first error, and that error.
 fn members(text: &[u8]) -> (Members<'_>, serde_json::Result<()>) {
     let mut members = Vec::with_capacity(8);
     let mut parser = serde_json::Deserializer::from_slice(text);
@@ -56,13 +63,14 @@ fn members(text: &[u8]) -> (Members<'_>, serde_json::Result<()>) {
 }
 
 fn layout_of(members: &Members<'_>) -> Layout {
-    let names: Vec<&str> = members.iter().map(|(name, _)| name.0.as_ref()).collect();
+    let names: Vec<&str> = members.iter().map(|(name, _)| name.as_str()).collect();
     Layout::new(&names)
 }
 
 /// Whether a text begins with an object that has a user's name and password. It may end within the object.
 pub(super) fn begins_with_user(start: &str) -> bool {
-    layout_of(&members(start.as_bytes()).0).is_complete()
+    let (members, _) = members(start.as_bytes());
+    layout_of(&members).is_complete()
 }
 
 /// Turns objects into rows. Most have the same names as the one before.
@@ -73,6 +81,20 @@ struct ObjectReader {
 }
 
 impl ObjectReader {
+    fn update_layout(&mut self, members: &Members<'_>, sink: &mut dyn RowSink) {
+        let names = members.iter().map(|(name, _)| name.as_str());
+        if names.clone().eq(self.names.iter().map(String::as_str)) {
+            return;
+        }
+        self.names = names.map(str::to_owned).collect();
+        self.layout = layout_of(members);
+        if self.layout.faults.is_empty() && self.layout.is_complete() {
+            for warning in &self.layout.warnings {
+                sink.warnings().note(warning);
+            }
+        }
+    }
+
     fn push(&mut self, line: u64, text: &[u8], sink: &mut dyn RowSink) -> Result<(), AdminError> {
         let bad = |user_id: &str, why: String| Err(bad_row(line, user_id, &[Violation::new("", why)]));
         if !text.trim_ascii_start().starts_with(b"{") {
@@ -83,23 +105,15 @@ impl ObjectReader {
             let why = format!("is not valid JSON at character {}", error.column());
             return sink.row(line, bad("", why));
         }
-        if !members
-            .iter()
-            .map(|(name, _)| &*name.0)
-            .eq(self.names.iter().map(String::as_str))
-        {
-            self.names = members.iter().map(|(name, _)| (*name.0).to_owned()).collect();
-            self.layout = layout_of(&members);
-            if self.layout.faults.is_empty() && self.layout.is_complete() {
-                self.layout.warnings.iter().for_each(|text| sink.warnings().note(text));
-            }
-        }
+
+        self.update_layout(&members, sink);
         let mut row = FileRow::default();
         for ((_, value), column) in members.into_iter().zip(&self.layout.columns) {
             if let Some(column) = column {
                 column.set(&mut row, value);
             }
         }
+
         let is_nested = |value: &Value| value.is_object() || value.is_array();
         let has_columns = is_nested(&row.user_id) && (is_nested(&row.password) || is_nested(&row.password_hash));
         if has_columns || (self.layout.faults.is_empty() && self.layout.name_position().is_none()) {
@@ -131,10 +145,10 @@ pub(super) fn read_json_lines(file: &mut dyn BufRead, sink: &mut dyn RowSink) ->
             sink.pass_over()?;
         } else if !text.is_empty() {
             let text = text.trim_end_matches(',');
-            match text
+            let before_trailing_comma = text
                 .strip_suffix('}')
-                .and_then(|rest| rest.trim_end().strip_suffix(','))
-            {
+                .and_then(|rest| rest.trim_end().strip_suffix(','));
+            match before_trailing_comma {
                 Some(members) => objects.push(line, format!("{members}}}").as_bytes(), sink)?,
                 None => objects.push(line, text.as_bytes(), sink)?,
             }
@@ -178,7 +192,7 @@ pub(super) fn read_json(file: &mut dyn BufRead, shape: JsonShape, sink: &mut dyn
 enum Comment {
     #[default]
     None,
-    /// After the first `/`.
+    /// The first `/` has been read.
     Begun,
     Line,
     Block,
@@ -187,6 +201,7 @@ enum Comment {
 /// Splits a file into its elements, because `serde_json` can neither limit the size of an element nor tell its line.
 #[derive(Default)]
 struct Splitter {
+    /// `None` once the array in an object has ended.
     shape: Option<JsonShape>,
     /// Bytes before the array that are still to come.
     skipped: usize,
@@ -213,7 +228,7 @@ impl Splitter {
         }
     }
 
-    /// Returns whether the element is complete.
+    /// Takes the next byte of the file. Returns whether the element is complete.
     fn add(&mut self, byte: u8) -> Result<bool, AdminError> {
         let previous = std::mem::replace(&mut self.previous, byte);
         self.line_ends += u64::from(byte == b'\r' || (byte == b'\n' && previous != b'\r'));
@@ -236,6 +251,7 @@ impl Splitter {
             (Comment::None, b'#' | b'`') | (Comment::Begun, b'/') => Comment::Line,
             (Comment::None, _) => return self.add_syntax(shape, byte),
             (Comment::Begun, b'*') => {
+                // This star must not also count as the end of `/*/`.
                 self.previous = 0;
                 Comment::Block
             }
@@ -262,7 +278,9 @@ impl Splitter {
             b']' if self.in_array && self.depth == 0 => {
                 self.in_array = false;
                 // What follows a member is not read.
-                self.shape = self.shape.filter(|shape| *shape == JsonShape::Array);
+                if shape != JsonShape::Array {
+                    self.shape = None;
+                }
                 return Ok(!self.element.is_empty());
             }
             _ if self.depth == 0 && !self.in_array && (byte != b'{' || shape != JsonShape::Objects) => {

@@ -11,12 +11,15 @@ use portcullis_cluster::ImportRepetition;
 use tokio::sync::{mpsc, oneshot};
 use zeroize::Zeroizing;
 
-/// The files of a node together.
+/// The files that a node keeps have at most this size together.
 pub(super) const MAX_KEPT_BYTES: u64 = 64 << 20;
 pub(super) const KEPT_FOR: Duration = Duration::from_secs(15 * 60);
 
 /// A request to import a kept file, and where its result goes.
-pub(super) type RepeatRequest = (ImportRepetition, oneshot::Sender<Result<(), String>>);
+pub(super) struct RepeatRequest {
+    pub(super) repetition: ImportRepetition,
+    pub(super) reply: oneshot::Sender<Result<(), String>>,
+}
 
 /// The content of a file. It can have plain passwords, so it is wiped when the last import has read it.
 #[derive(Clone)]
@@ -43,25 +46,28 @@ impl AsRef<[u8]> for KeptFile {
 
 /// The imports that wait with their file, the oldest first. Each ends when its entry is removed.
 #[derive(Default)]
-pub(super) struct WaitingImports(VecDeque<WaitingImport>);
+pub(super) struct WaitingImports {
+    imports: VecDeque<WaitingImport>,
+}
 
-struct WaitingImport {
+pub(super) struct WaitingImport {
     id: String,
-    session: String,
+    /// Only this session may repeat the import.
+    pub(super) session: String,
     bytes: u64,
-    requests: mpsc::Sender<RepeatRequest>,
+    pub(super) requests: mpsc::Sender<RepeatRequest>,
 }
 
 impl WaitingImports {
     /// Replaces the earlier file of the session, and the oldest ones if there is no room.
     pub(super) fn add(&mut self, id: &str, session: &str, bytes: u64) -> mpsc::Receiver<RepeatRequest> {
-        self.0
+        self.imports
             .retain(|other| other.session != session && !other.requests.is_closed());
-        while self.0.iter().map(|other| other.bytes).sum::<u64>() + bytes > MAX_KEPT_BYTES
-            && self.0.pop_front().is_some()
-        {}
+        while !self.imports.is_empty() && self.kept_bytes() + bytes > MAX_KEPT_BYTES {
+            self.imports.pop_front();
+        }
         let (requests, received) = mpsc::channel(1);
-        self.0.push_back(WaitingImport {
+        self.imports.push_back(WaitingImport {
             id: id.to_owned(),
             session: session.to_owned(),
             bytes,
@@ -71,16 +77,17 @@ impl WaitingImports {
     }
 
     pub(super) fn remove(&mut self, id: &str) {
-        self.0.retain(|waiting| waiting.id != id);
+        self.imports.retain(|waiting| waiting.id != id);
     }
 
-    /// The session that may repeat this import, and where its request goes.
-    pub(super) fn get(&self, id: &str) -> Option<(&str, &mpsc::Sender<RepeatRequest>)> {
-        let found = self
-            .0
+    pub(super) fn get(&self, id: &str) -> Option<&WaitingImport> {
+        self.imports
             .iter()
-            .find(|waiting| waiting.id == id && !waiting.requests.is_closed());
-        found.map(|waiting| (waiting.session.as_str(), &waiting.requests))
+            .find(|waiting| waiting.id == id && !waiting.requests.is_closed())
+    }
+
+    fn kept_bytes(&self) -> u64 {
+        self.imports.iter().map(|waiting| waiting.bytes).sum()
     }
 }
 
@@ -101,7 +108,7 @@ mod tests {
         );
         let _fourth = waiting.add("4", "cid", 1);
         assert!(second.is_closed() && waiting.get("2").is_none());
-        assert_eq!(waiting.get("3").unwrap().0, "bob");
+        assert_eq!(waiting.get("3").unwrap().session, "bob");
         drop(third);
         assert!(waiting.get("3").is_none());
     }

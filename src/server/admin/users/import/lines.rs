@@ -60,7 +60,9 @@ pub(super) fn check_row_size(line: u64, bytes: usize) -> Result<(), AdminError> 
 /// The bytes up to and including the first `end`, or all.
 fn up_to(end: u8, bytes: &[u8]) -> &[u8] {
     let mut rest = bytes;
-    bytes.split_at(rest.skip_until(end).unwrap_or(bytes.len())).0
+    // `skip_until` searches with memchr.
+    let length = rest.skip_until(end).unwrap_or(bytes.len());
+    bytes.get(..length).unwrap_or(bytes)
 }
 
 /// Reads lines that end with LF, CRLF or CR. A row is one or more of them.
@@ -87,7 +89,8 @@ impl<'a> LineReader<'a> {
 
     /// The first line of the next row, with its end; `None` at the end of the file.
     pub(super) fn begin_row(&mut self) -> Result<Option<&str>, AdminError> {
-        (self.row_bytes, self.row_line) = (0, self.lines + 1);
+        self.row_bytes = 0;
+        self.row_line = self.lines + 1;
         self.continue_row()
     }
 
@@ -96,10 +99,12 @@ impl<'a> LineReader<'a> {
         self.bytes.clear();
         loop {
             let chunk = self.file.fill_buf().map_err(read_error)?;
-            let length = up_to(b'\r', up_to(b'\n', chunk.get(..SEARCH_BYTES).unwrap_or(chunk))).len();
+            let searched = chunk.get(..SEARCH_BYTES).unwrap_or(chunk);
+            let part = up_to(b'\r', up_to(b'\n', searched));
+            let length = part.len();
             self.row_bytes += length;
             check_row_size(self.row_line, self.row_bytes)?;
-            self.bytes.extend_from_slice(chunk.split_at(length).0);
+            self.bytes.extend_from_slice(part);
             self.file.consume(length);
             if length == 0 || matches!(self.bytes.last(), Some(b'\r' | b'\n')) {
                 break;

@@ -50,10 +50,10 @@ impl ImportFormat {
 /// How a file contains the passwords.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum PasswordType {
-    /// Hashed: `password_hash` and `salt`, or the keys of SCRAM users.
+    /// The file has `password_hash` and `salt`, or the keys of SCRAM users.
     #[default]
     Hash,
-    /// In plain text: `password`.
+    /// The column `password` has plain text.
     Plain,
 }
 
@@ -62,7 +62,7 @@ pub enum PasswordType {
 pub struct ImportOptions {
     /// The authenticator that gets the users.
     pub owner: UserOwner,
-    /// Decides only where the content does not.
+    /// This format counts only if the content does not show one.
     pub format: ImportFormat,
     /// What the column `password` holds, and which column counts if a row has both. `None`: the header decides.
     pub password_type: Option<PasswordType>,
@@ -150,9 +150,9 @@ impl ImportOptions {
 /// The algorithms of one import.
 #[derive(Clone)]
 pub(super) struct Algorithms {
-    /// Has made the hashes that do not name theirs.
+    /// This algorithm has made the hashes that do not name theirs.
     pub(super) of_hashes: Algorithm,
-    /// Hashes the plain passwords.
+    /// This algorithm hashes the plain passwords.
     pub(super) of_passwords: Algorithm,
 }
 

@@ -57,7 +57,8 @@ fn read_text(text: &mut impl BufRead, hint: ImportFormat, sink: &mut dyn RowSink
     let mut read_up_to = |bytes: u64, start: &mut Vec<u8>| {
         let mut more = text.by_ref().take(bytes - start.len() as u64);
         more.read_to_end(start).map_err(read_error)?;
-        Ok::<_, AdminError>(FileStart::new(start, (start.len() as u64) < bytes))
+        let is_whole = (start.len() as u64) < bytes;
+        Ok::<_, AdminError>(FileStart::new(start, is_whole))
     };
     let format = match read_up_to(SHORT_START_BYTES, &mut start)?.plain_format() {
         Some(format) => format,
@@ -89,11 +90,10 @@ impl FileStart {
     }
 
     fn whole_lines(&self) -> &str {
-        match self.text.rsplit_once(['\r', '\n']) {
-            _ if self.is_whole => &self.text,
-            Some((lines, _)) => lines,
-            None => "",
+        if self.is_whole {
+            return &self.text;
         }
+        self.text.rsplit_once(['\r', '\n']).map_or("", |(lines, _)| lines)
     }
 
     /// The text after comments, a code fence and white space.
@@ -114,8 +114,11 @@ impl FileStart {
     /// Whether the first line of the content is an object by itself; `None` if that line is cut.
     fn is_object_on_line(&self) -> Option<bool> {
         let content = self.content();
-        let line = content.split_once(['\r', '\n']).map(|(line, _)| line);
-        let line = line.or(self.is_whole.then_some(content))?;
+        let line = match content.split_once(['\r', '\n']) {
+            Some((line, _)) => line,
+            None if self.is_whole => content,
+            None => return None,
+        };
         Some(line.trim_end().trim_end_matches(',').ends_with('}'))
     }
 
@@ -138,7 +141,10 @@ impl FileStart {
         let is_json = content
             .strip_prefix('{')
             .is_some_and(|rest| rest.trim_start().starts_with('"'));
-        find_header(if is_json { "" } else { self.whole_lines() }).map(TextFormat::Csv)
+        if is_json {
+            return None;
+        }
+        find_header(self.whole_lines()).map(TextFormat::Csv)
     }
 
     fn format(&self, hint: ImportFormat) -> Result<TextFormat, AdminError> {
@@ -146,11 +152,11 @@ impl FileStart {
             return Ok(format);
         }
         if self.text.trim().is_empty() && self.is_whole {
-            // An export without users, as JSON lines.
-            let is_list = hint == ImportFormat::Ndjson;
-            return is_list
-                .then_some(TextFormat::JsonLines)
-                .ok_or_else(|| bad_file("is empty"));
+            // An export without users is an empty file of JSON lines.
+            if hint == ImportFormat::Ndjson {
+                return Ok(TextFormat::JsonLines);
+            }
+            return Err(bad_file("is empty"));
         }
         if let Some(format) = foreign::recognise(&self.text)? {
             return Ok(TextFormat::Foreign(format));
@@ -178,27 +184,45 @@ impl FileStart {
 
 /// The text from the array on, if it is like `{"count": 2, "users": [{`. The first member need not show that it has users.
 fn first_array(content: &str) -> Option<&str> {
-    let first = split_member(content.strip_prefix('{')?)?;
-    let members = std::iter::successors(Some(first.clone()), |(_, value)| {
-        let mut skipped = serde_json::Deserializer::from_str(value).into_iter::<IgnoredAny>();
-        skipped.next()?.ok()?;
-        split_member(value.get(skipped.byte_offset()..)?.trim_start().strip_prefix(',')?)
-    });
-    let mut values = members.map(|(_, value)| value);
-    let of_users = values.find(|value| value.strip_prefix('[').is_some_and(begins_with_user));
-    of_users.or_else(|| {
-        let (name, array) = first;
-        let is_of_objects = array.strip_prefix('[')?.trim_start().starts_with(['{', ']']);
-        (is_of_objects && name != "acl").then_some(array)
-    })
+    let first = JsonMember::read(content.strip_prefix('{')?)?;
+    for member in std::iter::successors(Some(first.clone()), JsonMember::following) {
+        if member.from_value.strip_prefix('[').is_some_and(begins_with_user) {
+            return Some(member.from_value);
+        }
+    }
+    let is_of_objects = first.from_value.strip_prefix('[')?.trim_start().starts_with(['{', ']']);
+    if !is_of_objects || first.name == "acl" {
+        return None;
+    }
+    Some(first.from_value)
 }
 
-/// The name of the member that a text begins with, and the text from its value on.
-fn split_member(text: &str) -> Option<(String, &str)> {
-    let mut names = serde_json::Deserializer::from_str(text).into_iter::<String>();
-    let name = names.next()?.ok()?;
-    let value = text.get(names.byte_offset()..)?.trim_start().strip_prefix(':')?;
-    Some((name, value.trim_start()))
+/// A member of a JSON object whose end may be cut off.
+#[derive(Clone)]
+struct JsonMember<'a> {
+    name: String,
+    /// The whole text from the value on.
+    from_value: &'a str,
+}
+
+impl<'a> JsonMember<'a> {
+    /// Reads the member that a text begins with.
+    fn read(text: &'a str) -> Option<Self> {
+        let mut names = serde_json::Deserializer::from_str(text).into_iter::<String>();
+        let name = names.next()?.ok()?;
+        let after_colon = text.get(names.byte_offset()..)?.trim_start().strip_prefix(':')?;
+        Some(Self {
+            name,
+            from_value: after_colon.trim_start(),
+        })
+    }
+
+    fn following(&self) -> Option<Self> {
+        let mut values = serde_json::Deserializer::from_str(self.from_value).into_iter::<IgnoredAny>();
+        values.next()?.ok()?;
+        let after_value = self.from_value.get(values.byte_offset()..)?;
+        Self::read(after_value.trim_start().strip_prefix(',')?)
+    }
 }
 
 fn pass_on(format: ForeignFormat, entry: ForeignEntry, sink: &mut dyn RowSink) -> Result<(), AdminError> {

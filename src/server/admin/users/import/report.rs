@@ -13,13 +13,13 @@ use crate::admin::error::AdminError;
 const MAX_BAD_ROWS: usize = 1000;
 
 /// Adds up the batches and sends the progress.
-pub(super) struct Report {
+pub(super) struct ProgressReporter {
     pub(super) progress: ImportUsersProgress,
     weak_hashes: BTreeMap<&'static str, u64>,
     pub(super) messages: mpsc::Sender<Result<ImportUsersProgress, AdminError>>,
 }
 
-impl Report {
+impl ProgressReporter {
     pub(super) fn new(skip_rows: u64, messages: mpsc::Sender<Result<ImportUsersProgress, AdminError>>) -> Self {
         let progress = ImportUsersProgress {
             settled_rows: skip_rows,
@@ -113,7 +113,7 @@ impl Report {
 mod tests {
     use portcullis_client::pb::v1::BadRow;
 
-    use super::{AdminError, Batch, Report, mpsc};
+    use super::{AdminError, Batch, ProgressReporter, mpsc};
 
     fn batch(bad_rows: u64) -> Batch {
         Batch {
@@ -126,7 +126,7 @@ mod tests {
     #[tokio::test]
     async fn every_bad_row_is_reported_once_in_messages_of_limited_size() {
         let (sender, mut messages) = mpsc::channel(1);
-        let mut report = Report::new(0, sender);
+        let mut report = ProgressReporter::new(0, sender);
         let adding = async {
             for _ in 0..20 {
                 report.add(batch(600), None).await;
@@ -148,7 +148,7 @@ mod tests {
     #[tokio::test]
     async fn a_caller_who_reads_late_gets_the_latest_counts() {
         let (sender, mut messages) = mpsc::channel(1);
-        let mut report = Report::new(0, sender);
+        let mut report = ProgressReporter::new(0, sender);
         for _ in 0..10 {
             report.add(batch(1), None).await;
         }

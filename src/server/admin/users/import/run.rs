@@ -1,6 +1,7 @@
 //! Runs an import: hashes passwords, writes batches to the cluster, and reports the progress.
 
 use std::fs::File;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -19,14 +20,14 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::batches::{Batch, read_batches};
 use super::comparison::ImportComparison;
 use super::options::{Algorithms, ImportFile, ImportOptions};
-use super::report::Report;
+use super::report::ProgressReporter;
 use super::rows::ImportedUser;
 use crate::admin::access::{Call, op};
 use crate::admin::audit::audit_object;
 use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::handle::{Admin, WriteOptions, accepted};
 
-/// Batches that the file is read ahead.
+/// The reader of the file is at most this many batches ahead.
 const BATCHES_AHEAD: usize = 2;
 /// Batches that are written at once.
 const MAX_WRITES: u32 = 4;
@@ -44,11 +45,11 @@ const LOGGED_BAD_ROWS: usize = 100;
 /// Held while an import runs on this node.
 pub(super) type ImportPermit = OwnedSemaphorePermit;
 
-/// Progress at least every second. An error ends it.
+/// Receives the progress at least every second. An error is the last message.
 pub(super) type ImportMessages = mpsc::Receiver<Result<ImportUsersProgress, AdminError>>;
 
 impl Admin {
-    /// Reserves one of the few imports that may run at once on this node. To be called before the file is received.
+    /// Reserves one of the few imports that may run at once on this node. Call it before the file is received.
     pub fn reserve_import(&self) -> Result<ImportPermit, AdminError> {
         let overloaded =
             |_| AdminError::unavailable(UnavailableReason::Overloaded, "other imports are running on this node");
@@ -155,7 +156,7 @@ impl Admin {
             bootstrap_file,
         };
         let (messages, received) = mpsc::channel(MESSAGES_AHEAD);
-        let report = Report::new(task.options.skip_rows, messages);
+        let report = ProgressReporter::new(task.options.skip_rows, messages);
         tokio::spawn(async move {
             task.run(file, report).await;
             drop(permit);
@@ -180,7 +181,7 @@ struct ImportTask {
     id: String,
     author: WriteOptions,
     algorithms: Algorithms,
-    /// Plain passwords that are hashed.
+    /// The number of plain passwords that have been hashed.
     hashed: AtomicU64,
     options: ImportOptions,
     /// Name of the bootstrap file that is imported.
@@ -188,7 +189,7 @@ struct ImportTask {
 }
 
 impl ImportTask {
-    async fn run(&self, file: ImportFile, mut report: Report) {
+    async fn run(&self, file: ImportFile, mut report: ProgressReporter) {
         let (sender, batches) = mpsc::channel(BATCHES_AHEAD);
         let options = self.options.clone();
         let algorithms = self.algorithms.clone();
@@ -204,7 +205,7 @@ impl ImportTask {
     }
 
     /// Writes several batches at once, and counts them in the order of the file.
-    async fn write_all(&self, batches: mpsc::Receiver<Batch>, report: &mut Report) -> Result<(), AdminError> {
+    async fn write_all(&self, batches: mpsc::Receiver<Batch>, report: &mut ProgressReporter) -> Result<(), AdminError> {
         let permits = Semaphore::new(MAX_WRITES as usize);
         let mut comparison = ImportComparison::new(&self.admin.store, &self.options, self.admin.clock.now());
         let prepared = ReceiverStream::new(batches).then(|batch| self.prepare(comparison.compare(batch)));
@@ -236,13 +237,17 @@ impl ImportTask {
         }
     }
 
+    fn stored_user(&self, namespace: &str, user_id: &str) -> Option<Arc<UserRecord>> {
+        let owner = self.options.owner.in_namespace(namespace);
+        self.admin.store.user(owner.chain(), owner.stored_id(), user_id)
+    }
+
     /// Hashes the passwords of a batch. A dry run counts what would happen instead.
     async fn prepare(&self, mut batch: Batch) -> Result<(Batch, Vec<HashedUser>), AdminError> {
         let users = std::mem::take(&mut batch.users);
         if self.options.dry_run {
             for mut user in users {
-                let owner = self.options.owner.in_namespace(&user.namespace);
-                let stored = self.admin.store.user(owner.chain(), owner.stored_id(), &user.user_id);
+                let stored = self.stored_user(&user.namespace, &user.user_id);
                 if self.options.merges
                     && let Some(stored) = &stored
                 {
@@ -266,9 +271,10 @@ impl ImportTask {
         let mut record = user.record;
         if let Some(password) = &user.plain_password {
             let deadline = Instant::now() + HASH_TIMEOUT;
-            let owner = self.options.owner.in_namespace(&user.namespace);
-            let stored = self.admin.store.user(owner.chain(), owner.stored_id(), &user.user_id);
-            let replaced = stored.filter(|_| self.options.on_conflict == OnConflict::Replace);
+            let replaced = match self.options.on_conflict {
+                OnConflict::Replace => self.stored_user(&user.namespace, &user.user_id),
+                OnConflict::Skip => None,
+            };
             record.password = loop {
                 match self.hash_password(password, replaced.as_deref()).await {
                     Err(HashError::Overloaded) if Instant::now() < deadline => tokio::time::sleep(HASH_RETRY).await,
@@ -302,19 +308,14 @@ impl ImportTask {
     async fn merge_with_stored(&self, users: &mut [HashedUser]) -> Result<(), AdminError> {
         self.admin.ensure_linearizable().await?;
         for user in users {
-            let owner = self.options.owner.in_namespace(&user.namespace);
-            if let Some(stored) = self.admin.store.user(owner.chain(), owner.stored_id(), &user.user_id) {
+            if let Some(stored) = self.stored_user(&user.namespace, &user.user_id) {
                 user.record = user.stated.merge(&user.record, &stored);
             }
         }
         Ok(())
     }
 
-    /// Commits a batch, and waits for a new leader if there is none. The request id makes sure that it is applied once.
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "backoff: nothing reports when there is a leader again"
-    )]
+    /// Writes the users of a batch. Returns `None` if it has none.
     async fn write(
         &self,
         first_row: u64,
@@ -330,6 +331,7 @@ impl ImportTask {
         } else if self.options.merges {
             stated_fields.extend(users.iter().map(|user| user.stated));
         }
+
         let mut rows = Vec::with_capacity(users.len());
         let mut plain = Vec::with_capacity(users.len());
         let mut namespaces = Vec::with_capacity(users.len());
@@ -341,6 +343,7 @@ impl ImportTask {
         if namespaces.iter().all(String::is_empty) {
             namespaces.clear();
         }
+
         let owner = self.options.owner.clone();
         let command = match self.bootstrap_file.clone() {
             Some(source) => Command::from(command::BootstrapUsers {
@@ -363,28 +366,46 @@ impl ImportTask {
             request_id: portcullis_store::import_request_id(&self.id, &format!("{first_row}+{row_count}")),
             ..self.author.clone()
         };
+        self.commit(&options, command, &plain).await.map(Some)
+    }
+
+    /// Commits a batch, and waits for a new leader if there is none. The request id makes sure that it is applied once.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "backoff: nothing reports when there is a leader again"
+    )]
+    async fn commit(
+        &self,
+        options: &WriteOptions,
+        command: Command,
+        plain: &[Option<Secret>],
+    ) -> Result<Outcome, AdminError> {
         // Rows that this node has merged would become outdated while they wait.
         let can_wait = !self.options.merges_on_this_node;
         let deadline = Instant::now() + QUORUM_TIMEOUT;
-        loop {
-            let result = self.admin.cluster.write_once(&options, command.clone()).await;
-            match result.map_err(AdminError::from) {
-                Err(
-                    AdminError::Deadline(_)
-                    | AdminError::Unavailable {
-                        reason: UnavailableReason::NoQuorum,
-                        ..
-                    },
-                ) if can_wait && Instant::now() < deadline => tokio::time::sleep(QUORUM_RETRY).await,
-                result => {
-                    let WriteResponse { outcome, first_attempt } = result?;
-                    if let Some(first) = first_attempt {
-                        self.admin.check_retry(first, &outcome, command, &plain).await?;
-                    }
-                    return Ok(Some(accepted(outcome)?.typed()));
-                }
+        let WriteResponse { outcome, first_attempt } = loop {
+            let result = self.admin.cluster.write_once(options, command.clone()).await;
+            let error = match result {
+                Ok(response) => break response,
+                Err(error) => AdminError::from(error),
+            };
+            if !can_wait || !may_lack_leader(&error) || Instant::now() >= deadline {
+                return Err(error);
             }
+            tokio::time::sleep(QUORUM_RETRY).await;
+        };
+        if let Some(first) = first_attempt {
+            self.admin.check_retry(first, &outcome, command, plain).await?;
         }
+        accepted(outcome)
+    }
+}
+
+fn may_lack_leader(error: &AdminError) -> bool {
+    match error {
+        AdminError::Deadline(_) => true,
+        AdminError::Unavailable { reason, .. } => *reason == UnavailableReason::NoQuorum,
+        _ => false,
     }
 }
 

@@ -91,6 +91,8 @@ pub(super) struct Warnings {
 struct RowWarning {
     text: &'static str,
     first_lines: Vec<u64>,
+    /// A row counts once, even if several of its cells cause the warning.
+    last_line: u64,
     rows: u64,
 }
 
@@ -111,35 +113,42 @@ impl Warnings {
     /// Warns about a row.
     pub(super) fn add(&mut self, line: u64, text: &'static str) {
         let Some(warning) = self.of_rows.iter_mut().find(|warning| warning.text == text) else {
-            let first_lines = vec![line];
-            let rows = 1;
             self.of_rows.push(RowWarning {
                 text,
-                first_lines,
-                rows,
+                first_lines: vec![line],
+                last_line: line,
+                rows: 1,
             });
             return;
         };
-        if warning.first_lines.last() == Some(&line) {
+        if warning.last_line == line {
             return;
         }
+        warning.last_line = line;
         warning.rows += 1;
-        warning.first_lines.truncate(NAMED_LINES);
-        // The one after the named lines is the latest.
-        warning.first_lines.push(line);
+        if warning.first_lines.len() < NAMED_LINES {
+            warning.first_lines.push(line);
+        }
     }
 
     pub(super) fn into_texts(self) -> Vec<String> {
-        let more = self.has_more_notes.then(|| "further warnings are not shown".to_owned());
-        let of_rows = self.of_rows.iter().map(|warning| {
-            let named = warning.first_lines.iter().take(NAMED_LINES);
-            let lines = named.map(u64::to_string).collect::<Vec<_>>().join(", ");
-            match warning.rows {
-                1 => format!("line {lines}: {}", warning.text),
-                rows if rows <= NAMED_LINES as u64 => format!("lines {lines}: {}", warning.text),
-                rows => format!("lines {lines} and {} more: {}", rows - NAMED_LINES as u64, warning.text),
-            }
-        });
-        self.notes.into_iter().chain(more).chain(of_rows).collect()
+        let mut texts = self.notes;
+        if self.has_more_notes {
+            texts.push("further warnings are not shown".to_owned());
+        }
+        texts.extend(self.of_rows.iter().map(RowWarning::with_lines));
+        texts
+    }
+}
+
+impl RowWarning {
+    fn with_lines(&self) -> String {
+        let lines: Vec<_> = self.first_lines.iter().map(u64::to_string).collect();
+        let lines = lines.join(", ");
+        match self.rows {
+            1 => format!("line {lines}: {}", self.text),
+            rows if rows <= NAMED_LINES as u64 => format!("lines {lines}: {}", self.text),
+            rows => format!("lines {lines} and {} more: {}", rows - NAMED_LINES as u64, self.text),
+        }
     }
 }

@@ -9,6 +9,9 @@ const FORMULA_ERRORS: [&str; 16] = [
     "#NAME?", "#VALUE!", "#REF!", "#DIV/0!", "#N/A", "#NUM!", "#NULL!", "#SPILL!", "#CALC!", "#ERROR!", "#WERT!",
     "#BEZUG!", "#NV", "#ZAHL!", "Err:501", "Err:509",
 ];
+/// A shorter text is no hash, unless it begins with the mark of an algorithm.
+const MIN_UNMARKED_HASH_BYTES: usize = 20;
+const MD5_HEX_DIGITS: usize = 32;
 const QUOTES: [char; 7] = ['\'', '`', '‘', '’', '„', '“', '”'];
 const MONTHS: [&str; 12] = [
     "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
@@ -81,17 +84,20 @@ fn is_digits(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// `8.61234E+14`.
+/// Recognises a number such as `8.61234E+14`.
 fn is_rounded(text: &str) -> bool {
     let parts = text.split_once('+');
     let parts = parts.and_then(|(number, exponent)| Some((number.strip_suffix(['E', 'e'])?, exponent)));
     parts.is_some_and(|(number, exponent)| is_digits(exponent) && number.split(['.', ',']).all(is_digits))
 }
 
-/// `1-Mar` or `Mar-01`, which Excel makes of `3-1` and `march1`.
+/// Recognises `1-Mar` or `Mar-01`, which Excel makes of `3-1` and `march1`.
 fn is_short_date(text: &str) -> bool {
     let is_date = |day: &str, month: &str| is_digits(day) && MONTHS.contains(&month);
-    let parts = if text.len() <= 6 { text.split_once('-') } else { None };
+    if text.len() > "Mar-01".len() {
+        return false;
+    }
+    let parts = text.split_once('-');
     parts.is_some_and(|(first, last)| is_date(first, last) || is_date(last, first))
 }
 
@@ -111,14 +117,14 @@ fn has_hidden_characters(text: &str) -> bool {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum HashLikeness {
     None,
-    /// It can also be a generated password.
+    /// The text can also be a generated password.
     Possible,
-    /// It is a valid hash that names its algorithm.
+    /// The text is a valid hash that names its algorithm.
     Certain,
 }
 
 pub(super) fn hash_likeness(text: &str) -> HashLikeness {
-    if text.len() < 20 && !text.starts_with(['{', '$']) {
+    if text.len() < MIN_UNMARKED_HASH_BYTES && !text.starts_with(['{', '$']) {
         return HashLikeness::None;
     }
     if marked_password(text).is_some() || (names_algorithm(text) && StoredHash::parse(text).is_ok()) {
@@ -139,10 +145,10 @@ pub(super) fn hash_likeness(text: &str) -> HashLikeness {
 /// Programs write marks such as `*`, `\x` or `md5` before a digest, and a salt before or after it.
 fn has_hexadecimal_digest(text: &str) -> bool {
     let mut runs = text.as_bytes().split(|byte| !byte.is_ascii_hexdigit());
-    runs.any(|digits| digits.len() >= 32)
+    runs.any(|digits| digits.len() >= MD5_HEX_DIGITS)
 }
 
-/// SHA-1, SHA-256 or SHA-512. MD5 is left out: it has the length of most generated passwords.
+/// Recognises SHA-1, SHA-256 or SHA-512. MD5 is left out: it has the length of most generated passwords.
 fn is_base64_digest(text: &str) -> bool {
     let digits = text.trim_end_matches('=');
     let is_digit = |byte: u8| byte.is_ascii_alphanumeric() || b"+/".contains(&byte);

@@ -17,9 +17,22 @@ use crate::admin::handle::{Admin, WriteOptions};
 
 /// The file of an import in the dashboard.
 pub(super) enum JobFile {
-    /// It has no name, and is deleted when it is closed.
+    /// The file has no name, and is deleted when it is closed.
     Uploaded(File),
     Kept(KeptFile),
+}
+
+impl JobFile {
+    /// Returns `None` if the file is too large or cannot be read.
+    async fn keep(self) -> Option<KeptFile> {
+        match self {
+            Self::Kept(kept) => Some(kept),
+            Self::Uploaded(file) => {
+                let loaded = spawn_blocking(move || KeptFile::load(&file)).await.ok()?;
+                loaded.ok()?
+            }
+        }
+    }
 }
 
 /// An uploaded file, through its first import and those that repeat it.
@@ -28,7 +41,7 @@ pub(super) struct UploadTask {
     pub(super) author: WriteOptions,
     pub(super) session: String,
     pub(super) options: ImportOptions,
-    /// Of the current import, before its first row.
+    /// The report of the current import, before its first row.
     pub(super) report: ImportReport,
 }
 
@@ -43,7 +56,8 @@ impl UploadTask {
         let author = self.author.clone();
         let options = self.options.clone();
         let messages = self.admin.import_as(permit, author, options, file).await?;
-        (self.report.id, self.report.dry_run) = (id, self.options.dry_run);
+        self.report.id = id;
+        self.report.dry_run = self.options.dry_run;
         self.report.choices = Some(self.options.choices());
         self.admin.imports.add(self.report.clone());
         // The next request can go to another node.
@@ -56,7 +70,8 @@ impl UploadTask {
             let Some(next) = self.wait_for_repetition(&kept, requests).await else {
                 return;
             };
-            (messages, file) = (next, JobFile::Kept(kept));
+            messages = next;
+            file = JobFile::Kept(kept);
         }
     }
 
@@ -88,18 +103,19 @@ impl UploadTask {
                 return None;
             }
         };
-        let can_change = last.as_ref().map_or(has_bare_hashes, |progress| progress.total > 0);
-        let kept = match file {
-            _ if has_stored || !can_change => None,
-            JobFile::Kept(kept) => Some(kept),
-            JobFile::Uploaded(file) => {
-                let loaded = spawn_blocking(move || KeptFile::load(&file)).await;
-                loaded.ok().and_then(Result::ok).flatten()
-            }
+
+        let can_change = match &last {
+            Ok(progress) => progress.total > 0,
+            Err(_) => has_bare_hashes,
         };
-        // Before the import is shown as ended, so that its page has the form.
+        let kept = if can_change && !has_stored {
+            file.keep().await
+        } else {
+            None
+        };
+        // The file must wait before the import is shown as ended, so that its page has the form.
         let waiting = kept.map(|kept| {
-            let requests = jobs.waiting().add(id, &self.session, kept.as_ref().len() as u64);
+            let requests = jobs.waiting.lock().add(id, &self.session, kept.as_ref().len() as u64);
             (kept, requests)
         });
         jobs.update(id, last);
@@ -113,15 +129,15 @@ impl UploadTask {
     ) -> Option<ImportMessages> {
         let deadline = Instant::now() + KEPT_FOR;
         loop {
-            let (request, reply) = timeout_at(deadline, requests.recv()).await.ok()??;
+            let RepeatRequest { repetition, reply } = timeout_at(deadline, requests.recv()).await.ok()??;
             self.options = ImportOptions {
                 owner: self.options.owner.clone(),
                 format: self.options.format,
-                ..ImportOptions::from(request.choices.unwrap_or_default())
+                ..ImportOptions::from(repetition.choices.unwrap_or_default())
             };
             let started = match self.admin.reserve_import() {
                 Ok(permit) => {
-                    self.start(permit, request.new_id, Box::new(Cursor::new(kept.clone())))
+                    self.start(permit, repetition.new_id, Box::new(Cursor::new(kept.clone())))
                         .await
                 }
                 Err(error) => Err(error),

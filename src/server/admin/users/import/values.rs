@@ -22,7 +22,7 @@ pub(super) fn or_fault<T: Default>(column: &str, value: Result<T, impl ToString>
     })
 }
 
-/// Whether a cell has no value. Not for names and passwords, which can be any text.
+/// Whether a cell has no value. This does not suit names and passwords, which can be any text.
 pub(super) fn is_missing(value: &Value) -> bool {
     match value {
         Value::Null => true,
@@ -43,18 +43,25 @@ pub(super) fn text(value: Value) -> Result<Option<String>, &'static str> {
 
 /// A scalar as text, for the columns that JSON files have as numbers or as text.
 fn scalar(value: &Value) -> Option<Cow<'_, str>> {
+    if is_missing(value) {
+        return Some("".into());
+    }
     match value {
-        _ if is_missing(value) => Some("".into()),
         Value::Bool(flag) => Some(if *flag { "true" } else { "false" }.into()),
         Value::Number(number) => Some(number.to_string().into()),
         Value::String(text) => Some(text.trim().into()),
         // The extended JSON of `mongoexport`.
         Value::Object(members) if members.len() == 1 => {
             let is_wrapper = |name: &str| name == "$date" || name.starts_with("$number");
-            scalar(members.iter().find(|(name, _)| is_wrapper(name))?.1)
+            let (_, wrapped) = members.iter().find(|(name, _)| is_wrapper(name))?;
+            scalar(wrapped)
         }
         _ => None,
     }
+}
+
+fn is_blank(value: &Value) -> bool {
+    scalar(value).is_some_and(|text| text.is_empty())
 }
 
 pub(super) fn flag(value: &Value) -> Result<bool, &'static str> {
@@ -70,20 +77,20 @@ pub(super) fn flag(value: &Value) -> Result<bool, &'static str> {
 
 /// An empty cell is refused: it can mean "no" as well as "as usual".
 pub(super) fn enabled(value: &Value) -> Result<bool, &'static str> {
-    if scalar(value).is_some_and(|text| text.is_empty()) {
+    if is_blank(value) {
         return Err("is empty, which can mean yes or no: write one of them");
     }
     flag(value)
 }
 
 pub(super) fn number(value: &Value) -> Result<Option<u32>, &'static str> {
-    match scalar(value) {
-        Some(text) if text.is_empty() => Ok(None),
-        text => text
-            .and_then(|text| text.strip_suffix(".0").unwrap_or(&text).parse().ok())
-            .map(Some)
-            .ok_or("must be a whole number or empty"),
+    let expected = "must be a whole number or empty";
+    let text = scalar(value).ok_or(expected)?;
+    if text.is_empty() {
+        return Ok(None);
     }
+    let digits = text.strip_suffix(".0").unwrap_or(&text);
+    digits.parse().map(Some).map_err(|_| expected)
 }
 
 pub(super) fn time(value: &Value) -> Result<Option<Timestamp>, TimeError> {
@@ -98,20 +105,24 @@ pub(super) fn time(value: &Value) -> Result<Option<Timestamp>, TimeError> {
     Ok(Some(Timestamp(millis)))
 }
 
-/// An object in JSON, its text in a table.
+/// Reads a JSON object, or its text in a table.
 pub(super) fn attributes(value: Value) -> Result<BTreeMap<String, String>, &'static str> {
+    if is_blank(&value) {
+        return Ok(BTreeMap::new());
+    }
     let read = match value {
-        _ if scalar(&value).is_some_and(|text| text.is_empty()) => return Ok(BTreeMap::new()),
         Value::String(text) => serde_json::from_str(&text),
         other => serde_json::from_value(other),
     };
     read.map_err(|_| "must be a JSON object whose values are text")
 }
 
-/// A JSON list, or names with commas between them.
+/// Reads a JSON list, or names with commas between them.
 pub(super) fn groups(value: Value) -> Result<Vec<String>, &'static str> {
+    if is_blank(&value) {
+        return Ok(Vec::new());
+    }
     let read = match value {
-        _ if scalar(&value).is_some_and(|text| text.is_empty()) => return Ok(Vec::new()),
         Value::String(text) if text.trim_start().starts_with('[') => serde_json::from_str(&text),
         Value::String(text) => {
             return Ok(text
@@ -126,11 +137,13 @@ pub(super) fn groups(value: Value) -> Result<Vec<String>, &'static str> {
     read.map_err(|_| "must be a JSON list of names, or names with commas between them")
 }
 
-/// EMQX's list of rules in JSON. In a table its text, or a rule on each line.
+/// Reads EMQX's list of rules. A table has its JSON text, or a rule on each line.
 pub(super) fn rules(value: Value) -> Result<Vec<AclRule>, &'static str> {
     let expected = "must be a JSON list of rules, or rules such as `allow publish a/#`, one on each line";
+    if is_blank(&value) {
+        return Ok(Vec::new());
+    }
     let json = match value {
-        _ if scalar(&value).is_some_and(|text| text.is_empty()) => return Ok(Vec::new()),
         Value::String(text) if !text.trim_start().starts_with(['[', '{']) => {
             let rules = lines(&text).filter(|line| !line.trim().is_empty());
             return rules.map(|rule| rule.parse().map_err(|_| expected)).collect();
