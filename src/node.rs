@@ -234,7 +234,10 @@ impl Node {
         let cluster_settings = settings.cluster.clone();
         let secrets = JoinSecrets::read(&settings.cluster, journal.has_log()).map_err(NodeError::Start)?;
         let cluster = Cluster::start(
-            (secrets, root_keys),
+            portcullis_cluster::NodeSecrets {
+                join: secrets,
+                root_keys,
+            },
             cluster_settings,
             addresses,
             raft.clone(),

@@ -47,7 +47,13 @@ pub struct NodeAddresses {
     pub http: String,
 }
 
-/// Background tasks hold it weakly, so they end with the last [`Cluster`].
+/// The secrets that this node reads at its start.
+pub struct NodeSecrets {
+    pub join: JoinSecrets,
+    pub root_keys: RootKeys,
+}
+
+/// The state behind a [`Cluster`]. Background tasks hold it weakly, so they end with the last [`Cluster`].
 pub(super) struct Inner {
     pub(super) settings: Settings,
     pub(super) addresses: NodeAddresses,
@@ -91,7 +97,7 @@ pub(super) struct Inner {
 impl Cluster {
     /// Must be called within a tokio runtime, which also executes the requests of other nodes.
     pub fn start(
-        (secrets, root_keys): (JoinSecrets, RootKeys),
+        secrets: NodeSecrets,
         settings: Settings,
         addresses: NodeAddresses,
         raft: raft::Handle,
@@ -104,12 +110,12 @@ impl Cluster {
         let (waiting_reads, queue) = mpsc::channel(reads::MAX_WAITING);
         let introduced = std::fs::read(peers.tls().folder().join(INTRODUCED_FILE)).and_then(|bytes| decode(&bytes));
         let inner = Arc::new(Inner {
-            root_key_file: root_keys.file.clone(),
-            root_keys: root_keys.into(),
+            root_key_file: secrets.root_keys.file.clone(),
+            root_keys: secrets.root_keys.into(),
             key_error: ArcSwapOption::empty(),
             root_key_error: ArcSwapOption::empty(),
             foreign_nodes: ArcSwap::default(),
-            secrets,
+            secrets: secrets.join,
             introduced: ArcSwap::from_pointee(introduced.unwrap_or_default()),
             entry_update: tokio::sync::Mutex::default(),
             settings,
@@ -168,7 +174,12 @@ impl Cluster {
         self.inner.node_id
     }
 
-    /// `None` until the node belongs to a cluster.
+    /// The address at which the other nodes reach this one.
+    pub fn peer_address(&self) -> &str {
+        &self.inner.addresses.peer
+    }
+
+    /// Returns `None` until the node belongs to a cluster.
     pub fn cluster_id(&self) -> Option<String> {
         self.inner.cluster_id.get().cloned()
     }

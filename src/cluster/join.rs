@@ -35,15 +35,14 @@ pub enum JoinOutcome {
 }
 
 impl Cluster {
-    /// Creates a token with which one node can join through this one. Also returns the peer address of this node.
-    pub fn create_join_token(&self, author: TokenAuthor, ttl: Duration) -> Result<(String, String), ClusterError> {
+    /// Creates a token with which one node can join through this one.
+    pub fn create_join_token(&self, author: TokenAuthor, ttl: Duration) -> Result<String, ClusterError> {
         self.serving()?;
-        let token = self
-            .inner
+        let now = self.inner.clock.instant();
+        self.inner
             .secrets
-            .issue(author, ttl, self.inner.clock.instant())
-            .map_err(ClusterError::Refused)?;
-        Ok((token, self.inner.addresses.peer.clone()))
+            .issue(author, ttl, now)
+            .map_err(ClusterError::Refused)
     }
 
     /// Whether this node joins or forms a cluster without `cluster init`.

@@ -25,6 +25,13 @@ const SOURCE_INTERVAL: Duration = Duration::from_secs(1);
 const COMMAND_INTERVAL: Duration = Duration::from_secs(300);
 const COMMAND_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
+/// The ids of the root key before and after a rotation.
+#[derive(Debug)]
+pub struct RootKeyRotation {
+    pub previous_id: String,
+    pub id: String,
+}
+
 pub(super) fn random_key() -> Result<ClusterKey, ClusterError> {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes)
@@ -85,12 +92,12 @@ impl Inner {
 
 impl Cluster {
     /// Replaces the data key, and wraps the key ring with the key of `secrets.root_key`; for `auto` that is a new one. Fails unless
-    /// every member has that key. Returns the ids of the old and the new root key.
+    /// every member has that key.
     pub fn rotate_root_key<'a>(
         &'a self,
         options: &'a WriteOptions,
         is_compromised: bool,
-    ) -> BoxFuture<'a, Result<[String; 2], ClusterError>> {
+    ) -> BoxFuture<'a, Result<RootKeyRotation, ClusterError>> {
         Box::pin(async move {
             let open = self.inner.open_keys()?;
             let root = self
@@ -109,7 +116,10 @@ impl Cluster {
                 keys.1.logins = random_key()?;
             }
             self.add_data_key(options, keys, &root).await?;
-            Ok([open.root.id(), root.id()])
+            Ok(RootKeyRotation {
+                previous_id: open.root.id(),
+                id: root.id(),
+            })
         })
     }
 

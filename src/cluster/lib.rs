@@ -38,10 +38,11 @@ pub use portcullis_client::pb::v1::{Hashing, NodeRole};
 
 pub use self::broadcast::NodeServices;
 pub use self::error::{ClusterError, ReadError};
-pub use self::handle::{Cluster, NodeAddresses};
+pub use self::handle::{Cluster, NodeAddresses, NodeSecrets};
 pub use self::init::FIRST_ADMIN_KEY_FILE;
 pub use self::join::JoinOutcome;
 pub use self::join_secrets::{JoinSecrets, TokenAuthor};
+pub use self::key_ring::RootKeyRotation;
 pub use self::no_services::NoServices;
 pub use self::peer_port::peer_server;
 pub use self::reads::{Freshness, ReadRequirement};

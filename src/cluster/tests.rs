@@ -72,7 +72,10 @@ impl TestNode {
         let secrets = super::JoinSecrets::read(&settings, false).unwrap();
         let roots = super::RootKeys::open(&Default::default(), dir.path(), raft.store().clone()).unwrap();
         let cluster = Cluster::start(
-            (secrets, roots),
+            super::NodeSecrets {
+                join: secrets,
+                root_keys: roots,
+            },
             settings,
             addresses,
             raft.clone(),
@@ -137,7 +140,7 @@ fn root() -> TokenAuthor {
 }
 
 fn token_by(cluster: &Cluster, author: TokenAuthor) -> super::join_secrets::JoinSecret {
-    let (token, _) = cluster.create_join_token(author, 10 * PATIENCE).unwrap();
+    let token = cluster.create_join_token(author, 10 * PATIENCE).unwrap();
     super::join_secrets::parse_token(portcullis_model::auth::Secret::new(token)).unwrap()
 }
 

@@ -70,8 +70,21 @@ struct PortState {
     certificate: Option<CertificateStatus>,
     open: usize,
     by_network: HashMap<IpAddr, usize>,
-    /// Connections that met a limit, and when that was last logged.
-    limited: BTreeMap<ConnectionLimit, (u64, Option<Instant>)>,
+    limited: BTreeMap<ConnectionLimit, LimitHits>,
+}
+
+#[derive(Debug, Default)]
+struct LimitHits {
+    count: u64,
+    logged_at: Option<Instant>,
+}
+
+/// How many connections to a port have met one of its limits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LimitedConnections {
+    pub port: &'static str,
+    pub limit: &'static str,
+    pub count: u64,
 }
 
 /// The certificate that a port uses.
@@ -135,14 +148,16 @@ impl Connections {
     }
 
     /// Connections that met a limit since the start, by port and limit.
-    pub fn limited(&self) -> Vec<(&'static str, &'static str, u64)> {
+    pub fn limited(&self) -> Vec<LimitedConnections> {
         let mut limited = Vec::new();
-        for (name, port) in &self.state().ports {
-            limited.extend(
-                port.limited
-                    .iter()
-                    .map(|(limit, (count, _))| (*name, limit.name(), *count)),
-            );
+        for (&port, state) in &self.state.lock().ports {
+            for (limit, hits) in &state.limited {
+                limited.push(LimitedConnections {
+                    port,
+                    limit: limit.name(),
+                    count: hits.count,
+                });
+            }
         }
         limited
     }
@@ -262,13 +277,13 @@ impl State {
     }
 
     fn record(&mut self, port: &'static str, limit: ConnectionLimit, peer: Option<IpAddr>) {
-        let (count, last_log) = self.ports.entry(port).or_default().limited.entry(limit).or_default();
-        *count += 1;
-        if last_log.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
-            *last_log = Some(Instant::now());
+        let hits = self.ports.entry(port).or_default().limited.entry(limit).or_default();
+        hits.count += 1;
+        if hits.logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+            hits.logged_at = Some(Instant::now());
             let limit = limit.name();
             let peer = peer.map(tracing::field::display);
-            tracing::warn!(port, limit, peer, count, "connection limit reached");
+            tracing::warn!(port, limit, peer, count = hits.count, "connection limit reached");
         }
     }
 }

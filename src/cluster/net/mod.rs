@@ -8,9 +8,7 @@ mod reload;
 mod tls;
 mod verifier;
 
-pub use portcullis_model::text::{deepest_cause, pem_error};
-
-pub use self::connections::{CertificateStatus, ConnectionLimits, ConnectionTrust, Connections};
+pub use self::connections::{CertificateStatus, ConnectionLimits, ConnectionTrust, Connections, LimitedConnections};
 pub use self::http::{
     BodyDeadline, ClientCertificate, ConnectionEnd, HttpSettings, IsTls, Port, PortLimits, PortRoutes, PortTls,
     RequestBody, Serving, client_address, grpc_timeout, limit_request_body,

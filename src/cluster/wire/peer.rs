@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use parking_lot::RwLock;
+use portcullis_model::text::deepest_cause;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status};
@@ -16,7 +17,7 @@ use tonic::{Code, Request, Response, Status};
 use super::channel::{Channels, PeerClient, Traffic};
 use super::pb::peer::v1 as pb;
 use super::pb::peer::v1::{leader_request, leader_response, node_request, node_response};
-use crate::net::{NodeKey, PeerTls, deepest_cause};
+use crate::net::{NodeKey, PeerTls};
 
 /// Messages of consensus get the time that they need on a link with this rate: about a quarter of 1 Mbit/s.
 const MIN_BYTES_PER_SECOND: u32 = 32 << 10;

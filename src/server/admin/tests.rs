@@ -81,7 +81,10 @@ impl TestNode {
             Box::new(|| None),
         );
         let cluster = Cluster::start(
-            (Default::default(), roots),
+            portcullis_cluster::NodeSecrets {
+                join: Default::default(),
+                root_keys: roots,
+            },
             Default::default(),
             addresses,
             raft.clone(),

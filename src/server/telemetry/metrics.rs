@@ -12,7 +12,7 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::IntoResponse;
 use axum::routing::get;
 use portcullis_backends::{GuessLimiter, Reconciler};
-use portcullis_cluster::net::Connections;
+use portcullis_cluster::net::{Connections, LimitedConnections};
 use portcullis_cluster::{Cluster, NodeReport};
 use portcullis_model::auth::{AuthenticatorReport, Clock, LoginMetrics, ProviderStatus, Reason};
 use portcullis_model::tasks;
@@ -282,7 +282,7 @@ impl Sources {
         for (port, open) in self.connections.open() {
             exposition.add("portcullis_connections", &[("port", port)], open);
         }
-        for (port, limit, count) in self.connections.limited() {
+        for LimitedConnections { port, limit, count } in self.connections.limited() {
             let labels = [("port", port), ("limit", limit)];
             exposition.add("portcullis_connections_limited_total", &labels, count);
         }

@@ -17,9 +17,9 @@ use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{
     BatchConfigBuilder, BatchSpanProcessor, Sampler, SdkTracer, SdkTracerProvider, SpanData, SpanExporter,
 };
-use portcullis_cluster::net::{deepest_cause, trusting_client};
+use portcullis_cluster::net::trusting_client;
 use portcullis_model::auth::{LoginStep, Reason, StepVerdict};
-use portcullis_model::text::read_text_file;
+use portcullis_model::text::{deepest_cause, read_text_file};
 use tonic::metadata::{Ascii, MetadataKey, MetadataMap, MetadataValue};
 use tonic::transport::{Channel, Endpoint};
 

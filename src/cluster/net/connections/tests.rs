@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, advance, timeout};
 
-use super::{Activity, Admitted, ConnectionLimits, Connections, MIN_IDLE};
+use super::{Activity, Admitted, ConnectionLimits, Connections, LimitedConnections, MIN_IDLE};
 
 const PORT: ConnectionLimits = ConnectionLimits {
     total: 100,
@@ -29,7 +29,7 @@ fn one_address_cannot_use_up_a_port() {
     let others = ["2001:db8:0:1::1", "192.0.2.1"].map(|peer| connect(&connections, limits, peer));
     assert!(others.iter().all(Option::is_some));
     assert_eq!(connections.open(), [("api", 4)]);
-    assert_eq!(connections.limited(), [("api", "address", 1)]);
+    assert_eq!(connections.limited(), [met_once("address")]);
     drop(first);
     assert!(connect(&connections, limits, "2001:db8::3").is_some());
 }
@@ -40,7 +40,7 @@ fn a_full_port_accepts_no_further_connection() {
     let limits = ConnectionLimits { total: 1, ..PORT };
     let _open = connect(&connections, limits, "192.0.2.1");
     assert!(connect(&connections, limits, "192.0.2.2").is_none());
-    assert_eq!(connections.limited(), [("api", "port", 1)]);
+    assert_eq!(connections.limited(), [met_once("port")]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -69,7 +69,7 @@ fn a_full_node_without_idle_connections_accepts_none() {
     let busy = connect(&connections, PORT, "192.0.2.1").unwrap();
     let _request = busy.activity.begin();
     assert!(connect(&connections, PORT, "192.0.2.2").is_none());
-    assert_eq!(connections.limited(), [("api", "files", 1)]);
+    assert_eq!(connections.limited(), [met_once("files")]);
 }
 
 #[test]
@@ -119,4 +119,12 @@ async fn a_connection_is_idle_from_the_end_of_its_last_request() {
     assert!(!activity.is_unused());
     activity.idle_for(limit).await;
     assert_eq!(opened.elapsed().as_secs(), 110);
+}
+
+fn met_once(limit: &'static str) -> LimitedConnections {
+    LimitedConnections {
+        port: "api",
+        limit,
+        count: 1,
+    }
 }

@@ -79,7 +79,8 @@ impl Admin {
                 "must be more than zero and at most 24 hours",
             ));
         }
-        let (token, peer_address) = self.cluster.create_join_token(author, ttl)?;
+        let token = self.cluster.create_join_token(author, ttl)?;
+        let peer_address = self.cluster.peer_address().to_owned();
         tracing::info!(by, ?ttl, "join token created");
         Ok(JoinToken {
             token,

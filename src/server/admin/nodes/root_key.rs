@@ -2,6 +2,7 @@
 
 use portcullis_backends::{HIDDEN, named_secrets};
 use portcullis_client::pb::v1::{RootKey, RotateRootKeyResponse};
+use portcullis_cluster::RootKeyRotation;
 use portcullis_store::{Role, TICKETS_VERSION, WriteOptions, command};
 
 use crate::admin::access::{Call, op};
@@ -16,7 +17,7 @@ impl Admin {
         is_compromised: bool,
     ) -> Result<RotateRootKeyResponse, AdminError> {
         self.ensure_linearizable().await?;
-        let [previous_id, id] = self.cluster.rotate_root_key(&call.options, is_compromised).await?;
+        let RootKeyRotation { previous_id, id } = self.cluster.rotate_root_key(&call.options, is_compromised).await?;
         if is_compromised && self.store.cluster_version() >= TICKETS_VERSION {
             self.write(&WriteOptions::system(), command::AnnounceEndOfTickets)
                 .await?;
