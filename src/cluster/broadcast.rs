@@ -11,7 +11,7 @@ use super::handle::Cluster;
 use super::request::{NodeRequest, NodeResponse, TypedRequest};
 use crate::raft::Member;
 
-/// Provided by the authenticators and the password hashing of this node.
+/// What the cluster needs from the other parts of this node: their status, and the execution of requests.
 pub trait NodeServices: Send + Sync {
     fn authenticators(&self) -> Vec<AuthenticatorReport>;
     fn hashing(&self) -> Hashing;
@@ -38,7 +38,7 @@ pub trait NodeServices: Send + Sync {
     fn execute(&self, request: NodeRequest) -> BoxFuture<'_, Result<NodeResponse, String>>;
 }
 
-/// The response of each node, or why it failed.
+/// The id of each node, with its response or with the reason why it has failed.
 type NodeResponses<T> = Vec<(u64, Result<T, String>)>;
 
 impl Cluster {
@@ -47,7 +47,7 @@ impl Cluster {
         self.send_to(None, request, timeout).await
     }
 
-    /// As [`Self::broadcast`], but only to the node `only`, if one is given.
+    /// Sends a request to the node `only`, or to all members if that is `None`.
     pub async fn send_to<R: TypedRequest>(
         &self,
         only: Option<u64>,
@@ -68,18 +68,19 @@ impl Cluster {
     ) -> BoxFuture<'_, NodeResponses<NodeResponse>> {
         Box::pin(async move {
             let members = self.membership().members;
-            // A stale node does not know whether the operator was deleted.
-            let stale = self.check_fresh().err().filter(|_| request.reveals_data());
-            let stale = &stale.map(|error| format!("node {} cannot check your access: {}", self.node_id(), error.why));
             let chosen = members.iter().filter(|(id, _)| only.is_none_or(|only| only == **id));
+
+            // A stale node does not know whether the operator was deleted.
+            if request.reveals_data()
+                && let Err(stale) = self.check_fresh()
+            {
+                let why = format!("node {} cannot check your access: {}", self.node_id(), stale.why);
+                return chosen.map(|(&id, _)| (id, Err(why.clone()))).collect();
+            }
+
             let responses = chosen.map(|(&id, member)| {
                 let request = request.clone();
-                async move {
-                    match stale {
-                        Some(why) => (id, Err(why.clone())),
-                        None => (id, self.request(id, member, request, timeout).await),
-                    }
-                }
+                async move { (id, self.request(id, member, request, timeout).await) }
             });
             join_all(responses).await
         })

@@ -12,6 +12,9 @@ const LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// A refused call explains why this node is not ready for this time.
 const RECENT: Duration = Duration::from_secs(60);
 
+/// A call has this in place of a node id or an incarnation that its sender does not know.
+const ANY: u64 = 0;
+
 /// This node, as a call must address it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Callee<'a> {
@@ -22,15 +25,15 @@ pub(super) struct Callee<'a> {
 }
 
 impl Callee<'_> {
-    /// Checks that a call is meant for this node. 0 stands for any node and any incarnation.
+    /// Checks that a call is meant for this node.
     pub(super) fn check_target(self, id: u64, incarnation: u64) -> Result<(), String> {
-        if id != 0 && id != self.id {
+        if id != ANY && id != self.id {
             return Err(format!(
                 "the call is meant for node {id}, but node {} has this address",
                 self.id
             ));
         }
-        if incarnation != 0 && incarnation != self.incarnation {
+        if incarnation != ANY && incarnation != self.incarnation {
             return Err(wiped(self.id));
         }
         Ok(())
@@ -38,7 +41,7 @@ impl Callee<'_> {
 
     /// Checks that a call is meant for this node and comes from its cluster.
     pub(super) fn check_call(self, caller: &Caller) -> Result<(), String> {
-        // First the target: a wiped node belongs to no cluster, but the reason to report is that it was wiped.
+        // The target is checked first: a wiped node belongs to no cluster, but the reason to report is that it was wiped.
         self.check_target(caller.to_id, caller.to_incarnation)?;
         if self.cluster_id.is_empty() {
             return Err(format!("node {} belongs to no cluster yet", self.id));
@@ -57,13 +60,13 @@ impl Callee<'_> {
     }
 }
 
-/// Checks that the caller was neither removed nor wiped. `member`: the incarnation of the member with its id.
+/// Checks that the caller was neither removed nor wiped. `member_incarnation` is what the membership has for its id.
 /// The key has already identified the caller, so it may leave its incarnation out.
-pub(super) fn check_sender(caller: &Caller, is_removed: bool, member: Option<u64>) -> Result<(), String> {
+pub(super) fn check_sender(caller: &Caller, is_removed: bool, member_incarnation: Option<u64>) -> Result<(), String> {
     let id = caller.from_id;
     if is_removed {
         Err(format!("node {id} was removed; its id is never accepted again"))
-    } else if member.is_some_and(|incarnation| ![0, incarnation].contains(&caller.from_incarnation)) {
+    } else if member_incarnation.is_some_and(|incarnation| ![ANY, incarnation].contains(&caller.from_incarnation)) {
         Err(wiped(id))
     } else {
         Ok(())
@@ -79,7 +82,12 @@ fn wiped(id: u64) -> String {
 /// The last refused call, of this node or to it. Only an operator can repair the cause.
 pub(super) struct LastRefusal {
     clock: Arc<dyn Clock>,
-    last: Mutex<Option<(Instant, String)>>,
+    last: Mutex<Option<RefusedCall>>,
+}
+
+struct RefusedCall {
+    at: Instant,
+    why: String,
 }
 
 impl LastRefusal {
@@ -94,18 +102,21 @@ impl LastRefusal {
     pub(super) fn record(&self, why: &str) {
         let now = self.clock.instant();
         let mut last = self.last.lock();
-        if last.as_ref().is_some_and(|(at, _)| now.since(*at) < LOG_INTERVAL) {
+        if last.as_ref().is_some_and(|last| now.since(last.at) < LOG_INTERVAL) {
             return;
         }
         tracing::error!(why, "call between nodes refused");
-        *last = Some((now, why.to_owned()));
+        *last = Some(RefusedCall {
+            at: now,
+            why: why.to_owned(),
+        });
     }
 
     /// Adds a recent refusal to the reason why this node is not ready.
     pub(super) fn explain(&self, reason: &str) -> String {
         let last = self.last.lock();
         match last.as_ref() {
-            Some((at, why)) if self.clock.instant().since(*at) < RECENT => format!("{reason} ({why})"),
+            Some(RefusedCall { at, why }) if self.clock.instant().since(*at) < RECENT => format!("{reason} ({why})"),
             _ => reason.to_owned(),
         }
     }

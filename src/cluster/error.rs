@@ -3,6 +3,7 @@
 use std::io;
 
 use portcullis_model::auth::Reason;
+use portcullis_store::{Outcome, Reply};
 use serde::{Deserialize, Serialize};
 
 use crate::raft::ProposeError;
@@ -14,12 +15,13 @@ pub enum ClusterError {
     NotInitialized,
     #[error("this node is not ready: {0}")]
     NotReady(String),
-    /// There is no leader with a quorum, or this node is not the leader. `unknown`: the write may still be applied; a retry with the same
-    /// request id is safe. `leader`: the node to ask instead.
+    /// There is no leader with a quorum, or this node is not the leader.
     #[error("no quorum: {why}")]
     NoQuorum {
         why: String,
+        /// Whether the write may still be applied. A retry with the same request id is safe.
         unknown: bool,
+        /// The node to ask instead.
         leader: Option<u64>,
     },
     #[error("{0}")]
@@ -42,10 +44,20 @@ impl ClusterError {
         Self::Refused(why.into())
     }
 
-    pub(super) fn no_quorum(why: impl Into<String>, unknown: bool) -> Self {
+    /// The request was not sent, because this node knows no leader.
+    pub(super) fn no_leader(why: impl Into<String>) -> Self {
         Self::NoQuorum {
             why: why.into(),
-            unknown,
+            unknown: false,
+            leader: None,
+        }
+    }
+
+    /// The request was sent but not confirmed, so it may still be applied.
+    pub(super) fn unconfirmed(why: impl Into<String>) -> Self {
+        Self::NoQuorum {
+            why: why.into(),
+            unknown: true,
             leader: None,
         }
     }
@@ -59,7 +71,15 @@ impl ClusterError {
     }
 }
 
-/// For messages between nodes that cannot be encoded or decoded.
+/// Turns a refusal of the store into an error.
+pub(super) fn require_accepted(outcome: Outcome) -> Result<(), ClusterError> {
+    match outcome.reply {
+        Reply::Refused(why) => Err(ClusterError::Refused(why.to_string())),
+        _ => Ok(()),
+    }
+}
+
+/// Converts the error of a message between nodes that cannot be encoded or decoded.
 impl From<io::Error> for ClusterError {
     fn from(error: io::Error) -> Self {
         Self::Refused(format!(
@@ -77,7 +97,7 @@ impl From<ProposeError> for ClusterError {
                 unknown: true,
                 leader,
             },
-            ProposeError::NoQuorum => Self::no_quorum(error.to_string(), true),
+            ProposeError::NoQuorum => Self::unconfirmed(error.to_string()),
             ProposeError::TooLarge { bytes, limit } => Self::TooLarge { bytes, limit },
             ProposeError::Refused(why) => Self::Refused(why),
             ProposeError::Stopped(why) => Self::NotReady(format!("consensus has stopped: {why}")),

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use portcullis_model::auth::BoxFuture;
-use portcullis_store::{Command, NEWEST_VERSION, Reply, SettingsChange, WriteOptions, command};
+use portcullis_store::{Command, NEWEST_VERSION, SettingsChange, WriteOptions, command};
 use tokio::time::{Instant, timeout};
 
-use super::error::ClusterError;
+use super::error::{ClusterError, require_accepted};
 use super::handle::Cluster;
 
-/// In the data folder of the founder, unless `admin.first_key_file` is set.
+/// The founder writes the first API key to this file in its data folder, unless `admin.first_key_file` is set.
 pub const FIRST_ADMIN_KEY_FILE: &str = "first-admin.key";
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the founder waits until all members have reported their versions.
@@ -28,7 +28,7 @@ impl Cluster {
                 inner.form(Vec::new()).await?;
             }
             self.start_at_newest_version().await?;
-            // Before the first admin, because the nodes answer logins from then on.
+            // This write precedes that of the first admin, because the nodes answer logins from then on.
             if inner.settings.no_authenticator != inner.store.settings().no_authenticator {
                 let change = SettingsChange {
                     no_authenticator: Some(inner.settings.no_authenticator),
@@ -40,12 +40,8 @@ impl Cluster {
             self.write_after_election(first).await?;
             self.update_readiness();
             // The caller must get its key even if this takes too long.
-            let _elapsed = timeout(
-                inner.settings.write_timeout(),
-                self.watch_ready().wait_for(|ready| *ready),
-            )
-            .await
-            .is_err();
+            let mut ready = self.watch_ready();
+            let _ = timeout(inner.settings.write_timeout(), ready.wait_for(|is_ready| *is_ready)).await;
             Ok(())
         })
     }
@@ -56,10 +52,8 @@ impl Cluster {
         let mut retries = tokio::time::interval(VERSIONS_RETRY);
         while self.inner.store.cluster_version() < NEWEST_VERSION {
             retries.tick().await;
-            match self
-                .write_after_election(command::SetClusterVersion(NEWEST_VERSION).into())
-                .await
-            {
+            let finalise = command::SetClusterVersion(NEWEST_VERSION);
+            match self.write_after_election(finalise.into()).await {
                 Err(ClusterError::Refused(_)) if Instant::now() < end => {}
                 Err(ClusterError::Refused(why)) => {
                     tracing::warn!(why, "cluster starts at an older version");
@@ -84,9 +78,6 @@ impl Cluster {
                 written => break written?,
             }
         };
-        if let Reply::Refused(why) = outcome.reply {
-            return Err(ClusterError::refused(why.to_string()));
-        }
-        Ok(())
+        require_accepted(outcome)
     }
 }

@@ -4,17 +4,16 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::time::MissedTickBehavior;
 
+use super::background::ticks_every;
 use super::handle::Inner;
 use crate::raft::Membership;
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Looks for a second cluster until this one is dropped. It arises if one node is restored while the others run.
+/// Looks for a second cluster until this one is dropped. A second cluster arises if one node is restored while the others run.
 pub(super) async fn keep_probing(inner: Weak<Inner>) {
-    let mut ticks = tokio::time::interval(PROBE_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = ticks_every(PROBE_INTERVAL);
     loop {
         ticks.tick().await;
         let Some(inner) = inner.upgrade() else { return };
@@ -28,7 +27,8 @@ pub(super) async fn keep_probing(inner: Weak<Inner>) {
 
 impl Inner {
     /// The addresses of the initial nodes that have never joined: neither their id nor their address is known to the cluster.
-    pub(super) fn absent_nodes(&self, Membership { members, .. }: &Membership) -> Vec<String> {
+    pub(super) fn absent_nodes(&self, membership: &Membership) -> Vec<String> {
+        let members = &membership.members;
         let has_joined = |id: &str, address: &str| {
             id.parse::<u64>()
                 .is_ok_and(|id| members.contains_key(&id) || self.store.is_retired(id))
@@ -48,13 +48,17 @@ impl Inner {
         let now = self.clock.instant();
         let mut probes = Vec::new();
         for address in self.settings.initial_nodes.values() {
-            let mut there = members.iter().filter(|(_, member)| member.peer_address == *address);
-            if *address != self.addresses.peer && !there.any(|(id, _)| self.reports.is_answering(*id, now)) {
-                probes.push(async move {
-                    let theirs = self.call(address, secret, None).await.ok()?.cluster_id;
-                    (!theirs.is_empty() && theirs != *own).then(|| address.clone())
-                });
+            let is_answering = members
+                .iter()
+                .any(|(id, member)| member.peer_address == *address && self.reports.is_answering(*id, now));
+            if is_answering || *address == self.addresses.peer {
+                continue;
             }
+            probes.push(async move {
+                let theirs = self.probe(address, secret).await.ok()?.cluster_id;
+                let is_foreign = !theirs.is_empty() && theirs != *own;
+                is_foreign.then(|| address.clone())
+            });
         }
         join_all(probes).await.into_iter().flatten().collect()
     }

@@ -17,6 +17,8 @@ use super::settings::Settings;
 use crate::net::NodeKey;
 
 const TOKEN_PREFIX: &str = "pcj_";
+const TOKEN_ID_BYTES: usize = 6;
+const TOKEN_SECRET_BYTES: usize = 32;
 const MAX_TOKENS: usize = 16;
 /// A node sends a proof to any address in its configuration, so a short secret could be guessed from it.
 const MIN_SECRET_BYTES: usize = 32;
@@ -28,7 +30,7 @@ pub(super) struct JoinSecret {
     /// Empty for the secret of the initial nodes.
     pub(super) token_id: String,
     secret: Secret,
-    /// Known only to the node that has issued the token.
+    /// The author of a token is known only to the node that has issued it.
     pub(super) author: Option<TokenAuthor>,
 }
 
@@ -67,21 +69,38 @@ pub(super) enum ProofSide {
     Server,
 }
 
+/// The keys of both sides of a connection.
+#[derive(Clone, Copy)]
+pub(super) struct ConnectionKeys {
+    pub(super) client: NodeKey,
+    pub(super) server: NodeKey,
+}
+
 impl JoinSecret {
-    /// `keys` are those of the client and the server. A man in the middle cannot use the proof, because its connections have other keys.
-    pub(super) fn proof(&self, side: ProofSide, keys: [NodeKey; 2]) -> Vec<u8> {
-        let ([client, server], mac) = (keys, Hmac::<Sha256>::new_from_slice(plain(&self.secret).expose()));
-        let message = [&b"join"[..], &[side as u8], &client.0, &server.0].concat();
-        mac.map(|mac| mac.chain_update(message).finalize().into_bytes().to_vec())
-            .unwrap_or_default()
+    /// Whether this is the secret of the initial nodes, and not a token.
+    pub(super) fn is_shared(&self) -> bool {
+        self.token_id.is_empty()
     }
 
-    /// Of the bytes as they were saved, because stored revocations name these.
+    /// Proves that one side knows the secret. A man in the middle cannot use the proof, because its connections have other keys.
+    pub(super) fn proof(&self, side: ProofSide, keys: ConnectionKeys) -> Vec<u8> {
+        let Ok(mut mac) = Hmac::<Sha256>::new_from_slice(plain(&self.secret).expose()) else {
+            // HMAC takes keys of any length, and an empty proof is never accepted.
+            return Vec::new();
+        };
+        mac.update(b"join");
+        mac.update(&[side as u8]);
+        mac.update(&keys.client.0);
+        mac.update(&keys.server.0);
+        mac.finalize().into_bytes().to_vec()
+    }
+
+    /// Hashes the secret in the encoding of its file, because stored revocations have that hash.
     pub(super) fn hash(&self) -> [u8; 32] {
         Sha256::digest(self.secret.expose().trim_ascii()).into()
     }
 
-    pub(super) fn accepts(&self, proof: &[u8], side: ProofSide, keys: [NodeKey; 2]) -> bool {
+    pub(super) fn accepts(&self, proof: &[u8], side: ProofSide, keys: ConnectionKeys) -> bool {
         !proof.is_empty() && self.proof(side, keys).ct_eq(proof).into()
     }
 }
@@ -92,7 +111,7 @@ pub struct JoinSecrets {
     pub(super) shared: Option<JoinSecret>,
     /// The token with which this node joins.
     pub(super) own_token: Option<JoinSecret>,
-    /// By id. They exist only in the memory of this node.
+    /// The tokens that this node has issued, by id. They are kept only in memory.
     issued: Mutex<BTreeMap<String, IssuedToken>>,
 }
 
@@ -100,7 +119,7 @@ struct IssuedToken {
     secret: JoinSecret,
     issued_at: Instant,
     ttl: Duration,
-    /// The first node that has used it. That node may repeat its request.
+    /// The first node that has used the token. That node may repeat its request.
     user: Option<NodeKey>,
     /// The id with which that node has joined.
     node_id: Option<u64>,
@@ -138,9 +157,9 @@ impl JoinSecrets {
                 "this node has issued {MAX_TOKENS} join tokens: wait until one expires"
             ));
         }
-        let mut random = [0; 38];
+        let mut random = [0; TOKEN_ID_BYTES + TOKEN_SECRET_BYTES];
         getrandom::fill(&mut random).map_err(|error| format!("no random bytes: {error}"))?;
-        let (id, secret) = random.split_at(6);
+        let (id, secret) = random.split_at(TOKEN_ID_BYTES);
         let token = format!("{TOKEN_PREFIX}{}_{}", hex::encode(id), hex::encode(secret));
         let secret = JoinSecret {
             token_id: hex::encode(id),
@@ -165,7 +184,7 @@ impl JoinSecrets {
         &self,
         token_id: &str,
         proof: &[u8],
-        keys: [NodeKey; 2],
+        keys: ConnectionKeys,
         node_id: u64,
         now: Instant,
     ) -> Result<JoinSecret, &'static str> {
@@ -173,16 +192,19 @@ impl JoinSecrets {
         if token_id.is_empty() {
             return self.shared.clone().filter(is_proven).ok_or(REFUSED);
         }
-        let ([client, _], mut issued) = (keys, self.valid_tokens(now));
+        let mut issued = self.valid_tokens(now);
         let token = issued
             .get_mut(token_id)
             .filter(|token| is_proven(&token.secret))
             .ok_or(REFUSED)?;
-        let is_same_node = *token.user.get_or_insert(client) == client && token.node_id.is_none_or(|id| id == node_id);
-        is_same_node.then(|| token.secret.clone()).ok_or(REFUSED)
+        let first_user = *token.user.get_or_insert(keys.client);
+        if first_user != keys.client || token.node_id.is_some_and(|id| id != node_id) {
+            return Err(REFUSED);
+        }
+        Ok(token.secret.clone())
     }
 
-    /// After this, a removed node cannot use its token again with a new id.
+    /// Binds a token to the id of its node, so that a removed node cannot use it again with a new id.
     pub(super) fn record_join(&self, token_id: &str, node_id: u64, now: Instant) {
         if let Some(token) = self.valid_tokens(now).get_mut(token_id) {
             token.node_id = Some(node_id);
@@ -231,6 +253,10 @@ mod tests {
     const ISSUER: NodeKey = NodeKey([2; 32]);
     const ATTACKER: NodeKey = NodeKey([3; 32]);
 
+    fn keys(client: NodeKey, server: NodeKey) -> ConnectionKeys {
+        ConnectionKeys { client, server }
+    }
+
     fn author() -> TokenAuthor {
         TokenAuthor::Account {
             name: "ann".into(),
@@ -246,19 +272,19 @@ mod tests {
         let admits = |proven, caller, id| {
             let proof = token.proof(ProofSide::Client, proven);
             secrets
-                .verify(&token.token_id, &proof, [caller, ISSUER], id, clock.instant())
+                .verify(&token.token_id, &proof, keys(caller, ISSUER), id, clock.instant())
                 .is_ok()
         };
-        assert!(!admits([NEW, ATTACKER], ATTACKER, 4), "through a man in the middle");
-        assert!(!admits([NEW, ISSUER], ATTACKER, 4), "replayed");
-        assert!(admits([NEW, ISSUER], NEW, 4));
-        assert!(!admits([ATTACKER, ISSUER], ATTACKER, 5), "used twice");
+        assert!(!admits(keys(NEW, ATTACKER), ATTACKER, 4), "through a man in the middle");
+        assert!(!admits(keys(NEW, ISSUER), ATTACKER, 4), "replayed");
+        assert!(admits(keys(NEW, ISSUER), NEW, 4));
+        assert!(!admits(keys(ATTACKER, ISSUER), ATTACKER, 5), "used twice");
         secrets.record_join(&token.token_id, 4, clock.instant());
-        assert!(admits([NEW, ISSUER], NEW, 4) && !admits([NEW, ISSUER], NEW, 5));
+        assert!(admits(keys(NEW, ISSUER), NEW, 4) && !admits(keys(NEW, ISSUER), NEW, 5));
         clock.advance(TTL);
-        assert!(!admits([NEW, ISSUER], NEW, 4), "expired");
-        let reflected = token.proof(ProofSide::Client, [NEW, ATTACKER]);
-        assert!(!token.accepts(&reflected, ProofSide::Server, [NEW, ATTACKER]));
+        assert!(!admits(keys(NEW, ISSUER), NEW, 4), "expired");
+        let reflected = token.proof(ProofSide::Client, keys(NEW, ATTACKER));
+        assert!(!token.accepts(&reflected, ProofSide::Server, keys(NEW, ATTACKER)));
     }
 
     #[test]
@@ -285,7 +311,7 @@ mod tests {
         let proof = |bytes: &[u8]| {
             std::fs::write(&settings.secret_file, bytes).unwrap();
             let shared = JoinSecrets::read(&settings, false).unwrap().shared.unwrap();
-            shared.proof(ProofSide::Client, [NEW, ISSUER])
+            shared.proof(ProofSide::Client, keys(NEW, ISSUER))
         };
         let secret = "0123456789abcdef".repeat(2);
         let marked = format!("\u{feff}{secret} \r\n");

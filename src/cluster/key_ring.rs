@@ -1,17 +1,22 @@
 //! Creates, opens and rotates the key ring, and encrypts old records with the newest data key.
 
+use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use arc_swap::ArcSwapOption;
 use portcullis_model::auth::{BoxFuture, ClusterKey};
-use portcullis_store::{ClusterKeys, OpenKeys, Reply, WrappedKeys, WriteOptions, command};
+use portcullis_store::{ClusterKeys, OpenKeys, WrappedKeys, WriteOptions, command};
+use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 
-use super::error::ClusterError;
+use super::background::ticks_every;
+use super::error::{ClusterError, require_accepted};
 use super::handle::{Cluster, Inner};
 use super::key_rotation::is_over;
 use super::request::{PrepareRootKey, ReadRootKey};
+use super::root_keys::RootKeys;
 
 const DATA_KEY_LIFETIME: Duration = Duration::from_secs(90 * 24 * 3600);
 /// Old keys stay for writes that a lagging node has encrypted, and for restored users.
@@ -21,9 +26,37 @@ const PREPARE_TIMEOUT: Duration = Duration::from_secs(25);
 const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often the sources of the root key are read again.
 const SOURCE_INTERVAL: Duration = Duration::from_secs(1);
-/// The same if a source is a command, which may call a key service: after a success, and after a failure.
+/// A command is run less often, because it may call a key service.
 const COMMAND_INTERVAL: Duration = Duration::from_secs(300);
 const COMMAND_RETRY_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The root keys of this node, and what has last gone wrong with them.
+pub(super) struct KeyState {
+    roots: Mutex<RootKeys>,
+    /// The path of `root.key`, which reports need while `roots` is locked.
+    pub(super) root_file: PathBuf,
+    /// Why the key ring was not opened or updated.
+    pub(super) ring_error: ArcSwapOption<String>,
+    /// Why this node would not find the root key after a restart.
+    pub(super) source_error: ArcSwapOption<String>,
+}
+
+impl KeyState {
+    pub(super) fn new(roots: RootKeys) -> Self {
+        Self {
+            root_file: roots.file.clone(),
+            roots: Mutex::new(roots),
+            ring_error: ArcSwapOption::empty(),
+            source_error: ArcSwapOption::empty(),
+        }
+    }
+}
+
+/// A root key for which the sources need not be read again yet.
+struct CheckedKey {
+    key: ClusterKey,
+    until: Instant,
+}
 
 /// The ids of the root key before and after a rotation.
 #[derive(Debug)]
@@ -41,32 +74,34 @@ pub(super) fn random_key() -> Result<ClusterKey, ClusterError> {
 
 /// Checks that this node would find its root key after a restart, until the cluster is dropped.
 pub(super) async fn keep_checking_sources(inner: Weak<Inner>) {
-    let mut ticks = tokio::time::interval(SOURCE_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    // The key that was checked last, and until when the result counts.
-    let mut checked: Option<(ClusterKey, Instant)> = None;
+    let mut ticks = ticks_every(SOURCE_INTERVAL);
+    let mut checked: Option<CheckedKey> = None;
     loop {
         ticks.tick().await;
         let Some(inner) = inner.upgrade() else { return };
         // Under this lock no rotation replaces `root.key`.
-        let roots = inner.root_keys.lock().await;
+        let roots = inner.keys.roots.lock().await;
         let Some(open) = inner.store.open_keys() else { continue };
-        if checked
-            .as_ref()
-            .is_some_and(|(key, until)| *key == open.root && Instant::now() < *until)
+        if let Some(checked) = &checked
+            && checked.key == open.root
+            && Instant::now() < checked.until
         {
             continue;
         }
         let error = roots.find(&open.root).await.err().map(Arc::new);
-        let interval = if error.is_some() {
-            COMMAND_RETRY_INTERVAL
-        } else {
-            COMMAND_INTERVAL
-        };
-        checked = roots
-            .runs_command()
-            .then(|| (open.root.clone(), Instant::now() + interval));
-        if inner.root_key_error.swap(error.clone()) != error
+        if roots.runs_command() {
+            let interval = if error.is_some() {
+                COMMAND_RETRY_INTERVAL
+            } else {
+                COMMAND_INTERVAL
+            };
+            checked = Some(CheckedKey {
+                key: open.root.clone(),
+                until: Instant::now() + interval,
+            });
+        }
+        let previous = inner.keys.source_error.swap(error.clone());
+        if error != previous
             && let Some(error) = error
         {
             tracing::error!(%error, "root key would be missing after a restart");
@@ -82,7 +117,7 @@ impl Inner {
                 Some(wrapped) => format!("SEALED: it needs the root key {}", wrapped.root_id),
                 None => "the cluster has no keys yet".to_owned(),
             };
-            ClusterError::NotReady(match &*self.key_error.load() {
+            ClusterError::NotReady(match &*self.keys.ring_error.load() {
                 Some(error) => format!("{state} ({error})"),
                 None => state,
             })
@@ -111,11 +146,11 @@ impl Cluster {
                     "another rotation has replaced the root key just now: try again",
                 ));
             }
-            let mut keys = (latest.wrapped.version, latest.keys.clone());
+            let mut keys = latest.keys.clone();
             if is_compromised {
-                keys.1.logins = random_key()?;
+                keys.logins = random_key()?;
             }
-            self.add_data_key(options, keys, &root).await?;
+            self.add_data_key(options, latest.wrapped.version, keys, &root).await?;
             Ok(RootKeyRotation {
                 previous_id: open.root.id(),
                 id: root.id(),
@@ -127,7 +162,8 @@ impl Cluster {
     async fn distribute_root_key(&self, auto_key: ClusterKey, needed: usize) -> Result<ClusterKey, ClusterError> {
         let external = self
             .inner
-            .root_keys
+            .keys
+            .roots
             .lock()
             .await
             .load()
@@ -155,31 +191,29 @@ impl Cluster {
 
     /// Succeeds if this node has the root key with this id, also after a restart.
     pub(super) async fn prepare_root_key(&self, id: &str, auto_key: Option<ClusterKey>) -> Result<(), String> {
-        let mut roots = self.inner.root_keys.lock().await;
-        match (roots.load().await?, auto_key) {
-            (Some(own), _) if own.id() == id => {}
-            (Some(own), _) => return Err(format!("its `secrets.root_key` is {}", own.id())),
-            (None, None) => return Err("its `secrets.root_key` is `auto`".to_owned()),
-            (None, Some(key)) if roots.stored.contains(&key) => {}
-            (None, Some(key)) => {
-                let keys = [&roots.stored[..], &[key]].concat();
-                roots.save(keys).await?;
+        let mut roots = self.inner.keys.roots.lock().await;
+        if let Some(own) = roots.load().await? {
+            if own.id() != id {
+                return Err(format!("its `secrets.root_key` is {}", own.id()));
             }
+            return Ok(());
         }
-        Ok(())
+
+        let Some(key) = auto_key else {
+            return Err("its `secrets.root_key` is `auto`".to_owned());
+        };
+        if roots.stored.contains(&key) {
+            return Ok(());
+        }
+        let mut keys = roots.stored.clone();
+        keys.push(key);
+        roots.save(keys).await
     }
 
     /// A key from `root.key`. Keys from other sources never leave the node.
     pub async fn stored_root_key(&self, id: &str) -> Result<ClusterKey, String> {
-        let key = self
-            .inner
-            .root_keys
-            .lock()
-            .await
-            .stored
-            .iter()
-            .find(|key| key.id() == id)
-            .cloned();
+        let roots = self.inner.keys.roots.lock().await;
+        let key = roots.stored.iter().find(|key| key.id() == id).cloned();
         key.ok_or_else(|| {
             "this node does not store the root key: read it from the source in `secrets.root_key`".to_owned()
         })
@@ -187,45 +221,57 @@ impl Cluster {
 
     /// Does the next step that the key ring needs. `cursor` is the last record that was encrypted again.
     pub(super) async fn maintain_key_ring(&self, cursor: &mut Vec<u8>) -> Result<(), ClusterError> {
-        let open = match (self.inner.store.wrapped_keys(), self.inner.store.open_keys()) {
-            (_, Some(open)) => open,
-            (Some(wrapped), None) => return self.unseal(wrapped.root_id).await.map_err(ClusterError::Refused),
-            (None, None) if self.is_leader() => return self.create_key_ring().await,
-            (None, None) => return Ok(()),
+        let stored = self.inner.store.wrapped_keys();
+        let Some(open) = self.inner.store.open_keys() else {
+            return match stored {
+                Some(sealed) => self.unseal(sealed.root_id).await.map_err(ClusterError::Refused),
+                None if self.is_leader() => self.create_key_ring().await,
+                None => Ok(()),
+            };
         };
+
         let wrapped = &open.wrapped;
         let system = WriteOptions::system();
         if self.is_leader() && wrapped.has_old_records {
             self.reencrypt(&open, cursor).await?;
         } else if self.is_leader() && is_over(wrapped.rotated_at, DATA_KEY_LIFETIME, self.inner.clock.now()) {
-            self.add_data_key(&system, (wrapped.version, open.keys.clone()), &open.root)
+            self.add_data_key(&system, wrapped.version, open.keys.clone(), &open.root)
                 .await?;
         }
-        // Keys before the present one were replaced. Those after it may be about to be used.
-        let mut roots = self.inner.root_keys.lock().await;
-        if let Some(present @ 1..) = roots.stored.iter().position(|key| *key == open.root) {
-            let kept = roots.stored.iter().skip(present).cloned().collect();
+        self.forget_replaced_root_keys(&open.root).await
+    }
+
+    /// Removes the keys before `current` from `root.key`. The keys after it may be about to be used.
+    async fn forget_replaced_root_keys(&self, current: &ClusterKey) -> Result<(), ClusterError> {
+        let mut roots = self.inner.keys.roots.lock().await;
+        if let Some(replaced) = roots.stored.iter().position(|key| key == current)
+            && replaced > 0
+        {
+            let kept = roots.stored.iter().skip(replaced).cloned().collect();
             roots.save(kept).await.map_err(ClusterError::Refused)?;
         }
         Ok(())
     }
 
     async fn create_key_ring(&self) -> Result<(), ClusterError> {
-        let earlier = self.inner.root_keys.lock().await.stored.last().cloned();
+        let earlier = self.inner.keys.roots.lock().await.stored.last().cloned();
         let majority = self.membership().members.len() / 2 + 1;
-        let root = self
-            .distribute_root_key(earlier.map_or_else(random_key, Ok)?, majority)
-            .await?;
+        let auto_key = match earlier {
+            Some(key) => key,
+            None => random_key()?,
+        };
+        let root = self.distribute_root_key(auto_key, majority).await?;
         let keys = ClusterKeys {
             permanent: random_key()?,
             logins: random_key()?,
             data: Vec::new(),
         };
-        self.add_data_key(&WriteOptions::system(), (0, keys), &root).await
+        self.add_data_key(&WriteOptions::system(), 0, keys, &root).await
     }
 
+    /// Looks for the root key with this id: in the sources of this node, and for `auto` on the other nodes.
     async fn unseal(&self, id: String) -> Result<(), String> {
-        let mut roots = self.inner.root_keys.lock().await;
+        let mut roots = self.inner.keys.roots.lock().await;
         let loaded = roots.load().await;
         if self.inner.store.open_keys().is_some() {
             return Ok(());
@@ -236,7 +282,7 @@ impl Cluster {
         drop(roots);
         for (_, response) in self.broadcast(ReadRootKey { id }, FETCH_TIMEOUT).await {
             if let Ok(key) = response {
-                let mut roots = self.inner.root_keys.lock().await;
+                let mut roots = self.inner.keys.roots.lock().await;
                 let keys = [&[key], &roots.stored[..]].concat();
                 return roots.save(keys).await;
             }
@@ -244,10 +290,12 @@ impl Cluster {
         Err("no other node has sent it; check `secrets.root_key`".to_owned())
     }
 
+    /// Replaces the key ring of this `version` by one with a new data key. Version 0 means that there is no ring yet.
     async fn add_data_key(
         &self,
         options: &WriteOptions,
-        (version, mut keys): (u32, ClusterKeys),
+        version: u32,
+        mut keys: ClusterKeys,
         root: &ClusterKey,
     ) -> Result<(), ClusterError> {
         keys.data.insert(0, (version + 1, random_key()?));
@@ -260,6 +308,7 @@ impl Cluster {
         self.write_key_ring(options, wrapped, &keys, root).await
     }
 
+    /// Encrypts the next batch of old records with the newest data key. A whole pass without any ends the work.
     async fn reencrypt(&self, open: &Arc<OpenKeys>, cursor: &mut Vec<u8>) -> Result<(), ClusterError> {
         let store = self.inner.store.clone();
         let keys = Arc::clone(open);
@@ -303,10 +352,8 @@ impl Cluster {
         wrapped.ciphertext = keys
             .encrypt(root)
             .ok_or_else(|| ClusterError::refused("cannot encrypt the key ring"))?;
-        (wrapped.version, wrapped.root_id) = (wrapped.version + 1, root.id());
-        match self.write(options, command::SetKeyRing(wrapped)).await?.reply {
-            Reply::Refused(why) => Err(ClusterError::Refused(why.to_string())),
-            _ => Ok(()),
-        }
+        wrapped.version += 1;
+        wrapped.root_id = root.id();
+        require_accepted(self.write(options, command::SetKeyRing(wrapped)).await?)
     }
 }

@@ -5,14 +5,16 @@ use std::time::Duration;
 
 use portcullis_model::auth::{KeyRing as _, Timestamp};
 use portcullis_store::{WriteOptions, command};
-use tokio::time::MissedTickBehavior;
 
+use super::background::ticks_every;
 use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
 use super::key_ring::random_key;
 
+/// The first rotation names this id as the key that it replaces.
+const NO_KEY_YET: u32 = 0;
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
-/// Also the pause between two batches of records that are encrypted again.
+/// How often the keys are checked. This is also the pause between two batches of records that are encrypted again.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// The three newest keys are kept, and a SCRAM exchange takes up to 30 seconds.
 const MIN_PERIOD: Duration = Duration::from_secs(15);
@@ -21,14 +23,13 @@ const MAX_CLOCK_DIFFERENCE: Duration = Duration::from_secs(3600);
 
 /// Maintains the key ring and rotates the keys until the cluster is dropped.
 pub(super) async fn keep_rotating(inner: Weak<Inner>) {
-    let mut ticks = tokio::time::interval(CHECK_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = ticks_every(CHECK_INTERVAL);
     let mut cursor = Vec::new();
     let mut backoff = CHECK_INTERVAL;
     loop {
         ticks.tick().await;
         let Some(inner) = inner.upgrade() else { return };
-        if !inner.confirmed_at.exists() {
+        if !inner.reads.confirmed_at.exists() {
             continue;
         }
         let cluster = Cluster { inner };
@@ -36,11 +37,13 @@ pub(super) async fn keep_rotating(inner: Weak<Inner>) {
             .await
             .err()
             .map(|error| Arc::new(error.why()));
-        if cluster.inner.key_error.swap(error.clone()) != error
+        let previous = cluster.inner.keys.ring_error.swap(error.clone());
+        if error != previous
             && let Some(error) = &error
         {
             tracing::warn!(%error, "key ring not opened or updated");
         }
+
         if let Some(newest) = cluster.key_to_replace()
             && let Err(error) = cluster.rotate_keys(newest).await
         {
@@ -48,6 +51,7 @@ pub(super) async fn keep_rotating(inner: Weak<Inner>) {
             tracing::debug!(%error, "keys not rotated");
         }
         cluster.update_readiness();
+
         ticks.reset_after(backoff);
         backoff = if error.is_some() {
             MAX_BACKOFF.min(backoff * 2)
@@ -58,7 +62,7 @@ pub(super) async fn keep_rotating(inner: Weak<Inner>) {
 }
 
 impl Cluster {
-    /// The id of the newest key (0: none) if this node leads and the key is old enough.
+    /// Returns the id of the newest key if this node leads and the key is old enough.
     fn key_to_replace(&self) -> Option<u32> {
         let inner = &self.inner;
         if inner.store.open_keys().is_none() || !self.is_leader() {
@@ -66,7 +70,7 @@ impl Cluster {
         }
         let keys = inner.store.shared_keys();
         let Some(newest) = keys.as_ref().and_then(|keys| keys.sealing.first()) else {
-            return Some(0);
+            return Some(NO_KEY_YET);
         };
         let period = Duration::from_secs(inner.settings.exchange_key_s).max(MIN_PERIOD);
         is_over(newest.since, period, inner.clock.now()).then_some(newest.id)

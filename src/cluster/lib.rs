@@ -3,6 +3,9 @@
 // The futures of the gRPC services nest deeper than the default allows.
 #![recursion_limit = "256"]
 
+mod admission;
+mod background;
+mod backup;
 mod broadcast;
 mod caller;
 mod disk_space;
@@ -15,6 +18,7 @@ mod join;
 mod join_secrets;
 mod key_ring;
 mod key_rotation;
+mod leader;
 mod membership;
 pub mod net;
 mod no_services;
@@ -36,6 +40,7 @@ pub mod wire;
 pub use portcullis_client::pb::peer::v1::{CacheCursor, ImportRepetition, ImportReport, ImportState, NodeReport};
 pub use portcullis_client::pb::v1::{Hashing, NodeRole};
 
+pub use self::background::blocking_io;
 pub use self::broadcast::NodeServices;
 pub use self::error::{ClusterError, ReadError};
 pub use self::handle::{Cluster, NodeAddresses, NodeSecrets};

@@ -10,12 +10,13 @@ use portcullis_client::pb::peer::v1::membership_change::Change;
 use portcullis_client::pb::peer::v1::{MembershipChange, RemoveNode, node_request, node_response};
 use portcullis_client::pb::v1::NodeRole;
 use portcullis_model::auth::BoxFuture;
-use portcullis_store::{Actor, Reply, WriteOptions, command};
-use tokio::time::MissedTickBehavior;
+use portcullis_store::{Actor, WriteOptions, command};
 
-use super::error::ClusterError;
+use super::background::ticks_every;
+use super::error::{ClusterError, require_accepted};
 use super::forward::unknown_response;
 use super::handle::{Cluster, Inner};
+use super::join::NO_ID;
 use crate::raft::{Member, Membership, VoterChange};
 
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -27,9 +28,9 @@ pub(super) const STABLE_TIME: Duration = Duration::from_secs(10);
 const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a change waits for another one. That can be its own first attempt, which the caller has given up while the leader was slow.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often the leader looks for a change that is half done …
+/// How often the leader looks for a change that is half done.
 const COMPLETION_INTERVAL: Duration = Duration::from_secs(1);
-/// … and how long it leaves the membership to the operator after it has failed to complete one.
+/// How long the leader leaves the membership to the operator after it has failed to complete a change.
 const COMPLETION_BACKOFF: Duration = Duration::from_secs(5);
 
 impl Cluster {
@@ -55,7 +56,7 @@ impl Cluster {
 
     /// Hands leadership to a voter, or to any. Returns the new leader.
     pub async fn transfer_leadership(&self, to: Option<u64>) -> Result<u64, ClusterError> {
-        let change = Change::TransferLeadership(to.unwrap_or(0));
+        let change = Change::TransferLeadership(to.unwrap_or(NO_ID));
         self.change_on_leader(change, CHANGE_TIMEOUT).await
     }
 
@@ -88,9 +89,8 @@ impl Cluster {
 
 /// Completes the changes that a lost leader or a lost quorum has left half done, until the cluster is dropped.
 pub(super) async fn keep_completing(inner: Weak<Inner>) {
-    let mut ticks = tokio::time::interval(COMPLETION_INTERVAL);
+    let mut ticks = ticks_every(COMPLETION_INTERVAL);
     let mut logged = None;
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
         let Some(inner) = inner.upgrade() else { return };
@@ -112,7 +112,8 @@ impl Inner {
             voter_groups, members, ..
         } = status.membership;
         let retired = members.into_keys().find(|id| self.store.is_retired(*id));
-        if status.role != NodeRole::Leader || (voter_groups.len() < 2 && retired.is_none()) {
+        let is_half_done = voter_groups.len() > 1 || retired.is_some();
+        if status.role != NodeRole::Leader || !is_half_done {
             return Ok(());
         }
         // A change that holds the lock is still running.
@@ -135,7 +136,8 @@ impl Inner {
             Change::Update(member) => self.update(member.id, member.into(), timeout).await?,
             Change::Promote(id) => self.promote(id, timeout).await?,
             Change::Remove(RemoveNode { id, by }) => self.remove(id, &by, timeout).await?,
-            Change::TransferLeadership(to) => return self.transfer(to, timeout).await,
+            Change::TransferLeadership(NO_ID) => return self.transfer(None, timeout).await,
+            Change::TransferLeadership(to) => return self.transfer(Some(to), timeout).await,
         }
         Ok(self.node_id)
     }
@@ -151,7 +153,8 @@ impl Inner {
 
     async fn update(&self, id: u64, member: Member, timeout: Duration) -> Result<(), ClusterError> {
         let lock = self.lock_voters().await?;
-        if self.check_unique(id, &member)?.ok_or(ClusterError::NoSuchNode(id))? != member {
+        let stored = self.check_unique(id, &member)?.ok_or(ClusterError::NoSuchNode(id))?;
+        if stored != member {
             self.raft.update_member(id, member, timeout).await?;
         }
         // A node repeats this request while a member is down. The operator must be able to remove that member meanwhile.
@@ -166,15 +169,17 @@ impl Inner {
         let clashes = |other: &Member| {
             other.peer_address == member.peer_address || other.keys.iter().any(|key| member.keys.contains(key))
         };
-        match members.iter().find(|(_, other)| clashes(other)) {
-            _ if self.store.is_retired(id) => Err(ClusterError::Refused(format!(
+        if self.store.is_retired(id) {
+            return Err(ClusterError::Refused(format!(
                 "node {id} was removed and its id is never accepted again"
-            ))),
-            Some((other, _)) => Err(ClusterError::Refused(format!(
-                "node {other} has the same address or key; if it is lost, run `portcullis cluster remove {other}`"
-            ))),
-            None => Ok(stored),
+            )));
         }
+        if let Some((other, _)) = members.iter().find(|(_, other)| clashes(other)) {
+            return Err(ClusterError::Refused(format!(
+                "node {other} has the same address or key; if it is lost, run `portcullis cluster remove {other}`"
+            )));
+        }
+        Ok(stored)
     }
 
     async fn promote(&self, id: u64, timeout: Duration) -> Result<(), ClusterError> {
@@ -192,7 +197,7 @@ impl Inner {
                 STABLE_TIME.as_secs()
             )));
         }
-        // Also for a voter: an attempt that ended half way leaves a joint membership, which this completes.
+        // A voter is promoted again: an attempt that ended half way leaves a joint membership, which this completes.
         let checked = self.raft.check_change(VoterChange::Add(id)).await?;
         // A member that does not know the key of a leader could never catch up.
         if !self.raft.status().membership.voters.contains(&id) {
@@ -215,7 +220,7 @@ impl Inner {
         if voters.len() == 1 && voters.contains(&id) {
             return Err(ClusterError::Refused(format!("node {id} is the last voter")));
         }
-        // Checked before anything changes, because a retired node cannot stay.
+        // The check precedes all changes, because a retired node cannot stay.
         let checked = if voters.contains(&id) {
             Some(raft.check_change(VoterChange::Remove(id)).await?)
         } else {
@@ -229,7 +234,7 @@ impl Inner {
                 leader: Some(leader),
             });
         }
-        // Retired first: after a failure the node is still a member, which learns that it was removed, and the command can be repeated.
+        // The node is retired first: after a failure it is still a member, which learns that it was removed, and the command can be repeated.
         // In the other order its id could be used again.
         self.retire(id, member.incarnation, by, timeout).await?;
         self.confirm_removal(id, member, timeout).await?;
@@ -255,13 +260,10 @@ impl Inner {
             ..WriteOptions::by(by)
         };
         let envelope = self.envelope(options, command::RetireNode { id, incarnation }.into());
-        match self.propose(self.encode(&envelope)?, timeout).await?.reply {
-            Reply::Refused(why) => Err(ClusterError::Refused(why.to_string())),
-            _ => Ok(()),
-        }
+        require_accepted(self.propose(self.encode(&envelope)?, timeout).await?)
     }
 
-    /// Asks a retired node whether it knows that. Otherwise receipts name it for as long as it can decide logins.
+    /// Asks a retired node whether it knows of its removal. Otherwise receipts name it for as long as it can decide logins.
     async fn confirm_removal(&self, id: u64, member: &Member, timeout: Duration) -> Result<(), ClusterError> {
         if self.store.unconfirmed_removals().iter().all(|(other, _)| *other != id) {
             return Ok(());
@@ -278,20 +280,21 @@ impl Inner {
         Ok(())
     }
 
-    async fn transfer(&self, to: u64, timeout: Duration) -> Result<u64, ClusterError> {
-        if to == self.node_id {
-            return Ok(to);
-        }
-        let Membership { voters, members, .. } = self.raft.status().membership;
-        if to != 0 && !members.contains_key(&to) {
-            return Err(ClusterError::NoSuchNode(to));
-        }
-        if to != 0 && !voters.contains(&to) {
-            return Err(ClusterError::Refused(format!("node {to} does not vote")));
+    async fn transfer(&self, to: Option<u64>, timeout: Duration) -> Result<u64, ClusterError> {
+        if let Some(to) = to {
+            if to == self.node_id {
+                return Ok(to);
+            }
+            let Membership { voters, members, .. } = self.raft.status().membership;
+            if !members.contains_key(&to) {
+                return Err(ClusterError::NoSuchNode(to));
+            }
+            if !voters.contains(&to) {
+                return Err(ClusterError::Refused(format!("node {to} does not vote")));
+            }
         }
         // Without a quorum no other node can take over, and the transfer would wait until its timeout.
         self.raft.read_index(timeout).await?;
-        let to = (to != 0).then_some(to);
         Ok(self.raft.transfer_leadership(to, timeout).await?)
     }
 }

@@ -7,9 +7,9 @@ use portcullis_client::pb::peer::v1::MembershipChange;
 use portcullis_client::pb::peer::v1::leader_request::Request;
 use portcullis_client::pb::peer::v1::membership_change::Change;
 use portcullis_model::auth::BoxFuture;
-use tokio::task::spawn_blocking;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
+use super::background::blocking_io;
 use super::error::ClusterError;
 use super::handle::Cluster;
 use super::join::INTRODUCED_FILE;
@@ -25,7 +25,7 @@ const UNREACHED_AFTER: Duration = Duration::from_secs(2);
 const OVERLAP: Duration = Duration::from_secs(1);
 
 impl Cluster {
-    /// Runs until it is dropped.
+    /// Keeps the entry of this node current, and asks for its vote. Runs until the future is dropped.
     pub fn maintain_membership(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             tokio::join!(self.keep_entry_current(), self.become_voter());
@@ -36,7 +36,7 @@ impl Cluster {
     pub(super) async fn rotate_identity(&self) -> Result<(), String> {
         let tls = self.tls();
         let lock = self.inner.entry_update.lock().await;
-        blocking(move || tls.begin_rotation()).await?;
+        blocking_io(move || tls.begin_rotation()).await?;
         drop(lock);
         self.update_entry().await
     }
@@ -64,14 +64,16 @@ impl Cluster {
     async fn wait_for_own_entry(&self) {
         let mut changes = self.inner.raft.watch();
         let mut logged = None;
-        let has_entry = || self.inner.raft.find_member(|id, _| id == self.node_id()).is_some();
+        let has_entry = || self.inner.raft.member(self.node_id()).is_some();
         loop {
             let received = async { while !has_entry() && changes.changed().await.is_ok() {} };
             if timeout(UNREACHED_AFTER, received).await.is_ok() {
                 return;
             }
             let error = self.announce_to_introduced().await.err();
-            if let Some(error) = error.as_ref().filter(|_| error != logged) {
+            if error != logged
+                && let Some(error) = &error
+            {
                 let address = &self.inner.addresses.peer;
                 tracing::warn!(address, error, "node has joined, but has not received the log yet");
             }
@@ -79,7 +81,7 @@ impl Cluster {
         }
     }
 
-    /// Does nothing before the node has joined.
+    /// Sends the entry of this node to the members that it has heard of when it joined, until it finds the leader.
     async fn announce_to_introduced(&self) -> Result<(), String> {
         let inner = &self.inner;
         let mut result = Ok(());
@@ -107,25 +109,23 @@ impl Cluster {
         let inner = &self.inner;
         let tls = self.tls();
         let _lock = inner.entry_update.lock().await;
-        let wanted = blocking(move || tls.wanted()).await?;
-        let stored = || {
-            inner
-                .raft
-                .find_member(|id, _| id == inner.node_id)
-                .map(|(_, member)| member)
-        };
-        let mut both = inner.own_member();
+        let wanted = blocking_io(move || tls.wanted()).await?;
+
         let tls = self.tls();
         let is_rotation = wanted.key != tls.key();
         if is_rotation {
-            both.keys.push(wanted.key);
-            self.announce(&both).await?;
+            let mut with_both_keys = inner.own_member();
+            with_both_keys.keys.push(wanted.key);
+            self.announce(&with_both_keys).await?;
         }
-        blocking(move || tls.switch_to(wanted)).await?;
+        blocking_io(move || tls.switch_to(wanted)).await?;
         if is_rotation {
-            let _elapsed = timeout(OVERLAP, std::future::pending::<()>()).await;
+            #[expect(clippy::disallowed_methods, reason = "calls on their way cannot be observed")]
+            sleep(OVERLAP).await;
         }
-        if stored().is_some_and(|stored| stored != inner.own_member()) {
+
+        let stored = inner.raft.member(inner.node_id);
+        if stored.is_some_and(|stored| stored != inner.own_member()) {
             self.announce(&inner.own_member()).await?;
         }
         Ok(())
@@ -157,7 +157,8 @@ impl Cluster {
         inner.introduced.store(Arc::default());
         let is_learner = || !self.membership().voters.contains(&inner.node_id);
         while !inner.settings.learner && is_learner() {
-            let _elapsed = timeout(STABLE_TIME, std::future::pending::<()>()).await;
+            #[expect(clippy::disallowed_methods, reason = "a node must run for a while before it votes")]
+            sleep(STABLE_TIME).await;
             if self.serving().is_ok()
                 && let Err(error) = self.promote_node(inner.node_id).await
             {
@@ -165,11 +166,4 @@ impl Cluster {
             }
         }
     }
-}
-
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> std::io::Result<T> + Send + 'static) -> Result<T, String> {
-    spawn_blocking(work)
-        .await
-        .unwrap_or_else(|panic| Err(panic.into()))
-        .map_err(|error| error.to_string())
 }

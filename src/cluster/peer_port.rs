@@ -54,12 +54,9 @@ async fn serve(mut service: PeerServer<Cluster>, request: Result<Request, Status
 
 /// Refuses strangers before it reads their requests.
 fn check_node_key(cluster: &Cluster, request: Request) -> Result<Request, Status> {
-    let (Some(key), Some(trust)) = (
-        request.extensions().get::<NodeKey>(),
-        request.extensions().get::<ConnectionTrust>(),
-    ) else {
-        return Err(Status::unauthenticated("the caller has no key"));
-    };
+    let no_key = || Status::unauthenticated("the caller has no key");
+    let key = request.extensions().get::<NodeKey>().ok_or_else(no_key)?;
+    let trust = request.extensions().get::<ConnectionTrust>().ok_or_else(no_key)?;
     let known = cluster.check_key(*key);
     trust.set(known.is_ok());
     if request.uri().path() == JOIN {

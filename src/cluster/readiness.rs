@@ -1,17 +1,35 @@
 //! Whether this node answers logins.
 
 use std::sync::Weak;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use portcullis_model::auth::{BoxFuture, KeyRing as _};
-use tokio::sync::watch;
-use tokio::time::MissedTickBehavior;
+use tokio::sync::{SetOnce, watch};
 
+use super::background::ticks_every;
 use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+pub(super) struct ReadinessState {
+    /// The result of the last check.
+    pub(super) is_ready: watch::Sender<bool>,
+    /// This is set when the node first catches up with a leader after its start.
+    pub(super) caught_up: SetOnce<()>,
+    is_stopping: AtomicBool,
+}
+
+impl ReadinessState {
+    pub(super) fn new() -> Self {
+        Self {
+            is_ready: watch::Sender::new(false),
+            caught_up: SetOnce::new(),
+            is_stopping: AtomicBool::new(false),
+        }
+    }
+}
 
 impl Cluster {
     /// `Ok` if this node answers logins: it is a member, has caught up since its start, is not stale and is not stopping.
@@ -23,20 +41,20 @@ impl Cluster {
     /// Like [`Cluster::ready`], but the node may be stale. A quorum can still confirm a read then.
     pub(super) fn serving(&self) -> Result<(), ClusterError> {
         // Every login calls this. The reason is worked out only if there is one.
-        if *self.inner.ready.borrow() {
+        if *self.inner.readiness.is_ready.borrow() {
             return Ok(());
         }
         self.inner.check_serving()
     }
 
-    /// Changes with [`Cluster::ready`].
+    /// Returns a channel that follows [`Cluster::ready`].
     pub fn watch_ready(&self) -> watch::Receiver<bool> {
-        self.inner.ready.subscribe()
+        self.inner.readiness.is_ready.subscribe()
     }
 
     /// Waits until this node has caught up with a leader for the first time since its start.
     pub async fn caught_up(&self) {
-        self.inner.caught_up.wait().await;
+        self.inner.readiness.caught_up.wait().await;
     }
 
     /// Checks at once whether this node is ready, instead of at the next probe.
@@ -47,7 +65,7 @@ impl Cluster {
     /// Before a stop: makes this node not ready, and hands leadership over if it leads.
     pub fn step_down(&self, timeout: Duration) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            self.inner.is_stopping.store(true, Ordering::Release);
+            self.inner.readiness.is_stopping.store(true, Ordering::Release);
             self.inner.update_readiness();
             let raft = &self.inner.raft;
             let status = raft.status();
@@ -67,8 +85,7 @@ impl Cluster {
 
 /// Updates the readiness until the cluster is dropped. A node becomes stale without any event.
 pub(super) async fn keep_checking(inner: Weak<Inner>) {
-    let mut ticks = tokio::time::interval(CHECK_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = ticks_every(CHECK_INTERVAL);
     loop {
         ticks.tick().await;
         let Some(inner) = inner.upgrade() else { return };
@@ -78,8 +95,8 @@ pub(super) async fn keep_checking(inner: Weak<Inner>) {
 
 impl Inner {
     pub(super) fn update_readiness(&self) {
-        // Checked under the lock of the channel, so that a check that began before a stop cannot make the node ready again.
-        self.ready.send_if_modified(|is_ready| {
+        // The check runs under the lock of the channel, so that a check that began before a stop cannot make the node ready again.
+        self.readiness.is_ready.send_if_modified(|is_ready| {
             let checked = self.check_ready();
             let has_changed = *is_ready != checked.is_ok();
             *is_ready = checked.is_ok();
@@ -105,7 +122,7 @@ impl Inner {
     fn check_serving(&self) -> Result<(), ClusterError> {
         self.initialized()?;
         let raft = &self.raft;
-        let why = if self.is_stopping.load(Ordering::Acquire) {
+        let why = if self.readiness.is_stopping.load(Ordering::Acquire) {
             "it is stopping".to_owned()
         } else if self.store.is_retired(self.node_id) {
             "it was removed from the cluster".to_owned()
@@ -116,7 +133,7 @@ impl Inner {
             self.last_refusal.explain(&format!(
                 "it is not a member of the cluster yet; if this lasts, check that the leader reaches `{address}` (`peer.advertise`)"
             ))
-        } else if !self.confirmed_at.exists() {
+        } else if !self.reads.confirmed_at.exists() {
             self.last_refusal
                 .explain("since its start it has not caught up with a leader that has a quorum; a majority of the voters must run")
         } else if !self.store.has_operators() {

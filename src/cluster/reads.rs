@@ -8,18 +8,18 @@ use portcullis_client::pb::peer::v1::ReadIndex;
 use portcullis_client::pb::peer::v1::leader_request::Request;
 use portcullis_client::pb::peer::v1::leader_response::Response;
 use portcullis_model::auth::{BoxFuture, Instant, Reason};
-use tokio::sync::{mpsc, oneshot};
-use tokio::time::MissedTickBehavior;
+use tokio::sync::{mpsc, oneshot, watch};
 
+use super::background::ticks_every;
 use super::error::{ClusterError, ReadError};
 use super::forward::unknown_response;
 use super::handle::{Cluster, Inner};
 
 /// Further callers wait until the queue has room.
 pub(super) const MAX_WAITING: usize = 4096;
-/// So that callers learn within a second that there is no quorum.
+/// Callers must learn within a second that there is no quorum.
 const READ_INDEX_TIMEOUT: Duration = Duration::from_millis(900);
-/// Shorter than the timeouts of the calls from other nodes that wait for it.
+/// Catching up must end before the calls of other nodes that wait for it time out.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A read that waits for the read index, or for the reason why there is none.
@@ -41,6 +41,25 @@ pub struct Freshness {
     pub revision: u64,
     /// No write that was acknowledged longer ago is missing here. `None`: not known since the start.
     pub staleness: Option<Duration>,
+}
+
+/// What this node needs to decide whether its state is fresh enough for a read.
+pub(super) struct ReadState {
+    /// The revision that the store has applied.
+    applied: watch::Receiver<u64>,
+    pub(super) confirmed_at: ConfirmedAt,
+    /// The queue of [`serve_read_index`].
+    waiting: mpsc::Sender<WaitingRead>,
+}
+
+impl ReadState {
+    pub(super) fn new(applied: watch::Receiver<u64>, waiting: mpsc::Sender<WaitingRead>) -> Self {
+        Self {
+            applied,
+            confirmed_at: ConfirmedAt::default(),
+            waiting,
+        }
+    }
 }
 
 /// The last instant for which a quorum confirmed that this node misses no earlier write. One atomic, because every login reads it.
@@ -98,11 +117,11 @@ impl Cluster {
     fn catch_up_within(&self, requirement: ReadRequirement, timeout: Duration) -> BoxFuture<'_, Result<(), ReadError>> {
         Box::pin(async move {
             let caught_up = tokio::time::timeout(timeout, self.inner.catch_up(requirement)).await;
-            caught_up.unwrap_or_else(|_| Err(self.late(requirement)))
+            caught_up.unwrap_or_else(|_| Err(self.deadline_error(requirement)))
         })
     }
 
-    fn late(&self, requirement: ReadRequirement) -> ReadError {
+    fn deadline_error(&self, requirement: ReadRequirement) -> ReadError {
         let applied = self.freshness().revision;
         let wanted = requirement.min_revision;
         let why = if wanted > applied {
@@ -117,10 +136,10 @@ impl Cluster {
 impl Inner {
     pub(super) fn freshness(&self) -> Freshness {
         let now = self.clock.instant().since(self.started);
-        // Before the revision: a confirmation that arrives in between would not hold for it.
-        let staleness = self.confirmed_at.staleness(now);
+        // The staleness is read first: a confirmation that arrives later may not hold for the revision.
+        let staleness = self.reads.confirmed_at.staleness(now);
         Freshness {
-            revision: *self.applied.borrow(),
+            revision: *self.reads.applied.borrow(),
             staleness,
         }
     }
@@ -149,7 +168,7 @@ impl Inner {
             let no_quorum = |why| ReadError::new(Reason::BackendUnavailable, format!("no quorum: {why}"));
             index = index.max(confirmed.map_err(no_quorum)?);
         }
-        let mut applied = self.applied.clone();
+        let mut applied = self.reads.applied.clone();
         let applied = applied.wait_for(|applied| *applied >= index).await;
         applied.map_err(|_| ReadError::new(Reason::NotReady, "this node is stopping"))?;
         if requirement.linearizable {
@@ -162,7 +181,7 @@ impl Inner {
     async fn read_index(&self) -> Result<u64, String> {
         let stopped = || "this node is stopping".to_owned();
         let (waiting, index) = oneshot::channel();
-        self.waiting_reads.send(waiting).await.map_err(|_| stopped())?;
+        self.reads.waiting.send(waiting).await.map_err(|_| stopped())?;
         // A caller may first wait for the end of an earlier request. The limit covers both.
         match tokio::time::timeout(READ_INDEX_TIMEOUT, index).await {
             Ok(index) => index.map_err(|_| stopped())?,
@@ -172,10 +191,10 @@ impl Inner {
 
     /// Records that this node misses no write that was acknowledged before `instant`.
     fn confirm(&self, instant: Instant) {
-        self.confirmed_at.record(instant.since(self.started));
-        // The first confirmation makes the node ready. Whatever ends that is found by the regular check.
-        if !*self.ready.borrow() {
-            let _ = self.caught_up.set(());
+        self.reads.confirmed_at.record(instant.since(self.started));
+        // The first confirmation makes the node ready. The regular check notices when it no longer is.
+        if !*self.readiness.is_ready.borrow() {
+            let _ = self.readiness.caught_up.set(());
             self.update_readiness();
         }
     }
@@ -222,15 +241,14 @@ pub(super) async fn keep_confirming(inner: Weak<Inner>) {
     let Some(period) = inner.upgrade().map(|inner| inner.settings.freshness_probe()) else {
         return;
     };
-    let mut ticks = tokio::time::interval(period);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = ticks_every(period);
     loop {
         ticks.tick().await;
         let Some(node) = inner.upgrade() else { return };
         if node.cluster_id.get().is_none() {
             continue;
         }
-        // Before the request: the index covers writes that were acknowledged until then, not later ones.
+        // The time is taken before the request: the index covers writes that were acknowledged until then, not later ones.
         let began = node.clock.instant();
         let index = match node.read_index().await {
             Ok(index) => index,
@@ -239,7 +257,7 @@ pub(super) async fn keep_confirming(inner: Weak<Inner>) {
                 continue;
             }
         };
-        let mut applied = node.applied.clone();
+        let mut applied = node.reads.applied.clone();
         // Applying can take long, and must not keep the node alive.
         drop(node);
         if applied.wait_for(|applied| *applied >= index).await.is_err() {

@@ -5,20 +5,22 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use portcullis_client::pb::peer::v1::{FailedTask, NodeReport, ReportRequest};
 use portcullis_model::auth::{AuthenticatorReport, BoxFuture, Instant, LoginActivity, Timestamp};
 use portcullis_model::tasks;
 use portcullis_store::NEWEST_VERSION;
 use portcullis_store::disk::DiskState;
 use rustix::process::{Resource, getrlimit};
-use tokio::time::MissedTickBehavior;
 
+use super::background::ticks_every;
 use super::handle::{Cluster, Inner};
 use super::init::FIRST_ADMIN_KEY_FILE;
+use super::join::NO_ID;
 use crate::raft::{Member, Membership, decode, encode};
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+const FORMATION_REPORT_INTERVAL: Duration = Duration::from_millis(100);
 /// A node that does not take a report in time gets the next one.
 const REPORT_TIMEOUT: Duration = Duration::from_millis(900);
 /// A node is silent after three missed reports.
@@ -37,14 +39,14 @@ pub struct NodeStatus {
     pub authenticators: Vec<AuthenticatorReport>,
     /// Time since the last report.
     pub age: Option<Duration>,
-    /// For how long the node has been silent; empty if it is not.
+    /// A text that says how long the node has been silent; empty if it is not.
     pub error: String,
     /// How far its clock is ahead of this node's; negative: behind. Includes the time that the report took.
     pub clock_offset_ms: Option<i64>,
 }
 
 impl NodeStatus {
-    /// Empty if the node has not reported it in a known format.
+    /// The logins of the node; empty if it has not reported them in a known format.
     pub fn activity(&self) -> LoginActivity {
         let Some(report) = &self.report else {
             return LoginActivity::default();
@@ -63,17 +65,26 @@ pub(super) struct LastReport {
     pub(super) returned_at: Option<Instant>,
 }
 
-/// By node id.
+impl LastReport {
+    fn is_recent(&self, now: Instant) -> bool {
+        now.since(self.at) <= SILENT_AFTER
+    }
+}
+
+/// The last report of each node.
 #[derive(Default)]
-pub(super) struct Reports(Mutex<BTreeMap<u64, LastReport>>);
+pub(super) struct Reports {
+    by_node: Mutex<BTreeMap<u64, LastReport>>,
+}
 
 impl Reports {
     pub(super) fn record(&self, report: NodeReport, authenticators: Vec<AuthenticatorReport>, now: Instant) {
-        let mut reports = self.lock();
-        let returned_at = reports.get(&report.id).and_then(|last| {
-            let was_silent = now.since(last.at) > SILENT_AFTER;
-            if was_silent { Some(now) } else { last.returned_at }
-        });
+        let mut reports = self.by_node.lock();
+        let returned_at = match reports.get(&report.id) {
+            Some(last) if last.is_recent(now) => last.returned_at,
+            Some(_) => Some(now),
+            None => None,
+        };
         let last = LastReport {
             at: now,
             report,
@@ -87,7 +98,7 @@ impl Reports {
     pub(super) fn statuses(&self, membership: Membership, own: LastReport, clock: Timestamp) -> Vec<NodeStatus> {
         let Membership { voters, members, .. } = membership;
         let now = own.at;
-        let mut reports = self.lock();
+        let mut reports = self.by_node.lock();
         reports.retain(|id, _| members.contains_key(id));
         reports.insert(own.report.id, own);
         let status = |(id, member): (u64, Member)| {
@@ -115,52 +126,47 @@ impl Reports {
 
     /// Whether the node was silent within the last `time`.
     pub(super) fn was_silent_within(&self, id: u64, now: Instant, time: Duration) -> bool {
-        let returned_at = self.lock().get(&id).and_then(|last| last.returned_at);
+        let returned_at = self.by_node.lock().get(&id).and_then(|last| last.returned_at);
         returned_at.is_some_and(|returned_at| now.since(returned_at) < time)
     }
 
     pub(super) fn is_answering(&self, id: u64, now: Instant) -> bool {
-        self.lock()
-            .get(&id)
-            .is_some_and(|last| now.since(last.at) <= SILENT_AFTER)
+        self.by_node.lock().get(&id).is_some_and(|last| last.is_recent(now))
     }
 
     /// The newest cluster version that a node knows. `None` if it is silent.
     pub(super) fn newest_version(&self, id: u64, now: Instant) -> Option<u32> {
-        self.lock()
+        self.by_node
+            .lock()
             .get(&id)
-            .filter(|last| now.since(last.at) <= SILENT_AFTER)
+            .filter(|last| last.is_recent(now))
             .map(|last| last.report.newest_version)
     }
 
     /// The nodes whose disk is almost full.
     pub(super) fn low_disks(&self) -> BTreeSet<u64> {
-        let reports = self.lock();
+        let reports = self.by_node.lock();
         let low = reports.iter().filter(|(_, last)| last.report.disk_low);
         low.map(|(id, _)| *id).collect()
     }
 
     /// The node with the longest log among the candidates that report and have enough disk space.
     pub(super) fn best_successor(&self, candidates: &BTreeSet<u64>, now: Instant) -> Option<u64> {
-        let reports = self.lock();
-        let able = reports.iter().filter(|(id, last)| {
-            candidates.contains(id) && !last.report.disk_low && now.since(last.at) <= SILENT_AFTER
-        });
+        let reports = self.by_node.lock();
+        let able = reports
+            .iter()
+            .filter(|(id, last)| candidates.contains(id) && !last.report.disk_low && last.is_recent(now));
         able.max_by_key(|(_, last)| last.report.last_log_index)
             .map(|(id, _)| *id)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, LastReport>> {
-        self.0.lock()
     }
 }
 
 impl Cluster {
-    /// The status of every member. From memory.
+    /// The status of every member, from the reports in memory.
     pub fn nodes(&self) -> Vec<NodeStatus> {
         let inner = &self.inner;
         let clock = &self.inner.clock;
-        // Made before the reports are locked: this can wait for a backend, and the threads of consensus need the reports too.
+        // The own report is made before the lock is taken: it can wait for a backend, and the threads of consensus need the reports too.
         let own = LastReport {
             at: clock.instant(),
             report: inner.report(),
@@ -197,8 +203,7 @@ impl Cluster {
 
 /// Reports to the other nodes until the cluster is dropped.
 pub(super) async fn keep_reporting(inner: Weak<Inner>) {
-    let mut ticks = tokio::time::interval(REPORT_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = ticks_every(REPORT_INTERVAL);
     loop {
         ticks.tick().await;
         let Some(inner) = inner.upgrade() else { return };
@@ -206,7 +211,7 @@ pub(super) async fn keep_reporting(inner: Weak<Inner>) {
         inner.leave_low_disk().await;
         // The founder waits for the versions of the others.
         if inner.cluster_id.get().is_none() || !inner.store.has_operators() {
-            ticks.reset_after(REPORT_INTERVAL / 10);
+            ticks.reset_after(FORMATION_REPORT_INTERVAL);
         }
     }
 }
@@ -243,7 +248,7 @@ impl Inner {
             id: self.node_id,
             role: status.role.into(),
             term: status.term,
-            leader: status.leader.unwrap_or(0),
+            leader: status.leader.unwrap_or(NO_ID),
             last_log_index: status.last_log_index,
             applied_index: applied.index,
             snapshot_index: status.snapshot_index,
@@ -269,13 +274,13 @@ impl Inner {
             login_details: encode(&activity.details()).unwrap_or_default(),
             adapters_url: Some(self.services.adapters_url()),
             audit: Some(self.services.audit()),
-            stores_root_key: self.root_key_file.exists(),
-            stores_admin_key: self.root_key_file.with_file_name(FIRST_ADMIN_KEY_FILE).exists(),
+            stores_root_key: self.keys.root_file.exists(),
+            stores_admin_key: self.keys.root_file.with_file_name(FIRST_ADMIN_KEY_FILE).exists(),
             weak_settings: self.services.weak_settings(),
             newest_version: NEWEST_VERSION,
             foreign_nodes: self.foreign_nodes.load().to_vec(),
             absent_nodes: self.absent_nodes(&status.membership),
-            root_key_error: self.root_key_error.load().as_deref().cloned().unwrap_or_default(),
+            root_key_error: self.keys.source_error.load().as_deref().cloned().unwrap_or_default(),
             joining: !self.settings.learner && !status.membership.voters.contains(&self.node_id),
         }
     }

@@ -88,7 +88,7 @@ requests! {
     ReadCaches { cursor: CacheCursor } -> CachePages as 4;
     /// Replaces the key with which the node identifies itself.
     RotateIdentity {} -> () as 0;
-    /// Checks that the node has the root key with this id. For `auto`, it gets the key.
+    /// Checks that the node has the root key with this id. For `auto`, the request has the key.
     PrepareRootKey { id: String, key: Option<ClusterKey> } -> () as 0;
     /// Asks for the `auto` root key with this id.
     ReadRootKey { id: String } -> ClusterKey as 5;
@@ -102,14 +102,14 @@ requests! {
     Unlock { name: u64 } -> () as 0;
     /// Returns when the node has applied this revision.
     AwaitRevision { revision: u64 } -> () as 0;
-    /// Asks for remembered logins. Also returns the run of the node.
+    /// Asks for remembered logins. Returns the run of the node, and a page of them.
     ReadLogins { cursor: LoginCursor } -> (u64, LoginPage) as 9;
     /// Adds remembered logins, if the node has the key for tickets with this id.
     AddLogins { key_id: String, entries: Vec<LoginEntry> } -> () as 0;
 }
 
 impl NodeRequest {
-    /// Whether it shows audit events or imported rows to an operator, or tests passwords and secrets.
+    /// Whether the request shows audit events or imported rows to an operator, or tests passwords and secrets.
     pub(super) fn reveals_data(&self) -> bool {
         matches!(
             self,

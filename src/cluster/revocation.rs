@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use portcullis_model::auth::BoxFuture;
-use portcullis_store::{Reply, WriteOptions, command};
+use portcullis_store::{WriteOptions, command};
 
-use super::error::ClusterError;
+use super::error::{ClusterError, require_accepted};
 use super::handle::Cluster;
 use super::join_secrets::JoinSecret;
 
+/// So many bytes of the hash of a secret name the request that revokes it.
+const REQUEST_ID_BYTES: usize = 6;
 const REVOKE_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Cluster {
@@ -39,7 +41,7 @@ impl Cluster {
         })
     }
 
-    /// Returns whether this node has a secret.
+    /// Revokes the shared secret of this node. Returns whether it has one.
     pub(super) async fn revoke_own_secret(&self, by: &str) -> Result<bool, ClusterError> {
         let Some(hash) = self.shared_secret_hash() else {
             return Ok(false);
@@ -49,14 +51,12 @@ impl Cluster {
             return Ok(true);
         }
         // Members with the same secret write at the same time. With one request id, the cluster records one change.
-        let [a, b, c, d, e, f, ..] = hash;
+        let (prefix, _) = hash.split_at(REQUEST_ID_BYTES);
         let options = WriteOptions {
-            request_id: format!("revoke-secret:{}", hex::encode([a, b, c, d, e, f])),
+            request_id: format!("revoke-secret:{}", hex::encode(prefix)),
             ..WriteOptions::by(by)
         };
-        match self.write(&options, command::RevokeJoinSecret(hash)).await?.reply {
-            Reply::Refused(why) => Err(ClusterError::Refused(why.to_string())),
-            _ => Ok(true),
-        }
+        require_accepted(self.write(&options, command::RevokeJoinSecret(hash)).await?)?;
+        Ok(true)
     }
 }

@@ -16,8 +16,11 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::task::spawn_blocking;
 use zeroize::Zeroizing;
 
+use super::background::blocking_io;
+
 const AUTO: &str = "auto";
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
+const MIN_BYTES: usize = 32;
 const MAX_BYTES: usize = 4096;
 
 /// The section `secrets` of the configuration.
@@ -45,7 +48,7 @@ enum KeySource {
 }
 
 impl KeySource {
-    /// `None` for `auto`. The error does not repeat the text, which could be the key itself.
+    /// Returns `None` for `auto`. The error does not repeat the text, which could be the key itself.
     fn parse(setting: &str, text: &str) -> Result<Option<Self>, String> {
         Ok(Some(match text.split_once(':') {
             None if text == AUTO => return Ok(None),
@@ -54,7 +57,8 @@ impl KeySource {
             Some(("command", line)) => Self::Command(line.into()),
             Some(("credential", name)) => {
                 let missing = || format!("`secrets.{setting}` needs `LoadCredential=` in the systemd unit");
-                Self::File(PathBuf::from(std::env::var_os("CREDENTIALS_DIRECTORY").ok_or_else(missing)?).join(name))
+                let folder = std::env::var_os("CREDENTIALS_DIRECTORY").ok_or_else(missing)?;
+                Self::File(PathBuf::from(folder).join(name))
             }
             _ => {
                 return Err(format!(
@@ -75,23 +79,48 @@ impl KeySource {
                 let value = std::env::var_os(name).ok_or_else(|| io::Error::other("the variable is not set"))?;
                 readings(value.as_encoded_bytes())
             }
-            Self::Command(line) => {
-                let mut words = line.split_whitespace();
-                let mut command = tokio::process::Command::new(words.next().unwrap_or_default());
-                command
-                    .args(words)
-                    .stdin(Stdio::null())
-                    .stdout(Stdio::piped())
-                    .stderr(Stdio::null());
-                let mut child = command.kill_on_drop(true).spawn()?;
-                let key = read_key(child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?).await;
-                match child.wait().await? {
-                    status if status.success() => key,
-                    status => Err(io::Error::other(format!("the command failed with {status}"))),
-                }
-            }
+            Self::Command(line) => read_key_from_command(line).await,
         }
     }
+
+    /// Reads the keys, and adds the new ones to `known`. Logs a failure with the name of the setting.
+    async fn read_into(&self, known: &mut Vec<ClusterKey>, setting: &str) -> io::Result<Vec<ClusterKey>> {
+        let keys = self
+            .read()
+            .await
+            .inspect_err(|error| tracing::warn!(setting, %error, "root key not readable"))?;
+        for key in &keys {
+            if !known.contains(key) {
+                known.push(key.clone());
+            }
+        }
+        Ok(keys)
+    }
+
+    async fn is_pipe(&self) -> bool {
+        let Self::File(path) = self else { return false };
+        tokio::fs::metadata(path)
+            .await
+            .is_ok_and(|file| file.file_type().is_fifo())
+    }
+}
+
+async fn read_key_from_command(line: &str) -> io::Result<Vec<ClusterKey>> {
+    let mut words = line.split_whitespace();
+    let mut child = tokio::process::Command::new(words.next().unwrap_or_default())
+        .args(words)
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .kill_on_drop(true)
+        .spawn()?;
+    let output = child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
+    let keys = read_key(output).await;
+    let status = child.wait().await?;
+    if !status.success() {
+        return Err(io::Error::other(format!("the command failed with {status}")));
+    }
+    keys
 }
 
 async fn read_key(source: impl AsyncRead + Unpin) -> io::Result<Vec<ClusterKey>> {
@@ -105,7 +134,8 @@ async fn read_key(source: impl AsyncRead + Unpin) -> io::Result<Vec<ClusterKey>>
     readings(&bytes)
 }
 
-/// The key of a source. If an editor has added a byte order mark or saved UTF-16, the key that version 0.1.0 made of these bytes follows.
+/// Returns the keys that the bytes of a source can mean. There are two if an editor has added a byte order mark or saved UTF-16:
+/// the intended key, and the key that release 0.1.0 made of these bytes.
 fn readings(bytes: &[u8]) -> io::Result<Vec<ClusterKey>> {
     let verbatim = parse_key(bytes)?;
     let plain = ascii_key(bytes).and_then(|key| parse_key(key.as_bytes()).ok());
@@ -116,7 +146,7 @@ fn readings(bytes: &[u8]) -> io::Result<Vec<ClusterKey>> {
 /// 64 hexadecimal digits are the key itself. Other random data is hashed.
 fn parse_key(bytes: &[u8]) -> io::Result<ClusterKey> {
     let bytes = if bytes.is_ascii() { bytes.trim_ascii() } else { bytes };
-    if bytes.len() < 32 {
+    if bytes.len() < MIN_BYTES {
         return Err(io::Error::other(
             "the key has fewer than 32 bytes: create one with `openssl rand -hex 32`",
         ));
@@ -129,8 +159,10 @@ fn parse_key(bytes: &[u8]) -> io::Result<ClusterKey> {
 /// The root keys that this node has.
 pub struct RootKeys {
     store: Store,
-    /// Of `root_key` and `previous_root_key`.
-    sources: [Option<KeySource>; 2],
+    /// The source in `secrets.root_key`; `None` for `auto`.
+    current: Option<KeySource>,
+    /// The source in `secrets.previous_root_key`.
+    previous: Option<KeySource>,
     /// The keys that the sources have given, oldest first. A node keeps them when a source changes.
     external: Vec<ClusterKey>,
     pub(super) file: PathBuf,
@@ -145,7 +177,7 @@ impl RootKeys {
             "" => None,
             text => KeySource::parse("previous_root_key", text)?,
         };
-        let sources = [KeySource::parse("root_key", &settings.root_key)?, previous];
+        let current = KeySource::parse("root_key", &settings.root_key)?;
         let file = data_dir.join("root.key");
         let stored: Vec<_> = match std::fs::read_to_string(&file).map(Zeroizing::new) {
             // The other nodes replace a damaged key.
@@ -158,7 +190,8 @@ impl RootKeys {
         };
         Ok(Self {
             store,
-            sources,
+            current,
+            previous,
             external: Vec::new(),
             file,
             stored,
@@ -167,28 +200,19 @@ impl RootKeys {
 
     /// Reads the sources, and gives all keys to the store. Returns the key of `secrets.root_key`; `None` for `auto`.
     pub async fn load(&mut self) -> Result<Option<ClusterKey>, String> {
-        let mut result = Ok(None);
-        for (source, setting) in self.sources.iter().zip(["root_key", "previous_root_key"]) {
-            let Some(source) = source else { continue };
-            let keys = source.read().await;
-            match &keys {
-                Ok(keys) => {
-                    let new: Vec<_> = keys
-                        .iter()
-                        .filter(|key| !self.external.contains(key))
-                        .cloned()
-                        .collect();
-                    self.external.extend(new);
-                }
-                Err(error) => tracing::warn!(setting, %error, "root key not readable"),
-            }
-            if setting == "root_key" {
-                result = keys
-                    .map(|keys| keys.into_iter().next())
-                    .map_err(|error| format!("cannot read `secrets.root_key`: {error}"));
-            }
+        let mut current = Ok(None);
+        if let Some(source) = &self.current {
+            current = match source.read_into(&mut self.external, "root_key").await {
+                Ok(keys) => Ok(keys.into_iter().next()),
+                Err(error) => Err(format!("cannot read `secrets.root_key`: {error}")),
+            };
         }
-        self.publish().await.and(result)
+        if let Some(source) = &self.previous {
+            // A failure is only logged, because the previous key may no longer be needed.
+            let _ = source.read_into(&mut self.external, "previous_root_key").await;
+        }
+        self.publish().await?;
+        current
     }
 
     /// Fails unless a source or `root.key` has this key now. The keys in memory do not count.
@@ -201,13 +225,9 @@ impl RootKeys {
             return Ok(());
         }
         let mut problems = Vec::new();
-        for (source, setting) in self.sources.iter().zip(["root_key", "previous_root_key"]) {
+        for (setting, source) in [("root_key", &self.current), ("previous_root_key", &self.previous)] {
             let Some(source) = source else { continue };
-            if let KeySource::File(path) = source
-                && tokio::fs::metadata(path)
-                    .await
-                    .is_ok_and(|file| file.file_type().is_fifo())
-            {
+            if source.is_pipe().await {
                 // A pipe has given its key once, and opening it again would block a thread.
                 return Ok(());
             }
@@ -231,7 +251,7 @@ impl RootKeys {
     }
 
     pub(super) fn runs_command(&self) -> bool {
-        self.sources
+        [&self.current, &self.previous]
             .iter()
             .any(|source| matches!(source, Some(KeySource::Command(_))))
     }
@@ -240,9 +260,8 @@ impl RootKeys {
     pub(super) async fn save(&mut self, keys: Vec<ClusterKey>) -> Result<(), String> {
         let text: Zeroizing<String> = Zeroizing::new(keys.iter().map(|key| hex::encode(key.expose()) + "\n").collect());
         let file = self.file.clone();
-        let written = spawn_blocking(move || write_private(&file, text.as_bytes())).await;
-        written
-            .unwrap_or_else(|panic| Err(panic.into()))
+        blocking_io(move || write_private(&file, text.as_bytes()))
+            .await
             .map_err(|error| format!("cannot write `root.key`: {error}"))?;
         self.stored = keys;
         self.publish().await

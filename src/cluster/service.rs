@@ -46,7 +46,7 @@ impl Peer for Cluster {
         let first = first.ok_or_else(|| Status::invalid_argument("the snapshot has no chunk"))?;
         self.inner.check_caller(key, first.caller.as_ref())?;
         let (sender, data) = mpsc::channel(MAX_WAITING_CHUNKS);
-        // A task of its own, because this call is dropped when the caller disconnects, and the receiver must learn of that.
+        // The chunks need a task of their own, because this call is dropped when the caller disconnects, and the receiver must learn of that.
         tokio::spawn(pass_on(first.data, chunks, sender));
         let payload = self.inner.raft.receive_snapshot(first.head, data).await;
         let payload = payload.map_err(Status::unavailable)?;
@@ -54,19 +54,12 @@ impl Peer for Cluster {
     }
 
     async fn forward(&self, request: Request<pb::LeaderRequest>) -> RpcResult<pb::LeaderResponse> {
-        let (
-            key,
-            pb::LeaderRequest {
-                caller,
-                timeout_ms,
-                request,
-            },
-        ) = with_key(request)?;
-        self.inner.check_caller(key, caller.as_ref())?;
-        let request = request.ok_or_else(unknown_request)?;
+        let (key, sent) = with_key(request)?;
+        self.inner.check_caller(key, sent.caller.as_ref())?;
+        let request = sent.request.ok_or_else(unknown_request)?;
         let leader = self.inner.raft.leader();
         let result = if leader == Some(self.inner.node_id) {
-            let timeout = Duration::from_millis(timeout_ms).min(MAX_FORWARD_TIMEOUT);
+            let timeout = Duration::from_millis(sent.timeout_ms).min(MAX_FORWARD_TIMEOUT);
             let result = self.inner.lead(request, timeout).await;
             self.inner.raft.announce_commits();
             result
@@ -112,21 +105,14 @@ impl Peer for Cluster {
     }
 
     async fn report(&self, request: Request<pb::ReportRequest>) -> RpcResult<pb::ReportResponse> {
-        let (
-            key,
-            pb::ReportRequest {
-                caller,
-                report,
-                authenticators,
-            },
-        ) = with_key(request)?;
-        self.inner.check_caller(key, caller.as_ref())?;
+        let (key, sent) = with_key(request)?;
+        self.inner.check_caller(key, sent.caller.as_ref())?;
         let report = pb::NodeReport {
-            id: caller.unwrap_or_default().from_id,
-            ..report.unwrap_or_default()
+            id: sent.caller.unwrap_or_default().from_id,
+            ..sent.report.unwrap_or_default()
         };
-        // Unknown if the node runs a version with another format. The rest of its report still counts.
-        let authenticators = decode(&authenticators).unwrap_or_default();
+        // Another release may describe its authenticators in another format. The rest of its report still counts.
+        let authenticators = decode(&sent.authenticators).unwrap_or_default();
         let now = self.inner.clock.instant();
         self.inner.reports.record(report, authenticators, now);
         Ok(Response::new(pb::ReportResponse {}))
@@ -146,13 +132,17 @@ fn with_key<T>(request: Request<T>) -> Result<(NodeKey, T), Status> {
 impl Cluster {
     /// Refuses a key that belongs to no member. Strangers can cause this at will, so it is not logged here.
     pub fn check_key(&self, key: NodeKey) -> Result<(), Status> {
-        match self.inner.owner_of(key) {
-            Some((id, _)) if !self.inner.store.is_retired(id) => Ok(()),
-            _ if self.cluster_id().is_none() => Err(Status::unavailable("it belongs to no cluster yet")),
-            _ => Err(Status::permission_denied(
-                "the caller is not a member: it was removed, or it has not joined yet",
-            )),
+        if let Some((id, _)) = self.inner.owner_of(key)
+            && !self.inner.store.is_retired(id)
+        {
+            return Ok(());
         }
+        if self.cluster_id().is_none() {
+            return Err(Status::unavailable("it belongs to no cluster yet"));
+        }
+        Err(Status::permission_denied(
+            "the caller is not a member: it was removed, or it has not joined yet",
+        ))
     }
 }
 
@@ -171,31 +161,30 @@ impl Inner {
 
     /// The member that has this key.
     fn owner_of(&self, key: NodeKey) -> Option<(u64, Member)> {
-        self.raft
-            .find_member(|_, member| member.keys.contains(&key))
-            .or_else(|| {
-                let introduced = self.introduced.load();
-                introduced
-                    .iter()
-                    .find(|(_, member)| member.keys.contains(&key))
-                    .map(|(id, member)| (*id, member.clone()))
-            })
+        if let Some(owner) = self.raft.member_with_key(key) {
+            return Some(owner);
+        }
+        let introduced = self.introduced.load();
+        let (id, member) = introduced.iter().find(|(_, member)| member.keys.contains(&key))?;
+        Some((*id, member.clone()))
     }
 
     /// Refuses a caller that is not the member it claims to be, and a call that is meant for another node.
     fn check_caller(&self, key: NodeKey, caller: Option<&pb::Caller>) -> Result<(), Status> {
-        let checked = caller.ok_or_else(|| "the call does not name its caller".to_owned());
-        let checked = checked.and_then(|caller| {
-            let owner = self.owner_of(key).filter(|(id, _)| *id == caller.from_id);
-            let (id, member) =
-                owner.ok_or_else(|| format!("the caller does not have the key of node {}", caller.from_id))?;
-            self.callee().check_call(caller)?;
-            check_sender(caller, self.store.is_retired(id), Some(member.incarnation))
-        });
-        checked.map_err(|why| {
+        self.verify_caller(key, caller).map_err(|why| {
             self.last_refusal.record(&why);
             Status::permission_denied(why)
         })
+    }
+
+    fn verify_caller(&self, key: NodeKey, caller: Option<&pb::Caller>) -> Result<(), String> {
+        let caller = caller.ok_or("the call does not name its caller")?;
+        let member = match self.owner_of(key) {
+            Some((id, member)) if id == caller.from_id => member,
+            _ => return Err(format!("the caller does not have the key of node {}", caller.from_id)),
+        };
+        self.callee().check_call(caller)?;
+        check_sender(caller, self.store.is_retired(caller.from_id), Some(member.incarnation))
     }
 }
 

@@ -49,12 +49,12 @@ impl Default for Settings {
 impl Settings {
     /// The id of the initial node with this peer address.
     pub fn initial_id(&self, address: &str) -> Option<u64> {
-        self.initial_nodes
-            .iter()
-            .find(|(_, listed)| *listed == address)?
-            .0
-            .parse()
-            .ok()
+        let (id, _) = self.initial_nodes.iter().find(|(_, listed)| *listed == address)?;
+        id.parse().ok()
+    }
+
+    pub(super) fn initial_ids(&self) -> impl Iterator<Item = u64> {
+        self.initial_nodes.keys().filter_map(|id| id.parse().ok())
     }
 
     pub(super) fn write_timeout(&self) -> Duration {

@@ -26,7 +26,7 @@ use super::error::ProposeError;
 use super::log_store::LogStore;
 use super::lost_entries::LostEntries;
 use super::network::ClientFactory;
-use super::proposals::Proposals;
+use super::proposals::{CommittedProposal, Proposals};
 use super::receiver::no_votes_until;
 use super::rollback::RollbackGuard;
 use super::settings::Settings;
@@ -175,11 +175,11 @@ impl Handle {
 
     /// Commits an encoded [`Envelope`](portcullis_store::Envelope) and applies it on this node, which must be the leader.
     pub async fn propose(&self, envelope: Bytes, timeout: Duration) -> Result<Outcome, ProposeError> {
-        Ok(self.commit(envelope, timeout).await?.1)
+        Ok(self.commit(envelope, timeout).await?.outcome)
     }
 
-    /// Like [`Self::propose`]. Also returns the revision of the entry. The outcome of a repeated request has an earlier one.
-    pub async fn commit(&self, envelope: Bytes, timeout: Duration) -> Result<(u64, Outcome), ProposeError> {
+    /// Works like [`Self::propose`], and also returns the revision of the entry.
+    pub async fn commit(&self, envelope: Bytes, timeout: Duration) -> Result<CommittedProposal, ProposeError> {
         let bytes = envelope.len();
         let limit = self.node.settings.max_proposal_bytes;
         if bytes > limit {

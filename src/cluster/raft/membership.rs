@@ -10,6 +10,7 @@ use super::error::ProposeError;
 use super::handle::Handle;
 use super::status::{Member, best_successor, entries_behind, has_answered_within};
 use super::types::{LogId, Metrics, TypeConfig};
+use crate::net::NodeKey;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// A learner that lacks more entries does not get a vote, because the cluster may have to wait for it.
@@ -39,11 +40,17 @@ impl Handle {
         Ok(initialized.await??)
     }
 
-    /// The first member that `select` accepts. Cheaper than [`Self::status`], and works on every node.
-    pub fn find_member(&self, select: impl Fn(u64, &Member) -> bool) -> Option<(u64, Member)> {
+    /// Finds a member. This is cheaper than [`Self::status`], and works on every node.
+    pub fn member(&self, id: u64) -> Option<Member> {
         let membership = self.node.raft.metrics().borrow_and_update().membership_config.clone();
-        let found = membership.nodes().find(|(id, member)| select(**id, member));
-        found.map(|(id, member)| (*id, member.clone()))
+        membership.get_node(&id).cloned()
+    }
+
+    /// Finds the member that has this key, and its id. This works on every node.
+    pub fn member_with_key(&self, key: NodeKey) -> Option<(u64, Member)> {
+        let membership = self.node.raft.metrics().borrow_and_update().membership_config.clone();
+        let (id, member) = membership.nodes().find(|(_, member)| member.keys.contains(&key))?;
+        Some((*id, member.clone()))
     }
 
     /// Changes the addresses or keys of a member.

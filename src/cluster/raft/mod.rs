@@ -25,6 +25,7 @@ pub use self::error::ProposeError;
 pub use self::handle::{Handle, SnapshotTaken};
 pub use self::lost_entries::LostEntries;
 pub use self::membership::VoterChange;
+pub use self::proposals::CommittedProposal;
 pub use self::settings::Settings;
 pub use self::status::{Member, Membership, Status};
 pub(crate) use self::types::invalid_data;

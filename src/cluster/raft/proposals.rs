@@ -11,37 +11,49 @@ use super::types::{Proposal, Raft, revision};
 
 /// Further callers wait until the queue has room.
 const MAX_WAITING: usize = 1024;
-/// A group that takes longer no longer holds up the next one: it is large, the nodes are far apart, or the quorum is lost.
+/// The next group waits at most this long. A slower group is large, the nodes are far apart, or the quorum is lost.
 const MAX_HOLD_UP: Duration = Duration::from_millis(20);
 
-/// The revision of the entry, and its outcome.
-type Committed = Result<(u64, Outcome), ProposeError>;
-type Caller = oneshot::Sender<Committed>;
+pub struct CommittedProposal {
+    /// The revision of the entry. The outcome of a repeated request has an earlier revision.
+    pub revision: u64,
+    pub outcome: Outcome,
+}
 
-pub(super) struct Proposals(mpsc::Sender<(Proposal, Caller)>);
+struct WaitingProposal {
+    proposal: Proposal,
+    caller: oneshot::Sender<Result<CommittedProposal, ProposeError>>,
+}
+
+pub(super) struct Proposals {
+    queue: mpsc::Sender<WaitingProposal>,
+}
 
 impl Proposals {
     /// Must be called on the threads of consensus.
     pub(super) fn start(raft: Raft) -> Self {
         let (sender, queue) = mpsc::channel(MAX_WAITING);
         tokio::spawn(keep_proposing(raft, queue));
-        Self(sender)
+        Self { queue: sender }
     }
 
-    pub(super) async fn commit(&self, proposal: Proposal) -> Committed {
+    pub(super) async fn commit(&self, proposal: Proposal) -> Result<CommittedProposal, ProposeError> {
         let (caller, committed) = oneshot::channel();
-        self.0.send((proposal, caller)).await.map_err(ProposeError::stopped)?;
+        self.queue
+            .send(WaitingProposal { proposal, caller })
+            .await
+            .map_err(ProposeError::stopped)?;
         committed.await.map_err(ProposeError::stopped)?
     }
 }
 
-async fn keep_proposing(raft: Raft, mut queue: mpsc::Receiver<(Proposal, Caller)>) {
+async fn keep_proposing(raft: Raft, mut queue: mpsc::Receiver<WaitingProposal>) {
     let mut waiting = Vec::new();
     while queue.recv_many(&mut waiting, MAX_WAITING).await > 0 {
         #[cfg(feature = "planted-faults")]
         lose_one(&mut waiting, &mut queue).await;
-        let wanted = waiting.drain(..).filter(|(_, caller)| !caller.is_closed());
-        let (proposals, callers): (Vec<_>, Vec<_>) = wanted.unzip();
+        let wanted = waiting.drain(..).filter(|one| !one.caller.is_closed());
+        let (proposals, callers): (Vec<_>, Vec<_>) = wanted.map(|one| (one.proposal, one.caller)).unzip();
         if proposals.is_empty() {
             continue;
         }
@@ -52,7 +64,10 @@ async fn keep_proposing(raft: Raft, mut queue: mpsc::Receiver<(Proposal, Caller)
         let mut answer = Box::pin(async move {
             for caller in callers {
                 let Some(Ok(result)) = results.next().await else { return };
-                let committed = result.map(|written| (revision(Some(&written.log_id)), written.response));
+                let committed = result.map(|written| CommittedProposal {
+                    revision: revision(Some(&written.log_id)),
+                    outcome: written.response,
+                });
                 let _ = caller.send(committed.map_err(ProposeError::from));
             }
         });
@@ -64,12 +79,13 @@ async fn keep_proposing(raft: Raft, mut queue: mpsc::Receiver<(Proposal, Caller)
 
 /// Empties the change of a user that has joined a group. Its caller gets an acknowledgement all the same.
 #[cfg(feature = "planted-faults")]
-async fn lose_one(waiting: &mut Vec<(Proposal, Caller)>, queue: &mut mpsc::Receiver<(Proposal, Caller)>) {
+async fn lose_one(waiting: &mut Vec<WaitingProposal>, queue: &mut mpsc::Receiver<WaitingProposal>) {
     use portcullis_store::{Command, UserChange};
 
     // At the pace of the short run, few groups would form by themselves.
     if std::env::var("PLANTED_FAULT").is_ok_and(|fault| fault == "lose-one-of-a-group")
-        && let Ok(Some((mut proposal, caller))) = tokio::time::timeout(MAX_HOLD_UP, queue.recv()).await
+        && let Ok(Some(WaitingProposal { mut proposal, caller })) =
+            tokio::time::timeout(MAX_HOLD_UP, queue.recv()).await
     {
         if let Ok(mut envelope) = proposal.envelope()
             && let Command::UpdateUser(update) = &mut envelope.command
@@ -77,6 +93,6 @@ async fn lose_one(waiting: &mut Vec<(Proposal, Caller)>, queue: &mut mpsc::Recei
             update.change = UserChange::default();
             proposal = super::types::encode(&envelope).map_or(proposal, Proposal);
         }
-        waiting.push((proposal, caller));
+        waiting.push(WaitingProposal { proposal, caller });
     }
 }

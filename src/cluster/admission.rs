@@ -1,0 +1,162 @@
+//! How a member admits a new node. `join.rs` is the other side.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use portcullis_client::pb::peer::v1::{JoinRequest, JoinResponse};
+use portcullis_store::{Actor, check_version};
+use tonic::Status;
+
+use super::error::ClusterError;
+use super::handle::{Cluster, Inner};
+use super::join::{JoinOutcome, NO_ID};
+use super::join_secrets::{ConnectionKeys, JoinSecret, ProofSide, TokenAuthor};
+use crate::net::NodeKey;
+use crate::raft::Member;
+
+const CALL_BACK_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Cluster {
+    /// Creates a token with which one node can join through this one.
+    pub fn create_join_token(&self, author: TokenAuthor, ttl: Duration) -> Result<String, ClusterError> {
+        self.serving()?;
+        let now = self.inner.clock.instant();
+        self.inner
+            .secrets
+            .issue(author, ttl, now)
+            .map_err(ClusterError::Refused)
+    }
+
+    /// Answers a node that is not a member. `key` is the key with which that node has connected.
+    pub(super) async fn answer_join(&self, key: NodeKey, request: JoinRequest) -> Result<JoinResponse, Status> {
+        let inner = &self.inner;
+        let id = request.member.as_ref().map_or(NO_ID, |member| member.id);
+        let keys = ConnectionKeys {
+            client: key,
+            server: inner.peers.tls().key(),
+        };
+        let now = inner.clock.instant();
+        let secret = inner
+            .secrets
+            .verify(&request.token_id, &request.proof, keys, id, now)
+            .map_err(Status::permission_denied)?;
+
+        let mut response = JoinResponse {
+            proof: secret.proof(ProofSide::Server, keys).into(),
+            responder: Some(inner.own_member().message(inner.node_id)),
+            cluster_id: self.cluster_id().unwrap_or_default(),
+            ..JoinResponse::default()
+        };
+        let Some(member) = request.member else {
+            // The caller only asks who this node is.
+            return Ok(response);
+        };
+
+        check_version(inner.store.cluster_version(), request.newest_version).map_err(Status::failed_precondition)?;
+        let member = Member {
+            keys: vec![key],
+            ..member.into()
+        };
+        let outcome = self
+            .admit(id, member, &secret)
+            .await
+            .map_err(|error| Status::failed_precondition(error.to_string()))?;
+        match outcome {
+            JoinOutcome::NeedsId(free) => response.free_id = free,
+            JoinOutcome::Done => {
+                inner.secrets.record_join(&secret.token_id, id, now);
+                response.cluster_id = self.cluster_id().unwrap_or_default();
+                let members = self.membership().members;
+                response.members = members.iter().map(|(id, member)| member.message(*id)).collect();
+            }
+        }
+        Ok(response)
+    }
+
+    async fn admit(&self, id: u64, member: Member, secret: &JoinSecret) -> Result<JoinOutcome, ClusterError> {
+        let inner = &self.inner;
+        let members = self.membership().members;
+        if members.is_empty() {
+            return Err(ClusterError::refused("it belongs to no cluster yet"));
+        }
+        if members.get(&id) == Some(&member) && !inner.store.is_retired(id) {
+            return Ok(JoinOutcome::Done);
+        }
+
+        // The secret or its author may have been revoked through another node.
+        inner.catch_up_with_leader().await?;
+        let members = self.membership().members;
+        inner.check_not_revoked(secret)?;
+        if id == NO_ID || members.contains_key(&id) || inner.store.is_retired(id) {
+            return Ok(JoinOutcome::NeedsId(inner.free_id(&members)?));
+        }
+
+        if secret.is_shared() {
+            inner.check_initial_node(id, &member, secret).await?;
+            let address = &member.peer_address;
+            if let Some((&lost, _)) = members.iter().find(|(_, old)| old.peer_address == *address) {
+                tracing::warn!(node = lost, address, "node has lost its data and is replaced");
+                self.remove_node(lost, Actor::SYSTEM_NAME).await?;
+            }
+        } else {
+            inner.call_back(id, &member).await?;
+        }
+
+        self.add_node(member.message(id)).await?;
+        tracing::info!(node = id, address = member.peer_address, "node joined");
+        Ok(JoinOutcome::Done)
+    }
+}
+
+impl Inner {
+    fn check_not_revoked(&self, secret: &JoinSecret) -> Result<(), ClusterError> {
+        if let Some(author) = &secret.author
+            && !author.is_admin(&self.store, self.clock.now())
+        {
+            return Err(ClusterError::refused(
+                "the API key or the account that has created this join token is no longer valid: create a new token",
+            ));
+        }
+        if self.store.is_join_secret_revoked(&secret.hash()) {
+            return Err(ClusterError::refused(
+                "a compromised node has known this secret: replace `cluster.secret_file` on all nodes, or use a join token",
+            ));
+        }
+        Ok(())
+    }
+
+    fn free_id(&self, members: &BTreeMap<u64, Member>) -> Result<u64, ClusterError> {
+        // After a restore, initial nodes that have not joined yet keep their ids.
+        let taken = self.settings.initial_ids().chain(members.keys().copied());
+        let first = taken.max().unwrap_or(0).saturating_add(1);
+        let free = (first..u64::MAX).find(|id| !self.store.is_retired(*id));
+        free.ok_or_else(|| ClusterError::refused("no node id is free"))
+    }
+
+    /// Fails unless the new node answers at the address of an initial node. The shared secret admits no other node.
+    async fn check_initial_node(&self, id: u64, member: &Member, secret: &JoinSecret) -> Result<(), ClusterError> {
+        let address = &member.peer_address;
+        if self.settings.initial_id(address).is_some() {
+            let answer = self.probe(address, secret).await.map_err(ClusterError::Refused)?;
+            if answer.responder == Some(member.message(id)) {
+                return Ok(());
+            }
+        }
+        Err(ClusterError::Refused(format!(
+            "the caller is not the initial node at `{address}`: use a join token"
+        )))
+    }
+
+    /// Fails unless a new node answers at its address. The leader could not send it the log otherwise.
+    async fn call_back(&self, id: u64, member: &Member) -> Result<(), ClusterError> {
+        let why = match self.peers.key_at(&member.peer_node(id), CALL_BACK_TIMEOUT).await {
+            Ok(key) if member.keys.contains(&key) => return Ok(()),
+            Ok(_) => "another node answers there".to_owned(),
+            Err(why) => why,
+        };
+        Err(ClusterError::Refused(format!(
+            "cannot reach the new node at `{}` ({why}): correct its `peer.advertise`, and start it again",
+            member.peer_address
+        )))
+    }
+}

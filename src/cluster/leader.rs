@@ -1,0 +1,94 @@
+//! What the leader does with a request of its own or of another node: it checks the request and commits it.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use portcullis_client::pb::peer::v1::MembershipChange;
+use portcullis_client::pb::peer::v1::leader_request::Request;
+use portcullis_client::pb::peer::v1::leader_response::Response;
+use portcullis_model::auth::encoding::EncodingError;
+use portcullis_store::{Command, Envelope, FirstAttempt, NEWEST_VERSION, Outcome, WriteResponse, command};
+
+use super::error::ClusterError;
+use super::forward::not_encoded;
+use super::handle::Inner;
+use crate::raft::{CommittedProposal, invalid_data};
+
+impl Inner {
+    /// Runs a request on this node, which leads.
+    pub(super) async fn lead(&self, request: Request, timeout: Duration) -> Result<Response, ClusterError> {
+        match request {
+            Request::Write(envelope) => self.lead_write(envelope, timeout).await,
+            Request::Membership(MembershipChange { change: Some(change) }) => {
+                let leader = self.change_membership(change, timeout).await?;
+                Ok(Response::Leader(leader))
+            }
+            Request::Membership(_) => Err(ClusterError::refused("the leader does not know the change")),
+            Request::ReadIndex(_) => Ok(Response::ReadIndex(self.raft.read_index(timeout).await?)),
+        }
+    }
+
+    async fn lead_write(&self, envelope: Bytes, timeout: Duration) -> Result<Response, ClusterError> {
+        let CommittedProposal { revision, outcome } = self.commit(envelope.clone(), timeout).await?;
+        let is_repeated = outcome.revision < revision;
+        let first_attempt = if is_repeated {
+            self.first_attempt(outcome.revision, &envelope).await?
+        } else {
+            None
+        };
+
+        let response = WriteResponse { outcome, first_attempt };
+        let encoded = response.encode(self.store.cluster_version()).map_err(not_encoded)?;
+        Ok(Response::Written(encoded.into()))
+    }
+
+    /// Refuses a command that the cluster version does not know, and a new version that a member does not know.
+    fn check_cluster_version(&self, command: &Command) -> Result<(), ClusterError> {
+        if command.since() > self.store.cluster_version() {
+            return Err(ClusterError::refused(EncodingError::NeedsNewerVersion.to_string()));
+        }
+        let Command::SetClusterVersion(command::SetClusterVersion(version)) = *command else {
+            return Ok(());
+        };
+        for id in self.raft.status().membership.members.into_keys() {
+            let newest = if id == self.node_id {
+                Some(NEWEST_VERSION)
+            } else {
+                self.reports.newest_version(id, self.clock.instant())
+            };
+            let why = match newest {
+                Some(newest) if newest >= version => continue,
+                Some(_) => "runs an older release: upgrade it",
+                None => "does not answer: start it, or remove it",
+            };
+            return Err(ClusterError::Refused(format!("node {id} {why}")));
+        }
+        Ok(())
+    }
+
+    /// Commits an encoded [`Envelope`].
+    pub(super) async fn propose(&self, envelope: Bytes, timeout: Duration) -> Result<Outcome, ClusterError> {
+        Ok(self.commit(envelope, timeout).await?.outcome)
+    }
+
+    /// Reads the request that was committed at `revision`. Returns `None` if that was this very envelope, which was sent again
+    /// after a broken connection.
+    async fn first_attempt(&self, revision: u64, envelope: &Bytes) -> Result<Option<FirstAttempt>, ClusterError> {
+        Ok(match self.raft.envelope_at(revision).await {
+            Some(first) if first == envelope => None,
+            Some(first) => {
+                let first = Envelope::decode(&first).map_err(invalid_data)?;
+                Some(FirstAttempt::Known(Box::new(first.command)))
+            }
+            None => Some(FirstAttempt::Purged),
+        })
+    }
+
+    async fn commit(&self, envelope: Bytes, timeout: Duration) -> Result<CommittedProposal, ClusterError> {
+        // A command that cannot be decoded must not get into the log, because it would stop every node that applies it.
+        let Envelope { command, .. } = Envelope::decode(&envelope).map_err(invalid_data)?;
+        self.check_disk_space(&command)?;
+        self.check_cluster_version(&command)?;
+        Ok(self.raft.commit(envelope, timeout).await?)
+    }
+}
