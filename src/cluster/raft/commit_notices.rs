@@ -18,13 +18,15 @@ const SERIES_GAP: Duration = Duration::from_millis(2);
 /// After a forwarded request, no notice is delayed for this time. Its follower waits until it has applied the entry.
 const URGENT_FOR: Duration = Duration::from_millis(5);
 
-type Request = AppendEntriesRequest<TypeConfig>;
+type AppendRequest = AppendEntriesRequest<TypeConfig>;
 
-/// Until when notices are urgent.
+/// Decides which notices are sent, for all followers.
 #[derive(Clone)]
-pub(super) struct CommitNotices(watch::Sender<Instant>);
+pub(super) struct CommitNotices {
+    urgent_until: watch::Sender<Instant>,
+}
 
-struct Requests<S> {
+struct FollowerRequests<S> {
     input: stream::Fuse<S>,
     urgent_until: watch::Receiver<Instant>,
     /// When the first notice since the last entries was ready.
@@ -34,18 +36,23 @@ struct Requests<S> {
 
 impl CommitNotices {
     pub(super) fn new() -> Self {
-        Self(watch::Sender::new(Instant::now()))
+        Self {
+            urgent_until: watch::Sender::new(Instant::now()),
+        }
     }
 
     pub(super) fn hurry(&self) {
-        self.0.send_replace(Instant::now() + URGENT_FOR);
+        self.urgent_until.send_replace(Instant::now() + URGENT_FOR);
     }
 
     /// The requests for one follower, without the notices that a later request replaces.
-    pub(super) fn thin_out<S: Stream<Item = Request> + Unpin>(&self, input: S) -> impl Stream<Item = Request> + use<S> {
-        let requests = Requests {
+    pub(super) fn thin_out<S: Stream<Item = AppendRequest> + Unpin>(
+        &self,
+        input: S,
+    ) -> impl Stream<Item = AppendRequest> + use<S> {
+        let requests = FollowerRequests {
             input: input.fuse(),
-            urgent_until: self.0.subscribe(),
+            urgent_until: self.urgent_until.subscribe(),
             noticed_at: None,
             is_series: false,
         };
@@ -55,8 +62,8 @@ impl CommitNotices {
     }
 }
 
-impl<S: Stream<Item = Request> + Unpin> Requests<S> {
-    async fn next(&mut self) -> Option<Request> {
+impl<S: Stream<Item = AppendRequest> + Unpin> FollowerRequests<S> {
+    async fn next(&mut self) -> Option<AppendRequest> {
         let mut request = self.input.next().await?;
         while request.entries.is_empty() {
             let now = Instant::now();
@@ -98,7 +105,7 @@ mod tests {
             let vote = Vote::new_committed(1, 1);
             let entries = vec![RaftEntry::new_blank(LogId::new(vote.leader_id, 1)); entries];
             sender
-                .send(Request {
+                .send(AppendRequest {
                     vote,
                     prev_log_id: None,
                     leader_commit: None,

@@ -22,6 +22,25 @@ const SEGMENT_BYTES: u64 = 1 << 20;
 /// Writing a snapshot up to this size costs too little to put it off.
 const SMALL_SNAPSHOT_BYTES: u64 = 8 << 20;
 
+/// The last revision that was purged from the log, that is in the snapshot, and that was applied.
+struct LogRevisions {
+    purged: u64,
+    snapshot: u64,
+    applied: u64,
+}
+
+impl LogRevisions {
+    fn of(raft: &Raft) -> Self {
+        let metrics = raft.metrics();
+        let metrics = metrics.borrow_watched();
+        Self {
+            purged: revision(metrics.purged.as_ref()),
+            snapshot: revision(metrics.snapshot.as_ref()),
+            applied: revision(metrics.last_applied.as_ref()),
+        }
+    }
+}
+
 /// Consecutive entries of the log.
 #[derive(Clone, Copy)]
 struct Segment {
@@ -32,22 +51,24 @@ struct Segment {
 
 /// The sizes of the applied entries that the journal keeps, oldest first.
 #[derive(Default)]
-struct LogSizes(VecDeque<Segment>);
+struct LogSizes {
+    segments: VecDeque<Segment>,
+}
 
 impl LogSizes {
     /// Measures the entries up to the revision `applied`, and forgets those up to `purged`.
     async fn update(&mut self, journal: &Journal, purged: u64, applied: u64, segment_bytes: usize) -> io::Result<()> {
-        self.0.retain(|segment| segment.end > purged);
+        self.segments.retain(|segment| segment.end > purged);
         loop {
-            // The revision of an entry is the index of the next one.
             let journal = journal.clone();
-            let next = self.0.back().map_or(purged, |segment| segment.end);
+            // The revision of an entry is the index of the next one.
+            let next = self.segments.back().map_or(purged, |segment| segment.end);
             if next >= applied {
                 return Ok(());
             }
             let entries = spawn_blocking(move || journal.read(next..applied, segment_bytes)).await??;
             let Some((last, _)) = entries.last() else { return Ok(()) };
-            self.0.push_back(Segment {
+            self.segments.push_back(Segment {
                 end: last + 1,
                 bytes: entries.iter().map(|(_, bytes)| bytes.len() as u64).sum(),
             });
@@ -55,14 +76,14 @@ impl LogSizes {
     }
 
     fn bytes_after(&self, revision: u64) -> u64 {
-        let later = self.0.iter().filter(|segment| segment.end > revision);
+        let later = self.segments.iter().filter(|segment| segment.end > revision);
         later.map(|segment| segment.bytes).sum()
     }
 
     /// The last revision that is followed by at least `kept_bytes`; 0 if there is none.
     fn surplus_end(&self, kept_bytes: u64) -> u64 {
         let mut later = 0;
-        for segment in self.0.iter().rev() {
+        for segment in self.segments.iter().rev() {
             if later >= kept_bytes {
                 return segment.end;
             }
@@ -84,22 +105,18 @@ fn is_log_long(entries: u64, log_bytes: u64, snapshot_bytes: u64, settings: &Set
 pub(super) async fn run(raft: Raft, journal: Journal, snapshots: Snapshots, settings: Settings) {
     let max_bytes = settings.snapshot_bytes;
     let segment_bytes = usize::try_from(SEGMENT_BYTES.min(max_bytes / 8)).unwrap_or(usize::MAX);
-    let revisions = || {
-        let metrics = raft.metrics();
-        let metrics = metrics.borrow_watched();
-        [metrics.purged, metrics.snapshot, metrics.last_applied].map(|log_id| revision(log_id.as_ref()))
-    };
     let mut sizes = LogSizes::default();
     let mut ticks = tokio::time::interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let [purged, _, applied] = revisions();
+        let LogRevisions { purged, applied, .. } = LogRevisions::of(&raft);
         if let Err(error) = sizes.update(&journal, purged, applied, segment_bytes).await {
             tracing::warn!(%error, "size of the log not measured");
         }
-        // Read again, because measuring takes long after a start.
-        let [purged, snapshot, _] = revisions();
+
+        // The revisions are read again, because measuring takes long after a start.
+        let LogRevisions { purged, snapshot, .. } = LogRevisions::of(&raft);
         let file = tokio::fs::metadata(snapshots.path(snapshot)).await;
         let is_missing = snapshot > 0
             && file
@@ -109,6 +126,7 @@ pub(super) async fn run(raft: Raft, journal: Journal, snapshots: Snapshots, sett
         if !is_missing && surplus_end > purged && raft.trigger().purge_log(surplus_end - 1).await.is_err() {
             return;
         }
+
         let is_due = match snapshots.failure.is_retry_due() {
             Some(is_due) => is_due,
             None if is_missing => {

@@ -68,7 +68,7 @@ pub(super) struct RaftNode {
     pub(super) disk: Disk,
     pub(super) rollback_guard: RollbackGuard,
     pub(super) settings: Settings,
-    /// Set for a short time after a restart.
+    /// A node does not vote for a short time after a restart.
     pub(super) no_votes_until: Option<Instant>,
     /// Locked while a snapshot is received.
     pub(super) receiving: tokio::sync::Mutex<()>,
@@ -76,8 +76,66 @@ pub(super) struct RaftNode {
     watchdog: Watchdog,
     is_stopping: AtomicBool,
     threads: runtime::Handle,
-    /// `None` once it has stopped.
+    /// The owner of `threads`; `None` after the stop.
     runtime: Mutex<Option<Runtime>>,
+}
+
+impl RaftNode {
+    /// Opens the storage, and starts openraft and the background tasks. Must run on the threads of consensus.
+    async fn start(
+        settings: Settings,
+        journal: Journal,
+        store: Store,
+        snapshots: PathBuf,
+        disk: Disk,
+        transport: impl Transport,
+        api_threads: runtime::Handle,
+    ) -> Result<Self, ProposeError> {
+        let config = settings.to_config()?;
+        let contents = journal.contents().map_err(ProposeError::stopped)?;
+        let snapshots = Snapshots::open(snapshots).map_err(ProposeError::stopped)?;
+        store.watch_disk(disk.clone());
+        let machine = StateMachine::open(store.clone(), journal.clone(), snapshots.clone());
+        let machine = machine.await.map_err(ProposeError::stopped)?;
+
+        let log = LogStore::new(journal.clone());
+        let notices = CommitNotices::new();
+        let append_timeout = Duration::from_millis(settings.election_min_ms);
+        let clients = ClientFactory::new(transport.clone(), append_timeout, notices.clone());
+        let raft = Raft::new(journal.identity().node_id, config, clients, log, machine);
+        let raft = raft.await.map_err(ProposeError::stopped)?;
+        // The metrics are empty until the first response.
+        raft.with_raft_state(|_| ()).await.map_err(ProposeError::stopped)?;
+
+        let rollback_guard = RollbackGuard::open(&raft, &journal, &disk).map_err(ProposeError::stopped)?;
+        tokio::spawn(rollback_guard.clone().run(transport));
+        tokio::spawn(supervise("disk-space", disk.clone(), watchdog::update_disk));
+        let state = (raft.clone(), journal.clone(), snapshots.clone(), settings.clone());
+        tokio::spawn(supervise(
+            "compaction",
+            state,
+            |(raft, journal, snapshots, settings)| compaction::run(raft, journal, snapshots, settings),
+        ));
+
+        Ok(Self {
+            proposals: Proposals::start(raft.clone()),
+            status_changes: watchdog::watch_status(&raft),
+            watchdog: Watchdog::start(api_threads, &raft, &journal).map_err(ProposeError::stopped)?,
+            no_votes_until: no_votes_until(&contents, &settings),
+            receiving: tokio::sync::Mutex::default(),
+            is_stopping: AtomicBool::new(false),
+            threads: runtime::Handle::current(),
+            runtime: Mutex::default(),
+            notices,
+            raft,
+            journal,
+            store,
+            snapshots,
+            disk,
+            rollback_guard,
+            settings,
+        })
+    }
 }
 
 impl Handle {
@@ -110,50 +168,15 @@ impl Handle {
             .build()
             .map_err(ProposeError::stopped)?;
         let api_threads = runtime::Handle::current();
-        let settings = settings.clone();
-        let start = async move {
-            let config = settings.to_config()?;
-            let contents = journal.contents().map_err(ProposeError::stopped)?;
-            let snapshots = Snapshots::open(snapshots).map_err(ProposeError::stopped)?;
-            store.watch_disk(disk.clone());
-            let machine = StateMachine::open(store.clone(), journal.clone(), snapshots.clone());
-            let machine = machine.await.map_err(ProposeError::stopped)?;
-            let log = LogStore::new(journal.clone());
-            let notices = CommitNotices::new();
-            let append_timeout = Duration::from_millis(settings.election_min_ms);
-            let clients = ClientFactory::new(transport.clone(), append_timeout, notices.clone());
-            let raft = Raft::new(journal.identity().node_id, config, clients, log, machine);
-            let raft = raft.await.map_err(ProposeError::stopped)?;
-            // The metrics are empty until the first response.
-            raft.with_raft_state(|_| ()).await.map_err(ProposeError::stopped)?;
-            let rollback_guard = RollbackGuard::open(&raft, &journal, &disk).map_err(ProposeError::stopped)?;
-            tokio::spawn(rollback_guard.clone().run(transport));
-            tokio::spawn(supervise("disk-space", disk.clone(), watchdog::update_disk));
-            let state = (raft.clone(), journal.clone(), snapshots.clone(), settings.clone());
-            tokio::spawn(supervise(
-                "compaction",
-                state,
-                |(raft, journal, snapshots, settings)| compaction::run(raft, journal, snapshots, settings),
-            ));
-            Ok(RaftNode {
-                proposals: Proposals::start(raft.clone()),
-                status_changes: watchdog::watch_status(&raft),
-                watchdog: Watchdog::start(api_threads, &raft, &journal).map_err(ProposeError::stopped)?,
-                no_votes_until: no_votes_until(&contents, &settings),
-                receiving: tokio::sync::Mutex::default(),
-                is_stopping: AtomicBool::new(false),
-                threads: runtime::Handle::current(),
-                runtime: Mutex::default(),
-                notices,
-                raft,
-                journal,
-                store,
-                snapshots,
-                disk,
-                rollback_guard,
-                settings,
-            })
-        };
+        let start = RaftNode::start(
+            settings.clone(),
+            journal,
+            store,
+            snapshots,
+            disk,
+            transport,
+            api_threads,
+        );
         let started = runtime.spawn(start).await;
         match started.map_err(ProposeError::stopped).flatten() {
             Ok(mut node) => {
@@ -186,7 +209,9 @@ impl Handle {
             return Err(ProposeError::TooLarge { bytes, limit });
         }
         // The only voter may lead before the other nodes could tell it that its data folder is an older copy.
-        if let Some(lost) = self.lost_entries().filter(|_| self.status().role == NodeRole::Leader) {
+        if let Some(lost) = self.lost_entries()
+            && self.status().role == NodeRole::Leader
+        {
             return Err(ProposeError::Refused(lost.to_string()));
         }
         self.wait_with_quorum(timeout, self.node.proposals.commit(Proposal(envelope)))
@@ -263,13 +288,10 @@ impl Handle {
         Ok(file)
     }
 
-    /// `overdue`: how long this node has waited for the next confirmation by a majority. A leader notices a loss sooner.
+    /// Whether the cluster has a quorum, if the next confirmation by a majority is `overdue`. A leader notices a loss sooner.
     pub fn has_quorum(&self, overdue: Duration) -> bool {
-        overdue <= self.election_timeout()
-            && !has_lost_quorum(
-                &self.metrics(),
-                Duration::from_millis(self.node.settings.election_min_ms),
-            )
+        let limit = Duration::from_millis(self.node.settings.election_min_ms);
+        overdue <= self.election_timeout() && !has_lost_quorum(&self.metrics(), limit)
     }
 
     pub fn status(&self) -> Status {

@@ -108,7 +108,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Ok(())
     }
 
-    /// `None` if that entry did not reach the disk before a power cut.
+    /// Returns `None` if the committed entry did not reach the disk before a power cut.
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         let contents = self.journal.contents()?;
         let committed: Option<LogId> = decode_optional(contents.committed.as_ref())?;

@@ -31,7 +31,7 @@ pub struct CheckedChange {
     membership: Option<LogId>,
 }
 
-/// All methods except `initialize` need to run on the leader.
+/// Changes must run on the leader, except for `initialize`.
 impl Handle {
     /// Creates a cluster of these voters. To be called on one node, once.
     pub async fn initialize(&self, members: BTreeMap<u64, Member>) -> Result<(), ProposeError> {
@@ -84,7 +84,8 @@ impl Handle {
     /// Adds a learner. It catches up afterwards.
     pub async fn add_learner(&self, id: u64, member: Member, timeout: Duration) -> Result<(), ProposeError> {
         let raft = self.node.raft.clone();
-        let add = async move { raft.add_learner(id, member, false).await };
+        let waits_for_catch_up = false;
+        let add = async move { raft.add_learner(id, member, waits_for_catch_up).await };
         self.with_quorum(timeout, add).await.map(drop)
     }
 
@@ -161,13 +162,16 @@ impl Handle {
         timeout: Duration,
     ) -> Result<(), ProposeError> {
         let raft = self.node.raft.clone();
-        let change = async move { raft.change_membership_if(change, true, precondition).await };
+        let keeps_as_learners = true;
+        let change = async move { raft.change_membership_if(change, keeps_as_learners, precondition).await };
         self.with_quorum(timeout, change).await.map(drop)
     }
 
     /// Hands over the leadership, by default to the voter with the longest log. Returns the next leader.
     pub async fn transfer_leadership(&self, to: Option<u64>, timeout: Duration) -> Result<u64, ProposeError> {
-        let to = successor(&self.metrics(), to)?;
+        let metrics = self.metrics();
+        let own_id = metrics.id;
+        let to = successor(&metrics, to)?;
         let raft = self.node.raft.clone();
         let transfer = async move {
             let mut metrics = raft.metrics();
@@ -176,17 +180,16 @@ impl Handle {
                 .await
                 .map_err(ProposeError::stopped)?;
             loop {
-                let (leader, own_id) = {
-                    let metrics = metrics.borrow_and_update();
-                    (metrics.current_leader, metrics.id)
-                };
-                match leader {
-                    Some(leader) if leader != own_id || to == own_id => return Ok(leader),
-                    _ => metrics
-                        .changed()
-                        .await
-                        .map_err(|_| ProposeError::stopped("it has ended"))?,
+                let leader = metrics.borrow_and_update().current_leader;
+                if let Some(leader) = leader
+                    && (leader != own_id || to == own_id)
+                {
+                    return Ok(leader);
                 }
+                metrics
+                    .changed()
+                    .await
+                    .map_err(|_| ProposeError::stopped("it has ended"))?;
             }
         };
         self.with_timeout(timeout, transfer).await
@@ -213,8 +216,8 @@ pub(super) fn has_majority(groups: &[BTreeSet<u64>], counts: impl Fn(u64) -> boo
     groups.iter().all(has_majority)
 }
 
-/// The silent voters, if the others are no majority before or after the change. Also a silent node that would get a vote, because
-/// the cluster could then tolerate fewer failures of other nodes.
+/// Returns the silent voters if the others are no majority before or after the change. A new voter must always answer, because
+/// the cluster could otherwise tolerate fewer failures of other nodes.
 fn missing_voters(voters: &[BTreeSet<u64>], change: VoterChange, answers: impl Fn(u64) -> bool) -> BTreeSet<u64> {
     // A node that votes already is accepted, so that an interrupted change can be completed.
     if let VoterChange::Add(id) = change

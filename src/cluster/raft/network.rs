@@ -106,7 +106,8 @@ impl<T: Transport> RaftClient<T> {
             .transport
             .send(&self.to, message_type, request, timeout)
             .await;
-        decode(&response.map_err(|error| Unreachable::new(&error))?).map_err(|error| Unreachable::new(&error))
+        let response = response.map_err(|error| Unreachable::new(&error))?;
+        decode(&response).map_err(|error| Unreachable::new(&error))
     }
 }
 

@@ -27,8 +27,11 @@ use super::types::{SnapshotMeta, TypeConfig, decode, encode, revision};
 /// a leader that works. `None` for a new node.
 pub(super) fn no_votes_until(contents: &JournalContents, settings: &Settings) -> Option<Instant> {
     let is_new = contents.vote.is_none() && contents.purged.is_none() && contents.last.is_none();
-    let time = Duration::from_millis(settings.election_max_ms).mul_f64(1.1);
-    (!is_new).then(|| Instant::now() + time)
+    if is_new {
+        return None;
+    }
+    let beyond_any_election_timeout = Duration::from_millis(settings.election_max_ms).mul_f64(1.1);
+    Some(Instant::now() + beyond_any_election_timeout)
 }
 
 impl Handle {
@@ -79,7 +82,10 @@ impl RaftNode {
                 guard.check_leading()?;
                 encode_response(raft.handle_transfer_leader(decode_request(payload)?).await)
             }
-            message_type::EXCHANGE_MARKS => encode_response(Ok::<_, String>(guard.exchange(&decode_request(payload)?))),
+            message_type::EXCHANGE_MARKS => {
+                let response = guard.exchange(&decode_request(payload)?);
+                encode(&response).map_err(|error| error.to_string())
+            }
             _ => Err(format!("the type {message_type} of a consensus message is unknown")),
         }
     }
@@ -92,7 +98,9 @@ impl RaftNode {
         let receiving = self.receiving.try_lock();
         let _receiving = receiving.map_err(|_| "it is receiving another snapshot".to_owned())?;
         let failure = &self.snapshots.failure;
-        if let (Some(false), Some(error)) = (failure.is_retry_due(), failure.error()) {
+        if failure.is_retry_due() == Some(false)
+            && let Some(error) = failure.error()
+        {
             return Err(format!(
                 "the last snapshot failed, and the next attempt is not due yet: {error}"
             ));
@@ -122,22 +130,24 @@ impl RaftNode {
         chunks: mpsc::Receiver<Result<Bytes, String>>,
     ) -> Result<PathBuf, String> {
         let path = self.snapshots.incoming();
-        let load = || {
-            self.write_snapshot(&path, announced.bytes, chunks)?;
-            self.check_snapshot(&path, &announced.meta)?;
-            // openraft ignores a snapshot that is not newer than the state.
-            if revision(announced.meta.last_log_id.as_ref()) > self.store.applied().index {
-                let loaded = self.store.load(&path).map_err(|error| self.record_failure(error))?;
-                *self.snapshots.loaded() = Some(loaded);
-            }
-            Ok(())
-        };
-        let loaded: Result<(), String> = load();
-        loaded.map_err(|why| {
+        let loaded = self
+            .write_snapshot(&path, announced.bytes, chunks)
+            .and_then(|()| self.check_snapshot(&path, &announced.meta))
+            .and_then(|()| self.load_if_newer(&path, &announced.meta));
+        if let Err(why) = loaded {
             let _ = fs::remove_file(&path);
-            format!("the snapshot is refused: {why}")
-        })?;
+            return Err(format!("the snapshot is refused: {why}"));
+        }
         Ok(path)
+    }
+
+    /// openraft ignores a snapshot that is not newer than the state.
+    fn load_if_newer(&self, path: &Path, meta: &SnapshotMeta) -> Result<(), String> {
+        if revision(meta.last_log_id.as_ref()) > self.store.applied().index {
+            let loaded = self.store.load(path).map_err(|error| self.record_failure(error))?;
+            *self.snapshots.loaded() = Some(loaded);
+        }
+        Ok(())
     }
 
     fn write_snapshot(
@@ -176,7 +186,7 @@ impl RaftNode {
         Ok(())
     }
 
-    /// Only for failures of this node. Those of the sender do not delay the next attempt.
+    /// Records a failure of this node, which delays the next attempt. Failures of the sender must not be recorded.
     fn record_failure(&self, error: impl ToString) -> String {
         let error = error.to_string();
         self.snapshots.failure.record(&error);

@@ -58,14 +58,14 @@ pub async fn found_cluster(
             .apply(&[store_entry(RaftEntry { log_id, payload })?])
             .map_err(io::Error::other)?;
     }
+
     // Nodes that join get this snapshot, because the log starts after it.
-    store
-        .write_snapshot(&Snapshots::open(snapshots)?.path(revision(Some(&log_id))), &cluster_id)
-        .map_err(io::Error::other)?;
+    let snapshot = Snapshots::open(snapshots)?.path(revision(Some(&log_id)));
+    store.write_snapshot(&snapshot, &cluster_id).map_err(io::Error::other)?;
+
     journal.adopt(&cluster_id)?;
     journal.purge(log_id.index(), encode(&log_id)?)?;
-    journal
-        .save_vote(encode(&Vote::new(log_id.committed_leader_id().term + 1, id))?)
-        .await?;
+    let vote = Vote::new(log_id.committed_leader_id().term + 1, id);
+    journal.save_vote(encode(&vote)?).await?;
     Ok(cluster_id)
 }

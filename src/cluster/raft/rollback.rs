@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::AppendEntriesRequest;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use portcullis_model::tasks::VitalTask;
 use portcullis_store::disk::{Disk, DiskState};
 use portcullis_store::journal::Journal;
@@ -27,9 +27,9 @@ use super::network::message_type;
 use super::types::{LogId, Metrics, Raft, TypeConfig, decode, decode_optional, encode, revision};
 use crate::wire::{PeerNode, Transport};
 
-/// How often marks are exchanged after the start …
+/// How often marks are exchanged after the start.
 const FAST_INTERVAL: Duration = Duration::from_millis(200);
-/// … and, once the log is known to be complete, only every so many times.
+/// Once the log is known to be complete, the interval is so many times longer.
 const SLOW_FACTOR: u64 = 5;
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(900);
 /// How long the only voter of a cluster waits after its start before it leads. Its data folder may be a copy from before other voters
@@ -65,16 +65,26 @@ enum LogCheck {
     Failed(LostEntries),
 }
 
+/// How far an exchange of marks with all other nodes is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Round {
+    Running,
+    /// Each node has responded or has timed out.
+    Finished,
+}
+
 #[derive(Default)]
 struct GuardState {
     /// The marks of all nodes, including this one.
     marks: BTreeMap<u64, LogId>,
-    /// The nodes that have responded since the start, and whether they are rolled back themselves.
-    responses: BTreeMap<u64, bool>,
+    /// The last response of each node since the start.
+    responses: BTreeMap<u64, MarksResponse>,
     /// The nodes that have sent a request since the start.
     requests: BTreeSet<u64>,
-    /// The voters according to the sender with the longest log, and the end of that log.
-    newest_voters: (Option<LogId>, Vec<BTreeSet<u64>>),
+    /// The voters according to the sender with the longest log.
+    newest_voters: Vec<BTreeSet<u64>>,
+    /// The mark of the sender of `newest_voters`.
+    newest_voters_mark: Option<LogId>,
     /// The last committed revision of this node, once it is known that the cluster has lost that entry.
     only_copy: Option<u64>,
     check: LogCheck,
@@ -93,9 +103,15 @@ impl GuardState {
         self.raise_mark(request.from, request.senders_mark);
         self.raise_mark(own_id, request.receivers_mark);
         self.requests.insert(request.from);
-        if request.senders_mark >= self.newest_voters.0 {
-            self.newest_voters = (request.senders_mark, request.voters.clone());
+        if request.senders_mark >= self.newest_voters_mark {
+            self.newest_voters_mark = request.senders_mark;
+            self.newest_voters.clone_from(&request.voters);
         }
+    }
+
+    fn record_response(&mut self, own_id: u64, from: u64, response: MarksResponse) {
+        self.raise_mark(own_id, response.mark);
+        self.responses.insert(from, response);
     }
 
     /// Compares this node's log, which ends at `last`, with its mark. `has_waited`: all reachable nodes have responded, and others had
@@ -113,9 +129,10 @@ impl GuardState {
             let voters = if has_other_voters(own_id, voters) {
                 voters
             } else {
-                self.newest_voters.1.as_slice()
+                self.newest_voters.as_slice()
             };
-            let is_complete = |id| id != own_id && self.responses.get(&id) != Some(&true);
+            let is_rolled_back = |id: u64| self.responses.get(&id).is_some_and(|response| response.is_rolled_back);
+            let is_complete = |id| id != own_id && !is_rolled_back(id);
             return LogCheck::Failed(LostEntries::OlderCopy {
                 node: own_id,
                 last: revision(last.as_ref()),
@@ -174,7 +191,7 @@ impl RollbackGuard {
             started: Instant::now(),
             state: Arc::new(Mutex::new(state)),
         };
-        guard.check_log(&mut guard.lock(), false);
+        guard.check_log(&mut guard.state.lock(), Round::Running);
         Ok(guard)
     }
 
@@ -187,7 +204,7 @@ impl RollbackGuard {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         for round in 0_u64.. {
             ticks.tick().await;
-            if self.lock().check == LogCheck::Complete && !round.is_multiple_of(SLOW_FACTOR) {
+            if self.state.lock().check == LogCheck::Complete && !round.is_multiple_of(SLOW_FACTOR) {
                 continue;
             }
             if let Err(error) = self.send_marks(&transport, &mut saved).await {
@@ -198,7 +215,7 @@ impl RollbackGuard {
 
     async fn send_marks(&self, transport: &impl Transport, saved: &mut BTreeMap<u64, LogId>) -> io::Result<()> {
         let metrics = self.raft.metrics().borrow_watched().clone();
-        self.lock().raise_mark(self.own_id, metrics.last_applied);
+        self.state.lock().raise_mark(self.own_id, metrics.last_applied);
         // This also writes the applied entries to the disk, and only then they count.
         self.save(saved).await?;
         let senders_mark = metrics.last_applied.min(saved.get(&self.own_id).copied());
@@ -214,7 +231,7 @@ impl RollbackGuard {
             exchanges.push(self.send_request(transport, member.peer_node(id), encode(&request)?));
         }
         join_all(exchanges).await;
-        self.check_log(&mut self.lock(), true);
+        self.check_log(&mut self.state.lock(), Round::Finished);
         // What the others remember must survive a restart at which they are down.
         self.save(saved).await
     }
@@ -224,14 +241,12 @@ impl RollbackGuard {
         let response = transport
             .send(&to, message_type::EXCHANGE_MARKS, request, RESPONSE_TIMEOUT)
             .await;
-        if let Some(response) = response
-            .ok()
-            .and_then(|response| decode::<MarksResponse>(&response).ok())
+        if let Ok(bytes) = response
+            && let Ok(response) = decode::<MarksResponse>(&bytes)
         {
-            let mut state = self.lock();
-            state.responses.insert(to.id, response.is_rolled_back);
-            state.raise_mark(self.own_id, response.mark);
-            self.check_log(&mut state, false);
+            let mut state = self.state.lock();
+            state.record_response(self.own_id, to.id, response);
+            self.check_log(&mut state, Round::Running);
         }
     }
 
@@ -240,7 +255,7 @@ impl RollbackGuard {
         if self.disk.state() == DiskState::Full || self.journal.stalled_for() > MAX_DISK_DELAY {
             return Ok(());
         }
-        let marks = self.lock().marks.clone();
+        let marks = self.state.lock().marks.clone();
         if marks != *saved {
             self.journal.save_marks(encode(&marks)?).await?;
             *saved = marks;
@@ -248,8 +263,9 @@ impl RollbackGuard {
         Ok(())
     }
 
-    /// Must be called under the same lock under which a mark was raised.
-    fn check_log(&self, state: &mut GuardState, all_responded: bool) {
+    /// Decides again whether the log is complete. Must be called under the same lock under which a mark was raised.
+    fn check_log(&self, state: &mut GuardState, round: Round) {
+        let all_responded = round == Round::Finished;
         let mut last = self.raft.data_metrics().borrow_watched().last_log;
         if state.marks.get(&self.own_id).copied() > last {
             // Under load, the leader may know of entries on this node's disk before the metrics do. The journal always does.
@@ -265,7 +281,8 @@ impl RollbackGuard {
             let metrics = metrics.borrow_watched();
             (metrics.membership_config.clone(), last_committed(&metrics))
         };
-        if let (Some(mark), Some(own)) = (state.marks.get(&self.own_id), committed)
+        if let Some(mark) = state.marks.get(&self.own_id)
+            && let Some(own) = committed
             && contradicts(*mark, own)
         {
             state.only_copy = Some(revision(Some(&own)));
@@ -283,17 +300,17 @@ impl RollbackGuard {
         // The replication of a leader is ahead of the marks. Entries that are not committed may be deleted, so they do not count.
         let replicated = metrics.replication.as_ref().and_then(|nodes| nodes.get(&id).copied());
         let acknowledged = replicated.flatten().min(metrics.local_committed);
-        acknowledged.max(self.lock().marks.get(&id).copied())
+        acknowledged.max(self.state.lock().marks.get(&id).copied())
     }
 
     /// Handles the marks of another node.
     pub(super) fn exchange(&self, request: &MarksRequest) -> MarksResponse {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let mark = self.mark_of(request.from, &metrics).max(request.senders_mark);
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.record_request(self.own_id, request);
         state.raise_mark(request.from, mark);
-        self.check_log(&mut state, false);
+        self.check_log(&mut state, Round::Running);
         MarksResponse {
             mark,
             is_rolled_back: matches!(state.check, LogCheck::Failed(_)),
@@ -301,7 +318,7 @@ impl RollbackGuard {
     }
 
     pub(super) fn lost_entries(&self) -> Option<LostEntries> {
-        match self.lock().check {
+        match self.state.lock().check {
             LogCheck::Failed(lost) => Some(lost),
             LogCheck::Pending | LogCheck::Complete => None,
         }
@@ -312,19 +329,23 @@ impl RollbackGuard {
         let replaced = {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
-            last_committed(&metrics).filter(|_| replaces_committed(request, &metrics))
+            if replaces_committed(request, &metrics) {
+                last_committed(&metrics)
+            } else {
+                None
+            }
         };
         if let Some(committed) = replaced {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             state.only_copy = Some(revision(Some(&committed)));
-            self.check_log(&mut state, false);
+            self.check_log(&mut state, Round::Running);
         }
         self.check_leader(request.vote.leader_id.node_id)
     }
 
     /// Whether this node may follow `leader`.
     pub(super) fn check_leader(&self, leader: u64) -> Result<(), String> {
-        let state = self.lock();
+        let state = self.state.lock();
         match state.check {
             LogCheck::Failed(lost) if lost.are_resent() => Ok(()),
             // This node has received the leader's mark for it, in a response or a request.
@@ -335,7 +356,7 @@ impl RollbackGuard {
 
     /// Whether this node may vote for `candidate`, whose log ends at `last`.
     pub(super) fn check_candidate(&self, candidate: u64, last: Option<LogId>) -> Result<(), String> {
-        let state = self.lock();
+        let state = self.state.lock();
         let reaches_mark = last >= state.marks.get(&self.own_id).copied();
         match state.check {
             LogCheck::Failed(lost) if lost.are_resent() && reaches_mark => Ok(()),
@@ -347,17 +368,13 @@ impl RollbackGuard {
 
     /// Whether this node may become the leader.
     pub(super) fn check_leading(&self) -> Result<(), String> {
-        self.lock().check.require_complete()
+        self.state.lock().check.require_complete()
     }
 
     /// Whether a node joined while this node was away. It cannot be asked, but has sent its marks.
     fn is_new_member(&self, id: u64, state: &GuardState) -> bool {
         let metrics = self.raft.metrics();
         state.requests.contains(&id) && metrics.borrow_watched().membership_config.get_node(&id).is_none()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, GuardState> {
-        self.state.lock()
     }
 }
 
@@ -372,114 +389,4 @@ impl LogCheck {
 }
 
 #[cfg(test)]
-mod tests {
-    use openraft::testing::log_id;
-
-    use super::*;
-
-    fn at(term: u64, index: u64) -> Option<LogId> {
-        Some(log_id::<TypeConfig>(term, 1, index))
-    }
-
-    /// Checks the log of node 1, one of three voters, after responses of other nodes: their marks for node 1, and whether they are
-    /// rolled back.
-    fn check(last: Option<LogId>, responses: &[(u64, Option<LogId>, bool)]) -> LogCheck {
-        let mut state = GuardState::default();
-        for (id, mark, is_rolled_back) in responses {
-            state.responses.insert(*id, *is_rolled_back);
-            state.raise_mark(1, *mark);
-        }
-        state.check_log(1, &[[1, 2, 3].into()], last, true)
-    }
-
-    /// `None` if nothing is lost.
-    fn are_resent(check: LogCheck) -> Option<bool> {
-        match check {
-            LogCheck::Failed(lost) => Some(lost.are_resent()),
-            _ => None,
-        }
-    }
-
-    #[test]
-    fn a_log_is_complete_once_a_majority_has_responded_and_no_mark_is_beyond_its_end() {
-        assert_eq!(check(at(1, 9), &[]), LogCheck::Pending);
-        assert_eq!(check(at(1, 9), &[(2, at(1, 9), false)]), LogCheck::Complete);
-        assert_eq!(check(at(1, 9), &[(2, None, false)]), LogCheck::Complete);
-        assert_eq!(
-            check(at(2, 5), &[(2, at(1, 9), false)]),
-            LogCheck::Complete,
-            "a later term"
-        );
-    }
-
-    #[test]
-    fn one_mark_beyond_the_end_of_the_log_reveals_an_older_copy() {
-        let responses = [(2, at(1, 4), false), (3, at(1, 9), false)];
-        assert_eq!(are_resent(check(at(1, 4), &responses)), Some(false));
-        let uncommitted_end = check(at(1, 12), &[(3, at(2, 9), false)]);
-        assert_eq!(are_resent(uncommitted_end), Some(false));
-    }
-
-    #[test]
-    fn entries_are_sent_again_if_the_others_have_no_majority_of_complete_logs() {
-        let responses = [(2, at(1, 9), true), (3, at(1, 9), false)];
-        assert_eq!(are_resent(check(at(1, 4), &responses)), Some(true));
-        let mut state = GuardState::default();
-        state.raise_mark(1, at(1, 9));
-        let one_of_two = state.check_log(1, &[[1, 2].into()], at(1, 4), true);
-        assert_eq!(are_resent(one_of_two), Some(true));
-    }
-
-    #[test]
-    fn a_new_node_is_complete_at_once_and_the_only_voter_after_it_has_waited() {
-        let state = GuardState::default();
-        assert_eq!(state.check_log(1, &[], None, false), LogCheck::Complete);
-        let only_voter = [[1].into()];
-        assert_eq!(state.check_log(1, &only_voter, at(1, 4), false), LogCheck::Pending);
-        assert_eq!(state.check_log(1, &only_voter, at(1, 4), true), LogCheck::Complete);
-    }
-
-    #[test]
-    fn a_copy_from_before_other_voters_joined_is_detected() {
-        let mut state = GuardState::default();
-        let mut request = MarksRequest {
-            from: 2,
-            senders_mark: at(1, 9),
-            receivers_mark: at(1, 9),
-            voters: vec![[1, 2, 3].into()],
-        };
-        state.record_request(1, &request);
-        let only_voter = [[1].into()];
-        assert_eq!(are_resent(state.check_log(1, &only_voter, at(1, 4), true)), Some(false));
-        request.voters = vec![[1, 2].into()];
-        state.record_request(1, &request);
-        assert_eq!(are_resent(state.check_log(1, &only_voter, at(1, 4), true)), Some(true));
-    }
-
-    #[test]
-    fn a_complete_log_stays_complete_when_voters_are_added() {
-        let state = GuardState {
-            check: LogCheck::Complete,
-            ..GuardState::default()
-        };
-        assert_eq!(
-            state.check_log(1, &[[1, 2, 3].into()], at(1, 4), true),
-            LogCheck::Complete
-        );
-    }
-
-    #[test]
-    fn the_message_explains_how_to_replace_the_node() {
-        let LogCheck::Failed(lost) = check(at(1, 4), &[(2, at(1, 9), false)]) else {
-            panic!("nothing is lost")
-        };
-        let message = lost.to_string();
-        for part in [
-            "ends at revision 5",
-            "acknowledged revision 10",
-            "`portcullis cluster remove 1`",
-        ] {
-            assert!(message.contains(part), "{message}");
-        }
-    }
-}
+mod tests;

@@ -16,13 +16,13 @@ const SNAPSHOT_TRANSFER_MS: u64 = 600_000;
 pub struct Settings {
     /// How often the leader sends heartbeats, in milliseconds.
     pub heartbeat_ms: u64,
-    /// A follower starts an election after a random time without heartbeats: at least this, in milliseconds …
+    /// The shortest time without heartbeats after which a follower starts an election, in milliseconds.
     pub election_min_ms: u64,
-    /// … and at most this.
+    /// The longest such time. Each follower draws a random time between both.
     pub election_max_ms: u64,
-    /// A snapshot is taken after this many entries …
+    /// A snapshot is taken after this many entries.
     pub snapshot_entries: u64,
-    /// … or this many bytes of log. After a snapshot of more than 8 MiB, the log must also have reached its size.
+    /// A snapshot is also taken after this many bytes of log. After a snapshot of more than 8 MiB, the log must also have reached its size.
     pub snapshot_bytes: u64,
     /// Entries that are kept behind a snapshot, for followers that lag a little.
     pub keep_entries: u64,

@@ -106,7 +106,7 @@ pub(super) fn newest_intact(dir: &Path, on_damage: impl Fn(&Path)) -> Option<(Pa
     None
 }
 
-/// So that it is checked only once.
+/// Renames a damaged snapshot, so that it is checked only once.
 fn rename_damaged(path: &Path) {
     if let Err(error) = fs::rename(path, path.with_extension("damaged")) {
         tracing::warn!(path = %path.display(), %error, "cannot rename a damaged snapshot");
@@ -132,7 +132,10 @@ fn list(dir: &Path) -> Vec<(u64, PathBuf)> {
     let snapshots = files.filter_map(|file| {
         let name = file.file_name();
         let (index, extension) = name.to_str()?.split_once('.')?;
-        (extension == EXTENSION).then_some((index.parse().ok()?, file.path()))
+        if extension != EXTENSION {
+            return None;
+        }
+        Some((index.parse().ok()?, file.path()))
     });
     let mut snapshots: Vec<_> = snapshots.collect();
     snapshots.sort_unstable_by(|one, other| other.cmp(one));
@@ -141,7 +144,9 @@ fn list(dir: &Path) -> Vec<(u64, PathBuf)> {
 
 /// The last failure to write or install a snapshot. `None` after a success.
 #[derive(Clone, Default)]
-pub(super) struct SnapshotFailure(Arc<Mutex<Option<LastFailure>>>);
+pub(super) struct SnapshotFailure {
+    last: Arc<Mutex<Option<LastFailure>>>,
+}
 
 struct LastFailure {
     error: String,
@@ -151,7 +156,7 @@ struct LastFailure {
 
 impl SnapshotFailure {
     pub(super) fn record(&self, error: &dyn Display) {
-        let mut last = self.lock();
+        let mut last = self.last.lock();
         let retry_after = last
             .as_ref()
             .map_or(FIRST_RETRY, |last| (last.retry_after * 2).min(MAX_RETRY));
@@ -163,31 +168,30 @@ impl SnapshotFailure {
         });
     }
 
-    /// To be called after a success.
+    /// Forgets the failure after a success.
     pub(super) fn clear(&self) {
-        if self.lock().take().is_some() {
+        if self.last.lock().take().is_some() {
             tracing::info!("snapshots work again");
         }
     }
 
     pub(super) fn error(&self) -> Option<String> {
-        self.lock().as_ref().map(|last| last.error.clone())
+        self.last.lock().as_ref().map(|last| last.error.clone())
     }
 
     pub(super) fn error_since(&self, instant: Instant) -> Option<String> {
-        let last = self.lock();
+        let last = self.last.lock();
         last.as_ref()
             .filter(|last| last.at >= instant)
             .map(|last| last.error.clone())
     }
 
-    /// `None` if the last snapshot did not fail.
+    /// Returns `None` if the last snapshot did not fail.
     pub(super) fn is_retry_due(&self) -> Option<bool> {
-        self.lock().as_ref().map(|last| last.at.elapsed() >= last.retry_after)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<LastFailure>> {
-        self.0.lock()
+        self.last
+            .lock()
+            .as_ref()
+            .map(|last| last.at.elapsed() >= last.retry_after)
     }
 }
 
@@ -224,7 +228,7 @@ mod tests {
     #[test]
     fn retries_become_rarer_until_a_snapshot_succeeds() {
         let failure = SnapshotFailure::default();
-        let retry_after = || failure.lock().as_ref().unwrap().retry_after;
+        let retry_after = || failure.last.lock().as_ref().unwrap().retry_after;
         assert_eq!((failure.error(), failure.is_retry_due()), (None, None));
         failure.record(&"no space");
         assert_eq!(retry_after(), FIRST_RETRY);

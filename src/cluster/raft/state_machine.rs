@@ -9,7 +9,10 @@ use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use parking_lot::Mutex;
 use portcullis_store::journal::Journal;
-use portcullis_store::{AppliedState, Payload, PendingSnapshot, Store};
+use portcullis_store::{
+    AppliedState, Command, CommittedEntry, NEWEST_VERSION, Outcome, Payload, PendingSnapshot, Store, check_version,
+    command,
+};
 
 use super::snapshots;
 use super::snapshots::{Snapshot, Snapshots};
@@ -68,7 +71,9 @@ impl StateMachine {
             );
             return Err(io::Error::new(io::ErrorKind::InvalidData, why));
         }
-        snapshot.into_iter().for_each(|snapshot| self.set_current(snapshot));
+        if let Some(snapshot) = snapshot {
+            self.set_current(snapshot);
+        }
         // If a crash has cut the log short, openraft purges it up to the applied entry. Then only the store has these entries.
         self.store.checkpoint().map_err(io::Error::other)
     }
@@ -86,7 +91,7 @@ impl StateMachine {
 
     /// Passes over the commands that the journal had at the start.
     #[cfg(feature = "planted-faults")]
-    fn skip_replay(&self, entries: &mut [portcullis_store::CommittedEntry]) {
+    fn skip_replay(&self, entries: &mut [CommittedEntry]) {
         static END: std::sync::OnceLock<u64> = std::sync::OnceLock::new();
         let last = || self.journal.contents().ok()?.last.map(|(index, _)| index);
         let end = *END.get_or_init(|| last().unwrap_or(0));
@@ -99,6 +104,17 @@ impl StateMachine {
         }
     }
 
+    /// Applies a small run on this thread if the store can do that at once, and any other run on a thread that may block.
+    async fn apply_run(&self, entries: Vec<CommittedEntry>, bytes: usize) -> io::Result<Vec<Outcome>> {
+        if bytes <= QUICK_BYTES
+            && let Some(applied) = self.store.try_apply(&entries)
+        {
+            return applied.map_err(io::Error::other);
+        }
+        let store = self.store.clone();
+        blocking(move || store.apply(&entries).map_err(io::Error::other)).await
+    }
+
     async fn begin_snapshot(&self) -> Option<PendingSnapshot> {
         let store = self.store.clone();
         blocking(move || Ok(store.begin_snapshot())).await.ok()?
@@ -109,7 +125,9 @@ impl StateMachine {
         let cluster_id = self.journal.identity().cluster_id.unwrap_or_default();
         let applied = pending.applied().clone();
         // The operator may have deleted the whole folder.
-        path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+        if let Some(folder) = path.parent() {
+            std::fs::create_dir_all(folder)?;
+        }
         pending.write(&path, &cluster_id).map_err(io::Error::other)?;
         // openraft purges the log after this. Until the store is on disk, it may need the log again.
         self.store.checkpoint().map_err(io::Error::other)?;
@@ -131,9 +149,12 @@ impl StateMachine {
     fn install(&self, announced: &SnapshotMeta, file: &Path) -> io::Result<()> {
         let path = self.snapshots.keep(file, revision(announced.last_log_id.as_ref()))?;
         let loaded = self.snapshots.loaded().take();
-        let loaded = loaded.map_or_else(|| self.store.load(&path), Ok);
-        let installed = loaded.and_then(|loaded| self.store.replace(loaded));
-        let installed = snapshots::snapshot(&installed.map_err(io::Error::other)?.applied, path)?;
+        let loaded = match loaded {
+            Some(loaded) => loaded,
+            None => self.store.load(&path).map_err(io::Error::other)?,
+        };
+        let header = self.store.replace(loaded).map_err(io::Error::other)?;
+        let installed = snapshots::snapshot(&header.applied, path)?;
         if installed.meta != *announced {
             let why = format!("the snapshot is {}, announced was {announced}", installed.meta);
             return Err(io::Error::other(why));
@@ -168,13 +189,13 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 if let EntryPayload::Normal(proposal) = &entry.payload {
                     bytes += proposal.len();
                 }
-                entries.push(portcullis_store::CommittedEntry {
+                entries.push(CommittedEntry {
                     has_caller: responder.is_some(),
                     ..store_entry(entry)?
                 });
                 responders.push(responder);
                 let is_full = entries.len() >= MAX_ENTRIES || bytes >= MAX_BYTES;
-                // Takes only what is ready.
+                // The run does not wait for further entries.
                 next = if is_full {
                     None
                 } else {
@@ -183,13 +204,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             }
             #[cfg(feature = "planted-faults")]
             self.skip_replay(&mut entries);
-            let outcomes = match (bytes <= QUICK_BYTES).then(|| self.store.try_apply(&entries)).flatten() {
-                Some(applied) => applied.map_err(io::Error::other)?,
-                None => {
-                    let store = self.store.clone();
-                    blocking(move || store.apply(&entries).map_err(io::Error::other)).await?
-                }
-            };
+            let outcomes = self.apply_run(entries, bytes).await?;
             for (responder, outcome) in responders.into_iter().zip(outcomes) {
                 if let Some(responder) = responder {
                     responder.send(outcome);
@@ -254,15 +269,13 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotTask {
 }
 
 /// A command that cannot be decoded stops the node: it is from a newer version, and without it this node would differ from others.
-pub(super) fn store_entry(entry: RaftEntry) -> io::Result<portcullis_store::CommittedEntry> {
+pub(super) fn store_entry(entry: RaftEntry) -> io::Result<CommittedEntry> {
     let payload = match entry.payload {
         EntryPayload::Blank => Payload::Blank,
         EntryPayload::Normal(proposal) => {
             let envelope = proposal.envelope()?;
-            if let portcullis_store::Command::SetClusterVersion(portcullis_store::command::SetClusterVersion(version)) =
-                envelope.command
-            {
-                portcullis_store::check_version(version, portcullis_store::NEWEST_VERSION).map_err(io::Error::other)?;
+            if let Command::SetClusterVersion(command::SetClusterVersion(version)) = envelope.command {
+                check_version(version, NEWEST_VERSION).map_err(io::Error::other)?;
             }
             Payload::Command(envelope)
         }
@@ -270,7 +283,7 @@ pub(super) fn store_entry(entry: RaftEntry) -> io::Result<portcullis_store::Comm
             Payload::Membership(encode(&StoredMembership::new(Some(entry.log_id), membership))?)
         }
     };
-    Ok(portcullis_store::CommittedEntry {
+    Ok(CommittedEntry {
         index: revision(Some(&entry.log_id)),
         position: encode(&entry.log_id)?,
         payload,

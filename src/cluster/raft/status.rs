@@ -18,7 +18,7 @@ pub struct Member {
     pub peer_address: String,
     pub api_address: String,
     pub incarnation: u64,
-    /// The key that identifies it; two during a rotation.
+    /// The key that identifies the member; two during a rotation.
     pub keys: Vec<NodeKey>,
 }
 
@@ -63,7 +63,7 @@ impl From<pb::Member> for Member {
 /// The latest membership in this node's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Membership {
-    /// During a change: the voters before and after it.
+    /// All voters. During a change, these are the old and the new ones.
     pub voters: BTreeSet<u64>,
     /// The groups of voters that each need a majority: one, and during a change the old and the new one.
     pub voter_groups: Vec<BTreeSet<u64>>,

@@ -88,7 +88,7 @@ impl ApiThreads {
         }
     }
 
-    /// To be called once per [`WATCHDOG_INTERVAL`].
+    /// Returns how long the runtime has run no task. Must be called once per [`WATCHDOG_INTERVAL`].
     fn blocked_for(&mut self) -> Duration {
         if self.has_run.swap(false, Ordering::Relaxed) {
             let has_run = Arc::clone(&self.has_run);
@@ -110,7 +110,10 @@ fn hand_over(raft: &Raft, why: &'static str, blocked: Duration) {
     let to = {
         let metrics = raft.metrics();
         let metrics = metrics.borrow_watched();
-        best_successor(&metrics).filter(|_| metrics.state == ServerState::Leader)
+        if metrics.state != ServerState::Leader {
+            return;
+        }
+        best_successor(&metrics)
     };
     let Some(to) = to else { return };
     tracing::warn!(why, ?blocked, to, "handing over the leadership");
@@ -135,7 +138,7 @@ pub(super) fn watch_status(raft: &Raft) -> watch::Receiver<u64> {
                 if status == last {
                     continue;
                 }
-                if (status.leader, status.term) != (last.leader, last.term) {
+                if status.leader != last.leader || status.term != last.term {
                     log_leader(&status);
                 }
                 last = status;
