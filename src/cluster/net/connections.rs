@@ -1,16 +1,16 @@
 //! The open connections of a node: how many there may be, and which one is closed when there is no room.
 
 use std::collections::{BTreeMap, HashMap};
-use std::future::pending;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+
+use super::activity::Activity;
 
 /// Files reserved for storage, backends and the connections of other nodes.
 const RESERVED_FILES: u64 = 256;
@@ -22,9 +22,9 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// How many connections a port accepts.
 #[derive(Clone, Copy, Debug)]
 pub struct ConnectionLimits {
-    /// On the whole port.
+    /// The limit for the whole port.
     pub total: usize,
-    /// From one address. IPv6 addresses are counted by /64 prefix.
+    /// The limit for one address. IPv6 addresses are counted by /64 prefix.
     pub per_address: usize,
     /// Whether the node itself depends on this port: its connections use the reserved files and are never closed for others.
     pub is_reserved: bool,
@@ -53,15 +53,16 @@ impl ConnectionLimit {
 pub struct Connections {
     /// Maximum number of connections on all ports that are not reserved.
     max_shared: usize,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<ConnectionTable>>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct ConnectionTable {
     ports: BTreeMap<&'static str, PortState>,
-    /// By order of arrival.
+    /// The connections by id, which is their order of arrival.
     open: BTreeMap<u64, OpenConnection>,
     next_id: u64,
+    /// The number of connections on ports that are not reserved.
     shared: usize,
 }
 
@@ -90,7 +91,7 @@ pub struct LimitedConnections {
 /// The certificate that a port uses.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CertificateStatus {
-    /// In seconds since 1970.
+    /// When the certificate expires, in seconds since 1970.
     pub expires_at: u64,
     /// Whether its files have changed and are invalid.
     pub is_reload_failing: bool,
@@ -109,12 +110,12 @@ impl Connections {
     /// Raises the soft limit of open files to the hard limit. Connections may use all files that are not reserved.
     pub fn within_file_limit() -> Self {
         let files = raise_file_limit();
-        // With a very low limit, clients get half of the files.
+        // Clients get half of the files if the limit is very low.
         let shared = files.saturating_sub(RESERVED_FILES).max(files / 2);
         Self::up_to(usize::try_from(shared).unwrap_or(usize::MAX))
     }
 
-    /// At most this many connections on all ports together, apart from reserved ones.
+    /// Allows at most this many connections on all ports together, apart from reserved ones.
     pub fn up_to(max_shared: usize) -> Self {
         Self {
             max_shared,
@@ -124,27 +125,34 @@ impl Connections {
 
     /// Open connections by port.
     pub fn open(&self) -> Vec<(&'static str, usize)> {
-        let state = self.state();
+        let state = self.state.lock();
         state.ports.iter().map(|(name, port)| (*name, port.open)).collect()
     }
 
     /// The ports that use certificate files.
     pub fn certificates(&self) -> Vec<(&'static str, CertificateStatus)> {
-        self.state()
+        self.state
+            .lock()
             .ports
             .iter()
             .filter_map(|(name, port)| Some((*name, port.certificate?)))
             .collect()
     }
 
-    /// Records the expiry of a new certificate, or with `None` that it is invalid.
-    pub(super) fn record_certificate(&self, port: &'static str, expires_at: Option<u64>) {
-        let mut state = self.state();
-        let status = state.ports.entry(port).or_default().certificate.get_or_insert_default();
-        *status = CertificateStatus {
-            expires_at: expires_at.unwrap_or(status.expires_at),
-            is_reload_failing: expires_at.is_none(),
+    /// Records that a port uses a new certificate.
+    pub(super) fn record_certificate(&self, port: &'static str, expires_at: u64) {
+        let status = CertificateStatus {
+            expires_at,
+            is_reload_failing: false,
         };
+        self.state.lock().ports.entry(port).or_default().certificate = Some(status);
+    }
+
+    /// Records that the new certificate files of a port are invalid.
+    pub(super) fn record_failed_reload(&self, port: &'static str) {
+        let mut state = self.state.lock();
+        let status = state.ports.entry(port).or_default().certificate.get_or_insert_default();
+        status.is_reload_failing = true;
     }
 
     /// Connections that met a limit since the start, by port and limit.
@@ -165,9 +173,14 @@ impl Connections {
     /// Accepts a connection, unless that would exceed a limit. If only files are missing, it replaces the newest connection
     /// that has been idle for [`MIN_IDLE`]. On a full reserved port, it replaces the oldest connection without a request,
     /// so that strangers cannot lock the other nodes out.
-    pub(super) fn admit(&self, port: &'static str, limits: &ConnectionLimits, peer: IpAddr) -> Option<Admitted> {
+    pub(super) fn admit(
+        &self,
+        port: &'static str,
+        limits: &ConnectionLimits,
+        peer: IpAddr,
+    ) -> Option<ConnectionPermit> {
         let network = network_of(peer);
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if let Some(limit) = state.limit_met(port, limits, network, self.max_shared) {
             state.record(port, limit, Some(peer));
             let has_room = match limit {
@@ -189,7 +202,7 @@ impl Connections {
             closed: closed.clone(),
         });
         let connections = self.clone();
-        Some(Admitted {
+        Some(ConnectionPermit {
             connections,
             id,
             activity,
@@ -199,17 +212,13 @@ impl Connections {
 
     /// Closes the newest idle connection, after the system had no file for a new connection to this port.
     pub(super) fn free_a_file(&self, port: &'static str) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.record(port, ConnectionLimit::Files, None);
         state.close_newest_idle(Duration::ZERO);
     }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
 }
 
-impl State {
+impl ConnectionTable {
     fn limit_met(
         &mut self,
         port: &'static str,
@@ -223,8 +232,10 @@ impl State {
             Some(ConnectionLimit::Address)
         } else if port.open >= limits.total {
             Some(ConnectionLimit::Port)
+        } else if !limits.is_reserved && self.shared >= max_shared {
+            Some(ConnectionLimit::Files)
         } else {
-            (!limits.is_reserved && self.shared >= max_shared).then_some(ConnectionLimit::Files)
+            None
         }
     }
 
@@ -254,7 +265,7 @@ impl State {
     }
 
     /// Closes the newest connection that has been idle for `time`, because connections that fill a node up are newer than
-    /// those of its brokers. `false`: there is none.
+    /// those of its brokers. Returns whether there was one.
     fn close_newest_idle(&mut self, time: Duration) -> bool {
         let is_idle =
             |open: &OpenConnection| !open.is_reserved && open.activity.idle_time().is_some_and(|idle| idle >= time);
@@ -263,7 +274,7 @@ impl State {
         self.close(id)
     }
 
-    /// `false`: each connection of the port has had a request.
+    /// Closes the oldest connection of the port that has had no request. Returns whether there was one.
     fn close_oldest_unused(&mut self, port: &'static str) -> bool {
         let is_unused = |open: &OpenConnection| open.port == port && open.activity.is_unused();
         let oldest = self.open.iter().find(|(_, open)| is_unused(open));
@@ -272,8 +283,11 @@ impl State {
     }
 
     fn close(&mut self, id: Option<u64>) -> bool {
-        let open = id.and_then(|id| self.remove(id));
-        open.inspect(|open| open.closed.cancel()).is_some()
+        let Some(open) = id.and_then(|id| self.remove(id)) else {
+            return false;
+        };
+        open.closed.cancel();
+        true
     }
 
     fn record(&mut self, port: &'static str, limit: ConnectionLimit, peer: Option<IpAddr>) {
@@ -290,7 +304,7 @@ impl State {
 
 /// A connection within the limits. It counts until it is dropped.
 #[derive(Debug)]
-pub(super) struct Admitted {
+pub(super) struct ConnectionPermit {
     connections: Connections,
     id: u64,
     pub(super) activity: Arc<Activity>,
@@ -298,86 +312,9 @@ pub(super) struct Admitted {
     pub(super) closed: CancellationToken,
 }
 
-impl Drop for Admitted {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        self.connections.state().remove(self.id);
-    }
-}
-
-/// The requests in progress on one connection, and since when there are none.
-#[derive(Debug)]
-pub(super) struct Activity {
-    requests: AtomicUsize,
-    opened: Instant,
-    /// Milliseconds from `opened` to the end of the last request. 0: there was none.
-    last_end: AtomicU64,
-    /// Set by [`ConnectionTrust`].
-    is_stranger: AtomicBool,
-}
-
-impl Default for Activity {
-    fn default() -> Self {
-        Self {
-            requests: AtomicUsize::new(0),
-            opened: Instant::now(),
-            last_end: AtomicU64::new(0),
-            is_stranger: AtomicBool::new(false),
-        }
-    }
-}
-
-impl Activity {
-    /// A request is in progress until the result is dropped.
-    pub(super) fn begin(self: &Arc<Self>) -> RequestGuard {
-        self.requests.fetch_add(1, Ordering::Relaxed);
-        RequestGuard(Arc::clone(self))
-    }
-
-    /// Time without a request; `None` while one is in progress.
-    fn idle_time(&self) -> Option<Duration> {
-        (self.requests.load(Ordering::Acquire) == 0).then(|| {
-            let last_end = Duration::from_millis(self.last_end.load(Ordering::Relaxed));
-            self.opened.elapsed().saturating_sub(last_end)
-        })
-    }
-
-    /// Whether there has never been a request. Requests of strangers do not count.
-    pub(super) fn is_unused(&self) -> bool {
-        self.is_stranger.load(Ordering::Relaxed)
-            || self.idle_time().is_some() && self.last_end.load(Ordering::Relaxed) == 0
-    }
-
-    /// Resolves when the connection has been idle for `time`. Polls the clock, so that requests need not wake it.
-    pub(super) async fn idle_for(&self, time: Duration) {
-        loop {
-            let left = time.saturating_sub(self.idle_time().unwrap_or_default());
-            if left.is_zero() {
-                return;
-            }
-            let _elapsed = timeout(left, pending::<()>()).await;
-        }
-    }
-}
-
-/// An extension of each request on the peer port. The connection of a stranger is closed soon, and at once if the port is full.
-#[derive(Clone, Debug)]
-pub struct ConnectionTrust(pub(super) Arc<Activity>);
-
-impl ConnectionTrust {
-    pub fn set(&self, is_known: bool) {
-        self.0.is_stranger.store(!is_known, Ordering::Relaxed);
-    }
-}
-
-#[derive(Debug)]
-pub(super) struct RequestGuard(Arc<Activity>);
-
-impl Drop for RequestGuard {
-    fn drop(&mut self) {
-        let end = self.0.opened.elapsed().as_millis();
-        let end = u64::try_from(end).unwrap_or(u64::MAX).max(1);
-        self.0.last_end.store(end, Ordering::Relaxed);
-        self.0.requests.fetch_sub(1, Ordering::Release);
+        self.connections.state.lock().remove(self.id);
     }
 }
 

@@ -1,5 +1,6 @@
 //! Networking for all servers and clients: TLS, listeners, connection limits and the HTTP server.
 
+mod activity;
 mod connections;
 mod http;
 mod listen;
@@ -8,7 +9,8 @@ mod reload;
 mod tls;
 mod verifier;
 
-pub use self::connections::{CertificateStatus, ConnectionLimits, ConnectionTrust, Connections, LimitedConnections};
+pub use self::activity::ConnectionTrust;
+pub use self::connections::{CertificateStatus, ConnectionLimits, Connections, LimitedConnections};
 pub use self::http::{
     BodyDeadline, ClientCertificate, ConnectionEnd, HttpSettings, IsTls, Port, PortLimits, PortRoutes, PortTls,
     RequestBody, Serving, client_address, grpc_timeout, limit_request_body,

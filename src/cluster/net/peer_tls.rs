@@ -22,7 +22,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use zeroize::Zeroizing;
 
-use super::tls::{HTTP_2, TlsSettings};
+use super::tls::{HTTP_2, PemIdentity, TlsSettings};
 use super::verifier::KeyVerifier;
 
 /// The certificate and key in use. Those of `peer.tls` are copied, because a node needs its old key to announce a new one.
@@ -41,9 +41,8 @@ impl NodeKey {
     }
 
     fn of_certificate(certificate: &CertificateDer<'_>) -> Result<Self, rustls::Error> {
-        Ok(Self(
-            Sha256::digest(ParsedCertificate::try_from(certificate)?.subject_public_key_info()).into(),
-        ))
+        let public_key = ParsedCertificate::try_from(certificate)?.subject_public_key_info();
+        Ok(Self(Sha256::digest(public_key).into()))
     }
 }
 
@@ -65,8 +64,9 @@ pub struct PeerTls {
 impl PeerTls {
     /// Creates a key in the folder at the first start, unless the settings name a certificate.
     pub fn open(folder: &Path, settings: &TlsSettings) -> io::Result<Self> {
-        let pem = read_or_create(&folder.join(CURRENT), || {
-            configured(settings)?.map_or_else(generate, Ok)
+        let pem = read_or_create(&folder.join(CURRENT), || match configured(settings)? {
+            Some(pem) => Ok(pem),
+            None => generate(),
         })?;
         let current = ArcSwap::from_pointee(NodeCertificate::new(pem, settings)?);
         Ok(Self {
@@ -96,9 +96,12 @@ impl PeerTls {
 
     /// The certificate that this node should use, as the files have it now.
     pub fn wanted(&self) -> io::Result<NodeCertificate> {
-        let pem = match (configured(&self.settings)?, fs::read_to_string(self.folder.join(NEXT))) {
-            (Some(pem), _) | (None, Ok(pem)) => pem.into(),
-            (None, Err(_)) => self.current.load().pem.clone(),
+        let pem = if let Some(configured) = configured(&self.settings)? {
+            Zeroizing::new(configured)
+        } else if let Ok(next) = fs::read_to_string(self.folder.join(NEXT)) {
+            Zeroizing::new(next)
+        } else {
+            self.current.load().pem.clone()
         };
         NodeCertificate::new(pem, &self.settings)
     }
@@ -124,7 +127,8 @@ impl PeerTls {
         stream.set_nodelay(true)?;
         let connector = TlsConnector::from(Arc::clone(&self.current.load().client));
         let stream = connector.connect(stream.peer_addr()?.ip().into(), stream).await?;
-        let key = NodeKey::of_peer(stream.get_ref().1).ok_or(io::ErrorKind::InvalidData)?;
+        let (_, session) = stream.get_ref();
+        let key = NodeKey::of_peer(session).ok_or(io::ErrorKind::InvalidData)?;
         Ok((key, TokioIo::new(stream)))
     }
 }
@@ -139,6 +143,7 @@ impl NodeCertificate {
         let chain = chain.map_err(|error| pem_error(&error))?;
         let key = NodeKey::of_certificate(chain.first().ok_or("there is no certificate")?)?;
         let private_key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|error| pem_error(&error))?;
+
         let provider = Arc::new(default_provider());
         let verifier = Arc::new(KeyVerifier::mandatory(settings.roots()?));
         let mut server = ServerConfig::builder_with_provider(provider.clone())
@@ -150,6 +155,7 @@ impl NodeCertificate {
             .dangerous()
             .with_custom_certificate_verifier(verifier)
             .with_client_auth_cert(chain, private_key)?;
+
         server.alpn_protocols.push(HTTP_2.to_vec());
         client.alpn_protocols.push(HTTP_2.to_vec());
         // A resumed session would keep the keys of an earlier one.
@@ -166,7 +172,7 @@ impl NodeCertificate {
 
 /// The certificate and key of `peer.tls`. Fails if the other nodes would refuse them.
 fn configured(settings: &TlsSettings) -> io::Result<Option<String>> {
-    let Some((chain, key)) = settings.identity().map_err(io::Error::other)? else {
+    let Some(PemIdentity { chain, key }) = settings.identity().map_err(io::Error::other)? else {
         return Ok(None);
     };
     let pem = format!("{chain}\n{key}");

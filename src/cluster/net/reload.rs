@@ -13,22 +13,26 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::timeout;
 
 use super::connections::Connections;
-use super::tls::{TlsError, TlsSettings};
+use super::tls::{ServerOptions, TlsSettings};
 use super::verifier::KeyVerifier;
 
 const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Says when to read certificate files again: every ten seconds, and on SIGHUP. Once one exists, SIGHUP no longer ends the process.
-pub struct ReloadTimer(Option<Signal>);
+pub struct ReloadTimer {
+    hangup: Option<Signal>,
+}
 
 impl ReloadTimer {
     pub fn start() -> Self {
-        Self(signal(SignalKind::hangup()).ok())
+        Self {
+            hangup: signal(SignalKind::hangup()).ok(),
+        }
     }
 
     pub async fn tick(&mut self) {
         let hangup = async {
-            match &mut self.0 {
+            match &mut self.hangup {
                 Some(signal) => signal.recv().await,
                 None => std::future::pending().await,
             }
@@ -41,7 +45,7 @@ impl ReloadTimer {
 pub(super) async fn keep_reloading(
     port: &'static str,
     settings: TlsSettings,
-    load: impl Fn(&TlsSettings) -> Result<Option<Arc<ServerConfig>>, TlsError> + Copy + Send + 'static,
+    options: ServerOptions,
     current: Arc<ArcSwap<ServerConfig>>,
     connections: Connections,
 ) {
@@ -49,16 +53,22 @@ pub(super) async fn keep_reloading(
     let mut known = None;
     loop {
         let settings = settings.clone();
-        let read = run_blocking(move || (digest(&settings), load(&settings), expiry(&settings)));
+        let read = run_blocking(move || (digest(&settings), settings.server(options), expiry(&settings)));
         let (digest, loaded, expires_at) = read.await;
-        if known.replace(digest) != Some(digest) {
-            connections.record_certificate(port, loaded.is_ok().then_some(expires_at));
+        if known != Some(digest) {
+            known = Some(digest);
             match loaded {
                 Ok(config) => {
-                    config.into_iter().for_each(|config| current.store(config));
+                    connections.record_certificate(port, expires_at);
+                    if let Some(config) = config {
+                        current.store(config);
+                    }
                     tracing::info!(port, "certificate loaded");
                 }
-                Err(error) => tracing::error!(port, %error, "certificate not reloaded; the old one stays in use"),
+                Err(error) => {
+                    connections.record_failed_reload(port);
+                    tracing::error!(port, %error, "certificate not reloaded; the old one stays in use");
+                }
             }
         }
         timer.tick().await;
@@ -66,16 +76,15 @@ pub(super) async fn keep_reloading(
 }
 
 fn digest(settings: &TlsSettings) -> [u8; 32] {
-    let files = [&settings.cert, &settings.key, &settings.ca, &settings.crl].into_iter();
-    files
-        .fold(Sha256::new(), |digest, file| {
-            digest.chain_update(read_file(file, MAX_PEM_BYTES).unwrap_or_default().as_slice())
-        })
-        .finalize()
-        .into()
+    let mut digest = Sha256::new();
+    for file in [&settings.cert, &settings.key, &settings.ca, &settings.crl] {
+        digest.update(read_file(file, MAX_PEM_BYTES).unwrap_or_default().as_slice());
+    }
+    digest.finalize().into()
 }
 
-/// In seconds since 1970; 0 if unknown. rustls reveals the date only in the error for an expired certificate.
+/// Returns when the certificate expires, in seconds since 1970; 0 if that is unknown.
+/// rustls reveals the date only in the error for an expired certificate.
 fn expiry(settings: &TlsSettings) -> u64 {
     let verifier = KeyVerifier::mandatory(Some(RootCertStore::empty()));
     let far_future = UnixTime::since_unix_epoch(Duration::MAX);

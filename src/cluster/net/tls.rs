@@ -21,7 +21,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) const HTTP_2: &[u8] = b"h2";
 const HTTP_1: &[u8] = b"http/1.1";
 
-/// TLS of one port . All paths are PEM files.
+/// TLS of one port. All paths are PEM files.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct TlsSettings {
@@ -35,13 +35,26 @@ pub struct TlsSettings {
     pub crl: PathBuf,
 }
 
+/// What a TLS server offers besides HTTP/2.
+#[derive(Clone, Copy, Default)]
+pub(super) struct ServerOptions {
+    pub(super) has_http_1: bool,
+    /// Whether clients may present any certificate if no CA is set.
+    pub(super) accepts_any_certificate: bool,
+}
+
+/// A certificate chain and its private key, as PEM.
+pub(super) struct PemIdentity {
+    pub(super) chain: String,
+    pub(super) key: String,
+}
+
 /// An unusable TLS file.
 #[derive(Debug, thiserror::Error)]
 #[error("`{file}`: {why}")]
 pub struct TlsError {
     /// Path of the file.
     pub file: String,
-    /// Why.
     pub why: String,
 }
 
@@ -71,24 +84,19 @@ impl TlsSettings {
         if !is_given(&self.crl) {
             return Ok(Vec::new());
         }
-        let lists: Result<_, _> =
-            CertificateRevocationListDer::pem_slice_iter(read_pem(&self.crl, PemKind::RevocationLists)?.as_bytes())
-                .collect();
+        let pem = read_pem(&self.crl, PemKind::RevocationLists)?;
+        let lists: Result<_, _> = CertificateRevocationListDer::pem_slice_iter(pem.as_bytes()).collect();
         lists.map_err(|e| error(&self.crl, pem_error(&e)))
     }
 
     /// Reads the files as a server does at its start.
     pub fn check(&self) -> Result<(), TlsError> {
-        self.server(false, false).map(drop)
+        self.server(ServerOptions::default()).map(drop)
     }
 
     /// TLS configuration of a server with HTTP/2 and optionally HTTP/1.1. `None` without a certificate.
-    pub(super) fn server(
-        &self,
-        has_http_1: bool,
-        accepts_any_certificate: bool,
-    ) -> Result<Option<Arc<ServerConfig>>, TlsError> {
-        let Some((cert, key)) = self.identity()? else {
+    pub(super) fn server(&self, options: ServerOptions) -> Result<Option<Arc<ServerConfig>>, TlsError> {
+        let Some(PemIdentity { chain, key }) = self.identity()? else {
             return Ok(None);
         };
         let provider = Arc::new(default_provider());
@@ -101,13 +109,14 @@ impl TlsSettings {
                 .only_check_end_entity_revocation()
                 .build();
             config.with_client_cert_verifier(verifier.map_err(|e| error(&self.ca, e))?)
-        } else if accepts_any_certificate {
+        } else if options.accepts_any_certificate {
             config.with_client_cert_verifier(Arc::new(KeyVerifier::optional()))
         } else {
             config.with_no_client_auth()
         };
+
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|e| error(&self.key, pem_error(&e)))?;
-        let chain = certificates(&cert, &self.cert)?;
+        let chain = certificates(&chain, &self.cert)?;
         let mut config = config.with_single_cert(chain, key).map_err(|e| match e {
             rustls::Error::InconsistentKeys(_) => {
                 error(&self.key, "it is not the key of the first certificate in `cert`")
@@ -116,24 +125,30 @@ impl TlsSettings {
             other => error(&self.cert, other),
         })?;
         config.alpn_protocols.push(HTTP_2.to_vec());
-        if has_http_1 {
+        if options.has_http_1 {
             config.alpn_protocols.push(HTTP_1.to_vec());
         }
         Ok(Some(Arc::new(config)))
     }
 
-    /// Certificate and key (PEM). One without the other is an error, and must not disable TLS.
-    pub(super) fn identity(&self) -> Result<Option<(String, String)>, TlsError> {
-        match (is_given(&self.cert), is_given(&self.key)) {
-            (true, true) => {
-                let cert = read_pem(&self.cert, PemKind::Certificates)?;
-                Ok(Some((cert, read_pem(&self.key, PemKind::PrivateKey)?)))
+    /// Reads the certificate and its key. One without the other is an error, and must not disable TLS.
+    pub(super) fn identity(&self) -> Result<Option<PemIdentity>, TlsError> {
+        if !is_given(&self.cert) {
+            if is_given(&self.key) {
+                return Err(error(&self.key, "the key needs a certificate"));
             }
-            (true, false) => Err(error(&self.cert, "the certificate needs a key")),
-            (false, true) => Err(error(&self.key, "the key needs a certificate")),
-            (false, false) if is_given(&self.ca) => Err(error(&self.ca, "the CA needs a certificate and a key")),
-            (false, false) => Ok(None),
+            if is_given(&self.ca) {
+                return Err(error(&self.ca, "the CA needs a certificate and a key"));
+            }
+            return Ok(None);
         }
+        if !is_given(&self.key) {
+            return Err(error(&self.cert, "the certificate needs a key"));
+        }
+        Ok(Some(PemIdentity {
+            chain: read_pem(&self.cert, PemKind::Certificates)?,
+            key: read_pem(&self.key, PemKind::PrivateKey)?,
+        }))
     }
 }
 
@@ -198,12 +213,12 @@ fn error(file: &Path, why: impl ToString) -> TlsError {
 mod tests {
     use std::fs;
 
-    use super::TlsSettings;
+    use super::{ServerOptions, TlsSettings};
 
     #[test]
     fn without_a_certificate_there_is_no_tls() {
         let settings = TlsSettings::default();
-        assert!(settings.server(false, false).unwrap().is_none());
+        assert!(settings.server(ServerOptions::default()).unwrap().is_none());
     }
 
     #[test]
@@ -223,13 +238,13 @@ mod tests {
         assert_eq!(settings.own_certificate().as_ref(), Some(own.cert.der()));
         for line_end in [" ", "\\n", "\r\n    "] {
             fs::write(&settings.key, key.replace('\n', line_end)).unwrap();
-            assert!(settings.server(false, false).unwrap().is_some());
+            assert!(settings.server(ServerOptions::default()).unwrap().is_some());
             assert!(crate::net::PeerTls::open(tempfile::tempdir().unwrap().path(), &settings).is_ok());
         }
 
         let cut = key.replace('\n', " ").replace("-----END", "");
         fs::write(&settings.key, cut).unwrap();
-        let of_port = settings.server(false, false).unwrap_err().to_string();
+        let of_port = settings.server(ServerOptions::default()).unwrap_err().to_string();
         let of_node = crate::net::PeerTls::open(folder.path(), &settings).err().unwrap();
         for error in [of_port, of_node.to_string()] {
             assert!(
@@ -241,7 +256,7 @@ mod tests {
             key: key.into(),
             ..settings
         };
-        let error = inline.server(false, false).unwrap_err().to_string();
+        let error = inline.server(ServerOptions::default()).unwrap_err().to_string();
         assert!(
             error.starts_with("`****** (a secret in place of a file name)`: "),
             "{error}"
@@ -276,7 +291,7 @@ mod tests {
         };
         assert!(
             settings
-                .server(false, false)
+                .server(ServerOptions::default())
                 .unwrap_err()
                 .to_string()
                 .starts_with("`/no/such/cert.pem`: ")
@@ -289,7 +304,7 @@ mod tests {
             cert: "cert.pem".into(),
             ..TlsSettings::default()
         };
-        assert_eq!(settings.server(false, false).unwrap_err().file, "cert.pem");
+        assert_eq!(settings.server(ServerOptions::default()).unwrap_err().file, "cert.pem");
     }
 
     #[test]
@@ -298,7 +313,7 @@ mod tests {
             ca: "ca.pem".into(),
             ..TlsSettings::default()
         };
-        assert_eq!(settings.server(false, false).unwrap_err().file, "ca.pem");
+        assert_eq!(settings.server(ServerOptions::default()).unwrap_err().file, "ca.pem");
     }
 
     #[test]
@@ -311,7 +326,7 @@ mod tests {
             key: path.clone(),
             ..TlsSettings::default()
         };
-        let error = settings.server(false, false).unwrap_err();
+        let error = settings.server(ServerOptions::default()).unwrap_err();
         assert_eq!(error.file, path.display().to_string());
         assert!(error.why.contains("CERTIFICATE"), "{error}");
     }

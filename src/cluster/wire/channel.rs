@@ -35,15 +35,26 @@ pub(super) enum Traffic {
     Other,
 }
 
-/// The address of a channel, the keys that it accepts there, and the key of this node.
-type ChannelTarget = (String, Vec<NodeKey>, NodeKey);
+/// A channel is replaced when one of these values changes.
+#[derive(PartialEq, Eq)]
+struct ChannelTarget {
+    address: String,
+    accepted_keys: Vec<NodeKey>,
+    own_key: NodeKey,
+}
+
+struct OpenChannel {
+    target: ChannelTarget,
+    client: PeerClient,
+}
 
 /// The channels to all other nodes.
 pub(super) struct Channels {
     pub(super) tls: Arc<PeerTls>,
     /// Addresses that replace those of the membership, by node id.
     routes: HashMap<u64, String>,
-    open: Mutex<HashMap<(u64, Traffic), (ChannelTarget, PeerClient)>>,
+    /// The channels by node id and kind of traffic.
+    open: Mutex<HashMap<(u64, Traffic), OpenChannel>>,
 }
 
 impl Channels {
@@ -68,19 +79,23 @@ impl Channels {
 
     /// The client of a node. It gets a new channel when an address or a key changes.
     pub(super) fn client(&self, to: PeerNode, traffic: Traffic) -> PeerClient {
-        let target = (
-            self.route(to.id).map_or(to.address, str::to_owned),
-            to.keys,
-            self.tls.key(),
-        );
+        let target = ChannelTarget {
+            address: self.route(to.id).map_or(to.address, str::to_owned),
+            accepted_keys: to.keys,
+            own_key: self.tls.key(),
+        };
         let mut open = self.open.lock();
-        if let Some((connected, client)) = open.get(&(to.id, traffic))
-            && *connected == target
+        if let Some(channel) = open.get(&(to.id, traffic))
+            && channel.target == target
         {
-            return client.clone();
+            return channel.client.clone();
         }
-        let client = self.connect(target.0.clone(), target.1.clone(), traffic);
-        open.insert((to.id, traffic), (target, client.clone()));
+        let client = self.connect(target.address.clone(), target.accepted_keys.clone(), traffic);
+        let channel = OpenChannel {
+            target,
+            client: client.clone(),
+        };
+        open.insert((to.id, traffic), channel);
         client
     }
 
@@ -141,7 +156,7 @@ mod tests {
             channels.client(node, Traffic::Other);
         }
         let open = channels.open.lock();
-        let addresses: Vec<_> = open.values().map(|((address, ..), _)| address).collect();
+        let addresses: Vec<_> = open.values().map(|channel| &channel.target.address).collect();
         assert_eq!(addresses, ["127.0.0.1:2"]);
     }
 }

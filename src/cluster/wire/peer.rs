@@ -77,7 +77,7 @@ type NodeDirectory = Box<dyn Fn(u64) -> Option<PeerNode> + Send + Sync>;
 /// Calls other nodes. Cheap to clone.
 #[derive(Clone)]
 pub struct Peers {
-    /// Without the node that is called. The cluster id is set when this node joins.
+    /// How this node names itself in a call. The cluster id is set when this node joins.
     caller: Arc<RwLock<pb::Caller>>,
     channels: Arc<Channels>,
     directory: Arc<OnceLock<NodeDirectory>>,
@@ -122,10 +122,8 @@ impl Peers {
                 .connect(address.to_owned(), vec![key], Traffic::Other)
                 .join(request(key))
                 .await;
-            Ok((
-                key,
-                response.map_err(|status| status.message().to_owned())?.into_inner(),
-            ))
+            let response = response.map_err(|status| status.message().to_owned())?;
+            Ok((key, response.into_inner()))
         };
         tokio::time::timeout(timeout, call)
             .await
@@ -169,7 +167,7 @@ impl Peers {
         Ok(response.await?.response)
     }
 
-    /// Has a node execute an operator's request. `None`: as in [`Self::forward`].
+    /// Has a node execute an operator's request. Returns `None` if this release does not know the response.
     pub async fn execute(
         &self,
         to: &PeerNode,
@@ -203,7 +201,9 @@ impl Peers {
 
     /// After a timeout, the bulk connection is dead or still carries the abandoned data. Its pings would not find that out soon.
     fn close_if_stuck(&self, traffic: Traffic, error: &PeerError) {
-        if let (Traffic::Bulk, PeerError::Timeout { id }) = (traffic, error) {
+        if traffic == Traffic::Bulk
+            && let PeerError::Timeout { id } = error
+        {
             self.channels.close(*id, traffic);
         }
     }
@@ -227,7 +227,8 @@ impl Transport for Peers {
         timeout: Duration,
     ) -> Result<Bytes, PeerError> {
         let bytes = u32::try_from(payload.len()).unwrap_or(u32::MAX);
-        let timeout = timeout + Duration::from_secs(bytes.into()) / MIN_BYTES_PER_SECOND;
+        let transfer_time = Duration::from_secs(bytes.into()) / MIN_BYTES_PER_SECOND;
+        let timeout = timeout + transfer_time;
         let traffic = if payload.len() > MAX_SMALL_MESSAGE_BYTES {
             Traffic::Bulk
         } else {
@@ -320,9 +321,11 @@ async fn while_progressing<T>(
 fn error_of(to: &PeerNode, status: &Status) -> PeerError {
     let id = to.id;
     let is_from_node = status.source().is_none();
-    let why = match deepest_cause(status) {
-        cause if is_from_node || cause == status.message() => status.message().to_owned(),
-        cause => format!("{}: {cause}", status.message()),
+    let cause = deepest_cause(status);
+    let why = if is_from_node || cause == status.message() {
+        status.message().to_owned()
+    } else {
+        format!("{}: {cause}", status.message())
     };
     match status.code() {
         Code::DeadlineExceeded => PeerError::Timeout { id },

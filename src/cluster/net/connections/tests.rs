@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, advance, timeout};
 
-use super::{Activity, Admitted, ConnectionLimits, Connections, LimitedConnections, MIN_IDLE};
+use super::{Activity, ConnectionLimits, ConnectionPermit, Connections, LimitedConnections, MIN_IDLE};
 
 const PORT: ConnectionLimits = ConnectionLimits {
     total: 100,
@@ -13,7 +13,7 @@ const PORT: ConnectionLimits = ConnectionLimits {
     is_reserved: false,
 };
 
-fn connect(connections: &Connections, limits: ConnectionLimits, peer: &str) -> Option<Admitted> {
+fn connect(connections: &Connections, limits: ConnectionLimits, peer: &str) -> Option<ConnectionPermit> {
     connections.admit("api", &limits, peer.parse().unwrap())
 }
 

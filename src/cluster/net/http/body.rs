@@ -24,10 +24,10 @@ const MAX_UPLOAD_WAIT: Duration = Duration::from_secs(600);
 
 /// The deadline of one request's body. It is an extension of the request.
 #[derive(Clone, Debug, Default)]
-pub struct BodyDeadline(Arc<Flags>);
+pub struct BodyDeadline(Arc<DeadlineFlags>);
 
 #[derive(Debug, Default)]
-struct Flags {
+struct DeadlineFlags {
     is_upload: AtomicBool,
     is_missed: AtomicBool,
 }
@@ -64,28 +64,36 @@ pub(super) fn with_deadline<B>(body: B, max_pause: Duration, deadline: BodyDeadl
     }
 }
 
-/// Most bodies arrive with their head. They need neither a clock nor a timer.
+/// A body with a deadline. Most bodies arrive with their head, and need neither a clock nor a timer.
 pub(super) struct TimedBody<B> {
-    /// `None` after its end.
+    /// This is `None` after the end of the body.
     body: Option<B>,
     max_pause: Duration,
     deadline: BodyDeadline,
     received: u64,
     waited: Duration,
-    /// The start and the limit of the current pause.
-    pause: Option<(Instant, Pin<Box<Sleep>>)>,
+    pause: Option<Pause>,
+}
+
+/// A wait for the next part of a body.
+struct Pause {
+    started: Instant,
+    limit: Pin<Box<Sleep>>,
 }
 
 impl<B> TimedBody<B> {
     /// Ready when the current pause is too long.
     fn poll_pause(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        let (_, limit) = self.pause.get_or_insert_with(|| {
+        let pause = self.pause.get_or_insert_with(|| {
             let at_min_rate = self.max_pause + Duration::from_secs(self.received / BYTES_PER_SECOND);
             let left = at_min_rate.min(self.deadline.max_wait()).saturating_sub(self.waited);
             let now = Instant::now();
-            (now, Box::pin(sleep_until(now + left.min(self.max_pause))))
+            Pause {
+                started: now,
+                limit: Box::pin(sleep_until(now + left.min(self.max_pause))),
+            }
         });
-        limit.as_mut().poll(context)
+        pause.limit.as_mut().poll(context)
     }
 }
 
@@ -108,8 +116,8 @@ where
             this.body = None;
             return Poll::Ready(Some(Err(io::Error::from(io::ErrorKind::TimedOut).into())));
         };
-        if let Some((started, _)) = this.pause.take() {
-            this.waited += started.elapsed();
+        if let Some(pause) = this.pause.take() {
+            this.waited += pause.started.elapsed();
         }
         match &frame {
             Some(Ok(frame)) => this.received += frame.data_ref().map_or(0, |data| data.len() as u64),
@@ -143,9 +151,8 @@ mod tests {
 
     use axum::body::{Body, Bytes};
     use futures_util::{StreamExt as _, stream};
-    use tokio::time::{Instant, sleep_until};
-
     use http_body_util::BodyExt as _;
+    use tokio::time::{Instant, sleep_until};
     use tonic::{Code, Status};
 
     use super::{BodyDeadline, MAX_PAUSE, limit_request_body, with_deadline};

@@ -1,7 +1,6 @@
 //! Serves one connection and its requests.
 
 use std::convert::Infallible;
-use std::future::pending;
 use std::io;
 use std::io::Cursor;
 use std::net::SocketAddr;
@@ -25,7 +24,7 @@ use rustls::ServerConfig;
 use sha2::{Digest as _, Sha256};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -34,7 +33,7 @@ use super::body::{BodyDeadline, with_deadline};
 use super::executor::CallExecutor;
 use super::port::PortLimits;
 use super::routes::PortRoutes;
-use crate::net::connections::{Activity, ConnectionTrust};
+use crate::net::activity::{Activity, ConnectionTrust};
 use crate::net::peer_tls::NodeKey;
 use crate::net::tls::HTTP_2;
 
@@ -76,13 +75,20 @@ pub(super) struct ConnectionServer {
     shutdown: CancellationToken,
 }
 
+/// How the server ends a connection.
+#[derive(PartialEq, Eq)]
+enum Closing {
+    AtOnce,
+    AfterLastResponse,
+}
+
 /// Data shared by all requests of a connection.
 struct ConnectionContext {
     address: SocketAddr,
     activity: Arc<Activity>,
     end: ConnectionEnd,
     certificate: Option<ClientCertificate>,
-    /// Only on the peer port.
+    /// The key of the calling node, on the peer port.
     node_key: Option<NodeKey>,
 }
 
@@ -107,14 +113,18 @@ impl ConnectionServer {
     /// The settings for one connection.
     fn http_2(&self) -> http2::Builder<CallExecutor> {
         let limits = &self.limits;
-        let (stream_window, connection_window) = limits.windows;
-        let mut http_2 = http2::Builder::new(CallExecutor::new(limits.has_short_requests));
+        let executor = if limits.has_short_requests {
+            CallExecutor::in_batches()
+        } else {
+            CallExecutor::TaskPerCall
+        };
+        let mut http_2 = http2::Builder::new(executor);
         http_2
             .timer(TokioTimer::new())
             .max_header_list_size(limits.max_head_bytes)
             .max_concurrent_streams(limits.max_streams)
-            .initial_stream_window_size(stream_window)
-            .initial_connection_window_size(connection_window)
+            .initial_stream_window_size(limits.stream_window)
+            .initial_connection_window_size(limits.connection_window)
             .keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(KEEPALIVE_TIMEOUT)
             .max_pending_accept_reset_streams(MAX_PENDING_RESETS)
@@ -147,17 +157,19 @@ impl ConnectionServer {
     async fn accept_tls(&self, stream: TcpStream, client: &mut ConnectionContext) -> io::Result<()> {
         let deadline = Instant::now() + self.limits.handshake_timeout;
         let Some(tls) = &self.tls else {
-            return self.serve_http(stream, client, !self.limits.has_http_1, deadline).await;
+            let is_http_2 = !self.limits.has_http_1;
+            return self.serve_http(stream, client, is_http_2, deadline).await;
         };
         let stream = self
             .handshake(deadline, TlsAcceptor::from(tls()).accept(stream))
             .await?;
-        let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+        let (_, session) = stream.get_ref();
+        let certificate = session.peer_certificates().and_then(<[_]>::first);
         client.certificate = certificate.map(|der| ClientCertificate(Sha256::digest(der).into()));
         if self.limits.connections.is_reserved {
-            client.node_key = NodeKey::of_peer(stream.get_ref().1);
+            client.node_key = NodeKey::of_peer(session);
         }
-        let is_http_2 = !self.limits.has_http_1 || stream.get_ref().1.alpn_protocol() == Some(HTTP_2);
+        let is_http_2 = !self.limits.has_http_1 || session.alpn_protocol() == Some(HTTP_2);
         self.serve_http(stream, client, is_http_2, deadline).await
     }
 
@@ -180,11 +192,13 @@ impl ConnectionServer {
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let service = service_fn(|request| self.respond(client, request));
-        let first_bytes = match (is_http_2, self.limits.detects_http_2) {
+        let first_bytes = if is_http_2 {
             // hyper has no deadline for the preface.
-            (true, _) => PREFACE_BYTES,
-            (false, true) => PREFACE_START.len(),
-            (false, false) => 0,
+            PREFACE_BYTES
+        } else if self.limits.detects_http_2 {
+            PREFACE_START.len()
+        } else {
+            0
         };
         let (has_preface, stream) = self.handshake(deadline, peek(stream, first_bytes)).await?;
         let ended = if is_http_2 || has_preface {
@@ -199,35 +213,19 @@ impl ConnectionServer {
 
     /// Ends a connection that is idle or too old, or at shutdown. Requests in progress are finished first.
     async fn run<C: GracefulConnection>(&self, connection: C, client: &ConnectionContext) -> Result<(), C::Error> {
-        // Varies, so that clients do not reconnect at the same time.
-        let max_age = self.limits.max_age - self.limits.max_age / 1000 * u32::from(client.address.port() % 200);
         let mut connection = pin!(connection);
-        let is_stranger = async {
-            loop {
-                let _elapsed = timeout(self.limits.handshake_timeout, pending::<()>()).await;
-                if client.activity.is_unused() {
-                    break;
-                }
-            }
-        };
-        let is_orderly = async {
-            tokio::select! {
-                () = is_stranger, if client.node_key.is_some() => false,
-                () = client.activity.idle_for(self.limits.idle_timeout) => true,
-                _ = timeout(max_age, pending::<()>()) => true,
-                () = self.shutdown.cancelled() => true,
-            }
-        };
         // This polls the timers and the shared token only when one of them wakes it, and not for each request.
-        let mut end = FuturesUnordered::from_iter([is_orderly]);
+        let mut end = FuturesUnordered::from_iter([self.time_to_close(client)]);
         tokio::select! {
             ended = &mut connection => return ended,
-            is_orderly = end.next() => if is_orderly == Some(false) { return Ok(()) },
+            closing = end.next() => if closing == Some(Closing::AtOnce) { return Ok(()) },
         }
+
         connection.as_mut().graceful_shutdown();
         client.end.0.cancel();
         let last_response = async {
-            let _elapsed = timeout(CLOSE_TIMEOUT, pending::<()>()).await;
+            #[expect(clippy::disallowed_methods, reason = "a request may still be on its way")]
+            sleep(CLOSE_TIMEOUT).await;
             client.activity.idle_for(CLOSE_TIMEOUT).await;
         };
         tokio::select! {
@@ -236,33 +234,63 @@ impl ConnectionServer {
         }
     }
 
-    /// Passes a request to the routes. It is in progress until its response was sent.
-    fn respond(
-        &self,
-        client: &ConnectionContext,
-        request: Request<Incoming>,
-    ) -> impl Future<Output = Result<Response<Body>, Infallible>> + use<> {
-        let in_progress = client.activity.begin();
-        let is_head = request.method() == Method::HEAD;
-        let deadline = self.limits.max_body_pause.map(|pause| (pause, BodyDeadline::default()));
-        let mut request = request.map(|body| match &deadline {
-            Some((pause, deadline)) => Body::new(with_deadline(body, *pause, deadline.clone())),
-            None => Body::new(body),
-        });
-        let extensions = request.extensions_mut();
+    /// Waits until the connection has to end.
+    #[expect(clippy::disallowed_methods, reason = "the limits of a connection are times")]
+    async fn time_to_close(&self, client: &ConnectionContext) -> Closing {
+        // The age varies by up to a fifth, so that clients do not reconnect at the same time.
+        let jitter_per_mille = u32::from(client.address.port() % 200);
+        let too_old = sleep(self.limits.max_age - self.limits.max_age / 1000 * jitter_per_mille);
+        let stays_unused = async {
+            loop {
+                sleep(self.limits.handshake_timeout).await;
+                if client.activity.is_unused() {
+                    break;
+                }
+            }
+        };
+        let is_peer_port = client.node_key.is_some();
+        tokio::select! {
+            () = stays_unused, if is_peer_port => Closing::AtOnce,
+            () = client.activity.idle_for(self.limits.idle_timeout) => Closing::AfterLastResponse,
+            () = too_old => Closing::AfterLastResponse,
+            () = self.shutdown.cancelled() => Closing::AfterLastResponse,
+        }
+    }
+
+    /// Tells the routes about the connection of a request.
+    fn describe_connection(&self, client: &ConnectionContext, extensions: &mut http::Extensions) {
         extensions.insert(ConnectInfo(client.address));
         extensions.insert(IsTls(self.tls.is_some()));
         extensions.insert(client.end.clone());
         if let Some(certificate) = client.certificate {
             extensions.insert(certificate);
         }
-        if let Some((_, deadline)) = &deadline {
-            extensions.insert(deadline.clone());
-        }
         if let Some(key) = client.node_key {
             extensions.insert(key);
             extensions.insert(ConnectionTrust(Arc::clone(&client.activity)));
         }
+    }
+
+    /// Passes a request to the routes. It is in progress until its response was sent.
+    fn respond(
+        &self,
+        client: &ConnectionContext,
+        mut request: Request<Incoming>,
+    ) -> impl Future<Output = Result<Response<Body>, Infallible>> + use<> {
+        let in_progress = client.activity.begin();
+        let is_head = request.method() == Method::HEAD;
+        self.describe_connection(client, request.extensions_mut());
+
+        let mut body_deadline = None;
+        let request = if let Some(max_pause) = self.limits.max_body_pause {
+            let deadline = BodyDeadline::default();
+            body_deadline = Some(deadline.clone());
+            request.extensions_mut().insert(deadline.clone());
+            request.map(|body| Body::new(with_deadline(body, max_pause, deadline)))
+        } else {
+            request.map(Body::new)
+        };
+
         let call_timeout = grpc_timeout(request.headers());
         // gRPC reports errors with status 200, which a proxy takes for "allow". Its visitors can send any header.
         let timeout_status = if self.limits.has_http_1 {
@@ -284,11 +312,11 @@ impl ConnectionServer {
                     (timeout_status, error.into_http::<Body>()).into_response()
                 }
             };
-            if deadline.is_some_and(|(_, deadline)| deadline.is_missed()) {
+            if body_deadline.is_some_and(|deadline| deadline.is_missed()) {
                 response = (StatusCode::REQUEST_TIMEOUT, "The request took too long to arrive.\n").into_response();
             }
             Ok(response.map(|body| {
-                // In HTTP/2, hyper would send it.
+                // hyper would send the body of a HEAD response over HTTP/2.
                 let body = if is_head { Body::empty() } else { body };
                 Body::new(body.map_err(move |error| {
                     // Moves the guard into the body, so that it is dropped when the response has been sent.
@@ -321,7 +349,7 @@ pub fn client_address(extensions: &http::Extensions) -> Option<std::net::IpAddr>
 
 /// Reads the `grpc-timeout` header. tonic does not export its parser.
 pub fn grpc_timeout(headers: &HeaderMap) -> Option<Duration> {
-    // At most eight digits and a unit.
+    // The header has at most eight digits and a unit.
     let text = headers.get("grpc-timeout")?.to_str().ok()?;
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     if digits.len() > 8 || !digits.bytes().all(|b| b.is_ascii_digit()) {

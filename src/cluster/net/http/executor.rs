@@ -14,35 +14,39 @@ use tokio::time::Instant;
 /// After this time, the other calls of a batch get tasks of their own. So a connection with expensive calls uses all cores.
 const MAX_BATCH_TIME: Duration = Duration::from_millis(1);
 
-type Call = BoxFuture<'static, ()>;
+type PendingCall = BoxFuture<'static, ()>;
 
-/// The limits of the connection bound the queue: `max_streams`, and those for reset streams.
 #[derive(Clone)]
-pub(super) struct CallExecutor(Option<UnboundedSender<Call>>);
+pub(super) enum CallExecutor {
+    TaskPerCall,
+    /// The limits of the connection bound the queue: `max_streams`, and those for reset streams.
+    Batches(UnboundedSender<PendingCall>),
+}
 
 impl CallExecutor {
-    /// Without batches, each call has a task from its start.
-    pub(super) fn new(has_batches: bool) -> Self {
-        Self(has_batches.then(|| {
-            let (sender, queue) = unbounded_channel();
-            tokio::spawn(run_batches(queue));
-            sender
-        }))
+    pub(super) fn in_batches() -> Self {
+        let (sender, queue) = unbounded_channel();
+        tokio::spawn(run_batches(queue));
+        Self::Batches(sender)
     }
 }
 
 impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for CallExecutor {
     fn execute(&self, call: F) {
-        match &self.0 {
-            // It fails only while the runtime stops.
-            Some(queue) => drop(queue.send(Box::pin(call))),
-            None => drop(tokio::spawn(call)),
+        match self {
+            Self::TaskPerCall => {
+                tokio::spawn(call);
+            }
+            Self::Batches(queue) => {
+                // Sending fails only while the runtime stops.
+                let _ = queue.send(Box::pin(call));
+            }
         }
     }
 }
 
-/// Ends with the connection.
-async fn run_batches(mut queue: UnboundedReceiver<Call>) {
+/// Starts the queued calls until the connection ends.
+async fn run_batches(mut queue: UnboundedReceiver<PendingCall>) {
     let mut batch = Vec::new();
     while queue.recv_many(&mut batch, usize::MAX).await > 0 {
         let end = Instant::now() + MAX_BATCH_TIME;
@@ -55,8 +59,11 @@ async fn run_batches(mut queue: UnboundedReceiver<Call>) {
 }
 
 /// Runs a call until it has to wait. A panic ends only this call, as it would in a task.
-fn ends_at_once(call: &mut Call) -> bool {
-    !matches!(catch_unwind(AssertUnwindSafe(|| call.now_or_never())), Ok(None))
+fn ends_at_once(call: &mut PendingCall) -> bool {
+    match catch_unwind(AssertUnwindSafe(|| call.now_or_never())) {
+        Ok(ended) => ended.is_some(),
+        Err(_panic) => true,
+    }
 }
 
 #[cfg(test)]
@@ -81,7 +88,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn short_calls_share_a_task_and_neither_a_waiting_call_nor_a_panic_delays_them() {
-        let executor = CallExecutor::new(true);
+        let executor = CallExecutor::in_batches();
         let (release, released) = oneshot::channel();
         let first = start(&executor, async {});
         let waiting = start(&executor, async { released.await.unwrap() });
@@ -96,7 +103,7 @@ mod tests {
 
     #[tokio::test]
     async fn calls_behind_an_expensive_one_get_their_own_tasks() {
-        let executor = CallExecutor::new(true);
+        let executor = CallExecutor::in_batches();
         let expensive = start(&executor, async {
             let started = Instant::now();
             while started.elapsed() < MAX_BATCH_TIME {

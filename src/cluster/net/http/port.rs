@@ -24,10 +24,11 @@ use super::body::MAX_PAUSE;
 use super::connection::{ConnectionServer, CurrentTls};
 use super::host::check_host;
 use super::routes::PortRoutes;
-use crate::net::connections::{Activity, ConnectionLimits, Connections};
+use crate::net::activity::Activity;
+use crate::net::connections::{ConnectionLimits, Connections};
 use crate::net::peer_tls::PeerTls;
 use crate::net::reload::keep_reloading;
-use crate::net::tls::{TlsError, TlsSettings};
+use crate::net::tls::{ServerOptions, TlsError, TlsSettings};
 
 /// Pause after the system refused to accept a connection.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -43,7 +44,6 @@ pub struct HttpSettings {
     pub listen: String,
     /// The address for browsers, if it differs from `listen`.
     pub advertise: String,
-    /// TLS.
     pub tls: TlsSettings,
     /// Whether other machines may reach the port without TLS.
     pub allow_plain_text: bool,
@@ -87,12 +87,12 @@ pub type Serving = BoxFuture<'static, io::Result<()>>;
 
 /// A port with its listener and routes.
 pub struct Port {
-    /// Its name in logs and metrics.
+    /// The name of the port in logs and metrics.
     pub name: &'static str,
     pub listener: TcpListener,
     pub tls: PortTls,
     pub routes: PortRoutes,
-    /// Served on 16 further connections while the port is over a limit. Other requests get 503 there.
+    /// These routes are served on 16 further connections while the port is over a limit. Other requests get 503 there.
     pub routes_over_limit: Option<Router>,
     pub limits: PortLimits,
 }
@@ -113,8 +113,10 @@ pub struct PortLimits {
     pub has_short_requests: bool,
     /// Largest head of a request, in bytes.
     pub max_head_bytes: u32,
-    /// Flow-control windows of one HTTP/2 stream and of one connection, in bytes.
-    pub windows: (u32, u32),
+    /// The flow-control window of one HTTP/2 stream, in bytes.
+    pub stream_window: u32,
+    /// The flow-control window of one HTTP/2 connection, in bytes.
+    pub connection_window: u32,
     /// Timeout for the TLS handshake and the HTTP/2 preface.
     pub handshake_timeout: Duration,
     pub idle_timeout: Duration,
@@ -127,7 +129,7 @@ pub struct PortLimits {
 }
 
 impl PortLimits {
-    /// For gRPC clients.
+    /// The limits for gRPC clients.
     ///
     /// Each message of a gRPC stream can be a DATA frame of its own. `h2` charges 256 bytes, less the payload, for each
     /// frame that waits to be read, and closes the connection (`too_many_data_frames`) when that exceeds half of the
@@ -146,14 +148,15 @@ impl PortLimits {
         max_streams: 1024,
         has_short_requests: true,
         max_head_bytes: 16 << 10,
-        windows: (64 << 10, 16 << 20),
+        stream_window: 64 << 10,
+        connection_window: 16 << 20,
         handshake_timeout: Duration::from_secs(5),
         idle_timeout: Duration::MAX,
         max_body_pause: None,
         max_age: Duration::from_secs(3600),
     };
 
-    /// For the other nodes of the cluster, which send large messages.
+    /// The limits for the other nodes of the cluster, which send large messages.
     pub const PEER: Self = Self {
         connections: ConnectionLimits {
             total: 128,
@@ -162,12 +165,13 @@ impl PortLimits {
         },
         max_streams: 256,
         has_short_requests: false,
-        windows: (1 << 20, 1 << 20),
+        stream_window: 1 << 20,
+        connection_window: 1 << 20,
         max_age: Duration::MAX,
         ..Self::GRPC
     };
 
-    /// For brokers and proxies, which speak HTTP or gRPC. They open connections long before they use them.
+    /// The limits for brokers and proxies, which speak HTTP or gRPC. They open connections long before they use them.
     pub const fn adapters(per_address: usize, idle_timeout: Duration) -> Self {
         Self {
             connections: ConnectionLimits {
@@ -190,7 +194,7 @@ impl PortLimits {
 }
 
 impl Port {
-    /// For browsers and monitoring. `monitoring` stays available when the port is over a limit.
+    /// The port for browsers and monitoring. `monitoring` stays available when the port is over a limit.
     pub fn http(settings: &HttpSettings, listener: TcpListener, routes: Router, monitoring: Router) -> Self {
         let advertised = settings.advertise.rsplit_once(':').map(|(host, _)| host.to_owned());
         let hosts = from_fn_with_state(
@@ -223,30 +227,35 @@ impl Port {
     /// `ConnectInfo<SocketAddr>`, [`super::IsTls`] and [`super::ConnectionEnd`]. Fails at once if the TLS files are
     /// invalid. The future can run on its own runtime.
     pub fn serve(self, connections: Connections, shutdown: CancellationToken) -> Result<Serving, TlsError> {
-        let limits = self.limits;
-        let mut reloading = None;
-        let load = move |files: &TlsSettings| files.server(limits.has_http_1, limits.accepts_any_certificate);
-        let tls: Option<CurrentTls> = match self.tls {
-            PortTls::Peer(tls) => Some(Arc::new(move || tls.server())),
-            PortTls::Files(files) => load(&files)?.map(|config| -> CurrentTls {
-                let current = Arc::new(ArcSwap::new(config));
-                let port = self.name;
-                let state = (files, current.clone(), connections.clone());
-                reloading = Some(supervise(
-                    "certificates",
-                    state,
-                    move |(files, current, connections)| keep_reloading(port, files, load, current, connections),
-                ));
-                Arc::new(move || current.load_full())
-            }),
+        let name = self.name;
+        let options = ServerOptions {
+            has_http_1: self.limits.has_http_1,
+            accepts_any_certificate: self.limits.accepts_any_certificate,
         };
+        let mut tls: Option<CurrentTls> = None;
+        let mut reloading = None;
+        match self.tls {
+            PortTls::Peer(peer) => tls = Some(Arc::new(move || peer.server())),
+            PortTls::Files(files) => {
+                if let Some(config) = files.server(options)? {
+                    let current = Arc::new(ArcSwap::new(config));
+                    let state = (files, current.clone(), connections.clone());
+                    reloading = Some(supervise(
+                        "certificates",
+                        state,
+                        move |(files, current, connections)| keep_reloading(name, files, options, current, connections),
+                    ));
+                    tls = Some(Arc::new(move || current.load_full()));
+                }
+            }
+        }
+
         let server = ConnectionServer::new(self.limits, tls, self.routes, shutdown.clone());
         let mut over_limit = self.routes_over_limit.map(|routes| OverLimit::new(&server, routes));
-        let name = self.name;
         let limits = self.limits.connections;
         let listener = self.listener;
         Ok(Box::pin(async move {
-            // Registers it with the runtime that runs this.
+            // This moves the listener to the runtime that runs the future.
             let listener = TcpListener::from_std(listener.into_std()?)?;
             let _reloading = reloading.map(|reloading| AbortOnDropHandle::new(tokio::spawn(reloading)));
             let mut tasks = JoinSet::new();

@@ -16,7 +16,7 @@ type PendingResponse = BoxFuture<'static, Response<Body>>;
 pub struct PortRoutes(Arc<dyn Fn(Request<Body>) -> PendingResponse + Send + Sync>);
 
 impl PortRoutes {
-    /// For ports with logins. A router would clone its services and layers for each request, which costs as much as a login.
+    /// Responds with one function, as ports with logins do. A router would clone its services and layers for each request, which costs as much as a login.
     pub fn new<F>(respond: impl Fn(Request<Body>) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Response<Body>> + Send + 'static,
