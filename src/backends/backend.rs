@@ -27,7 +27,7 @@ pub(super) trait BackendSettings {
         Ok(())
     }
 
-    /// What is allowed but unwise.
+    /// Describes the settings that are allowed but unwise.
     fn warnings(&self) -> Vec<String> {
         Vec::new()
     }
@@ -37,7 +37,7 @@ pub(super) trait BackendSettings {
         true
     }
 
-    /// How it finds the user of a client, if it has users of its own.
+    /// How the authenticator finds the user of a client, if it has users of its own.
     fn user_source(&self) -> Option<UserSource> {
         None
     }
@@ -48,7 +48,7 @@ pub(super) trait BackendSettings {
     }
 
     /// The newest setting in use that older nodes would not obey, and the cluster version that it needs.
-    fn since(&self) -> Option<(&'static str, u32)> {
+    fn since(&self) -> Option<VersionedSetting> {
         None
     }
 
@@ -56,6 +56,13 @@ pub(super) trait BackendSettings {
     fn password_algorithm(&self) -> Option<Algorithm> {
         None
     }
+}
+
+/// A setting that may be used only from a certain cluster version on.
+#[derive(Clone, Copy)]
+pub(super) struct VersionedSetting {
+    pub(super) name: &'static str,
+    pub(super) version: u32,
 }
 
 /// A type of authenticator: an entry of the registry in [`super::catalog`].
@@ -72,7 +79,7 @@ pub(super) struct BackendType {
 /// Reads the settings of a backend. Returns all violations.
 type ReadSettings = fn(&Value) -> Result<Box<dyn BackendSettings>, Vec<Violation>>;
 
-/// The same, and also returns them as JSON with all defaults.
+/// Reads the settings of a backend, and also returns them as JSON with all defaults.
 type CheckSettings = fn(&Value) -> Result<(Box<dyn BackendSettings>, Value), Vec<Violation>>;
 
 impl BackendType {
@@ -111,10 +118,8 @@ pub(super) fn unavailable(why: impl Into<String>) -> ProviderError {
 pub struct Context {
     /// Users of the built-in database.
     pub users: Arc<dyn UserDirectory>,
-    /// Password hashing.
     pub hasher: Hasher,
     pub credential_cache: Arc<CredentialCache>,
-    /// Time.
     pub clock: Arc<dyn Clock>,
     /// Keys that all nodes share.
     pub keys: Arc<dyn KeyRing>,

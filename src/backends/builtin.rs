@@ -13,7 +13,7 @@ use portcullis_model::auth::{
 
 pub(super) use self::settings::BuiltinSettings;
 pub use self::settings::{Bootstrap, bootstrap_of};
-use super::backend::{BackendSettings, Context, Opened};
+use super::backend::{BackendSettings, Context, Opened, VersionedSetting};
 use super::client_id::wrong_client_id;
 use super::namespaces;
 use super::passwords::{HashSettings, PasswordAttempt, PasswordChecker};
@@ -45,11 +45,20 @@ impl BackendSettings for BuiltinSettings {
         self.client_id_is_username || self.user_id_type == NameKind::ClientId
     }
 
-    fn since(&self) -> Option<(&'static str, u32)> {
-        let separator = (!self.namespace_separator.is_empty()).then_some((namespaces::SEPARATOR, 2));
-        self.client_id_is_username
-            .then_some(("client_id_is_username", 2))
-            .or(separator)
+    fn since(&self) -> Option<VersionedSetting> {
+        if self.client_id_is_username {
+            return Some(VersionedSetting {
+                name: "client_id_is_username",
+                version: 2,
+            });
+        }
+        if self.namespace_separator.is_empty() {
+            return None;
+        }
+        Some(VersionedSetting {
+            name: namespaces::SEPARATOR,
+            version: 2,
+        })
     }
 
     fn password_algorithm(&self) -> Option<Algorithm> {

@@ -31,7 +31,7 @@ pub use self::names::{certificate_names_user, claimed_name, fill_certificate_nam
 pub(super) use self::settings::CertificateSettings;
 use self::trust::Trust;
 use self::x509::SentCertificates;
-use super::backend::{BackendSettings, Context, Opened, unavailable};
+use super::backend::{BackendSettings, Context, Opened, VersionedSetting, unavailable};
 use super::client_id::wrong_client_id;
 
 impl BackendSettings for CertificateSettings {
@@ -64,10 +64,13 @@ impl BackendSettings for CertificateSettings {
         Some(self.source())
     }
 
-    fn since(&self) -> Option<(&'static str, u32)> {
+    fn since(&self) -> Option<VersionedSetting> {
         match self.needs_version_3() {
-            Some(setting) => Some((setting, 3)),
-            None => Some(("mechanism", 2)),
+            Some(name) => Some(VersionedSetting { name, version: 3 }),
+            None => Some(VersionedSetting {
+                name: "mechanism",
+                version: 2,
+            }),
         }
     }
 

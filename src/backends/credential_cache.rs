@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use portcullis_hash::HashError;
-use portcullis_model::auth::{CacheTag, Clock, ClusterKey, KeyRing, SharedCache};
+use portcullis_model::auth::{CacheTag, Clock, ClusterKey, KeyRing, SharedCache, SharedKeys};
 use sha2::Sha256;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::{Instant, timeout_at};
@@ -15,6 +15,13 @@ use tokio::time::{Instant, timeout_at};
 /// How long a wrong password is remembered.
 const RECENT_TTL: Duration = Duration::from_secs(60);
 const MAX_RECENT: usize = 100_000;
+
+/// The user for whom a password is checked.
+#[derive(Clone, Copy)]
+pub(super) struct CheckedUser<'a> {
+    pub(super) authenticator: &'a [u8],
+    pub(super) name: &'a [u8],
+}
 
 /// A check whose hash is not computed yet. Equal checks wait until it is completed or dropped.
 pub(super) struct PendingCheck {
@@ -24,11 +31,11 @@ pub(super) struct PendingCheck {
 }
 
 impl PendingCheck {
-    /// To be called when the hash ends, also if its login has timed out, so that the retry needs no hash.
+    /// Records the result of the hash. The caller does so even after the login has timed out, so that the retry needs no hash.
     pub(super) fn complete(mut self, is_correct: bool) {
         *self.result = Some(is_correct);
         if is_correct {
-            // 90 to 110 %, so that the entries of a fleet do not expire together.
+            // The lifetime varies from 90 to 110 %, so that the entries of a fleet do not expire together.
             let [random, ..] = self.tag;
             let ttl = self.cache.ttl.mul_f64(0.9 + 0.2 * f64::from(random) / 255.0);
             let now = self.cache.clock.now();
@@ -39,7 +46,7 @@ impl PendingCheck {
 
 /// The results of slow password checks.
 pub struct CredentialCache {
-    /// Right passwords.
+    /// The passwords that have matched their stored hash.
     pub verified: SharedCache<()>,
     /// Whether this node exchanges `verified` with the others.
     pub is_shared: bool,
@@ -62,9 +69,17 @@ impl CredentialCache {
         }
     }
 
+    /// Returns `None` if the cache is turned off, or if this node has no keys yet.
+    fn keys_if_enabled(&self) -> Option<Arc<SharedKeys>> {
+        if self.ttl.is_zero() {
+            return None;
+        }
+        self.keys.shared_keys()
+    }
+
     /// Whether the password is known to match the stored hash.
     pub(super) fn is_verified(&self, stored: &str, password: &[u8]) -> bool {
-        let keys = self.keys.shared_keys().filter(|_| !self.ttl.is_zero());
+        let keys = self.keys_if_enabled();
         let tag = keys.and_then(|keys| tag(&keys.cache, &[stored.as_bytes(), password]));
         tag.is_some_and(|tag| self.verified.get(&tag, self.clock.now()).is_some())
     }
@@ -74,13 +89,13 @@ impl CredentialCache {
     /// Wrong passwords are remembered for each `user`. Unknown users share a dummy hash, so they would otherwise be denied faster than others.
     pub(super) async fn check<F: Future<Output = Result<bool, HashError>>>(
         self: &Arc<Self>,
-        user: [&[u8]; 2],
+        user: CheckedUser<'_>,
         stored: &str,
         password: &[u8],
         deadline: Option<Instant>,
         hash: impl FnOnce(Option<PendingCheck>) -> F,
     ) -> Result<bool, HashError> {
-        let keys = self.keys.shared_keys().filter(|_| !self.ttl.is_zero());
+        let keys = self.keys_if_enabled();
         let tag_of = |parts: &[&[u8]]| tag(&keys.as_ref()?.cache, parts);
         let Some(tag) = tag_of(&[stored.as_bytes(), password]) else {
             return hash(None).await;
@@ -89,8 +104,8 @@ impl CredentialCache {
         if self.verified.get(&tag, now).is_some() {
             return Ok(true);
         }
-        let [authenticator, name] = user;
-        let attempt = tag_of(&[&tag, authenticator, name]).unwrap_or(tag);
+
+        let attempt = tag_of(&[&tag, user.authenticator, user.name]).unwrap_or(tag);
         let result = self
             .recent
             .get_or_insert(attempt, Arc::default(), now.plus(RECENT_TTL.min(self.ttl)), now);
@@ -123,11 +138,14 @@ mod tests {
     use std::cell::Cell;
 
     use futures_util::future::{join, join_all};
-    use portcullis_model::auth::{SharedKeys, TestClock};
+    use portcullis_model::auth::TestClock;
 
     use super::*;
 
-    const ANN: [&[u8]; 2] = [b"built-in", b"ann"];
+    const ANN: CheckedUser<'static> = CheckedUser {
+        authenticator: b"built-in",
+        name: b"ann",
+    };
 
     struct FixedKeys;
 

@@ -5,7 +5,7 @@ use portcullis_model::auth::AuthenticatorRecord;
 use portcullis_model::fields::Violation;
 use serde_json::Value;
 
-use super::backend::BackendSettings;
+use super::backend::{BackendSettings, VersionedSetting};
 use super::{catalog, egress, secrets, timeouts, unfilled};
 use crate::passwords::HashSettings;
 
@@ -22,7 +22,7 @@ pub struct ParsedSettings {
     password_algorithm: Option<Algorithm>,
     is_remote: bool,
     ties_client_ids: bool,
-    since: Option<(&'static str, u32)>,
+    since: Option<VersionedSetting>,
 }
 
 impl ParsedSettings {
@@ -140,8 +140,8 @@ impl ParsedSettings {
         if cluster_version < 3 && self.text.contains("${namespace}") {
             return Some("${namespace}");
         }
-        let (setting, since) = self.since?;
-        (since > cluster_version).then_some(setting)
+        let setting = self.since?;
+        (setting.version > cluster_version).then_some(setting.name)
     }
 
     /// The servers that the settings name, as `host:port`.

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::backend::Context;
-use super::credential_cache::{CredentialCache, PendingCheck};
+use super::credential_cache::{CheckedUser, CredentialCache, PendingCheck};
 use super::timing::DummyHashes;
 
 /// How the password hashes of another system are read.
@@ -160,7 +160,10 @@ impl CachingHasher {
         if trace.is_recording() {
             return hash(None).await;
         }
-        let user = [self.id.as_bytes(), user];
+        let user = CheckedUser {
+            authenticator: self.id.as_bytes(),
+            name: user,
+        };
         self.cache.check(user, encoded, password, deadline, hash).await
     }
 }

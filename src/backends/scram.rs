@@ -33,7 +33,7 @@ use self::http::KeyLookup;
 use self::messages::{ClientFinal, ClientFirst, ScramError, server_final, server_first};
 use self::settings::ScramSettings;
 pub(super) use self::settings::{ScramDatabaseSettings, ScramHttpSettings};
-use super::backend::{BackendSettings, Context, Opened, unavailable};
+use super::backend::{BackendSettings, Context, Opened, VersionedSetting, unavailable};
 use super::client_id::wrong_client_id;
 use super::http::HttpRequests;
 use super::namespaces;
@@ -67,8 +67,14 @@ impl BackendSettings for ScramDatabaseSettings {
         Some(self.source())
     }
 
-    fn since(&self) -> Option<(&'static str, u32)> {
-        (!self.namespace_separator.is_empty()).then_some((namespaces::SEPARATOR, 2))
+    fn since(&self) -> Option<VersionedSetting> {
+        if self.namespace_separator.is_empty() {
+            return None;
+        }
+        Some(VersionedSetting {
+            name: namespaces::SEPARATOR,
+            version: 2,
+        })
     }
 
     fn password_algorithm(&self) -> Option<Algorithm> {
