@@ -17,6 +17,7 @@ use super::last_logins::LastLogins;
 use super::login_copies::LoginSources;
 use super::saved::SavedLogins;
 use crate::permissions::LoginMemory;
+use crate::telemetry::RememberedCounts;
 
 /// How often a node asks the others for new entries, and how long it waits for a page.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
@@ -73,11 +74,11 @@ impl LoginCaches {
     }
 
     /// The number of verified passwords and of remembered logins.
-    pub fn counts(&self) -> (usize, usize) {
-        (
-            self.passwords.verified.count(),
-            self.memory.table.count() + self.memory.grants.0.count(),
-        )
+    pub fn counts(&self) -> RememberedCounts {
+        RememberedCounts {
+            passwords: self.passwords.verified.count(),
+            logins: self.memory.table.count() + self.memory.grants.0.count(),
+        }
     }
 
     /// Withdraws the grants that logins at this authenticator have given before there were tickets. These clients are denied until they log in again.

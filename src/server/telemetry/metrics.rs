@@ -104,6 +104,12 @@ pub struct AuthorizationCounts {
     pub denied: AtomicU64,
 }
 
+/// The number of entries in the caches of this node.
+pub struct RememberedCounts {
+    pub passwords: usize,
+    pub logins: usize,
+}
+
 /// Sources of metrics.
 #[derive(Clone)]
 pub struct Sources {
@@ -114,7 +120,7 @@ pub struct Sources {
     pub store: Store,
     pub authorizations: Arc<AuthorizationCounts>,
     /// Counts verified passwords, and remembered logins.
-    pub remembered: Arc<dyn Fn() -> (usize, usize) + Send + Sync>,
+    pub remembered: Arc<dyn Fn() -> RememberedCounts + Send + Sync>,
     pub guesses: Arc<GuessLimiter>,
     pub authenticators: Arc<Reconciler>,
     /// The connections of all ports.
@@ -164,9 +170,9 @@ impl Sources {
                 count.load(Ordering::Relaxed),
             );
         }
-        let (passwords, rules) = (self.remembered)();
-        exposition.add("portcullis_remembered", &[("kind", "passwords")], passwords);
-        exposition.add("portcullis_remembered", &[("kind", "rules")], rules);
+        let remembered = (self.remembered)();
+        exposition.add("portcullis_remembered", &[("kind", "passwords")], remembered.passwords);
+        exposition.add("portcullis_remembered", &[("kind", "rules")], remembered.logins);
         let guesses = self.guesses.counts(self.store.settings().guess_limit);
         exposition.add("portcullis_remembered", &[("kind", "clients")], guesses.known_clients);
         exposition.add("portcullis_guesses_total", &[], guesses.guesses);
