@@ -1,26 +1,17 @@
-//! HTTP clients of backends, with limits on size, time and redirects, and a health check.
+//! HTTP clients of backends, with limits on size, time and redirects.
 
-use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::select_ok;
-use portcullis_model::auth::{ProviderError, Reason};
 use portcullis_model::text::deepest_cause;
-use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::header::{CONTENT_TYPE, HOST, HeaderMap, HeaderValue};
 use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder, Method, RequestBuilder, Response, Url};
-use rustls::pki_types::ServerName;
-use tokio::io::AsyncWriteExt as _;
-use tokio::net::TcpStream;
-use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
 
 use super::proxy::ProxySettings;
-use crate::address::Address;
+use super::route::{Route, host};
 use crate::egress;
 use crate::ssl::Ssl;
 
@@ -93,55 +84,6 @@ impl HttpClient {
     }
 }
 
-/// The name or address in a URL, without brackets.
-fn host(url: &Url) -> String {
-    url.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned()
-}
-
-pub(super) fn address_of(url: &Url) -> Address {
-    Address {
-        host: host(url),
-        port: url.port_or_known_default().unwrap_or_default(),
-    }
-}
-
-/// The way to a server.
-#[derive(Clone)]
-struct Route {
-    server: Address,
-    proxy: Option<Address>,
-}
-
-impl Route {
-    fn new(url: &Url, ssl: &Ssl, proxy: &ProxySettings) -> Result<Self, String> {
-        Ok(Self {
-            server: address_of(url),
-            proxy: proxy.address(ssl).map_err(|why| format!("`proxy` {why}"))?,
-        })
-    }
-
-    /// The addresses to connect to. Fails if the server or the proxy is forbidden.
-    async fn first_hop(&self) -> io::Result<Vec<SocketAddr>> {
-        let Some(proxy) = &self.proxy else {
-            return self.server.resolve().await;
-        };
-        egress::check_proxied(&self.server.host, self.server.port).await?;
-        proxy.resolve().await
-    }
-}
-
-/// Resolves every name to the first hop.
-impl Resolve for Route {
-    fn resolve(&self, _name: Name) -> Resolving {
-        let route = self.clone();
-        Box::pin(async move {
-            // Port zero keeps the port of the URL.
-            let addresses = route.first_hop().await?.into_iter();
-            Ok(Box::new(addresses.map(|address| SocketAddr::new(address.ip(), 0))) as Addrs)
-        })
-    }
-}
-
 /// Describes an error for operators, without URL and headers, which can contain client data.
 pub(crate) fn describe(error: reqwest::Error) -> String {
     let cause = deepest_cause(&error.without_url());
@@ -197,80 +139,4 @@ pub(crate) async fn read_body(mut response: Response, max_length: usize) -> Resu
         body.extend_from_slice(&chunk);
     }
     Ok(body)
-}
-
-/// Checks that a server or its proxy can be reached, without sending a login.
-pub(super) struct HealthCheck {
-    route: Route,
-    /// For https without a proxy.
-    tls: Option<(TlsConnector, ServerName<'static>)>,
-    connect_timeout: Duration,
-    /// Sends the request of the `health_check` setting.
-    client: Option<HttpClient>,
-}
-
-impl HealthCheck {
-    /// Reads files, so it must not run on an async thread. Does not connect.
-    pub(super) fn new(
-        server: &Url,
-        (ssl, proxy): (&Ssl, &ProxySettings),
-        secrets_dir: &Path,
-        connect_timeout: Duration,
-        client: Option<HttpClient>,
-    ) -> Result<Self, String> {
-        let route = Route::new(server, ssl, proxy)?;
-        let tls = if server.scheme() == "https" && route.proxy.is_none() {
-            let name = match ssl.server_name_indication.as_str() {
-                "" => host(server),
-                name => name.to_owned(),
-            };
-            let config = Arc::new(ssl.material(secrets_dir)?.client_config()?);
-            let name = ServerName::try_from(name).map_err(|error| error.to_string())?;
-            Some((TlsConnector::from(config), name))
-        } else {
-            None
-        };
-        Ok(Self {
-            route,
-            tls,
-            connect_timeout,
-            client,
-        })
-    }
-
-    /// Opens and closes a connection, then sends the request of the settings. The result of that request does not stop logins.
-    pub(super) async fn run(&self) -> Result<(), ProviderError> {
-        match timeout(self.connect_timeout, self.connect()).await {
-            Ok(connected) => {
-                connected.map_err(|error| ProviderError::new(Reason::BackendUnavailable, deepest_cause(&error)))?;
-            }
-            Err(_) => {
-                let why = format!("no connection within {:?}", self.connect_timeout);
-                return Err(ProviderError::new(Reason::BackendTimeout, why));
-            }
-        }
-        let Some(client) = &self.client else {
-            return Ok(());
-        };
-        let why = match client.request(Method::GET).send().await {
-            Ok(response) if !response.status().is_server_error() => return Ok(()),
-            Ok(response) => format!("the health check returned status {}", response.status().as_u16()),
-            Err(error) => format!("the health check failed: {}", describe(error)),
-        };
-        Err(ProviderError::health_check(why))
-    }
-
-    async fn connect(&self) -> io::Result<()> {
-        // Tries all addresses at once, because one reachable address is enough for logins.
-        let addresses = self.route.first_hop().await?.into_iter();
-        let attempts: Vec<_> = addresses.map(|address| Box::pin(TcpStream::connect(address))).collect();
-
-        let (stream, _others) = select_ok(attempts).await?;
-        if let Some((connector, name)) = &self.tls {
-            let mut stream = connector.connect(name.clone(), stream).await?;
-            // Errors do not matter: the server was reached.
-            let _closed = stream.shutdown().await;
-        }
-        Ok(())
-    }
 }

@@ -1,14 +1,22 @@
 //! HTTP servers that decide logins or supply SCRAM keys.
 
 pub(super) mod client;
+mod headers;
+mod health_check;
 mod lookup;
 mod oauth2;
 mod proxy;
+mod requests;
+mod response;
+mod route;
 mod settings;
 mod template;
 mod tokens;
 
-pub(super) use self::lookup::{HttpRequests, look_up_test_client, read_fields};
+pub(super) use self::headers::{HeaderSources, check_headers, headers_schema, resolve_headers};
+pub(super) use self::lookup::look_up_test_client;
 pub(super) use self::proxy::ProxySettings;
-pub(super) use self::settings::{HeaderSources, HttpBackendSettings, check_headers, headers_schema, resolve_headers};
+pub(super) use self::requests::HttpRequests;
+pub(super) use self::response::read_fields;
+pub(super) use self::settings::HttpBackendSettings;
 pub(super) use self::template::EncodingError;

@@ -10,7 +10,7 @@ use reqwest::{Proxy, Url};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::client::address_of;
+use super::route::address_of;
 use crate::address::Address;
 use crate::secrets::SecretSource;
 use crate::ssl::Ssl;
