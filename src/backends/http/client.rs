@@ -32,7 +32,8 @@ impl HttpClient {
     pub(crate) fn new(
         mut url: Url,
         mut headers: HeaderMap,
-        (ssl, proxy): (&Ssl, &ProxySettings),
+        ssl: &Ssl,
+        proxy: &ProxySettings,
         secrets_dir: &Path,
         configure: impl FnOnce(ClientBuilder) -> ClientBuilder,
     ) -> Result<Self, String> {
@@ -45,12 +46,14 @@ impl HttpClient {
             .user_agent(concat!("portcullis/", env!("CARGO_PKG_VERSION")))
             .redirect(Policy::none());
         builder = ssl.material(secrets_dir)?.apply(builder).map_err(no_tls)?;
+
         let route = Route::new(&url, ssl, proxy)?;
         let port = route.server.port;
         if let Some(address) = &route.proxy {
             builder = builder.proxy(proxy.open(address.port, secrets_dir)?);
         }
         builder = builder.dns_resolver(Arc::new(route));
+
         let server_name = &ssl.server_name_indication;
         if !server_name.is_empty() {
             // reqwest verifies the host of the URL. So the URL gets the expected name, which resolves to the addresses of the host.
@@ -60,6 +63,7 @@ impl HttpClient {
             url.set_host(Some(server_name))
                 .map_err(|error| format!("`server_name_indication` is not a host name: {error}"))?;
         }
+
         // reqwest does not ask the resolver about an IP address.
         if let Ok(ip) = host(&url).parse() {
             egress::check_address(SocketAddr::new(ip, port)).map_err(|error| error.to_string())?;
@@ -96,16 +100,14 @@ pub(crate) fn describe(error: reqwest::Error) -> String {
 
 /// Parses a URL. Credentials in it are refused, because only headers are hidden.
 pub(crate) fn parse_url(text: &str) -> Result<Url, String> {
-    match Url::parse(text) {
-        Ok(url) if !matches!(url.scheme(), "http" | "https") || !url.has_host() => {
-            Err("must begin with https:// or http://".to_owned())
-        }
-        Ok(url) if !url.username().is_empty() || url.password().is_some() => {
-            Err("must not have a user name or password: use a header".to_owned())
-        }
-        Ok(url) => Ok(url),
-        Err(error) => Err(format!("is not a URL: {error}")),
+    let url = Url::parse(text).map_err(|error| format!("is not a URL: {error}"))?;
+    if !matches!(url.scheme(), "http" | "https") || !url.has_host() {
+        return Err("must begin with https:// or http://".to_owned());
     }
+    if !url.username().is_empty() || url.password().is_some() {
+        return Err("must not have a user name or password: use a header".to_owned());
+    }
+    Ok(url)
 }
 
 pub(crate) fn is_json(headers: &HeaderMap) -> bool {

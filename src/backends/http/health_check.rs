@@ -23,18 +23,24 @@ use crate::ssl::Ssl;
 /// Checks that a server or its proxy can be reached, without sending a login.
 pub(super) struct HealthCheck {
     route: Route,
-    /// For https without a proxy.
-    tls: Option<(TlsConnector, ServerName<'static>)>,
+    /// The check includes a handshake if the URL has https and there is no proxy.
+    tls: Option<TlsHandshake>,
     connect_timeout: Duration,
     /// Sends the request of the `health_check` setting.
     client: Option<HttpClient>,
+}
+
+struct TlsHandshake {
+    connector: TlsConnector,
+    name: ServerName<'static>,
 }
 
 impl HealthCheck {
     /// Reads files, so it must not run on an async thread. Does not connect.
     pub(super) fn new(
         server: &Url,
-        (ssl, proxy): (&Ssl, &ProxySettings),
+        ssl: &Ssl,
+        proxy: &ProxySettings,
         secrets_dir: &Path,
         connect_timeout: Duration,
         client: Option<HttpClient>,
@@ -47,7 +53,10 @@ impl HealthCheck {
             };
             let config = Arc::new(ssl.material(secrets_dir)?.client_config()?);
             let name = ServerName::try_from(name).map_err(|error| error.to_string())?;
-            Some((TlsConnector::from(config), name))
+            Some(TlsHandshake {
+                connector: TlsConnector::from(config),
+                name,
+            })
         } else {
             None
         };
@@ -61,15 +70,12 @@ impl HealthCheck {
 
     /// Opens and closes a connection, then sends the request of the settings. The result of that request does not stop logins.
     pub(super) async fn run(&self) -> Result<(), ProviderError> {
-        match timeout(self.connect_timeout, self.connect()).await {
-            Ok(connected) => {
-                connected.map_err(|error| ProviderError::new(Reason::BackendUnavailable, deepest_cause(&error)))?;
-            }
-            Err(_) => {
-                let why = format!("no connection within {:?}", self.connect_timeout);
-                return Err(ProviderError::new(Reason::BackendTimeout, why));
-            }
-        }
+        let Ok(connected) = timeout(self.connect_timeout, self.connect()).await else {
+            let why = format!("no connection within {:?}", self.connect_timeout);
+            return Err(ProviderError::new(Reason::BackendTimeout, why));
+        };
+        connected.map_err(|error| ProviderError::new(Reason::BackendUnavailable, deepest_cause(&error)))?;
+
         let Some(client) = &self.client else {
             return Ok(());
         };
@@ -87,7 +93,7 @@ impl HealthCheck {
         let attempts: Vec<_> = addresses.map(|address| Box::pin(TcpStream::connect(address))).collect();
 
         let (stream, _others) = select_ok(attempts).await?;
-        if let Some((connector, name)) = &self.tls {
+        if let Some(TlsHandshake { connector, name }) = &self.tls {
             let mut stream = connector.connect(name.clone(), stream).await?;
             // Errors do not matter: the server was reached.
             let _closed = stream.shutdown().await;

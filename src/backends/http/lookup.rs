@@ -5,10 +5,10 @@ use portcullis_model::auth::{
 };
 use serde_json::{Map, Value};
 
-use super::requests::HttpRequests;
+use super::requests::{HttpRequests, RequestOutcome};
 use super::response::read_fields;
 use super::settings::HttpBackendSettings;
-use super::template::EncodingError;
+use super::template::UnsendableValue;
 use crate::account::{bad_response, identity};
 use crate::backend::{BackendSettings, Context, Opened};
 use crate::remote::{LookupResult, RemoteProvider};
@@ -22,7 +22,9 @@ impl BackendSettings for HttpBackendSettings {
     fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened {
         let remote = self.remote.clone();
         let timeout = self.request_timeout;
-        let lookup = HttpLookup(HttpRequests::new(*self, context)?);
+        let lookup = HttpLookup {
+            requests: HttpRequests::new(*self, context)?,
+        };
         RemoteProvider::open(key, lookup, (&remote, timeout), None, context)
     }
 
@@ -38,25 +40,28 @@ impl BackendSettings for HttpBackendSettings {
 }
 
 /// Logins that the server decides.
-struct HttpLookup(HttpRequests);
+struct HttpLookup {
+    requests: HttpRequests,
+}
 
 impl Lookup for HttpLookup {
     type Output = LookupResult;
 
     fn inputs(&self) -> Vec<Placeholder> {
-        self.0.inputs()
+        self.requests.inputs()
     }
 
     async fn look_up(&self, credentials: &Credentials) -> Result<LookupResult, ProviderError> {
-        let response = match self.0.send(credentials).await? {
-            Ok(Some(response)) => response,
-            Ok(None) => return Ok(LookupResult::Unknown),
-            Err(EncodingError(why)) => {
+        let response = match self.requests.send(credentials).await? {
+            RequestOutcome::Answered(response) => response,
+            RequestOutcome::UnknownClient => return Ok(LookupResult::Unknown),
+            RequestOutcome::NotSent(UnsendableValue(why)) => {
                 let denied = Rejection::new(Reason::NotAuthorized, why);
                 return Ok(LookupResult::Decided(Verdict::Deny(denied)));
             }
         };
-        // As in EMQX, except that an unknown result is an error.
+
+        // A response means the same as in EMQX, except that an unknown result is an error.
         let Some(fields) = read_fields(response, &credentials.trace).await? else {
             return Ok(LookupResult::Decided(Verdict::Allow(Box::default())));
         };
@@ -70,7 +75,7 @@ impl Lookup for HttpLookup {
     }
 
     async fn probe(&self) -> Result<(), ProviderError> {
-        self.0.probe().await
+        self.requests.probe().await
     }
 
     async fn test(&self) -> Result<(), ProviderError> {
@@ -85,16 +90,17 @@ fn describe_response(fields: &Map<String, Value>) -> String {
         .map(String::as_str)
         .filter(|name| *name != "result")
         .collect();
-    let (text, before_names) = match fields.get("result").map(Value::as_str) {
-        Some(Some(result @ ("allow" | "deny" | "ignore"))) => (format!("the server answered `{result}`"), "with"),
-        Some(_) => ("the server answered".to_owned(), "with"),
-        None => ("the response has no `result`".to_owned(), "only"),
+    let result = fields.get("result");
+    let text = match result.map(Value::as_str) {
+        Some(Some(decision @ ("allow" | "deny" | "ignore"))) => format!("the server answered `{decision}`"),
+        Some(_) => "the server answered".to_owned(),
+        None => "the response has no `result`".to_owned(),
     };
     if others.is_empty() {
-        text
-    } else {
-        format!("{text}, {before_names} {}", others.join(", "))
+        return text;
     }
+    let before_names = if result.is_some() { "with" } else { "only" };
+    format!("{text}, {before_names} {}", others.join(", "))
 }
 
 /// Asks the server about a client that it cannot know. Any decision passes.
@@ -121,10 +127,11 @@ pub(crate) async fn look_up_test_client(lookup: &impl Lookup) -> Result<(), Prov
         client_attrs: attributes.collect(),
         ..Credentials::default()
     };
-    lookup.look_up(&credentials).await.map(drop).map_err(|error| {
+    if let Err(error) = lookup.look_up(&credentials).await {
         let why = format!("looking up the made-up client `{TEST_CLIENT}` failed: {}", error.detail);
-        ProviderError::new(error.reason, why)
-    })
+        return Err(ProviderError::new(error.reason, why));
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -103,17 +103,32 @@ pub(super) struct TokenEndpoint {
     uses_basic: AtomicBool,
 }
 
-/// The status and the JSON object of a response, if it has one.
-struct TokenResponse(StatusCode, Option<Map<String, Value>>);
+struct TokenResponse {
+    status: StatusCode,
+    /// The body, if it is a JSON object.
+    fields: Option<Map<String, Value>>,
+}
+
+pub(super) struct IssuedToken {
+    /// The value of the `authorization` header.
+    pub(super) authorization: HeaderValue,
+    /// Some servers name no lifetime.
+    pub(super) lifetime: Option<Duration>,
+}
 
 impl TokenEndpoint {
     /// Reads files, so it must not run on an async thread. Does not connect.
     pub(super) fn new(settings: &OAuth2Settings, proxy: &ProxySettings, secrets_dir: &Path) -> Result<Self, String> {
         let endpoint = parse_url(&settings.token_endpoint)?;
-        let route = (&settings.ssl, settings.proxy_or(proxy));
-        let client = HttpClient::new(endpoint, HeaderMap::new(), route, secrets_dir, |builder| {
-            builder.timeout(*settings.timeout).pool_max_idle_per_host(0)
-        })?;
+        let proxy = settings.proxy_or(proxy);
+        let client = HttpClient::new(
+            endpoint,
+            HeaderMap::new(),
+            &settings.ssl,
+            proxy,
+            secrets_dir,
+            |builder| builder.timeout(*settings.timeout).pool_max_idle_per_host(0),
+        )?;
         Ok(Self {
             client,
             settings: settings.clone(),
@@ -122,17 +137,16 @@ impl TokenEndpoint {
         })
     }
 
-    /// Returns the value of the `authorization` header, and the lifetime of its token if the server names one.
-    pub(super) async fn fetch(&self) -> Result<(HeaderValue, Option<Duration>), String> {
+    pub(super) async fn fetch(&self) -> Result<IssuedToken, String> {
         let secret = self.settings.client_secret.resolve(&self.secrets_dir)?;
         let uses_basic = self.uses_basic.load(Ordering::Relaxed);
         let first = self.request(&secret, uses_basic).await?;
-        if !matches!(first.0.as_u16(), 400 | 401 | 403) {
+        if !matches!(first.status.as_u16(), 400 | 401 | 403) {
             return first.token();
         }
         // Many servers accept only one of the two methods of RFC 6749 §2.3.1.
         let second = self.request(&secret, !uses_basic).await?;
-        if second.0 == StatusCode::OK {
+        if second.status == StatusCode::OK {
             self.uses_basic.store(!uses_basic, Ordering::Relaxed);
         } else if first.error_code().is_some_and(|code| code != "invalid_client") {
             return first.token();
@@ -146,8 +160,8 @@ impl TokenEndpoint {
         let secret_text = String::from_utf8_lossy(secret.expose());
         let mut fields = vec![("grant_type", "client_credentials")];
         if uses_basic {
-            let [id, secret] =
-                [client_id.as_bytes(), secret.expose()].map(|part| percent_encode(part, ENCODED).to_string());
+            let id = percent_encode(client_id.as_bytes(), ENCODED).to_string();
+            let secret = percent_encode(secret.expose(), ENCODED).to_string();
             request = request.header(AUTHORIZATION, basic_authorization(id.as_bytes(), secret.as_bytes())?);
         } else {
             fields.extend([("client_id", client_id.as_str()), ("client_secret", &*secret_text)]);
@@ -158,45 +172,45 @@ impl TokenEndpoint {
         let form = form_urlencoded::Serializer::new(String::new())
             .extend_pairs(fields)
             .finish();
+
         let response = request.header(CONTENT_TYPE, FORM).body(form).send().await;
         let response = response.map_err(describe)?;
         let status = response.status();
-        match read_body(response, MAX_RESPONSE).await {
-            Err(error) if status == StatusCode::OK => Err(error.to_string()),
-            body => Ok(TokenResponse(
-                status,
-                body.ok().and_then(|body| json::object(&body).ok()),
-            )),
-        }
+        let fields = match read_body(response, MAX_RESPONSE).await {
+            Ok(body) => json::object(&body).ok(),
+            Err(error) if status == StatusCode::OK => return Err(error.to_string()),
+            Err(_) => None,
+        };
+        Ok(TokenResponse { status, fields })
     }
 }
 
 impl TokenResponse {
     /// The code of RFC 6749 §5.2. Descriptions are not shown, because they can quote the secret.
     fn error_code(&self) -> Option<&str> {
-        let code = self.1.as_ref()?.get("error")?.as_str()?;
+        let code = self.fields.as_ref()?.get("error")?.as_str()?;
         let is_code = code.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
         (is_code && code.len() <= MAX_ERROR_CODE).then_some(code)
     }
 
-    fn token(&self) -> Result<(HeaderValue, Option<Duration>), String> {
-        if self.0 != StatusCode::OK {
+    fn token(&self) -> Result<IssuedToken, String> {
+        if self.status != StatusCode::OK {
             let code = self.error_code().map(|code| format!(" (`{code}`)")).unwrap_or_default();
-            return Err(format!("the server returned status {}{code}", self.0.as_u16()));
+            return Err(format!("the server returned status {}{code}", self.status.as_u16()));
         }
-        let fields = self.1.as_ref().ok_or("the response is not a JSON object")?;
+        let fields = self.fields.as_ref().ok_or("the response is not a JSON object")?;
         let token = fields.get("access_token").and_then(Value::as_str).unwrap_or_default();
-        let authorization = HeaderValue::from_str(&format!("Bearer {token}")).ok();
-        let mut authorization = authorization
-            .filter(|_| !token.is_empty())
-            .ok_or("the response has no `access_token`")?;
+        let mut authorization = match HeaderValue::from_str(&format!("Bearer {token}")) {
+            Ok(authorization) if !token.is_empty() => authorization,
+            _ => return Err("the response has no `access_token`".to_owned()),
+        };
         authorization.set_sensitive(true);
         // Some issuers send the number as text.
         let seconds = fields.get("expires_in");
         let seconds = seconds.and_then(|seconds| seconds.as_f64().or_else(|| seconds.as_str()?.parse().ok()));
-        Ok((
+        Ok(IssuedToken {
             authorization,
-            seconds.map(|seconds| Duration::from_secs(seconds as u64)),
-        ))
+            lifetime: seconds.map(|seconds| Duration::from_secs(seconds as u64)),
+        })
     }
 }

@@ -44,10 +44,12 @@ impl ProxySettings {
             ("proxy_password", has_password, self.is_set() && has_password),
         ];
         check_dependent("proxy", &fields, violations);
-        violations.extend(self.address(ssl).err().map(|why| Violation::new("proxy", why)));
+        if let Err(why) = self.address(ssl) {
+            violations.push(Violation::new("proxy", why));
+        }
     }
 
-    /// `None` without a proxy.
+    /// Returns `None` if no proxy is set.
     pub(super) fn address(&self, ssl: &Ssl) -> Result<Option<Address>, String> {
         if !self.is_set() {
             return Ok(None);

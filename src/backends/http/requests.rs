@@ -13,7 +13,7 @@ use super::health_check::HealthCheck;
 use super::oauth2::TokenEndpoint;
 use super::response::{MAX_RESPONSE, provider_error};
 use super::settings::{BodyFormat, HttpBackendSettings, HttpMethod};
-use super::template::{EncodingError, UrlTemplate, render_form, render_header, render_json};
+use super::template::{UnsendableValue, UrlTemplate, render_form, render_header, render_json};
 use super::tokens::TokenSource;
 use crate::account::bad_response;
 use crate::backend::{Context, unavailable};
@@ -22,6 +22,15 @@ use crate::template::Placeholder;
 /// How often a request is repeated if its connection breaks. A server can close an idle connection just as a request arrives.
 const RETRIES: usize = 2;
 
+/// What has become of a request about a client.
+pub(crate) enum RequestOutcome {
+    Answered(Response),
+    /// The server has returned status 401, 403 or 404.
+    UnknownClient,
+    NotSent(UnsendableValue),
+}
+
+/// Sends the requests of one authenticator.
 pub(crate) struct HttpRequests {
     client: HttpClient,
     settings: HttpBackendSettings,
@@ -51,28 +60,35 @@ impl HttpRequests {
         let idle_timeout = *settings.max_inactive;
         let max_idle = if idle_timeout.is_zero() { 0 } else { remote.pool_size };
         let headers = resolve_headers(&settings.named_headers, secrets_dir)?;
-        let client = HttpClient::new(url.origin.clone(), headers, (ssl, proxy), secrets_dir, |builder| {
+        let client = HttpClient::new(url.origin.clone(), headers, ssl, proxy, secrets_dir, |builder| {
             builder
                 .connect_timeout(connect_timeout)
                 .timeout(request_timeout)
                 .pool_idle_timeout(idle_timeout)
                 .pool_max_idle_per_host(max_idle)
         })?;
-        let health_check = match settings.health_check.as_str() {
+
+        let health_client = match settings.health_check.as_str() {
             "" => None,
             text => Some(HttpClient::new(
                 url.health_check(text)?,
                 HeaderMap::new(),
-                (ssl, proxy),
+                ssl,
+                proxy,
                 secrets_dir,
                 |builder| builder.timeout(request_timeout).pool_max_idle_per_host(0),
             )?),
         };
-        let tokens = oauth2.enable.then(|| TokenEndpoint::new(oauth2, proxy, secrets_dir));
+        let tokens = if oauth2.enable {
+            Some(TokenSource::new(TokenEndpoint::new(oauth2, proxy, secrets_dir)?))
+        } else {
+            None
+        };
+
         Ok(Self {
             client,
-            tokens: tokens.transpose()?.map(TokenSource::new),
-            health_check: HealthCheck::new(&url.origin, (ssl, proxy), secrets_dir, connect_timeout, health_check)?,
+            tokens,
+            health_check: HealthCheck::new(&url.origin, ssl, proxy, secrets_dir, connect_timeout, health_client)?,
             url,
             settings,
         })
@@ -91,14 +107,11 @@ impl HttpRequests {
         self.settings.inputs(&self.url)
     }
 
-    /// Sends a request about a client. `None` if the server does not know it. The inner error is caused by its values.
-    pub(crate) async fn send(
-        &self,
-        credentials: &Credentials,
-    ) -> Result<Result<Option<Response>, EncodingError>, ProviderError> {
+    /// Sends a request about a client.
+    pub(crate) async fn send(&self, credentials: &Credentials) -> Result<RequestOutcome, ProviderError> {
         let request = match self.build(credentials) {
             Ok(request) => request,
-            Err(error) => return Ok(Err(error)),
+            Err(error) => return Ok(RequestOutcome::NotSent(error)),
         };
         let response = match &self.tokens {
             Some(tokens) => self.send_with_token(&request, tokens).await?,
@@ -111,9 +124,9 @@ impl HttpRequests {
                 .note(|| format!("the server returned status {status}"));
             // A connection with an unread body would be closed.
             let _unused = read_body(response, MAX_RESPONSE).await;
-            return Ok(Ok(None));
+            return Ok(RequestOutcome::UnknownClient);
         }
-        Ok(Ok(Some(response)))
+        Ok(RequestOutcome::Answered(response))
     }
 
     /// Status 401 can concern the access token or the client. It concerns the client if a new token gets it too, without a challenge.
@@ -143,7 +156,7 @@ impl HttpRequests {
         token: Option<&HeaderValue>,
     ) -> Result<Response, ProviderError> {
         let started = Instant::now();
-        let mut retries = 0..RETRIES;
+        let mut retries = 0;
         loop {
             let mut request = request
                 .try_clone()
@@ -153,13 +166,13 @@ impl HttpRequests {
             }
             let has_time = || started.elapsed() < *self.settings.request_timeout;
             match request.send().await {
-                Err(error) if !error.is_connect() && has_time() && retries.next().is_some() => {}
+                Err(error) if !error.is_connect() && has_time() && retries < RETRIES => retries += 1,
                 sent => return sent.map_err(provider_error),
             }
         }
     }
 
-    fn build(&self, credentials: &Credentials) -> Result<RequestBuilder, EncodingError> {
+    fn build(&self, credentials: &Credentials) -> Result<RequestBuilder, UnsendableValue> {
         let HttpBackendSettings {
             method,
             header_templates,
@@ -167,17 +180,18 @@ impl HttpRequests {
             body_format,
             ..
         } = &self.settings;
-        let request = match (method, body_format) {
-            (HttpMethod::Get, _) => {
+        let request = match method {
+            HttpMethod::Get => {
                 let url = self.url.render(fields, credentials)?;
                 self.client.request_to(Method::GET, &url)
             }
-            (HttpMethod::Post, format) => {
+            HttpMethod::Post => {
                 let url = self.url.render(&[], credentials)?;
-                self.client.request_to(Method::POST, &url).body(match format {
+                let body = match body_format {
                     BodyFormat::Json => render_json(fields, credentials)?,
                     BodyFormat::Form => render_form(fields, credentials),
-                })
+                };
+                self.client.request_to(Method::POST, &url).body(body)
             }
         };
         let mut headers = HeaderMap::new();

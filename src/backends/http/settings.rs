@@ -81,7 +81,7 @@ pub(crate) struct HttpBackendSettings {
     /// # Secrets
     /// Write-only values for `${secret.NAME}` in URL, headers and body.
     secrets: BTreeMap<String, SecretSource>,
-    /// Their values, once this node has read them.
+    /// The values of `secrets`, once this node has read them.
     #[serde(skip)]
     secret_values: BTreeMap<String, Secret>,
     /// # Idle timeout
@@ -120,9 +120,12 @@ pub(super) enum BodyFormat {
 
 impl Fields for HttpBackendSettings {
     fn check(&mut self, violations: &mut Vec<Violation>) {
-        match self.url_template().map(|url| url.health_check(&self.health_check)) {
-            Ok(Ok(_)) => {}
-            Ok(Err(why)) => violations.push(Violation::new("health_check", why)),
+        match self.url_template() {
+            Ok(url) => {
+                if let Err(why) = url.health_check(&self.health_check) {
+                    violations.push(Violation::new("health_check", why));
+                }
+            }
             Err(why) => violations.push(Violation::new("url", why)),
         }
         for (name, value) in &self.body {
@@ -133,6 +136,14 @@ impl Fields for HttpBackendSettings {
             }
         }
         self.parse_headers(violations);
+        self.choose_body_format(violations);
+        if self.oauth2.enable && self.headers.contains_key("authorization") {
+            violations.push(Violation::new(
+                "headers.authorization",
+                "and `oauth2` exclude each other",
+            ));
+        }
+
         self.proxy.check(&self.ssl, violations);
         if self.oauth2.enable
             && let Err(why) = self.oauth2.proxy_or(&self.proxy).address(&self.oauth2.ssl)
@@ -148,13 +159,18 @@ impl HttpBackendSettings {
         for (name, source) in &self.secrets {
             self.secret_values.insert(name.clone(), source.resolve(secrets_dir)?);
         }
-        (self.header_templates, self.named_headers, self.body_templates) = Default::default();
+
+        // The check builds these lists again.
+        self.header_templates.clear();
+        self.named_headers.clear();
+        self.body_templates.clear();
         let mut violations = Vec::new();
         self.check(&mut violations);
-        // The reason could quote the secret.
-        violations.first().map_or(Ok(()), |violation| {
-            Err(format!("`{}` is not valid with its secrets", violation.field))
-        })
+        if let Some(violation) = violations.first() {
+            // The reason is left out, because it could quote the secret.
+            return Err(format!("`{}` is not valid with its secrets", violation.field));
+        }
+        Ok(())
     }
 
     pub(super) fn url_template(&self) -> Result<UrlTemplate, String> {
@@ -167,13 +183,15 @@ impl HttpBackendSettings {
 
     /// Until a secret is read, another placeholder stands for it. So it is allowed in the same places.
     fn with_secrets(&self, text: &str, escape: fn(&[u8]) -> String) -> String {
-        self.secrets.keys().fold(text.to_owned(), |text, name| {
-            let value = self
-                .secret_values
-                .get(name)
-                .map_or_else(|| "${zone}".to_owned(), |value| escape(value.expose()));
-            text.replace(&format!("${{secret.{name}}}"), &value)
-        })
+        let mut text = text.to_owned();
+        for name in self.secrets.keys() {
+            let value = match self.secret_values.get(name) {
+                Some(value) => escape(value.expose()),
+                None => "${zone}".to_owned(),
+            };
+            text = text.replace(&format!("${{secret.{name}}}"), &value);
+        }
+        text
     }
 
     /// Placeholders of the request.
@@ -188,15 +206,17 @@ impl HttpBackendSettings {
     pub(super) fn placeholder_warnings(&self) -> Vec<String> {
         let mut warnings = Vec::from_iter(foreign_warning("url", &self.url));
         for (group, fields) in [("headers", &self.headers), ("body", &self.body)] {
-            let warning =
-                |(name, value): (&String, &Value)| foreign_warning(&format!("{group}.{name}"), value.as_str()?);
-            warnings.extend(fields.iter().filter_map(warning));
+            for (name, value) in fields {
+                if let Some(text) = value.as_str() {
+                    warnings.extend(foreign_warning(&format!("{group}.{name}"), text));
+                }
+            }
         }
         if warnings.is_empty()
             && let Ok(url) = self.url_template()
         {
             let mut inputs = self.inputs(&url);
-            // It stands for secrets that are not read yet.
+            // `${zone}` stands for secrets that are not read yet.
             inputs.retain(|input| self.secrets.is_empty() || *input != Placeholder::Zone);
             warnings.extend(constant_warning("body", &inputs));
         }
@@ -204,27 +224,27 @@ impl HttpBackendSettings {
     }
 
     /// A warning for each constant in the query or the body that is named like a secret.
-    pub(super) fn readable_secrets(&self) -> impl Iterator<Item = String> {
+    pub(super) fn readable_secrets(&self) -> Vec<String> {
         let query = self
             .url
             .split(['?', '&'])
             .skip(1)
             .filter_map(|parameter| parameter.split_once('='));
-        let fields = query.chain(
-            self.body
-                .iter()
-                .filter_map(|(name, value)| Some((name.as_str(), value.as_str()?))),
-        );
-        let is_secret = |name: &str| {
-            ["token", "key", "secret", "password"]
-                .iter()
-                .any(|word| name.to_lowercase().contains(word))
-        };
-        fields
-            .filter(move |(name, value)| is_secret(name) && !value.is_empty() && !value.contains("${"))
-            .map(|(name, _)| {
-                format!("Editors can read the value of `{name}`. Move it to `secrets`, and write `${{secret.NAME}}`.")
-            })
+        let body = self
+            .body
+            .iter()
+            .filter_map(|(name, value)| Some((name.as_str(), value.as_str()?)));
+
+        let mut warnings = Vec::new();
+        for (name, value) in query.chain(body) {
+            let is_constant = !value.is_empty() && !value.contains("${");
+            if is_constant && is_named_like_secret(name) {
+                warnings.push(format!(
+                    "Editors can read the value of `{name}`. Move it to `secrets`, and write `${{secret.NAME}}`."
+                ));
+            }
+        }
+        warnings
     }
 
     fn parse_headers(&mut self, violations: &mut Vec<Violation>) {
@@ -250,6 +270,9 @@ impl HttpBackendSettings {
                 Err(why) => violations.push(Violation::new(format!("headers.{name}"), why)),
             }
         }
+    }
+
+    fn choose_body_format(&mut self, violations: &mut Vec<Violation>) {
         let content_type = self.headers.get("content-type").and_then(Value::as_str).unwrap_or(JSON);
         let media_type = content_type.split(';').next().unwrap_or_default().trim();
         match media_type.to_ascii_lowercase().as_str() {
@@ -260,11 +283,12 @@ impl HttpBackendSettings {
                 format!("must be `{JSON}` or `{FORM}`"),
             )),
         }
-        if self.oauth2.enable && self.headers.contains_key("authorization") {
-            violations.push(Violation::new(
-                "headers.authorization",
-                "and `oauth2` exclude each other",
-            ));
-        }
     }
+}
+
+fn is_named_like_secret(name: &str) -> bool {
+    let name = name.to_lowercase();
+    ["token", "key", "secret", "password"]
+        .iter()
+        .any(|word| name.contains(word))
 }

@@ -9,12 +9,12 @@ use serde_json::{Map, Value};
 use super::client::parse_url;
 use crate::template::Template;
 
-/// All except unreserved characters (RFC 3986).
+/// The characters that are percent-encoded: all except the unreserved ones (RFC 3986).
 pub(super) const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// A client value that the request cannot contain. No valid user has such a value.
 #[derive(Debug)]
-pub(crate) struct EncodingError(pub(crate) String);
+pub(crate) struct UnsendableValue(pub(crate) String);
 
 /// A URL with placeholders in path and query. Clients cannot choose the server.
 #[derive(Clone)]
@@ -67,19 +67,19 @@ impl UrlTemplate {
         &self,
         parameters: &[(String, Template)],
         credentials: &Credentials,
-    ) -> Result<Url, EncodingError> {
+    ) -> Result<Url, UnsendableValue> {
         let encode = |template: &Template| {
             template.render_encoded(credentials, |_, value| Ok(percent_encode(value, ENCODED).to_string()))
         };
         let path = encode(&self.path)?;
         if has_dot_segment(&path) {
             let why = "a value makes a segment of the path `.` or `..`";
-            return Err(EncodingError(why.to_owned()));
+            return Err(UnsendableValue(why.to_owned()));
         }
         let mut query = encode(&self.query)?;
         append_form(&mut query, parameters, credentials);
         let mut url = self.origin.clone();
-        // Not `join`, which takes a path that begins with `//` for a host.
+        // `join` would take a path that begins with `//` for a host.
         url.set_path(&path);
         url.set_query(Some(query.as_str()).filter(|query| !query.is_empty()));
         Ok(url)
@@ -112,7 +112,7 @@ pub(super) fn render_form(fields: &[(String, Template)], credentials: &Credentia
 }
 
 /// Renders a JSON object with text values.
-pub(super) fn render_json(fields: &[(String, Template)], credentials: &Credentials) -> Result<String, EncodingError> {
+pub(super) fn render_json(fields: &[(String, Template)], credentials: &Credentials) -> Result<String, UnsendableValue> {
     let fields = fields
         .iter()
         .map(|(name, template)| Ok((name.clone(), Value::String(render_text(template, credentials)?))));
@@ -123,15 +123,15 @@ pub(super) fn render_header(
     name: &HeaderName,
     template: &Template,
     credentials: &Credentials,
-) -> Result<HeaderValue, EncodingError> {
+) -> Result<HeaderValue, UnsendableValue> {
     let mut value = HeaderValue::from_str(&render_text(template, credentials)?)
-        .map_err(|_| EncodingError(format!("a value has characters that the header `{name}` cannot have")))?;
+        .map_err(|_| UnsendableValue(format!("a value has characters that the header `{name}` cannot have")))?;
     value.set_sensitive(true);
     Ok(value)
 }
 
-fn render_text(template: &Template, credentials: &Credentials) -> Result<String, EncodingError> {
-    String::from_utf8(template.render(credentials)).map_err(|_| EncodingError("a value is not UTF-8".to_owned()))
+fn render_text(template: &Template, credentials: &Credentials) -> Result<String, UnsendableValue> {
+    String::from_utf8(template.render(credentials)).map_err(|_| UnsendableValue("a value is not UTF-8".to_owned()))
 }
 
 #[cfg(test)]

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use portcullis_model::auth::ProviderError;
 use reqwest::header::HeaderValue;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
 
-use super::oauth2::TokenEndpoint;
+use super::oauth2::{IssuedToken, TokenEndpoint};
 use crate::backend::unavailable;
 
 /// When a token without `expires_in` is renewed.
@@ -23,12 +23,14 @@ const MIN_FETCH_INTERVAL: Duration = Duration::from_secs(1);
 type Authorization = Result<HeaderValue, ProviderError>;
 
 /// Access tokens of one authenticator. Logins wait for a fetch only if there is no valid token.
-pub(super) struct TokenSource(Arc<SharedTokens>);
+pub(super) struct TokenSource {
+    shared: Arc<SharedTokens>,
+}
 
 struct SharedTokens {
     endpoint: TokenEndpoint,
     state: Mutex<TokenState>,
-    /// Locked during a fetch.
+    /// A fetch holds this lock, so that only one runs at a time.
     fetching: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -36,9 +38,14 @@ struct SharedTokens {
 struct TokenState {
     token: Option<AccessToken>,
     /// Why and when the last fetch failed.
-    error: Option<(ProviderError, Instant)>,
+    failure: Option<FailedFetch>,
     /// When a refusal last caused a fetch.
     replaced_at: Option<Instant>,
+}
+
+struct FailedFetch {
+    error: ProviderError,
+    at: Instant,
 }
 
 struct AccessToken {
@@ -53,18 +60,23 @@ impl TokenState {
     }
 
     fn recent_error(&self) -> Option<ProviderError> {
-        let recent = self.error.as_ref().filter(|(_, at)| at.elapsed() < MIN_FETCH_INTERVAL);
-        recent.map(|(error, _)| error.clone())
+        let failure = self.failure.as_ref()?;
+        if failure.at.elapsed() >= MIN_FETCH_INTERVAL {
+            return None;
+        }
+        Some(failure.error.clone())
     }
 }
 
 impl TokenSource {
     pub(super) fn new(endpoint: TokenEndpoint) -> Self {
-        Self(Arc::new(SharedTokens {
-            endpoint,
-            state: Mutex::default(),
-            fetching: Arc::default(),
-        }))
+        Self {
+            shared: Arc::new(SharedTokens {
+                endpoint,
+                state: Mutex::default(),
+                fetching: Arc::default(),
+            }),
+        }
     }
 
     /// A token that has not expired. After three quarters of its lifetime, the next one is fetched in the background.
@@ -72,19 +84,23 @@ impl TokenSource {
         if let Some(authorization) = self.current() {
             return Ok(authorization);
         }
-        let turn = Arc::clone(&self.0.fetching).lock_owned().await;
-        let known = self.current().map(Ok);
-        match known.or_else(|| self.0.state().recent_error().map(Err)) {
-            Some(known) => known,
-            None => self.fetch(turn).await,
+        let turn = Arc::clone(&self.shared.fetching).lock_owned().await;
+        // Another fetch can have ended during the wait.
+        if let Some(authorization) = self.current() {
+            return Ok(authorization);
         }
+        let recent_error = self.shared.state.lock().recent_error();
+        if let Some(error) = recent_error {
+            return Err(error);
+        }
+        self.fetch(turn).await
     }
 
-    /// The token to use after the server has responded with 401. It is the same one if that has just been fetched for this reason.
+    /// The token to use after the server has responded with 401. A token that has just replaced another is not replaced again.
     pub(super) async fn replacement(&self, refused: &HeaderValue) -> Authorization {
-        let turn = Arc::clone(&self.0.fetching).lock_owned().await;
+        let turn = Arc::clone(&self.shared.fetching).lock_owned().await;
         {
-            let mut state = self.0.state();
+            let mut state = self.shared.state.lock();
             if let Some(newer) = state.valid_token().filter(|token| token.authorization != *refused) {
                 return Ok(newer.authorization.clone());
             }
@@ -100,18 +116,18 @@ impl TokenSource {
     }
 
     fn current(&self) -> Option<HeaderValue> {
-        let state = self.0.state();
+        let state = self.shared.state.lock();
         let token = state.valid_token()?;
         let is_due = token.renew_at <= Instant::now() && state.recent_error().is_none();
-        if is_due && let Ok(turn) = Arc::clone(&self.0.fetching).try_lock_owned() {
-            tokio::spawn(Arc::clone(&self.0).fetch(turn));
+        if is_due && let Ok(turn) = Arc::clone(&self.shared.fetching).try_lock_owned() {
+            tokio::spawn(Arc::clone(&self.shared).fetch(turn));
         }
         Some(token.authorization.clone())
     }
 
     /// Fetches in a task, so that a login with a short deadline does not cancel the fetch.
     async fn fetch(&self, turn: OwnedMutexGuard<()>) -> Authorization {
-        let fetched = tokio::spawn(Arc::clone(&self.0).fetch(turn)).await;
+        let fetched = tokio::spawn(Arc::clone(&self.shared).fetch(turn)).await;
         fetched.unwrap_or_else(|_| Err(unavailable("fetching an access token panicked")))
     }
 }
@@ -119,12 +135,15 @@ impl TokenSource {
 impl SharedTokens {
     async fn fetch(self: Arc<Self>, _turn: OwnedMutexGuard<()>) -> Authorization {
         let fetched = self.endpoint.fetch().await;
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let now = Instant::now();
         match fetched {
-            Ok((authorization, lifetime)) => {
+            Ok(IssuedToken {
+                authorization,
+                lifetime,
+            }) => {
                 let lifetime = lifetime.map(|lifetime| lifetime.clamp(MIN_FETCH_INTERVAL, MAX_LIFETIME));
-                state.error = None;
+                state.failure = None;
                 state.token = Some(AccessToken {
                     authorization: authorization.clone(),
                     renew_at: now + lifetime.map_or(DEFAULT_RENEWAL, |lifetime| lifetime * 3 / 4),
@@ -134,13 +153,12 @@ impl SharedTokens {
             }
             Err(why) => {
                 let error = unavailable(format!("cannot fetch an access token: {why}"));
-                state.error = Some((error.clone(), now));
+                state.failure = Some(FailedFetch {
+                    error: error.clone(),
+                    at: now,
+                });
                 Err(error)
             }
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, TokenState> {
-        self.state.lock()
     }
 }

@@ -396,17 +396,11 @@ fn build_request(settings: &KeySetSettings, secrets_dir: &Path) -> Result<Reques
     let url = client::parse_url(&settings.endpoint)?;
     let mut headers = resolve_headers(&settings.header_sources, secrets_dir)?;
     headers.entry(ACCEPT).or_insert(HeaderValue::from_static(client::JSON));
-    let client = HttpClient::new(
-        url,
-        headers,
-        (&settings.ssl(), &settings.proxy),
-        secrets_dir,
-        |builder| {
-            builder
-                .timeout(FETCH_TIMEOUT)
-                .redirect(Policy::custom(follow_on_same_host))
-        },
-    )?;
+    let client = HttpClient::new(url, headers, &settings.ssl(), &settings.proxy, secrets_dir, |builder| {
+        builder
+            .timeout(FETCH_TIMEOUT)
+            .redirect(Policy::custom(follow_on_same_host))
+    })?;
     Ok(client.request(Method::GET))
 }
 

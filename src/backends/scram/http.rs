@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 
 use super::exchange::ScramUser;
 use crate::account::identity;
-use crate::http::{EncodingError, HttpRequests, look_up_test_client, read_fields};
+use crate::http::{HttpRequests, RequestOutcome, look_up_test_client, read_fields};
 use crate::remote::note_found;
 use crate::resilience::{Lookup, LookupOutput};
 use crate::template::Placeholder;
@@ -34,9 +34,9 @@ impl Lookup for KeyLookup {
 
     async fn look_up(&self, credentials: &Credentials) -> Result<Option<ScramUser>, ProviderError> {
         let response = match self.requests.send(credentials).await? {
-            Ok(Some(response)) => response,
+            RequestOutcome::Answered(response) => response,
             // After an encoding error, no user can have this name.
-            Ok(None) | Err(EncodingError(_)) => return Ok(None),
+            RequestOutcome::UnknownClient | RequestOutcome::NotSent(_) => return Ok(None),
         };
         match read_fields(response, &credentials.trace).await? {
             Some(fields) => {
