@@ -11,7 +11,7 @@ impl Store {
         self.get(&key::applied(&object.key())).unwrap_or(0)
     }
 
-    /// The same for a rule set.
+    /// The revision at which a rule set was last applied; 0: never.
     pub fn rule_set_applied_at(&self, set: &RuleSetKey) -> u64 {
         self.get(&key::applied(&key::rule_set(
             &set.chain,
@@ -33,7 +33,7 @@ impl Store {
         self.get(&key::deleted_rule_set(&record))
     }
 
-    /// The revision of the last such deletion; 0: there was none.
+    /// The revision of the last deletion of a rule set; 0: there was none.
     pub fn last_rule_set_deletion(&self) -> u64 {
         let deleted: Vec<RuleSet> = self.view().list(key::DELETED_RULE_SETS).unwrap_or_default();
         deleted.iter().map(|set| set.revision).max().unwrap_or(0)

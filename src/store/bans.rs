@@ -27,7 +27,7 @@ pub struct BannedNames<'a> {
 struct Ends {
     usernames: HashMap<String, Timestamp>,
     client_ids: HashMap<String, Timestamp>,
-    /// By whether they are IPv6, and their prefix length. So an address costs one lookup for each length in use.
+    /// Networks are grouped by size, so an address costs one lookup for each length in use.
     networks: BTreeMap<(bool, u8), HashMap<IpNet, Timestamp>>,
 }
 
@@ -124,7 +124,7 @@ impl Store {
         self.get(&key::ban(namespace, subject))
     }
 
-    /// Also counts those that have expired, until they are deleted.
+    /// Counts all stored bans. An expired ban counts until it is deleted.
     pub fn ban_count(&self) -> u64 {
         self.view().blocks.count(&[key::BANS])
     }

@@ -16,9 +16,9 @@ use super::database::Writes;
 use super::error::StoreError;
 use super::value;
 
-/// A larger block is split into pieces …
+/// A block with more bytes is split into pieces.
 const MAX_BLOCK: usize = 2 << 10;
-/// … of about this size. Half a dozen users in a block load four times as fast as single ones; more would make changes slower.
+/// The size of a piece. Half a dozen users in a block load four times as fast as single ones; more would make changes slower.
 const PIECE: usize = 1 << 10;
 
 /// A key with its value.
@@ -63,7 +63,7 @@ impl BlockStart {
 /// The records that share a prefix.
 #[derive(Clone, Default)]
 pub(super) struct Table {
-    /// By the name at which they begin.
+    /// Each block is found by the name at which it begins.
     blocks: BTreeMap<BlockStart, IVec>,
     records: u64,
 }
@@ -243,7 +243,7 @@ impl BlockTables {
         later.next().is_some_and(|(prefix, _)| prefix.starts_with(start))
     }
 
-    /// Takes about 20 ms for a million users.
+    /// A copy takes about 20 ms for a million users.
     pub(super) fn copy(&self) -> Tables {
         self.tables().clone()
     }

@@ -66,7 +66,7 @@ pub struct OpenKeys {
 }
 
 impl OpenKeys {
-    /// `None` if its root key is not among `roots`.
+    /// Decrypts a key ring. Returns `None` if its root key is not among `roots`.
     pub(super) fn new(wrapped: WrappedKeys, roots: &[ClusterKey]) -> Option<Self> {
         let root = roots.iter().find(|root| root.id() == wrapped.root_id)?.clone();
         let mut bytes = Zeroizing::new(wrapped.ciphertext.clone());

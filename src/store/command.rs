@@ -43,7 +43,7 @@ use super::secrets::SecretField;
 use super::transaction::{ApplyError, Transaction};
 use super::typed_reply::{AuthenticatorDeletion, DeletionCounts, RemovedBans, TypedCommand, TypedReply, WrittenUser};
 
-/// In bytes.
+/// The longest name, in bytes.
 const MAX_NAME: usize = 1024;
 const MAX_REQUEST_ID: usize = 256;
 
@@ -60,22 +60,22 @@ trait Definition: TypedCommand {
     /// The role that its author needs, unless a node writes it. `None` if a session or a token authorizes it.
     const ROLE: Option<Role>;
 
-    /// They are encrypted before the command enters the log.
+    /// The secrets are encrypted before the command enters the log.
     const SECRETS: Secrets<Self>;
 
-    /// Whether it is accepted when disks are almost full: deletions, changes that can take rights away, and what operators need to
+    /// Whether the command is accepted when disks are almost full: deletions, changes that can take rights away, and what operators need to
     /// sign in for them.
     const IS_ALLOWED_ON_LOW_DISK: bool = false;
 
     /// Whether applying it takes only microseconds, whatever the state holds.
     const IS_QUICK: bool = false;
 
-    /// For a role that depends on the values or on the author.
+    /// A command overrides this if its role depends on its values or on its author.
     fn required_role(&self, _by: &str) -> Option<Role> {
         Self::ROLE
     }
 
-    /// Its record in the history and the audit log. `None` for sessions and for routine writes of the nodes.
+    /// Describes the command for the history and the audit log. `None` for sessions and for routine writes of the nodes.
     fn summary(&self) -> Option<ChangeSummary>;
 
     /// The objects that get a new version.
@@ -87,12 +87,12 @@ trait Definition: TypedCommand {
     /// [`Self::reply`].
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult;
 
-    /// The record that it has written, as it is stored now. The caller gets it instead of [`Reply::Done`].
+    /// The record that the command has written, as it is stored now. The caller gets it instead of [`Reply::Done`].
     fn reply(&self, _tx: &Transaction<'_>) -> Result<Option<Self::Reply>, StoreError> {
         Ok(None)
     }
 
-    /// Whether it differs from an accepted command with the same request id, which returned `first`. `None`: their summaries decide.
+    /// Whether the command differs from an accepted command with the same request id, which returned `first`. `None`: their summaries decide.
     fn is_other_change(&self, _tx: &Transaction<'_>, _first: &Reply) -> Option<bool> {
         None
     }
@@ -138,7 +138,7 @@ macro_rules! commands {
                 match self { $($(#[$condition])* Self::$name(_) => $name::IS_QUICK,)* }
             }
 
-            /// `None` for all writes of the nodes.
+            /// The role that the author needs. The nodes need none.
             pub fn required_role(&self, options: &WriteOptions) -> Option<Role> {
                 let Actor::Operator(by) = &options.by else {
                     return None;

@@ -14,7 +14,7 @@ use tempfile::NamedTempFile;
 use super::error::StoreError;
 
 const CURRENT: &str = "current";
-/// Exists only after a clean shutdown.
+/// This file exists only after a clean shutdown.
 const CLEAN: &str = "clean";
 const LOCK: &str = "lock";
 const DATABASE: &str = "tables-";
@@ -24,7 +24,7 @@ const SET_ASIDE: &str = "damaged-";
 /// The folder. Other processes cannot open it until it is unlocked.
 pub(super) struct DataDir {
     path: PathBuf,
-    /// Of the node that the databases belong to. `None`: of any node.
+    /// The incarnation of the node that the databases must belong to. `None` accepts any node.
     pub incarnation: Option<u64>,
     pub cache_bytes: u64,
     lock: Mutex<Option<File>>,
@@ -49,7 +49,7 @@ impl DataDir {
         self.lock.lock().take();
     }
 
-    /// Whether it never held a database.
+    /// Whether the folder never held a database.
     pub(super) fn is_new(&self) -> Result<bool, StoreError> {
         Ok(!self.path.join(CURRENT).exists() && self.databases()?.is_empty())
     }

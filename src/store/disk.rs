@@ -16,7 +16,7 @@ const RESERVE_PART: u64 = 4;
 const FULL_PART: u64 = 8;
 /// Snapshots leave this multiple of `min_free`, so that writing one does not stop other writes.
 const SNAPSHOTS_LEAVE: u64 = 2;
-/// `free` if the file system does not report it.
+/// The value of `free` if the file system does not report its free space.
 const UNKNOWN: u64 = u64::MAX;
 
 /// Whether a node can still write.

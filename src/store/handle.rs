@@ -41,7 +41,7 @@ impl Default for Settings {
     }
 }
 
-/// What a state must fit to.
+/// The facts of a journal that the state must match.
 #[derive(Clone, Copy, Debug)]
 pub struct JournalFacts {
     /// `None` without a journal: the state of any node is accepted.
@@ -63,7 +63,7 @@ struct Inner {
     applied: watch::Sender<u64>,
     authenticators: watch::Sender<u64>,
     disk: OnceLock<Disk>,
-    /// Dropped last: its lock protects the database.
+    /// The folder is dropped last, because its lock protects the database.
     dir: DataDir,
 }
 
@@ -329,7 +329,7 @@ impl Store {
         self.get_decrypted(&key::account(name), |account: &mut AccountRecord| &mut account.password)
     }
 
-    /// Their password hashes stay encrypted.
+    /// Lists all accounts. Their password hashes stay encrypted.
     pub fn accounts(&self) -> Vec<Arc<AccountRecord>> {
         self.list(key::ACCOUNTS)
     }

@@ -30,11 +30,11 @@ pub struct ChangeRecord {
 /// What a command changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeSummary {
-    /// Such as `created user`.
+    /// The kind of change, such as `created user`.
     pub action: String,
     /// The chain and authenticator, as far as the change is about one.
     pub owner: UserOwner,
-    /// Of a user, an operator or a node.
+    /// The name of a user, an operator or a node.
     pub name: String,
     /// The changed fields of objects that have no versions.
     pub detail: String,
@@ -79,9 +79,9 @@ pub(super) fn role_detail(role: Role) -> String {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum VersionedObject {
     Authenticator(AuthenticatorKey),
-    /// Of the chain with this name.
+    /// The order of the chain with this name.
     Order(String),
-    /// Of the chain with this name.
+    /// The rules of the chain with this name.
     Rules(String),
     Settings,
 }
@@ -116,7 +116,7 @@ pub struct Version {
     pub previous: u64,
     pub at: Timestamp,
     pub by: String,
-    /// `None` if the change has deleted it.
+    /// `None` if the change has deleted the object.
     pub content: Option<VersionContent>,
 }
 

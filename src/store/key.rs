@@ -34,15 +34,15 @@ pub(super) const KEY_RING: u8 = 15;
 pub(super) const CHANGES: u8 = 16;
 /// Versions, by Raft index and key of the record.
 pub(super) const HISTORY: u8 = 17;
-/// One record; missing in version 1.
+/// The cluster version; one record, which is missing at version 1.
 pub(super) const CLUSTER_VERSION: u8 = 18;
 /// Shared secrets that a compromised node has known, by hash.
 const REVOKED_JOIN_SECRETS: u8 = 19;
-/// By chain, namespace, kind and name.
+/// Rule sets, by chain, namespace, kind and name.
 pub(super) const RULE_SETS: u8 = 20;
-/// By namespace, kind and value.
+/// Bans, by namespace, kind and value.
 pub(super) const BANS: u8 = 21;
-/// Numbered from 1.
+/// Revocations, numbered from 1.
 pub(super) const REVOCATIONS: u8 = 22;
 /// When the cluster began to record last logins; one record.
 pub(super) const LOGINS_SINCE: u8 = 23;
@@ -54,7 +54,7 @@ pub(super) const DELETED_RULE_SETS: u8 = 25;
 pub(super) const UPGRADED_TO_TICKETS: u8 = 26;
 /// The moment from which the logins at each authenticator are valid.
 pub(super) const VALID_FROM: u8 = 27;
-/// By name.
+/// The last deletion of each namespace, by its name.
 const DELETED_NAMESPACES: u8 = 28;
 /// When each node was removed that has not confirmed its removal, by id.
 pub(super) const UNCONFIRMED_REMOVALS: u8 = 29;

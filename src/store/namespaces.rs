@@ -31,7 +31,7 @@ impl Store {
         namespaces
     }
 
-    /// The namespaces in which an authenticator has users, as their owners, with the number of these.
+    /// For each namespace in which an authenticator has users, returns their owner and their number.
     pub fn namespaces_of(&self, authenticator: &AuthenticatorKey) -> Vec<(UserOwner, u64)> {
         self.owners(&key::namespaces_of(&authenticator.chain, &authenticator.id))
     }

@@ -8,13 +8,13 @@ use super::actor::Actor;
 /// What an operator may do. Each role includes those before it, except that a viewer may not log clients in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Role {
-    /// Only Login.
+    /// A client may call only the `Login` service.
     Client,
-    /// Read.
+    /// A viewer may read.
     Viewer,
-    /// Read and write users and authenticators.
+    /// An editor may also write users and authenticators.
     Editor,
-    /// Everything.
+    /// An admin may do everything.
     Admin,
 }
 
@@ -28,14 +28,14 @@ pub struct OperatorRecord {
     pub id: String,
     pub name: String,
     pub role: Role,
-    /// Of the secret part of the key.
+    /// The hash of the secret part of the key.
     pub secret_hash: SecretHash,
     /// The secret from before a rotation, and when it stops working.
     pub previous_secret: Option<(SecretHash, Timestamp)>,
     /// The SHA-256 of a client certificate that takes the place of the key.
     pub certificate: Option<[u8; 32]>,
     pub scope: KeyScope,
-    /// Updated once a day.
+    /// This time is updated once a day.
     pub last_used_at: Option<Timestamp>,
     pub revision: u64,
     pub created_at: Timestamp,
@@ -64,9 +64,9 @@ impl OperatorRecord {
 /// An operator who signs in with a password.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccountRecord {
-    /// As it was entered. No other account has the same name in another case.
+    /// The name as it was entered. No other account has the same name in another case.
     pub name: String,
-    /// Never `Client`.
+    /// An account never has the role `Client`.
     pub role: Role,
     pub password: PasswordRecord,
     pub revision: u64,
@@ -75,7 +75,7 @@ pub struct AccountRecord {
     pub password_changed_at: Timestamp,
     /// The revision at which the password was set.
     pub password_revision: u64,
-    /// The only one that it works in. Never for an admin.
+    /// The account works only in this namespace. An admin has none.
     #[serde(default, skip_serializing_if = "is_unset", with = "Since::<2>")]
     pub namespace: Option<String>,
 }
@@ -85,7 +85,7 @@ pub struct AccountRecord {
 pub struct NewAccount {
     /// See [`account_name_error`].
     pub name: String,
-    /// Never `Client`.
+    /// An account never has the role `Client`.
     pub role: Role,
     pub password: PasswordRecord,
     #[serde(default, skip_serializing_if = "is_unset", with = "Since::<2>")]
@@ -95,9 +95,9 @@ pub struct NewAccount {
 /// New values for some fields of an account.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccountChange {
-    /// Also holds for open sessions at once.
+    /// A new role applies to open sessions at once.
     pub role: Option<Role>,
-    /// Ends the account's sessions.
+    /// A new password ends the account's sessions.
     pub password: Option<PasswordRecord>,
     /// The session that a new password does not end.
     pub kept_session: Option<SecretHash>,
@@ -106,7 +106,7 @@ pub struct AccountChange {
 /// A session to be opened.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewSession {
-    /// Of the cookie.
+    /// The hash of the cookie.
     pub hash: SecretHash,
     /// The browser's IP address.
     pub address: String,
@@ -117,12 +117,12 @@ pub struct NewSession {
 /// A browser that is signed in.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionRecord {
-    /// Of the cookie.
+    /// The hash of the cookie.
     pub hash: SecretHash,
     /// The name of its account.
     pub account: String,
     pub opened_at: Timestamp,
-    /// When it was last used, to a few minutes.
+    /// When the session was last used, to a few minutes.
     pub renewed_at: Timestamp,
     /// The browser's IP address.
     pub address: String,
@@ -138,7 +138,7 @@ impl SessionRecord {
         session_id(&self.hash)
     }
 
-    /// When it ends unless it is used before.
+    /// When the session ends unless it is used before.
     pub fn ends_at(&self, settings: &ClusterSettings) -> Timestamp {
         let idle = self.renewed_at.plus(settings.session_idle);
         idle.min(self.opened_at.plus(settings.session_lifetime))

@@ -12,7 +12,7 @@ use super::snapshot_file::{SnapshotHeader, SnapshotWriter};
 use super::view::{AppliedState, View};
 use crate::disk::Disk;
 
-/// Whether to go on is checked after this many records.
+/// The database and the free space are checked after this many records.
 const RECORDS_AT_A_TIME: usize = 1000;
 
 /// The state at one index, to be written to a file.
@@ -20,7 +20,7 @@ pub struct PendingSnapshot {
     applied: Arc<AppliedState>,
     tables: Tables,
     records: BTreeMap<Vec<u8>, Vec<u8>>,
-    /// Writing ends when it is closed.
+    /// Writing ends when the database is closed.
     database: Arc<Database>,
     disk: Option<Disk>,
 }
@@ -37,7 +37,7 @@ impl PendingSnapshot {
         }
     }
 
-    /// Lives as long as this snapshot.
+    /// Returns a reference that is valid for as long as this snapshot exists.
     pub(super) fn token(&self) -> Weak<AppliedState> {
         Arc::downgrade(&self.applied)
     }

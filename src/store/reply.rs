@@ -32,7 +32,7 @@ pub enum Reply {
     Done,
     /// Nothing has changed.
     Refused(Refusal),
-    /// The written user. Of several users: the first.
+    /// The written user, or the first of several.
     User {
         key: UserKey,
         user: Box<UserRecord>,
@@ -53,7 +53,7 @@ pub enum Reply {
     Account(Arc<AccountRecord>),
     Settings(Arc<ClusterSettings>),
     ChainRules(Arc<ChainRules>),
-    /// The number of bans.
+    /// The number of removed bans.
     Removed(u64),
 }
 
@@ -83,7 +83,7 @@ pub enum Refusal {
 /// Which limit a record exceeds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordLimit {
-    /// That of cluster version 1. Finalising the upgrade raises it.
+    /// The limit of cluster version 1. Finalising the upgrade raises it.
     BeforeFinalising,
     Final,
 }

@@ -106,7 +106,7 @@ impl RequestIndex {
 
 /// Whether a command differs from the first one with its request id, as far as the state shows: in its kind, its objects or its fields.
 pub(super) fn is_other_change(tx: &Transaction<'_>, first: &Outcome, command: &Command) -> Result<bool, StoreError> {
-    // A refusal drops nothing.
+    // Repeating a refusal cannot make the caller believe that its change was made.
     if matches!(first.reply, Reply::Refused(_)) {
         return Ok(false);
     }
@@ -116,7 +116,7 @@ pub(super) fn is_other_change(tx: &Transaction<'_>, first: &Outcome, command: &C
     })
 }
 
-/// A binary search. Only the newest changes are kept.
+/// Finds the change of a revision by binary search. Only the newest changes are kept.
 fn change_at(tx: &Transaction<'_>, revision: u64) -> Result<Option<ChangeRecord>, StoreError> {
     let mut numbers = 1..tx.last_number(key::CHANGES) + 1;
     while !numbers.is_empty() {
@@ -131,7 +131,7 @@ fn change_at(tx: &Transaction<'_>, revision: u64) -> Result<Option<ChangeRecord>
 }
 
 impl Refusal {
-    /// For a change with the request id of another one, which was applied at `revision`. It is never stored.
+    /// Refuses a change with the request id of another one, which was applied at `revision`. This refusal is never stored.
     pub fn reused_request_id(revision: u64) -> Self {
         let why =
             format!("was already used for another change, at revision {revision}. Nothing was changed: use a new id");

@@ -57,11 +57,11 @@ impl Revocation {
 #[derive(Clone, Debug, Default)]
 pub struct RevocationPage {
     pub revocations: Vec<Revocation>,
-    /// The next page begins after it.
+    /// The next page begins after this revision.
     pub revision: u64,
     /// No later revocation is recorded yet.
     pub is_complete: bool,
-    /// The oldest one that is kept, if some of the requested ones can have been deleted.
+    /// The oldest revocation that is kept, if some of the requested ones can have been deleted.
     pub after_gap: Option<Revocation>,
 }
 
@@ -96,7 +96,7 @@ impl Store {
     /// The revocations after a revision. A page ends with the revision in which it reaches `limit`.
     pub fn revocations_after(&self, revision: u64, limit: usize) -> RevocationPage {
         let view = self.view_for_long();
-        // Read first: the records of a run of entries are visible before its index is.
+        // The index is read first, because the records of a run of entries are visible before its index is.
         let applied = view.applied.load().index;
         let last = view.last_number(key::REVOCATIONS);
         let oldest = last.saturating_sub(MAX_REVOCATIONS) + 1;

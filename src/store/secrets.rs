@@ -116,7 +116,7 @@ pub(super) fn settings(record: &mut AuthenticatorRecord) -> SecretField<'_> {
     )
 }
 
-/// The record with another secret, for a cluster of this version. `new` gets the place of the secret and its text. `None` if it returns that, or there is no secret.
+/// Replaces the secret of a record with `new(place, text)`. Returns `None` if there is no secret or no replacement.
 pub(super) fn replace_secret(
     version: u32,
     key: &[u8],

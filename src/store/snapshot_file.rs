@@ -122,7 +122,7 @@ pub(super) struct SnapshotReader {
 impl SnapshotReader {
     /// Checks the whole file before anything is read from it.
     pub(super) fn open(path: &Path) -> Result<Self, StoreError> {
-        // Before the checksum, because another format can have another one.
+        // The format is checked first, because another format can have another kind of checksum.
         match snapshot_format(path)? {
             Some(SNAPSHOT_FORMAT) => {}
             Some(other) => return Err(StoreError::UnknownFormat(format!("the snapshot (format {other})"))),

@@ -37,7 +37,7 @@ pub(super) struct Transaction<'a> {
     /// When the command was proposed.
     pub at: Timestamp,
     pub options: &'a WriteOptions,
-    /// That of the options, or of the running step.
+    /// The revision that the options expect, or the running step of a configuration.
     pub if_revision: Option<u64>,
     /// The cluster version before the command. It decides the format of the records that the command writes.
     pub version: u32,

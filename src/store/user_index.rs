@@ -27,7 +27,7 @@ impl KeySet {
         }
     }
 
-    /// In order. Holds no lock between two keys.
+    /// Returns the keys in order, and holds no lock between two keys.
     fn keys_from(&self, from: &[u8]) -> impl Iterator<Item = Vec<u8>> + use<'_> {
         let first = move |start: Bound<&[u8]>| {
             let keys = self.0.read();

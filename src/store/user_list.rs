@@ -16,20 +16,20 @@ const MAX_READ: usize = 20_000;
 #[derive(Clone, Debug, Default)]
 pub struct UserQuery {
     pub owner: UserOwner,
-    /// Only users whose names begin with this.
+    /// Selects users whose names begin with this.
     pub prefix: String,
-    /// Only users whose names contain this.
+    /// Selects users whose names contain this.
     pub contains: String,
     pub is_superuser: Option<bool>,
-    /// Only users that are blocked for this reason at this time, or for none.
+    /// Selects users that are blocked for this reason at this time, or for none.
     pub blocked: Option<(Option<Reason>, Timestamp)>,
-    /// Only the members of this group.
+    /// Selects the members of this group.
     pub group: String,
-    /// Only users that have not logged in since then.
+    /// Selects users that have not logged in since then.
     pub unused_since: Option<Timestamp>,
-    /// Only users that depend on their old password at this time.
+    /// Selects users that depend on their old password at this time.
     pub with_old_password_at: Option<Timestamp>,
-    /// Only users after this name.
+    /// Selects users after this name.
     pub after: String,
     pub limit: usize,
     /// Whether to count all users with the prefix. Counting can take as long as reading them.
@@ -48,7 +48,7 @@ pub struct UserPage {
     pub total: Option<u64>,
 }
 
-/// Blocking, for as long as it takes to read [`MAX_READ`] users, and to count them if requested.
+/// Reads one page. Blocks for as long as it takes to read [`MAX_READ`] users, and to count them if requested.
 pub(super) fn list_users(view: &View, query: &UserQuery) -> Result<UserPage, StoreError> {
     let owner = key::users_of(&query.owner);
     let key_of = |name: &str| key::user(query.owner.chain(), query.owner.stored_id(), name);
@@ -113,7 +113,7 @@ pub(super) struct PrefixCount(Mutex<Option<CountedPrefix>>);
 
 struct CountedPrefix {
     prefix: Vec<u8>,
-    /// Of the user index, before counting.
+    /// The version of the user index before counting.
     version: u64,
     count: u64,
 }

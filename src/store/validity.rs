@@ -53,7 +53,7 @@ impl Store {
         (decoded.cluster_version >= TICKETS_VERSION && moment.revision > upgrade.revision).then_some(moment)
     }
 
-    /// The removed nodes that may not know of their removal, each with its id and the time of that.
+    /// Returns the id and the time of removal of each node that may not know that it was removed.
     pub fn unconfirmed_removals(&self) -> Vec<(u64, Timestamp)> {
         let keys = self.view().keys_with(&[key::UNCONFIRMED_REMOVALS]).unwrap_or_default();
         keys.iter()
@@ -106,7 +106,7 @@ pub(super) fn record_namespace_deletion(tx: &mut Transaction<'_>, namespace: &st
     tx.put("namespace", key::deleted_namespace(namespace), &deletion)
 }
 
-/// To be called when a namespace gets a user, a rule or an operator. A ban must not count, because it would let other clients in.
+/// Marks a deleted namespace as created again when it gets a user, a rule or an operator. A ban must not count, because it would let other clients in.
 pub(super) fn create_namespace(tx: &mut Transaction<'_>, namespace: &str) -> Result<(), ApplyError> {
     if namespace.is_empty() {
         return Ok(());
@@ -120,7 +120,7 @@ pub(super) fn create_namespace(tx: &mut Transaction<'_>, namespace: &str) -> Res
     tx.put("namespace", key, &deletion)
 }
 
-/// To be called when the cluster gets [`TICKETS_VERSION`].
+/// Records when the cluster gets [`TICKETS_VERSION`], if clients can have logged in before.
 pub(super) fn record_upgrade(tx: &mut Transaction<'_>) -> Result<(), StoreError> {
     if !tx.keys_with(&[key::AUTHENTICATORS])?.is_empty() {
         let moment = super::value::encode(&tx.moment())?;

@@ -7,7 +7,7 @@ use sha2::{Digest, Sha256};
 
 use super::error::StoreError;
 
-/// Before a value with texts for people: this byte, then the value's CRC-32.
+/// A value with texts for people follows this byte and its own CRC-32.
 const UNHASHED: u8 = 0x82;
 
 /// The size limits of a record: in a cluster of version 1, of a user, and of all others.
@@ -73,7 +73,7 @@ fn whole<T>(decoded: Result<(T, &[u8]), EncodingError>) -> Result<T, StoreError>
     }
 }
 
-/// For bytes whose checksum is right. If they cannot be decoded, they are not damaged: another release has written them.
+/// Bytes that cannot be decoded although their checksum is right are not damaged: another release has written them.
 pub(super) fn not_understood(what: &str) -> impl FnOnce(StoreError) -> StoreError {
     move |error| match error {
         StoreError::Damaged { .. } => StoreError::UnknownFormat(what.to_owned()),

@@ -14,7 +14,7 @@ use super::{key, value};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Version1Change {
     UserDisabled(UserKey),
-    /// Also for a new user.
+    /// The user was enabled or created.
     UserEnabled(UserKey),
     UserDeleted(UserKey),
     AuthenticatorDeleted(AuthenticatorKey),

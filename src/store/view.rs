@@ -68,9 +68,9 @@ pub(super) struct View {
 #[derive(Default)]
 pub(super) struct DecodedRecords {
     pub cluster_version: u32,
-    /// Chain by chain, each chain in its order.
+    /// The authenticators are sorted by chain, and then by their position in it.
     pub authenticators: Vec<AuthenticatorRecord>,
-    /// By chain and id.
+    /// The state of each authenticator, by chain and id.
     pub authenticator_states: BTreeMap<String, BTreeMap<String, AuthenticatorState>>,
     pub upgraded_to_tickets: Option<Moment>,
     pub operators: BTreeMap<String, Arc<OperatorRecord>>,
@@ -94,7 +94,7 @@ impl DecodedRecords {
         }
     }
 
-    /// Like [`Self::decrypt`].
+    /// Like [`Self::decrypt`], for a password hash.
     pub(super) fn decrypt_password(&self, place: &[u8], password: &mut PasswordRecord) {
         if self.has_key_ring {
             let keys = self.keys.as_ref();
@@ -206,7 +206,7 @@ impl View {
         }
     }
 
-    /// The same for the records in blocks.
+    /// Like [`Self::change_records`], for the records in blocks.
     pub(super) fn change_blocks(
         &self,
         changes: &Changes,
@@ -258,7 +258,7 @@ impl View {
         if authenticators || has_changed(&others) {
             self.decode_records()?;
         }
-        // After the key ring, because users can have its newest key.
+        // Blocks change after the key ring, because users can have its newest key.
         self.change_blocks(changes, applied, &mut writes)?;
         self.applied.store(Arc::new(applied.clone()));
         Ok((writes, authenticators))

@@ -16,7 +16,7 @@ use super::error::StoreError;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// So many bytes are written at once, without waiting for the interval.
 const BATCH_BYTES: usize = 2 << 20;
-/// With more bytes waiting, apply waits for sled.
+/// If more bytes are queued, apply waits for sled.
 const MAX_WAITING_BYTES: usize = 16 << 20;
 
 pub(super) struct WriteBehind {
@@ -32,7 +32,7 @@ struct Backlog {
     writing: Mutex<()>,
 }
 
-/// Always the changes of whole runs of entries, so that sled holds the state at some index.
+/// The queued changes. They always cover whole runs of entries, so that sled holds the state at some index.
 #[derive(Default)]
 struct Waiting {
     values: BTreeMap<Vec<u8>, Option<IVec>>,

@@ -26,7 +26,7 @@ pub(super) struct Writer {
     pub behind: WriteBehind,
     incarnation: u64,
     requests: RequestIndex,
-    /// Of the snapshot that is being written, if any.
+    /// The token of the snapshot that is being written, if any.
     snapshot: Weak<AppliedState>,
     /// A run has failed half-way, so memory and database can differ. Nothing more is applied.
     has_failed: bool,
@@ -163,7 +163,7 @@ impl Writer {
             return Err(StoreError::damaged("database", "the checksum of its records is wrong"));
         }
         view.applied.store(Arc::new(applied));
-        // Before the records, because a newer release can have written ones that this one misreads.
+        // The version is checked first, because a newer release can have written records that this one misreads.
         let version = view.get(&[key::CLUSTER_VERSION])?.unwrap_or(1);
         check_version(version, NEWEST_VERSION).map_err(StoreError::TooNew)?;
         view.decode_records().map_err(value::not_understood("a record"))?;

@@ -13,13 +13,13 @@ use crate::transaction::Transaction;
 use crate::{key, value};
 
 const MAX_CHANGES: u64 = 10_000;
-/// A batch of an import is added to the record of that import, if it is among this many.
+/// A batch is added to the record of its import, which is searched among this many of the newest changes.
 const IMPORT_SEARCH: usize = 100;
 const MAX_OF_ONE_OBJECT: usize = 50;
 const MAX_VERSION_BYTES: usize = 8 << 20;
 const KEPT_AFTER_DELETION: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// To be called after a command that was not refused.
+/// Records a command that was not refused.
 pub(super) fn record(tx: &mut Transaction<'_>, command: &Command, reply: &Reply) -> Result<(), StoreError> {
     // The version with which a cluster starts is no change.
     if matches!(command, Command::SetClusterVersion(_)) && tx.options.by == Actor::System {

@@ -124,7 +124,7 @@ impl Definition for CreateFirstAccount {
     }
 }
 
-/// Refused if an account or an API key has that name in any case.
+/// Creates an account. Refused if an account or an API key has that name in any case.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateAccount {
     pub account: NewAccount,
@@ -196,7 +196,7 @@ fn create(tx: &mut Transaction<'_>, account: &NewAccount) -> ApplyResult {
     Ok(Reply::Done)
 }
 
-/// Refused if no admin would be left.
+/// Changes the role or the password of an account. Refused if no admin would be left.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateAccount {
     pub name: String,

@@ -16,7 +16,7 @@ use crate::revocations::{RevocationCause, Revoked};
 use crate::transaction::{ApplyError, Transaction};
 use crate::{key, revocations, secrets, validity};
 
-/// Ids that a refusal lists. It only counts the rest.
+/// A refusal lists this many ids, and only counts the rest.
 const MAX_LISTED: usize = 10;
 
 /// New values for some fields of an authenticator.

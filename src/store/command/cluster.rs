@@ -245,7 +245,7 @@ impl Definition for RotateKeys {
     }
 }
 
-/// Refused unless its version follows the stored one.
+/// Replaces the key ring. Refused unless its version follows the stored one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetKeyRing(pub WrappedKeys);
 
@@ -313,7 +313,7 @@ impl Definition for SetClusterVersion {
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
         let Self(version) = *self;
         if tx.get(&[key::CLUSTER_VERSION])? < Some(version) {
-            // In format 1, so that every release can read it.
+            // The version has format 1, so that every release can read it.
             tx.set(vec![key::CLUSTER_VERSION], Some(value::encode(&version)?));
             if version >= 2 && !tx.exists(&[key::LOGINS_SINCE]) {
                 tx.set(vec![key::LOGINS_SINCE], Some(value::encode(&tx.at)?));

@@ -15,7 +15,7 @@ use crate::transaction::Transaction;
 use crate::{key, value};
 
 const KEPT_FOR: Duration = Duration::from_secs(30 * 60);
-/// Beyond this the oldest is dropped: first among those of one operator, then among all.
+/// Beyond these limits the oldest deleted user is dropped: first among those of one operator, then among all.
 const MAX_OF_ONE_OPERATOR: usize = 8;
 const MAX_KEPT: usize = 64;
 
@@ -94,7 +94,7 @@ impl Definition for RestoreUser {
     }
 }
 
-/// To be called with every command.
+/// Drops the deleted users that can no longer be restored. Apply calls this before every command.
 pub(crate) fn drop_expired(tx: &mut Transaction<'_>) -> Result<(), StoreError> {
     for key in tx.keys_with(&[DELETED_USERS])? {
         let deleted_at = Timestamp(key::number(&key).unwrap_or_default());

@@ -21,7 +21,7 @@ impl Definition for EndLogins {
     const SECRETS: Secrets<Self> = None;
     const IS_ALLOWED_ON_LOW_DISK: bool = true;
 
-    /// The audit log has the call that has caused it.
+    /// The audit log already has the call that causes this command.
     fn summary(&self) -> Option<ChangeSummary> {
         None
     }

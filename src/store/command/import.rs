@@ -107,7 +107,7 @@ impl Definition for ImportUsers {
     }
 }
 
-/// The owner of an import, and the namespaces of its rows.
+/// Finds the owner of each row of an import.
 #[derive(Clone, Copy)]
 struct RowOwners<'a>(&'a UserOwner, &'a [String]);
 
@@ -227,7 +227,7 @@ pub struct BootstrapUsers {
     pub source: String,
     pub rows: Vec<(String, NewUser)>,
     pub is_last: bool,
-    /// As in [`ImportUsers`].
+    /// The namespace of each row. Empty if all have that of `owner`.
     #[serde(default, skip_serializing_if = "is_unset", with = "Since::<2>")]
     pub namespaces: Vec<String>,
 }

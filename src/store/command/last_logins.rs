@@ -14,7 +14,7 @@ use crate::{key, value};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordedLogin(pub String, pub u64, pub LastLogin);
 
-/// Skips users that no longer exist.
+/// Records logins, grouped by owner. Skips users that no longer exist.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordLogins(pub Vec<(UserOwner, Vec<RecordedLogin>)>);
 
@@ -46,7 +46,7 @@ impl Definition for RecordLogins {
                     is_old_password: is_old && user.old_password.hash.is_some(),
                     ..*login
                 };
-                // Not `put`: a user at the size limit must not keep the others from being recorded.
+                // `put` would refuse all logins for one user at the size limit.
                 tx.set(key, Some(value::encode_for(tx.version, &user)?));
             }
         }

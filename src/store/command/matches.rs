@@ -42,7 +42,7 @@ pub struct MatchRecord {
     pub operators: Vec<String>,
 }
 
-/// Changes no object, and so has no entry in the history.
+/// This command changes no object, and so has no entry in the history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordMatches {
     pub objects: Vec<MatchedObject>,

@@ -113,7 +113,7 @@ impl Definition for RotateOperator {
     }
 }
 
-/// Refused for the last admin.
+/// Deletes an API key. Refused for the last admin.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteOperator {
     pub id: String,

@@ -13,13 +13,13 @@ use crate::operators::{AccountRecord, NewSession, Role, SecretHash, SessionRecor
 use crate::reply::{Refusal, Reply};
 use crate::transaction::Transaction;
 
-/// Beyond this the oldest session of the account ends.
+/// Beyond this number the oldest session of the account ends.
 const MAX_OF_ONE_ACCOUNT: usize = 20;
 
 /// How long a password that was entered again counts.
 const CONFIRMED_FOR: Duration = Duration::from_secs(5 * 60);
 
-/// Refused if the password has changed since it was verified.
+/// Opens a session. Refused if the password has changed since it was verified.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenSession {
     pub account: String,
@@ -139,7 +139,7 @@ impl Definition for ConfirmSession {
     }
 }
 
-/// Accepted if the session does not exist.
+/// Ends a session. Accepted if the session does not exist.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndSession {
     pub account: String,

@@ -139,7 +139,7 @@ impl Definition for UpdateUser {
     }
 }
 
-/// `can_restore`: keeps the user for [`RestoreUser`](super::RestoreUser), for half an hour.
+/// Deletes a user. `can_restore` keeps the user for [`RestoreUser`](super::RestoreUser), for half an hour.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteUser {
     pub key: UserKey,
@@ -171,7 +171,7 @@ impl Definition for DeleteUser {
     }
 }
 
-/// Users that do not exist are counted in the reply.
+/// Deletes several users. Users that do not exist are counted in the reply.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteUsers {
     pub owner: UserOwner,
@@ -262,7 +262,7 @@ pub(super) fn digest(password: &PasswordRecord) -> u64 {
     value::hash(&[], password.expose().as_bytes())
 }
 
-/// Refuses names that exist.
+/// Stores a new user. Refuses a name that exists.
 pub(super) fn insert(tx: &mut Transaction<'_>, user_key: &UserKey, user: &UserRecord) -> Result<(), ApplyError> {
     check_name("user_id", &user_key.user_id)?;
     check_authenticator(tx, &user_key.owner())?;

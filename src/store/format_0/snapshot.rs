@@ -16,7 +16,7 @@ const MAGIC_BYTES: usize = 8;
 const HEADER: u8 = 1;
 const RECORDS: u8 = 2;
 const TRAILER: u8 = 3;
-/// Of the records in a frame, after decompression.
+/// The size limit of the records in a frame, after decompression.
 const MAX_FRAME: usize = 2 << 20;
 
 /// The first fields of the header.

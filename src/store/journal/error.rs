@@ -7,7 +7,7 @@ use std::{fmt, io};
 pub enum JournalError {
     #[error("journal `{0}` is in use by another process")]
     Locked(String),
-    /// It belongs to another node, cluster or version.
+    /// The journal belongs to another node, cluster or version.
     #[error("journal: {0}")]
     Refused(String),
     #[error("journal is damaged: {0}")]

@@ -187,7 +187,7 @@ fn commit(database: &Database, changes: &[JournalChange]) -> Result<(), JournalE
                     put("purged", &encode(&(index, position))?)?;
                 }
                 JournalChange::Vote(vote) => put("vote", vote)?,
-                // Empty: none.
+                // An empty value means that nothing is committed.
                 JournalChange::Committed(committed) => put("committed", committed.as_deref().unwrap_or_default())?,
                 JournalChange::Identity(identity) => put("identity", &encode(identity)?)?,
                 JournalChange::Marks(marks) => put("marks", marks)?,
@@ -272,7 +272,7 @@ fn sync_dir(dir: &Path) -> Result<(), JournalError> {
         .map_err(disk_error("sync the folder"))
 }
 
-/// Goes before each value, and is part of its checksum.
+/// This byte goes before each value, and is part of its checksum.
 const VERSION: u8 = 1;
 
 /// Adds version and checksum. The checksum covers the key, so that a value under the wrong key counts as damaged.

@@ -46,7 +46,7 @@ impl Default for Settings {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeIdentity {
     pub node_id: u64,
-    /// Random, drawn when the folder was created, so that a wiped node differs from the one before. Never 0.
+    /// A random number, drawn when the folder was created, so that a wiped node differs from the one before. Never 0.
     pub incarnation: u64,
     /// `None` until the node joins a cluster.
     pub cluster_id: Option<String>,
@@ -73,7 +73,7 @@ pub struct Journal {
     queue: Arc<Mutex<WriteQueue>>,
 }
 
-/// Its lock keeps the order of changes in the view and in the file the same.
+/// The lock of the queue keeps the order of changes in the view and in the file the same.
 struct WriteQueue {
     /// `None` once the journal is closed.
     jobs: Option<SyncSender<WriteJob>>,
@@ -154,7 +154,7 @@ impl Journal {
 
     /// Joins a cluster, durably. Refused if the node belongs to another one. Blocking.
     pub fn adopt(&self, cluster_id: &str) -> Result<(), JournalError> {
-        // Locked until the identity is on disk, because only then the next call sees it.
+        // The queue stays locked until the identity is on disk, because only then the next call sees it.
         let mut queue = self.open_queue()?;
         let mut identity = self.identity();
         if let Some(present) = identity.cluster_id.filter(|present| present != cluster_id) {

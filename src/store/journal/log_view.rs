@@ -22,7 +22,7 @@ pub(super) enum EntryLocation {
 
 pub(super) struct LogView {
     pub(super) identity: NodeIdentity,
-    /// Changes only once it is on disk, like `identity` and `marks`, because a power cut must not undo a vote that was used.
+    /// The vote changes only once it is on disk, like `identity` and `marks`, because a power cut must not undo a vote that was used.
     pub(super) vote: Option<Bytes>,
     pub(super) marks: Option<Bytes>,
     pub(super) committed: Option<Bytes>,
@@ -34,7 +34,7 @@ pub(super) struct LogView {
     pub(super) first: u64,
     /// Index of the last entry, if there are any.
     pub(super) last: Option<u64>,
-    /// Changes whenever entries are deleted.
+    /// This number changes whenever entries are deleted.
     pub(super) version: u64,
     recent: BTreeMap<u64, RecentEntry>,
     recent_bytes: usize,

@@ -15,7 +15,7 @@ const EXIT_IO_ERROR: i32 = 74;
 const LAST_MESSAGE_TIMEOUT: Duration = Duration::from_millis(100);
 
 pub(super) struct WriteJob {
-    /// One more than that of the job before.
+    /// Jobs are numbered in the order of the queue.
     pub(super) number: u64,
     pub(super) change: JournalChange,
     /// Called once the change is on disk.
