@@ -44,10 +44,7 @@ fn command(
     let mut tx = Transaction::new(view, changes, revision, envelope)?;
     let first = requests.recall(&tx)?;
     #[cfg(feature = "planted-faults")]
-    let first = first.filter(|_| {
-        let is_planted = std::env::var("PLANTED_FAULT").is_ok_and(|fault| fault == "apply-twice");
-        !(is_planted && matches!(envelope.command, super::Command::UpdateUser(_)))
-    });
+    let first = if is_applied_twice(envelope) { None } else { first };
     let mut outcome = match first {
         Some(first) if is_other_change(&tx, &first, &envelope.command)? => Outcome {
             revision,
@@ -55,18 +52,7 @@ fn command(
         },
         Some(outcome) => outcome,
         None => {
-            let checked = check_author(&tx, envelope.required_role).and_then(|()| Ok(drop_expired(&mut tx)?));
-            let reply = match checked.and_then(|()| envelope.command.apply(&mut tx)) {
-                Ok(reply) => {
-                    history::record(&mut tx, &envelope.command, &reply)?;
-                    reply
-                }
-                Err(ApplyError::Refused(refusal)) => {
-                    tx.rollback();
-                    Reply::Refused(refusal)
-                }
-                Err(ApplyError::Store(error)) => return Err(error),
-            };
+            let reply = apply_or_refuse(&mut tx, envelope)?;
             let outcome = Outcome { revision, reply };
             requests.remember(&mut tx, &outcome)?;
             outcome
@@ -79,11 +65,39 @@ fn command(
     Ok(outcome)
 }
 
+#[cfg(feature = "planted-faults")]
+fn is_applied_twice(envelope: &Envelope) -> bool {
+    matches!(envelope.command, super::Command::UpdateUser(_))
+        && std::env::var("PLANTED_FAULT").is_ok_and(|fault| fault == "apply-twice")
+}
+
+/// Records an accepted command in the history, and undoes the writes of a refused one.
+fn apply_or_refuse(tx: &mut Transaction<'_>, envelope: &Envelope) -> Result<Reply, StoreError> {
+    match check_and_apply(tx, envelope) {
+        Ok(reply) => {
+            history::record(tx, &envelope.command, &reply)?;
+            Ok(reply)
+        }
+        Err(ApplyError::Refused(refusal)) => {
+            tx.rollback();
+            Ok(Reply::Refused(refusal))
+        }
+        Err(ApplyError::Store(error)) => Err(error),
+    }
+}
+
+fn check_and_apply(tx: &mut Transaction<'_>, envelope: &Envelope) -> Result<Reply, ApplyError> {
+    check_author(tx, envelope.required_role)?;
+    drop_expired(tx)?;
+    envelope.command.apply(tx)
+}
+
 /// The node that accepted a write may not have heard of a revocation yet. So the order of the log decides.
 fn check_author(tx: &Transaction<'_>, required: Option<Role>) -> Result<(), ApplyError> {
     let by = tx.author();
     let role = match tx.operator(by)? {
-        Some(operator) => Some(operator.role).filter(|_| !operator.scope.has_expired(tx.at)),
+        Some(operator) if operator.scope.has_expired(tx.at) => None,
+        Some(operator) => Some(operator.role),
         None => tx.get::<AccountRecord>(&key::account(by))?.map(|account| account.role),
     };
     if role < required {

@@ -239,8 +239,13 @@ fn check_name(field: &str, name: &str) -> Result<(), Refusal> {
 
 /// Accepts an empty name, which means no namespace.
 fn check_namespace(name: &str) -> Result<(), Refusal> {
-    let error = namespace_error(name).filter(|_| !name.is_empty());
-    error.map_or(Ok(()), |why| Err(Refusal::invalid("namespace", why)))
+    if name.is_empty() {
+        return Ok(());
+    }
+    match namespace_error(name) {
+        Some(why) => Err(Refusal::invalid("namespace", why)),
+        None => Ok(()),
+    }
 }
 
 /// Checks text that is stored next to a name. It can be empty.

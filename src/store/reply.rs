@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::command::ImportCounts;
 use super::operators::{AccountRecord, OperatorRecord};
+use super::value::MAX_OLD_VALUE;
 
 /// The result of a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,7 +96,7 @@ impl Refusal {
             return None;
         };
         let (_, limit) = why.strip_prefix("makes the record ")?.rsplit_once(' ')?;
-        Some(if limit.parse::<usize>() == Ok(16 << 10) {
+        Some(if limit.parse::<usize>() == Ok(MAX_OLD_VALUE) {
             RecordLimit::BeforeFinalising
         } else {
             RecordLimit::Final

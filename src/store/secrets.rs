@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use portcullis_model::auth::{AuthenticatorRecord, UserRecord};
+use portcullis_model::auth::{AuthenticatorKey, AuthenticatorRecord, PasswordRecord, UserRecord};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use zeroize::Zeroizing;
@@ -36,7 +36,7 @@ impl Store {
     /// Encrypts the secrets of a command. `None` if it has some and this node is sealed.
     pub fn encrypt(&self, mut command: Command) -> Option<Command> {
         let keys = self.open_keys();
-        for (place, text) in command.secrets() {
+        for SecretField { place, text } in command.secrets() {
             *text = keys.as_ref()?.encrypt(&place, text)?;
         }
         Some(command)
@@ -45,7 +45,7 @@ impl Store {
     /// Reverses [`Self::encrypt`].
     pub fn decrypted(&self, mut command: Command) -> Command {
         let decoded = self.view().decoded.load_full();
-        for (place, text) in command.secrets() {
+        for SecretField { place, text } in command.secrets() {
             decoded.decrypt(&place, text);
         }
         command
@@ -102,18 +102,35 @@ impl Command {
     /// Empties its password hashes and settings, and returns them in their order.
     pub fn take_secrets(&mut self) -> Vec<Zeroizing<String>> {
         let secrets = self.secrets().into_iter();
-        secrets.map(|(_, text)| std::mem::take(text).into()).collect()
+        secrets.map(|secret| std::mem::take(secret.text).into()).collect()
     }
 }
 
-/// A secret with the key of its record.
-pub(super) type SecretField<'a> = (Vec<u8>, &'a mut String);
+/// A secret inside a command or a record.
+pub(super) struct SecretField<'a> {
+    /// The key of the record. The ciphertext is bound to it.
+    place: Vec<u8>,
+    text: &'a mut String,
+}
+
+impl<'a> SecretField<'a> {
+    pub(super) fn password(place: Vec<u8>, password: &'a mut PasswordRecord) -> Self {
+        Self {
+            place,
+            text: password.expose_mut(),
+        }
+    }
+
+    pub(super) fn settings(authenticator: &AuthenticatorKey, text: &'a mut String) -> Self {
+        Self {
+            place: key::authenticator(&authenticator.chain, &authenticator.id),
+            text,
+        }
+    }
+}
 
 pub(super) fn settings(record: &mut AuthenticatorRecord) -> SecretField<'_> {
-    (
-        key::authenticator(&record.key.chain, &record.key.id),
-        &mut record.settings,
-    )
+    SecretField::settings(&record.key, &mut record.settings)
 }
 
 /// Replaces the secret of a record with `new(place, text)`. Returns `None` if there is no secret or no replacement.
@@ -129,13 +146,17 @@ pub(super) fn replace_secret(
             let mut is_changed = false;
             for hash in std::iter::once(&mut user.password).chain(&mut user.old_password.hash) {
                 if let Some(text) = new(key, hash.expose()) {
-                    (*hash.expose_mut(), is_changed) = (text, true);
+                    *hash.expose_mut() = text;
+                    is_changed = true;
                 }
             }
-            is_changed.then(|| value::encode_for(version, &user).ok())?
+            if !is_changed {
+                return None;
+            }
+            value::encode_for(version, &user).ok()
         }
         key::ACCOUNTS => rewrite(version, new, bytes, |account: &mut AccountRecord| {
-            Some((key.to_vec(), account.password.expose_mut()))
+            Some(SecretField::password(key.to_vec(), &mut account.password))
         }),
         key::AUTHENTICATORS => rewrite(version, new, bytes, |record| Some(settings(record))),
         _ => rewrite(version, new, bytes, |old: &mut Version| match &mut old.content {
@@ -152,7 +173,7 @@ fn rewrite<T: Serialize + DeserializeOwned>(
     secret: impl FnOnce(&mut T) -> Option<SecretField<'_>>,
 ) -> Option<Vec<u8>> {
     let mut record = value::decode(bytes).ok()?;
-    let (place, text) = secret(&mut record)?;
+    let SecretField { place, text } = secret(&mut record)?;
     *text = new(&place, text)?;
     value::encode_for(version, &record).ok()
 }

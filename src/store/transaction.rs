@@ -154,7 +154,11 @@ impl<'a> Transaction<'a> {
     /// Writes a record. If it is too large for the database, the refusal blames `field`.
     pub(super) fn put<T: Serialize>(&mut self, field: &str, key: Vec<u8>, record: &T) -> Result<(), ApplyError> {
         let bytes = value::encode_for(self.version, record)?;
-        let limit = value::max_bytes(self.version, key::is_user(&key));
+        let limit = if key::is_user(&key) {
+            value::max_user_bytes(self.version)
+        } else {
+            value::max_bytes(self.version)
+        };
         if bytes.len() > limit {
             let why = format!("makes the record {} bytes long, the limit is {limit}", bytes.len());
             return Err(Refusal::invalid(field, why).into());

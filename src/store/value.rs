@@ -11,17 +11,18 @@ use super::error::StoreError;
 const UNHASHED: u8 = 0x82;
 
 /// The size limits of a record: in a cluster of version 1, of a user, and of all others.
-const MAX_OLD_VALUE: usize = 16 << 10;
+pub(super) const MAX_OLD_VALUE: usize = 16 << 10;
 const MAX_USER: usize = 64 << 10;
 const MAX_VALUE: usize = 512 << 10;
 
 /// The size limit of a record in a cluster of this version.
-pub(super) const fn max_bytes(version: u32, is_user: bool) -> usize {
-    match (version, is_user) {
-        (..=1, _) => MAX_OLD_VALUE,
-        (_, true) => MAX_USER,
-        (_, false) => MAX_VALUE,
-    }
+pub(super) const fn max_bytes(version: u32) -> usize {
+    if version < 2 { MAX_OLD_VALUE } else { MAX_VALUE }
+}
+
+/// The size limit of a user in a cluster of this version.
+pub(super) const fn max_user_bytes(version: u32) -> usize {
+    if version < 2 { MAX_OLD_VALUE } else { MAX_USER }
 }
 
 /// Encodes in format 1, for what every release must read and what never grows.
@@ -83,7 +84,8 @@ pub(super) fn not_understood(what: &str) -> impl FnOnce(StoreError) -> StoreErro
 
 /// Decodes only the first fields of a record.
 pub(super) fn decode_start<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
-    Some(encoding::decode(bytes).ok()?.0)
+    let (start, _rest) = encoding::decode(bytes).ok()?;
+    Some(start)
 }
 
 /// The first eight bytes of a SHA-256. A damaged value changes it, even if that value is not hashed otherwise.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::actor::Actor;
 use crate::command::Command;
 use crate::error::StoreError;
-use crate::history::{ChangeRecord, Version, VersionContent, VersionedObject};
+use crate::history::{ChangeRecord, ChangeSummary, Version, VersionContent, VersionedObject};
 use crate::reply::Reply;
 use crate::requests::import_of;
 use crate::transaction::Transaction;
@@ -43,7 +43,9 @@ pub(super) fn record(tx: &mut Transaction<'_>, command: &Command, reply: &Reply)
     let objects = command.versioned_objects();
     // Keys rotate daily, so versions also expire in a cluster without changes.
     if !objects.is_empty() || matches!(command, Command::RotateKeys(_)) {
-        objects.into_iter().try_for_each(|object| record_version(tx, object))?;
+        for object in objects {
+            record_version(tx, object)?;
+        }
         drop_old_versions(tx)?;
     }
     Ok(())
@@ -53,24 +55,12 @@ fn record_change(tx: &mut Transaction<'_>, command: &Command, users: u64) -> Res
     let Some(summary) = command.summary() else {
         return Ok(());
     };
-    let options = tx.options;
-    let last = tx.last_number(key::CHANGES);
-    let key = |number| key::numbered(key::CHANGES, &[number]);
     let is_import = matches!(command, Command::ImportUsers(_) | Command::BootstrapUsers(_));
-    if let Some(import) = import_of(&options.request_id).filter(|_| is_import) {
-        for number in (1..=last).rev().take(IMPORT_SEARCH) {
-            if let Some(mut earlier) = tx.get::<ChangeRecord>(&key(number))?
-                && (earlier.by.as_str(), &earlier.summary.owner, import_of(&earlier.request_id))
-                    == (options.by.name(), &summary.owner, Some(import))
-                // From version 2 on, the state must not depend on a text.
-                && (tx.version >= 2 || earlier.summary == summary)
-            {
-                earlier.users += users;
-                tx.set(key(number), Some(value::encode_unhashed(tx.version, &earlier)?));
-                return Ok(());
-            }
-        }
+    if is_import && add_to_earlier_batch(tx, &summary, users)? {
+        return Ok(());
     }
+
+    let options = tx.options;
     let objects = match command {
         Command::ApplyConfiguration(all) => all.recorded_names(tx.version),
         _ => Vec::new(),
@@ -85,11 +75,39 @@ fn record_change(tx: &mut Transaction<'_>, command: &Command, users: u64) -> Res
         users,
         objects,
     };
-    tx.set(key(last + 1), Some(value::encode_unhashed(tx.version, &change)?));
+    let last = tx.last_number(key::CHANGES);
+    tx.set(change_key(last + 1), Some(value::encode_unhashed(tx.version, &change)?));
     if last >= MAX_CHANGES {
-        tx.remove(key(last + 1 - MAX_CHANGES));
+        tx.remove(change_key(last + 1 - MAX_CHANGES));
     }
     Ok(())
+}
+
+/// Adds the users of a batch to the record of its import. Returns false if there is no such record.
+fn add_to_earlier_batch(tx: &mut Transaction<'_>, summary: &ChangeSummary, users: u64) -> Result<bool, StoreError> {
+    let options = tx.options;
+    let Some(import) = import_of(&options.request_id) else {
+        return Ok(false);
+    };
+    for number in (1..=tx.last_number(key::CHANGES)).rev().take(IMPORT_SEARCH) {
+        let Some(mut earlier) = tx.get::<ChangeRecord>(&change_key(number))? else {
+            continue;
+        };
+        let is_same_import = earlier.by == tx.author()
+            && earlier.summary.owner == summary.owner
+            && import_of(&earlier.request_id) == Some(import);
+        // From version 2 on, the state must not depend on a text.
+        if is_same_import && (tx.version >= 2 || earlier.summary == *summary) {
+            earlier.users += users;
+            tx.set(change_key(number), Some(value::encode_unhashed(tx.version, &earlier)?));
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn change_key(number: u64) -> Vec<u8> {
+    key::numbered(key::CHANGES, &[number])
 }
 
 fn record_version(tx: &mut Transaction<'_>, object: VersionedObject) -> Result<(), StoreError> {
@@ -119,12 +137,13 @@ fn record_version(tx: &mut Transaction<'_>, object: VersionedObject) -> Result<(
     Ok(())
 }
 
+/// Keeps the newest versions of each object, within the size limit of all versions.
 fn drop_old_versions(tx: &mut Transaction<'_>) -> Result<(), StoreError> {
-    let mut left = BTreeMap::new();
+    let mut left_by_object = BTreeMap::new();
     let mut bytes = 0;
     for (key, version) in tx.list::<Version>(key::HISTORY)?.into_iter().rev() {
         let has_expired = version.content.is_none() && version.at.plus(KEPT_AFTER_DELETION) <= tx.at;
-        let left = left
+        let left = left_by_object
             .entry(version.object)
             .or_insert(if has_expired { 0 } else { MAX_OF_ONE_OBJECT });
         if *left > 0 {

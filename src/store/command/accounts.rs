@@ -10,6 +10,7 @@ use crate::operators::{
     account_name_error,
 };
 use crate::reply::{Refusal, Reply};
+use crate::secrets::SecretField;
 use crate::transaction::{ApplyError, Transaction};
 use crate::{key, validity};
 
@@ -90,12 +91,7 @@ pub struct CreateFirstAccount {
 impl Definition for CreateFirstAccount {
     const SINCE: u32 = 1;
     const ROLE: Option<Role> = None;
-    const SECRETS: Secrets<Self> = Some(|command| {
-        vec![(
-            key::account(&command.account.name),
-            command.account.password.expose_mut(),
-        )]
-    });
+    const SECRETS: Secrets<Self> = Some(|command| vec![password_of(&mut command.account)]);
 
     fn summary(&self) -> Option<ChangeSummary> {
         Some(creation(&self.account))
@@ -109,12 +105,11 @@ impl Definition for CreateFirstAccount {
         } = self;
         check_no_account(tx)?;
         let token: Option<SetupTokenRecord> = tx.get(&[key::SETUP_TOKEN])?;
-        match token.filter(|token| token.token_hash == *token_hash) {
-            None => return Err(Refusal::invalid("token", "is not the latest setup token").into()),
-            Some(token) if token.expires_at <= tx.at => {
-                return Err(Refusal::invalid("token", "has expired").into());
-            }
-            Some(_) => {}
+        let Some(token) = token.filter(|token| token.token_hash == *token_hash) else {
+            return Err(Refusal::invalid("token", "is not the latest setup token").into());
+        };
+        if token.expires_at <= tx.at {
+            return Err(Refusal::invalid("token", "has expired").into());
         }
         if account.role != Role::Admin {
             return Err(Refusal::invalid("role", "must be admin for the first account").into());
@@ -133,12 +128,7 @@ pub struct CreateAccount {
 impl Definition for CreateAccount {
     const SINCE: u32 = 1;
     const ROLE: Option<Role> = Some(Role::Admin);
-    const SECRETS: Secrets<Self> = Some(|command| {
-        vec![(
-            key::account(&command.account.name),
-            command.account.password.expose_mut(),
-        )]
-    });
+    const SECRETS: Secrets<Self> = Some(|command| vec![password_of(&mut command.account)]);
 
     fn summary(&self) -> Option<ChangeSummary> {
         Some(creation(&self.account))
@@ -151,6 +141,10 @@ impl Definition for CreateAccount {
     fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Self::Reply>, StoreError> {
         tx.get(&key::account(&self.account.name))
     }
+}
+
+fn password_of(account: &mut NewAccount) -> SecretField<'_> {
+    SecretField::password(key::account(&account.name), &mut account.password)
 }
 
 fn creation(account: &NewAccount) -> ChangeSummary {
@@ -208,7 +202,7 @@ impl Definition for UpdateAccount {
     const ROLE: Option<Role> = Some(Role::Admin);
     const SECRETS: Secrets<Self> = Some(|command| {
         let hash = command.change.password.iter_mut();
-        hash.map(|hash| (key::account(&command.name), hash.expose_mut()))
+        hash.map(|hash| SecretField::password(key::account(&command.name), hash))
             .collect()
     });
     const IS_ALLOWED_ON_LOW_DISK: bool = true;

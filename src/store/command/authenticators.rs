@@ -13,6 +13,7 @@ use crate::history::{ChangeSummary, VersionedObject};
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply, shortened};
 use crate::revocations::{RevocationCause, Revoked};
+use crate::secrets::SecretField;
 use crate::transaction::{ApplyError, Transaction};
 use crate::{key, revocations, secrets, validity};
 
@@ -100,9 +101,7 @@ impl Definition for UpdateAuthenticator {
     const ROLE: Option<Role> = Some(Role::Editor);
     const SECRETS: Secrets<Self> = Some(|command| {
         let settings = command.change.settings.iter_mut();
-        settings
-            .map(|text| (key::authenticator(&command.key.chain, &command.key.id), text))
-            .collect()
+        settings.map(|text| SecretField::settings(&command.key, text)).collect()
     });
     const IS_ALLOWED_ON_LOW_DISK: bool = true;
 
@@ -120,7 +119,7 @@ impl Definition for UpdateAuthenticator {
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
-        let (AuthenticatorKey { chain, id }, change) = (&self.key, &self.change);
+        let AuthenticatorKey { chain, id } = &self.key;
         let key = key::authenticator(chain, id);
         let mut record: AuthenticatorRecord = tx.require("authenticator", id, &key)?;
         tx.check_revision("authenticator", id, record.revision)?;
@@ -130,7 +129,7 @@ impl Definition for UpdateAuthenticator {
             on_failure,
             timeout,
             enabled,
-        } = change.clone();
+        } = self.change.clone();
         record.settings = settings.unwrap_or(record.settings);
         record.precondition = precondition.unwrap_or(record.precondition);
         record.on_failure = on_failure.unwrap_or(record.on_failure);
@@ -201,8 +200,11 @@ impl Definition for DeleteAuthenticator {
     }
 
     fn is_other_change(&self, tx: &Transaction<'_>, first: &Reply) -> Option<bool> {
-        matches!(first, Reply::AuthenticatorDeleted { existed: false, .. })
-            .then(|| tx.exists(&key::authenticator(&self.key.chain, &self.key.id)))
+        // Deleting a missing authenticator has left no summary to compare with.
+        if matches!(first, Reply::AuthenticatorDeleted { existed: false, .. }) {
+            return Some(tx.exists(&key::authenticator(&self.key.chain, &self.key.id)));
+        }
+        None
     }
 }
 
@@ -226,11 +228,11 @@ impl Definition for MoveAuthenticator {
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
-        let (AuthenticatorKey { chain, id }, position) = (&self.key, &self.position);
+        let AuthenticatorKey { chain, id } = &self.key;
         let mut ids = order(tx, chain)?;
         let from = position_of(&ids, id)?;
         let moved = ids.remove(from);
-        let to = match position {
+        let to = match &self.position {
             Position::Front => 0,
             Position::Rear => ids.len(),
             Position::Before(other) | Position::After(other) if other == id => {

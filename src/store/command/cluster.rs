@@ -256,9 +256,11 @@ impl Definition for SetKeyRing {
     const IS_ALLOWED_ON_LOW_DISK: bool = true;
 
     fn summary(&self) -> Option<ChangeSummary> {
-        self.0
-            .has_old_records
-            .then(|| ChangeSummary::of_cluster("rotated encryption keys", ""))
+        let Self(keys) = self;
+        if !keys.has_old_records {
+            return None;
+        }
+        Some(ChangeSummary::of_cluster("rotated encryption keys", ""))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {

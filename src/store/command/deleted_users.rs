@@ -34,15 +34,17 @@ pub(super) fn keep(tx: &mut Transaction<'_>, user_key: &UserKey, user: UserRecor
     };
     let bytes = value::encode_for(tx.version, &deleted)?;
     // A user that barely fits the database does not fit with its key.
-    if bytes.len() > value::max_bytes(tx.version, true) {
+    if bytes.len() > value::max_user_bytes(tx.version) {
         return Ok(());
     }
     let kept: Vec<(Vec<u8>, DeletedUser)> = tx.list(DELETED_USERS)?;
-    let is_own = |other: &&(Vec<u8>, DeletedUser)| other.1.deleted_by == deleted.deleted_by;
-    let surplus = if kept.iter().filter(is_own).count() >= MAX_OF_ONE_OPERATOR {
-        kept.iter().find(is_own)
+    let mut own = kept.iter().filter(|(_, other)| other.deleted_by == deleted.deleted_by);
+    let surplus = if own.clone().count() >= MAX_OF_ONE_OPERATOR {
+        own.next()
+    } else if kept.len() >= MAX_KEPT {
+        kept.first()
     } else {
-        kept.first().filter(|_| kept.len() >= MAX_KEPT)
+        None
     };
     if let Some((key, _)) = surplus {
         tx.remove(key.clone());

@@ -81,7 +81,7 @@ impl Definition for ImportUsers {
     const SINCE: u32 = 1;
     const ROLE: Option<Role> = Some(Role::Editor);
     const SECRETS: Secrets<Self> =
-        Some(|command| passwords(RowOwners(&command.owner, &command.namespaces), &mut command.rows));
+        Some(|command| passwords(RowOwners::new(&command.owner, &command.namespaces), &mut command.rows));
 
     fn summary(&self) -> Option<ChangeSummary> {
         Some(ChangeSummary::new("imported users", self.owner.clone(), ""))
@@ -90,7 +90,7 @@ impl Definition for ImportUsers {
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
         import(
             tx,
-            RowOwners(&self.owner, &self.namespaces),
+            RowOwners::new(&self.owner, &self.namespaces),
             &self.rows,
             self.on_conflict,
             &self.stated_fields,
@@ -100,7 +100,7 @@ impl Definition for ImportUsers {
     /// The batches of an import share one record.
     fn is_other_change(&self, tx: &Transaction<'_>, first: &Reply) -> Option<bool> {
         let Reply::Imported(counts) = first else { return None };
-        let owners = RowOwners(&self.owner, &self.namespaces);
+        let owners = RowOwners::new(&self.owner, &self.namespaces);
         let rows = &self.rows;
         let exists = |(row, (name, _)): (usize, &(String, NewUser))| tx.exists(&owners.key(row, name));
         Some(counts.total() != rows.len() as u64 || !rows.iter().enumerate().all(exists))
@@ -109,13 +109,22 @@ impl Definition for ImportUsers {
 
 /// Finds the owner of each row of an import.
 #[derive(Clone, Copy)]
-struct RowOwners<'a>(&'a UserOwner, &'a [String]);
+struct RowOwners<'a> {
+    owner: &'a UserOwner,
+    /// The namespace of each row. Empty if all have that of `owner`.
+    namespaces: &'a [String],
+}
 
 impl<'a> RowOwners<'a> {
+    fn new(owner: &'a UserOwner, namespaces: &'a [String]) -> Self {
+        Self { owner, namespaces }
+    }
+
     fn of(self, row: usize) -> Cow<'a, UserOwner> {
-        self.1.get(row).map_or(Cow::Borrowed(self.0), |namespace| {
-            Cow::Owned(self.0.in_namespace(namespace))
-        })
+        match self.namespaces.get(row) {
+            Some(namespace) => Cow::Owned(self.owner.in_namespace(namespace)),
+            None => Cow::Borrowed(self.owner),
+        }
     }
 
     fn key(self, row: usize, name: &str) -> Vec<u8> {
@@ -133,8 +142,11 @@ fn import(
     on_conflict: OnConflict,
     stated_fields: &[StatedFields],
 ) -> ApplyResult {
-    check_authenticator(tx, owners.0)?;
-    owners.1.iter().try_for_each(|name| check_namespace(name))?;
+    check_authenticator(tx, owners.owner)?;
+    for namespace in owners.namespaces {
+        check_namespace(namespace)?;
+    }
+
     let mut counts = ImportCounts::default();
     let mut revoked = Vec::new();
     for (row, (user_id, user)) in rows.iter().enumerate() {
@@ -164,14 +176,17 @@ fn import(
                 if is_lifted && !is_of_this_import(tx, &old)? {
                     counts.restrictions_lifted += 1;
                 }
-                revoked.extend(revocation_cause(&user, &old).map(|cause| (cause, owners.of(row).user(user_id))));
+                if let Some(cause) = revocation_cause(&user, &old) {
+                    revoked.push((cause, owners.of(row).user(user_id)));
+                }
                 replacement(tx, &user, &old)
             }
         };
         tx.put("attributes", key, &new).map_err(|error| in_row(row, error))?;
     }
+
     if revoked.len() > MAX_NAMED_IN_IMPORT {
-        revocations::record(tx, RevocationCause::UsersImported, Revoked::Owner(owners.0.clone()))?;
+        revocations::record(tx, RevocationCause::UsersImported, Revoked::Owner(owners.owner.clone()))?;
     } else {
         for (cause, user) in revoked {
             revocations::record(tx, cause, Revoked::User(user))?;
@@ -200,7 +215,10 @@ fn revocation_cause(user: &NewUser, old: &UserRecord) -> Option<RevocationCause>
     if user.disabled && !old.disabled {
         return Some(RevocationCause::UserDisabled);
     }
-    (!keeps_password(user, old)).then_some(RevocationCause::PasswordReplaced)
+    if keeps_password(user, old) {
+        return None;
+    }
+    Some(RevocationCause::PasswordReplaced)
 }
 
 fn replacement(tx: &Transaction<'_>, user: &NewUser, old: &UserRecord) -> UserRecord {
@@ -236,10 +254,13 @@ impl Definition for BootstrapUsers {
     const SINCE: u32 = 1;
     const ROLE: Option<Role> = Some(Role::Admin);
     const SECRETS: Secrets<Self> =
-        Some(|command| passwords(RowOwners(&command.owner, &command.namespaces), &mut command.rows));
+        Some(|command| passwords(RowOwners::new(&command.owner, &command.namespaces), &mut command.rows));
 
     fn summary(&self) -> Option<ChangeSummary> {
-        (!self.rows.is_empty()).then(|| ChangeSummary::new("imported users", self.owner.clone(), ""))
+        if self.rows.is_empty() {
+            return None;
+        }
+        Some(ChangeSummary::new("imported users", self.owner.clone(), ""))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
@@ -256,7 +277,7 @@ impl Definition for BootstrapUsers {
         if sources.iter().any(|other| other == source) {
             return Err(Refusal::already_exists("bootstrap", source).into());
         }
-        let reply = import(tx, RowOwners(owner, namespaces), rows, OnConflict::Skip, &[])?;
+        let reply = import(tx, RowOwners::new(owner, namespaces), rows, OnConflict::Skip, &[])?;
         if *is_last {
             sources.push(source.to_owned());
             sources.drain(..sources.len().saturating_sub(MAX_SOURCES));
@@ -276,13 +297,10 @@ fn passwords<'a>(owners: RowOwners<'_>, rows: &'a mut [(String, NewUser)]) -> Ve
     let mut current = Vec::with_capacity(rows.len());
     let mut old = Vec::new();
     for (row, (name, user)) in rows.iter_mut().enumerate() {
-        old.extend(
-            user.old_password
-                .hash
-                .as_mut()
-                .map(|hash| (owners.key(row, name), hash.expose_mut())),
-        );
-        current.push((owners.key(row, name), user.password.expose_mut()));
+        if let Some(hash) = &mut user.old_password.hash {
+            old.push(SecretField::password(owners.key(row, name), hash));
+        }
+        current.push(SecretField::password(owners.key(row, name), &mut user.password));
     }
     current.append(&mut old);
     current

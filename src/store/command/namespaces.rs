@@ -4,11 +4,12 @@ use portcullis_model::auth::{AuthenticatorRecord, UserOwner};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, check_name, check_namespace, deleted_users, rule_sets, sessions, users};
+use crate::error::StoreError;
 use crate::history::ChangeSummary;
 use crate::operators::{AccountRecord, OperatorRecord, Role};
 use crate::reply::{Refusal, Reply};
 use crate::revocations::{RevocationCause, Revoked};
-use crate::transaction::Transaction;
+use crate::transaction::{ApplyError, Transaction};
 use crate::{key, revocations, validity};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,40 +29,15 @@ impl Definition for DeleteNamespace {
         let Self(name) = self;
         check_name("namespace", name)?;
         check_namespace(name)?;
-        let mut deleted = 0;
-        for (_, authenticator) in tx.list::<AuthenticatorRecord>(key::AUTHENTICATORS)? {
-            let owner = UserOwner::new(&authenticator.key, name);
-            let keys = tx.keys_with(&key::users_of(&owner))?;
-            if !keys.is_empty() {
-                deleted += users::remove_all(tx, &owner, keys, RevocationCause::NamespaceDeleted)?;
-            }
-        }
-        deleted_users::drop_of_namespace(tx, name)?;
 
-        let mut has_rules = false;
-        for key in tx.keys_with(&[key::RULE_SETS])? {
-            if let Some(set) = key::to_rule_set(&key).filter(|set| set.namespace == *name) {
-                rule_sets::remove(tx, set.kind, key)?;
-                has_rules = true;
-            }
-        }
-        let mut others = tx.keys_with(&key::bans_of(name))?;
-        let operators = tx.list::<OperatorRecord>(key::OPERATORS)?.into_iter();
-        others.extend(
-            operators
-                .filter(|(_, operator)| operator.scope.namespace.as_ref() == Some(name))
-                .map(|(key, _)| key),
-        );
-        for (key, account) in tx.list::<AccountRecord>(key::ACCOUNTS)? {
-            if account.namespace.as_ref() == Some(name) {
-                sessions::end_all_except(tx, &account.name, None)?;
-                others.insert(key);
-            }
-        }
-        if deleted == 0 && !has_rules && others.is_empty() {
+        let deleted = remove_users(tx, name)?;
+        let rule_sets = remove_rule_sets(tx, name)?;
+        let bans = remove_bans(tx, name)?;
+        let operators = remove_operators(tx, name)?;
+        if deleted == 0 && rule_sets + bans + operators == 0 {
             return Err(Refusal::not_found("namespace", name).into());
         }
-        others.into_iter().for_each(|key| tx.remove(key));
+
         if tx.has_tickets() {
             validity::record_namespace_deletion(tx, name)?;
             let in_all_chains = UserOwner::whole_namespace(name);
@@ -69,4 +45,59 @@ impl Definition for DeleteNamespace {
         }
         Ok(Reply::UsersDeleted { deleted, missing: 0 })
     }
+}
+
+/// Returns the number of removed users.
+fn remove_users(tx: &mut Transaction<'_>, name: &str) -> Result<u64, StoreError> {
+    let mut deleted = 0;
+    for (_, authenticator) in tx.list::<AuthenticatorRecord>(key::AUTHENTICATORS)? {
+        let owner = UserOwner::new(&authenticator.key, name);
+        let keys = tx.keys_with(&key::users_of(&owner))?;
+        if !keys.is_empty() {
+            deleted += users::remove_all(tx, &owner, keys, RevocationCause::NamespaceDeleted)?;
+        }
+    }
+    deleted_users::drop_of_namespace(tx, name)?;
+    Ok(deleted)
+}
+
+/// Returns the number of removed sets.
+fn remove_rule_sets(tx: &mut Transaction<'_>, name: &str) -> Result<usize, ApplyError> {
+    let mut removed = 0;
+    for key in tx.keys_with(&[key::RULE_SETS])? {
+        if let Some(set) = key::to_rule_set(&key).filter(|set| set.namespace == name) {
+            rule_sets::remove(tx, set.kind, key)?;
+            removed += 1;
+        }
+    }
+    Ok(removed)
+}
+
+/// Returns the number of removed bans.
+fn remove_bans(tx: &mut Transaction<'_>, name: &str) -> Result<usize, StoreError> {
+    let keys = tx.keys_with(&key::bans_of(name))?;
+    let removed = keys.len();
+    for key in keys {
+        tx.remove(key);
+    }
+    Ok(removed)
+}
+
+/// Returns the number of removed API keys and accounts.
+fn remove_operators(tx: &mut Transaction<'_>, name: &str) -> Result<usize, ApplyError> {
+    let mut removed = 0;
+    for (key, operator) in tx.list::<OperatorRecord>(key::OPERATORS)? {
+        if operator.scope.namespace.as_deref() == Some(name) {
+            tx.remove(key);
+            removed += 1;
+        }
+    }
+    for (key, account) in tx.list::<AccountRecord>(key::ACCOUNTS)? {
+        if account.namespace.as_deref() == Some(name) {
+            sessions::end_all_except(tx, &account.name, None)?;
+            tx.remove(key);
+            removed += 1;
+        }
+    }
+    Ok(removed)
 }

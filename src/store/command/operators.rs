@@ -103,7 +103,9 @@ impl Definition for RotateOperator {
             .expires_at
             .map_or(previous_until, |end| end.min(previous_until));
         operator.previous_secret = Some((operator.secret_hash, until));
-        (operator.secret_hash, operator.scope.expires_at, operator.revision) = (secret_hash, expires_at, tx.index);
+        operator.secret_hash = secret_hash;
+        operator.scope.expires_at = expires_at;
+        operator.revision = tx.index;
         tx.put("id", key, &operator)?;
         Ok(Reply::Done)
     }

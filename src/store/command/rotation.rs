@@ -10,6 +10,7 @@ use crate::history::ChangeSummary;
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply};
 use crate::revocations::{RevocationCause, Revoked};
+use crate::secrets::SecretField;
 use crate::transaction::Transaction;
 use crate::{revocations, validity};
 
@@ -29,13 +30,34 @@ pub struct RotatePasswords {
     pub keeps_old: Option<bool>,
 }
 
+impl RotatePasswords {
+    /// Chooses the password that stays valid beside the new one. `running` is the old password of an overlap that has not ended.
+    fn kept_password(
+        &self,
+        current: PasswordRecord,
+        running: Option<PasswordRecord>,
+    ) -> Result<Option<PasswordRecord>, Refusal> {
+        if self.overlap_ms == 0 {
+            return Ok(None);
+        }
+        let Some(old) = running else {
+            return Ok(Some(current));
+        };
+        let Some(keeps_old) = self.keeps_old else {
+            let why = "is needed, because the overlap of the last rotation is still running: say whether the `current` or the `old` one stays valid";
+            return Err(Refusal::invalid("keep", why));
+        };
+        Ok(Some(if keeps_old { old } else { current }))
+    }
+}
+
 impl Definition for RotatePasswords {
     const SINCE: u32 = 2;
     const ROLE: Option<Role> = Some(Role::Editor);
     const SECRETS: Secrets<Self> = Some(|command| {
         let users = command.users.iter_mut();
         users
-            .map(|user| (to_key(&user.key), user.password.expose_mut()))
+            .map(|user| SecretField::password(to_key(&user.key), &mut user.password))
             .collect()
     });
     const IS_ALLOWED_ON_LOW_DISK: bool = true;
@@ -56,32 +78,23 @@ impl Definition for RotatePasswords {
             }
             let running = user.old_password_at(tx.at).cloned();
             let current = std::mem::replace(&mut user.password, password.clone());
-            let kept = match (running, self.keeps_old) {
-                _ if self.overlap_ms == 0 => None,
-                (Some(old), Some(true)) => Some(old),
-                (Some(_), None) => {
-                    let why = "is needed, because the overlap of the last rotation is still running: say whether the `current` or the `old` one stays valid";
-                    return Err(Refusal::invalid("keep", why).into());
-                }
-                (None, _) | (Some(_), Some(false)) => Some(current),
-            };
+            let kept = self.kept_password(current, running)?;
+
             user.last_login.is_old_password = kept.is_some() && user.last_login.day > 0;
-            user.valid_from = match kept {
-                Some(_) => validity::keeping_logins(tx, &user),
-                None => Moment::default(),
-            };
-            user.weaker_hash = 0;
-            user.old_password = match kept {
-                Some(hash) => OldPassword {
+            if let Some(hash) = kept {
+                user.valid_from = validity::keeping_logins(tx, &user);
+                user.old_password = OldPassword {
                     hash: Some(hash),
                     until: Timestamp(tx.at.0.saturating_add(self.overlap_ms)),
-                },
-                None => {
-                    revocations::record(tx, RevocationCause::PasswordReplaced, Revoked::User(key.clone()))?;
-                    OldPassword::default()
-                }
-            };
-            (user.revision, user.updated_at) = (tx.index, tx.at);
+                };
+            } else {
+                user.valid_from = Moment::default();
+                user.old_password = OldPassword::default();
+                revocations::record(tx, RevocationCause::PasswordReplaced, Revoked::User(key.clone()))?;
+            }
+            user.weaker_hash = 0;
+            user.revision = tx.index;
+            user.updated_at = tx.at;
             tx.put("password", to_key(key), &user)?;
         }
         Ok(Reply::Done)

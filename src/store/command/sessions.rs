@@ -76,7 +76,9 @@ fn make_room(tx: &mut Transaction<'_>, account: &str) -> Result<(), StoreError> 
     }
     own.sort();
     let surplus = (own.len() + 1).saturating_sub(MAX_OF_ONE_ACCOUNT);
-    own.into_iter().take(surplus).for_each(|(_, key)| tx.remove(key));
+    for (_, key) in own.into_iter().take(surplus) {
+        tx.remove(key);
+    }
     Ok(())
 }
 

@@ -13,6 +13,7 @@ use crate::history::{ChangeSummary, named};
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply, shortened};
 use crate::revocations::{MAX_NAMED_USERS, RevocationCause, Revoked};
+use crate::secrets::SecretField;
 use crate::transaction::{ApplyError, Transaction};
 use crate::typed_reply::WrittenUser;
 use crate::{key, revocations, validity, value};
@@ -39,7 +40,7 @@ impl Definition for CreateUsers {
     const SECRETS: Secrets<Self> = Some(|command| {
         let users = command.users.iter_mut();
         users
-            .map(|(key, user)| (to_key(key), user.password.expose_mut()))
+            .map(|(key, user)| SecretField::password(to_key(key), &mut user.password))
             .collect()
     });
 
@@ -85,7 +86,8 @@ impl Definition for UpdateUser {
     const ROLE: Option<Role> = Some(Role::Editor);
     const SECRETS: Secrets<Self> = Some(|command| {
         let hash = command.change.password.iter_mut();
-        hash.map(|hash| (to_key(&command.key), hash.expose_mut())).collect()
+        hash.map(|hash| SecretField::password(to_key(&command.key), hash))
+            .collect()
     });
     const IS_ALLOWED_ON_LOW_DISK: bool = true;
 
@@ -95,10 +97,10 @@ impl Definition for UpdateUser {
             named(change.password.is_some(), "password"),
             change
                 .is_superuser
-                .map(|is| if is { "superuser" } else { "no superuser" }.to_owned()),
+                .map(|is_superuser| if is_superuser { "superuser" } else { "no superuser" }.to_owned()),
             change
                 .disabled
-                .map(|is| if is { "disabled" } else { "enabled" }.to_owned()),
+                .map(|is_disabled| if is_disabled { "disabled" } else { "enabled" }.to_owned()),
             named(change.expires_at.is_some(), "expiry"),
             named(change.attributes.is_some(), "attributes"),
             named(change.acl.is_some(), "permissions"),
@@ -122,13 +124,10 @@ impl Definition for UpdateUser {
             user.valid_from = Moment::default();
             user.weaker_hash = 0;
         }
-        let cause = if user.disabled && !was_disabled {
-            Some(RevocationCause::UserDisabled)
-        } else {
-            change.password.as_ref().map(|_| RevocationCause::PasswordReplaced)
-        };
-        if let Some(cause) = cause {
-            revocations::record(tx, cause, Revoked::User(user_key.clone()))?;
+        if user.disabled && !was_disabled {
+            revocations::record(tx, RevocationCause::UserDisabled, Revoked::User(user_key.clone()))?;
+        } else if change.password.is_some() {
+            revocations::record(tx, RevocationCause::PasswordReplaced, Revoked::User(user_key.clone()))?;
         }
         tx.put("attributes", key, &user)?;
         Ok(Reply::Done)
@@ -221,7 +220,7 @@ impl Definition for UpgradePasswords {
     const SECRETS: Secrets<Self> = Some(|command| {
         let upgrades = command.upgrades.iter_mut();
         upgrades
-            .map(|user| (to_key(&command.owner.user(&user.user_id)), user.password.expose_mut()))
+            .map(|user| SecretField::password(to_key(&command.owner.user(&user.user_id)), &mut user.password))
             .collect()
     });
 
@@ -304,7 +303,9 @@ pub(super) fn remove_all(
 ) -> Result<u64, StoreError> {
     let count = keys.len();
     for key in keys {
-        if let Some(user) = (count <= MAX_NAMED_USERS).then(|| key::to_user(&key)).flatten() {
+        if count <= MAX_NAMED_USERS
+            && let Some(user) = key::to_user(&key)
+        {
             revocations::record(tx, cause, Revoked::User(user))?;
         }
         tx.remove(key);
