@@ -8,9 +8,11 @@ mod configuration;
 mod deleted_users;
 mod end_logins;
 mod import;
+mod keys;
 mod last_logins;
 mod matches;
 mod namespaces;
+mod nodes;
 mod operators;
 mod rotation;
 mod rule_sets;
@@ -25,9 +27,10 @@ pub use portcullis_model::auth::{NewUser, UserChange};
 use serde::{Deserialize, Serialize};
 
 pub use self::authenticators::{AuthenticatorChange, Position};
-pub use self::cluster::{RewrittenRecord, SettingsChange};
+pub use self::cluster::SettingsChange;
 pub(super) use self::deleted_users::drop_expired;
 pub use self::import::{ImportCounts, OnConflict};
+pub use self::keys::RewrittenRecord;
 pub use self::last_logins::RecordedLogin;
 pub use self::matches::{DeclaredObject, MatchRecord, MatchedObject};
 pub use self::rotation::Rotation;
@@ -204,16 +207,16 @@ commands! {
     sessions::EndSession -> (),
     sessions::EndOtherSessions -> (),
     cluster::UpdateSettings -> Arc<ClusterSettings>,
-    cluster::RetireNode -> (),
-    cluster::RotateKeys -> (),
+    nodes::RetireNode -> (),
+    keys::RotateKeys -> (),
     rules::UpdateChainRules -> Arc<ChainRules>,
     operators::RotateOperator -> Arc<OperatorRecord>,
-    cluster::SetKeyRing -> (),
-    cluster::RewriteRecords -> (),
+    keys::SetKeyRing -> (),
+    keys::RewriteRecords -> (),
     operators::RecordKeyUse -> (),
     cluster::RecordRestore -> (),
     cluster::SetClusterVersion -> (),
-    cluster::RevokeJoinSecret -> (),
+    nodes::RevokeJoinSecret -> (),
     rotation::RotatePasswords -> WrittenUser,
     last_logins::RecordLogins -> (),
     rule_sets::SetRuleSets -> (),
@@ -223,7 +226,7 @@ commands! {
     configuration::ApplyConfiguration -> (),
     end_logins::EndLogins -> (),
     end_logins::AnnounceEndOfTickets -> (),
-    cluster::ConfirmRemoval -> (),
+    nodes::ConfirmRemoval -> (),
     matches::RecordMatches -> (),
     #[cfg(feature = "next-version")]
     cluster::NextVersionProbe -> (),

@@ -7,7 +7,7 @@ use arc_swap::{ArcSwap, Guard};
 use parking_lot::{Mutex, MutexGuard};
 use portcullis_model::auth::{
     AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, ChainRules, ClusterKey, ClusterSettings, KeyRing,
-    PasswordRecord, SharedKeys, UserDirectory, UserOwner, UserRecord,
+    SharedKeys, UserDirectory, UserOwner, UserRecord,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -16,8 +16,6 @@ use tokio::sync::watch;
 use super::data_dir::DataDir;
 use super::entry::{CommittedEntry, Payload};
 use super::error::StoreError;
-use super::history::{ChangeRecord, Version, VersionContent, VersionedObject};
-use super::operators::{AccountRecord, OperatorRecord, SecretHash, SessionRecord, SetupTokenRecord};
 use super::pending_snapshot::PendingSnapshot;
 use super::reply::Outcome;
 use super::snapshot_file::{SnapshotHeader, SnapshotReader};
@@ -222,58 +220,6 @@ impl Store {
         Ok(())
     }
 
-    /// The recorded changes, newest first.
-    pub fn changes(&self) -> impl Iterator<Item = ChangeRecord> {
-        let numbers = (1..=self.view().last_number(key::CHANGES)).rev();
-        numbers.map_while(|number| self.change(number))
-    }
-
-    /// The iterator of [`Self::changes`] is compiled in the crate of its caller. This function keeps the decoder here.
-    #[inline(never)]
-    fn change(&self, number: u64) -> Option<ChangeRecord> {
-        self.get(&key::numbered(key::CHANGES, &[number]))
-    }
-
-    /// Grows with each new record of [`Self::changes`].
-    pub fn change_count(&self) -> u64 {
-        self.view().last_number(key::CHANGES)
-    }
-
-    /// The revisions that have created versions, newest first.
-    pub fn version_revisions(&self) -> Vec<u64> {
-        let keys = self.view().keys_with(&[key::HISTORY]).unwrap_or_default();
-        let mut revisions: Vec<_> = keys.iter().rev().filter_map(|key| key::number(key)).collect();
-        revisions.dedup();
-        revisions
-    }
-
-    /// The versions of an object, newest first.
-    pub fn versions(&self, object: &VersionedObject) -> Vec<Version> {
-        let record = object.key();
-        let keys = self.view().keys_with(&[key::HISTORY]).unwrap_or_default();
-        let keys = keys.iter().rev().filter(|key| key::is_version_of(key, &record));
-        keys.filter_map(|key| self.version(Some(object), key::number(key)?))
-            .collect()
-    }
-
-    /// The version that a change has created: of `object`, or else of the main object of that change.
-    pub fn version(&self, object: Option<&VersionedObject>, revision: u64) -> Option<Version> {
-        let key = match object {
-            Some(object) => key::version(revision, &object.key()),
-            None => self
-                .view()
-                .keys_with(&key::version(revision, &[]))
-                .ok()?
-                .into_iter()
-                .next()?,
-        };
-        let mut version: Version = self.get(&key)?;
-        if let Some(VersionContent::Authenticator(record)) = &mut version.content {
-            self.view().decoded.load().decrypt_settings(record);
-        }
-        Some(version)
-    }
-
     pub fn applied(&self) -> AppliedState {
         AppliedState::clone(&self.view().applied.load())
     }
@@ -304,62 +250,6 @@ impl Store {
     pub fn authenticator(&self, key: &AuthenticatorKey) -> Option<AuthenticatorRecord> {
         let decoded = self.view().decoded.load_full();
         decoded.authenticators.iter().find(|record| record.key == *key).cloned()
-    }
-
-    pub fn operator(&self, id: &str) -> Option<Arc<OperatorRecord>> {
-        self.view().decoded.load().operators.get(id).cloned()
-    }
-
-    pub fn operator_with_certificate(&self, fingerprint: [u8; 32]) -> Option<Arc<OperatorRecord>> {
-        let decoded = self.view().decoded.load();
-        decoded
-            .operators
-            .values()
-            .find(|operator| operator.certificate == Some(fingerprint))
-            .cloned()
-    }
-
-    pub fn operators(&self) -> Vec<Arc<OperatorRecord>> {
-        let decoded = self.view().decoded.load_full();
-        decoded.operators.values().cloned().collect()
-    }
-
-    /// An account, by its name in any case.
-    pub fn account(&self, name: &str) -> Option<Arc<AccountRecord>> {
-        self.get_decrypted(&key::account(name), |account: &mut AccountRecord| &mut account.password)
-    }
-
-    /// Lists all accounts. Their password hashes stay encrypted.
-    pub fn accounts(&self) -> Vec<Arc<AccountRecord>> {
-        self.list(key::ACCOUNTS)
-    }
-
-    /// Whether an API key or an account exists, as in every initialised cluster.
-    pub fn has_operators(&self) -> bool {
-        !self.view().decoded.load().operators.is_empty() || self.has_accounts()
-    }
-
-    pub fn has_accounts(&self) -> bool {
-        let accounts = self.view().keys_with(&[key::ACCOUNTS]);
-        accounts.map_or(true, |accounts| !accounts.is_empty())
-    }
-
-    /// The token for the first account, which may have expired.
-    pub fn setup_token(&self) -> Option<SetupTokenRecord> {
-        self.get(&[key::SETUP_TOKEN])
-    }
-
-    /// The session of a cookie with this hash, which may have expired.
-    pub fn session(&self, hash: &SecretHash) -> Option<Arc<SessionRecord>> {
-        self.get(&key::session(hash))
-    }
-
-    /// All sessions of an account, the newest first. Some may have expired.
-    pub fn sessions_of(&self, account: &str) -> Vec<Arc<SessionRecord>> {
-        let mut sessions: Vec<Arc<SessionRecord>> = self.list(key::SESSIONS);
-        sessions.retain(|session| session.account.eq_ignore_ascii_case(account));
-        sessions.sort_by_key(|session| std::cmp::Reverse((session.opened_at, session.hash)));
-        sessions
     }
 
     pub fn settings(&self) -> Arc<ClusterSettings> {
@@ -401,22 +291,12 @@ impl Store {
         })
     }
 
-    fn list<T: DeserializeOwned>(&self, table: u8) -> Vec<T> {
+    pub(super) fn list<T: DeserializeOwned>(&self, table: u8) -> Vec<T> {
         let records = self.view().list(table);
         records.unwrap_or_else(|error| {
             tracing::error!(%error, "cannot decode records in memory");
             Vec::new()
         })
-    }
-
-    fn get_decrypted<T: DeserializeOwned>(
-        &self,
-        key: &[u8],
-        hash: fn(&mut T) -> &mut PasswordRecord,
-    ) -> Option<Arc<T>> {
-        let mut record = self.get(key)?;
-        self.view().decoded.load().decrypt_password(key, hash(&mut record));
-        Some(Arc::new(record))
     }
 
     pub(super) fn view(&self) -> Guard<Arc<View>> {

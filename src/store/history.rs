@@ -6,6 +6,7 @@ use portcullis_model::auth::{
 use serde::{Deserialize, Serialize};
 
 use super::entry::Origin;
+use super::handle::Store;
 use super::key;
 use super::operators::Role;
 use super::reply::shortened;
@@ -126,4 +127,58 @@ pub enum VersionContent {
     Order(Vec<String>),
     Rules(ChainRules),
     Settings(ClusterSettings),
+}
+
+impl Store {
+    /// The recorded changes, newest first.
+    pub fn changes(&self) -> impl Iterator<Item = ChangeRecord> {
+        let numbers = (1..=self.view().last_number(key::CHANGES)).rev();
+        numbers.map_while(|number| self.change(number))
+    }
+
+    /// The iterator of [`Self::changes`] is compiled in the crate of its caller. This function keeps the decoder here.
+    #[inline(never)]
+    fn change(&self, number: u64) -> Option<ChangeRecord> {
+        self.get(&key::numbered(key::CHANGES, &[number]))
+    }
+
+    /// Grows with each new record of [`Self::changes`].
+    pub fn change_count(&self) -> u64 {
+        self.view().last_number(key::CHANGES)
+    }
+
+    /// The revisions that have created versions, newest first.
+    pub fn version_revisions(&self) -> Vec<u64> {
+        let keys = self.view().keys_with(&[key::HISTORY]).unwrap_or_default();
+        let mut revisions: Vec<_> = keys.iter().rev().filter_map(|key| key::number(key)).collect();
+        revisions.dedup();
+        revisions
+    }
+
+    /// The versions of an object, newest first.
+    pub fn versions(&self, object: &VersionedObject) -> Vec<Version> {
+        let record = object.key();
+        let keys = self.view().keys_with(&[key::HISTORY]).unwrap_or_default();
+        let keys = keys.iter().rev().filter(|key| key::is_version_of(key, &record));
+        keys.filter_map(|key| self.version(Some(object), key::number(key)?))
+            .collect()
+    }
+
+    /// The version that a change has created: of `object`, or else of the main object of that change.
+    pub fn version(&self, object: Option<&VersionedObject>, revision: u64) -> Option<Version> {
+        let key = match object {
+            Some(object) => key::version(revision, &object.key()),
+            None => self
+                .view()
+                .keys_with(&key::version(revision, &[]))
+                .ok()?
+                .into_iter()
+                .next()?,
+        };
+        let mut version: Version = self.get(&key)?;
+        if let Some(VersionContent::Authenticator(record)) = &mut version.content {
+            self.view().decoded.load().decrypt_settings(record);
+        }
+        Some(version)
+    }
 }

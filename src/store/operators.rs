@@ -1,9 +1,13 @@
 //! Who administers the cluster: API keys, accounts with passwords, and the accounts' sessions.
 
+use std::sync::Arc;
+
 use portcullis_model::auth::{ClusterSettings, KeyScope, PasswordRecord, Since, Timestamp, is_unset};
 use serde::{Deserialize, Serialize};
 
 use super::actor::Actor;
+use super::handle::Store;
+use super::key;
 
 /// What an operator may do. Each role includes those before it, except that a viewer may not log clients in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -158,6 +162,67 @@ impl SessionRecord {
 pub struct SetupTokenRecord {
     pub token_hash: SecretHash,
     pub expires_at: Timestamp,
+}
+
+impl Store {
+    pub fn operator(&self, id: &str) -> Option<Arc<OperatorRecord>> {
+        self.view().decoded.load().operators.get(id).cloned()
+    }
+
+    pub fn operator_with_certificate(&self, fingerprint: [u8; 32]) -> Option<Arc<OperatorRecord>> {
+        let decoded = self.view().decoded.load();
+        decoded
+            .operators
+            .values()
+            .find(|operator| operator.certificate == Some(fingerprint))
+            .cloned()
+    }
+
+    pub fn operators(&self) -> Vec<Arc<OperatorRecord>> {
+        let decoded = self.view().decoded.load_full();
+        decoded.operators.values().cloned().collect()
+    }
+
+    /// An account, by its name in any case.
+    pub fn account(&self, name: &str) -> Option<Arc<AccountRecord>> {
+        let key = key::account(name);
+        let mut account: AccountRecord = self.get(&key)?;
+        self.view().decoded.load().decrypt_password(&key, &mut account.password);
+        Some(Arc::new(account))
+    }
+
+    /// Lists all accounts. Their password hashes stay encrypted.
+    pub fn accounts(&self) -> Vec<Arc<AccountRecord>> {
+        self.list(key::ACCOUNTS)
+    }
+
+    /// Whether an API key or an account exists, as in every initialised cluster.
+    pub fn has_operators(&self) -> bool {
+        !self.view().decoded.load().operators.is_empty() || self.has_accounts()
+    }
+
+    pub fn has_accounts(&self) -> bool {
+        let accounts = self.view().keys_with(&[key::ACCOUNTS]);
+        accounts.map_or(true, |accounts| !accounts.is_empty())
+    }
+
+    /// The token for the first account, which may have expired.
+    pub fn setup_token(&self) -> Option<SetupTokenRecord> {
+        self.get(&[key::SETUP_TOKEN])
+    }
+
+    /// The session of a cookie with this hash, which may have expired.
+    pub fn session(&self, hash: &SecretHash) -> Option<Arc<SessionRecord>> {
+        self.get(&key::session(hash))
+    }
+
+    /// All sessions of an account, the newest first. Some may have expired.
+    pub fn sessions_of(&self, account: &str) -> Vec<Arc<SessionRecord>> {
+        let mut sessions: Vec<Arc<SessionRecord>> = self.list(key::SESSIONS);
+        sessions.retain(|session| session.account.eq_ignore_ascii_case(account));
+        sessions.sort_by_key(|session| std::cmp::Reverse((session.opened_at, session.hash)));
+        sessions
+    }
 }
 
 const MAX_ACCOUNT_NAME: usize = 64;

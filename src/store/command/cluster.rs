@@ -1,13 +1,12 @@
-//! Changes what belongs to the whole cluster: its settings, its shared keys and the list of removed nodes.
+//! Changes what belongs to the whole cluster: its settings and its version.
 
 use std::time::Duration;
 
 use ipnet::IpNet;
-use portcullis_model::auth::{ClusterKey, ClusterSettings, GuessLimitChange, NoAuthenticator, SealingKey, SharedKeys};
+use portcullis_model::auth::{ClusterSettings, GuessLimitChange, NoAuthenticator};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets};
-use crate::cipher::WrappedKeys;
 use crate::error::StoreError;
 use crate::history::{ChangeSummary, VersionedObject};
 use crate::operators::Role;
@@ -15,9 +14,6 @@ use crate::reply::{Refusal, Reply};
 use crate::transaction::Transaction;
 use crate::validity::TICKETS_VERSION;
 use crate::{key, validity, value};
-
-/// The newest key encrypts. The older ones decrypt exchanges that began before a rotation.
-const SEALING_KEYS: usize = 3;
 
 /// New values for some of the cluster's settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,15 +66,6 @@ impl SettingsChange {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RewrittenRecord {
-    #[serde(with = "serde_bytes")]
-    pub key: Vec<u8>,
-    pub(crate) old_hash: u64,
-    #[serde(with = "serde_bytes")]
-    pub(crate) new: Vec<u8>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateSettings {
     pub change: SettingsChange,
 }
@@ -120,182 +107,6 @@ impl Definition for UpdateSettings {
 
     fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Self::Reply>, StoreError> {
         tx.get(&[key::SETTINGS])
-    }
-}
-
-/// Removes a node for good: its id is never accepted again.
-///
-/// Keeps the first incarnation if the node was already retired.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RetireNode {
-    pub id: u64,
-    pub incarnation: u64,
-}
-
-impl Definition for RetireNode {
-    const SINCE: u32 = 1;
-    const ROLE: Option<Role> = Some(Role::Admin);
-    const SECRETS: Secrets<Self> = None;
-    const IS_ALLOWED_ON_LOW_DISK: bool = true;
-
-    fn summary(&self) -> Option<ChangeSummary> {
-        Some(ChangeSummary::of_cluster("removed node", &self.id.to_string()))
-    }
-
-    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
-        let Self { id, incarnation } = *self;
-        let key = key::numbered(key::RETIRED_NODES, &[id]);
-        if !tx.exists(&key) {
-            tx.put("incarnation", key, &incarnation)?;
-            if tx.has_tickets() {
-                let removed_at = tx.at;
-                tx.put("id", key::numbered(key::UNCONFIRMED_REMOVALS, &[id]), &removed_at)?;
-            }
-        }
-        Ok(Reply::Done)
-    }
-}
-
-/// Records that the node with this id knows of its removal, and so decides no more logins.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ConfirmRemoval(pub u64);
-
-impl Definition for ConfirmRemoval {
-    const SINCE: u32 = TICKETS_VERSION;
-    const ROLE: Option<Role> = Some(Role::Admin);
-    const SECRETS: Secrets<Self> = None;
-    const IS_ALLOWED_ON_LOW_DISK: bool = true;
-
-    fn summary(&self) -> Option<ChangeSummary> {
-        None
-    }
-
-    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
-        tx.remove(key::numbered(key::UNCONFIRMED_REMOVALS, &[self.0]));
-        Ok(Reply::Done)
-    }
-}
-
-/// No node can join with the shared secret that has this SHA-256 hash.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RevokeJoinSecret(pub [u8; 32]);
-
-impl Definition for RevokeJoinSecret {
-    const SINCE: u32 = 1;
-    const ROLE: Option<Role> = Some(Role::Admin);
-    const SECRETS: Secrets<Self> = None;
-    const IS_ALLOWED_ON_LOW_DISK: bool = true;
-
-    fn summary(&self) -> Option<ChangeSummary> {
-        Some(ChangeSummary::of_cluster("revoked shared secret", ""))
-    }
-
-    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
-        tx.put("secret", key::revoked_join_secret(&self.0), &true)?;
-        Ok(Reply::Done)
-    }
-}
-
-/// Adds a key that encrypts SCRAM exchanges, and drops the oldest. Refused unless `newest` is the id of the newest key (0: none),
-/// so that two leaders do not both add one. `decoy` and `cache` are used only the first time.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RotateKeys {
-    pub newest: u32,
-    pub sealing: ClusterKey,
-    pub decoy: ClusterKey,
-    pub cache: ClusterKey,
-}
-
-impl Definition for RotateKeys {
-    const SINCE: u32 = 1;
-    const ROLE: Option<Role> = Some(Role::Admin);
-    const SECRETS: Secrets<Self> = None;
-    const IS_ALLOWED_ON_LOW_DISK: bool = true;
-
-    fn summary(&self) -> Option<ChangeSummary> {
-        None
-    }
-
-    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
-        let Self {
-            newest,
-            ref sealing,
-            ref decoy,
-            ref cache,
-        } = *self;
-        let stored: Option<SharedKeys> = tx.get(&[key::SHARED_KEYS])?;
-        let mut keys = stored.unwrap_or_else(|| SharedKeys {
-            sealing: Vec::new(),
-            decoy: decoy.clone(),
-            cache: cache.clone(),
-        });
-        let actual = keys.sealing.first().map_or(0, |key| key.id);
-        if newest != actual {
-            return Err(Refusal::revision_mismatch("sealing key", "newest", newest.into(), actual.into()).into());
-        }
-        let key = SealingKey {
-            id: actual.wrapping_add(1).max(1),
-            key: sealing.clone(),
-            since: tx.at,
-        };
-        keys.sealing.insert(0, key);
-        keys.sealing.truncate(SEALING_KEYS);
-        tx.put("sealing", vec![key::SHARED_KEYS], &keys)?;
-        Ok(Reply::Done)
-    }
-}
-
-/// Replaces the key ring. Refused unless its version follows the stored one.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SetKeyRing(pub WrappedKeys);
-
-impl Definition for SetKeyRing {
-    const SINCE: u32 = 1;
-    const ROLE: Option<Role> = Some(Role::Admin);
-    const SECRETS: Secrets<Self> = None;
-    const IS_ALLOWED_ON_LOW_DISK: bool = true;
-
-    fn summary(&self) -> Option<ChangeSummary> {
-        let Self(keys) = self;
-        if !keys.has_old_records {
-            return None;
-        }
-        Some(ChangeSummary::of_cluster("rotated encryption keys", ""))
-    }
-
-    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
-        let Self(keys) = self;
-        let stored = tx
-            .get::<WrappedKeys>(&[key::KEY_RING])?
-            .map_or(0, |stored| stored.version);
-        if keys.version.checked_sub(1) != Some(stored) {
-            return Err(Refusal::invalid("keys", "have changed in the meantime: try again").into());
-        }
-        tx.put("keys", vec![key::KEY_RING], keys)?;
-        Ok(Reply::Done)
-    }
-}
-
-/// Encrypts records with a new data key, and keeps their revisions. Skips records that have changed since.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RewriteRecords(pub Vec<RewrittenRecord>);
-
-impl Definition for RewriteRecords {
-    const SINCE: u32 = 1;
-    const ROLE: Option<Role> = Some(Role::Admin);
-    const SECRETS: Secrets<Self> = None;
-
-    fn summary(&self) -> Option<ChangeSummary> {
-        None
-    }
-
-    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
-        for RewrittenRecord { key, old_hash, new } in &self.0 {
-            if tx.read(key, |old| old.is_some_and(|old| value::hash(key, old) == *old_hash)) {
-                tx.set(key.clone(), Some(new.clone()));
-            }
-        }
-        Ok(Reply::Done)
     }
 }
 

@@ -1,0 +1,84 @@
+//! Keeps removed nodes out of the cluster.
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyResult, Definition, Secrets};
+use crate::history::ChangeSummary;
+use crate::key;
+use crate::operators::Role;
+use crate::reply::Reply;
+use crate::transaction::Transaction;
+use crate::validity::TICKETS_VERSION;
+
+/// Removes a node for good: its id is never accepted again.
+///
+/// Keeps the first incarnation if the node was already retired.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RetireNode {
+    pub id: u64,
+    pub incarnation: u64,
+}
+
+impl Definition for RetireNode {
+    const SINCE: u32 = 1;
+    const ROLE: Option<Role> = Some(Role::Admin);
+    const SECRETS: Secrets<Self> = None;
+    const IS_ALLOWED_ON_LOW_DISK: bool = true;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        Some(ChangeSummary::of_cluster("removed node", &self.id.to_string()))
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        let Self { id, incarnation } = *self;
+        let key = key::numbered(key::RETIRED_NODES, &[id]);
+        if !tx.exists(&key) {
+            tx.put("incarnation", key, &incarnation)?;
+            if tx.has_tickets() {
+                let removed_at = tx.at;
+                tx.put("id", key::numbered(key::UNCONFIRMED_REMOVALS, &[id]), &removed_at)?;
+            }
+        }
+        Ok(Reply::Done)
+    }
+}
+
+/// Records that the node with this id knows of its removal, and so decides no more logins.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConfirmRemoval(pub u64);
+
+impl Definition for ConfirmRemoval {
+    const SINCE: u32 = TICKETS_VERSION;
+    const ROLE: Option<Role> = Some(Role::Admin);
+    const SECRETS: Secrets<Self> = None;
+    const IS_ALLOWED_ON_LOW_DISK: bool = true;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        None
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        tx.remove(key::numbered(key::UNCONFIRMED_REMOVALS, &[self.0]));
+        Ok(Reply::Done)
+    }
+}
+
+/// No node can join with the shared secret that has this SHA-256 hash.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RevokeJoinSecret(pub [u8; 32]);
+
+impl Definition for RevokeJoinSecret {
+    const SINCE: u32 = 1;
+    const ROLE: Option<Role> = Some(Role::Admin);
+    const SECRETS: Secrets<Self> = None;
+    const IS_ALLOWED_ON_LOW_DISK: bool = true;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        Some(ChangeSummary::of_cluster("revoked shared secret", ""))
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        tx.put("secret", key::revoked_join_secret(&self.0), &true)?;
+        Ok(Reply::Done)
+    }
+}
