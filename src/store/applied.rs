@@ -13,13 +13,7 @@ impl Store {
 
     /// The revision at which a rule set was last applied; 0: never.
     pub fn rule_set_applied_at(&self, set: &RuleSetKey) -> u64 {
-        self.get(&key::applied(&key::rule_set(
-            &set.chain,
-            &set.namespace,
-            set.kind,
-            &set.name,
-        )))
-        .unwrap_or(0)
+        self.get(&key::applied(&key::of_rule_set(set))).unwrap_or(0)
     }
 
     /// When `apply` last found an object equal to its files.
@@ -29,7 +23,7 @@ impl Store {
 
     /// Who has deleted the rules of a group or a namespace, and when, as a set without rules.
     pub fn deleted_rule_set(&self, set: &RuleSetKey) -> Option<RuleSet> {
-        let record = key::rule_set(&set.chain, &set.namespace, set.kind, &set.name);
+        let record = key::of_rule_set(set);
         self.get(&key::deleted_rule_set(&record))
     }
 

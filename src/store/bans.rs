@@ -22,16 +22,22 @@ pub struct BannedNames<'a> {
     pub address: &'a str,
 }
 
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct NetworkSize {
+    is_ipv6: bool,
+    prefix_length: u8,
+}
+
 /// When each ban of one namespace ends.
 #[derive(Default)]
-struct Ends {
+struct BanExpiries {
     usernames: HashMap<String, Timestamp>,
     client_ids: HashMap<String, Timestamp>,
     /// Networks are grouped by size, so an address costs one lookup for each length in use.
-    networks: BTreeMap<(bool, u8), HashMap<IpNet, Timestamp>>,
+    networks: BTreeMap<NetworkSize, HashMap<IpNet, Timestamp>>,
 }
 
-impl Ends {
+impl BanExpiries {
     fn set(&mut self, subject: BanSubject, end: Option<Timestamp>) {
         fn set<K: std::hash::Hash + Eq>(ends: &mut HashMap<K, Timestamp>, key: K, end: Option<Timestamp>) {
             match end {
@@ -43,8 +49,11 @@ impl Ends {
             BanSubject::Username(name) => set(&mut self.usernames, name, end),
             BanSubject::ClientId(id) => set(&mut self.client_ids, id, end),
             BanSubject::Network(network) => {
-                let length = (network.addr().is_ipv6(), network.prefix_len());
-                set(self.networks.entry(length).or_default(), network, end);
+                let size = NetworkSize {
+                    is_ipv6: network.addr().is_ipv6(),
+                    prefix_length: network.prefix_len(),
+                };
+                set(self.networks.entry(size).or_default(), network, end);
                 self.networks.retain(|_, networks| !networks.is_empty());
             }
         }
@@ -62,14 +71,16 @@ impl Ends {
             return None;
         }
         let address: IpAddr = parse_address(names.address)?;
-        let mut lengths = self
-            .networks
-            .iter()
-            .filter(|((is_v6, _), _)| *is_v6 == address.is_ipv6());
-        lengths.find_map(|((_, length), ends)| {
-            let network = IpNet::new(address, *length).ok()?.trunc();
-            is_active(ends.get(&network)).then_some(BanSubject::Network(network))
-        })
+        for (size, ends) in &self.networks {
+            if size.is_ipv6 != address.is_ipv6() {
+                continue;
+            }
+            let network = IpNet::new(address, size.prefix_length).ok()?.trunc();
+            if is_active(ends.get(&network)) {
+                return Some(BanSubject::Network(network));
+            }
+        }
+        None
     }
 
     fn is_empty(&self) -> bool {
@@ -81,7 +92,7 @@ impl Ends {
 pub(super) struct BanIndex {
     /// Lets logins skip the lock in a cluster without bans.
     namespaces: AtomicUsize,
-    by_namespace: RwLock<BTreeMap<String, Ends>>,
+    by_namespace: RwLock<BTreeMap<String, BanExpiries>>,
 }
 
 impl BanIndex {
@@ -92,7 +103,11 @@ impl BanIndex {
         };
         let mut by_namespace = self.by_namespace.write();
         let ends = by_namespace.entry(ban.namespace.clone()).or_default();
-        ends.set(ban.subject, new.map(|_| ban.until.unwrap_or(FOR_GOOD)));
+        if new.is_some() {
+            ends.set(ban.subject, Some(ban.until.unwrap_or(FOR_GOOD)));
+        } else {
+            ends.set(ban.subject, None);
+        }
         if ends.is_empty() {
             by_namespace.remove(&ban.namespace);
         }
@@ -113,9 +128,12 @@ impl Store {
     pub fn ban_of(&self, names: BannedNames<'_>, now: Timestamp) -> Option<Ban> {
         let view = self.view();
         let by_namespace = view.bans.by_namespace.read();
-        let mut namespaces = std::iter::once("").chain(Some(names.namespace).filter(|name| !name.is_empty()));
-        let (namespace, subject) =
-            namespaces.find_map(|name| Some((name, by_namespace.get(name)?.find(names, now)?)))?;
+        let find_in = |namespace: &str| by_namespace.get(namespace)?.find(names, now);
+        let (namespace, subject) = match find_in("") {
+            Some(subject) => ("", subject),
+            None if names.namespace.is_empty() => return None,
+            None => (names.namespace, find_in(names.namespace)?),
+        };
         drop(by_namespace);
         self.get(&key::ban(namespace, &subject))
     }
@@ -132,14 +150,7 @@ impl Store {
     /// Shows the bans behind a position to `visit`, with their positions, until it returns false. Blocking.
     pub fn visit_bans(&self, namespace: Option<&str>, after: &str, mut visit: impl FnMut(&str, Ban) -> bool) {
         let prefix = namespace.map_or_else(|| vec![key::BANS], key::bans_of);
-        let from = prefix.clone().max(
-            [
-                &[key::BANS][..],
-                after.as_bytes(),
-                if after.is_empty() { &[][..] } else { &[0] },
-            ]
-            .concat(),
-        );
+        let from = prefix.clone().max(key::page_start(&[key::BANS], after));
         let view = self.view_for_long();
         for (key, bytes) in view
             .blocks

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::iter::Peekable;
 use std::ops::Bound;
 
-use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use parking_lot::RwLock;
 use serde_bytes::Bytes;
 use sled::IVec;
 
@@ -20,6 +20,7 @@ use super::value;
 const MAX_BLOCK: usize = 2 << 10;
 /// The size of a piece. Half a dozen users in a block load four times as fast as single ones; more would make changes slower.
 const PIECE: usize = 1 << 10;
+const CACHE_LINE: usize = 64;
 
 /// A key with its value.
 pub(super) type KeyValue = (Vec<u8>, Vec<u8>);
@@ -33,8 +34,9 @@ type NameAndValue<'a> = (&'a [u8], &'a [u8]);
 /// The name at which a block begins, ordered like its bytes. Most comparisons need only the number, which is in the tree itself.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct BlockStart {
-    /// The first 16 bytes, filled with zeros.
-    head: (u64, u64),
+    /// The two halves of the first 16 bytes, filled with zeros.
+    head_high: u64,
+    head_low: u64,
     tail: Option<Box<[u8]>>,
     head_length: u8,
 }
@@ -43,10 +45,12 @@ impl BlockStart {
     fn new(name: &[u8]) -> Self {
         let mut filled = [0; size_of::<u128>()];
         let (head, tail) = name.split_at(name.len().min(filled.len()));
-        filled.split_at_mut(head.len()).0.copy_from_slice(head);
+        let (start, _zeros) = filled.split_at_mut(head.len());
+        start.copy_from_slice(head);
         let number = u128::from_be_bytes(filled);
         Self {
-            head: ((number >> 64) as u64, number as u64),
+            head_high: (number >> 64) as u64,
+            head_low: number as u64,
             tail: (!tail.is_empty()).then(|| tail.into()),
             head_length: head.len() as u8,
         }
@@ -54,21 +58,21 @@ impl BlockStart {
 
     /// The name behind a prefix.
     fn key(&self, prefix: &[u8]) -> Vec<u8> {
-        let filled = ((u128::from(self.head.0) << 64) | u128::from(self.head.1)).to_be_bytes();
-        let head = filled.split_at(self.head_length.into()).0;
+        let filled = ((u128::from(self.head_high) << 64) | u128::from(self.head_low)).to_be_bytes();
+        let (head, _zeros) = filled.split_at(self.head_length.into());
         [prefix, head, self.tail.as_deref().unwrap_or_default()].concat()
     }
 }
 
 /// The records that share a prefix.
 #[derive(Clone, Default)]
-pub(super) struct Table {
+pub(super) struct BlockTable {
     /// Each block is found by the name at which it begins.
     blocks: BTreeMap<BlockStart, IVec>,
     records: u64,
 }
 
-impl Table {
+impl BlockTable {
     /// The block that a name belongs in, with the name at which it begins.
     fn block_at(&self, name: &[u8]) -> Option<(&BlockStart, &IVec)> {
         self.blocks.range(..=BlockStart::new(name)).next_back()
@@ -85,12 +89,23 @@ impl Table {
     }
 }
 
+/// The block that a name belongs in. A name before all blocks gets an empty one.
+#[derive(Default)]
+struct FoundBlock {
+    begin: BlockStart,
+    block: IVec,
+    /// The name at which the next block begins.
+    end: Option<Vec<u8>>,
+}
+
 /// Tables by their prefix. A copy shares the blocks.
-pub(super) type Tables = BTreeMap<Box<[u8]>, Table>;
+pub(super) type Tables = BTreeMap<Box<[u8]>, BlockTable>;
 
 /// All large tables. Only one thread may change them.
 #[derive(Default)]
-pub(super) struct BlockTables(RwLock<Tables>);
+pub(super) struct BlockTables {
+    tables: RwLock<Tables>,
+}
 
 impl BlockTables {
     /// Adds a block that sled has stored, and shows its records to `visit`.
@@ -108,7 +123,7 @@ impl BlockTables {
             key.extend_from_slice(name);
             visit(&key, record);
         }
-        let tables = self.0.get_mut();
+        let tables = self.tables.get_mut();
         let table = tables.entry(prefix.into()).or_default();
         table.records += count as u64;
         table.blocks.insert(BlockStart::new(name_in(prefix, begin)), block);
@@ -117,7 +132,7 @@ impl BlockTables {
 
     /// Calls `read` with the bytes of a record, or with `None` if it does not exist.
     pub(super) fn read<T>(&self, prefix: &[u8], key: &[u8], read: impl FnOnce(Option<&[u8]>) -> T) -> T {
-        let tables = self.tables();
+        let tables = self.tables.read();
         let name = name_in(prefix, key);
         let block = tables.get(prefix).and_then(|table| table.block_at(name));
         let found = block.and_then(|(_, block)| {
@@ -140,16 +155,7 @@ impl BlockTables {
             return Ok(());
         };
         // The new blocks are built without a lock, so that logins go on.
-        let (begin, old, end) = {
-            let tables = self.tables();
-            let name = name_in(prefix, first);
-            let table = tables.get(prefix);
-            let found = table.and_then(|table| table.block_at(name));
-            let (begin, old) = found
-                .map(|(begin, old)| (begin.clone(), old.clone()))
-                .unwrap_or_default();
-            (begin, old, table.and_then(|table| table.end_of(name)))
-        };
+        let FoundBlock { begin, block: old, end } = self.find_block(prefix, name_in(prefix, first));
         let is_inside = |key: &[u8]| {
             let name = key.strip_prefix(prefix);
             name.is_some_and(|name| end.as_ref().is_none_or(|end| name < end.as_slice()))
@@ -166,6 +172,7 @@ impl BlockTables {
             records.extend(new.map(|record| (name, record)));
         }
         records.extend(old_records);
+
         let blocks = split(&begin, &records)?;
         if blocks.is_empty() {
             writes.push((begin.key(prefix), None));
@@ -173,7 +180,7 @@ impl BlockTables {
         let stored = |(begin, block): &(BlockStart, IVec)| (begin.key(prefix), Some(block.clone()));
         writes.extend(blocks.iter().map(stored));
 
-        let mut tables = self.tables_mut();
+        let mut tables = self.tables.write();
         let table = tables.entry(prefix.into()).or_default();
         table.records = table.records.saturating_add_signed(growth);
         if blocks.is_empty() {
@@ -186,6 +193,25 @@ impl BlockTables {
         Ok(())
     }
 
+    fn find_block(&self, prefix: &[u8], name: &[u8]) -> FoundBlock {
+        let tables = self.tables.read();
+        let Some(table) = tables.get(prefix) else {
+            return FoundBlock::default();
+        };
+        let end = table.end_of(name);
+        match table.block_at(name) {
+            Some((begin, block)) => FoundBlock {
+                begin: begin.clone(),
+                block: block.clone(),
+                end,
+            },
+            None => FoundBlock {
+                end,
+                ..FoundBlock::default()
+            },
+        }
+    }
+
     /// The records of a table in order, beginning with the key `from`. Other writes can happen between two steps of the iterator, but a
     /// record that exists all the time is returned exactly once.
     pub(super) fn records_from<'a>(
@@ -195,11 +221,12 @@ impl BlockTables {
     ) -> impl Iterator<Item = KeyValue> + use<'a> {
         let mut next = match from.strip_prefix(prefix) {
             Some(name) => Some(name.to_vec()),
-            None => (from < prefix).then(Vec::new),
+            None if from < prefix => Some(Vec::new()),
+            None => None,
         };
         let blocks = std::iter::from_fn(move || {
             let from = next.take()?;
-            let tables = self.tables();
+            let tables = self.tables.read();
             let table = tables.get(prefix)?;
             next = table.end_of(&from);
             let block = table
@@ -215,14 +242,15 @@ impl BlockTables {
     }
 
     pub(super) fn last_key(&self, prefix: &[u8]) -> Option<Vec<u8>> {
-        let tables = self.tables();
-        let (name, _) = records_of(tables.get(prefix)?.blocks.last_key_value()?.1).last()?;
+        let tables = self.tables.read();
+        let (_, last_block) = tables.get(prefix)?.blocks.last_key_value()?;
+        let (name, _) = records_of(last_block).last()?;
         Some([prefix, name].concat())
     }
 
     /// The number of records whose table has a prefix that begins with `start`.
     pub(super) fn count(&self, start: &[u8]) -> u64 {
-        let tables = self.tables();
+        let tables = self.tables.read();
         let later = tables.range::<[u8], _>((Bound::Included(start), Bound::Unbounded));
         let tables = later.take_while(|(prefix, _)| prefix.starts_with(start));
         tables.map(|(_, table)| table.records).sum()
@@ -230,7 +258,7 @@ impl BlockTables {
 
     /// The prefixes that begin with `start`, with the number of their records.
     pub(super) fn prefixes(&self, start: &[u8], limit: usize) -> Vec<(Vec<u8>, u64)> {
-        let tables = self.tables();
+        let tables = self.tables.read();
         let later = tables.range::<[u8], _>((Bound::Included(start), Bound::Unbounded));
         let found = later.take_while(|(prefix, _)| prefix.starts_with(start)).take(limit);
         found.map(|(prefix, table)| (prefix.to_vec(), table.records)).collect()
@@ -238,22 +266,14 @@ impl BlockTables {
 
     /// Whether a table has a prefix that begins with `start`.
     pub(super) fn has_table(&self, start: &[u8]) -> bool {
-        let tables = self.tables();
+        let tables = self.tables.read();
         let mut later = tables.range::<[u8], _>((Bound::Included(start), Bound::Unbounded));
         later.next().is_some_and(|(prefix, _)| prefix.starts_with(start))
     }
 
     /// A copy takes about 20 ms for a million users.
     pub(super) fn copy(&self) -> Tables {
-        self.tables().clone()
-    }
-
-    fn tables(&self) -> RwLockReadGuard<'_, Tables> {
-        self.0.read()
-    }
-
-    fn tables_mut(&self) -> RwLockWriteGuard<'_, Tables> {
-        self.0.write()
+        self.tables.read().clone()
     }
 }
 
@@ -297,12 +317,13 @@ fn split(begin: &BlockStart, records: &[NameAndValue<'_>]) -> Result<Vec<(BlockS
 
 /// Lets the processor load all cache lines of a block at once. A search would wait for them one after the other.
 fn prefetch(block: &[u8]) {
-    let lines = block.iter().take(MAX_BLOCK).step_by(64);
+    let lines = block.iter().take(MAX_BLOCK).step_by(CACHE_LINE);
     std::hint::black_box(lines.fold(0, |sum, byte| sum ^ byte));
 }
 
 /// Reads a block without allocating. Blocks are checked when they are loaded.
 fn records_of(block: &[u8]) -> impl Iterator<Item = NameAndValue<'_>> {
+    // The head of a block is its format and the number of its records.
     let after_head = postcard::take_from_bytes::<(u8, usize)>(block);
     let mut rest = after_head.map(|(_, rest)| rest).unwrap_or_default();
     std::iter::from_fn(move || {

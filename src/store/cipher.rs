@@ -39,14 +39,10 @@ pub struct WrappedKeys {
 impl ClusterKeys {
     /// Turns stored random values into keys. So the stored values are no secrets.
     pub(super) fn derive(&self, mut seeds: SharedKeys) -> SharedKeys {
-        for key in seeds
-            .sealing
-            .iter_mut()
-            .map(|sealing| &mut sealing.key)
-            .chain([&mut seeds.cache])
-        {
-            *key = self.logins.derive(key.expose());
+        for sealing in &mut seeds.sealing {
+            sealing.key = self.logins.derive(sealing.key.expose());
         }
+        seeds.cache = self.logins.derive(seeds.cache.expose());
         seeds.decoy = self.permanent.derive(seeds.decoy.expose());
         seeds
     }
@@ -61,8 +57,14 @@ pub struct OpenKeys {
     pub wrapped: WrappedKeys,
     pub root: ClusterKey,
     pub keys: ClusterKeys,
-    /// Each data key with the start of its ciphertexts.
-    ciphers: Vec<(String, Cipher)>,
+    /// The newest data key comes first.
+    data_keys: Vec<DataKey>,
+}
+
+struct DataKey {
+    /// Each ciphertext of this key begins with this text.
+    prefix: String,
+    cipher: Cipher,
 }
 
 impl OpenKeys {
@@ -71,12 +73,15 @@ impl OpenKeys {
         let root = roots.iter().find(|root| root.id() == wrapped.root_id)?.clone();
         let mut bytes = Zeroizing::new(wrapped.ciphertext.clone());
         let keys: ClusterKeys = postcard::from_bytes(Cipher::new(&root)?.decrypt(RING_PLACE, &mut bytes)?).ok()?;
-        let ciphers = keys
-            .data
-            .iter()
-            .map(|(id, key)| Some((format!("{SEALED_PREFIX}{id}:"), Cipher::new(key)?)));
+        let mut data_keys = Vec::new();
+        for (id, key) in &keys.data {
+            data_keys.push(DataKey {
+                prefix: format!("{SEALED_PREFIX}{id}:"),
+                cipher: Cipher::new(key)?,
+            });
+        }
         Some(Self {
-            ciphers: ciphers.collect::<Option<_>>()?,
+            data_keys,
             wrapped,
             root,
             keys,
@@ -85,19 +90,16 @@ impl OpenKeys {
 
     /// `place` is the key of the record. The result cannot be decrypted in another record.
     pub(super) fn encrypt(&self, place: &[u8], text: &str) -> Option<String> {
-        let (prefix, cipher) = self.ciphers.first()?;
-        Some(
-            [
-                prefix.as_str(),
-                &URL_SAFE_NO_PAD.encode(cipher.encrypt(place, text.as_bytes())?),
-            ]
-            .concat(),
-        )
+        let newest = self.data_keys.first()?;
+        let encoded = URL_SAFE_NO_PAD.encode(newest.cipher.encrypt(place, text.as_bytes())?);
+        Some([newest.prefix.as_str(), &encoded].concat())
     }
 
     pub(super) fn decrypt(&self, place: &[u8], text: &str) -> Option<String> {
-        let mut ciphers = self.ciphers.iter();
-        let (encoded, cipher) = ciphers.find_map(|(prefix, cipher)| Some((text.strip_prefix(prefix)?, cipher)))?;
+        let (encoded, cipher) = self
+            .data_keys
+            .iter()
+            .find_map(|DataKey { prefix, cipher }| Some((text.strip_prefix(prefix)?, cipher)))?;
         let mut bytes = Zeroizing::new(URL_SAFE_NO_PAD.decode(encoded).ok()?);
         str::from_utf8(cipher.decrypt(place, &mut bytes)?)
             .ok()
@@ -106,7 +108,7 @@ impl OpenKeys {
 
     /// Like [`Self::decrypt`], for the result of [`PasswordRecord::packed`](portcullis_model::auth::PasswordRecord::packed).
     pub(super) fn decrypt_packed(&self, place: &[u8], packed: &[u8]) -> Option<String> {
-        let (sealed, cipher) = self.ciphers.iter().find_map(|(prefix, cipher)| {
+        let (sealed, cipher) = self.data_keys.iter().find_map(|DataKey { prefix, cipher }| {
             let id = prefix.as_bytes().get(SEALED_PREFIX.len()..)?;
             Some((packed.strip_prefix(id)?, cipher))
         })?;
@@ -123,7 +125,7 @@ impl OpenKeys {
 
     /// `None` if the text already has the newest key, or cannot be decrypted.
     pub(super) fn reencrypt(&self, place: &[u8], text: &str) -> Option<String> {
-        if text.starts_with(&self.ciphers.first()?.0) {
+        if text.starts_with(&self.data_keys.first()?.prefix) {
             return None;
         }
         self.encrypt(place, &Zeroizing::new(self.decrypt(place, text)?))

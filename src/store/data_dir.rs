@@ -1,11 +1,7 @@
 //! The store's folder: its databases, which of them is current, a lock, and a marker of a clean shutdown.
 
-use std::fs::{
-    File, TryLockError, {self},
-};
-use std::io::{
-    Write as _, {self},
-};
+use std::fs::{self, File, TryLockError};
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
@@ -126,7 +122,9 @@ impl DataDir {
             let item = item.map_err(list_error())?;
             let name = item.file_name();
             let number = name.to_str().and_then(|name| name.strip_prefix(DATABASE)?.parse().ok());
-            found.extend(number.map(|number| (number, item.path())));
+            if let Some(number) = number {
+                found.push((number, item.path()));
+            }
         }
         Ok(found)
     }
@@ -141,7 +139,9 @@ pub(super) fn has_database(path: &Path) -> bool {
 /// Copies the folder of a closed store, without the databases that were set aside. The source can be missing.
 pub(super) fn copy(source: &Path, to: &Path) -> Result<(), StoreError> {
     let held = File::open(source.join(LOCK)).ok();
-    held.iter().try_for_each(|file| lock(file, source))?;
+    if let Some(file) = &held {
+        lock(file, source)?;
+    }
     if !source.exists() {
         return Ok(());
     }

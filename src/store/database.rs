@@ -1,8 +1,6 @@
 //! A sled database in a folder of its own. An installed snapshot becomes a new database.
 
-use std::fs::{
-    File, {self},
-};
+use std::fs::{self, File};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
@@ -67,6 +65,10 @@ impl Database {
     /// Makes everything written so far durable. sled's `flush` does not reach the disk: it ends in `sync_file_range`.
     pub(super) fn sync(&self) -> Result<(), StoreError> {
         self.read(|sled| Ok(sled.flush()?))?;
+        self.sync_files().map_err(StoreError::io("sync the database"))
+    }
+
+    fn sync_files(&self) -> io::Result<()> {
         let sync = |path: &Path| match File::open(path) {
             // sled has replaced it with a newer one.
             Err(error) if error.kind() == io::ErrorKind::NotFound && path.parent() != Some(&self.folder) => Ok(()),
@@ -74,11 +76,11 @@ impl Database {
         };
         // sled keeps large pages in files of their own, and never syncs them.
         let blobs = self.folder.join("blobs");
-        fs::read_dir(&blobs)
-            .and_then(|mut files| files.try_for_each(|file| sync(&file?.path())))
-            .and_then(|()| sync(&blobs))
-            .and_then(|()| sync(&self.folder.join("db")))
-            .map_err(StoreError::io("sync the database"))
+        for file in fs::read_dir(&blobs)? {
+            sync(&file?.path())?;
+        }
+        sync(&blobs)?;
+        sync(&self.folder.join("db"))
     }
 
     /// Releases the folder, so that it can be opened again.

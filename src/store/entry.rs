@@ -91,3 +91,13 @@ pub enum Payload {
     Membership(Bytes),
     Command(Envelope),
 }
+
+impl CommittedEntry {
+    /// Whether applying the entry takes only microseconds.
+    pub(super) fn is_quick(&self) -> bool {
+        match &self.payload {
+            Payload::Command(envelope) => envelope.command.is_quick(),
+            Payload::Blank | Payload::Membership(_) => true,
+        }
+    }
+}

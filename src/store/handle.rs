@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, Guard};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use portcullis_model::auth::{
     AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, ChainRules, ClusterKey, ClusterSettings, KeyRing,
     SharedKeys, UserDirectory, UserOwner, UserRecord,
@@ -14,14 +14,14 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use super::data_dir::DataDir;
-use super::entry::{CommittedEntry, Payload};
+use super::entry::CommittedEntry;
 use super::error::StoreError;
 use super::pending_snapshot::PendingSnapshot;
 use super::reply::Outcome;
 use super::snapshot_file::{SnapshotHeader, SnapshotReader};
 use super::user_list::{UserPage, UserQuery, list_users};
 use super::view::{AppliedState, View};
-use super::writer::Writer;
+use super::writer::{AppliedRun, Writer};
 use super::{data_dir, key};
 use crate::disk::Disk;
 
@@ -105,7 +105,8 @@ impl Store {
         settings: &Settings,
     ) -> Result<Self, StoreError> {
         data_dir::copy(source, copy)?;
-        Ok(Self::open_beside(copy, journal, snapshot, settings)?.0)
+        let (store, _damage) = Self::open_beside(copy, journal, snapshot, settings)?;
+        Ok(store)
     }
 
     /// Whether a store was ever opened in this folder. Blocking.
@@ -141,18 +142,23 @@ impl Store {
     /// Applies committed entries as one batch and returns an outcome for each. The result depends only on the state and the entries.
     /// Blocking.
     pub fn apply(&self, entries: &[CommittedEntry]) -> Result<Vec<Outcome>, StoreError> {
-        self.apply_with(&mut self.writer(), entries)
+        self.apply_with(&mut self.inner.writer.lock(), entries)
     }
 
     /// Like [`Self::apply`], for a few entries, on a thread that must not block. `None` if it would have to, or would take long.
     pub fn try_apply(&self, entries: &[CommittedEntry]) -> Option<Result<Vec<Outcome>, StoreError>> {
-        let is_slow = |entry: &CommittedEntry| matches!(&entry.payload, Payload::Command(envelope) if !envelope.command.is_quick());
         let mut writer = self.inner.writer.try_lock()?;
-        (writer.behind.has_room() && !entries.iter().any(is_slow)).then(|| self.apply_with(&mut writer, entries))
+        if !writer.behind.has_room() || !entries.iter().all(CommittedEntry::is_quick) {
+            return None;
+        }
+        Some(self.apply_with(&mut writer, entries))
     }
 
     fn apply_with(&self, writer: &mut Writer, entries: &[CommittedEntry]) -> Result<Vec<Outcome>, StoreError> {
-        let (outcomes, authenticators_changed) = writer.apply(entries)?;
+        let AppliedRun {
+            outcomes,
+            authenticators_changed,
+        } = writer.apply(entries)?;
         if authenticators_changed {
             self.inner.authenticators.send_modify(|version| *version += 1);
         }
@@ -162,7 +168,7 @@ impl Store {
 
     /// Begins a snapshot of the present state. `None` while another one is being written. Blocking.
     pub fn begin_snapshot(&self) -> Option<PendingSnapshot> {
-        self.writer().begin_snapshot(self.inner.disk.get().cloned())
+        self.inner.writer.lock().begin_snapshot(self.inner.disk.get().cloned())
     }
 
     /// Writes a snapshot of a store that no node uses. Blocking.
@@ -186,7 +192,7 @@ impl Store {
 
     /// Replaces the state. Readers see the old state or the new one, never a mixture. Blocking.
     pub fn replace(&self, loaded: LoadedSnapshot) -> Result<SnapshotHeader, StoreError> {
-        let mut writer = self.writer();
+        let mut writer = self.inner.writer.lock();
         loaded.writer.view.set_root_keys(writer.view.root_keys.load_full())?;
         loaded.writer.make_current(&self.inner.dir)?;
         self.inner.view.store(Arc::clone(&loaded.writer.view));
@@ -199,14 +205,15 @@ impl Store {
 
     /// Makes everything applied so far durable. Must be called before the log is purged. Blocking.
     pub fn checkpoint(&self) -> Result<(), StoreError> {
-        let sync = self.writer().behind.syncer();
+        let sync = self.inner.writer.lock().behind.syncer();
         sync()
     }
 
     /// Syncs and closes the database, so that the folder can be opened again. Blocking.
     pub fn close(&self) -> Result<(), StoreError> {
-        let writer = self.writer();
-        writer.behind.syncer()()?;
+        let writer = self.inner.writer.lock();
+        let sync = writer.behind.syncer();
+        sync()?;
         self.inner.dir.save_clean_marker(&writer.meta()?)?;
         writer.view.database.close();
         self.inner.dir.unlock();
@@ -215,7 +222,7 @@ impl Store {
 
     /// Sets the keys with which this node tries to decrypt the key ring. Blocking.
     pub fn set_root_keys(&self, keys: Vec<ClusterKey>) -> Result<(), StoreError> {
-        self.writer().view.set_root_keys(Arc::new(keys))?;
+        self.inner.writer.lock().view.set_root_keys(Arc::new(keys))?;
         self.inner.authenticators.send_modify(|version| *version += 1);
         Ok(())
     }
@@ -305,10 +312,6 @@ impl Store {
 
     pub(super) fn view_for_long(&self) -> Arc<View> {
         self.inner.view.load_full()
-    }
-
-    fn writer(&self) -> MutexGuard<'_, Writer> {
-        self.inner.writer.lock()
     }
 }
 

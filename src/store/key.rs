@@ -88,10 +88,16 @@ pub(super) fn rule_set(chain: &str, namespace: &str, kind: RuleSetKind, name: &s
     key
 }
 
+pub(super) fn of_rule_set(set: &RuleSetKey) -> Vec<u8> {
+    rule_set(&set.chain, &set.namespace, set.kind, &set.name)
+}
+
 /// The opposite of [`rule_set`].
 pub(super) fn to_rule_set(key: &[u8]) -> Option<RuleSetKey> {
     let mut parts = name_after(key, &[RULE_SETS])?.splitn(3, '\0');
-    let (chain, namespace, (kind, name)) = (parts.next()?, parts.next()?, parts.next()?.split_at_checked(1)?);
+    let chain = parts.next()?;
+    let namespace = parts.next()?;
+    let (kind, name) = parts.next()?.split_at_checked(1)?;
     let kind = RuleSetKind::ALL
         .into_iter()
         .find(|known| kind.as_bytes() == [*known as u8])?;
@@ -199,9 +205,24 @@ pub(super) fn is_user(key: &[u8]) -> bool {
 
 /// The part of a user's key that all users of its authenticator share; `None` for other keys.
 pub(super) fn owner(key: &[u8]) -> Option<&[u8]> {
-    let mut ends = key.iter().enumerate().filter(|(_, byte)| **byte == 0);
-    let (end, _) = ends.nth(1).filter(|_| is_user(key))?;
-    key.get(..=end)
+    if !is_user(key) {
+        return None;
+    }
+    key.get(..=second_separator(key)?)
+}
+
+/// The position of the NUL behind the second name of a key.
+fn second_separator(key: &[u8]) -> Option<usize> {
+    let (position, _) = key.iter().enumerate().filter(|(_, byte)| **byte == 0).nth(1)?;
+    Some(position)
+}
+
+/// The first key of a page that follows the name `after`. An empty name means the first page.
+pub(super) fn page_start(prefix: &[u8], after: &str) -> Vec<u8> {
+    if after.is_empty() {
+        return prefix.to_vec();
+    }
+    [prefix, after.as_bytes(), &[0]].concat()
 }
 
 /// The part of a key that all records of a block share; `None` if the table has no blocks (see [`super::blocks`]).
@@ -212,8 +233,8 @@ pub(super) fn block_prefix(key: &[u8]) -> Option<&[u8]> {
         BANS => key.get(..1),
         // One table for each kind, so that a chain without such sets costs one search among the tables.
         RULE_SETS => {
-            let (end, _) = key.iter().enumerate().filter(|(_, byte)| **byte == 0).nth(1)?;
-            key.get(..end + 2)
+            let position_of_kind = second_separator(key)? + 1;
+            key.get(..=position_of_kind)
         }
         _ => owner(key),
     }

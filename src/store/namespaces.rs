@@ -38,11 +38,9 @@ impl Store {
 
     /// The users of an authenticator in all namespaces, and those without one.
     pub fn all_users_of(&self, authenticator: &AuthenticatorKey) -> u64 {
-        self.users_of(&authenticator.clone().into())
-            + self
-                .view()
-                .blocks
-                .count(&key::namespaces_of(&authenticator.chain, &authenticator.id))
+        let without_namespace = self.users_of(&authenticator.clone().into());
+        let namespaces = key::namespaces_of(&authenticator.chain, &authenticator.id);
+        without_namespace + self.view().blocks.count(&namespaces)
     }
 
     /// Whether the ID of some user of this owner begins with the prefix.

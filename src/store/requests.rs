@@ -26,7 +26,8 @@ pub fn import_request_id(import: &str, batch: &str) -> String {
 
 /// The import that a request belongs to.
 pub(super) fn import_of(request_id: &str) -> Option<&str> {
-    Some(request_id.strip_prefix(IMPORT_PREFIX)?.rsplit_once('/')?.0)
+    let (import, _batch) = request_id.strip_prefix(IMPORT_PREFIX)?.rsplit_once('/')?;
+    Some(import)
 }
 
 /// Who sent a request, and its id: two operators can use the same id.

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::error::StoreError;
 use super::handle::Store;
 use super::transaction::Transaction;
+use super::view::View;
 use super::{key, value};
 
 const MAX_REVOCATIONS: u64 = 100_000;
@@ -99,33 +100,20 @@ impl Store {
         // The index is read first, because the records of a run of entries are visible before its index is.
         let applied = view.applied.load().index;
         let last = view.last_number(key::REVOCATIONS);
-        let oldest = last.saturating_sub(MAX_REVOCATIONS) + 1;
-        let read = |number| {
-            view.get::<Revocation>(&key::numbered(key::REVOCATIONS, &[number]))
-                .ok()
-                .flatten()
-        };
-        let mut numbers = oldest..last + 1;
-        while !numbers.is_empty() {
-            let middle = numbers.start.midpoint(numbers.end);
-            // A record that is missing has just been deleted, so it is among the oldest.
-            if read(middle).is_some_and(|found| found.revision > revision) {
-                numbers.end = middle;
-            } else {
-                numbers.start = middle + 1;
-            }
-        }
+        let first = first_number_after(&view, revision, last);
+
         let mut page = RevocationPage {
             revision: applied.max(revision),
             ..RevocationPage::default()
         };
-        let mut is_after_gap = numbers.start > 1 && read(numbers.start - 1).is_none();
-        for number in numbers.start..=last {
-            let Some(next) = read(number) else {
+        let mut is_after_gap = first > 1 && read(&view, first - 1).is_none();
+        for number in first..=last {
+            let Some(next) = read(&view, number) else {
                 is_after_gap = true;
                 continue;
             };
-            if std::mem::take(&mut is_after_gap) {
+            if is_after_gap {
+                is_after_gap = false;
                 page.after_gap = Some(next.clone());
             }
             let newest = page.revocations.last().map_or(revision, |newest| newest.revision);
@@ -143,4 +131,24 @@ impl Store {
             ..page
         }
     }
+}
+
+fn read(view: &View, number: u64) -> Option<Revocation> {
+    view.get(&key::numbered(key::REVOCATIONS, &[number])).ok().flatten()
+}
+
+/// Finds the first revocation after a revision by binary search. Returns `last + 1` if there is none.
+fn first_number_after(view: &View, revision: u64, last: u64) -> u64 {
+    let oldest = last.saturating_sub(MAX_REVOCATIONS) + 1;
+    let mut numbers = oldest..last + 1;
+    while !numbers.is_empty() {
+        let middle = numbers.start.midpoint(numbers.end);
+        // A record that is missing has just been deleted, so it is among the oldest.
+        if read(view, middle).is_some_and(|found| found.revision > revision) {
+            numbers.end = middle;
+        } else {
+            numbers.start = middle + 1;
+        }
+    }
+    numbers.start
 }

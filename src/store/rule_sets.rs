@@ -25,12 +25,7 @@ impl Store {
     pub fn rule_sets(&self, after: &RuleSetKey, limit: usize) -> (Vec<(RuleSetKey, RuleSet)>, u64) {
         let view = self.view_for_long();
         let table = key::rule_set(&after.chain, &after.namespace, after.kind, "");
-        let from = [
-            table.as_slice(),
-            after.name.as_bytes(),
-            if after.name.is_empty() { &[] } else { &[0] },
-        ]
-        .concat();
+        let from = key::page_start(&table, &after.name);
         let records = view.blocks.records_from(&table, &from).take(limit);
         let sets = records.filter_map(|(key, bytes)| Some((key::to_rule_set(&key)?, value::decode(&bytes).ok()?)));
         (sets.collect(), view.blocks.count(&table))

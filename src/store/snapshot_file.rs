@@ -129,20 +129,9 @@ impl SnapshotReader {
             None => return Err(damaged("it does not begin like a snapshot or a backup")),
         }
         let mut file = File::open(path).map_err(StoreError::io(format!("open `{}`", path.display())))?;
-        let bytes = file.metadata().map_err(read_error())?.len();
-        let content = bytes
-            .checked_sub(DIGEST_BYTES)
-            .ok_or_else(|| damaged("it is too short"))?;
-        let mut hashing = HashingWriter::new(io::sink());
-        let mut digest = [0; 32];
+        let content = verify_digest(&mut file)?;
+
         let mut magic = [0; MAGIC.len()];
-        io::copy(&mut (&file).take(content), &mut hashing)
-            .and_then(|_| file.read_exact(&mut digest))
-            .and_then(|()| file.seek(SeekFrom::Start(0)))
-            .map_err(read_error())?;
-        if digest != <[u8; 32]>::from(hashing.hasher.finalize()) {
-            return Err(damaged("its checksum is wrong"));
-        }
         let mut file = file.take(content);
         file.read_exact(&mut magic).map_err(read_error())?;
         let mut input = BufReader::new(Decoder::new(file).map_err(read_error())?);
@@ -164,6 +153,25 @@ impl SnapshotReader {
         }
         Ok(records)
     }
+}
+
+/// Returns the number of bytes before the digest, and leaves the file at its start.
+fn verify_digest(file: &mut File) -> Result<u64, StoreError> {
+    let bytes = file.metadata().map_err(read_error())?.len();
+    let content = bytes
+        .checked_sub(DIGEST_BYTES)
+        .ok_or_else(|| damaged("it is too short"))?;
+    let mut hashing = HashingWriter::new(io::sink());
+    let mut digest = [0; 32];
+
+    io::copy(&mut (&*file).take(content), &mut hashing)
+        .and_then(|_| file.read_exact(&mut digest))
+        .and_then(|()| file.seek(SeekFrom::Start(0)))
+        .map_err(read_error())?;
+    if digest != <[u8; 32]>::from(hashing.hasher.finalize()) {
+        return Err(damaged("its checksum is wrong"));
+    }
+    Ok(content)
 }
 
 fn read_part(input: &mut BufReader<Decoder<'static, BufReader<Take<File>>>>) -> Result<Option<Vec<u8>>, StoreError> {

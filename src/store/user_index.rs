@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::RwLock;
 use serde::Deserialize;
 
-use super::blocks::{BlockTables, Change};
+use super::blocks::BlockTables;
 use super::value;
 
 /// One of this many users is in [`UserIndex::sampled`].
@@ -65,19 +65,29 @@ fn is_flagged(user: &[u8]) -> bool {
 }
 
 /// The place of a user in a sample.
-fn rank(key: &[u8]) -> (u32, u32) {
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct SampleRank {
+    /// The users of round 0 are in [`UserIndex::sampled`].
+    round: u32,
+    checksum: u32,
+}
+
+fn rank(key: &[u8]) -> SampleRank {
     let checksum = crc32fast::hash(key);
-    (checksum % SAMPLE_STEP, checksum)
+    SampleRank {
+        round: checksum % SAMPLE_STEP,
+        checksum,
+    }
 }
 
 impl UserIndex {
     /// Follows the change of a user, who had the value `old`.
-    pub(super) fn update(&self, (key, new): Change<'_>, old: Option<&[u8]>) {
+    pub(super) fn update(&self, key: &[u8], new: Option<&[u8]>, old: Option<&[u8]>) {
         let is_now_flagged = new.is_some_and(is_flagged);
         if is_now_flagged != old.is_some_and(is_flagged) {
             self.flagged.set(key, is_now_flagged);
         }
-        if new.is_some() != old.is_some() && rank(key).0 == 0 {
+        if new.is_some() != old.is_some() && rank(key).round == 0 {
             self.sampled.set(key, new.is_some());
         }
     }

@@ -36,6 +36,30 @@ pub struct UserQuery {
     pub with_total: bool,
 }
 
+impl UserQuery {
+    fn selects_whole_prefix(&self) -> bool {
+        self.contains.is_empty()
+            && self.is_superuser.is_none()
+            && self.blocked.is_none()
+            && self.group.is_empty()
+            && self.unused_since.is_none()
+            && self.with_old_password_at.is_none()
+    }
+
+    /// Whether a user passes the filters on its fields.
+    fn selects(&self, record: &UserRecord, logins_since: Timestamp) -> bool {
+        self.is_superuser.is_none_or(|wanted| wanted == record.is_superuser)
+            && self.blocked.is_none_or(|(reason, now)| record.blocked(now) == reason)
+            && (self.group.is_empty() || record.groups.contains(&self.group))
+            && self
+                .unused_since
+                .is_none_or(|since| record.used_until(logins_since) <= since)
+            && self
+                .with_old_password_at
+                .is_none_or(|now| record.uses_old_password(now))
+    }
+}
+
 /// A page of users in ascending order.
 #[derive(Clone, Debug, Default)]
 pub struct UserPage {
@@ -51,25 +75,14 @@ pub struct UserPage {
 /// Reads one page. Blocks for as long as it takes to read [`MAX_READ`] users, and to count them if requested.
 pub(super) fn list_users(view: &View, query: &UserQuery) -> Result<UserPage, StoreError> {
     let owner = key::users_of(&query.owner);
-    let key_of = |name: &str| key::user(query.owner.chain(), query.owner.stored_id(), name);
-    let prefix = key_of(&query.prefix);
+    let prefix = key::user(query.owner.chain(), query.owner.stored_id(), &query.prefix);
     let mut page = UserPage::default();
-    if query.with_total
-        && query.contains.is_empty()
-        && query.is_superuser.is_none()
-        && query.blocked.is_none()
-        && query.group.is_empty()
-        && query.unused_since.is_none()
-        && query.with_old_password_at.is_none()
-    {
+    if query.with_total && query.selects_whole_prefix() {
         page.total = Some(count(view, &owner, &prefix));
     }
     let logins_since: Timestamp = view.get(&[key::LOGINS_SINCE])?.unwrap_or_default();
-    let mut from = prefix.clone();
-    if !query.after.is_empty() {
-        // The smallest key greater than `after`.
-        from = from.max([&key_of(&query.after)[..], &[0]].concat());
-    }
+
+    let from = prefix.clone().max(key::page_start(&owner, &query.after));
     let wants_flagged = query.is_superuser == Some(true) || matches!(query.blocked, Some((Some(_), _)));
     let users: Box<dyn Iterator<Item = _>> = if wants_flagged {
         let with_record = |key: Vec<u8>| view.read(&key, |user| user.map(<[u8]>::to_vec)).map(|user| (key, user));
@@ -89,16 +102,7 @@ pub(super) fn list_users(view: &View, query: &UserQuery) -> Result<UserPage, Sto
         name.clone_into(&mut page.next_after);
         if name.contains(&query.contains) {
             let mut record: UserRecord = value::decode(&bytes)?;
-            if query.is_superuser.is_none_or(|wanted| wanted == record.is_superuser)
-                && query.blocked.is_none_or(|(reason, now)| record.blocked(now) == reason)
-                && (query.group.is_empty() || record.groups.contains(&query.group))
-                && query
-                    .unused_since
-                    .is_none_or(|since| record.used_until(logins_since) <= since)
-                && query
-                    .with_old_password_at
-                    .is_none_or(|now| record.uses_old_password(now))
-            {
+            if query.selects(&record, logins_since) {
                 view.decoded.load().decrypt_user(&key, &mut record);
                 page.users.push((query.owner.user(name), Arc::new(record)));
             }
@@ -109,7 +113,9 @@ pub(super) fn list_users(view: &View, query: &UserQuery) -> Result<UserPage, Sto
 
 /// The last count of a prefix. Clients that page through a list request the same count with each page.
 #[derive(Default)]
-pub(super) struct PrefixCount(Mutex<Option<CountedPrefix>>);
+pub(super) struct PrefixCount {
+    last: Mutex<Option<CountedPrefix>>,
+}
 
 struct CountedPrefix {
     prefix: Vec<u8>,
@@ -123,16 +129,15 @@ fn count(view: &View, owner: &[u8], prefix: &[u8]) -> u64 {
         return view.blocks.count(owner);
     }
     let version = view.users.version();
-    let last = || view.prefix_count.0.lock();
-    if let Some(last) = last()
-        .as_ref()
-        .filter(|last| last.prefix == prefix && last.version == version)
+    if let Some(last) = &*view.prefix_count.last.lock()
+        && last.prefix == prefix
+        && last.version == version
     {
         return last.count;
     }
     let users = view.blocks.records_from(owner, prefix);
     let count = users.take_while(|(key, _)| key.starts_with(prefix)).count() as u64;
-    *last() = Some(CountedPrefix {
+    *view.prefix_count.last.lock() = Some(CountedPrefix {
         prefix: prefix.to_vec(),
         version,
         count,

@@ -113,13 +113,21 @@ impl DecodedRecords {
 
     pub(super) fn decrypt_settings(&self, record: &mut AuthenticatorRecord) {
         if self.has_key_ring && self.keys.is_none() {
-            return AuthenticatorRecord::SEALED.clone_into(&mut record.settings);
+            AuthenticatorRecord::SEALED.clone_into(&mut record.settings);
+            return;
         }
         self.decrypt(
             &key::authenticator(&record.key.chain, &record.key.id),
             &mut record.settings,
         );
     }
+}
+
+pub(super) struct ViewUpdate {
+    /// The values that sled must store.
+    pub writes: Writes,
+    /// Whether an authenticator or a chain has changed.
+    pub authenticators_changed: bool,
 }
 
 impl View {
@@ -149,7 +157,7 @@ impl View {
         self.blocks.load(prefix, key, value, |key, record| {
             found.rehash(key, None, Some(record));
             if key::is_user(key) {
-                self.users.update((key, Some(record)), None);
+                self.users.update(key, Some(record), None);
             } else if key.first() == Some(&key::BANS) {
                 self.bans.update(Some(record), None);
             }
@@ -224,7 +232,7 @@ impl View {
                 .change_block(prefix, &mut changes, writes, |(key, new), old| {
                     applied.rehash(key, old, new);
                     if key::is_user(key) {
-                        self.users.update((key, new), old);
+                        self.users.update(key, new, old);
                         has_other_users |= old.is_some() != new.is_some();
                     } else if key.first() == Some(&key::BANS) {
                         self.bans.update(new, old);
@@ -237,16 +245,15 @@ impl View {
         Ok(())
     }
 
-    /// Shows readers the changes of a run, and updates the hash of `applied`. Returns what sled must store, and whether an authenticator
-    /// or a chain changed.
-    pub(super) fn update(&self, changes: &Changes, applied: &mut AppliedState) -> Result<(Writes, bool), StoreError> {
+    /// Shows readers the changes of a run, and updates the hash of `applied`.
+    pub(super) fn update(&self, changes: &Changes, applied: &mut AppliedState) -> Result<ViewUpdate, StoreError> {
         let mut writes = Writes::new();
         self.change_records(changes, applied, &mut writes);
         let has_changed = |tables: &[u8]| {
             let mut changed = writes.iter().filter_map(|(key, _)| key.first());
             changed.any(|table| tables.contains(table))
         };
-        let authenticators = has_changed(&[key::AUTHENTICATORS, key::CHAINS, key::KEY_RING]);
+        let authenticators_changed = has_changed(&[key::AUTHENTICATORS, key::CHAINS, key::KEY_RING]);
         let others = [
             key::OPERATORS,
             key::SETTINGS,
@@ -255,13 +262,16 @@ impl View {
             key::CLUSTER_VERSION,
             key::VALID_FROM,
         ];
-        if authenticators || has_changed(&others) {
+        if authenticators_changed || has_changed(&others) {
             self.decode_records()?;
         }
         // Blocks change after the key ring, because users can have its newest key.
         self.change_blocks(changes, applied, &mut writes)?;
         self.applied.store(Arc::new(applied.clone()));
-        Ok((writes, authenticators))
+        Ok(ViewUpdate {
+            writes,
+            authenticators_changed,
+        })
     }
 
     /// The highest number in a table with blocks; 0 if it is empty.
@@ -277,19 +287,8 @@ impl View {
     }
 
     pub(super) fn decode_records(&self) -> Result<(), StoreError> {
-        let mut authenticators = Vec::new();
-        for key in self.keys_with(&[key::CHAINS])? {
-            let chain = key::name_after(&key, &[key::CHAINS]).unwrap_or_default();
-            for id in self.get::<Vec<String>>(&key)?.unwrap_or_default() {
-                let missing = || StoreError::damaged("chain", format!("its authenticator `{id}` is missing"));
-                authenticators.push(self.get(&key::authenticator(chain, &id))?.ok_or_else(missing)?);
-            }
-        }
-        let mut chain_rules = BTreeMap::new();
-        for key in self.keys_with(&[key::CHAIN_RULES])? {
-            let chain = key::name_after(&key, &[key::CHAIN_RULES]).unwrap_or_default();
-            chain_rules.insert(chain.to_owned(), self.get(&key)?.unwrap_or_default());
-        }
+        let mut authenticators = self.ordered_authenticators()?;
+        let chain_rules = self.rules_by_chain()?;
         let operators = self.list::<Arc<OperatorRecord>>(key::OPERATORS)?.into_iter();
         let wrapped: Option<WrappedKeys> = self.get(&[key::KEY_RING])?;
         let keys = wrapped
@@ -310,12 +309,33 @@ impl View {
             has_key_ring: wrapped.is_some(),
             keys: keys.map(Arc::new),
         };
-        authenticators
-            .iter_mut()
-            .for_each(|record| decoded.decrypt_settings(record));
+        for record in &mut authenticators {
+            decoded.decrypt_settings(record);
+        }
         decoded.authenticators = authenticators;
         self.decoded.store(Arc::new(decoded));
         Ok(())
+    }
+
+    fn ordered_authenticators(&self) -> Result<Vec<AuthenticatorRecord>, StoreError> {
+        let mut authenticators = Vec::new();
+        for key in self.keys_with(&[key::CHAINS])? {
+            let chain = key::name_after(&key, &[key::CHAINS]).unwrap_or_default();
+            for id in self.get::<Vec<String>>(&key)?.unwrap_or_default() {
+                let missing = || StoreError::damaged("chain", format!("its authenticator `{id}` is missing"));
+                authenticators.push(self.get(&key::authenticator(chain, &id))?.ok_or_else(missing)?);
+            }
+        }
+        Ok(authenticators)
+    }
+
+    fn rules_by_chain(&self) -> Result<BTreeMap<String, Arc<ChainRules>>, StoreError> {
+        let mut chain_rules = BTreeMap::new();
+        for key in self.keys_with(&[key::CHAIN_RULES])? {
+            let chain = key::name_after(&key, &[key::CHAIN_RULES]).unwrap_or_default();
+            chain_rules.insert(chain.to_owned(), self.get(&key)?.unwrap_or_default());
+        }
+        Ok(chain_rules)
     }
 
     fn states_of(

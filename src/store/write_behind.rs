@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::{Condvar, Mutex};
 use sled::IVec;
 
 use super::database::{Database, Writes};
@@ -26,7 +26,7 @@ pub(super) struct WriteBehind {
 
 struct Backlog {
     database: Arc<Database>,
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<QueuedWrites>,
     is_due: Condvar,
     /// Held while a batch is written, so that batches keep their order.
     writing: Mutex<()>,
@@ -34,7 +34,7 @@ struct Backlog {
 
 /// The queued changes. They always cover whole runs of entries, so that sled holds the state at some index.
 #[derive(Default)]
-struct Waiting {
+struct QueuedWrites {
     values: BTreeMap<Vec<u8>, Option<IVec>>,
     bytes: usize,
     /// Why a batch was lost. No later one may be written.
@@ -42,10 +42,12 @@ struct Waiting {
     is_stopping: bool,
 }
 
-impl Waiting {
+impl QueuedWrites {
     fn check(&self) -> Result<(), StoreError> {
-        let failed = |why: &String| StoreError::io("write the database")(io::Error::other(why.clone()));
-        self.failure.as_ref().map(failed).map_or(Ok(()), Err)
+        match &self.failure {
+            Some(why) => Err(StoreError::io("write the database")(io::Error::other(why.clone()))),
+            None => Ok(()),
+        }
     }
 }
 
@@ -69,15 +71,14 @@ impl WriteBehind {
     /// Queues the changes of a run. Fails if an earlier batch could not be written. Blocks if sled is far behind.
     pub(super) fn add(&self, writes: Writes) -> Result<(), StoreError> {
         let size = |value: &Option<IVec>| value.as_ref().map_or(0, |value| value.len());
-        let mut waiting = self.backlog.waiting();
+        let mut waiting = self.backlog.waiting.lock();
         waiting.check()?;
         for (key, value) in writes {
             let key_bytes = key.len();
             waiting.bytes += key_bytes + size(&value);
-            waiting.bytes -= waiting
-                .values
-                .insert(key, value)
-                .map_or(0, |old| key_bytes + size(&old));
+            if let Some(old) = waiting.values.insert(key, value) {
+                waiting.bytes -= key_bytes + size(&old);
+            }
         }
         let bytes = waiting.bytes;
         drop(waiting);
@@ -92,7 +93,7 @@ impl WriteBehind {
 
     /// Whether a small run can be added without blocking.
     pub(super) fn has_room(&self) -> bool {
-        self.backlog.waiting().bytes < MAX_WAITING_BYTES / 2
+        self.backlog.waiting.lock().bytes < MAX_WAITING_BYTES / 2
     }
 
     /// Returns a function that makes everything durable that was added before its call. It blocks, but needs no lock of the caller.
@@ -109,7 +110,7 @@ impl WriteBehind {
 
 impl Drop for WriteBehind {
     fn drop(&mut self) {
-        self.backlog.waiting().is_stopping = true;
+        self.backlog.waiting.lock().is_stopping = true;
         self.backlog.is_due.notify_one();
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
@@ -120,8 +121,8 @@ impl Drop for WriteBehind {
 impl Backlog {
     fn keep_writing(&self) {
         loop {
-            let must_wait = |waiting: &mut Waiting| !waiting.is_stopping && waiting.bytes < BATCH_BYTES;
-            let mut waiting = self.waiting();
+            let must_wait = |waiting: &mut QueuedWrites| !waiting.is_stopping && waiting.bytes < BATCH_BYTES;
+            let mut waiting = self.waiting.lock();
             self.is_due.wait_while_for(&mut waiting, must_wait, INTERVAL);
             let is_stopping = waiting.is_stopping;
             drop(waiting);
@@ -138,7 +139,7 @@ impl Backlog {
     fn flush(&self) -> Result<(), StoreError> {
         let _writing = self.writing.lock();
         let values = {
-            let mut waiting = self.waiting();
+            let mut waiting = self.waiting.lock();
             waiting.check()?;
             waiting.bytes = 0;
             std::mem::take(&mut waiting.values)
@@ -148,11 +149,7 @@ impl Backlog {
         }
         catch_unwind(AssertUnwindSafe(|| self.database.write(values)))
             .unwrap_or_else(|_| Err(StoreError::damaged("database", "sled panicked while writing it")))
-            .inspect_err(|error| self.waiting().failure = Some(error.to_string()))
-    }
-
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock()
+            .inspect_err(|error| self.waiting.lock().failure = Some(error.to_string()))
     }
 }
 
@@ -185,7 +182,7 @@ mod tests {
         let value = IVec::from(vec![0; 8 << 10]);
         let writes = (0..3000_u32).map(|key| (key.to_be_bytes().to_vec(), Some(value.clone())));
         behind.add(writes.collect()).unwrap();
-        assert_eq!(behind.backlog.waiting().bytes, 0);
+        assert_eq!(behind.backlog.waiting.lock().bytes, 0);
     }
 
     #[test]

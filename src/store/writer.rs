@@ -16,7 +16,7 @@ use super::requests::RequestIndex;
 use super::snapshot_file::SnapshotReader;
 use super::transaction::Changes;
 use super::version::{NEWEST_VERSION, check_version};
-use super::view::{AppliedState, View};
+use super::view::{AppliedState, View, ViewUpdate};
 use super::write_behind::WriteBehind;
 use super::{apply, data_dir, key, value};
 use crate::disk::Disk;
@@ -32,6 +32,13 @@ pub(super) struct Writer {
     has_failed: bool,
 }
 
+pub(super) struct AppliedRun {
+    /// The outcome of each entry.
+    pub outcomes: Vec<Outcome>,
+    /// Whether an authenticator or a chain has changed.
+    pub authenticators_changed: bool,
+}
+
 impl Writer {
     /// Opens the current database. If it is damaged or ends before the snapshot, builds a new one and also returns the reason.
     ///
@@ -44,23 +51,31 @@ impl Writer {
         let is_new = dir.is_new()? && snapshot.is_none();
         let snapshot = snapshot.map(SnapshotReader::open).transpose()?;
         let in_snapshot = snapshot.as_ref().map_or(0, |snapshot| snapshot.header.applied.index);
-        let current = (!is_new).then(|| Self::open_current(dir));
-        let (reason, is_damaged) = match current {
-            None => (None, false),
-            Some(Ok(writer)) => {
-                // The log before the snapshot may be gone, so an older state is useless.
-                let index = writer.view.applied.load().index;
-                if index >= in_snapshot {
-                    dir.delete_clean_marker()?;
-                    dir.delete_others()?;
-                    return Ok((writer, None));
+
+        let mut reason = None;
+        let mut is_damaged = false;
+        if !is_new {
+            match Self::open_current(dir) {
+                Ok(writer) => {
+                    // The log before the snapshot may be gone, so an older state is useless.
+                    let index = writer.view.applied.load().index;
+                    if index >= in_snapshot {
+                        dir.delete_clean_marker()?;
+                        dir.delete_others()?;
+                        return Ok((writer, None));
+                    }
+                    reason = Some(format!(
+                        "the database ends at entry {index}, the snapshot at {in_snapshot}"
+                    ));
                 }
-                let reason = format!("the database ends at entry {index}, the snapshot at {in_snapshot}");
-                (Some(reason), false)
+                Err(error) if error.is_damage() => {
+                    reason = Some(error.to_string());
+                    is_damaged = true;
+                }
+                Err(error) => return Err(error),
             }
-            Some(Err(error)) if error.is_damage() => (Some(error.to_string()), true),
-            Some(Err(error)) => return Err(error),
-        };
+        }
+
         if in_snapshot < first_index {
             return Err(StoreError::Mismatch(format!(
                 "the journal begins after entry {first_index}, and no intact snapshot has the entries before ({})",
@@ -177,13 +192,15 @@ impl Writer {
         })
     }
 
-    /// Applies a run of entries: to memory at once, and to the database later. Returns the outcome of each entry, and whether an
-    /// authenticator or a chain changed.
-    pub(super) fn apply(&mut self, entries: &[CommittedEntry]) -> Result<(Vec<Outcome>, bool), StoreError> {
-        if std::mem::replace(&mut self.has_failed, true) {
+    /// Applies a run of entries: to memory at once, and to the database later.
+    pub(super) fn apply(&mut self, entries: &[CommittedEntry]) -> Result<AppliedRun, StoreError> {
+        if self.has_failed {
             return Err(StoreError::damaged("state", "an earlier run of entries has failed"));
         }
+        // The flag stays set after every error and panic below.
+        self.has_failed = true;
         self.view.database.check_open()?;
+
         let mut applied = AppliedState::clone(&self.view.applied.load());
         let mut changes = Changes::new();
         let mut outcomes = Vec::with_capacity(entries.len());
@@ -199,11 +216,17 @@ impl Writer {
                 applied.membership = membership.clone();
             }
         }
-        let (mut writes, authenticators_changed) = self.view.update(&changes, &mut applied)?;
+        let ViewUpdate {
+            mut writes,
+            authenticators_changed,
+        } = self.view.update(&changes, &mut applied)?;
         writes.push(meta_record(self.incarnation, &applied)?);
         self.behind.add(writes)?;
         self.has_failed = false;
-        Ok((outcomes, authenticators_changed))
+        Ok(AppliedRun {
+            outcomes,
+            authenticators_changed,
+        })
     }
 
     /// Begins a snapshot of the present state. `None` while another one is being written.
@@ -223,15 +246,17 @@ impl Writer {
 }
 
 fn check_owner(incarnation: Option<u64>, owner: u64, applied: &AppliedState) -> Result<(), StoreError> {
-    match (incarnation, applied.index) {
-        (None, _) => Ok(()),
-        (Some(incarnation), _) if incarnation == owner => Ok(()),
-        // It holds nothing that could be lost.
-        (_, 0) => Err(StoreError::damaged("database", "it belongs to another journal")),
-        (_, index) => Err(StoreError::Mismatch(format!(
-            "the state, which ends at revision {index}, belongs to another journal"
-        ))),
+    if incarnation.is_none_or(|incarnation| incarnation == owner) {
+        return Ok(());
     }
+    let index = applied.index;
+    // An empty database holds nothing that could be lost, so it is replaced like a damaged one.
+    if index == 0 {
+        return Err(StoreError::damaged("database", "it belongs to another journal"));
+    }
+    Err(StoreError::Mismatch(format!(
+        "the state, which ends at revision {index}, belongs to another journal"
+    )))
 }
 
 fn meta_record(incarnation: u64, applied: &AppliedState) -> Result<(Vec<u8>, Option<IVec>), StoreError> {

@@ -22,7 +22,7 @@ impl DeclaredObject {
     pub(crate) fn match_key(&self) -> Vec<u8> {
         let record = match self {
             Self::Versioned(object) => object.key(),
-            Self::RuleSet(set) => key::rule_set(&set.chain, &set.namespace, set.kind, &set.name),
+            Self::RuleSet(set) => key::of_rule_set(set),
         };
         key::matched(&record)
     }

@@ -29,15 +29,19 @@ pub struct PlainState {
 impl PlainState {
     /// Starts from the newest of these snapshots that is intact, or else with nothing. The caller deletes `folder` afterwards.
     pub fn open(snapshots: &[PathBuf], folder: &Path, settings: &Settings) -> Result<Self, StoreError> {
-        let mut newest = (snapshot::OldHeader::default(), Changes::new());
+        let mut header = snapshot::OldHeader::default();
+        let mut records = Changes::new();
         for path in snapshots {
             match snapshot::read(path) {
-                Ok(found) if found.0.index > newest.0.index => newest = found,
+                Ok((newer_header, newer_records)) if newer_header.index > header.index => {
+                    header = newer_header;
+                    records = newer_records;
+                }
                 Ok(_) | Err(StoreError::Damaged { .. }) => {}
                 Err(error) => return Err(error),
             }
         }
-        let (header, records) = newest;
+
         Ok(Self {
             store: new_store(&folder.join("plain"), header.index, header.position, &records, settings)?,
             folder: folder.to_owned(),
@@ -48,7 +52,8 @@ impl PlainState {
     /// Applies the next entries of the journal.
     pub fn apply(&self, entries: &[(u64, Bytes)]) -> Result<(), StoreError> {
         let entries = entries.iter().map(|(_, bytes)| log::convert(bytes));
-        self.store.apply(&entries.collect::<Result<Vec<_>, _>>()?).map(drop)
+        self.store.apply(&entries.collect::<Result<Vec<_>, _>>()?)?;
+        Ok(())
     }
 
     /// Returns the same state with a key ring, and with encrypted secrets.
@@ -115,5 +120,6 @@ fn new_store(
         writer.add(key, bytes.as_deref().unwrap_or_default())?;
     }
     writer.finish()?;
-    Ok(Store::open(folder, 1, Some(&file), settings)?.0)
+    let (store, _damage) = Store::open(folder, 1, Some(&file), settings)?;
+    Ok(store)
 }

@@ -46,7 +46,9 @@ pub(super) fn read(path: &Path) -> Result<(OldHeader, Changes), StoreError> {
         while !parts.is_empty() {
             let key = take_part(&mut parts)?;
             let value = take_part(&mut parts)?;
-            converted.extend(records::convert(key, value)?.map(|value| (key.to_vec(), Some(value))));
+            if let Some(value) = records::convert(key, value)? {
+                converted.insert(key.to_vec(), Some(value));
+            }
             count += 1;
         }
     };

@@ -16,9 +16,7 @@ use tokio::sync::oneshot;
 use super::error::JournalError;
 use super::file::{JournalChange, JournalFile};
 use super::log_view::{EntryLocation, LogView};
-use super::writer::{
-    WriteJob, {self},
-};
+use super::writer::{self, WriteJob};
 
 /// A full queue blocks callers until the disk catches up.
 const MAX_QUEUED: usize = 1024;
