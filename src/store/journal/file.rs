@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::error::{JournalError, disk_error, redb_error};
 use super::handle::NodeIdentity;
-use super::log_view::LogView;
+use super::log_view::{LogView, PurgedEntry};
 
 const ENTRIES: TableDefinition<'static, u64, &'static [u8]> = TableDefinition::new("entries");
 const VALUES: TableDefinition<'static, &'static str, &'static [u8]> = TableDefinition::new("values");
@@ -26,8 +26,7 @@ const CACHE_BYTES: usize = 8 << 20;
 pub(super) enum JournalChange {
     Append(Vec<(u64, Bytes)>),
     TruncateFrom(u64),
-    /// The last purged entry: its index and encoded log id.
-    Purge(u64, Bytes),
+    Purge(PurgedEntry),
     Vote(Bytes),
     Committed(Option<Bytes>),
     Identity(NodeIdentity),
@@ -100,8 +99,8 @@ impl JournalFile {
         view.committed = value("committed")?.filter(|committed| !committed.is_empty());
         view.marks = value("marks")?;
         view.purged = value("purged")?.map(|purged| decode(&purged)).transpose()?;
-        let purged = view.purged.as_ref().map(|(index, _)| *index);
-        view.first = purged.map_or(0, |purged| purged.saturating_add(1));
+        view.first = view.purged.as_ref().map_or(0, |purged| purged.index.saturating_add(1));
+
         let entries = transaction.open_table(ENTRIES).map_err(redb_error("read"))?;
         for entry in entries.iter().map_err(redb_error("read"))? {
             let (index, sealed) = entry.map_err(redb_error("read"))?;
@@ -157,44 +156,47 @@ fn commit(database: &Database, changes: &[JournalChange]) -> Result<(), JournalE
     // entries, but a lost vote could be given twice. Votes are rare enough for the second sync.
     let is_promise = |change: &JournalChange| matches!(change, JournalChange::Vote(_) | JournalChange::Identity(_));
     transaction.set_two_phase_commit(changes.iter().any(is_promise));
-    {
-        let mut entries = transaction.open_table(ENTRIES).map_err(redb_error("write"))?;
-        let mut values = transaction.open_table(VALUES).map_err(redb_error("write"))?;
-        let mut put = |name: &'static str, content: &[u8]| {
-            let sealed = seal(name.as_bytes(), content);
-            let written = values.insert(name, sealed.as_slice());
-            written.map(drop).map_err(redb_error("write"))
-        };
-        for change in changes {
-            match change {
-                JournalChange::Append(new) => {
-                    for (index, bytes) in new {
-                        let sealed = seal(&index.to_be_bytes(), bytes);
-                        entries
-                            .insert(*index, sealed.as_slice())
-                            .map_err(redb_error("append"))?;
-                    }
-                }
-                JournalChange::TruncateFrom(first) => {
+    write_changes(&transaction, changes)?;
+    transaction.commit().map_err(redb_error("commit"))
+}
+
+fn write_changes(transaction: &redb::WriteTransaction, changes: &[JournalChange]) -> Result<(), JournalError> {
+    let mut entries = transaction.open_table(ENTRIES).map_err(redb_error("write"))?;
+    let mut values = transaction.open_table(VALUES).map_err(redb_error("write"))?;
+    let mut put = |name: &'static str, content: &[u8]| {
+        let sealed = seal(name.as_bytes(), content);
+        let written = values.insert(name, sealed.as_slice());
+        written.map(drop).map_err(redb_error("write"))
+    };
+    for change in changes {
+        match change {
+            JournalChange::Append(new) => {
+                for (index, bytes) in new {
+                    let sealed = seal(&index.to_be_bytes(), bytes);
                     entries
-                        .retain_in(*first.., |_, _| false)
-                        .map_err(redb_error("truncate"))?;
+                        .insert(*index, sealed.as_slice())
+                        .map_err(redb_error("append"))?;
                 }
-                JournalChange::Purge(index, position) => {
-                    entries
-                        .retain_in(..=*index, |_, _| false)
-                        .map_err(redb_error("purge"))?;
-                    put("purged", &encode(&(index, position))?)?;
-                }
-                JournalChange::Vote(vote) => put("vote", vote)?,
-                // An empty value means that nothing is committed.
-                JournalChange::Committed(committed) => put("committed", committed.as_deref().unwrap_or_default())?,
-                JournalChange::Identity(identity) => put("identity", &encode(identity)?)?,
-                JournalChange::Marks(marks) => put("marks", marks)?,
             }
+            JournalChange::TruncateFrom(first) => {
+                entries
+                    .retain_in(*first.., |_, _| false)
+                    .map_err(redb_error("truncate"))?;
+            }
+            JournalChange::Purge(purged) => {
+                entries
+                    .retain_in(..=purged.index, |_, _| false)
+                    .map_err(redb_error("purge"))?;
+                put("purged", &encode(purged)?)?;
+            }
+            JournalChange::Vote(vote) => put("vote", vote)?,
+            // An empty value means that nothing is committed.
+            JournalChange::Committed(committed) => put("committed", committed.as_deref().unwrap_or_default())?,
+            JournalChange::Identity(identity) => put("identity", &encode(identity)?)?,
+            JournalChange::Marks(marks) => put("marks", marks)?,
         }
     }
-    transaction.commit().map_err(redb_error("commit"))
+    Ok(())
 }
 
 /// Creates the file under a temporary name, so that a crash leaves no incomplete journal.
@@ -302,9 +304,9 @@ fn unseal_entry(index: u64, sealed: &[u8]) -> Result<Bytes, JournalError> {
 
 fn checksum(key: &[u8], content: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
-    [&[VERSION], key, content]
-        .into_iter()
-        .for_each(|part| hasher.update(part));
+    hasher.update(&[VERSION]);
+    hasher.update(key);
+    hasher.update(content);
     hasher.finalize()
 }
 

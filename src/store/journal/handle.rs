@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 
 use super::error::JournalError;
 use super::file::{JournalChange, JournalFile};
-use super::log_view::{EntryLocation, LogView};
+use super::log_view::{EntryLocation, LogView, PurgedEntry};
 use super::writer::{self, WriteJob};
 
 /// A full queue blocks callers until the disk catches up.
@@ -136,18 +136,18 @@ impl Journal {
     }
 
     pub fn identity(&self) -> NodeIdentity {
-        self.shared.view().identity.clone()
+        self.shared.view.lock().identity.clone()
     }
 
     /// Whether this node has ever had a log entry, and so is or was a member of a cluster.
     pub fn has_log(&self) -> bool {
-        let view = self.shared.view();
+        let view = self.shared.view.lock();
         view.last.is_some() || view.purged.is_some()
     }
 
     /// The index of the oldest entry that was not purged.
     pub fn first_index(&self) -> u64 {
-        self.shared.view().first
+        self.shared.view.lock().first
     }
 
     /// Joins a cluster, durably. Refused if the node belongs to another one. Blocking.
@@ -170,11 +170,11 @@ impl Journal {
 
     pub fn contents(&self) -> Result<JournalContents, JournalError> {
         let (contents, last) = {
-            let view = self.shared.view();
+            let view = self.shared.view.lock();
             let contents = JournalContents {
                 vote: view.vote.clone(),
                 committed: view.committed.clone(),
-                purged: view.purged.as_ref().map(|(_, position)| position.clone()),
+                purged: view.purged.as_ref().map(|purged| purged.position.clone()),
                 last: None,
                 marks: view.marks.clone(),
             };
@@ -191,7 +191,7 @@ impl Journal {
     /// If they cannot be written, the process ends. After [`Journal::close`] nothing is appended and `done` is never called.
     pub fn append(&self, entries: Vec<(u64, Bytes)>, done: Box<dyn FnOnce() + Send>) {
         let appended = self.open_queue().and_then(|mut queue| {
-            self.shared.view().append(queue.next_number, &entries);
+            self.shared.view.lock().append(queue.next_number, &entries);
             queue.push(JournalChange::Append(entries), Some(done))
         });
         if appended.is_err() {
@@ -219,7 +219,7 @@ impl Journal {
 
     /// Keeps the committed log id in memory until the next commit, and never waits for the disk.
     pub fn save_committed(&self, committed: Option<Bytes>) {
-        let mut view = self.shared.view();
+        let mut view = self.shared.view.lock();
         view.committed = committed;
         view.has_new_committed = true;
     }
@@ -228,22 +228,22 @@ impl Journal {
     pub fn truncate_after(&self, index: Option<u64>) -> Result<(), JournalError> {
         let first = index.map_or(0, |index| index.saturating_add(1));
         let mut queue = self.open_queue()?;
-        self.shared.view().truncate_from(first);
+        self.shared.view.lock().truncate_from(first);
         queue.push(JournalChange::TruncateFrom(first), None)
     }
 
     /// Deletes the entries up to `index`, whose log id is `position`.
     pub fn purge(&self, index: u64, position: Bytes) -> Result<(), JournalError> {
         let mut queue = self.open_queue()?;
-        self.shared.view().purge(index, position.clone());
-        queue.push(JournalChange::Purge(index, position), None)
+        self.shared.view.lock().purge(index, position.clone());
+        queue.push(JournalChange::Purge(PurgedEntry { index, position }), None)
     }
 
     /// Reads entries of the range: at least one if there is any, up to about `max_bytes`.
     pub fn read(&self, range: Range<u64>, max_bytes: usize) -> Result<Vec<(u64, Bytes)>, JournalError> {
         loop {
             let (location, version) = {
-                let view = self.shared.view();
+                let view = self.shared.view.lock();
                 (view.find(&range, max_bytes), view.version)
             };
             let in_file = match location {
@@ -253,7 +253,7 @@ impl Journal {
             let first = in_file.start;
             let entries = self.shared.with_file(|file| file.read(in_file, max_bytes));
             // Entries that were deleted in the meantime are not missing.
-            if self.shared.view().version == version {
+            if self.shared.view.lock().version == version {
                 let entries = entries?;
                 if entries.is_empty() {
                     return Err(JournalError::Damaged(format!("entry {first} is missing")));
@@ -265,7 +265,7 @@ impl Journal {
 
     /// How long the running commit has taken so far; zero if there is none.
     pub fn stalled_for(&self) -> Duration {
-        let since = *self.shared.committing_since();
+        let since = *self.shared.committing_since.lock();
         since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
@@ -284,7 +284,7 @@ impl Journal {
             tracing::error!("the journal's writer panicked");
         }
         // Releases the lock of the folder.
-        drop(self.shared.file.write().take());
+        *self.shared.file.write() = None;
     }
 
     fn open_queue(&self) -> Result<MutexGuard<'_, WriteQueue>, JournalError> {
@@ -315,19 +315,27 @@ impl SharedJournal {
         act(file.as_ref().ok_or_else(JournalError::closed)?)
     }
 
-    pub(super) fn set_committing(&self, is_committing: bool) {
-        *self.committing_since() = is_committing.then(Instant::now);
+    /// Commits the changes, and lets [`Journal::stalled_for`] see how long that takes.
+    pub(super) fn commit(&self, changes: &[JournalChange]) -> Result<(), JournalError> {
+        *self.committing_since.lock() = Some(Instant::now());
+        self.with_file(|file| file.commit(changes))?;
+        *self.committing_since.lock() = None;
+        Ok(())
     }
 
     /// The committed log id, if it was not written since it has changed.
-    pub(super) fn take_new_committed(&self) -> Option<Option<Bytes>> {
-        let mut view = self.view();
-        std::mem::take(&mut view.has_new_committed).then(|| view.committed.clone())
+    pub(super) fn take_new_committed(&self) -> Option<JournalChange> {
+        let mut view = self.view.lock();
+        if !view.has_new_committed {
+            return None;
+        }
+        view.has_new_committed = false;
+        Some(JournalChange::Committed(view.committed.clone()))
     }
 
     /// Shows values that are on disk now, with everything up to the job `last`.
     pub(super) fn show_written(&self, last: u64, changes: Vec<JournalChange>) {
-        let mut view = self.view();
+        let mut view = self.view.lock();
         for change in changes {
             match change {
                 JournalChange::Vote(vote) => view.vote = Some(vote),
@@ -337,13 +345,5 @@ impl SharedJournal {
             }
         }
         view.free_recent(last);
-    }
-
-    fn view(&self) -> MutexGuard<'_, LogView> {
-        self.view.lock()
-    }
-
-    fn committing_since(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.committing_since.lock()
     }
 }

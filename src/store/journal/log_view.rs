@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use super::handle::NodeIdentity;
 
@@ -11,6 +12,14 @@ use super::handle::NodeIdentity;
 struct RecentEntry {
     job: u64,
     bytes: Bytes,
+}
+
+/// The last entry that was purged.
+#[derive(Serialize, Deserialize)]
+pub(super) struct PurgedEntry {
+    pub(super) index: u64,
+    /// The encoded log id.
+    pub(super) position: Bytes,
 }
 
 /// Where entries can be read.
@@ -28,8 +37,7 @@ pub(super) struct LogView {
     pub(super) committed: Option<Bytes>,
     /// Whether `committed` must be written with the next commit.
     pub(super) has_new_committed: bool,
-    /// Index and encoded log id of the last purged entry.
-    pub(super) purged: Option<(u64, Bytes)>,
+    pub(super) purged: Option<PurgedEntry>,
     /// Index of the first entry, if there are any.
     pub(super) first: u64,
     /// Index of the last entry, if there are any.
@@ -61,7 +69,9 @@ impl LogView {
 
     /// Shows the entries to readers.
     pub(super) fn append(&mut self, job: u64, entries: &[(u64, Bytes)]) {
-        if let (None, Some((first, _))) = (self.last, entries.first()) {
+        if self.last.is_none()
+            && let Some((first, _)) = entries.first()
+        {
             self.first = *first;
         }
         for (index, bytes) in entries {
@@ -88,7 +98,7 @@ impl LogView {
         let kept = self.recent.split_off(&next);
         self.recent_bytes -= size(&self.recent);
         self.recent = kept;
-        self.purged = Some((index, position));
+        self.purged = Some(PurgedEntry { index, position });
         self.first = self.first.max(next);
         self.last = self.last.filter(|last| *last > index);
         self.version += 1;

@@ -33,20 +33,7 @@ impl WriteJob {
 
 /// Writes until the queue is closed. Any failure ends the process, because the node could no longer keep what it has promised.
 pub(super) fn run(journal: &SharedJournal, jobs: &Receiver<WriteJob>, commit_bytes: usize) {
-    let result = std::panic::catch_unwind(AssertUnwindSafe(|| {
-        while let Ok(first) = jobs.recv() {
-            let mut bytes = first.bytes();
-            let mut batch = vec![first];
-            while bytes < commit_bytes
-                && let Ok(next) = jobs.try_recv()
-            {
-                bytes += next.bytes();
-                batch.push(next);
-            }
-            commit(journal, batch)?;
-        }
-        commit(journal, Vec::new())
-    }));
+    let result = std::panic::catch_unwind(AssertUnwindSafe(|| write_batches(journal, jobs, commit_bytes)));
     match result {
         Ok(Ok(())) => {}
         Ok(Err(error)) => stop_process(&error.to_string()),
@@ -54,19 +41,34 @@ pub(super) fn run(journal: &SharedJournal, jobs: &Receiver<WriteJob>, commit_byt
     }
 }
 
+fn write_batches(journal: &SharedJournal, jobs: &Receiver<WriteJob>, commit_bytes: usize) -> Result<(), JournalError> {
+    while let Ok(first) = jobs.recv() {
+        let mut bytes = first.bytes();
+        let mut batch = vec![first];
+        while bytes < commit_bytes
+            && let Ok(next) = jobs.try_recv()
+        {
+            bytes += next.bytes();
+            batch.push(next);
+        }
+        commit(journal, batch)?;
+    }
+    commit(journal, Vec::new())
+}
+
 fn commit(journal: &SharedJournal, batch: Vec<WriteJob>) -> Result<(), JournalError> {
     let last = batch.last().map_or(0, |job| job.number);
     let (mut changes, waiting): (Vec<_>, Vec<_>) = batch.into_iter().map(|job| (job.change, job.done)).unzip();
     // The committed index is only a hint, so it never causes a commit while others may follow.
-    changes.extend(journal.take_new_committed().map(JournalChange::Committed));
+    changes.extend(journal.take_new_committed());
     if changes.is_empty() {
         return Ok(());
     }
-    journal.set_committing(true);
-    journal.with_file(|file| file.commit(&changes))?;
-    journal.set_committing(false);
+    journal.commit(&changes)?;
     journal.show_written(last, changes);
-    waiting.into_iter().flatten().for_each(|done| done());
+    for done in waiting.into_iter().flatten() {
+        done();
+    }
     Ok(())
 }
 
