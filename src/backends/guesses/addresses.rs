@@ -13,21 +13,21 @@ use portcullis_model::auth::{GuessEvent, Timestamp};
 use super::tables::Times;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
-/// Six guesses a minute.
+/// An address gets six guesses back in a minute.
 const REFILL: Duration = Duration::from_secs(10);
 const MAX_DEBT: Duration = DAY;
 /// An attacker can repeat its guesses too. So refunds add only about a quarter to the 8,640 guesses that an address has in a day.
 const MAX_REFUNDS_A_DAY: u32 = 2000;
 /// A quicker repeat earns no refund, so that an attacker cannot use all of them at once.
 const MIN_RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// As many as a hash table of 65,536 slots holds.
+/// A hash table of 65,536 slots holds this many entries.
 const MAX_ADDRESSES: usize = 57_344;
 /// An address under load is below its limit for a moment every 10 seconds, so it stays in the list for a while.
 const LISTED_FOR: Duration = Duration::from_secs(600);
 /// How often a node tells the others that an address is still limited.
 const LISTED_AGAIN_AFTER: Duration = Duration::from_secs(30);
 const MAX_LISTED: usize = 1000;
-/// Takes the place of a deleted time, because deleted slots would make a table grow.
+/// This time takes the place of a deleted time, because deleted slots would make a table grow.
 const NEVER: Timestamp = Timestamp(0);
 
 /// An address that has been over its limit in the last 10 minutes.
@@ -35,7 +35,7 @@ const NEVER: Timestamp = Timestamp(0);
 pub struct LimitedAddress {
     pub network: IpNet,
     pub last_limited_at: Timestamp,
-    /// Set while its unknown clients are refused.
+    /// When its unknown clients are admitted again. `None` if they are admitted now.
     pub until: Option<Timestamp>,
 }
 
@@ -65,9 +65,12 @@ pub(super) struct Addresses {
 impl Addresses {
     /// How long the address must wait, if it has sent more wrong passwords than `limit`.
     pub(super) fn wait(&self, address: u64, limit: u32, now: Timestamp) -> Option<Duration> {
+        // The setting 0 turns the limit off.
+        if limit == 0 {
+            return None;
+        }
         let debt = Duration::from_millis(self.refilled_at.get(address)?.0.saturating_sub(now.0));
-        debt.checked_sub(REFILL * limit)
-            .filter(|wait| limit > 0 && !wait.is_zero())
+        debt.checked_sub(REFILL * limit).filter(|wait| !wait.is_zero())
     }
 
     pub(super) fn add_guess(&mut self, address: u64, guess: u64, at: Timestamp) {
@@ -142,12 +145,13 @@ impl Addresses {
     }
 
     pub(super) fn copy(&self, now: Timestamp, events: &mut Vec<GuessEvent>) {
-        let in_debt = self.refilled_at.0.iter().filter(|(_, refilled_at)| now < **refilled_at);
-        events.extend(in_debt.map(|(&address, &refilled_at)| GuessEvent::Address { address, refilled_at }));
-        events.extend(
-            self.listed
-                .values()
-                .map(|&Listing { network, at }| GuessEvent::Limited { network, at }),
-        );
+        for (&address, &refilled_at) in &self.refilled_at.by_tag {
+            if now < refilled_at {
+                events.push(GuessEvent::Address { address, refilled_at });
+            }
+        }
+        for &Listing { network, at } in self.listed.values() {
+            events.push(GuessEvent::Limited { network, at });
+        }
     }
 }

@@ -8,7 +8,7 @@ use portcullis_model::auth::{GuessLimit, GuessRefusal, Reason, UserPresence};
 use tokio::time::timeout_at;
 
 use super::attempt::{Attempt, AttemptResult, LinkName};
-use super::budget_key::{Holder, Target};
+use super::budget_key::{GuessTarget, Holder};
 use super::budgets::Admission;
 use super::claims::{Claim, ClaimPlan, ClaimState};
 use super::limiter::GuessLimiter;
@@ -16,8 +16,19 @@ use super::reservation::GuessReservation;
 use super::tags::{is_token, parse_address};
 use super::visit::known_tag;
 
+const MIN_RETRY_AFTER: Duration = Duration::from_millis(1);
+
 /// Clients with a new ID have used up the budget of their network.
 struct NetworkUsedUp;
+
+/// Lowers the number of waiting attempts when it is dropped.
+struct WaitingAttempt<'a>(&'a AtomicUsize);
+
+impl Drop for WaitingAttempt<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::SeqCst);
+    }
+}
 
 impl GuessLimiter {
     /// Reserves a guess for each name whose password the chain can compare. `names` are in the order of the chain.
@@ -40,27 +51,27 @@ impl GuessLimiter {
                 break;
             }
         }
+
+        let prover_address = match address {
+            Some(address) if attempt.is_proof => Some(self.address_tag(address)),
+            _ => None,
+        };
+        // If the budget of its network is used up, the client tries again as a stranger.
         for trusts_network in [true, false] {
-            let plan = ClaimPlan {
+            reservation.choose_claims(ClaimPlan {
                 limiter: self,
                 is_proof: attempt.is_proof,
-                prover_address: match address {
-                    Some(address) if attempt.is_proof => Some(self.address_tag(address)),
-                    _ => None,
-                },
+                prover_address,
                 trusts_network,
                 now: reservation.started,
                 claims: Vec::new(),
-            };
-            reservation.claims = plan.claims_for(&mut reservation.visits);
-            reservation.is_known = reservation.visits.iter().any(|visit| {
-                known_tag(visit.client).or(known_tag(visit.passer)).is_some() || trusts_network && visit.is_known()
             });
             match reservation.reserve(attempt.deadline).await {
                 Ok(()) => break,
-                Err(NetworkUsedUp) => reservation.release_from(0),
+                Err(NetworkUsedUp) => reservation.release_all(),
             }
         }
+
         if !reservation.is_known && !attempt.is_address_exempt && limits.address > 0 {
             reservation.address = address;
         }
@@ -73,15 +84,9 @@ impl GuessLimiter {
 
     /// Waits while other checks hold the rest of the budget. Denying would punish a fleet that shares a name for its speed.
     async fn wait_for_turn(&self, claim: &Claim, limits: GuessLimit, deadline: Instant) -> Admission {
-        struct Waiting<'a>(&'a AtomicUsize);
-        impl Drop for Waiting<'_> {
-            fn drop(&mut self) {
-                self.0.fetch_sub(1, Ordering::SeqCst);
-            }
-        }
         let shard = self.names.of(claim.key.name);
         shard.waiting.fetch_add(1, Ordering::SeqCst);
-        let _waiting = Waiting(&shard.waiting);
+        let _waiting = WaitingAttempt(&shard.waiting);
         loop {
             let released = pin!(shard.released.notified());
             let admission = self
@@ -95,6 +100,15 @@ impl GuessLimiter {
 }
 
 impl GuessReservation<'_> {
+    fn choose_claims(&mut self, plan: ClaimPlan<'_>) {
+        let trusts_network = plan.trusts_network;
+        self.claims = plan.claims_for(&mut self.visits);
+        self.is_known = self.visits.iter().any(|visit| {
+            let is_known_by_id = known_tag(visit.client).is_some() || known_tag(visit.passer).is_some();
+            is_known_by_id || (trusts_network && visit.is_known())
+        });
+    }
+
     /// Asks the budgets in order, until one of them ends the login.
     async fn reserve(&mut self, deadline: Instant) -> Result<(), NetworkUsedUp> {
         let limiter = self.limiter;
@@ -107,30 +121,38 @@ impl GuessReservation<'_> {
                 limiter
                     .budgets(claim.key.name)
                     .reserve(claim.key, claim.secret, self.limits, self.started);
-            let skips_queue = has_own_budget && holder == Holder::Strangers && claim.key.target() != Target::StoredUser;
+            let skips_queue =
+                has_own_budget && holder == Holder::Strangers && claim.key.target() != GuessTarget::StoredUser;
             if admission == Admission::Busy && !skips_queue {
-                // Boxed, so that the future of a login stays small.
+                // The wait is boxed, so that the future of a login stays small.
                 admission = Box::pin(limiter.wait_for_turn(claim, self.limits, deadline)).await;
             }
-            let mut refusal = GuessRefusal {
-                link: claim.link,
-                reason: Reason::Overloaded,
-                retry_after: Duration::from_millis(1),
-            };
-            match admission {
-                Admission::Repeat => claim.state = ClaimState::Repeat,
-                Admission::Reserved => claim.state = ClaimState::Reserved,
-                Admission::Busy => {}
+
+            let refusal = match admission {
+                Admission::Repeat => {
+                    claim.state = ClaimState::Repeat;
+                    continue;
+                }
+                Admission::Reserved => {
+                    claim.state = ClaimState::Reserved;
+                    continue;
+                }
+                Admission::Busy => GuessRefusal {
+                    link: claim.link,
+                    reason: Reason::Overloaded,
+                    retry_after: MIN_RETRY_AFTER,
+                },
                 Admission::LockedUntil(_) if holder == Holder::Network => return Err(NetworkUsedUp),
                 Admission::LockedUntil(end) => {
-                    refusal.reason = Reason::Locked;
-                    refusal.retry_after = Duration::from_millis(end.0.saturating_sub(limiter.clock.now().0).max(1));
+                    let remaining = Duration::from_millis(end.0.saturating_sub(limiter.clock.now().0));
+                    GuessRefusal {
+                        link: claim.link,
+                        reason: Reason::Locked,
+                        retry_after: remaining.max(MIN_RETRY_AFTER),
+                    }
                 }
-            }
-            if claim.state != ClaimState::Unreserved {
-                continue;
-            }
-            if claim.key.target() != Target::BackendMiss {
+            };
+            if claim.key.target() != GuessTarget::BackendMiss {
                 self.end_at(refusal);
                 break;
             }
@@ -144,20 +166,33 @@ impl GuessReservation<'_> {
         if self.pass_only.is_empty() || attempt.can_use_certificate {
             return;
         }
-        let can_allow = |link: usize| self.pass_only.iter().all(|refusal| refusal.link != link);
-        let is_useful = |link: usize| {
-            let has_passed = self
-                .visit_at(link)
-                .is_some_and(|visit| known_tag(visit.passer).is_some());
-            has_passed
-                || self
-                    .claims
-                    .iter()
-                    .any(|claim| claim.link > link && can_allow(claim.link))
-        };
-        if let Some(&refusal) = self.pass_only.iter().find(|refusal| !is_useful(refusal.link)) {
+        let useless = self
+            .pass_only
+            .iter()
+            .find(|refusal| !self.is_worth_passing(refusal.link));
+        if let Some(&refusal) = useless {
             self.end_at(refusal);
         }
+    }
+
+    /// Whether the client has passed this backend before, or a later authenticator can allow the login.
+    fn is_worth_passing(&self, link: usize) -> bool {
+        if self
+            .visit_at(link)
+            .is_some_and(|visit| known_tag(visit.passer).is_some())
+        {
+            return true;
+        }
+        let can_allow = |link: usize| self.pass_only.iter().all(|refusal| refusal.link != link);
+        self.claims
+            .iter()
+            .any(|claim| claim.link > link && can_allow(claim.link))
+    }
+
+    /// Whether this authenticator has refused the password before, or a proof of the same client.
+    fn is_repeat_at(&self, link: usize) -> bool {
+        let mut claims = self.claims.iter().filter(|claim| claim.link == link);
+        claims.any(|claim| claim.state == ClaimState::Repeat) || self.visit_at(link).is_some_and(|visit| visit.is_retry)
     }
 
     /// An address over its limit gets as far as the first authenticator that has not seen this password yet.
@@ -165,17 +200,8 @@ impl GuessReservation<'_> {
         let Some(address) = self.address else {
             return;
         };
-        let is_repeat = |link: usize| {
-            let mut claims = self.claims.iter().filter(|claim| claim.link == link);
-            claims.any(|claim| claim.state == ClaimState::Repeat)
-                || self.visit_at(link).is_some_and(|visit| visit.is_retry)
-        };
-        let Some(link) = self
-            .claims
-            .iter()
-            .map(|claim| claim.link)
-            .find(|link| !is_repeat(*link))
-        else {
+        let mut links = self.claims.iter().map(|claim| claim.link);
+        let Some(link) = links.find(|link| !self.is_repeat_at(*link)) else {
             return;
         };
         if let Some(retry_after) = self.limiter.check_address(address, self.limits) {
@@ -193,7 +219,7 @@ impl GuessReservation<'_> {
             return;
         }
         if let Some(refusal) = self.refusal.take() {
-            self.release_from(0);
+            self.release_all();
             self.pass_only.push(refusal);
         }
     }

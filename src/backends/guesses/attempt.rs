@@ -13,7 +13,7 @@ pub struct Attempt<'a> {
     pub is_proof: bool,
     /// This ID and the network of `address` together identify the client.
     pub client_id: &'a str,
-    /// Empty, or any other text, if it is not known.
+    /// The IP address of the client. Any other text means that the address is unknown.
     pub address: &'a str,
     /// The address has no limit, because it is that of a gateway or an operator has exempted it.
     pub is_address_exempt: bool,
@@ -23,7 +23,7 @@ pub struct Attempt<'a> {
     pub has_secret_id: bool,
     /// The client has proved otherwise that it has logged in with the name.
     pub is_signed_in: bool,
-    /// How long it may wait for other checks of the same name.
+    /// Until when the attempt may wait for other checks of the same name.
     pub deadline: Instant,
 }
 
@@ -67,7 +67,7 @@ pub enum AttemptResult {
     /// The position in the chain of the authenticator that allowed the client. `None`: the client does not become known.
     Right(Option<usize>),
     Wrong,
-    /// There is no decision, but the client may have learned that the password is wrong. It counts for the name only.
+    /// There is no decision, but the client may have learned that the password is wrong. The guess counts for the name only.
     Inconclusive,
     /// The password was not checked.
     Unchecked,

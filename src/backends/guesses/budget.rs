@@ -72,8 +72,9 @@ impl Allowance<'_> {
             Holder::Strangers => self.limits.unknown,
             Holder::Client | Holder::Network | Holder::Prover => self.limits.known,
             Holder::NewProver => self.limits.unknown.min(PROOFS_OF_NEW_CLIENT),
-            Holder::Origin => 0,
+            Holder::Origin => return None,
         };
+        // The setting 0 turns the limit off.
         (limit > 0).then_some(limit as usize)
     }
 

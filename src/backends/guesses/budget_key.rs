@@ -4,10 +4,14 @@ use std::ops::RangeInclusive;
 
 const ID_BITS: u32 = 56;
 const ID_MASK: u64 = (1 << ID_BITS) - 1;
+const TARGET_BITS: u32 = 2;
+const TARGET_MASK: u64 = (1 << TARGET_BITS) - 1;
+/// The ID of a budget that is the only one with its target and holder.
+pub(super) const SHARED_ID: u64 = 0;
 
 /// What has happened to the passwords that a budget counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Target {
+pub(super) enum GuessTarget {
     /// The node has compared the passwords with that of a built-in user.
     StoredUser,
     /// A backend has denied the passwords.
@@ -39,41 +43,41 @@ pub(super) enum Holder {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct BudgetKey {
     pub(super) name: u64,
-    /// Has the target and the holder in its highest byte, because the events of release 0.2.0 have no other field for them. That
+    /// The highest byte has the target and the holder, because the events of release 0.2.0 have no other field for them. That
     /// release sends 0 for strangers and a random tag for a known client.
     pub(super) client: u64,
 }
 
 impl BudgetKey {
     /// `id` is a tag that separates the budgets with the same target and holder.
-    pub(super) const fn new(name: u64, target: Target, holder: Holder, id: u64) -> Self {
-        let kind = (holder as u64) << 2 | target as u64;
+    pub(super) const fn new(name: u64, target: GuessTarget, holder: Holder, id: u64) -> Self {
+        let kind = ((holder as u64) << TARGET_BITS) | target as u64;
         Self {
             name,
-            client: kind << ID_BITS | id & ID_MASK,
+            client: (kind << ID_BITS) | (id & ID_MASK),
         }
     }
 
     /// The budget of the strangers of a built-in user. It also records when the name was unlocked.
     pub(super) const fn first_of(name: u64) -> Self {
-        Self::new(name, Target::StoredUser, Holder::Strangers, 0)
+        Self::new(name, GuessTarget::StoredUser, Holder::Strangers, SHARED_ID)
     }
 
     pub(super) const fn all_of(name: u64) -> RangeInclusive<Self> {
         Self::first_of(name)..=Self { name, client: u64::MAX }
     }
 
-    pub(super) const fn target(self) -> Target {
-        match self.client >> ID_BITS & 3 {
-            0 => Target::StoredUser,
-            1 => Target::BackendUser,
-            2 => Target::BackendMiss,
-            _ => Target::NoUser,
+    pub(super) const fn target(self) -> GuessTarget {
+        match (self.client >> ID_BITS) & TARGET_MASK {
+            0 => GuessTarget::StoredUser,
+            1 => GuessTarget::BackendUser,
+            2 => GuessTarget::BackendMiss,
+            _ => GuessTarget::NoUser,
         }
     }
 
     pub(super) const fn holder(self) -> Holder {
-        match self.client >> (ID_BITS + 2) {
+        match self.client >> (ID_BITS + TARGET_BITS) {
             0 => Holder::Strangers,
             2 => Holder::Network,
             3 => Holder::Prover,

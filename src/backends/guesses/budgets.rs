@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use portcullis_model::auth::{GuessEvent, GuessLimit, Timestamp};
 
 use super::budget::{Allowance, Guess, WINDOW, as_retry, is_retry};
-use super::budget_key::{BudgetKey, Holder, Target};
+use super::budget_key::{BudgetKey, GuessTarget, Holder};
+use super::tags::NO_ADDRESS;
 
-/// Of one shard: 24 MiB in all.
+/// The memory of one shard. All shards together have 24 MiB.
 pub(super) const MAX_BYTES: usize = 384 << 10;
-/// A budget in a half-empty node of the tree.
+/// The size of a budget in a half-empty node of the tree.
 const BUDGET_BYTES: usize = 112;
 /// The list of a budget grows by this many guesses.
 const GROWTH: usize = 4;
@@ -19,7 +20,7 @@ const GROWTH: usize = 4;
 pub struct NameLock {
     /// Different wrong passwords in the last 24 hours, from all clients.
     pub wrong_passwords: u32,
-    /// Set while clients that have not logged in with the name are refused.
+    /// Until when clients that have not logged in with the name are refused.
     pub until: Option<Timestamp>,
     /// Clients that are refused now because of their own wrong passwords.
     pub known_clients: u32,
@@ -45,7 +46,7 @@ impl NameLock {
 pub(super) enum Admission {
     /// The same password was wrong before. Checking it again is free.
     Repeat,
-    /// To be ended with [`Budgets::release`].
+    /// The caller must end the reservation with [`Budgets::release`].
     Reserved,
     /// The checks in progress would use up the budget if they fail.
     Busy,
@@ -101,7 +102,7 @@ impl Budget {
 }
 
 /// One password that is being checked, and the number of logins that have sent it.
-struct Check {
+struct RunningCheck {
     key: BudgetKey,
     secret: u64,
     logins: u32,
@@ -112,8 +113,8 @@ struct Check {
 pub(super) struct Budgets {
     by_key: BTreeMap<BudgetKey, Budget>,
     pub(super) bytes: usize,
-    /// Bounded by the requests that the ports admit.
-    checks: Vec<Check>,
+    /// The ports limit the number of requests, and so the length of this list.
+    checks: Vec<RunningCheck>,
 }
 
 impl Budgets {
@@ -131,6 +132,7 @@ impl Budgets {
         if let Some(end) = allowance.locked_until(now) {
             return Admission::LockedUntil(end);
         }
+
         let mut running = 0;
         for check in self.checks.iter_mut().filter(|check| check.key == key) {
             if check.secret == secret {
@@ -142,13 +144,15 @@ impl Budgets {
         if allowance.is_taken_by(running) {
             return Admission::Busy;
         }
-        self.checks.push(Check { key, secret, logins: 1 });
+        self.checks.push(RunningCheck { key, secret, logins: 1 });
         Admission::Reserved
     }
 
     pub(super) fn release(&mut self, key: BudgetKey, secret: u64) {
         self.checks.retain_mut(|check| {
-            check.logins -= u32::from(check.key == key && check.secret == secret);
+            if check.key == key && check.secret == secret {
+                check.logins -= 1;
+            }
             check.logins > 0
         });
     }
@@ -164,7 +168,7 @@ impl Budgets {
             if guesses.iter().any(|guess| guess.secret == secret) {
                 return false;
             }
-            // Only without a limit, or if several nodes have admitted the last guess.
+            // The list is full only without a limit, or if several nodes have admitted the last guess.
             if guesses.len() >= GuessLimit::MAX as usize {
                 guesses.remove(0);
             }
@@ -201,7 +205,7 @@ impl Budgets {
         });
     }
 
-    pub(super) fn lock_of(&self, name: u64, target: Target, limits: GuessLimit, now: Timestamp) -> NameLock {
+    pub(super) fn lock_of(&self, name: u64, target: GuessTarget, limits: GuessLimit, now: Timestamp) -> NameLock {
         let mut shared = NameLock::default();
         let mut known_clients = 0;
         let mut passwords = BTreeSet::new();
@@ -227,25 +231,29 @@ impl Budgets {
 
     /// The number of names that refuse some clients now.
     pub(super) fn locked_names(&self, limits: GuessLimit, now: Timestamp) -> usize {
-        let locked = self
-            .by_key
-            .iter()
-            .filter(|(key, budget)| budget.lock(key.holder(), limits, now).is_locked());
-        let mut last = None;
-        locked
-            .filter(|(key, _)| last.replace(key.name) != Some(key.name))
-            .count()
+        let mut count = 0;
+        let mut last_counted = None;
+        // The budgets of one name follow each other.
+        for (key, budget) in &self.by_key {
+            if last_counted != Some(key.name) && budget.lock(key.holder(), limits, now).is_locked() {
+                count += 1;
+                last_counted = Some(key.name);
+            }
+        }
+        count
     }
 
     pub(super) fn copy(&self, now: Timestamp, events: &mut Vec<GuessEvent>) {
         for (&BudgetKey { name, client }, budget) in &self.by_key {
             let at = budget.unlocked_at;
-            events.extend((now < at.plus(WINDOW)).then_some(GuessEvent::Unlocked { name, at }));
+            if now < at.plus(WINDOW) {
+                events.push(GuessEvent::Unlocked { name, at });
+            }
             let wrong = |&Guess { at, secret }: &Guess| GuessEvent::Wrong {
                 name,
                 client,
                 secret,
-                address: 0,
+                address: NO_ADDRESS,
                 at,
             };
             events.extend(budget.recent(now).iter().map(wrong));
@@ -253,7 +261,7 @@ impl Budgets {
     }
 
     fn change<T>(&mut self, key: BudgetKey, now: Timestamp, change: impl FnOnce(&mut Budget) -> T) -> T {
-        // Before the change, so that a new name survives its first guess.
+        // Room is made before the change, so that a new name survives its first guess.
         if self.bytes + BUDGET_BYTES + GROWTH * size_of::<Guess>() > MAX_BYTES {
             self.make_room(now);
         }

@@ -4,7 +4,7 @@ use portcullis_model::auth::{Timestamp, UserPresence};
 
 use super::attempt::LinkAnswer;
 use super::budget::{WITHOUT_WAIT, as_retry};
-use super::budget_key::{BudgetKey, Holder, Target};
+use super::budget_key::{BudgetKey, GuessTarget, Holder, SHARED_ID};
 use super::limiter::GuessLimiter;
 use super::visit::{Visit, known_tag};
 
@@ -35,14 +35,14 @@ impl Claim {
     /// Whether this answer of the authenticator is a guess in this budget.
     pub(super) fn counts(&self, answer: LinkAnswer) -> bool {
         match (self.key.target(), self.key.holder()) {
-            (Target::BackendMiss, _) => answer == LinkAnswer::NotFound,
-            (Target::BackendUser, Holder::Strangers) => answer == LinkAnswer::Wrong,
+            (GuessTarget::BackendMiss, _) => answer == LinkAnswer::NotFound,
+            (GuessTarget::BackendUser, Holder::Strangers) => answer == LinkAnswer::Wrong,
             _ => matches!(answer, LinkAnswer::Wrong | LinkAnswer::NotFound),
         }
     }
 }
 
-/// Equal for all attempts of one outdated device: the tag of its password or, since proofs never repeat, that of the client.
+/// Returns a tag that is equal for all attempts of one outdated device: the tag of its password or, since proofs never repeat, that of the client.
 pub(super) fn repeat_tag(key: BudgetKey, secret: u64) -> u64 {
     if key.holder() == Holder::NewProver {
         key.client
@@ -57,7 +57,7 @@ pub(super) struct ClaimPlan<'a> {
     pub(super) is_proof: bool,
     /// The tag of the address, if the attempt is a proof.
     pub(super) prover_address: Option<u64>,
-    /// False once the budget of the client's network has turned out to be used up.
+    /// Whether the client may draw on the budget of its network.
     pub(super) trusts_network: bool,
     pub(super) now: Timestamp,
     pub(super) claims: Vec<Claim>,
@@ -70,7 +70,7 @@ impl ClaimPlan<'_> {
         let had_user = visits.iter().any(Visit::is_known);
         for visit in visits {
             // Such a name is not the client's own, and a whole fleet may send it.
-            let is_foreign = can_have_user || had_user && !visit.is_known();
+            let is_foreign = can_have_user || (had_user && !visit.is_known());
             if visit.presence == UserPresence::Absent && is_foreign {
                 continue;
             }
@@ -92,11 +92,11 @@ impl ClaimPlan<'_> {
         }
         let key = match known_tag(visit.passer) {
             Some(passer) => key_of(visit, Holder::Client, passer),
-            None => key_of(visit, Holder::Strangers, 0),
+            None => key_of(visit, Holder::Strangers, SHARED_ID),
         };
         self.claim(visit, key, visit.secret);
         if visit.presence == UserPresence::Remote {
-            let misses = BudgetKey::new(visit.name, Target::BackendMiss, Holder::Strangers, visit.scope);
+            let misses = BudgetKey::new(visit.name, GuessTarget::BackendMiss, Holder::Strangers, visit.scope);
             self.claim(visit, misses, visit.secret);
         }
     }
@@ -117,7 +117,13 @@ impl ClaimPlan<'_> {
         {
             return self.claim(visit, network, visit.secret);
         }
-        let mut is_retry = visit.is_retry;
+        let is_retry = self.claim_for_origins(visit);
+        let secret = if is_retry { as_retry(visit.secret) } else { visit.secret };
+        self.claim(visit, key_of(visit, Holder::Strangers, SHARED_ID), secret);
+    }
+
+    /// Counts a SCRAM client for its address and its network. Returns whether its proof counts as a retry.
+    fn claim_for_origins(&mut self, visit: &Visit) -> bool {
         let client = visit.client.map_or(visit.secret, |client| client.tag);
         let origins = [
             (self.prover_address, FIRST_PROOFS_OF_ADDRESS),
@@ -135,17 +141,18 @@ impl ClaimPlan<'_> {
             }
             self.claim(visit, key, client);
             if self.count(key) >= first_proofs {
-                is_retry = true;
-                break;
+                return true;
             }
         }
-        let secret = if is_retry { as_retry(visit.secret) } else { visit.secret };
-        self.claim(visit, key_of(visit, Holder::Strangers, 0), secret);
+        visit.is_retry
     }
 
     fn network_key(&self, visit: &Visit) -> Option<BudgetKey> {
+        if !self.trusts_network {
+            return None;
+        }
         let network = known_tag(visit.network)?;
-        self.trusts_network.then(|| key_of(visit, Holder::Network, network))
+        Some(key_of(visit, Holder::Network, network))
     }
 
     fn count(&self, key: BudgetKey) -> usize {
@@ -164,8 +171,8 @@ impl ClaimPlan<'_> {
 
 fn key_of(visit: &Visit, holder: Holder, id: u64) -> BudgetKey {
     match visit.presence {
-        UserPresence::Stored => BudgetKey::new(visit.name, Target::StoredUser, holder, id),
-        UserPresence::Remote => BudgetKey::new(visit.name, Target::BackendUser, holder, id),
-        UserPresence::Absent => BudgetKey::new(visit.name, Target::NoUser, holder, id ^ visit.scope),
+        UserPresence::Stored => BudgetKey::new(visit.name, GuessTarget::StoredUser, holder, id),
+        UserPresence::Remote => BudgetKey::new(visit.name, GuessTarget::BackendUser, holder, id),
+        UserPresence::Absent => BudgetKey::new(visit.name, GuessTarget::NoUser, holder, id ^ visit.scope),
     }
 }

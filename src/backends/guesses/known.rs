@@ -5,36 +5,43 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use portcullis_model::auth::{GuessEvent, Timestamp};
 
-use super::tables::{Shards, Times, lock};
+use super::tables::{Shards, Times};
 
 const KNOWN_FOR: Duration = Duration::from_secs(30 * 24 * 3600);
 /// A login renews its entry at most this often, so that most logins write nothing.
 const RENEWED_AFTER: Duration = Duration::from_secs(3600);
-/// As many as a hash table of 65,536 slots holds: 3,670,016 in all shards. A client takes one for its ID and one for its network.
+/// A hash table of 65,536 slots holds this many entries: 3,670,016 in all shards. A client takes one for its ID and one for its network.
 const MAX_IN_SHARD: usize = 57_344;
 
 #[derive(Default)]
-pub(super) struct KnownClients(Shards<Mutex<Times<MAX_IN_SHARD>>>);
+pub(super) struct KnownClients {
+    shards: Shards<Mutex<Times<MAX_IN_SHARD>>>,
+}
 
 impl KnownClients {
     /// The last recorded login, if the client is known.
     pub(super) fn last_login(&self, client: u64, now: Timestamp) -> Option<Timestamp> {
-        let last = lock(self.0.of(client)).get(client);
+        let last = self.shards.of(client).lock().get(client);
         last.filter(|at| now < at.plus(KNOWN_FOR))
     }
 
     pub(super) fn add(&self, client: u64, at: Timestamp) {
-        lock(self.0.of(client)).raise(client, at);
+        self.shards.of(client).lock().raise(client, at);
     }
 
-    /// Includes expired entries, which stay until their room is needed.
+    /// The count includes expired entries, which stay until their room is needed.
     pub(super) fn count(&self) -> usize {
-        self.0.0.iter().map(|shard| lock(shard).0.len()).sum()
+        self.shards.iter().map(|shard| shard.lock().by_tag.len()).sum()
     }
 
     pub(super) fn copy_shard(&self, shard: u64, events: &mut Vec<GuessEvent>) {
-        let clients = lock(self.0.of(shard));
-        events.extend(clients.0.iter().map(|(&client, &at)| GuessEvent::Known { client, at }));
+        let clients = self.shards.of(shard).lock();
+        events.extend(
+            clients
+                .by_tag
+                .iter()
+                .map(|(&client, &at)| GuessEvent::Known { client, at }),
+        );
     }
 }
 

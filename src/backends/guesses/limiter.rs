@@ -10,15 +10,15 @@ use portcullis_model::auth::{Clock, GuessEvent, GuessLimit, KeyRing, LookupName,
 use tokio::sync::Notify;
 
 use super::addresses::{Addresses, LimitedAddress, limited_network};
-use super::budget_key::{BudgetKey, Target};
+use super::budget_key::{BudgetKey, GuessTarget};
 use super::budgets::{Budgets, NameLock};
 use super::claims::repeat_tag;
 use super::copies::EventLog;
 use super::known::KnownClients;
-use super::tables::{Shards, lock};
-use super::tags::Tags;
+use super::tables::Shards;
+use super::tags::{NO_ADDRESS, Tags};
 
-/// For the metrics.
+/// The numbers that the metrics show.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GuessCounts {
     /// Different wrong passwords that this node has checked.
@@ -41,7 +41,7 @@ pub struct GuessLimiter {
     pub(super) known: KnownClients,
     pub(super) addresses: Mutex<Addresses>,
     pub(super) log: Mutex<EventLog>,
-    /// Random for each start, and never 0.
+    /// A random number that identifies this start of the node, and is never 0.
     pub(super) run: u64,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) guesses: AtomicU64,
@@ -51,12 +51,14 @@ pub struct GuessLimiter {
 
 impl GuessLimiter {
     pub fn new(keys: Arc<dyn KeyRing>, clock: Arc<dyn Clock>) -> Self {
+        // The lower half of a UUID has a bit that is always set.
+        let (_, run) = uuid::Uuid::new_v4().as_u64_pair();
         Self {
             names: Shards::default(),
             known: KnownClients::default(),
             addresses: Mutex::default(),
             log: Mutex::default(),
-            run: uuid::Uuid::new_v4().as_u64_pair().1,
+            run,
             guesses: AtomicU64::new(0),
             tags: OnceLock::new(),
             clock,
@@ -67,22 +69,22 @@ impl GuessLimiter {
     /// The lock that ends a login with this name at an authenticator.
     pub fn lock_of(&self, name: &LookupName<'_>, presence: UserPresence, limits: GuessLimit) -> NameLock {
         let target = match presence {
-            UserPresence::Stored => Target::StoredUser,
-            UserPresence::Absent => Target::NoUser,
-            UserPresence::Remote => Target::BackendUser,
+            UserPresence::Stored => GuessTarget::StoredUser,
+            UserPresence::Absent => GuessTarget::NoUser,
+            UserPresence::Remote => GuessTarget::BackendUser,
         };
         let name = self.name_tag(name, presence);
         self.budgets(name).lock_of(name, target, limits, self.clock.now())
     }
 
-    /// All that an unlock of the name with this tag lifts.
+    /// Combines all locks of the name with this tag. An unlock lifts all of them.
     pub fn all_locks_of(&self, name: u64, limits: GuessLimit) -> NameLock {
         let budgets = self.budgets(name);
         let targets = [
-            Target::StoredUser,
-            Target::BackendUser,
-            Target::BackendMiss,
-            Target::NoUser,
+            GuessTarget::StoredUser,
+            GuessTarget::BackendUser,
+            GuessTarget::BackendMiss,
+            GuessTarget::NoUser,
         ];
         let locks = targets.map(|target| budgets.lock_of(name, target, limits, self.clock.now()));
         locks.into_iter().fold(NameLock::default(), NameLock::and)
@@ -106,7 +108,7 @@ impl GuessLimiter {
 
     /// The addresses that have been over their limit lately, in ascending order.
     pub fn limited_addresses(&self, limits: GuessLimit) -> Vec<LimitedAddress> {
-        lock(&self.addresses).limited(limits.address, self.clock.now())
+        self.addresses.lock().limited(limits.address, self.clock.now())
     }
 
     pub fn counts(&self, limits: GuessLimit) -> GuessCounts {
@@ -115,9 +117,8 @@ impl GuessLimiter {
             guesses: self.guesses.load(Ordering::Relaxed),
             locked_names: self
                 .names
-                .0
                 .iter()
-                .map(|shard| lock(&shard.budgets).locked_names(limits, now))
+                .map(|shard| shard.budgets.lock().locked_names(limits, now))
                 .sum(),
             known_clients: self.known.count(),
         }
@@ -125,13 +126,13 @@ impl GuessLimiter {
 
     /// Locks the shard of the name with this tag.
     pub(super) fn budgets(&self, name: u64) -> MutexGuard<'_, Budgets> {
-        lock(&self.names.of(name).budgets)
+        self.names.of(name).budgets.lock()
     }
 
     /// Ends a reservation, and wakes the attempts that wait for one.
     pub(super) fn release(&self, key: BudgetKey, secret: u64) {
         let shard = self.names.of(key.name);
-        lock(&shard.budgets).release(key, secret);
+        shard.budgets.lock().release(key, secret);
         if shard.waiting.load(Ordering::SeqCst) > 0 {
             shard.released.notify_waiters();
         }
@@ -147,7 +148,7 @@ impl GuessLimiter {
     pub(super) fn check_address(&self, address: IpAddr, limits: GuessLimit) -> Option<Duration> {
         let at = self.clock.now();
         let tag = self.address_tag(address);
-        let wait = lock(&self.addresses).wait(tag, limits.address, at)?;
+        let wait = self.addresses.lock().wait(tag, limits.address, at)?;
         let network = limited_network(address);
         self.record(GuessEvent::Limited { network, at });
         Some(wait)
@@ -157,12 +158,12 @@ impl GuessLimiter {
     pub(super) fn record(&self, event: GuessEvent) -> bool {
         let is_new = self.apply(event, self.clock.now());
         if is_new {
-            lock(&self.log).push(event);
+            self.log.lock().push(event);
         }
         is_new
     }
 
-    /// Times from a node with a fast clock count as now, so that they lock nothing for longer.
+    /// Returns whether the event is news. Times from a node with a fast clock count as now, so that they lock nothing for longer.
     pub(super) fn apply(&self, event: GuessEvent, now: Timestamp) -> bool {
         match event {
             GuessEvent::Known { client, at } => self.known.add(client, at.min(now)),
@@ -176,25 +177,25 @@ impl GuessLimiter {
                 let key = BudgetKey { name, client };
                 let at = at.min(now);
                 let is_new = self.budgets(name).add(key, secret, at, now);
-                if is_new && address != 0 {
-                    lock(&self.addresses).add_guess(address, repeat_tag(key, secret), at);
+                if is_new && address != NO_ADDRESS {
+                    self.addresses.lock().add_guess(address, repeat_tag(key, secret), at);
                 }
                 return is_new;
             }
-            GuessEvent::Address { address, refilled_at } => lock(&self.addresses).merge(address, refilled_at, now),
+            GuessEvent::Address { address, refilled_at } => self.addresses.lock().merge(address, refilled_at, now),
             GuessEvent::Unlocked { name: tag, at } => {
                 self.budgets(tag).unlock(tag, at.min(now));
-                lock(&self.addresses).unlock(tag, at.min(now));
+                self.addresses.lock().unlock(tag, at.min(now));
             }
             GuessEvent::Withdrawn { name, client, secret } => {
                 return self.budgets(name).withdraw(BudgetKey { name, client }, secret);
             }
             GuessEvent::Repeated { address, guess, at } => {
-                return lock(&self.addresses).refund(address, guess, at.min(now));
+                return self.addresses.lock().refund(address, guess, at.min(now));
             }
             GuessEvent::Limited { network, at } => {
                 let address = self.address_tag(network.addr());
-                return lock(&self.addresses).list(address, network, at.min(now));
+                return self.addresses.lock().list(address, network, at.min(now));
             }
         }
         true
@@ -202,10 +203,12 @@ impl GuessLimiter {
 
     /// A node without keys is not ready, and checks no password.
     pub(super) fn tags(&self) -> Tags {
-        let first = || {
-            let keys = self.keys.shared_keys()?;
-            Some(self.tags.get_or_init(|| Tags::new(&keys)))
-        };
-        self.tags.get().or_else(first).copied().unwrap_or_default()
+        if let Some(tags) = self.tags.get() {
+            return *tags;
+        }
+        match self.keys.shared_keys() {
+            Some(keys) => *self.tags.get_or_init(|| Tags::new(&keys)),
+            None => Tags::default(),
+        }
     }
 }

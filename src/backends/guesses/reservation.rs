@@ -9,11 +9,12 @@ use super::attempt::{AttemptResult, LinkAnswer};
 use super::claims::{Claim, ClaimState, repeat_tag};
 use super::known::needs_renewal;
 use super::limiter::GuessLimiter;
+use super::tags::NO_ADDRESS;
 use super::visit::{Mark, Visit};
 
 /// An attempt in progress. If it is dropped without a result, it is [`AttemptResult::Inconclusive`].
 pub struct GuessReservation<'a> {
-    /// Set if the login must end before an authenticator.
+    /// Where and why the login must end, if it may not ask the whole chain.
     pub refusal: Option<GuessRefusal>,
     /// The authenticators that may deny the login or pass it on, but not allow it.
     pub pass_only: Vec<GuessRefusal>,
@@ -49,7 +50,7 @@ impl<'a> GuessReservation<'a> {
         self.is_known
     }
 
-    /// Equal for all attempts whose password is first compared for the same name.
+    /// The tag of the first name for which the password is compared.
     pub fn name(&self) -> Option<u64> {
         self.claims.first().map(|claim| claim.key.name)
     }
@@ -67,6 +68,10 @@ impl<'a> GuessReservation<'a> {
 
     pub(super) fn visit_at(&self, link: usize) -> Option<&Visit> {
         self.visits.iter().find(|visit| visit.link == link)
+    }
+
+    pub(super) fn release_all(&mut self) {
+        self.release_from(0);
     }
 
     /// Gives up all that the attempt holds at this authenticator and the later ones.
@@ -122,31 +127,34 @@ impl<'a> GuessReservation<'a> {
         }
     }
 
-    /// Counts the password in each budget whose authenticator has compared it, and once for the address with this tag (0: none).
+    /// Counts the password in each budget whose authenticator has compared it, and once for the address with this tag.
     /// Returns whether it is a new guess.
-    fn count_guess(&self, address: u64) -> bool {
+    fn count_guess(&self, address: Option<u64>) -> bool {
         let mut is_new = false;
         for claim in &self.claims {
             let Some(visit) = self.visit_at(claim.link) else {
                 continue;
             };
             if claim.state == ClaimState::Reserved && claim.counts(visit.answer) {
+                let address = if is_new || visit.is_retry { None } else { address };
                 is_new |= self.limiter.record(GuessEvent::Wrong {
                     name: claim.key.name,
                     client: claim.key.client,
                     secret: claim.secret,
-                    address: if is_new || visit.is_retry { 0 } else { address },
+                    address: address.unwrap_or(NO_ADDRESS),
                     at: self.limiter.clock.now(),
                 });
             }
         }
-        self.limiter.guesses.fetch_add(is_new.into(), Ordering::Relaxed);
+        if is_new {
+            self.limiter.guesses.fetch_add(1, Ordering::Relaxed);
+        }
         is_new
     }
 
     fn count_for_name_and_address(&self, address: IpAddr) {
         let tag = self.limiter.address_tag(address);
-        if self.count_guess(tag) {
+        if self.count_guess(Some(tag)) {
             // This shows the address to operators before it has kept a client out.
             self.limiter.check_address(address, self.limits);
         }
@@ -162,24 +170,27 @@ impl<'a> GuessReservation<'a> {
 
 impl Drop for GuessReservation<'_> {
     fn drop(&mut self) {
-        match (self.result, self.address) {
-            (AttemptResult::Right(allowing_link), _) => {
+        match self.result {
+            AttemptResult::Right(allowing_link) => {
                 self.withdraw_right_password();
                 if let Some(link) = allowing_link {
                     self.make_known(link);
                 }
             }
-            (AttemptResult::Wrong, Some(address)) => self.count_for_name_and_address(address),
-            (AttemptResult::Wrong, None) => {
-                self.count_guess(0);
-                self.keep_known();
+            AttemptResult::Wrong => {
+                if let Some(address) = self.address {
+                    self.count_for_name_and_address(address);
+                } else {
+                    self.count_guess(None);
+                    self.keep_known();
+                }
             }
-            (AttemptResult::Inconclusive, _) => {
-                self.count_guess(0);
+            AttemptResult::Inconclusive => {
+                self.count_guess(None);
             }
-            (AttemptResult::Unchecked, _) => {}
+            AttemptResult::Unchecked => {}
         }
-        // The guess is counted first, so that no other attempt finds it in neither place.
-        self.release_from(0);
+        // The guess is counted first, so that other attempts always find it either reserved or counted.
+        self.release_all();
     }
 }

@@ -12,20 +12,25 @@ use unicode_normalization::UnicodeNormalization as _;
 
 /// Shorter text is not exempt as a token, because a password could look like it.
 const MIN_TOKEN_BYTES: usize = 64;
+/// The network of an IPv4 client is its /24.
+const IPV4_NETWORK_BYTES: u32 = 3;
+const IPV4_ADDRESS_BYTES: u32 = 4;
+/// The address in the event of a guess that counts for no address. No tag has this value.
+pub(super) const NO_ADDRESS: u64 = 0;
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct Tags(SipHasher24);
 
 impl Tags {
     pub(super) fn new(keys: &SharedKeys) -> Self {
-        // The only shared key that never changes.
+        // `decoy` is the only shared key that never changes.
         let key = keys.decoy.derive(b"guesses");
         Self(SipHasher24::new_with_key(
             &key.expose().first_chunk().copied().unwrap_or_default(),
         ))
     }
 
-    /// The same for all chains, and for all spellings that a backend could take for the same user.
+    /// The tag of a name is the same for all chains, and for all spellings that a backend could take for the same user.
     pub(super) fn name(self, name: &LookupName<'_>, presence: UserPresence) -> u64 {
         let purpose = if name.kind == LookupSource::Account { b'a' } else { b'n' };
         let text = folded(&name.text);
@@ -44,7 +49,12 @@ impl Tags {
         client_id: &str,
         address: Option<IpAddr>,
     ) -> Option<u64> {
-        let network = address.map(|address| prefix(address, 3)).unwrap_or_default();
+        if address.is_none() && client_id.is_empty() {
+            return None;
+        }
+        let network = address
+            .map(|address| prefix(address, IPV4_NETWORK_BYTES))
+            .unwrap_or_default();
         let parts = [
             chain.as_bytes(),
             name.text.as_bytes(),
@@ -52,7 +62,7 @@ impl Tags {
             &network,
             name.namespace.as_bytes(),
         ];
-        (address.is_some() || !client_id.is_empty()).then(|| self.of(name.kind as u8, &parts))
+        Some(self.of(name.kind as u8, &parts))
     }
 
     /// The tag of a client that a backend has passed on to the authenticator that allowed it. Such a client has proved nothing about
@@ -76,10 +86,10 @@ impl Tags {
     }
 
     pub(super) fn address(self, address: IpAddr) -> u64 {
-        self.of(b'i', &[&prefix(address, 4)])
+        self.of(b'i', &[&prefix(address, IPV4_ADDRESS_BYTES)])
     }
 
-    /// Never 0, which means "none" between nodes.
+    /// Each kind of tag has its own `purpose`. The result is never 0, which means "none" between nodes.
     fn of(self, purpose: u8, parts: &[&[u8]]) -> u64 {
         let mut hasher = self.0;
         hasher.write(&[purpose]);
@@ -101,7 +111,7 @@ fn prefix(address: IpAddr, ipv4_bytes: u32) -> [u8; 9] {
     [version, a, b, c, d, e, f, g, h]
 }
 
-/// Without case, spaces, accents and compatibility forms: LDAP and the collations of SQL ignore some of these.
+/// Removes case, spaces, accents and compatibility forms: LDAP and the collations of SQL ignore some of these.
 fn folded(name: &str) -> Cow<'_, str> {
     if name
         .bytes()

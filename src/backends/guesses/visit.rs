@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use portcullis_model::auth::{Timestamp, UserPresence};
 
 use super::attempt::{Attempt, LinkAnswer, LinkName};
+use super::budget_key::SHARED_ID;
 use super::known::needs_renewal;
 use super::limiter::GuessLimiter;
 
@@ -29,13 +30,13 @@ pub(super) struct Visit {
     pub(super) name: u64,
     /// The tag of the password.
     pub(super) secret: u64,
-    /// Separates the budgets of passwords that have met no user.
+    /// This ID separates the budgets of passwords that have met no user.
     pub(super) scope: u64,
     /// The client ID in its network.
     pub(super) client: Option<Mark>,
     /// The network alone, for clients whose ID changes.
     pub(super) network: Option<Mark>,
-    /// The client ID as that of a user of a later authenticator.
+    /// The client ID, for a client that this backend passes on to a later authenticator.
     pub(super) passer: Option<Mark>,
     /// The attempt is a SCRAM proof of an unknown client that has failed before.
     pub(super) is_retry: bool,
@@ -46,7 +47,7 @@ pub(super) struct Visit {
 impl Visit {
     /// Whether the client has logged in with this name, or may have done so with another ID.
     pub(super) fn is_known(&self) -> bool {
-        known_tag(self.client).or(known_tag(self.network)).is_some()
+        known_tag(self.client).is_some() || known_tag(self.network).is_some()
     }
 }
 
@@ -71,7 +72,7 @@ impl GuessLimiter {
             name,
             secret: tags.secret(name, attempt.secret),
             scope: match link.presence {
-                UserPresence::Stored => 0,
+                UserPresence::Stored => SHARED_ID,
                 UserPresence::Absent => tags.missing_user(attempt.chain, &link.name, attempt.is_proof),
                 UserPresence::Remote => tags.authenticator(link.authenticator),
             },
@@ -81,6 +82,7 @@ impl GuessLimiter {
             is_retry: false,
             answer: LinkAnswer::Wrong,
         };
+
         if !attempt.client_id.is_empty() {
             visit.client = tags
                 .client(attempt.chain, &link.name, attempt.client_id, address)
