@@ -2,6 +2,8 @@
 
 mod cache;
 mod claims;
+mod fetch_state;
+mod fetcher;
 #[cfg(fuzzing)]
 #[path = "jwt/tests/fuzzing.rs"]
 mod fuzzing;
