@@ -56,6 +56,14 @@ pub(super) fn number(number: f64) -> Option<Value> {
     whole.or_else(|| Number::from_f64(number).map(Value::Number))
 }
 
+/// The items of a list, or a single value.
+pub(super) fn as_list(value: &Value) -> &[Value] {
+    match value {
+        Value::Array(items) => items,
+        value => std::slice::from_ref(value),
+    }
+}
+
 /// Reads a value in one pass.
 #[derive(Clone, Copy)]
 struct StrictValue<'a> {

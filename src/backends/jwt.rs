@@ -111,10 +111,13 @@ impl JwtAuthenticator {
         };
         // The subject is the only user name of a bearer token, so `${username}` in `verify_claims` means that.
         let subject = claims.get("sub").and_then(|subject| subject.as_str());
-        let named = subject.filter(|_| credentials.is_bearer).map(|subject| Credentials {
-            username: subject.to_owned(),
-            ..credentials.clone()
-        });
+        let named = match subject {
+            Some(subject) if credentials.is_bearer => Some(Credentials {
+                username: subject.to_owned(),
+                ..credentials.clone()
+            }),
+            _ => None,
+        };
         let credentials = named.as_ref().unwrap_or(credentials);
         match self.settings.claims.check(&claims, credentials, self.clock.now()) {
             Ok(identity) => Verdict::Allow(Box::new(identity)),

@@ -1,7 +1,6 @@
 //! Checks the claims of a token (RFC 7519), and reads the client's identity from them.
 
 use std::borrow::Cow;
-use std::time::Duration;
 
 use portcullis_model::auth::{ClientIdentity, Credentials, Reason, Rejection, Timestamp};
 use portcullis_model::fields::{BoundedDuration, KEEPS_SECRETS, Texts, Violation, marked};
@@ -10,9 +9,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Number, Value};
 
 use crate::account::{client_attrs, is_true};
-use crate::acl;
 use crate::placeholders::foreign_warning;
 use crate::template::{Placeholder, Template};
+use crate::{acl, json};
 
 /// End of the year 9999. Later times are usually milliseconds by mistake, and would make a token valid forever.
 const MAX_SECONDS: f64 = 253_402_300_799.0;
@@ -41,7 +40,7 @@ pub(super) struct ClaimSettings {
     verify_claims: Value,
     /// The names and values in `verify_claims`.
     #[serde(skip)]
-    expected: Vec<(String, ExpectedValue)>,
+    expected: Vec<ExpectedClaim>,
     /// # Issuer
     /// Accepted values of `iss`.
     issuer: Texts,
@@ -84,7 +83,6 @@ impl Default for ClaimSettings {
 impl ClaimSettings {
     /// Reads `verify_claims`: an object of names and values, or a list of `{name, value}`.
     pub(super) fn read_expected(&mut self, violations: &mut Vec<Violation>) {
-        let name_and_value = |item| Some((Value::as_str(Value::get(item, "name")?)?, item.get("value")?));
         let claims: Option<Vec<(&str, &Value)>> = match &self.verify_claims {
             Value::Null => Some(Vec::new()),
             Value::Object(claims) => Some(claims.iter().map(|(name, value)| (name.as_str(), value)).collect()),
@@ -103,7 +101,10 @@ impl ClaimSettings {
                 _ => ExpectedValue::parse(value),
             };
             match expected {
-                Ok(expected) => self.expected.push((name.to_owned(), expected)),
+                Ok(expected) => self.expected.push(ExpectedClaim {
+                    name: name.to_owned(),
+                    value: expected,
+                }),
                 Err(why) => violations.push(Violation::new(format!("verify_claims.{name}"), why)),
             }
         }
@@ -118,14 +119,10 @@ impl ClaimSettings {
 
     /// An issuer signs the tokens of all its applications with the same keys (RFC 7519 §4.1.3).
     pub(super) fn audience_warning(&self) -> Option<String> {
-        let names_application = |(name, expected): &(String, ExpectedValue)| {
-            let is_clients_choice = matches!(expected, ExpectedValue::Text(text) if text.placeholders().count() > 0);
-            name == "aud" || APPLICATION_CLAIMS.contains(&name.as_str()) && !is_clients_choice
-        };
-        let is_checked = !self.audience.is_empty() || self.expected.iter().any(names_application);
-        (!is_checked).then(|| {
-            "`audience` is not set: tokens that the issuer has made for other applications are accepted".to_owned()
-        })
+        if !self.audience.is_empty() || self.expected.iter().any(ExpectedClaim::names_application) {
+            return None;
+        }
+        Some("`audience` is not set: tokens that the issuer has made for other applications are accepted".to_owned())
     }
 
     /// Checks all claims. Errors contain names of claims, never their values.
@@ -136,13 +133,11 @@ impl ClaimSettings {
         now: Timestamp,
     ) -> Result<ClientIdentity, Rejection> {
         let expires_at = self.check_times(claims, now)?;
-        let is_one_of = |claim: &Value, accepted: &Texts| {
-            as_text(claim).is_some_and(|claim| accepted.iter().any(|text| *text == *claim))
-        };
+
         if !self.issuer.is_empty() && !claims.get("iss").is_some_and(|issuer| is_one_of(issuer, &self.issuer)) {
             return Err(mismatch("iss", "has another value"));
         }
-        let mut audience = claims.get("aud").map(list_of_one).unwrap_or_default().iter();
+        let mut audience = claims.get("aud").map(json::as_list).unwrap_or_default().iter();
         if !self.audience.is_empty() && !audience.any(|one| is_one_of(one, &self.audience)) {
             return Err(mismatch("aud", "has another value"));
         }
@@ -151,7 +146,7 @@ impl ClaimSettings {
                 return Err(mismatch(name, "is missing"));
             }
         }
-        for (name, expected) in &self.expected {
+        for ExpectedClaim { name, value: expected } in &self.expected {
             let claim = find(claims, name).ok_or_else(|| mismatch(name, "is missing"))?;
             if !expected.equals(claim, credentials) && !expected.is_in(name, claim, credentials) {
                 return Err(mismatch(name, "has another value"));
@@ -162,16 +157,16 @@ impl ClaimSettings {
 
     /// Whether a claim must have the namespace of the login.
     pub(super) fn checks_namespace(&self) -> bool {
-        self.expected.iter().any(|(_, expected)| expected.has_namespace())
+        self.expected.iter().any(|claim| claim.value.has_namespace())
     }
 
     /// Returns the time when the token expires, with the leeway if that is what keeps it valid.
     fn check_times(&self, claims: &Claims, now: Timestamp) -> Result<Option<Timestamp>, Rejection> {
-        let leeway = millis(*self.leeway);
-        let is_future = |time: Timestamp| time.0 > now.0 + leeway;
+        let leeway = *self.leeway;
+        let is_future = |time: Timestamp| time > now.plus(leeway);
         let expires_at = time(claims, "exp")?;
         let not_before = time(claims, "nbf")?;
-        if expires_at.is_some_and(|time| time.0 + leeway <= now.0) {
+        if expires_at.is_some_and(|time| time.plus(leeway) <= now) {
             return Err(Rejection::new(Reason::TokenExpired, "`exp` is in the past"));
         }
         if not_before.is_some_and(is_future) {
@@ -184,14 +179,14 @@ impl ClaimSettings {
             if is_future(issued_at) {
                 return Err(Rejection::new(Reason::TokenNotYetValid, "`iat` is in the future"));
             }
-            if issued_at.0 + millis(*max_age) + leeway <= now.0 {
+            if issued_at.plus(*max_age).plus(leeway) <= now {
                 return Err(Rejection::new(
                     Reason::TokenExpired,
                     "the token is older than `max_age`",
                 ));
             }
         }
-        Ok(expires_at.map(|time| if time > now { time } else { Timestamp(time.0 + leeway) }))
+        Ok(expires_at.map(|time| if time > now { time } else { time.plus(leeway) }))
     }
 
     fn identity(&self, claims: &Claims, expires_at: Option<Timestamp>) -> Result<ClientIdentity, Rejection> {
@@ -201,21 +196,30 @@ impl ClaimSettings {
         };
         let attributes = claims.get("client_attrs").and_then(Value::as_object);
         let client_id = claims.get("clientid_override").and_then(Value::as_str);
-        Ok(ClientIdentity {
+        let mut identity = ClientIdentity {
             is_superuser: claims.get("is_superuser").is_some_and(is_true),
             client_attrs: attributes.map(client_attrs).unwrap_or_default(),
-            expire_at: expires_at.filter(|_| self.disconnect_after_expire),
             client_id_override: client_id.unwrap_or_default().to_owned(),
             acl,
-            acl_expire_at: expires_at.filter(|_| !self.disconnect_after_expire),
             subject: Some(claims.get("sub").and_then(as_text).unwrap_or_default().into_owned()),
             ..ClientIdentity::default()
-        })
+        };
+        if self.disconnect_after_expire {
+            identity.expire_at = expires_at;
+        } else {
+            identity.acl_expire_at = expires_at;
+        }
+        Ok(identity)
     }
 }
 
-fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+fn name_and_value(item: &Value) -> Option<(&str, &Value)> {
+    let name = item.get("name")?.as_str()?;
+    Some((name, item.get("value")?))
+}
+
+fn is_one_of(claim: &Value, accepted: &Texts) -> bool {
+    as_text(claim).is_some_and(|claim| accepted.iter().any(|text| *text == *claim))
 }
 
 /// Reads a time claim. An invalid one is an error, not a missing one.
@@ -236,14 +240,6 @@ fn parse_time(value: &Value) -> Option<Timestamp> {
     };
     // Times before 1970 become 0.
     (seconds.abs() <= MAX_SECONDS).then_some(Timestamp((seconds * 1000.0) as u64))
-}
-
-/// The items of a list, or a single value.
-fn list_of_one(value: &Value) -> &[Value] {
-    match value {
-        Value::Array(items) => items,
-        value => std::slice::from_ref(value),
-    }
 }
 
 /// Finds a claim by name or by dotted path. The exact name comes first, because claims named by URLs contain dots.
@@ -271,6 +267,23 @@ fn as_text(value: &Value) -> Option<Cow<'_, str>> {
         }
         Value::Number(_) | Value::Bool(_) => Some(value.to_string().into()),
         Value::Null | Value::Array(_) | Value::Object(_) => None,
+    }
+}
+
+/// An entry of `verify_claims`.
+struct ExpectedClaim {
+    name: String,
+    value: ExpectedValue,
+}
+
+impl ExpectedClaim {
+    /// Whether the claim ties a token to one application.
+    fn names_application(&self) -> bool {
+        if self.name == "aud" {
+            return true;
+        }
+        let is_clients_choice = matches!(&self.value, ExpectedValue::Text(text) if text.placeholders().count() > 0);
+        APPLICATION_CLAIMS.contains(&self.name.as_str()) && !is_clients_choice
     }
 }
 

@@ -20,12 +20,35 @@ pub(super) struct FetchState {
 
 pub(super) struct CurrentKeys {
     pub(super) keys: Arc<KeySet>,
-    /// When they were fetched or read from the cache, and their age then. So a correction of the wall clock does not change their age.
+    /// When the keys were fetched or read from the cache, and their age then. So a correction of the wall clock does not change their age.
     pub(super) loaded_at: Instant,
     pub(super) age_when_loaded: Duration,
 }
 
+/// The numbers of the last fetches at one moment.
+#[derive(Clone, Copy, Default)]
+pub(super) struct FetchNumbers {
+    pub(super) started: u64,
+    pub(super) finished: u64,
+    pub(super) succeeded: u64,
+}
+
+impl FetchNumbers {
+    /// The number of the fetch that starts next.
+    pub(super) const fn upcoming(self) -> u64 {
+        self.started + 1
+    }
+}
+
 impl FetchState {
+    pub(super) const fn numbers(&self) -> FetchNumbers {
+        FetchNumbers {
+            started: self.started,
+            finished: self.finished,
+            succeeded: self.succeeded,
+        }
+    }
+
     pub(super) const fn is_fetching(&self) -> bool {
         self.started > self.finished
     }

@@ -28,6 +28,7 @@ const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 const MAX_RESPONSE_SIZE: usize = 256 * 1024;
 const MAX_REDIRECTS: usize = 3;
+const MAX_ETAG_BYTES: usize = 1024;
 
 /// The background task.
 #[derive(Clone)]
@@ -82,9 +83,7 @@ impl Fetcher {
                 delay
             };
             self.report(result);
-            // Random, so that nodes do not fetch at the same time.
-            let delay =
-                delay.mul_f64(0.9 + 0.2 * f64::from(getrandom::u32().unwrap_or_default()) / f64::from(u32::MAX));
+            let delay = with_jitter(delay);
             let _ = timeout(delay, state.wait_for(|state| state.requested > state.started)).await;
         }
     }
@@ -127,33 +126,47 @@ impl Fetcher {
         let request = request.map_err(|error| error.to_string())??;
         let etag = self.cached.as_ref().and_then(|cached| cached.etag.as_deref());
         let response = send(request, etag).await?;
-        let fetched_at = self.context.clock.now();
-        if let Some((body, etag)) = response {
-            let set = JwkSet::parse(&body)?;
-            let remark = set.remark();
-            if !remark.is_empty() && remark != self.remark {
-                let AuthenticatorKey { chain, id } = &self.key;
-                tracing::warn!(%chain, authenticator = %id, why = remark, "ignoring keys of the key set");
-            }
-            self.remark = remark;
-            let cached = CachedKeySet {
-                endpoint: self.settings.endpoint.clone(),
-                fetched_at,
-                etag,
-                keys: set.jwks,
-            };
-            self.replace_keys(set.keys, cached);
-        } else if let Some(cached) = &mut self.cached {
-            cached.fetched_at = fetched_at;
-            let loaded_at = self.context.clock.instant();
-            self.state.send_modify(|state| {
-                if let Some(current) = &mut state.current {
-                    (current.loaded_at, current.age_when_loaded) = (loaded_at, Duration::ZERO);
-                }
-            });
+        match response {
+            Some(response) => self.use_response(response)?,
+            None => self.confirm_keys(),
         }
         self.write_cache().await;
         Ok(())
+    }
+
+    fn use_response(&mut self, response: KeySetResponse) -> Result<(), String> {
+        let KeySetResponse { body, etag } = response;
+        let fetched_at = self.context.clock.now();
+        let set = JwkSet::parse(&body)?;
+        let remark = set.remark();
+        if !remark.is_empty() && remark != self.remark {
+            let AuthenticatorKey { chain, id } = &self.key;
+            tracing::warn!(%chain, authenticator = %id, why = remark, "ignoring keys of the key set");
+        }
+        self.remark = remark;
+        let cached = CachedKeySet {
+            endpoint: self.settings.endpoint.clone(),
+            fetched_at,
+            etag,
+            keys: set.jwks,
+        };
+        self.replace_keys(set.keys, cached);
+        Ok(())
+    }
+
+    /// Resets the age of keys that the endpoint has reported as unchanged.
+    fn confirm_keys(&mut self) {
+        let Some(cached) = &mut self.cached else {
+            return;
+        };
+        cached.fetched_at = self.context.clock.now();
+        let loaded_at = self.context.clock.instant();
+        self.state.send_modify(|state| {
+            if let Some(current) = &mut state.current {
+                current.loaded_at = loaded_at;
+                current.age_when_loaded = Duration::ZERO;
+            }
+        });
     }
 
     async fn write_cache(&self) {
@@ -173,11 +186,17 @@ impl Fetcher {
         let now = self.context.clock.now();
         let AuthenticatorKey { chain, id } = &self.key;
         let has_keys = self.cached.as_ref().is_some_and(|cached| !cached.keys.is_empty());
-        let (status, error, last_success) = match result {
-            Ok(()) if has_keys => (ProviderStatus::Connected, self.remark.clone(), Some(now)),
-            Ok(()) => (ProviderStatus::Failing, self.remark.clone(), Some(now)),
-            Err(error) => (ProviderStatus::Disconnected, error, before.last_success),
+        let status = match &result {
+            Ok(()) if has_keys => ProviderStatus::Connected,
+            Ok(()) => ProviderStatus::Failing,
+            Err(_) => ProviderStatus::Disconnected,
         };
+        let last_success = if result.is_ok() { Some(now) } else { before.last_success };
+        let error = match result {
+            Ok(()) => self.remark.clone(),
+            Err(error) => error,
+        };
+
         let is_changed = status != before.status;
         if is_changed && status == ProviderStatus::Connected {
             tracing::info!(%chain, authenticator = %id, "key set available");
@@ -199,6 +218,12 @@ impl Fetcher {
             state.health = health;
         });
     }
+}
+
+/// Varies a delay by up to a tenth, so that nodes do not fetch at the same time.
+fn with_jitter(delay: Duration) -> Duration {
+    let random = f64::from(getrandom::u32().unwrap_or_default()) / f64::from(u32::MAX);
+    delay.mul_f64(0.9 + 0.2 * random)
 }
 
 /// Reads files, so it must not run on an async thread.
@@ -225,8 +250,13 @@ fn follow_on_same_host(attempt: Attempt<'_>) -> Action {
     }
 }
 
-/// Returns the key set and its ETag. `None` if it has not changed. Errors contain neither headers nor response data.
-async fn send(mut request: RequestBuilder, etag: Option<&str>) -> Result<Option<(Vec<u8>, Option<String>)>, String> {
+struct KeySetResponse {
+    body: Vec<u8>,
+    etag: Option<String>,
+}
+
+/// Returns `None` if the key set has not changed. Errors contain neither headers nor response data.
+async fn send(mut request: RequestBuilder, etag: Option<&str>) -> Result<Option<KeySetResponse>, String> {
     if let Some(etag) = etag {
         request = request.header(IF_NONE_MATCH, etag);
     }
@@ -237,14 +267,14 @@ async fn send(mut request: RequestBuilder, etag: Option<&str>) -> Result<Option<
         other => return Err(format!("the endpoint returned status {}", other.as_u16())),
     }
     let etag = response.headers().get(ETAG).and_then(|etag| etag.to_str().ok());
-    let etag = etag.filter(|etag| etag.len() <= 1024).map(str::to_owned);
+    let etag = etag.filter(|etag| etag.len() <= MAX_ETAG_BYTES).map(str::to_owned);
     let body = client::read_body(response, MAX_RESPONSE_SIZE)
         .await
         .map_err(|error| match error {
             BodyError::TooLong(_) => "the key set is larger than 256 KiB".to_owned(),
             BodyError::Broken(error) => describe(error),
         })?;
-    Ok(Some((body, etag)))
+    Ok(Some(KeySetResponse { body, etag }))
 }
 
 fn describe(error: reqwest::Error) -> String {

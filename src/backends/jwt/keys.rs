@@ -26,23 +26,36 @@ const MAX_SET_SIZE: usize = 256;
 const MAX_NAMED_KEYS: usize = 3;
 const MAX_NAMED_ID: usize = 64;
 
-type SignatureAlgorithm = (&'static str, &'static dyn VerificationAlgorithm);
+#[derive(Clone, Copy)]
+struct SignatureAlgorithm {
+    /// The name in the `alg` of a token.
+    name: &'static str,
+    verification: &'static dyn VerificationAlgorithm,
+}
+
+impl SignatureAlgorithm {
+    const fn new(name: &'static str, verification: &'static dyn VerificationAlgorithm) -> Self {
+        Self { name, verification }
+    }
+}
 
 const RSA: [SignatureAlgorithm; 6] = [
-    ("RS256", &RSA_PKCS1_2048_8192_SHA256),
-    ("RS384", &RSA_PKCS1_2048_8192_SHA384),
-    ("RS512", &RSA_PKCS1_2048_8192_SHA512),
-    ("PS256", &RSA_PSS_2048_8192_SHA256),
-    ("PS384", &RSA_PSS_2048_8192_SHA384),
-    ("PS512", &RSA_PSS_2048_8192_SHA512),
+    SignatureAlgorithm::new("RS256", &RSA_PKCS1_2048_8192_SHA256),
+    SignatureAlgorithm::new("RS384", &RSA_PKCS1_2048_8192_SHA384),
+    SignatureAlgorithm::new("RS512", &RSA_PKCS1_2048_8192_SHA512),
+    SignatureAlgorithm::new("PS256", &RSA_PSS_2048_8192_SHA256),
+    SignatureAlgorithm::new("PS384", &RSA_PSS_2048_8192_SHA384),
+    SignatureAlgorithm::new("PS512", &RSA_PSS_2048_8192_SHA512),
 ];
-const P256: SignatureAlgorithm = ("ES256", &ECDSA_P256_SHA256_FIXED);
-const P384: SignatureAlgorithm = ("ES384", &ECDSA_P384_SHA384_FIXED);
-const P521: SignatureAlgorithm = ("ES512", &ECDSA_P521_SHA512_FIXED);
+const P256: SignatureAlgorithm = SignatureAlgorithm::new("ES256", &ECDSA_P256_SHA256_FIXED);
+const P384: SignatureAlgorithm = SignatureAlgorithm::new("ES384", &ECDSA_P384_SHA384_FIXED);
+const P521: SignatureAlgorithm = SignatureAlgorithm::new("ES512", &ECDSA_P521_SHA512_FIXED);
 
 /// Tags of DER.
 const BIT_STRING: u8 = 0x03;
 const SEQUENCE: u8 = 0x30;
+/// The first byte of a point that has both coordinates (SEC 1, section 2.3.3).
+const UNCOMPRESSED_POINT: u8 = 4;
 /// The beginning of each SubjectPublicKeyInfo with an Ed25519 key (RFC 8410).
 const ED25519_HEADER: &[u8] = b"\x30\x2a\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00";
 /// Ed25519 points of small order, without the sign bit. With such a key, one signature fits many messages.
@@ -58,19 +71,29 @@ const SMALL_ORDER_POINTS: [&str; 7] = [
 
 const UNSUPPORTED_KEY: &str = "must be RSA with 2048 to 8192 bits, EC with the curve P-256, P-384 or P-521, or Ed25519";
 
-const FOR_ENCRYPTION: &str = "is for encryption (`use`, `alg`)";
+/// Why a JSON Web Key cannot verify tokens.
+enum UnusableKey {
+    ForEncryption,
+    /// The text continues a sentence whose subject is the key.
+    Invalid(&'static str),
+}
 
 /// A key with the algorithms that it may verify. So a token cannot choose to have a public key used as a shared secret.
 pub(super) struct VerificationKey {
-    /// `kid`.
+    /// The `kid` of a key from a key set.
     id: Option<String>,
     verifiers: Verifiers,
 }
 
-/// By algorithm.
-type Verifiers = Vec<(&'static str, Verifier)>;
+type Verifiers = Vec<Verifier>;
 
-enum Verifier {
+/// A key that is prepared for one algorithm.
+struct Verifier {
+    algorithm: &'static str,
+    key: PreparedKey,
+}
+
+enum PreparedKey {
     Secret(Box<hmac::Key>),
     Public(ParsedPublicKey),
 }
@@ -82,7 +105,10 @@ impl VerificationKey {
             ("HS384", hmac::HMAC_SHA384),
             ("HS512", hmac::HMAC_SHA512),
         ];
-        let verifier = |(name, hash)| (name, Verifier::Secret(Box::new(hmac::Key::new(hash, secret))));
+        let verifier = |(algorithm, hash)| Verifier {
+            algorithm,
+            key: PreparedKey::Secret(Box::new(hmac::Key::new(hash, secret))),
+        };
         Self {
             id: None,
             verifiers: algorithms.map(verifier).into(),
@@ -94,76 +120,98 @@ impl VerificationKey {
         let text = repair_pem(text, PemKind::PublicKeys).map_err(|error| error.to_string())?;
         // The errors of the crate can contain a part of the text.
         let sections = pem::parse_many(text.as_str()).map_err(|_| "is not valid PEM")?;
-        let key = |section: &pem::Pem| {
-            let verifiers = match section.tag() {
-                "PUBLIC KEY" => from_x509(section.contents()),
-                "RSA PUBLIC KEY" => rsa_from_x509(&pkcs1_to_x509(section.contents())),
-                _ => {
-                    let certificate = certificate(section).ok_or("has a certificate that cannot be read")?;
-                    from_x509(&der(SEQUENCE, &certificate.subject_public_key_info))
-                }
-            };
-            Ok(Self {
-                id: None,
-                verifiers: verifiers.ok_or(UNSUPPORTED_KEY)?,
-            })
-        };
         let signers = sections.iter().filter(|section| !is_issuer(section, &sections));
-        let keys = signers.map(key).collect::<Result<Vec<_>, String>>()?;
+        let keys = signers
+            .map(Self::from_pem_section)
+            .collect::<Result<Vec<_>, String>>()?;
         if keys.is_empty() {
             return Err("has only certificates that have issued each other: enter the one that signs".to_owned());
         }
         Ok(keys)
     }
 
-    /// Reads a JSON Web Key.
-    fn from_jwk(jwk: &Value) -> Result<Self, &'static str> {
-        let member = |name: &str| jwk.get(name).filter(|value| !value.is_null());
-        if member("d").or(member("k")).is_some() {
-            return Err("is secret, but the issuer publishes it");
-        }
-        // Members of a wrong type become empty, which no key accepts.
-        let text = |name: &str| member(name).map(|value| value.as_str().unwrap_or_default());
-        // Some issuers write padding, or the other alphabet of base64.
-        let bytes = |name: &str| {
-            let encoded = text(name).unwrap_or_default().trim_end_matches('=');
-            let decoded = URL_SAFE_NO_PAD.decode(encoded.replace('+', "-").replace('/', "_"));
-            decoded.map_err(|_| "has a number that is not base64")
+    fn from_pem_section(section: &pem::Pem) -> Result<Self, String> {
+        let verifiers = match section.tag() {
+            "PUBLIC KEY" => from_x509(section.contents()),
+            "RSA PUBLIC KEY" => rsa_from_x509(&pkcs1_to_x509(section.contents())),
+            _ => {
+                let certificate = certificate(section).ok_or("has a certificate that cannot be read")?;
+                from_x509(&der(SEQUENCE, &certificate.subject_public_key_info))
+            }
         };
-        let is_for_encryption = |algorithm: &str| {
-            ["RSA-OAEP", "RSA1_5", "ECDH-"]
-                .iter()
-                .any(|start| algorithm.starts_with(start))
-        };
-        if text("use") == Some("enc") || text("alg").is_some_and(is_for_encryption) {
-            return Err(FOR_ENCRYPTION);
-        }
-        let can_verify = |operations: &Value| {
-            let mut operations = operations.as_array().into_iter().flatten();
-            operations.any(|operation| operation == "verify")
-        };
-        if text("use").is_some_and(|usage| usage != "sig") || !member("key_ops").is_none_or(can_verify) {
-            return Err("is not for signatures (`use`, `key_ops`)");
-        }
-        let verifiers = match (text("kty"), text("crv")) {
-            (Some("RSA"), _) => rsa(bytes("n")?, bytes("e")?),
-            (Some("EC"), Some("P-256")) => ec(P256, 32, [bytes("x")?, bytes("y")?]),
-            (Some("EC"), Some("P-384")) => ec(P384, 48, [bytes("x")?, bytes("y")?]),
-            (Some("EC"), Some("P-521")) => ec(P521, 66, [bytes("x")?, bytes("y")?]),
-            (Some("OKP"), Some("Ed25519")) => ed25519(&bytes("x")?),
+        Ok(Self {
+            id: None,
+            verifiers: verifiers.ok_or(UNSUPPORTED_KEY)?,
+        })
+    }
+
+    fn from_jwk(jwk: Jwk<'_>) -> Result<Self, UnusableKey> {
+        jwk.check_purpose()?;
+        let verifiers = match (jwk.text("kty"), jwk.text("crv")) {
+            (Some("RSA"), _) => rsa(jwk.bytes("n")?, jwk.bytes("e")?),
+            (Some("EC"), Some("P-256")) => ec(P256, 32, [jwk.bytes("x")?, jwk.bytes("y")?]),
+            (Some("EC"), Some("P-384")) => ec(P384, 48, [jwk.bytes("x")?, jwk.bytes("y")?]),
+            (Some("EC"), Some("P-521")) => ec(P521, 66, [jwk.bytes("x")?, jwk.bytes("y")?]),
+            (Some("OKP"), Some("Ed25519")) => ed25519(&jwk.bytes("x")?),
             _ => None,
         };
-        let mut verifiers = verifiers.ok_or(UNSUPPORTED_KEY)?;
-        if let Some(algorithm) = text("alg") {
-            verifiers.retain(|(name, _)| *name == canonical_name(algorithm));
+        let mut verifiers = verifiers.ok_or(UnusableKey::Invalid(UNSUPPORTED_KEY))?;
+        if let Some(algorithm) = jwk.text("alg") {
+            verifiers.retain(|verifier| verifier.algorithm == canonical_name(algorithm));
         }
         if verifiers.is_empty() {
-            return Err("does not fit its `alg`");
+            return Err(UnusableKey::Invalid("does not fit its `alg`"));
         }
         Ok(Self {
-            id: text("kid").map(str::to_owned),
+            id: jwk.text("kid").map(str::to_owned),
             verifiers,
         })
+    }
+}
+
+/// A JSON Web Key as its issuer has published it.
+#[derive(Clone, Copy)]
+struct Jwk<'a>(&'a Value);
+
+impl<'a> Jwk<'a> {
+    fn member(self, name: &str) -> Option<&'a Value> {
+        self.0.get(name).filter(|value| !value.is_null())
+    }
+
+    /// A member of a wrong type becomes empty, which no key accepts.
+    fn text(self, name: &str) -> Option<&'a str> {
+        self.member(name).map(|value| value.as_str().unwrap_or_default())
+    }
+
+    /// Some issuers write padding, or the other alphabet of base64.
+    fn bytes(self, name: &str) -> Result<Vec<u8>, UnusableKey> {
+        let encoded = self.text(name).unwrap_or_default().trim_end_matches('=');
+        let decoded = URL_SAFE_NO_PAD.decode(encoded.replace('+', "-").replace('/', "_"));
+        decoded.map_err(|_| UnusableKey::Invalid("has a number that is not base64"))
+    }
+
+    /// Checks that the key is public, and is meant for signatures.
+    fn check_purpose(self) -> Result<(), UnusableKey> {
+        if self.member("d").is_some() || self.member("k").is_some() {
+            return Err(UnusableKey::Invalid("is secret, but the issuer publishes it"));
+        }
+
+        let usage = self.text("use").unwrap_or("sig");
+        let algorithm = self.text("alg").unwrap_or_default();
+        let encryption_prefixes = ["RSA-OAEP", "RSA1_5", "ECDH-"];
+        if usage == "enc" || encryption_prefixes.iter().any(|prefix| algorithm.starts_with(prefix)) {
+            return Err(UnusableKey::ForEncryption);
+        }
+
+        let may_verify = match self.member("key_ops") {
+            None => true,
+            Some(Value::Array(operations)) => operations.iter().any(|operation| operation == "verify"),
+            Some(_) => false,
+        };
+        if usage != "sig" || !may_verify {
+            return Err(UnusableKey::Invalid("is not for signatures (`use`, `key_ops`)"));
+        }
+        Ok(())
     }
 }
 
@@ -175,9 +223,12 @@ fn canonical_name(algorithm: &str) -> &str {
     }
 }
 
-fn verifier((name, algorithm): SignatureAlgorithm, key: &[u8]) -> Option<(&'static str, Verifier)> {
-    let key = ParsedPublicKey::new(algorithm, key).ok()?;
-    Some((name, Verifier::Public(key)))
+fn verifier(algorithm: SignatureAlgorithm, key: &[u8]) -> Option<Verifier> {
+    let key = ParsedPublicKey::new(algorithm.verification, key).ok()?;
+    Some(Verifier {
+        algorithm: algorithm.name,
+        key: PreparedKey::Public(key),
+    })
 }
 
 /// A key of any type as SubjectPublicKeyInfo (RFC 5280).
@@ -203,13 +254,14 @@ fn certificate(section: &pem::Pem) -> Option<TrustAnchor<'static>> {
 
 /// Whether the certificate of another subject names this one. The authorities of a chain must not sign tokens.
 fn is_issuer(section: &pem::Pem, all: &[pem::Pem]) -> bool {
-    certificate(section).is_some_and(|TrustAnchor { subject, .. }| {
-        let name = der(SEQUENCE, &subject);
-        let naming = all
-            .iter()
-            .filter(|other| other.contents().windows(name.len()).any(|part| part == name));
-        !subject.is_empty() && naming.filter_map(certificate).any(|other| other.subject != subject)
-    })
+    let Some(TrustAnchor { subject, .. }) = certificate(section) else {
+        return false;
+    };
+    let name = der(SEQUENCE, &subject);
+    let naming = all
+        .iter()
+        .filter(|other| other.contents().windows(name.len()).any(|part| part == name));
+    !subject.is_empty() && naming.filter_map(certificate).any(|other| other.subject != subject)
 }
 
 /// Encodes a value with its tag and length (X.690 §8.1).
@@ -234,20 +286,22 @@ fn pkcs1_to_x509(key: &[u8]) -> Vec<u8> {
 
 fn rsa(n: Vec<u8>, e: Vec<u8>) -> Option<Verifiers> {
     // Some issuers send leading zeros, which the crate refuses.
-    let [n, e] = [n, e].map(without_leading_zeros);
+    let n = without_leading_zeros(n);
+    let e = without_leading_zeros(e);
     let der: PublicKeyX509Der<'_> = RsaPublicKeyComponents { n, e }.as_der().ok()?;
     rsa_from_x509(der.as_ref())
 }
 
 /// Coordinates must have the size of the curve (RFC 7518, section 6.2.1.2), but some issuers drop or add leading zeros.
 fn ec(algorithm: SignatureAlgorithm, size: usize, coordinates: [Vec<u8>; 2]) -> Option<Verifiers> {
-    let [x, y] = coordinates.map(without_leading_zeros).map(|digits| {
-        let zeros = vec![0; size.checked_sub(digits.len())?];
-        Some([zeros, digits].concat())
-    });
-    let (x, y) = x.zip(y)?;
-    let uncompressed_point = [&[4], &*x, &*y].concat();
-    Some(vec![verifier(algorithm, &uncompressed_point)?])
+    let mut point = vec![UNCOMPRESSED_POINT];
+    for coordinate in coordinates {
+        let digits = without_leading_zeros(coordinate);
+        let padding = size.checked_sub(digits.len())?;
+        point.extend(std::iter::repeat_n(0_u8, padding));
+        point.extend(digits);
+    }
+    Some(vec![verifier(algorithm, &point)?])
 }
 
 fn ed25519(key: &[u8]) -> Option<Verifiers> {
@@ -256,14 +310,14 @@ fn ed25519(key: &[u8]) -> Option<Verifiers> {
     if SMALL_ORDER_POINTS.contains(&hex::encode(point).as_str()) {
         return None;
     }
-    Some(vec![verifier(("EdDSA", &ED25519), key)?])
+    Some(vec![verifier(SignatureAlgorithm::new("EdDSA", &ED25519), key)?])
 }
 
 impl Verifier {
     fn accepts(&self, token: &SignedToken<'_>) -> bool {
-        match self {
-            Self::Secret(key) => hmac::verify(key, token.message, &token.signature).is_ok(),
-            Self::Public(key) => key.verify_sig(token.message, &token.signature).is_ok(),
+        match &self.key {
+            PreparedKey::Secret(key) => hmac::verify(key, token.message, &token.signature).is_ok(),
+            PreparedKey::Public(key) => key.verify_sig(token.message, &token.signature).is_ok(),
         }
     }
 }
@@ -295,9 +349,9 @@ impl KeySet {
             .filter(|key| id.is_none() || key.id.as_deref() == known_id);
         let verifiers = keys
             .flat_map(|key| &key.verifiers)
-            .filter(|(name, _)| *name == algorithm);
+            .filter(|verifier| verifier.algorithm == algorithm);
         let mut result = SignatureCheck::UnknownKey;
-        for (_, verifier) in verifiers.take(MAX_TRIED_KEYS) {
+        for verifier in verifiers.take(MAX_TRIED_KEYS) {
             if verifier.accepts(token) {
                 return SignatureCheck::Valid;
             }
@@ -338,14 +392,14 @@ impl JwkSet {
             ignored: Vec::new(),
         };
         for jwk in jwks {
-            match VerificationKey::from_jwk(&jwk) {
+            match VerificationKey::from_jwk(Jwk(&jwk)) {
                 Ok(_) if set.jwks.contains(&jwk) => {}
                 Ok(key) => {
                     set.keys.0.push(key);
                     set.jwks.push(jwk);
                 }
-                Err(FOR_ENCRYPTION) => {}
-                Err(why) => set.ignored.push(format!("{} is ignored: it {why}", name_of(&jwk))),
+                Err(UnusableKey::ForEncryption) => {}
+                Err(UnusableKey::Invalid(why)) => set.ignored.push(format!("{} is ignored: it {why}", name_of(&jwk))),
             }
         }
         Ok(set)
@@ -353,19 +407,16 @@ impl JwkSet {
 
     /// What operators must know about the set. Empty if all is well.
     pub(super) fn remark(&self) -> String {
-        let empty = self
-            .jwks
-            .is_empty()
-            .then(|| "the key set has no usable key, so no token is accepted".to_owned());
-        let named = self.ignored.iter().take(MAX_NAMED_KEYS).cloned();
+        let mut remarks = Vec::new();
+        if self.jwks.is_empty() {
+            remarks.push("the key set has no usable key, so no token is accepted".to_owned());
+        }
+        remarks.extend(self.ignored.iter().take(MAX_NAMED_KEYS).cloned());
         let others = self.ignored.len().saturating_sub(MAX_NAMED_KEYS);
-        let others = (others > 0).then(|| format!("further ignored keys: {others}"));
-        empty
-            .into_iter()
-            .chain(named)
-            .chain(others)
-            .collect::<Vec<_>>()
-            .join("; ")
+        if others > 0 {
+            remarks.push(format!("further ignored keys: {others}"));
+        }
+        remarks.join("; ")
     }
 }
 

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use portcullis_model::auth::Instant;
 
+use super::fetch_state::FetchNumbers;
+
 /// The period of the limits below, and the time until a key id is looked for again.
 const WINDOW: Duration = Duration::from_secs(30);
 /// Fetches in a window. Only key ids that no fetch has looked for yet may use all of them.
@@ -19,10 +21,14 @@ const MAX_REMEMBERED: usize = 256;
 #[derive(Default)]
 pub(super) struct Misses {
     hasher: RandomState,
-    /// The most recently used one first.
+    /// The most recently used id comes first.
     misses: VecDeque<Miss>,
-    /// The start of the window, and its fetches.
-    window: Option<(Instant, u32)>,
+    window: Option<FetchWindow>,
+}
+
+struct FetchWindow {
+    started: Instant,
+    fetches: u32,
 }
 
 #[derive(Clone, Copy)]
@@ -36,20 +42,21 @@ pub(super) struct Miss {
 }
 
 impl Misses {
-    /// Notes a key id. `next` is the number of the next fetch, and `succeeded` that of the last successful one.
-    pub(super) fn note(&mut self, key_id: Option<&str>, (next, succeeded): (u64, u64), now: Instant) -> Miss {
+    /// Notes a key id.
+    pub(super) fn note(&mut self, key_id: Option<&str>, fetches: FetchNumbers, now: Instant) -> Miss {
         let key_id = self.hasher.hash_one(key_id);
         let known = self.misses.iter().position(|miss| miss.key_id == key_id);
         let mut miss = known.and_then(|at| self.misses.remove(at)).unwrap_or(Miss {
             key_id,
             since: now,
-            fetch: next,
+            fetch: fetches.upcoming(),
             was_sought: false,
         });
-        if succeeded >= miss.fetch {
+        if fetches.succeeded >= miss.fetch {
             miss.was_sought = true;
             if now.since(miss.since) >= WINDOW {
-                (miss.since, miss.fetch) = (now, next);
+                miss.since = now;
+                miss.fetch = fetches.upcoming();
             }
         }
         self.misses.push_front(miss);
@@ -57,18 +64,24 @@ impl Misses {
         miss
     }
 
-    /// For an id whose key was found.
+    /// Forgets an id whose key was found.
     pub(super) fn forget(&mut self, found: Miss) {
         self.misses.retain(|miss| miss.key_id != found.key_id);
     }
 
     /// Counts a fetch, unless there were too many.
     pub(super) fn allow_fetch(&mut self, is_new_id: bool, now: Instant) -> bool {
-        self.window.take_if(|(started, _)| now.since(*started) >= WINDOW);
-        let (_, fetches) = self.window.get_or_insert((now, 0));
-        let is_allowed = *fetches < if is_new_id { MAX_FETCHES } else { MAX_REPEATED_FETCHES };
-        *fetches += u32::from(is_allowed);
-        is_allowed
+        self.window.take_if(|window| now.since(window.started) >= WINDOW);
+        let window = self.window.get_or_insert(FetchWindow {
+            started: now,
+            fetches: 0,
+        });
+        let limit = if is_new_id { MAX_FETCHES } else { MAX_REPEATED_FETCHES };
+        if window.fetches >= limit {
+            return false;
+        }
+        window.fetches += 1;
+        true
     }
 }
 
@@ -76,17 +89,22 @@ impl Misses {
 mod tests {
     use portcullis_model::auth::{Clock as _, TestClock};
 
-    use super::{MAX_REMEMBERED, Misses};
+    use super::{FetchNumbers, MAX_REMEMBERED, Misses};
 
     #[test]
     fn a_flood_of_key_ids_is_bounded_and_does_not_displace_one_that_is_in_use() {
         let mut misses = Misses::default();
         let now = TestClock::at(0).instant();
-        misses.note(Some("in use"), (1, 0), now);
+        misses.note(Some("in use"), FetchNumbers::default(), now);
+        let after_one = FetchNumbers {
+            started: 1,
+            finished: 1,
+            succeeded: 1,
+        };
         for id in 0..1000 {
-            misses.note(Some(&id.to_string()), (2, 1), now);
+            misses.note(Some(&id.to_string()), after_one, now);
             if id % 100 == 0 {
-                assert!(misses.note(Some("in use"), (2, 1), now).was_sought);
+                assert!(misses.note(Some("in use"), after_one, now).was_sought);
             }
         }
         assert_eq!(misses.misses.len(), MAX_REMEMBERED);

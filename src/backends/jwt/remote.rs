@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use portcullis_model::auth::{AuthenticatorKey, Clock, FailureScope, Health, ProviderError, ProviderStatus};
 use portcullis_model::tasks::supervise;
 use tokio::sync::watch;
@@ -30,6 +30,14 @@ pub(super) struct RemoteKeys {
     clock: Arc<dyn Clock>,
     max_stale: Duration,
     _task: AbortOnDropHandle<()>,
+}
+
+/// What the current keys say about a token.
+#[derive(Clone, Copy)]
+struct KeyCheck {
+    signature: SignatureCheck,
+    /// The token names a key id that no current key has.
+    is_unknown_id: bool,
 }
 
 impl RemoteKeys {
@@ -63,47 +71,46 @@ impl RemoteKeys {
         budget: WaitBudget,
     ) -> Result<SignatureCheck, ProviderError> {
         let before = self.check_now(token);
-        if let Some((check, _)) = before
-            // Shared secrets are never published.
-            && (check == SignatureCheck::Valid || token.algorithm.starts_with("HS"))
-        {
-            return Ok(check);
+        if let Some(KeyCheck { signature, .. }) = before {
+            // Shared secrets are never published, so a fetch cannot help.
+            let needs_secret = token.algorithm.starts_with("HS");
+            if signature == SignatureCheck::Valid || needs_secret {
+                return Ok(signature);
+            }
         }
-        let (fetches, is_down) = {
-            let state = self.state.borrow();
-            (
-                (state.started + 1, state.succeeded),
-                state.health.status == ProviderStatus::Disconnected,
-            )
-        };
+
+        let fetches = self.state.borrow().numbers();
+        let is_down = self.state.borrow().health.status == ProviderStatus::Disconnected;
         let miss = self
-            .misses()
+            .misses
+            .lock()
             .note(token.key_id.as_deref(), fetches, self.clock.instant());
-        let is_new_id = !miss.was_sought && before.is_some_and(|(_, is_unknown_id)| is_unknown_id);
+        let is_new_id = !miss.was_sought && before.is_some_and(|check| check.is_unknown_id);
         let limit = tokio::time::Instant::now() + LOGIN_TIMEOUT;
         let limit = budget.end(|| is_down).map_or(limit, |end| end.min(limit));
         // After the limit, the current keys decide.
         let _ = timeout_at(limit, self.wait_for_keys(token, miss, is_new_id)).await;
+
         let was_sought = miss.was_sought || self.state.borrow().succeeded >= miss.fetch;
-        match self.check_now(token).or(before) {
-            None => Err(unavailable(format!(
-                "no keys to check the token: {}",
-                self.health().error
-            ))),
-            Some((SignatureCheck::Valid, _)) => {
-                self.misses().forget(miss);
-                Ok(SignatureCheck::Valid)
-            }
-            Some((_, true)) if !was_sought => Err(self.not_fetched()),
-            Some((check, _)) => Ok(check),
+        let Some(check) = self.check_now(token).or(before) else {
+            let why = format!("no keys to check the token: {}", self.health().error);
+            return Err(unavailable(why));
+        };
+        if check.signature == SignatureCheck::Valid {
+            self.misses.lock().forget(miss);
+        } else if check.is_unknown_id && !was_sought {
+            return Err(self.not_fetched());
         }
+        Ok(check.signature)
     }
 
-    /// Checks with the current keys. The flag tells that no key has the token's id. `None` without usable keys.
-    fn check_now(&self, token: &SignedToken<'_>) -> Option<(SignatureCheck, bool)> {
+    /// Checks with the current keys. Returns `None` if there are no usable keys.
+    fn check_now(&self, token: &SignedToken<'_>) -> Option<KeyCheck> {
         let current = self.state.borrow().usable_keys(self.clock.instant(), self.max_stale)?;
-        let is_unknown_id = token.key_id.as_ref().is_some_and(|id| !current.has_id(id));
-        Some((current.check(token), is_unknown_id))
+        Some(KeyCheck {
+            signature: current.check(token),
+            is_unknown_id: token.key_id.as_ref().is_some_and(|id| !current.has_id(id)),
+        })
     }
 
     /// The error for a token whose key the issuer may have published since the last fetch.
@@ -121,35 +128,39 @@ impl RemoteKeys {
     async fn wait_for_keys(&self, token: &SignedToken<'_>, miss: Miss, is_new_id: bool) {
         let mut state = self.state.subscribe();
         let is_recent = |state: &FetchState| state.succeeded >= miss.fetch;
-        let (running, is_running) = {
-            let state = state.borrow();
-            (state.started, state.is_fetching())
-        };
+        let fetches = state.borrow().numbers();
         let _ = state
-            .wait_for(|state| is_recent(state) || state.finished >= running)
+            .wait_for(|state| is_recent(state) || state.finished >= fetches.started)
             .await;
-        let is_valid = || matches!(self.check_now(token), Some((SignatureCheck::Valid, _)));
-        let has_recent_keys = is_recent(&state.borrow());
-        if has_recent_keys || is_running && is_valid() {
+        if is_recent(&state.borrow()) {
             return;
         }
-        let mut awaited = 0;
-        self.state.send_if_modified(|state| {
-            let is_on_its_way = state.requested.max(state.started) > running;
-            let is_new = !is_on_its_way && self.misses().allow_fetch(is_new_id, self.clock.instant());
-            if is_new {
-                state.requested = running + 1;
-            }
-            if is_new || is_on_its_way {
-                awaited = running + 1;
-            }
-            is_new
-        });
-        let _ = state.wait_for(|state| state.finished >= awaited).await;
+        // A fetch that began before the token arrived can still have brought its key.
+        let was_fetching = fetches.started > fetches.finished;
+        if was_fetching
+            && let Some(check) = self.check_now(token)
+            && check.signature == SignatureCheck::Valid
+        {
+            return;
+        }
+
+        if self.request_fetch(fetches.upcoming(), is_new_id) {
+            let _ = state.wait_for(|state| state.finished >= fetches.upcoming()).await;
+        }
     }
 
-    fn misses(&self) -> MutexGuard<'_, Misses> {
-        self.misses.lock()
+    /// Asks the background task for the fetch with this number. Returns false if there were too many fetches.
+    fn request_fetch(&self, number: u64, is_new_id: bool) -> bool {
+        let mut is_on_its_way = false;
+        let has_requested = self.state.send_if_modified(|state| {
+            is_on_its_way = state.requested.max(state.started) >= number;
+            if is_on_its_way || !self.misses.lock().allow_fetch(is_new_id, self.clock.instant()) {
+                return false;
+            }
+            state.requested = number;
+            true
+        });
+        is_on_its_way || has_requested
     }
 
     /// The state of the endpoint, with the age of the keys during an outage.

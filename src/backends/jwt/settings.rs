@@ -25,6 +25,7 @@ use crate::ssl::Ssl;
 
 /// Length of an HS256 signature. Shorter secrets can be guessed from any token.
 const MIN_STRONG_SECRET: usize = 32;
+const DEFAULT_MAX_STALE: Duration = Duration::from_secs(3600);
 
 /// # JWT
 /// Accepts signed tokens.
@@ -164,7 +165,8 @@ impl Fields for JwtSettings {
         ];
         check_dependent("use_jwks", &fields, violations);
         key_set.proxy.check(&key_set.ssl(), violations);
-        let algorithm = self.algorithm.filter(|_| !self.use_jwks);
+
+        let algorithm = if self.use_jwks { None } else { self.algorithm };
         if self.use_jwks {
             self.key_set.check(violations);
         } else if algorithm.is_none() {
@@ -182,6 +184,7 @@ impl Fields for JwtSettings {
             &fields,
             violations,
         );
+
         if is_hmac {
             self.secret_base64_encoded.get_or_insert(false);
         }
@@ -227,28 +230,13 @@ impl JwtSettings {
         }
     }
 
-    /// The secret. One in a file or variable can have several readings, and tokens may be signed with any of them.
+    /// A secret in a file or variable can have several readings, and tokens may be signed with any of them.
     fn read_secret(&self, secrets_dir: Option<&Path>) -> Result<Vec<Secret>, String> {
         let Some(saved) = read(&self.secret, secrets_dir, MAX_KEY_BYTES)? else {
             return Ok(Vec::new());
         };
         let readings = if self.secret_base64_encoded == Some(true) {
-            // Programs wrap base64 between its groups of four letters. A phrase with spaces is no base64.
-            let is_wrapped = |key: &str| {
-                key.split_whitespace()
-                    .rev()
-                    .skip(1)
-                    .all(|line| line.len().is_multiple_of(4))
-            };
-            let bytes = text::key(saved.expose())
-                .ok()
-                .filter(|key| is_wrapped(key))
-                .and_then(|key| text::decode_base64(&key));
-            vec![Secret::new(
-                bytes
-                    .ok_or("must be base64, as `secret_base64_encoded` says")?
-                    .as_slice(),
-            )]
+            vec![decode_secret(&saved).ok_or("must be base64, as `secret_base64_encoded` says")?]
         } else if self.secret.value().is_some() {
             vec![saved]
         } else {
@@ -293,14 +281,24 @@ impl JwtSettings {
         let is_weak = readings
             .first()
             .is_some_and(|secret| secret.expose().len() < MIN_STRONG_SECRET);
-        let warning = || {
-            format!(
+        if is_weak {
+            warnings.push(format!(
                 "`secret` has fewer than {MIN_STRONG_SECRET} bytes: anyone with a token can guess it and sign others"
-            )
-        };
-        warnings.extend(is_weak.then(warning));
+            ));
+        }
         warnings
     }
+}
+
+fn decode_secret(saved: &Secret) -> Option<Secret> {
+    let encoded = text::key(saved.expose()).ok()?;
+    // Programs wrap base64 between its groups of four letters. A phrase with spaces is no base64.
+    let mut lines_before_last = encoded.split_whitespace().rev().skip(1);
+    if !lines_before_last.all(|line| line.len().is_multiple_of(4)) {
+        return None;
+    }
+    let bytes = text::decode_base64(&encoded)?;
+    Some(Secret::new(bytes.as_slice()))
 }
 
 fn read(source: &SecretSource, secrets_dir: Option<&Path>, limit: usize) -> Result<Option<Secret>, String> {
@@ -326,9 +324,9 @@ impl KeySetSettings {
         *self.refresh_interval.unwrap_or_default()
     }
 
-    /// Maximum age of the keys during an outage. At least two intervals, so that one failure does not matter.
+    /// Maximum age of the keys during an outage. The default is at least two intervals, so that one failure does not matter.
     pub(super) fn max_stale(&self) -> Duration {
-        let default = Duration::from_secs(3600).max(self.refresh_interval() * 2);
+        let default = DEFAULT_MAX_STALE.max(self.refresh_interval() * 2);
         self.max_stale.map_or(default, |given| *given)
     }
 

@@ -17,9 +17,9 @@ const REFUSED_MEMBERS: [&str; 4] = ["crit", "zip", "enc", "epk"];
 
 /// A parsed token. Its signature is not checked yet.
 pub(super) struct SignedToken<'a> {
-    /// `alg`.
+    /// The `alg` of the header.
     pub(super) algorithm: String,
-    /// `kid`.
+    /// The `kid` of the header.
     pub(super) key_id: Option<String>,
     /// The signed part.
     pub(super) message: &'a [u8],
@@ -30,7 +30,7 @@ pub(super) struct SignedToken<'a> {
 /// Why a text is refused as a token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum TokenError {
-    /// Not a token. It can be a password.
+    /// The text is no token, so it can be a password.
     NotAToken,
     /// A token that violates a rule, with the reason.
     Malformed(String),
@@ -45,7 +45,7 @@ impl<'a> SignedToken<'a> {
         if text.len() > MAX_LENGTH {
             return Err(malformed("the token is longer than 16 KiB"));
         }
-        let (algorithm, key_id) = parse_header(header)?;
+        let TokenHeader { algorithm, key_id } = parse_header(header)?;
         Ok(Self {
             algorithm,
             key_id,
@@ -65,8 +65,12 @@ impl<'a> SignedToken<'a> {
     }
 }
 
-/// Returns `alg` and `kid`.
-fn parse_header(header: &[u8]) -> Result<(String, Option<String>), TokenError> {
+struct TokenHeader {
+    algorithm: String,
+    key_id: Option<String>,
+}
+
+fn parse_header(header: &[u8]) -> Result<TokenHeader, TokenError> {
     let text = URL_SAFE_NO_PAD.decode(header).map_err(|_| TokenError::NotAToken)?;
     let mut header = json::object(&text).map_err(|error| match error {
         JsonError::NotAnObject => TokenError::NotAToken,
@@ -95,7 +99,10 @@ fn parse_header(header: &[u8]) -> Result<(String, Option<String>), TokenError> {
         Some(Value::String(name)) if name.eq_ignore_ascii_case("none") => {
             Err(malformed("the token is not signed (`alg` is none)"))
         }
-        Some(Value::String(name)) if !name.is_empty() => Ok((name, key_id)),
+        Some(Value::String(name)) if !name.is_empty() => Ok(TokenHeader {
+            algorithm: name,
+            key_id,
+        }),
         _ => Err(malformed("the header has no `alg`")),
     }
 }
