@@ -20,10 +20,13 @@
 //! | a result that is neither a string nor a boolean counts as false | it is an error |
 
 mod call;
+mod compiler;
 mod functions;
 mod pattern;
 mod precondition;
+mod source;
 mod strings;
+mod variables;
 
 #[cfg(test)]
 mod tests;
