@@ -14,7 +14,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::backend::{BackendSettings, Context, Opened};
-use super::expression::{Budget, Precondition};
+use super::expression::{Precondition, WorkBudget};
 
 const MAX_CHECKS: usize = 256;
 const MAX_EXPRESSIONS: usize = 32;
@@ -110,7 +110,7 @@ struct ClientInfo {
 impl ClientInfo {
     /// All checks together have the budget of one precondition.
     fn decide(&self, credentials: &Credentials) -> Result<Verdict, ProviderError> {
-        let budget = Budget::new();
+        let budget = WorkBudget::new();
         for (index, check) in self.checks.iter().enumerate() {
             if check.matches(index, credentials, &budget)? {
                 let detail = format!("decided by check {index}");
@@ -133,7 +133,7 @@ impl ClientInfo {
 impl Check {
     /// An expression without a value is an error. EMQX continues with the next check, so that a client could cause the error to get past
     /// a check that denies it.
-    fn matches(&self, index: usize, credentials: &Credentials, budget: &Budget) -> Result<bool, ProviderError> {
+    fn matches(&self, index: usize, credentials: &Credentials, budget: &WorkBudget) -> Result<bool, ProviderError> {
         for (position, expression) in self.expressions.iter().enumerate() {
             match expression.holds_within(credentials, budget) {
                 Ok(true) => {}

@@ -22,24 +22,28 @@ thread_local! {
 }
 
 /// The work that one or more evaluations may do together.
-pub(crate) struct Budget(Cell<usize>);
+pub(crate) struct WorkBudget {
+    remaining: Cell<usize>,
+}
 
-impl Budget {
+impl WorkBudget {
     pub(crate) fn new() -> Self {
-        Self(Cell::new(MAX_WORK))
+        Self {
+            remaining: Cell::new(MAX_WORK),
+        }
     }
 
     /// Runs an evaluation. Returns `None` if the budget is exhausted, whatever the result: `||` and `&&` ignore errors.
     pub(super) fn run<T>(&self, evaluate: impl FnOnce() -> T) -> Option<T> {
-        REMAINING.set(self.0.get());
+        REMAINING.set(self.remaining.get());
         let result = evaluate();
-        self.0.set(REMAINING.get());
-        (self.0.get() > 0).then_some(result)
+        self.remaining.set(REMAINING.get());
+        (self.remaining.get() > 0).then_some(result)
     }
 
     #[cfg(test)]
     pub(super) fn used(&self) -> usize {
-        MAX_WORK - self.0.get()
+        MAX_WORK - self.remaining.get()
     }
 }
 
@@ -82,18 +86,21 @@ pub(super) fn run_function<'c, 'v>(
     let error = |message| ExecutionError::function_error(name, message);
     charge(call.args.iter().map(|argument| cost(&**argument)).sum()).map_err(error)?;
     let arguments = call.args.iter().map(|argument| Value::try_from(&**argument));
-    let result = run(&Arguments(arguments.collect::<Result<_, _>>()?)).map_err(error)?;
+    let values = arguments.collect::<Result<_, _>>()?;
+    let result = run(&Arguments { values }).map_err(error)?;
     let result: Box<dyn Val> = result.try_into()?;
     charge(cost(&*result)).map_err(error)?;
     Ok(CowVal::Owned(result))
 }
 
 /// The values for a call. Their number has been checked.
-pub(super) struct Arguments(pub(super) Vec<Value>);
+pub(super) struct Arguments {
+    pub(super) values: Vec<Value>,
+}
 
 impl Arguments {
     pub(super) fn get(&self, index: usize) -> &Value {
-        self.0.get(index).unwrap_or(&Value::Null)
+        self.values.get(index).unwrap_or(&Value::Null)
     }
 
     /// A string. EMQX's booleans are strings.
@@ -133,7 +140,7 @@ impl Arguments {
 
     /// An optional string at the end of the arguments.
     pub(super) fn option<'a>(&'a self, index: usize, default: &'a str) -> Result<&'a str, String> {
-        if index < self.0.len() {
+        if index < self.values.len() {
             self.text(index)
         } else {
             Ok(default)
@@ -145,14 +152,13 @@ impl Arguments {
     }
 
     pub(super) fn compare_numbers(&self) -> Result<Ordering, String> {
-        let is_number = |index| matches!(self.get(index), Value::Int(_) | Value::UInt(_) | Value::Float(_));
-        match (0..2).find(|index| !is_number(*index)) {
-            Some(index) => Err(self.mismatch(index, "number")),
-            None => self
-                .get(0)
-                .partial_cmp(self.get(1))
-                .ok_or_else(|| "cannot compare NaN".to_owned()),
+        for index in [0, 1] {
+            if !matches!(self.get(index), Value::Int(_) | Value::UInt(_) | Value::Float(_)) {
+                return Err(self.mismatch(index, "number"));
+            }
         }
+        let ordering = self.get(0).partial_cmp(self.get(1));
+        ordering.ok_or_else(|| "cannot compare NaN".to_owned())
     }
 
     pub(super) fn mismatch(&self, index: usize, expected: &str) -> String {

@@ -19,8 +19,13 @@ use super::variables::check_variable;
 /// The interpreter recurses into the tree, on the stack of a thread that handles requests.
 const MAX_DEPTH: usize = 32;
 
-/// Returns the expression, and the functions that it calls.
-pub(super) fn compile(text: &str) -> Result<(IdedExpr, Context<'static, 'static>), String> {
+/// An expression, and the functions that it calls.
+pub(super) struct Program {
+    pub(super) expression: IdedExpr,
+    pub(super) functions: Context<'static, 'static>,
+}
+
+pub(super) fn compile(text: &str) -> Result<Program, String> {
     static STANDARD: LazyLock<Arc<Env>> =
         LazyLock::new(|| Arc::new(Env::default().with_optional_support(false).with_stdlib()));
     let text = prepare(text)?;
@@ -35,8 +40,11 @@ pub(super) fn compile(text: &str) -> Result<(IdedExpr, Context<'static, 'static>
         nodes: 0,
     };
     match compiler.node(&mut expression, 0) {
-        Ok(()) => Ok((expression, compiler.functions)),
-        Err((node, message)) => Err(match info.offset_for(node) {
+        Ok(()) => Ok(Program {
+            expression,
+            functions: compiler.functions,
+        }),
+        Err(CompileError { node, message }) => Err(match info.offset_for(node) {
             Some((start, _)) => located(&text, start as usize, &message),
             None => message,
         }),
@@ -45,13 +53,14 @@ pub(super) fn compile(text: &str) -> Result<(IdedExpr, Context<'static, 'static>
 
 /// The first error; it is often the cause of the others.
 fn syntax_error(errors: &ParseErrors) -> String {
-    match errors.errors.first() {
-        Some(error) if error.pos.0 > 0 => {
+    if let Some(error) = errors.errors.first() {
+        let (line, column) = error.pos;
+        if line > 0 {
             let message = error.msg.trim_start_matches("Syntax error: ").replace(BACKSLASH, "\\");
-            format!("line {}, column {}: {message}", error.pos.0, error.pos.1)
+            return format!("line {line}, column {column}: {message}");
         }
-        _ => "the expression cannot be parsed".to_owned(),
     }
+    "the expression cannot be parsed".to_owned()
 }
 
 /// A function as the interpreter calls it.
@@ -59,19 +68,28 @@ type Function =
     Box<dyn for<'c, 'v> Fn(&mut FunctionContext<'c, 'v>) -> Result<CowVal<'c, 'v>, ExecutionError> + Send + Sync>;
 
 /// The id of a node, and what is wrong with it.
-type CompileError = (u64, String);
+struct CompileError {
+    node: u64,
+    message: String,
+}
+
+impl CompileError {
+    const fn at(node: u64, message: String) -> Self {
+        Self { node, message }
+    }
+}
 
 struct Compiler {
     functions: Context<'static, 'static>,
     loop_variables: Vec<String>,
-    /// Nodes so far.
+    /// The number of nodes that have been compiled.
     nodes: usize,
 }
 
 impl Compiler {
     fn node(&mut self, node: &mut IdedExpr, depth: usize) -> Result<(), CompileError> {
         let id = node.id;
-        let error = |message: String| Err((id, message));
+        let error = |message: String| Err(CompileError::at(id, message));
         if depth > MAX_DEPTH {
             return error(format!("the expression nests deeper than {MAX_DEPTH}"));
         }
@@ -121,19 +139,13 @@ impl Compiler {
         if is_interpreted(call) {
             return Ok(());
         }
-        let &(name, ref arguments, body) = functions::find(&call.func_name).map_err(|message| (id, message))?;
-        let fewest = *arguments.start();
-        let most = *arguments.end();
-        let given = call.args.len();
-        if !arguments.contains(&given) {
-            let expected = match most {
-                _ if fewest == most => fewest.to_string(),
-                usize::MAX => format!("at least {fewest}"),
-                _ => format!("{fewest} to {most}"),
-            };
-            return Err((id, format!("`{name}` takes {expected} arguments, not {given}")));
-        }
-        let function: Function = match body {
+
+        let entry = functions::find(&call.func_name).map_err(|message| CompileError::at(id, message))?;
+        entry
+            .check_argument_count(call.args.len())
+            .map_err(|message| CompileError::at(id, message))?;
+        let name = entry.name;
+        let function: Function = match entry.body {
             FunctionBody::Standard => return Ok(()),
             FunctionBody::StandardMethod => {
                 call.target = Some(Box::new(call.args.remove(0)));
@@ -143,9 +155,13 @@ impl Compiler {
             FunctionBody::Regex(run) => {
                 let pattern = call.args.remove(1);
                 let Expr::Literal(LiteralValue::String(text)) = &pattern.expr else {
-                    return Err((pattern.id, format!("the pattern of `{name}` must be a string literal")));
+                    return Err(CompileError::at(
+                        pattern.id,
+                        format!("the pattern of `{name}` must be a string literal"),
+                    ));
                 };
-                let pattern = Pattern::compile(text.inner()).map_err(|message| (pattern.id, message))?;
+                let pattern =
+                    Pattern::compile(text.inner()).map_err(|message| CompileError::at(pattern.id, message))?;
                 Box::new(move |call| run_function(name, call, |arguments: &Arguments| run(&pattern, arguments)))
             }
             FunctionBody::Lenient(run) => {
@@ -182,7 +198,7 @@ impl Compiler {
         call.func_name = format!("{}@{id}", call.func_name);
         self.functions
             .add_function::<Function, _>(&call.func_name, function)
-            .map_err(|error| (id, error.to_string()))
+            .map_err(|error| CompileError::at(id, error.to_string()))
     }
 }
 

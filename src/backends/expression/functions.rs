@@ -3,7 +3,6 @@
 use std::cmp::Ordering;
 use std::ops::RangeInclusive;
 
-use base64::Engine as _;
 use cel::common::ast::{Expr, IdedExpr};
 use cel::{Context, ExecutionError, ResolveResult, Value};
 
@@ -11,8 +10,9 @@ use self::FunctionBody::{Lenient, Plain, Regex, Standard, StandardMethod};
 use super::call::{Arguments, describe};
 use super::pattern::Pattern;
 use super::strings::{
-    base64, concat, find_text, from_bytes, join_to_string, json_value, jwt_value, map_to_range, nth, pad, parts,
-    replace, split, substr, tokens, topic_join, topic_matches, trim, unescape,
+    EmptyParts, Sides, base64_decode, base64_encode, concat, find_text, hexstr2bin, join_to_string, json_value,
+    jwt_value, map_to_range, nth, pad, parts, replace, rm_prefix, split, substr, tokens, topic_join, topic_matches,
+    trim, unescape,
 };
 
 /// How a function gets its arguments.
@@ -28,87 +28,116 @@ pub(super) enum FunctionBody {
     Lenient(fn(&[IdedExpr], &Context<'_, '_>) -> ResolveResult),
 }
 
-/// Name, number of arguments, implementation.
-type FunctionEntry = (&'static str, RangeInclusive<usize>, FunctionBody);
+pub(super) struct FunctionEntry {
+    pub(super) name: &'static str,
+    argument_count: RangeInclusive<usize>,
+    pub(super) body: FunctionBody,
+}
+
+impl FunctionEntry {
+    pub(super) fn check_argument_count(&self, given: usize) -> Result<(), String> {
+        if self.argument_count.contains(&given) {
+            return Ok(());
+        }
+        let fewest = *self.argument_count.start();
+        let most = *self.argument_count.end();
+        let expected = if fewest == most {
+            fewest.to_string()
+        } else if most == ANY {
+            format!("at least {fewest}")
+        } else {
+            format!("{fewest} to {most}")
+        };
+        Err(format!("`{}` takes {expected} arguments, not {given}", self.name))
+    }
+}
+
+const fn entry(name: &'static str, argument_count: RangeInclusive<usize>, body: FunctionBody) -> FunctionEntry {
+    FunctionEntry {
+        name,
+        argument_count,
+        body,
+    }
+}
 
 const ANY: usize = usize::MAX;
 
 #[rustfmt::skip]
 static FUNCTIONS: &[FunctionEntry] = &[
     // CEL
-    ("_+_", 2..=2, Plain(add)),
-    ("size", 1..=1, Standard),
-    ("startsWith", 2..=2, StandardMethod),
-    ("endsWith", 2..=2, StandardMethod),
-    ("contains", 2..=2, StandardMethod),
-    ("matches", 2..=2, Regex(|pattern, args| pattern.matches(args.text(0)?))),
-    ("string", 1..=1, Standard),
-    ("int", 1..=1, Standard),
-    ("double", 1..=1, Standard),
-    ("bool", 1..=1, Standard),
+    entry("_+_", 2..=2, Plain(add)),
+    entry("size", 1..=1, Standard),
+    entry("startsWith", 2..=2, StandardMethod),
+    entry("endsWith", 2..=2, StandardMethod),
+    entry("contains", 2..=2, StandardMethod),
+    entry("matches", 2..=2, Regex(|pattern, args| pattern.matches(args.text(0)?))),
+    entry("string", 1..=1, Standard),
+    entry("int", 1..=1, Standard),
+    entry("double", 1..=1, Standard),
+    entry("bool", 1..=1, Standard),
     // Choices
-    ("coalesce", 1..=ANY, Lenient(coalesce)),
-    ("iif", 3..=3, Lenient(iif)),
-    ("is_empty", 1..=1, Lenient(is_empty)),
-    ("is_empty_val", 1..=1, Plain(is_empty_val)),
-    ("not", 1..=1, Plain(not)),
+    entry("coalesce", 1..=ANY, Lenient(coalesce)),
+    entry("iif", 3..=3, Lenient(iif)),
+    entry("is_empty", 1..=1, Lenient(is_empty)),
+    entry("is_empty_val", 1..=1, Plain(is_empty_val)),
+    entry("not", 1..=1, Plain(not)),
     // Comparisons: `str_…` of all values that can be written as a string, `num_…` only of numbers
-    ("str_comp", 2..=2, Plain(|args| Ok(ordering_name(args.compare_texts()?).into()))),
-    ("str_eq", 2..=2, Plain(|args| Ok(args.compare_texts()?.is_eq().into()))),
-    ("str_neq", 2..=2, Plain(|args| Ok(args.compare_texts()?.is_ne().into()))),
-    ("str_lt", 2..=2, Plain(|args| Ok(args.compare_texts()?.is_lt().into()))),
-    ("str_lte", 2..=2, Plain(|args| Ok(args.compare_texts()?.is_le().into()))),
-    ("str_gt", 2..=2, Plain(|args| Ok(args.compare_texts()?.is_gt().into()))),
-    ("str_gte", 2..=2, Plain(|args| Ok(args.compare_texts()?.is_ge().into()))),
-    ("num_comp", 2..=2, Plain(|args| Ok(ordering_name(args.compare_numbers()?).into()))),
-    ("num_eq", 2..=2, Plain(|args| Ok(args.compare_numbers()?.is_eq().into()))),
-    ("num_neq", 2..=2, Plain(|args| Ok(args.compare_numbers()?.is_ne().into()))),
-    ("num_lt", 2..=2, Plain(|args| Ok(args.compare_numbers()?.is_lt().into()))),
-    ("num_lte", 2..=2, Plain(|args| Ok(args.compare_numbers()?.is_le().into()))),
-    ("num_gt", 2..=2, Plain(|args| Ok(args.compare_numbers()?.is_gt().into()))),
-    ("num_gte", 2..=2, Plain(|args| Ok(args.compare_numbers()?.is_ge().into()))),
+    entry("str_comp", 2..=2, Plain(|args| Ok(ordering_name(args.compare_texts()?).into()))),
+    entry("str_eq", 2..=2, Plain(|args| Ok(args.compare_texts()?.is_eq().into()))),
+    entry("str_neq", 2..=2, Plain(|args| Ok(args.compare_texts()?.is_ne().into()))),
+    entry("str_lt", 2..=2, Plain(|args| Ok(args.compare_texts()?.is_lt().into()))),
+    entry("str_lte", 2..=2, Plain(|args| Ok(args.compare_texts()?.is_le().into()))),
+    entry("str_gt", 2..=2, Plain(|args| Ok(args.compare_texts()?.is_gt().into()))),
+    entry("str_gte", 2..=2, Plain(|args| Ok(args.compare_texts()?.is_ge().into()))),
+    entry("num_comp", 2..=2, Plain(|args| Ok(ordering_name(args.compare_numbers()?).into()))),
+    entry("num_eq", 2..=2, Plain(|args| Ok(args.compare_numbers()?.is_eq().into()))),
+    entry("num_neq", 2..=2, Plain(|args| Ok(args.compare_numbers()?.is_ne().into()))),
+    entry("num_lt", 2..=2, Plain(|args| Ok(args.compare_numbers()?.is_lt().into()))),
+    entry("num_lte", 2..=2, Plain(|args| Ok(args.compare_numbers()?.is_le().into()))),
+    entry("num_gt", 2..=2, Plain(|args| Ok(args.compare_numbers()?.is_gt().into()))),
+    entry("num_gte", 2..=2, Plain(|args| Ok(args.compare_numbers()?.is_ge().into()))),
     // Strings
-    ("any_to_str", 1..=1, Plain(|args| Ok(args.any_text(0)?.into_owned().into()))),
-    ("ascii", 1..=1, Plain(ascii)),
-    ("concat", 1..=ANY, Plain(concat)),
-    ("find", 2..=3, Plain(find_text)),
-    ("lower", 1..=1, Plain(|args| Ok(args.text(0)?.to_lowercase().into()))),
-    ("ltrim", 1..=2, Plain(|args| trim(args, true, false))),
-    ("pad", 2..=4, Plain(pad)),
-    ("regex_extract", 2..=2, Regex(|pattern, args| pattern.extract(args.text(0)?))),
-    ("regex_match", 2..=2, Regex(|pattern, args| pattern.matches(args.text(0)?))),
-    ("regex_replace", 3..=3, Regex(|pattern, args| pattern.replace(args.text(0)?, args.text(1)?))),
-    ("replace", 3..=4, Plain(replace)),
-    ("reverse", 1..=1, Plain(|args| Ok(args.text(0)?.chars().rev().collect::<String>().into()))),
-    ("rm_prefix", 2..=2, Plain(|args| Ok(args.text(0)?.strip_prefix(args.text(1)?).unwrap_or(args.text(0)?).into()))),
-    ("rtrim", 1..=2, Plain(|args| trim(args, false, true))),
-    ("strlen", 1..=1, Plain(|args| Ok((args.text(0)?.chars().count() as i64).into()))),
-    ("substr", 2..=3, Plain(substr)),
-    ("trim", 1..=2, Plain(|args| trim(args, true, true))),
-    ("unescape", 1..=1, Plain(unescape)),
-    ("upper", 1..=1, Plain(|args| Ok(args.text(0)?.to_uppercase().into()))),
+    entry("any_to_str", 1..=1, Plain(|args| Ok(args.any_text(0)?.into_owned().into()))),
+    entry("ascii", 1..=1, Plain(ascii)),
+    entry("concat", 1..=ANY, Plain(concat)),
+    entry("find", 2..=3, Plain(find_text)),
+    entry("lower", 1..=1, Plain(|args| Ok(args.text(0)?.to_lowercase().into()))),
+    entry("ltrim", 1..=2, Plain(|args| trim(args, Sides::Start))),
+    entry("pad", 2..=4, Plain(pad)),
+    entry("regex_extract", 2..=2, Regex(|pattern, args| pattern.extract(args.text(0)?))),
+    entry("regex_match", 2..=2, Regex(|pattern, args| pattern.matches(args.text(0)?))),
+    entry("regex_replace", 3..=3, Regex(|pattern, args| pattern.replace(args.text(0)?, args.text(1)?))),
+    entry("replace", 3..=4, Plain(replace)),
+    entry("reverse", 1..=1, Plain(|args| Ok(args.text(0)?.chars().rev().collect::<String>().into()))),
+    entry("rm_prefix", 2..=2, Plain(rm_prefix)),
+    entry("rtrim", 1..=2, Plain(|args| trim(args, Sides::End))),
+    entry("strlen", 1..=1, Plain(|args| Ok((args.text(0)?.chars().count() as i64).into()))),
+    entry("substr", 2..=3, Plain(substr)),
+    entry("trim", 1..=2, Plain(|args| trim(args, Sides::Both))),
+    entry("unescape", 1..=1, Plain(unescape)),
+    entry("upper", 1..=1, Plain(|args| Ok(args.text(0)?.to_uppercase().into()))),
     // Lists
-    ("join_to_string", 1..=2, Plain(join_to_string)),
-    ("nth", 2..=2, Plain(nth)),
-    ("split", 2..=3, Plain(split)),
-    ("tokens", 2..=3, Plain(tokens)),
+    entry("join_to_string", 1..=2, Plain(join_to_string)),
+    entry("nth", 2..=2, Plain(nth)),
+    entry("split", 2..=3, Plain(split)),
+    entry("tokens", 2..=3, Plain(tokens)),
     // Topics
-    ("topic_join", 1..=2, Plain(topic_join)),
-    ("topic_match", 2..=2, Plain(|args| Ok(topic_matches(&args.any_text(0)?, &args.any_text(1)?).into()))),
-    ("topic_split", 1..=1, Plain(|args| parts(args.any_text(0)?.split('/'), true))),
+    entry("topic_join", 1..=2, Plain(topic_join)),
+    entry("topic_match", 2..=2, Plain(|args| Ok(topic_matches(&args.any_text(0)?, &args.any_text(1)?).into()))),
+    entry("topic_split", 1..=1, Plain(|args| parts(args.any_text(0)?.split('/'), EmptyParts::Keep))),
     // Encodings
-    ("base64_decode", 1..=3, Plain(|args| from_bytes(base64(args)?.decode(args.text(0)?).map_err(|_| "needs base64")?))),
-    ("base64_encode", 1..=3, Plain(|args| Ok(base64(args)?.encode(args.text(0)?).into()))),
-    ("bin2hexstr", 1..=1, Plain(|args| Ok(hex::encode_upper(args.text(0)?).into()))),
-    ("hexstr2bin", 1..=1, Plain(|args| from_bytes(hex::decode(args.text(0)?).map_err(|_| "needs hexadecimal digits")?))),
-    ("int2hexstr", 1..=1, Plain(int2hexstr)),
-    ("json_value", 2..=2, Plain(|args| json_value(args.text(0)?.as_bytes(), args.text(1)?))),
-    ("jwt_value", 2..=2, Plain(jwt_value)),
-    ("map_to_range", 3..=3, Plain(map_to_range)),
+    entry("base64_decode", 1..=3, Plain(base64_decode)),
+    entry("base64_encode", 1..=3, Plain(base64_encode)),
+    entry("bin2hexstr", 1..=1, Plain(|args| Ok(hex::encode_upper(args.text(0)?).into()))),
+    entry("hexstr2bin", 1..=1, Plain(hexstr2bin)),
+    entry("int2hexstr", 1..=1, Plain(int2hexstr)),
+    entry("json_value", 2..=2, Plain(|args| json_value(args.text(0)?.as_bytes(), args.text(1)?))),
+    entry("jwt_value", 2..=2, Plain(jwt_value)),
+    entry("map_to_range", 3..=3, Plain(map_to_range)),
 ];
 
 pub(super) fn find(name: &str) -> Result<&'static FunctionEntry, String> {
-    if let Some(entry) = FUNCTIONS.iter().find(|(known, ..)| *known == name) {
+    if let Some(entry) = FUNCTIONS.iter().find(|entry| entry.name == name) {
         return Ok(entry);
     }
     let reason = match name {
@@ -225,7 +254,7 @@ mod tests {
     #[test]
     fn the_manual_has_every_function() {
         let page = include_str!("../../../docs/preconditions.md");
-        for (name, ..) in FUNCTIONS.iter().filter(|(name, ..)| *name != "_+_") {
+        for name in FUNCTIONS.iter().map(|entry| entry.name).filter(|name| *name != "_+_") {
             assert!(page.contains(&format!("`{name}(")), "{name}");
         }
     }

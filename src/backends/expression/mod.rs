@@ -31,5 +31,5 @@ mod variables;
 #[cfg(test)]
 mod tests;
 
-pub(super) use self::call::Budget;
+pub(super) use self::call::WorkBudget;
 pub(super) use self::precondition::Precondition;

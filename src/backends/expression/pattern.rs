@@ -55,10 +55,12 @@ impl Pattern {
     /// The groups of the first match.
     pub(super) fn extract(&self, text: &str) -> Result<Value, String> {
         self.charge_search(text.len())?;
-        let groups = self.regex.captures(text).map_or_else(Vec::new, |found| {
-            let groups = found.iter().skip(1);
-            groups.map(|group| group.map_or("", |group| group.as_str())).collect()
-        });
+        let mut groups = Vec::new();
+        if let Some(found) = self.regex.captures(text) {
+            for group in found.iter().skip(1) {
+                groups.push(group.map_or("", |group| group.as_str()));
+            }
+        }
         Ok(groups.into())
     }
 
@@ -109,7 +111,7 @@ fn with_ascii_classes(pattern: &str) -> String {
     ESCAPE.replace_all(pattern, ascii).into_owned()
 }
 
-/// From EMQX's references (`&`, `\1`, `\g1`, `\g{1}`, escaped `\&` and `\\`) to those of the crate `regex` (`${1}`).
+/// Converts EMQX's references (`&`, `\1`, `\g1`, `\g{1}`, escaped `\&` and `\\`) to those of the crate `regex` (`${1}`).
 fn convert_template(template: &str) -> String {
     static REFERENCE: LazyLock<Regex> = LazyLock::new(|| constant(r"\\g\{(\d+)\}|\\g?(\d+)|\\[\\&]|[&$]"));
     let convert = |found: &Captures<'_>| match found.get(1).or(found.get(2)) {

@@ -4,8 +4,8 @@ use cel::common::ast::IdedExpr;
 use cel::{Context, ExecutionError, Value};
 use portcullis_model::auth::Credentials;
 
-use super::call::{Budget, describe};
-use super::compiler::compile;
+use super::call::{WorkBudget, describe};
+use super::compiler::{Program, compile};
 use super::variables::ClientVariables;
 
 /// A compiled precondition.
@@ -19,7 +19,7 @@ pub(crate) struct Precondition {
 impl Precondition {
     /// Compiles an expression. The error says what is wrong, and where.
     pub(crate) fn compile(text: &str) -> Result<Self, String> {
-        let (expression, functions) = compile(text)?;
+        let Program { expression, functions } = compile(text)?;
         Ok(Self {
             text: text.to_owned(),
             expression,
@@ -29,11 +29,11 @@ impl Precondition {
 
     /// Whether the result is `true`, as a boolean or as EMQX's string. The error contains no property of the client.
     pub(crate) fn holds(&self, credentials: &Credentials) -> Result<bool, String> {
-        self.holds_within(credentials, &Budget::new())
+        self.holds_within(credentials, &WorkBudget::new())
     }
 
-    /// Like [`Self::holds`], for several preconditions that share a budget.
-    pub(crate) fn holds_within(&self, credentials: &Credentials, budget: &Budget) -> Result<bool, String> {
+    /// Works like [`Self::holds`], for several preconditions that share a budget.
+    pub(crate) fn holds_within(&self, credentials: &Credentials, budget: &WorkBudget) -> Result<bool, String> {
         let variables = ClientVariables(credentials);
         let result = budget.run(|| {
             let mut context = self.functions.new_inner_scope();

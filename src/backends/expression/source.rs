@@ -11,7 +11,7 @@ const MAX_BYTES: usize = 4096;
 const MAX_TOKENS: usize = 1000;
 const MAX_BRACKETS: usize = 32;
 
-/// Stands for a backslash that is no escape. Unicode reserves it for internal use.
+/// This character stands for a backslash that is no escape. Unicode reserves it for internal use.
 pub(super) const BACKSLASH: &str = "\u{fdd0}";
 
 /// Checks the limits, and adapts EMQX's string literals.
@@ -28,9 +28,6 @@ pub(super) fn prepare(given: &str) -> Result<String, String> {
             | \w+ | ."#,
         )
     });
-    static ESCAPE: LazyLock<Regex> = LazyLock::new(|| {
-        constant(r#"\\(?:[afnrtv\\'"`]|[xX][[:xdigit:]]{2}|u[[:xdigit:]]{4}|U[[:xdigit:]]{8}|[0-3][0-7]{2}|([b?]))"#)
-    });
     if given.len() > MAX_BYTES {
         return Err(format!("the expression is longer than {MAX_BYTES} bytes"));
     }
@@ -40,7 +37,9 @@ pub(super) fn prepare(given: &str) -> Result<String, String> {
     for token in TOKEN.captures_iter(given) {
         let is_literal = token.name("literal").is_some();
         let token = token.get_match().as_str();
-        tokens += usize::from(!token.trim().is_empty());
+        if !token.trim().is_empty() {
+            tokens += 1;
+        }
         match token {
             "(" | "[" | "{" => brackets += 1,
             ")" | "]" | "}" => brackets = brackets.saturating_sub(1),
@@ -52,23 +51,34 @@ pub(super) fn prepare(given: &str) -> Result<String, String> {
         if brackets > MAX_BRACKETS {
             return Err(format!("the expression nests more than {MAX_BRACKETS} brackets"));
         }
-        let has_unknown_escape = ESCAPE.replace_all(token, "").contains('\\');
-        let has_escaped_quote = token.contains(r"\'") || token.contains(r#"\""#);
-        let ambiguous = ESCAPE.captures_iter(token).find_map(|escape| escape.get(1));
-        match ambiguous {
-            _ if !is_literal => text.push_str(token),
-            // Only CEL can escape a quote.
-            _ if has_unknown_escape && !has_escaped_quote => text.push_str(&token.replace('\\', BACKSLASH)),
-            None => text.push_str(token),
-            Some(escape) => {
-                let escape = escape.as_str();
-                let message =
-                    format!("`\\{escape}` differs between CEL and EMQX; `r` before the string keeps the backslash");
-                return Err(located(&text, text.len(), &message));
-            }
+        if is_literal {
+            append_literal(&mut text, token)?;
+        } else {
+            text.push_str(token);
         }
     }
     Ok(text)
+}
+
+fn append_literal(text: &mut String, literal: &str) -> Result<(), String> {
+    // This matches the escapes of CEL. Its group captures those that mean something else in EMQX.
+    static ESCAPE: LazyLock<Regex> = LazyLock::new(|| {
+        constant(r#"\\(?:[afnrtv\\'"`]|[xX][[:xdigit:]]{2}|u[[:xdigit:]]{4}|U[[:xdigit:]]{8}|[0-3][0-7]{2}|([b?]))"#)
+    });
+    let has_unknown_escape = ESCAPE.replace_all(literal, "").contains('\\');
+    // Only CEL can escape a quote.
+    let has_escaped_quote = literal.contains(r"\'") || literal.contains(r#"\""#);
+    if has_unknown_escape && !has_escaped_quote {
+        text.push_str(&literal.replace('\\', BACKSLASH));
+        return Ok(());
+    }
+    if let Some(ambiguous) = ESCAPE.captures_iter(literal).find_map(|escape| escape.get(1)) {
+        let escape = ambiguous.as_str();
+        let message = format!("`\\{escape}` differs between CEL and EMQX; `r` before the string keeps the backslash");
+        return Err(located(text, text.len(), &message));
+    }
+    text.push_str(literal);
+    Ok(())
 }
 
 /// A message with the position of a byte of the text.

@@ -9,10 +9,13 @@ use cel::Value;
 
 use super::call::{Arguments, WORK_PER_ITEM, charge, to_text};
 
+/// A document of brackets needs many times its size in memory.
+const WORK_PER_JSON_BYTE: usize = 32;
+
 /// Joins all arguments, and the items of those that are lists.
 pub(super) fn concat(args: &Arguments) -> Result<Value, String> {
     let mut joined = String::new();
-    for value in &args.0 {
+    for value in &args.values {
         let items = match value {
             Value::List(items) => items.as_slice(),
             value => std::slice::from_ref(value),
@@ -24,11 +27,11 @@ pub(super) fn concat(args: &Arguments) -> Result<Value, String> {
 
 /// `join_to_string(list)` or `join_to_string(separator, list)`.
 pub(super) fn join_to_string(args: &Arguments) -> Result<Value, String> {
-    let (separator, items) = match args.0.len() {
-        1 => (", ", args.list(0)?),
-        _ => (args.text(0)?, args.list(1)?),
-    };
-    Ok(join(items, separator)?.into())
+    if args.values.len() == 1 {
+        return Ok(join(args.list(0)?, ", ")?.into());
+    }
+    let separator = args.text(0)?;
+    Ok(join(args.list(1)?, separator)?.into())
 }
 
 fn join(items: &[Value], separator: &str) -> Result<String, String> {
@@ -49,25 +52,38 @@ pub(super) fn find_text(args: &Arguments) -> Result<Value, String> {
     Ok(start.and_then(|start| text.get(start..)).unwrap_or_default().into())
 }
 
+pub(super) fn rm_prefix(args: &Arguments) -> Result<Value, String> {
+    let text = args.text(0)?;
+    let prefix = args.text(1)?;
+    Ok(text.strip_prefix(prefix).unwrap_or(text).into())
+}
+
+/// Where a string is trimmed.
+#[derive(Clone, Copy)]
+pub(super) enum Sides {
+    Start,
+    End,
+    Both,
+}
+
 /// Removes white space, or the characters of the second argument.
-pub(super) fn trim(args: &Arguments, start: bool, end: bool) -> Result<Value, String> {
-    let mut text = args.text(0)?;
+pub(super) fn trim(args: &Arguments, sides: Sides) -> Result<Value, String> {
+    let text = args.text(0)?;
     let characters = args.option(1, "")?;
     charge(text.len().saturating_mul(characters.len()))?;
     let is_trimmed = |c: char| {
-        if args.0.len() > 1 {
+        if args.values.len() > 1 {
             characters.contains(c)
         } else {
             c.is_whitespace()
         }
     };
-    if start {
-        text = text.trim_start_matches(is_trimmed);
-    }
-    if end {
-        text = text.trim_end_matches(is_trimmed);
-    }
-    Ok(text.into())
+    let trimmed = match sides {
+        Sides::Start => text.trim_start_matches(is_trimmed),
+        Sides::End => text.trim_end_matches(is_trimmed),
+        Sides::Both => text.trim_matches(is_trimmed),
+    };
+    Ok(trimmed.into())
 }
 
 /// `pad(text, length, side, filling)`.
@@ -102,21 +118,23 @@ pub(super) fn replace(args: &Arguments) -> Result<Value, String> {
         "trailing" => text.rsplit_once(searched),
         _ => return Err("supports `all`, `leading` and `trailing`".to_owned()),
     };
-    Ok(parts
-        .map_or_else(|| text.to_owned(), |(before, after)| [before, new, after].concat())
-        .into())
+    match parts {
+        Some((before, after)) => Ok([before, new, after].concat().into()),
+        None => Ok(text.into()),
+    }
 }
 
 /// `substr(text, start, length)`, from 0.
 pub(super) fn substr(args: &Arguments) -> Result<Value, String> {
-    let length = if args.0.len() > 2 { args.length(2)? } else { usize::MAX };
-    Ok(args
-        .text(0)?
-        .chars()
-        .skip(args.length(1)?)
-        .take(length)
-        .collect::<String>()
-        .into())
+    let length = if args.values.len() > 2 {
+        args.length(2)?
+    } else {
+        usize::MAX
+    };
+    let text = args.text(0)?;
+    let start = args.length(1)?;
+    let part: String = text.chars().skip(start).take(length).collect();
+    Ok(part.into())
 }
 
 pub(super) fn unescape(args: &Arguments) -> Result<Value, String> {
@@ -164,17 +182,21 @@ pub(super) fn split(args: &Arguments) -> Result<Value, String> {
     let text = args.text(0)?;
     let separator = args.text(1)?;
     let option = args.option(2, "trim")?;
-    let keeps_empty = option.ends_with("notrim");
+    let empty_parts = if option.ends_with("notrim") {
+        EmptyParts::Keep
+    } else {
+        EmptyParts::Skip
+    };
     let once = match option {
         _ if separator.is_empty() => None,
-        "trim" | "notrim" => return parts(text.split(separator), keeps_empty),
+        "trim" | "notrim" => return parts(text.split(separator), empty_parts),
         "leading" | "leading_notrim" => text.split_once(separator),
         "trailing" | "trailing_notrim" => text.rsplit_once(separator),
         _ => return Err("supports `notrim`, `leading`, `leading_notrim`, `trailing` and `trailing_notrim`".to_owned()),
     };
     match once {
-        Some((before, after)) => parts([before, after].into_iter(), keeps_empty),
-        None => parts([text].into_iter(), keeps_empty),
+        Some((before, after)) => parts([before, after].into_iter(), empty_parts),
+        None => parts([text].into_iter(), empty_parts),
     }
 }
 
@@ -189,18 +211,30 @@ pub(super) fn tokens(args: &Arguments) -> Result<Value, String> {
     };
     charge(text.len().saturating_mul(separators.len()))?;
     let is_separator = |c| separators.contains(c) || line_breaks.contains(c);
-    parts(text.split(is_separator), false)
+    parts(text.split(is_separator), EmptyParts::Skip)
 }
 
-pub(super) fn parts<'t>(parts: impl Iterator<Item = &'t str>, keeps_empty: bool) -> Result<Value, String> {
-    let parts = parts.filter(|part| keeps_empty || !part.is_empty());
-    let charged = parts.map(|part| charge(WORK_PER_ITEM).map(|()| part));
-    Ok(charged.collect::<Result<Vec<_>, _>>()?.into())
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum EmptyParts {
+    Keep,
+    Skip,
+}
+
+/// Collects the parts of a string into a list, and charges for each.
+pub(super) fn parts<'t>(parts: impl Iterator<Item = &'t str>, empty_parts: EmptyParts) -> Result<Value, String> {
+    let mut list = Vec::new();
+    for part in parts {
+        if empty_parts == EmptyParts::Keep || !part.is_empty() {
+            charge(WORK_PER_ITEM)?;
+            list.push(part);
+        }
+    }
+    Ok(list.into())
 }
 
 /// `topic_join(levels)` or `topic_join(parent, level)`.
 pub(super) fn topic_join(args: &Arguments) -> Result<Value, String> {
-    if args.0.len() == 1 {
+    if args.values.len() == 1 {
         return Ok(join(args.list(0)?, "/")?.into());
     }
     let parent = args.any_text(0)?;
@@ -230,35 +264,54 @@ pub(super) fn topic_matches(topic: &str, filter: &str) -> bool {
     }
 }
 
-pub(super) fn from_bytes(bytes: Vec<u8>) -> Result<Value, String> {
+pub(super) fn base64_encode(args: &Arguments) -> Result<Value, String> {
+    Ok(base64(args)?.encode(args.text(0)?).into())
+}
+
+pub(super) fn base64_decode(args: &Arguments) -> Result<Value, String> {
+    let bytes = base64(args)?.decode(args.text(0)?).map_err(|_| "needs base64")?;
+    from_bytes(bytes)
+}
+
+pub(super) fn hexstr2bin(args: &Arguments) -> Result<Value, String> {
+    let bytes = hex::decode(args.text(0)?).map_err(|_| "needs hexadecimal digits")?;
+    from_bytes(bytes)
+}
+
+fn from_bytes(bytes: Vec<u8>) -> Result<Value, String> {
     Ok(String::from_utf8(bytes)
         .map_err(|_| "cannot return bytes that are not UTF-8")?
         .into())
 }
 
 /// The variant of base64 for the options `urlsafe` and `no_padding`.
-pub(super) fn base64(args: &Arguments) -> Result<GeneralPurpose, String> {
+fn base64(args: &Arguments) -> Result<GeneralPurpose, String> {
     let mut is_url_safe = false;
     let mut is_padded = true;
-    for index in 1..args.0.len() {
+    for index in 1..args.values.len() {
         match args.text(index)? {
             "urlsafe" => is_url_safe = true,
             "no_padding" => is_padded = false,
             _ => return Err("supports `urlsafe` and `no_padding`".to_owned()),
         }
     }
-    Ok(match (is_url_safe, is_padded) {
-        (false, true) => STANDARD,
-        (false, false) => STANDARD_NO_PAD_INDIFFERENT,
-        (true, true) => URL_SAFE,
-        (true, false) => URL_SAFE_NO_PAD_INDIFFERENT,
+    if is_url_safe {
+        return Ok(if is_padded {
+            URL_SAFE
+        } else {
+            URL_SAFE_NO_PAD_INDIFFERENT
+        });
+    }
+    Ok(if is_padded {
+        STANDARD
+    } else {
+        STANDARD_NO_PAD_INDIFFERENT
     })
 }
 
 /// The value at a path of names. Null if it does not exist.
 pub(super) fn json_value(document: &[u8], path: &str) -> Result<Value, String> {
-    // A document of brackets needs many times its size in memory.
-    charge(document.len().saturating_mul(32))?;
+    charge(document.len().saturating_mul(WORK_PER_JSON_BYTE))?;
     if path.is_empty() {
         return Err("needs a path that is not empty".to_owned());
     }

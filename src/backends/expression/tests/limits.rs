@@ -3,7 +3,7 @@
 use portcullis_model::auth::Credentials;
 
 use super::{ada, assert_refused, compile};
-use crate::expression::call::{Budget, MAX_WORK};
+use crate::expression::call::{MAX_WORK, WorkBudget};
 
 #[test]
 fn long_and_deep_expressions_are_refused() {
@@ -73,7 +73,7 @@ fn expensive_expressions_are_stopped_after_the_same_work_each_time() {
     for text in hostile() {
         let precondition = compile(&text);
         let runs = [(); 2].map(|()| {
-            let budget = Budget::new();
+            let budget = WorkBudget::new();
             (precondition.holds_within(&client, &budget), budget.used())
         });
         assert_eq!(runs[0], runs[1], "{text}");
@@ -90,7 +90,7 @@ fn usual_expressions_need_a_small_part_of_the_budget() {
         "regex_match(username, '^[a-zA-Z0-9_.-]{1,32}@tenant-[a-z]+$')",
         "tokens(client_id, '-').exists(part, part == 'dev') && client_attrs.tns == 'acme'",
     ] {
-        let budget = Budget::new();
+        let budget = WorkBudget::new();
         assert_eq!(compile(text).holds_within(&ada(), &budget), Ok(true), "{text}");
         assert!(budget.used() < MAX_WORK / 50, "{text}: {}", budget.used());
     }
