@@ -7,6 +7,7 @@ use portcullis_model::auth::{ClientIdentity, GROUPS_ATTRIBUTE, ProviderError, Re
 use serde_json::{Map, Value};
 
 use super::acl;
+use super::json::to_text;
 
 /// The fields of an account. Backends leave out all others, whatever their type.
 pub(super) const FIELDS: [&str; 8] = [
@@ -32,7 +33,7 @@ const LAST_DATE_SECONDS: u64 = 253_402_400_000;
 
 /// A user account of another system.
 pub(super) struct Account {
-    /// Each of them is accepted. Without any, the user cannot log in.
+    /// Each of these passwords is accepted. Without any, the user cannot log in.
     pub(super) passwords: Vec<StoredPassword>,
     /// Why the client cannot log in even with the right password.
     pub(super) refusal: Option<Rejection>,
@@ -125,6 +126,7 @@ impl Account {
             None if password.is_null() => Vec::new(),
             None => return Err(bad_response(format!("`{name}` is not text"))),
         };
+        // A time that cannot be converted is passed on as it is, so that the error says what is wrong with it.
         let seconds = fields.get("expire_at").and_then(whole_seconds).map(Value::from);
         Ok(Self {
             passwords,
@@ -157,7 +159,7 @@ fn identity_until(fields: &Map<String, Value>, expire_at: Option<&Value>) -> Res
     Ok(ClientIdentity {
         is_superuser: fields.get("is_superuser").is_some_and(is_true),
         client_attrs,
-        expire_at: expire_at.map(expiry).transpose()?.flatten(),
+        expire_at: expiry(expire_at.unwrap_or(&Value::Null))?,
         client_id_override,
         acl,
         ..ClientIdentity::default()
@@ -192,7 +194,7 @@ fn expiry(value: &Value) -> Result<Option<Timestamp>, ProviderError> {
 
 /// Reads the times that databases have: seconds with or without a fraction, and texts such as `2030-01-01T00:00:00Z`.
 fn whole_seconds(value: &Value) -> Option<u64> {
-    let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let text = to_text(value);
     let seconds = match text.parse::<jiff::Timestamp>() {
         Ok(time) => time.as_second().try_into().unwrap_or(0),
         Err(_) => match text.split_once('.') {
@@ -200,7 +202,10 @@ fn whole_seconds(value: &Value) -> Option<u64> {
             _ => text.parse().ok()?,
         },
     };
-    (seconds <= LAST_DATE_SECONDS).then(|| seconds.min(MAX_EXPIRY_SECONDS - 1))
+    if seconds > LAST_DATE_SECONDS {
+        return None;
+    }
+    Some(seconds.min(MAX_EXPIRY_SECONDS - 1))
 }
 
 /// The value of a time that a database stores as a date. Times before 1970 and after 9999 keep their meaning.
@@ -212,7 +217,8 @@ pub(super) fn unix_time(seconds: i64) -> Value {
 pub(super) fn binary(bytes: &[u8]) -> Option<Value> {
     match std::str::from_utf8(bytes) {
         Ok(text) => Some(Value::from(text)),
-        Err(_) => (bytes.len() <= MAX_BINARY).then(|| Value::from(bytes)),
+        Err(_) if bytes.len() <= MAX_BINARY => Some(Value::from(bytes)),
+        Err(_) => None,
     }
 }
 
@@ -223,7 +229,7 @@ fn salt_bytes(salt: &Value) -> Option<Vec<u8>> {
     }
 }
 
-/// Flags as EMQX reads them. All other values are false.
+/// Reads a flag as EMQX does: `true` and numbers from 1 are true, also as text.
 pub(super) fn is_true(value: &Value) -> bool {
     match value {
         Value::Bool(flag) => *flag,
@@ -235,26 +241,34 @@ pub(super) fn is_true(value: &Value) -> bool {
 
 /// Reads client attributes. Those with other names or values are left out, as in EMQX.
 pub(super) fn client_attrs(fields: &Map<String, Value>) -> BTreeMap<String, String> {
+    let mut attributes = BTreeMap::new();
+    for (name, value) in fields {
+        if is_attribute_name(name)
+            && let Some(text) = attribute_value(name, value)
+        {
+            attributes.insert(name.clone(), text);
+        }
+    }
+    attributes
+}
+
+fn is_attribute_name(name: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_' || byte == b'-';
-    let is_name = |name: &str| (1..=MAX_ATTRIBUTE_NAME).contains(&name.len()) && name.bytes().all(is_allowed);
-    let text = |value: &Value| match value {
+    (1..=MAX_ATTRIBUTE_NAME).contains(&name.len()) && name.bytes().all(is_allowed)
+}
+
+fn attribute_value(name: &str, value: &Value) -> Option<String> {
+    match value {
         Value::String(text) => Some(text.clone()),
         Value::Number(_) | Value::Bool(_) => Some(value.to_string()),
+        Value::Array(groups) if name == GROUPS_ATTRIBUTE => {
+            let mut groups: Vec<_> = groups.iter().filter_map(Value::as_str).collect();
+            // A name with a comma would count as two other groups.
+            groups.retain(|group| !group.contains(','));
+            Some(groups.join(","))
+        }
         _ => None,
-    };
-    let named = fields.iter().filter(|(name, _)| is_name(name));
-    let list = |name: &str, value: &Value| {
-        let names = value
-            .as_array()
-            .filter(|_| name == GROUPS_ATTRIBUTE)?
-            .iter()
-            .filter_map(Value::as_str);
-        // A name with a comma would count as two other groups.
-        Some(names.filter(|name| !name.contains(',')).collect::<Vec<_>>().join(","))
-    };
-    named
-        .filter_map(|(name, value)| Some((name.clone(), text(value).or_else(|| list(name, value))?)))
-        .collect()
+    }
 }
 
 /// Columns with digits only are often numbers.

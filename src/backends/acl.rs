@@ -3,6 +3,8 @@
 use portcullis_model::auth::{AclRule, RuleAction, RulePermission};
 use serde_json::{Map, Value, json};
 
+use super::json::to_text;
+
 /// Filters for all topics. `#` does not match those that begin with `$`.
 const ALL_TOPICS: [&str; 2] = ["#", "$SYS/#"];
 
@@ -38,20 +40,21 @@ pub fn rules(value: &Value) -> Result<Vec<AclRule>, &'static str> {
 
 /// Writes rules as a list that [`rules`] and EMQX read.
 pub fn rules_to_json(rules: &[AclRule]) -> Value {
-    let object = |rule: &AclRule| {
-        let fields = [
-            ("permission", Some(json!(rule.permission))),
-            ("action", Some(json!(rule.action))),
-            ("topic", Some(json!(rule.topic))),
-            ("qos", (!rule.qos.is_empty()).then(|| json!(rule.qos))),
-            ("retain", rule.retain.map(Value::from)),
-        ];
-        fields
-            .into_iter()
-            .filter_map(|(name, value)| Some((name, value?)))
-            .collect::<Value>()
-    };
-    rules.iter().map(object).collect()
+    rules.iter().map(rule_to_json).collect()
+}
+
+fn rule_to_json(rule: &AclRule) -> Value {
+    let mut fields = Map::new();
+    fields.insert("permission".to_owned(), json!(rule.permission));
+    fields.insert("action".to_owned(), json!(rule.action));
+    fields.insert("topic".to_owned(), json!(rule.topic));
+    if !rule.qos.is_empty() {
+        fields.insert("qos".to_owned(), json!(rule.qos));
+    }
+    if let Some(retain) = rule.retain {
+        fields.insert("retain".to_owned(), json!(retain));
+    }
+    Value::Object(fields)
 }
 
 fn by_action(lists: &Map<String, Value>) -> Result<Vec<AclRule>, &'static str> {
@@ -124,13 +127,13 @@ fn texts(value: &Value) -> Result<Vec<&str>, &'static str> {
     texts.ok_or("has topics that are not text")
 }
 
-/// Reads `1`, `"1"`, `"0,1"` or `[0, "1"]`. An empty list means all levels. `None`: the rule never applies.
+/// Reads `1`, `"1"`, `"0,1"` or `[0, "1"]`. Returns an empty list for all levels, and `None` if the rule never applies.
 fn qos(value: &Value) -> Result<Option<Vec<u32>>, &'static str> {
     let levels = match value {
         Value::Null => return Ok(Some(Vec::new())),
         Value::Array(items) if items.is_empty() => return Ok(None),
-        Value::Array(items) => items.iter().map(text).collect(),
-        one => text(one).split(',').map(str::to_owned).collect::<Vec<_>>(),
+        Value::Array(items) => items.iter().map(to_text).collect(),
+        one => to_text(one).split(',').map(str::to_owned).collect::<Vec<_>>(),
     };
     let levels = levels.iter().map(|level| match level.trim() {
         "0" => Ok(0),
@@ -142,17 +145,12 @@ fn qos(value: &Value) -> Result<Option<Vec<u32>>, &'static str> {
 }
 
 fn retain(value: &Value) -> Result<Option<bool>, &'static str> {
-    match text(value).as_str() {
+    match to_text(value).as_str() {
         "all" | "null" => Ok(None),
         "true" | "1" => Ok(Some(true)),
         "false" | "0" => Ok(Some(false)),
         _ => Err("has a rule whose retain is not true, false or all"),
     }
-}
-
-/// EMQX also accepts numbers and flags as text.
-fn text(value: &Value) -> String {
-    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
 #[cfg(test)]

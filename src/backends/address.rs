@@ -20,6 +20,8 @@ use tokio::time::timeout;
 pub(super) const TCP_KEEPALIVE: Duration = Duration::from_secs(30);
 /// How long one address of a host may take before the next one is tried beside it (RFC 8305, section 5).
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+/// The longest name in DNS.
+const MAX_HOST_BYTES: usize = 253;
 
 /// Host and port of a server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -76,7 +78,7 @@ impl fmt::Display for Address {
     }
 }
 
-/// One address in the settings, with a default port. 0: the port depends on other settings.
+/// One address in the settings, with a default port. The default 0 means that the port depends on other settings.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "String", into = "String")]
 #[schemars(description = format!("Default port: {PORT}."))]
@@ -146,31 +148,36 @@ impl<const PORT: u16> From<ServerAddresses<PORT>> for Texts {
     }
 }
 
+/// Returns the host without brackets, and the port if the text has one. Returns `None` if the brackets are wrong.
+fn split_port(text: &str) -> Option<(&str, Option<&str>)> {
+    if let Some(rest) = text.strip_prefix('[') {
+        let (host, after) = rest.split_once(']')?;
+        host.parse::<Ipv6Addr>().ok()?;
+        if after.is_empty() {
+            return Some((host, None));
+        }
+        let port = after.strip_prefix(':')?;
+        return Some((host, Some(port)));
+    }
+    let is_bare_ipv6 = text.parse::<Ipv6Addr>().is_ok();
+    match text.split_once(':') {
+        Some((host, port)) if !is_bare_ipv6 => Some((host, Some(port))),
+        _ => Some((text, None)),
+    }
+}
+
 fn parse(text: &str, default_port: u16) -> Result<Address, String> {
     let wrong = || format!("must be `host` or `host:port`, not `{}`", shown_address(text));
     if text.contains("://") {
         return Err("must be `host` or `host:port`, not a URL. Its other parts have their own settings".to_owned());
     }
-    let (host, port) = match text.strip_prefix('[') {
-        Some(rest) => {
-            let (host, after) = rest.split_once(']').ok_or_else(wrong)?;
-            host.parse::<Ipv6Addr>().map_err(|_| wrong())?;
-            match after.strip_prefix(':') {
-                None if !after.is_empty() => return Err(wrong()),
-                port => (host, port),
-            }
-        }
-        None if text.parse::<Ipv6Addr>().is_ok() => (text, None),
-        None => text
-            .split_once(':')
-            .map_or((text, None), |(host, port)| (host, Some(port))),
-    };
+    let (host, port) = split_port(text).ok_or_else(wrong)?;
     let port = match port {
         None => default_port,
         Some(port) => port.parse().ok().filter(|port| *port != 0).ok_or_else(wrong)?,
     };
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:".contains(&byte);
-    if host.is_empty() || host.len() > 253 || !host.bytes().all(is_allowed) {
+    if host.is_empty() || host.len() > MAX_HOST_BYTES || !host.bytes().all(is_allowed) {
         return Err(wrong());
     }
     Ok(Address {

@@ -82,8 +82,11 @@ pub(super) fn settings_of(record: &AuthenticatorRecord) -> Result<Box<dyn Backen
 /// How the authenticator finds the user of a client, if it has users of its own.
 pub fn user_source(record: &AuthenticatorRecord) -> Option<UserSource> {
     // A login can call this, and the settings of other backends take longer to read.
-    (record.backend == "built_in_database" || record.mechanism == "certificate")
-        .then(|| settings_of(record).ok()?.user_source())?
+    let can_have_users = record.backend == "built_in_database" || record.mechanism == "certificate";
+    if !can_have_users {
+        return None;
+    }
+    settings_of(record).ok()?.user_source()
 }
 
 /// Whether clients without a password skip the authenticator. If this node does not know the kind, no client may skip it.
@@ -96,29 +99,30 @@ pub fn check_precondition(text: &str) -> Result<(), Violation> {
     if text.is_empty() {
         return Ok(());
     }
-    let compiled = Precondition::compile(text);
-    compiled.map(drop).map_err(|why| Violation::new("precondition", why))
+    Precondition::compile(text).map_err(|why| Violation::new("precondition", why))?;
+    Ok(())
 }
 
 pub(super) fn find(mechanism: &str, backend: &str) -> Result<&'static BackendType, Vec<Violation>> {
-    let named = |name: &'static str, given: &str, mut known: Vec<&'static str>| {
-        known.dedup();
-        let why = match given {
-            "" => format!("is required; known are {}", known.join(", ")),
-            given => format!("`{given}` {}", unknown(given, &known)),
-        };
-        vec![Violation::new(name, why)]
-    };
     let of_mechanism: Vec<_> = BACKENDS.iter().filter(|known| known.mechanism == mechanism).collect();
     if of_mechanism.is_empty() {
         let known = BACKENDS.iter().map(|known| known.mechanism);
-        return Err(named("mechanism", mechanism, known.collect()));
+        return Err(unknown_name("mechanism", mechanism, known.collect()));
     }
     let found = of_mechanism.iter().find(|known| known.backend == backend);
     found.copied().ok_or_else(|| {
         let known = of_mechanism.iter().map(|known| known.backend);
-        named("backend", backend, known.collect())
+        unknown_name("backend", backend, known.collect())
     })
+}
+
+fn unknown_name(name: &'static str, given: &str, mut known: Vec<&'static str>) -> Vec<Violation> {
+    known.dedup();
+    let why = match given {
+        "" => format!("is required; known are {}", known.join(", ")),
+        given => format!("`{given}` {}", unknown(given, &known)),
+    };
+    vec![Violation::new(name, why)]
 }
 
 #[cfg(test)]

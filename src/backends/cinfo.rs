@@ -119,7 +119,7 @@ impl ClientInfo {
                         credentials.trace.note(|| detail);
                         Verdict::Allow(Box::default())
                     }
-                    // As in EMQX. It also tells the client least about the checks.
+                    // EMQX has the same reason, which also tells the client least about the checks.
                     CheckResult::Deny => Verdict::Deny(Rejection::new(Reason::BadUsernameOrPassword, detail)),
                     CheckResult::Ignore => Verdict::Ignore(Rejection::new(Reason::NotAuthorized, detail)),
                 });

@@ -10,9 +10,10 @@ use ipnet::IpNet;
 use reqwest::Url;
 use serde_json::Value;
 
+use super::json::as_list;
 use super::secrets::named_secrets;
 
-/// Holds for the whole process, like a firewall.
+/// These addresses are denied for the whole process, like a firewall.
 pub(super) static DENIED: ArcSwapOption<DeniedAddresses> = ArcSwapOption::const_empty();
 
 /// The settings of all backends that name a server.
@@ -43,7 +44,8 @@ impl DeniedAddresses {
     fn check(&self, address: SocketAddr) -> io::Result<()> {
         let ip = address.ip().to_canonical();
         // Only an address of this machine can be bound.
-        let is_own = |own: &SocketAddr| own.ip() == ip || own.ip().is_unspecified() && UdpSocket::bind((ip, 0)).is_ok();
+        let is_own =
+            |own: &SocketAddr| own.ip() == ip || (own.ip().is_unspecified() && UdpSocket::bind((ip, 0)).is_ok());
         if self.networks.iter().any(|network| network.contains(&ip)) {
             Err(io::Error::other(format!("`backends.deny_addresses` forbids {ip}")))
         } else if self.own.iter().any(|own| own.port() == address.port() && is_own(own)) {
@@ -62,9 +64,13 @@ pub(super) fn check_address(address: SocketAddr) -> io::Result<()> {
 pub(super) async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     let mut error = io::Error::new(io::ErrorKind::NotFound, "the host name has no address");
     let found = tokio::net::lookup_host((host, port)).await?;
-    let allowed: Vec<_> = found
-        .filter(|address| check_address(*address).map_err(|denied| error = denied).is_ok())
-        .collect();
+    let mut allowed = Vec::new();
+    for address in found {
+        match check_address(address) {
+            Ok(()) => allowed.push(address),
+            Err(denied) => error = denied,
+        }
+    }
     if allowed.is_empty() { Err(error) } else { Ok(allowed) }
 }
 
@@ -83,25 +89,19 @@ pub fn receivers(settings: &str) -> Vec<String> {
 }
 
 pub(super) fn receivers_in(settings: &Value) -> Vec<String> {
-    let fields = SERVER_FIELDS
-        .iter()
-        .filter_map(|path| Some((path.starts_with("/server"), settings.pointer(path)?)));
     let mut servers = Vec::new();
-    for (is_address, value) in fields {
-        for text in value
-            .as_array()
-            .map_or(std::slice::from_ref(value), Vec::as_slice)
-            .iter()
-            .filter_map(Value::as_str)
-        {
+    for path in SERVER_FIELDS {
+        let Some(value) = settings.pointer(path) else {
+            continue;
+        };
+        let is_address = path.starts_with("/server");
+        for text in as_list(value).iter().filter_map(Value::as_str) {
             if is_address {
                 servers.extend(text.split(',').filter(|text| !text.is_empty()).map(str::to_owned));
             } else if let Ok(url) = Url::parse(text) {
-                servers.push(format!(
-                    "{}:{}",
-                    url.host_str().unwrap_or_default(),
-                    url.port_or_known_default().unwrap_or(0)
-                ));
+                let host = url.host_str().unwrap_or_default();
+                let port = url.port_or_known_default().unwrap_or(0);
+                servers.push(format!("{host}:{port}"));
             }
         }
     }

@@ -16,7 +16,7 @@ fn list(title: &str, own: &[(&str, &str)], shared: &[(&str, &str)]) -> Value {
     json!({"title": title, "names": names})
 }
 
-/// A row, a document or a hash of Redis.
+/// The fields of a row, a document or a hash of Redis.
 pub(super) fn account(title: &str) -> Value {
     let own = [
         (

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use portcullis_model::auth::{
     AuthenticatorKey, Clock, FailureScope, Health, Instant, ProviderError, ProviderStatus, Reason, Timestamp, Verdict,
 };
@@ -20,17 +20,19 @@ const MEMORY: Duration = Duration::from_secs(15 * 60);
 pub(super) struct FailedClients {
     key: AuthenticatorKey,
     clock: Arc<dyn Clock>,
-    /// So that logins take no lock while nothing fails.
+    /// Whether `streak` is set. Logins read this flag, so they take no lock while nothing fails.
     has_streak: AtomicBool,
     streak: Mutex<Option<Streak>>,
 }
 
 struct Streak {
-    /// At most [`CLIENTS_TO_FAIL`].
+    /// The hashes of the clients, at most [`CLIENTS_TO_FAIL`].
     clients: Vec<u64>,
     started_at: Timestamp,
     last_error: ProviderError,
-    last_failure: (Timestamp, Instant),
+    last_failed_at: Timestamp,
+    /// The same time on the monotonic clock.
+    last_failed_instant: Instant,
 }
 
 impl FailedClients {
@@ -48,7 +50,7 @@ impl FailedClients {
         if !self.has_streak.load(Ordering::Relaxed) {
             return;
         }
-        let mut streak = self.streak();
+        let mut streak = self.streak.lock();
         let ended = streak.take_if(|streak| match verdict {
             // A lookup that finds nothing does not show that records can be read.
             Verdict::Ignore(rejection) => {
@@ -69,13 +71,16 @@ impl FailedClients {
         if is_of_node || error.scope == FailureScope::Login {
             return;
         }
-        let now = (self.clock.now(), self.clock.instant());
-        let mut guard = self.streak();
-        let before = guard.take().filter(|streak| streak.is_current(backend, now.1));
+        let now = self.clock.now();
+        let instant = self.clock.instant();
+        let mut guard = self.streak.lock();
+        let before = guard.take().filter(|streak| streak.is_current(backend, instant));
         if !explains_status(error, backend) {
             return;
         }
-        let (mut clients, started_at) = before.map_or((Vec::new(), now.0), |old| (old.clients, old.started_at));
+
+        let started_at = before.as_ref().map_or(now, |streak| streak.started_at);
+        let mut clients = before.map(|streak| streak.clients).unwrap_or_default();
         if clients.len() < CLIENTS_TO_FAIL && !clients.contains(&client) {
             clients.push(client);
             if clients.len() == CLIENTS_TO_FAIL {
@@ -87,14 +92,15 @@ impl FailedClients {
             clients,
             started_at,
             last_error: error.clone(),
-            last_failure: now,
+            last_failed_at: now,
+            last_failed_instant: instant,
         });
         self.has_streak.store(true, Ordering::Relaxed);
     }
 
     /// The health that the provider reports, or `Failing` with the last error.
     pub(super) fn health(&self, backend: Health) -> Health {
-        let streak = self.streak();
+        let streak = self.streak.lock();
         let now = self.clock.instant();
         let failing = streak.as_ref().filter(|streak| {
             streak.is_long() && streak.is_current(&backend, now) && explains_status(&streak.last_error, &backend)
@@ -113,13 +119,9 @@ impl FailedClients {
             ..backend
         }
     }
-
-    fn streak(&self) -> MutexGuard<'_, Option<Streak>> {
-        self.streak.lock()
-    }
 }
 
-/// False for the errors of an outage that the status already shows.
+/// Returns false for the errors of an outage that the status already shows.
 fn explains_status(error: &ProviderError, backend: &Health) -> bool {
     backend.status == ProviderStatus::Connected
         || matches!(error.reason, Reason::BackendBadResponse | Reason::PreconditionError)
@@ -130,11 +132,10 @@ impl Streak {
         self.clients.len() >= CLIENTS_TO_FAIL
     }
 
-    /// False if the last failure is old, or if the backend has come back since.
+    /// Returns false if the last failure is old, or if the backend has come back since.
     fn is_current(&self, backend: &Health, now: Instant) -> bool {
-        let (at, instant) = self.last_failure;
-        let is_back = backend.status == ProviderStatus::Connected && backend.since > at;
-        !is_back && now.since(instant) < MEMORY
+        let is_back = backend.status == ProviderStatus::Connected && backend.since > self.last_failed_at;
+        !is_back && now.since(self.last_failed_instant) < MEMORY
     }
 }
 

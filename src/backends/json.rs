@@ -8,7 +8,7 @@ use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visit
 use serde_json::value::RawValue;
 use serde_json::{Map, Number, Value, from_slice};
 
-/// How deep objects and lists may be nested, with the outermost.
+/// How deep objects and lists may be nested. The outermost one counts too.
 const MAX_DEPTH: usize = 16;
 
 /// Why a text is refused.
@@ -64,12 +64,20 @@ pub(super) fn as_list(value: &Value) -> &[Value] {
     }
 }
 
+/// The content of a string, or any other value as JSON.
+pub(super) fn to_text(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
+    }
+}
+
 /// Reads a value in one pass.
 #[derive(Clone, Copy)]
 struct StrictValue<'a> {
     /// How many levels the value may have.
     levels: usize,
-    /// Gets the reason of an error, because serde passes on only its text.
+    /// This cell gets the reason of an error, because serde passes on only its text.
     refusal: &'a Cell<JsonError>,
 }
 
