@@ -25,11 +25,10 @@ impl BackendSettings for BuiltinSettings {
 
     fn warnings(&self) -> Vec<String> {
         let mut warnings = self.password_hash_algorithm.warnings();
-        warnings.extend(
-            self.allow_legacy_hashes.then(|| {
-                "`allow_legacy_hashes` accepts weak hashes: disable it once all users have logged in".to_owned()
-            }),
-        );
+        if self.allow_legacy_hashes {
+            let warning = "`allow_legacy_hashes` accepts weak hashes: disable it once all users have logged in";
+            warnings.push(warning.to_owned());
+        }
         warnings
     }
 
@@ -95,11 +94,19 @@ struct CheckedHash<'u> {
 }
 
 impl<'u> CheckedHash<'u> {
-    fn new(record: &'u PasswordRecord, is_old: bool) -> Result<Self, ProviderError> {
+    /// The hash of the password before a rotation.
+    fn old(record: &'u PasswordRecord) -> Result<Self, ProviderError> {
+        Ok(Self {
+            is_old: true,
+            ..Self::current(record)?
+        })
+    }
+
+    fn current(record: &'u PasswordRecord) -> Result<Self, ProviderError> {
         Ok(Self {
             stored: PasswordChecker::parse(record.expose())?,
             encoded: record.expose(),
-            is_old,
+            is_old: false,
         })
     }
 }
@@ -136,10 +143,11 @@ impl Builtin {
     async fn decide(&self, credentials: &Credentials) -> Result<Verdict, ProviderError> {
         let name = self.locate(credentials);
         let sent_name = self.source.id_type.pick(credentials.names());
-        let Some(password) = credentials.password.as_ref().filter(|_| !sent_name.is_empty()) else {
-            return Ok(Verdict::ignore(Reason::MissingCredential));
+        let password = match &credentials.password {
+            Some(password) if !sent_name.is_empty() => password.expose(),
+            _ => return Ok(Verdict::ignore(Reason::MissingCredential)),
         };
-        let password = password.expose();
+
         let trace = &credentials.trace;
         let now = self.context.clock.now();
         let attempt = PasswordAttempt::new(sent_name.as_bytes(), credentials);
@@ -150,7 +158,8 @@ impl Builtin {
             self.passwords.dummy_verify(None, attempt).await?;
             return Ok(Verdict::ignore(Reason::UnknownUser));
         };
-        let mut checked = CheckedHash::new(&user.password, false)?;
+
+        let mut checked = CheckedHash::current(&user.password)?;
         trace.note(|| {
             format!(
                 "user found, password hash {}",
@@ -159,17 +168,19 @@ impl Builtin {
         });
         let is_correct = match user.old_password_at(now) {
             None => self.passwords.verify(&checked.stored, checked.encoded, attempt).await?,
-            // Boxed, so that the future of other logins stays small.
+            // The check is boxed, so that the future of other logins stays small.
             Some(old) => Box::pin(self.verify_either(&mut checked, old, attempt)).await?,
         };
-        let rejection = match is_correct {
-            true => self.rejection(&user, &checked, credentials, now),
-            false => Some(Reason::BadUsernameOrPassword.into()),
+        let rejection = if is_correct {
+            self.rejection(&user, &checked, credentials, now)
+        } else {
+            Some(Reason::BadUsernameOrPassword.into())
         };
         if let Some(rejection) = rejection {
             self.passwords.dummy_verify(Some(&checked.stored), attempt).await?;
             return Ok(Verdict::Deny(rejection));
         }
+
         // Some old hashes ignore the end of a password. A new hash would not, and the end may be mistyped.
         let is_outdated = !checked.is_old
             && !is_generated(checked.encoded)
@@ -188,14 +199,10 @@ impl Builtin {
         old: &'u PasswordRecord,
         attempt: PasswordAttempt<'_>,
     ) -> Result<bool, ProviderError> {
-        let mut other = CheckedHash::new(old, true)?;
-        // Otherwise each login with the old password would cost a slow hash of the new one.
-        if other.stored.is_cheap()
-            || self
-                .context
-                .credential_cache
-                .is_verified(other.encoded, attempt.password)
-        {
+        let mut other = CheckedHash::old(old)?;
+        // The quicker check comes first. Otherwise each login with the old password would cost a slow hash of the new one.
+        let cache = &self.context.credential_cache;
+        if other.stored.is_cheap() || cache.is_verified(other.encoded, attempt.password) {
             std::mem::swap(checked, &mut other);
         }
         let mut is_correct = self.passwords.verify(&checked.stored, checked.encoded, attempt).await?;
@@ -220,18 +227,19 @@ impl Builtin {
         credentials: &Credentials,
         now: Timestamp,
     ) -> Option<Rejection> {
+        if let Some(reason) = user.blocked(now) {
+            return Some(reason.into());
+        }
+        if let Some(rejection) = self.passwords.too_weak(&checked.stored, checked.encoded) {
+            return Some(rejection);
+        }
         let client_id = if self.client_id_is_username && user.client_id.is_empty() {
             &credentials.username
         } else {
             &user.client_id
         };
-        let blocked = user.blocked(now).map(Rejection::from);
-        blocked
-            .or_else(|| self.passwords.too_weak(&checked.stored, checked.encoded))
-            .or_else(|| {
-                let why = wrong_client_id(client_id, &credentials.client_id)?;
-                Some(Rejection::new(Reason::ClientIdMismatch, why))
-            })
+        let why = wrong_client_id(client_id, &credentials.client_id)?;
+        Some(Rejection::new(Reason::ClientIdMismatch, why))
     }
 }
 
@@ -257,10 +265,11 @@ impl Provider for Builtin {
         name.presence_in(&*self.context.users, &self.key)
     }
 
-    /// Has a weak hash replaced, because the password is known only now.
+    /// Offers a weak hash for replacement, because the password is known only now.
     fn on_allowed(&self, credentials: &Credentials, identity: &ClientIdentity) {
-        if let (Some(revision), Some(password), Some(user)) =
-            (identity.rehash_revision, &credentials.password, &identity.user)
+        if let Some(revision) = identity.rehash_revision
+            && let Some(password) = &credentials.password
+            && let Some(user) = &identity.user
         {
             let user = UserOwner::new(&self.key, &user.namespace).user(&user.user_id);
             self.context.upgrades.offer(user, revision, password);

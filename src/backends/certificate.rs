@@ -20,9 +20,8 @@ use std::sync::Arc;
 
 use portcullis_hash::{Algorithm, pinned_certificate};
 use portcullis_model::auth::{
-    AuthenticatorKey, BoxFuture, ClientIdentity, Credentials, Health, LastLogin, NAMESPACE_ATTRIBUTE, PasswordRecord,
-    Provider, ProviderError, Reason, Rejection, Timestamp, TrustedAuthority, UserRecord, UserSource, Verdict,
-    namespace_error,
+    AuthenticatorKey, BoxFuture, ClientIdentity, Credentials, Health, LastLogin, NAMESPACE_ATTRIBUTE, Provider,
+    ProviderError, Reason, Rejection, Timestamp, TrustedAuthority, UserRecord, UserSource, Verdict, namespace_error,
 };
 use portcullis_model::fields::Violation;
 
@@ -91,17 +90,17 @@ struct Certificates {
 }
 
 impl Certificates {
-    /// A foreign certificate passes to the next authenticator, which can have its CA. Only a trusted one learns more.
+    /// A foreign certificate passes to the next authenticator, which can have its CA. A client learns about its user only if its
+    /// certificate is trusted.
     fn decide(&self, credentials: &Credentials) -> Result<Box<ClientIdentity>, Verdict> {
-        let deny = |reason, why: &str| Verdict::Deny(Rejection::new(reason, why));
-        let foreign = |why: &str| Verdict::Ignore(Rejection::new(Reason::CertificateUntrusted, why));
         if credentials.cert_pem.is_empty() {
             return Err(Verdict::Ignore(Rejection::new(
                 Reason::MissingCredential,
                 "the broker has sent no certificate",
             )));
         }
-        let sent = SentCertificates::read(&credentials.cert_pem).map_err(|why| foreign(&why))?;
+        let sent = SentCertificates::read(&credentials.cert_pem)
+            .map_err(|why| Verdict::Ignore(Rejection::new(Reason::CertificateUntrusted, why)))?;
         let now = self.context.clock.now();
         let fingerprint = &sent.own.fingerprint;
         let chain = &*self.key.chain;
@@ -117,8 +116,8 @@ impl Certificates {
         let user = name.and_then(|name| name.find(users, chain, id));
         let pin = user
             .as_deref()
-            .map_or(Pin::None, |user| Pin::of(user, fingerprint, now));
-        if matches!(pin, Pin::Matches { .. }) {
+            .map_or(PinStatus::None, |user| PinStatus::of(user, fingerprint, now));
+        if matches!(pin, PinStatus::Matches { .. }) {
             self.trust.check_pinned(&sent, now)?;
         } else {
             self.trust.check(&sent, now)?;
@@ -140,34 +139,18 @@ impl Certificates {
                 "the client sends another user name than its certificate has: send that one, or none",
             ));
         }
-        let mut identity = match (user, pin) {
-            (None, _) if self.require_user => return Err(Verdict::ignore(Reason::UnknownUser)),
-            (None, _) => self.identity_without_user(proven, credentials).map_err(Verdict::Deny)?,
-            (Some(_), Pin::Differs) => {
-                return Err(deny(
-                    Reason::CertificateUntrusted,
-                    "the user is pinned to another certificate",
-                ));
-            }
-            (Some(user), pin) => {
-                if let Some(reason) = user.blocked(now) {
-                    return Err(Verdict::deny(reason));
-                }
-                if let Some(why) = wrong_client_id(&user.client_id, &credentials.client_id) {
-                    return Err(deny(Reason::ClientIdMismatch, why));
-                }
-                ClientIdentity::of_user(
-                    name,
-                    &user,
-                    LastLogin::at(
-                        now,
-                        matches!(pin, Pin::Matches { is_old: true } | Pin::NoneUntilOverlapEnds),
-                    ),
-                )
+
+        let mut identity = match user {
+            None if self.require_user => return Err(Verdict::ignore(Reason::UnknownUser)),
+            None => self.identity_without_user(proven, credentials).map_err(Verdict::Deny)?,
+            Some(user) => {
+                check_user(&user, pin, credentials, now)?;
+                ClientIdentity::of_user(name, &user, LastLogin::at(now, pin.is_old()))
             }
         };
         identity.expire_at = identity.expire_at.into_iter().chain([sent.own.end]).min();
-        (identity.subject, identity.is_named_by_subject) = (Some(proven.clone()), true);
+        identity.subject = Some(proven.clone());
+        identity.is_named_by_subject = true;
         Ok(Box::new(identity))
     }
 
@@ -193,9 +176,30 @@ impl Certificates {
     }
 }
 
-/// What a user says about a certificate.
+fn deny(reason: Reason, why: &str) -> Verdict {
+    Verdict::Deny(Rejection::new(reason, why))
+}
+
+/// Checks that the user of a trusted certificate may log in with it.
+fn check_user(user: &UserRecord, pin: PinStatus, credentials: &Credentials, now: Timestamp) -> Result<(), Verdict> {
+    if matches!(pin, PinStatus::Differs) {
+        return Err(deny(
+            Reason::CertificateUntrusted,
+            "the user is pinned to another certificate",
+        ));
+    }
+    if let Some(reason) = user.blocked(now) {
+        return Err(Verdict::deny(reason));
+    }
+    if let Some(why) = wrong_client_id(&user.client_id, &credentials.client_id) {
+        return Err(deny(Reason::ClientIdMismatch, why));
+    }
+    Ok(())
+}
+
+/// How a certificate compares with the one to which its user is pinned.
 #[derive(Clone, Copy)]
-enum Pin {
+enum PinStatus {
     /// The CA decides.
     None,
     /// The CA decides, because the user had no pin before its rotation.
@@ -206,26 +210,41 @@ enum Pin {
     Differs,
 }
 
-impl Pin {
+impl PinStatus {
+    /// Whether the certificate is admitted only until the overlap of a rotation ends.
+    const fn is_old(self) -> bool {
+        matches!(self, Self::Matches { is_old: true } | Self::NoneUntilOverlapEnds)
+    }
+
     fn of(user: &UserRecord, fingerprint: &str, now: Timestamp) -> Self {
-        fn read(record: &PasswordRecord) -> Option<&str> {
-            pinned_certificate(record.expose())
-        }
-        match (read(&user.password), user.old_password_at(now).and_then(read)) {
-            (Some(pin), _) if pin == fingerprint => Self::Matches { is_old: false },
-            (_, Some(pin)) if pin == fingerprint => Self::Matches { is_old: true },
-            (Some(""), _) => Self::None,
-            (_, Some("")) => Self::NoneUntilOverlapEnds,
-            _ => Self::Differs,
+        /// The stored fingerprint of a user without a pin.
+        const UNPINNED: &str = "";
+
+        let current = pinned_certificate(user.password.expose());
+        let old = user
+            .old_password_at(now)
+            .and_then(|old| pinned_certificate(old.expose()));
+        if current == Some(fingerprint) {
+            Self::Matches { is_old: false }
+        } else if old == Some(fingerprint) {
+            Self::Matches { is_old: true }
+        } else if current == Some(UNPINNED) {
+            Self::None
+        } else if old == Some(UNPINNED) {
+            Self::NoneUntilOverlapEnds
+        } else {
+            Self::Differs
         }
     }
 }
 
 impl Provider for Certificates {
     fn authenticate<'a>(&'a self, credentials: &'a Credentials) -> BoxFuture<'a, Result<Verdict, ProviderError>> {
-        Box::pin(ready(Ok(self
-            .decide(credentials)
-            .map_or_else(|verdict| verdict, Verdict::Allow))))
+        let verdict = match self.decide(credentials) {
+            Ok(identity) => Verdict::Allow(identity),
+            Err(verdict) => verdict,
+        };
+        Box::pin(ready(Ok(verdict)))
     }
 
     fn health(&self) -> Health {

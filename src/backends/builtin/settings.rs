@@ -24,7 +24,7 @@ pub(crate) struct BuiltinSettings {
     pub(super) user_id_type: NameKind,
     /// # Name as client ID
     /// Denies other client IDs, unless the user has one of its own.
-    // Left out unless it is set, because release 0.1.0 does not know it.
+    // The field is left out unless it is set, because release 0.1.0 does not know it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[schemars(extend("default" = false))]
     pub(super) client_id_is_username: bool,
@@ -57,7 +57,7 @@ enum BootstrapType {
     Hash,
 }
 
-/// In bytes.
+/// The longest name of a bootstrap file, in bytes.
 const MAX_FILE_NAME: usize = 512;
 
 impl Fields for BuiltinSettings {
@@ -67,20 +67,23 @@ impl Fields for BuiltinSettings {
             violations.push(Violation::new("client_id_is_username", why));
         }
         violations.extend(check_separator(&self.namespace_separator));
-        let file = &self.bootstrap_file;
-        let why = if file.is_empty() {
-            return;
-        } else if file.len() > MAX_FILE_NAME {
-            format!("has more than {MAX_FILE_NAME} bytes")
-        } else if file.chars().any(char::is_control) {
-            "must not contain control characters".to_owned()
-        } else if file.split('/').any(|part| part == "..") {
-            "must not contain `..`".to_owned()
-        } else {
-            return;
-        };
-        violations.push(Violation::new("bootstrap_file", why));
+        if let Err(why) = check_file_name(&self.bootstrap_file) {
+            violations.push(Violation::new("bootstrap_file", why));
+        }
     }
+}
+
+fn check_file_name(file: &str) -> Result<(), String> {
+    if file.len() > MAX_FILE_NAME {
+        return Err(format!("has more than {MAX_FILE_NAME} bytes"));
+    }
+    if file.chars().any(char::is_control) {
+        return Err("must not contain control characters".to_owned());
+    }
+    if file.split('/').any(|part| part == "..") {
+        return Err("must not contain `..`".to_owned());
+    }
+    Ok(())
 }
 
 /// A file that fills an authenticator once.
@@ -88,7 +91,7 @@ impl Fields for BuiltinSettings {
 pub struct Bootstrap {
     /// Name of the file, as in the settings.
     pub file: String,
-    /// Whether it has hashes instead of passwords.
+    /// Whether the file has hashes instead of passwords.
     pub is_hashed: bool,
 }
 
@@ -99,11 +102,14 @@ impl Bootstrap {
 
 /// The bootstrap file of an authenticator, if it has users and names one.
 pub fn bootstrap_of(record: &AuthenticatorRecord) -> Option<Bootstrap> {
-    if (record.mechanism.as_str(), record.backend.as_str()) != ("password_based", "built_in_database") {
+    if record.mechanism != "password_based" || record.backend != "built_in_database" {
         return None;
     }
     let settings: BuiltinSettings = fields::read(&serde_json::from_str(&record.settings).ok()?).ok()?;
-    (!settings.bootstrap_file.is_empty()).then_some(Bootstrap {
+    if settings.bootstrap_file.is_empty() {
+        return None;
+    }
+    Some(Bootstrap {
         file: settings.bootstrap_file,
         is_hashed: settings.bootstrap_type == BootstrapType::Hash,
     })

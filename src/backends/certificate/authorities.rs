@@ -8,20 +8,20 @@ use super::encoding::{numbered_field, values};
 use super::x509::Certificate;
 
 /// A CA that the operator has named.
-struct Authority {
+struct NamedAuthority {
     certificate: Certificate,
     is_anchor: bool,
 }
 
 /// A certificate that can be a part of a path.
 #[derive(Clone, Copy)]
-pub(super) struct Candidate<'a> {
+pub(super) struct PathCandidate<'a> {
     pub(super) certificate: &'a Certificate,
     /// Whether a path may end here. Every other CA is an intermediate, and is bound by the limits of those above it.
     pub(super) is_anchor: bool,
 }
 
-pub(super) struct Authorities(Vec<Authority>);
+pub(super) struct Authorities(Vec<NamedAuthority>);
 
 impl Authorities {
     /// The error continues the name of the setting.
@@ -36,7 +36,7 @@ impl Authorities {
         let anchors: Vec<_> = certificates.iter().map(|one| is_anchor(one, &certificates)).collect();
         let mut authorities = Vec::new();
         for (certificate, is_anchor) in certificates.into_iter().zip(anchors) {
-            authorities.push(Authority { certificate, is_anchor });
+            authorities.push(NamedAuthority { certificate, is_anchor });
         }
         Ok(Self(authorities))
     }
@@ -46,22 +46,22 @@ impl Authorities {
     }
 
     /// The CAs, named or sent, to which the names of issuers lead from a certificate.
-    pub(super) fn candidates<'a>(&'a self, start: &'a Certificate, sent: &'a [Certificate]) -> Vec<Candidate<'a>> {
+    pub(super) fn candidates<'a>(&'a self, start: &'a Certificate, sent: &'a [Certificate]) -> Vec<PathCandidate<'a>> {
         let mut all = Vec::new();
         for authority in &self.0 {
-            all.push(Candidate {
+            all.push(PathCandidate {
                 certificate: &authority.certificate,
                 is_anchor: authority.is_anchor,
             });
         }
         for certificate in sent {
-            all.push(Candidate {
+            all.push(PathCandidate {
                 certificate,
                 is_anchor: false,
             });
         }
 
-        let mut found: Vec<Candidate<'a>> = Vec::new();
+        let mut found: Vec<PathCandidate<'a>> = Vec::new();
         let mut pending = vec![start];
         while let Some(below) = pending.pop() {
             for candidate in all.iter().filter(|one| one.certificate.is_named_by(below)) {

@@ -11,7 +11,7 @@ use x509_cert::der::oid::ObjectIdentifier;
 use x509_cert::der::oid::db::rfc5280;
 use x509_cert::ext::pkix::KeyUsages;
 
-use super::authorities::Candidate;
+use super::authorities::PathCandidate;
 use super::names::short_name;
 use super::policies::check_policies;
 use super::x509::{Certificate, shown_time};
@@ -58,7 +58,7 @@ impl<'a> PathFault<'a> {
 /// Returns the path, which begins with `own` and ends with an anchor. The caller must check the dates of `own`, and revocations.
 pub(super) fn check_path<'a>(
     own: &'a Certificate,
-    candidates: &[Candidate<'a>],
+    candidates: &[PathCandidate<'a>],
     now: Timestamp,
 ) -> Result<Vec<&'a Certificate>, PathFault<'a>> {
     let verification = verify(own, candidates, now)
@@ -99,7 +99,7 @@ struct Verification<'a> {
 
 fn verify<'a>(
     own: &'a Certificate,
-    candidates: &[Candidate<'a>],
+    candidates: &[PathCandidate<'a>],
     now: Timestamp,
 ) -> Result<Verification<'a>, ErrorStack> {
     let mut parameters = X509VerifyParam::new()?;
@@ -144,7 +144,7 @@ impl<'a> Verification<'a> {
         self.depth == 0 && dates.contains(&self.error.as_raw())
     }
 
-    fn fault(&self, own: &'a Certificate, candidates: &[Candidate<'a>]) -> PathFault<'a> {
+    fn fault(&self, own: &'a Certificate, candidates: &[PathCandidate<'a>]) -> PathFault<'a> {
         let faulty = self.path.get(self.depth).copied().unwrap_or(own);
         let issuer = self.path.get(self.depth + 1).copied();
         let subject = if self.depth == 0 {
@@ -214,7 +214,7 @@ impl<'a> Verification<'a> {
     }
 }
 
-fn missing_issuer(subject: &str, certificate: &Certificate, candidates: &[Candidate<'_>]) -> String {
+fn missing_issuer(subject: &str, certificate: &Certificate, candidates: &[PathCandidate<'_>]) -> String {
     let issuer = short_name(certificate.x509.issuer_name());
     // Only the keys of anchors are tried, because a client could send keys that are slow to use.
     let is_signed = candidates

@@ -57,7 +57,7 @@ impl RevocationLists {
         }
 
         let lists = Self { lists, grace_period };
-        // So a refresh that drops a list is refused, and the old lists stay.
+        // This check also refuses a refresh that drops a list, so that the old lists stay.
         for authority in lists.authorities_without_list(authorities) {
             let has_namesake_with_list = lists.for_clients().any(|list| list.has_name_of(authority));
             if !has_namesake_with_list {

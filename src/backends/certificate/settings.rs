@@ -78,18 +78,8 @@ impl Fields for CertificateSettings {
             ("cacertfile", &mut self.cacertfile, PemKind::Authorities),
             ("crlfile", &mut self.crlfile, PemKind::RevocationLists),
         ] {
-            // Forms change line breaks. That must not count as a change.
-            match source
-                .value()
-                .filter(|pem| !pem.expose().is_empty())
-                .map(|pem| repair_pem(pem.expose(), kind))
-            {
-                Some(Ok(pem)) => *source = SecretSource::Value(Secret::new(pem.trim_end())),
-                Some(Err(error)) => violations.push(Violation::new(
-                    name,
-                    format!("{error}. Enter PEM text, or name a file on the nodes as `file:NAME`."),
-                )),
-                None => {}
+            if let Err(why) = repair_entered_pem(source, kind) {
+                violations.push(Violation::new(name, why));
             }
         }
         if self.cacertfile.is_empty() && (!self.require_user || !self.crlfile.is_empty()) {
@@ -146,6 +136,17 @@ impl CertificateSettings {
             .map_err(|why| Violation::new(setting_with_lists, why))?;
         Ok(Trust::new(authorities, lists))
     }
+}
+
+/// Forms change the line breaks of PEM text, which must not count as a change of the setting.
+fn repair_entered_pem(source: &mut SecretSource, kind: PemKind) -> Result<(), String> {
+    let Some(entered) = source.value().filter(|pem| !pem.expose().is_empty()) else {
+        return Ok(());
+    };
+    let pem = repair_pem(entered.expose(), kind)
+        .map_err(|error| format!("{error}. Enter PEM text, or name a file on the nodes as `file:NAME`."))?;
+    *source = SecretSource::Value(Secret::new(pem.trim_end()));
+    Ok(())
 }
 
 fn read_sections(source: &SecretSource, kind: PemKind, secrets_dir: &Path) -> Result<Vec<pem::Pem>, String> {

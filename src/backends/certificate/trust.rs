@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use portcullis_model::auth::{Reason, Rejection, Timestamp, TrustedAuthority, Verdict};
 
-use super::authorities::{Authorities, Candidate};
+use super::authorities::{Authorities, PathCandidate};
 use super::names::distinguished_name;
 use super::path::check_path;
 use super::revocation::RevocationLists;
@@ -135,7 +135,7 @@ impl Trust {
     }
 }
 
-fn has_alternative(authority: &Certificate, candidates: &[Candidate<'_>]) -> bool {
+fn has_alternative(authority: &Certificate, candidates: &[PathCandidate<'_>]) -> bool {
     let mut others = candidates.iter().map(|candidate| candidate.certificate);
     others.any(|other| !other.is(authority) && other.has_subject_of(authority))
 }
