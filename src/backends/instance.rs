@@ -37,7 +37,7 @@ const OVERLOAD_MARGIN: Duration = Duration::from_millis(20);
 /// An open authenticator.
 pub(super) struct OpenAuthenticator {
     pub(super) provider: Arc<dyn Provider>,
-    /// `None` if the authenticator applies to all clients.
+    /// Without a precondition, the authenticator applies to all clients.
     pub(super) precondition: Option<Precondition>,
     /// The longest time for one decision.
     pub(super) timeout: Duration,
@@ -68,12 +68,7 @@ impl OpenAuthenticator {
         if record.settings == AuthenticatorRecord::SEALED {
             return Err(sealed());
         }
-        let text = &record.precondition;
-        let precondition = (!text.is_empty()).then(|| Precondition::compile(text)).transpose();
-        let precondition = precondition.map_err(|error| {
-            let detail = format!("the precondition cannot be used: {error}");
-            ProviderError::new(Reason::PreconditionError, detail)
-        })?;
+        let precondition = compile_precondition(&record.precondition)?;
         check_secret_hosts(&context.secret_hosts, &record.settings).map_err(unavailable)?;
         // Another version of the program can have stored settings that this one refuses.
         let settings = catalog::settings_of(record).map_err(|violations| {
@@ -96,6 +91,7 @@ impl OpenAuthenticator {
             deadline: credentials.deadline.callers().map(Instant::from_std),
         };
         let result = self.decide(credentials, followers).await;
+        // The login was not cancelled, so dropping `pending` must record nothing.
         pending.deadline.take();
         match &result {
             Ok(verdict) => self.failed.record_verdict(verdict),
@@ -122,11 +118,12 @@ impl OpenAuthenticator {
             let applies = precondition.holds(credentials).map_err(|error| {
                 let detail = format!("the precondition has no value: {error}");
                 ProviderError::new(Reason::PreconditionError, detail)
-            });
-            if !applies? {
+            })?;
+            if !applies {
                 return Ok(Verdict::ignore(Reason::PreconditionFalse));
             }
         }
+
         let margin = OVERLOAD_MARGIN.min(self.timeout / 10);
         credentials.deadline.begin_step(StepLimit {
             started: Instant::now().into_std(),
@@ -149,8 +146,8 @@ pub(super) struct Instance {
     opened: SetOnce<OpenResult>,
     /// The secrets that the settings name, as they were last read.
     secrets: Mutex<NamedSecrets>,
-    /// Why it still uses the secrets that it was opened with, although they have changed; empty if they have not.
-    outdated: Mutex<String>,
+    /// Why the authenticator still uses its old secrets, if they have changed.
+    outdated: Mutex<Option<String>>,
     since: Timestamp,
     /// How many authenticators are asked if this one fails.
     followers: AtomicU32,
@@ -164,7 +161,7 @@ impl Instance {
             let error = ProviderError::new(Reason::Disabled, "the authenticator is disabled");
             return Self::with(Some(Err(error)), NamedSecrets::None, since);
         }
-        // Not logged: every new node is sealed for a moment, and a node that stays so says why it is not ready.
+        // This error is not logged: every new node is sealed for a moment, and a node that stays so says why it is not ready.
         if record.settings == AuthenticatorRecord::SEALED {
             return Self::with(Some(Err(sealed())), NamedSecrets::None, since);
         }
@@ -175,7 +172,7 @@ impl Instance {
         let key = key.clone();
         spawn_blocking(move || {
             let opened = catch_panic(|| {
-                // Read before they are used, so that a later change is noticed.
+                // The secrets are read before they are used, so that a later change is noticed.
                 let secrets = secrets_of(&record, &context, &key);
                 *opening.secrets.lock() = secrets;
                 OpenAuthenticator::open(&record, &context)
@@ -184,7 +181,7 @@ impl Instance {
                 let AuthenticatorKey { chain, id } = &record.key;
                 tracing::error!(%chain, authenticator = %id, %error, "authenticator cannot be opened");
             }
-            // Only this thread sets it.
+            // No other thread sets the result.
             let _is_first = opening.opened.set(opened);
         });
         instance
@@ -246,7 +243,9 @@ impl Instance {
     }
 
     fn keep_old_secrets(&self, why: &str) {
-        *self.outdated.lock() = format!("its files have changed, but it still uses their old content: {why}");
+        *self.outdated.lock() = Some(format!(
+            "its files have changed, but it still uses their old content: {why}"
+        ));
     }
 
     fn provider(&self) -> Option<&Arc<dyn Provider>> {
@@ -258,12 +257,23 @@ impl Instance {
             Some(opened) => opened,
             None => timeout(OPENING_TIMEOUT, self.opened.wait()).await.map_err(|_| {
                 let detail = format!("the authenticator is not open after {OPENING_TIMEOUT:?}");
-                // Undecided, because the next authenticator could allow clients that this one denies.
+                // The login stays undecided, because the next authenticator could allow clients that this one denies.
                 ProviderError::new(Reason::NotReady, detail)
             })?,
         };
         opened.as_ref().map_err(Clone::clone)
     }
+}
+
+fn compile_precondition(text: &str) -> Result<Option<Precondition>, ProviderError> {
+    if text.is_empty() {
+        return Ok(None);
+    }
+    let precondition = Precondition::compile(text).map_err(|error| {
+        let detail = format!("the precondition cannot be used: {error}");
+        ProviderError::new(Reason::PreconditionError, detail)
+    })?;
+    Ok(Some(precondition))
 }
 
 fn sealed() -> ProviderError {
@@ -301,13 +311,14 @@ impl Provider for Instance {
             let client_id = || LookupName::new(LookupSource::ClientId, &credentials.client_id);
             return LookupName::new(LookupSource::Username, &credentials.username).or_else(client_id);
         };
-        let OpenAuthenticator {
-            provider, precondition, ..
-        } = opened.as_ref().ok()?;
-        let applies = |precondition: &Precondition| precondition.holds(credentials).is_ok_and(|holds| holds);
-        provider
-            .lookup_name(credentials)
-            .filter(|_| precondition.as_ref().is_none_or(applies))
+        let opened = opened.as_ref().ok()?;
+        let name = opened.provider.lookup_name(credentials)?;
+        if let Some(precondition) = &opened.precondition
+            && precondition.holds(credentials) != Ok(true)
+        {
+            return None;
+        }
+        Some(name)
     }
 
     fn presence(&self, name: &LookupName<'_>) -> UserPresence {
@@ -321,27 +332,28 @@ impl Provider for Instance {
             .unwrap_or_default()
     }
 
-    /// True until the authenticator is open, so that no method gets a client past it.
+    /// Returns true until the authenticator is open, so that no method gets a client past it.
     fn supports(&self, auth_method: &str) -> bool {
         self.provider().is_none_or(|provider| provider.supports(auth_method))
     }
 
     fn health(&self) -> Health {
-        let (status, error) = match self.opened.get() {
-            Some(Ok(opened)) => {
-                let mut health = opened.failed.health(opened.provider.health());
-                let outdated = self.outdated.lock();
-                if !health.error.is_empty() && !outdated.is_empty() {
-                    health.error.push_str("; ");
-                }
-                health.error.push_str(&outdated);
-                return health;
+        let opened = match self.opened.get() {
+            Some(Ok(opened)) => opened,
+            None => return Health::new(ProviderStatus::Connecting, String::new(), self.since),
+            Some(Err(error)) if error.reason == Reason::Disabled => {
+                return Health::new(ProviderStatus::Disabled, String::new(), self.since);
             }
-            None => (ProviderStatus::Connecting, String::new()),
-            Some(Err(error)) if error.reason == Reason::Disabled => (ProviderStatus::Disabled, String::new()),
-            Some(Err(error)) => (ProviderStatus::Disconnected, error.to_string()),
+            Some(Err(error)) => return Health::new(ProviderStatus::Disconnected, error.to_string(), self.since),
         };
-        Health::new(status, error, self.since)
+        let mut health = opened.failed.health(opened.provider.health());
+        if let Some(outdated) = self.outdated.lock().as_deref() {
+            if !health.error.is_empty() {
+                health.error.push_str("; ");
+            }
+            health.error.push_str(outdated);
+        }
+        health
     }
 
     fn test(&self) -> BoxFuture<'_, Result<(), ProviderError>> {
