@@ -1,4 +1,6 @@
-//! Prometheus's text format, written here because the `prometheus` crate exports only what it has counted itself.
+//! Writes Prometheus's text format.
+//!
+//! Other modules already keep all values. A `Collector` of a Prometheus crate could export them too, but would save little code.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -9,7 +11,9 @@ pub(super) type Labels<'a> = &'a [(&'static str, &'a str)];
 
 /// Samples by metric.
 #[derive(Default)]
-pub(super) struct Exposition(BTreeMap<&'static str, String>);
+pub(super) struct Exposition {
+    samples: BTreeMap<&'static str, String>,
+}
 
 impl Exposition {
     pub(super) fn add(&mut self, metric: &'static str, labels: Labels<'_>, value: impl Display) {
@@ -22,7 +26,8 @@ impl Exposition {
         metric: &'static str,
         labels: Labels<'_>,
         buckets: impl Iterator<Item = (Duration, u64)>,
-        (count, sum): (u64, Duration),
+        count: u64,
+        sum: Duration,
     ) {
         let buckets = buckets.map(|(bound, count)| (bound.as_secs_f64().to_string(), count));
         for (bound, count) in buckets.chain([("+Inf".to_owned(), count)]) {
@@ -42,22 +47,32 @@ impl Exposition {
         } else {
             format!("{{{}}}", labels.join(","))
         };
-        let samples = self.0.entry(metric).or_default();
+        let samples = self.samples.entry(metric).or_default();
         samples.push_str(&format!("{metric}{suffix}{labels} {value}\n"));
     }
 
     /// `descriptions` has a line for each metric: its name with labels, type and help text.
     pub(super) fn text(&self, descriptions: &str) -> String {
-        let describe = |(name, samples): (&&str, &String)| {
-            let description = descriptions.lines().find_map(|line| {
-                let (series, description) = line.split_once(' ')?;
-                (series.split('{').next() == Some(*name)).then_some(description)
-            });
-            let (kind, help) = description.unwrap_or_default().split_once(' ').unwrap_or_default();
-            format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{samples}")
-        };
-        self.0.iter().map(describe).collect()
+        let mut text = String::new();
+        for (name, samples) in &self.samples {
+            let description = description_of(name, descriptions).unwrap_or_default();
+            let (kind, help) = description.split_once(' ').unwrap_or_default();
+            text.push_str(&format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{samples}"));
+        }
+        text
     }
+}
+
+/// The rest of a metric's line after its name and labels.
+fn description_of<'a>(metric: &str, descriptions: &'a str) -> Option<&'a str> {
+    for line in descriptions.lines() {
+        if let Some((series, description)) = line.split_once(' ')
+            && series.split('{').next() == Some(metric)
+        {
+            return Some(description);
+        }
+    }
+    None
 }
 
 fn escape(value: &str) -> String {
@@ -73,7 +88,7 @@ mod tests {
         let mut exposition = Exposition::default();
         exposition.add("up", &[("id", "a\"b\\\n")], 1);
         let buckets = [(Duration::from_millis(5), 2)];
-        exposition.add_histogram("took", &[], buckets.into_iter(), (3, Duration::from_millis(1500)));
+        exposition.add_histogram("took", &[], buckets.into_iter(), 3, Duration::from_millis(1500));
         let expected = r#"# HELP took How long.
 # TYPE took histogram
 took_bucket{le="0.005"} 2

@@ -2,13 +2,11 @@
 //!
 //! `tracing-appender` limits the number of lines, but not their memory, and does not log how many it dropped.
 
-use std::io::{
-    Write, {self},
-};
+use std::io::{self, Write};
 use std::mem;
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::{Condvar, Mutex};
 
 /// Maximum size of the waiting lines. The same amount can be in the process of being written. Further lines are dropped.
 const MAX_BYTES: usize = 8 << 20;
@@ -16,12 +14,12 @@ const MAX_BYTES: usize = 8 << 20;
 /// The queue. One thread runs [`LogQueue::write_to`].
 #[derive(Debug)]
 pub(super) struct LogQueue {
-    state: Mutex<State>,
+    state: Mutex<QueueState>,
     changed: Condvar,
 }
 
 #[derive(Debug)]
-struct State {
+struct QueueState {
     lines: Vec<u8>,
     is_writing: bool,
     /// Dropped lines since the start.
@@ -31,7 +29,7 @@ struct State {
 impl LogQueue {
     pub(super) const fn new() -> Self {
         Self {
-            state: Mutex::new(State {
+            state: Mutex::new(QueueState {
                 lines: Vec::new(),
                 is_writing: false,
                 dropped: 0,
@@ -58,33 +56,29 @@ impl LogQueue {
 
     /// Waits until everything is written, at most for `timeout`.
     pub(super) fn flush(&self, timeout: Duration) {
-        let is_busy = |state: &mut State| state.is_writing || !state.lines.is_empty();
-        self.changed.wait_while_for(&mut self.lock(), is_busy, timeout);
+        let is_busy = |state: &mut QueueState| state.is_writing || !state.lines.is_empty();
+        self.changed.wait_while_for(&mut self.state.lock(), is_busy, timeout);
     }
 
     /// Lines dropped since the start.
     pub(super) fn dropped(&self) -> u64 {
-        self.lock().dropped
+        self.state.lock().dropped
     }
 
     fn next_lines(&self) -> Vec<u8> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.is_writing = false;
         self.changed.notify_all();
         self.changed.wait_while(&mut state, |state| state.lines.is_empty());
         state.is_writing = true;
         mem::take(&mut state.lines)
     }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
 }
 
 /// `tracing_subscriber` writes each line as a whole.
 impl Write for &LogQueue {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.lines.len() + line.len() <= MAX_BYTES {
             if state.lines.is_empty() {
                 self.changed.notify_all();
@@ -127,7 +121,7 @@ mod tests {
         let mut lines = BufReader::new(reader).lines().map(Result::unwrap);
         assert!(lines.by_ref().take(sent - dropped).all(|line| line.len() == 1023));
         queue.flush(Duration::MAX);
-        assert!(queue.lock().lines.is_empty());
+        assert!(queue.state.lock().lines.is_empty());
     }
 
     /// Output that stalls until the queue has dropped three lines.

@@ -104,7 +104,10 @@ fn log_panic(panic: &PanicHookInfo<'_>) {
     let location = panic.location().map(ToString::to_string).unwrap_or_default();
     let message = panic.payload_as_str().unwrap_or_default();
     let backtrace = Backtrace::capture();
-    let backtrace = (backtrace.status() == BacktraceStatus::Captured).then(|| tracing::field::display(backtrace));
+    let backtrace = match backtrace.status() {
+        BacktraceStatus::Captured => Some(tracing::field::display(backtrace)),
+        _ => None,
+    };
     tracing::error!(backtrace, "panicked at {location}: {message}");
 }
 

@@ -113,9 +113,7 @@ pub struct RememberedCounts {
 /// Sources of metrics.
 #[derive(Clone)]
 pub struct Sources {
-    /// This node.
     pub cluster: Cluster,
-    /// Logins.
     pub logins: Arc<LoginMetrics>,
     pub store: Store,
     pub authorizations: Arc<AuthorizationCounts>,
@@ -160,6 +158,26 @@ impl Sources {
             exposition.add("portcullis_task_failures_total", &[("task", task)], status.failures);
         }
         self.add_logins(&mut exposition);
+        self.add_authorizations(&mut exposition);
+        self.add_caches_and_guesses(&mut exposition);
+        for authenticator in &self.cluster.authenticators() {
+            add_authenticator(&mut exposition, authenticator);
+        }
+        self.add_connections(&mut exposition);
+        self.add_key_expiry(&mut exposition);
+
+        let report = self.cluster.report();
+        add_node(&mut exposition, &report);
+        self.add_cluster(&mut exposition);
+        let audit = report.audit.unwrap_or_default();
+        exposition.add("portcullis_audit_events_lost_total", &[], audit.lost);
+        exposition.add("portcullis_audit_failing", &[], u8::from(!audit.error.is_empty()));
+        exposition.add("portcullis_sealed", &[], u8::from(self.store.open_keys().is_none()));
+        add_process(&mut exposition);
+        exposition
+    }
+
+    fn add_authorizations(&self, exposition: &mut Exposition) {
         for (decision, count) in [
             ("allow", &self.authorizations.allowed),
             ("deny", &self.authorizations.denied),
@@ -170,6 +188,9 @@ impl Sources {
                 count.load(Ordering::Relaxed),
             );
         }
+    }
+
+    fn add_caches_and_guesses(&self, exposition: &mut Exposition) {
         let remembered = (self.remembered)();
         exposition.add("portcullis_remembered", &[("kind", "passwords")], remembered.passwords);
         exposition.add("portcullis_remembered", &[("kind", "rules")], remembered.logins);
@@ -177,28 +198,14 @@ impl Sources {
         exposition.add("portcullis_remembered", &[("kind", "clients")], guesses.known_clients);
         exposition.add("portcullis_guesses_total", &[], guesses.guesses);
         exposition.add("portcullis_locked_names", &[], guesses.locked_names);
-        for authenticator in &self.cluster.authenticators() {
-            add_authenticator(&mut exposition, authenticator);
-        }
-        self.add_connections(&mut exposition);
-        if let Some(end) = self
-            .store
-            .operators()
-            .iter()
-            .filter_map(|key| key.scope.expires_at)
-            .min()
-        {
+    }
+
+    fn add_key_expiry(&self, exposition: &mut Exposition) {
+        let operators = self.store.operators();
+        let first_expiry = operators.iter().filter_map(|key| key.scope.expires_at).min();
+        if let Some(end) = first_expiry {
             exposition.add("portcullis_api_key_expiry_timestamp_seconds", &[], end.0 / 1000);
         }
-        let report = self.cluster.report();
-        add_node(&mut exposition, &report);
-        self.add_cluster(&mut exposition);
-        let audit = report.audit.unwrap_or_default();
-        exposition.add("portcullis_audit_events_lost_total", &[], audit.lost);
-        exposition.add("portcullis_audit_failing", &[], u8::from(!audit.error.is_empty()));
-        exposition.add("portcullis_sealed", &[], u8::from(self.store.open_keys().is_none()));
-        add_process(&mut exposition);
-        exposition
     }
 
     fn add_cluster(&self, exposition: &mut Exposition) {
@@ -233,7 +240,7 @@ impl Sources {
 
     fn add_logins(&self, exposition: &mut Exposition) {
         let metrics = self.logins.snapshot(self.clock.instant());
-        // Also with 0, because `rate()` misses the first increment of a new series.
+        // A reason without logins gets a series too, because `rate()` misses the first increment of a new series.
         let count = |wanted| {
             metrics
                 .reasons
@@ -241,11 +248,13 @@ impl Sources {
                 .find(|(reason, _)| Reason::eq(reason, wanted))
                 .map_or(0, |(_, count)| *count)
         };
-        let denied = Reason::ALL.iter().map(|reason| ("deny", reason.name(), count(reason)));
-        for (decision, reason, count) in denied.chain([("allow", "", metrics.success)]) {
-            let labels = [("decision", decision), ("reason", reason)];
-            exposition.add("portcullis_decisions_total", &labels, count);
+        for reason in Reason::ALL.iter() {
+            let labels = [("decision", "deny"), ("reason", reason.name())];
+            exposition.add("portcullis_decisions_total", &labels, count(reason));
         }
+        let labels = [("decision", "allow"), ("reason", "")];
+        exposition.add("portcullis_decisions_total", &labels, metrics.success);
+
         self.add_durations(exposition, "portcullis_decision_duration_seconds", &[], &self.logins);
         for (key, metrics) in self.authenticators.metrics() {
             let labels = [("chain", key.chain.as_str()), ("authenticator", key.id.as_str())];
@@ -266,9 +275,9 @@ impl Sources {
         logins: &LoginMetrics,
     ) {
         let (counts, sum) = logins.latency(&BOUNDS);
-        // After the buckets, because none of them may have more than the total.
+        // The total is read after the buckets, because no bucket may exceed it.
         let count = logins.snapshot(self.clock.instant()).total;
-        exposition.add_histogram(name, labels, BOUNDS.into_iter().zip(counts), (count, sum));
+        exposition.add_histogram(name, labels, BOUNDS.into_iter().zip(counts), count, sum);
     }
 
     fn add_connections(&self, exposition: &mut Exposition) {

@@ -73,7 +73,6 @@ impl Default for TraceSettings {
 pub struct SettingsError {
     /// Key below `telemetry`.
     pub key: &'static str,
-    /// Why.
     pub why: String,
 }
 
@@ -89,36 +88,29 @@ impl SettingsError {
 impl TraceSettings {
     /// Returns all invalid settings. Files are read later.
     pub(super) fn problems(&self) -> Vec<SettingsError> {
-        let milliseconds = 1..=MAX_MS;
-        let checks = [
-            (
-                self.otlp_endpoint.is_empty() || is_origin(&self.otlp_endpoint),
+        let mut problems = Vec::new();
+        if !self.otlp_endpoint.is_empty() && !is_origin(&self.otlp_endpoint) {
+            problems.push(SettingsError::new(
                 "traces.otlp_endpoint",
                 "must be http://host:port or https://host:port; API keys belong in `headers_file`",
-            ),
-            (
-                (0.0..=1.0).contains(&self.sample_ratio),
-                "traces.sample_ratio",
-                "must be between 0 and 1",
-            ),
-            (
-                milliseconds.contains(&self.timeout_ms),
-                "traces.timeout_ms",
-                "must be between 1 and 3600000",
-            ),
-            (
-                milliseconds.contains(&self.interval_ms),
+            ));
+        }
+        if !(0.0..=1.0).contains(&self.sample_ratio) {
+            problems.push(SettingsError::new("traces.sample_ratio", "must be between 0 and 1"));
+        }
+        if !(1..=MAX_MS).contains(&self.timeout_ms) {
+            problems.push(SettingsError::new("traces.timeout_ms", "must be between 1 and 3600000"));
+        }
+        if !(1..=MAX_MS).contains(&self.interval_ms) {
+            problems.push(SettingsError::new(
                 "traces.interval_ms",
                 "must be between 1 and 3600000",
-            ),
-            (
-                (1..=MAX_QUEUE).contains(&self.queue),
-                "traces.queue",
-                "must be between 1 and 1048576",
-            ),
-        ];
-        let invalid = checks.into_iter().filter(|(is_valid, ..)| !is_valid);
-        invalid.map(|(_, key, why)| SettingsError::new(key, why)).collect()
+            ));
+        }
+        if !(1..=MAX_QUEUE).contains(&self.queue) {
+            problems.push(SettingsError::new("traces.queue", "must be between 1 and 1048576"));
+        }
+        problems
     }
 
     /// Whether others can read the headers on their way to the collector.
