@@ -16,7 +16,7 @@ use tonic::Status;
 use super::convert::timestamp;
 use super::login_messages::from_caller;
 use crate::admin::Caller;
-use crate::login::{ClientRevocation, LoginRequest, LoginService, RevocationFeed};
+use crate::login::{ClientRevocation, LoginError, LoginRequest, LoginService, RevocationFeed};
 use crate::permissions::{Asker, PastLogin};
 
 /// A reader that hears nothing for longer knows that this node hangs.
@@ -90,44 +90,85 @@ pub(super) async fn check(
     request: v1::CheckClientsRequest,
     timeout: Duration,
 ) -> Result<v1::CheckClientsResponse, Status> {
+    let revision = login.cluster.freshness().revision.max(request.min_revision);
+    let clients = login_requests(caller, request, timeout)?;
+    let revoked = login.revoked_clients(clients).await?;
+    Ok(v1::CheckClientsResponse { revoked, revision })
+}
+
+fn login_requests(
+    caller: &Caller,
+    request: v1::CheckClientsRequest,
+    timeout: Duration,
+) -> Result<Vec<LoginRequest>, LoginError> {
+    // The count is checked first, because an empty client takes two bytes in a message and hundreds as a request.
+    LoginService::check_client_count(request.clients.len())?;
     let requirement = ReadRequirement {
         linearizable: false,
         min_revision: request.min_revision,
     };
-    let revision = login.cluster.freshness().revision.max(request.min_revision);
     let default_chain = Adapter::named(&request.adapter).map(Adapter::name);
-    let client = |sent: v1::ConnectedClient| {
-        from_caller(
-            caller,
-            LoginRequest {
-                credentials: Credentials {
-                    listener: sent.listener,
-                    username: sent.username,
-                    client_id: sent.client_id,
-                    peer_host: sent.peer_host,
-                    namespace: RequestedNamespace {
-                        name: sent.namespace,
-                        is_from_key: false,
-                    },
-                    ..Credentials::default()
-                },
-                login: PastLogin {
-                    revision: Some(sent.login_revision).filter(|revision| *revision > 0),
-                    at: sent.connected_at.map(millis),
-                    authenticator: sent.authenticator,
-                    ticket: sent.ticket,
-                    ..PastLogin::default()
-                },
-                asker: Asker::Watcher,
-                requirement,
-                timeout,
-                default_chain,
-                ..LoginRequest::default()
+    let requests = request.clients.into_iter().map(|sent| LoginRequest {
+        requirement,
+        timeout,
+        default_chain,
+        ..from_caller(caller, connected_client(sent))
+    });
+    Ok(requests.collect())
+}
+
+fn connected_client(sent: v1::ConnectedClient) -> LoginRequest {
+    LoginRequest {
+        credentials: Credentials {
+            listener: sent.listener,
+            username: sent.username,
+            client_id: sent.client_id,
+            peer_host: sent.peer_host,
+            namespace: RequestedNamespace {
+                name: sent.namespace,
+                is_from_key: false,
             },
-        )
-    };
-    let revoked = login
-        .revoked_clients(request.clients.into_iter().map(client).collect())
-        .await?;
-    Ok(v1::CheckClientsResponse { revoked, revision })
+            ..Credentials::default()
+        },
+        login: PastLogin {
+            revision: Some(sent.login_revision).filter(|revision| *revision > 0),
+            at: sent.connected_at.map(millis),
+            authenticator: sent.authenticator,
+            ticket: sent.ticket,
+            ..PastLogin::default()
+        },
+        asker: Asker::Watcher,
+        ..LoginRequest::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use portcullis_store::Role;
+
+    use super::*;
+    use crate::admin::CallerKind;
+    use crate::login::MAX_CHECKED_CLIENTS;
+
+    #[test]
+    fn too_many_clients_are_refused_instead_of_converted() {
+        let caller = Caller {
+            id: "broker".into(),
+            role: Role::Client,
+            scope: Default::default(),
+            kind: CallerKind::ApiKey { secret_hash: [1; 32] },
+        };
+        let convert = |count| {
+            let request = v1::CheckClientsRequest {
+                clients: vec![v1::ConnectedClient::default(); count],
+                ..Default::default()
+            };
+            login_requests(&caller, request, Duration::from_secs(1))
+        };
+        assert_eq!(convert(MAX_CHECKED_CLIENTS).unwrap().len(), MAX_CHECKED_CLIENTS);
+        let Err(LoginError::Invalid(violations)) = convert(MAX_CHECKED_CLIENTS + 1) else {
+            panic!("the clients were converted");
+        };
+        assert_eq!(violations[0].field, "clients");
+    }
 }

@@ -10,14 +10,20 @@ use super::service::{LoginError, LoginService};
 pub const MAX_CHECKED_CLIENTS: usize = 1000;
 
 impl LoginService {
-    /// The positions of the clients that must be disconnected. Each is given like an authorization without topics.
-    pub async fn revoked_clients(&self, clients: Vec<LoginRequest>) -> Result<Vec<u32>, LoginError> {
-        if clients.len() > MAX_CHECKED_CLIENTS {
+    /// Refuses a request with more than [`MAX_CHECKED_CLIENTS`].
+    pub fn check_client_count(count: usize) -> Result<(), LoginError> {
+        if count > MAX_CHECKED_CLIENTS {
             return Err(LoginError::Invalid(vec![Violation::new(
                 "clients",
                 format!("must have at most {MAX_CHECKED_CLIENTS} entries"),
             )]));
         }
+        Ok(())
+    }
+
+    /// The positions of the clients that must be disconnected. Each is given like an authorization without topics.
+    pub async fn revoked_clients(&self, clients: Vec<LoginRequest>) -> Result<Vec<u32>, LoginError> {
+        Self::check_client_count(clients.len())?;
         let mut revoked = Vec::new();
         for (position, mut client) in (0..).zip(clients) {
             match self.answer(&mut client, BrokerChecks::default()).await {
